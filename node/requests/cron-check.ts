@@ -1,6 +1,7 @@
 /** Checks cron expressions on the leader. A state machine cannot, because time zone data differs between nodes. */
+import { SCHEDULE } from '../../protocol/schema/services/queue-fields.js';
 import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
-import { type ArgumentOf, OPERATIONS } from '../../protocol/schema/operations.js';
+import { type FieldsOf, OPERATIONS } from '../../protocol/schema/operations.js';
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queue-model.js';
 import { readArgument } from '../engine/fast-codec.js';
 import { RULES_V4 } from '../engine/rules.js';
@@ -11,17 +12,17 @@ const QUEUE_SCHEDULE = OPERATIONS['queue.schedule'].number;
 const SCHEDULE_SET = OPERATIONS['schedule.set'].number;
 
 /** Returns the cron schedule that a command sets, or undefined for any other command. */
-export function readCronSchedule(operation: number, body: Buffer): ArgumentOf<'queue.schedule'> | undefined {
+export function readCronSchedule(operation: number, body: Buffer): FieldsOf<'queue.schedule'> | undefined {
   if (operation !== QUEUE_SCHEDULE && operation !== SCHEDULE_SET) return undefined;
+  const nested = operation === SCHEDULE_SET ? readArgument('schedule.set', body)?.schedule : undefined;
   const schedule =
-    operation === SCHEDULE_SET ? readArgument('schedule.set', body)?.[0] : readArgument('queue.schedule', body);
-  const [, , , cron = ''] = schedule ?? [];
-  return cron === '' ? undefined : schedule;
+    operation === SCHEDULE_SET ? nested && SCHEDULE.toFields(nested) : readArgument('queue.schedule', body);
+  return schedule?.cron ? schedule : undefined;
 }
 
 /** Returns the reason to reject the command, or undefined if it can be proposed. */
-export function findCronProblem(shard: Replica, queue: string, args: ArgumentOf<'queue.schedule'>): string | undefined {
-  const [, , , cron, timezone] = args;
+export function findCronProblem(shard: Replica, queue: string, args: FieldsOf<'queue.schedule'>): string | undefined {
+  const { cron, timezone } = args;
   const reason = findScheduleProblem(cron, timezone, shard.wall);
   // Accept an invalid schedule if it is already stored, because applications set their schedules at each start.
   if (reason !== undefined) return isScheduleUnchanged(shard, queue || DEFAULT_QUEUE, args) ? undefined : reason;
@@ -33,7 +34,7 @@ export function findCronProblem(shard: Replica, queue: string, args: ArgumentOf<
 function isScheduleUnchanged(
   shard: Replica,
   queue: string,
-  [name, , , cron, timezone]: ArgumentOf<'queue.schedule'>,
+  { name, cron, timezone }: FieldsOf<'queue.schedule'>,
 ): boolean {
   if (shard.suspended || shard.stopped !== null) return false;
   try {

@@ -1,4 +1,6 @@
 /** Decides by its effect on the leader's state whether a command can use the reserve of a full disk. */
+import { WORK_ACK } from '../../protocol/schema/services/queue-delivery.js';
+import { SETTLEMENT } from '../../protocol/schema/services/bullmq.js';
 import {
   type ArgumentOf,
   type FieldsOf,
@@ -34,7 +36,7 @@ const WAITING_STATE_BYTES_MAX = 64;
 const WORKER_KEY = /^(\{.+?\}[^:]+):(meta|client|metrics|scheduler):/;
 
 type Rule<A> = (argument: A, name: string, queues: ShardQueueService) => SpaceUse;
-type Ack = readonly [id: number, delivery: number, result?: Buffer | null];
+type Ack = { readonly id: number; readonly result?: Buffer | null };
 type NamedValues = readonly (readonly [name: string, value: Buffer | null])[];
 
 /** The operations whose use of space depends on the state. The declaration's `grows` decides for all others. */
@@ -42,20 +44,27 @@ const RULES: { readonly [N in OperationName]?: Rule<FieldsOf<N>> } = {
   'queue.dequeue': (_, queue, queues) => classifyAcks([], 0, queue, queues),
   'queue.take': (_, queue, queues) => classifyAcks([], 0, queue, queues),
   'queue.consume': (_, queue, queues) => classifyAcks([], 0, queue, queues),
-  'queue.work': ({ acks }, queue, queues) => classifyAcks(acks, 0, queue, queues),
-  'queue.finish': ({ id, delivery, result }, queue, queues) => classifyAcks([[id, delivery, result]], 0, queue, queues),
-  'queue.ack': ({ receipts, follow_ups }, queue, queues) => classifyAcks(receipts, follow_ups.length, queue, queues),
-  'queue.commit': ([acks, jobs], queue, queues) => classifyAcks(acks, jobs.length, queue, queues),
+  'queue.work': ({ acks }, queue, queues) => classifyAcks(acks.map(WORK_ACK.toFields), 0, queue, queues),
+  'queue.finish': (ack, queue, queues) => classifyAcks([ack], 0, queue, queues),
+  'queue.ack': ({ receipts, follow_ups }, queue, queues) =>
+    classifyAcks(
+      receipts.map(([id]) => ({ id })),
+      follow_ups.length,
+      queue,
+      queues,
+    ),
+  'queue.commit': ({ acks, jobs }, queue, queues) =>
+    classifyAcks(acks.map(WORK_ACK.toFields), jobs.length, queue, queues),
   'queue.fail': () => 'essential',
   'queue.reject': () => 'essential',
   'queue.progress': classifyEvent,
   'queue.emit': classifyEvent,
   'queue.update': (fields, queue, queues) => classifyUpdate(fromPairs(fields), queue, queues),
-  'bullmq.work': ([, settlements]) => largestOf(['essential', ...settlements.map(classifySettlement)]),
+  'bullmq.work': ({ settlements }) => largestOf(['essential', ...settlements.map(classifySettlement)]),
   'bullmq.change': classifyChange,
-  'bullmq.stage': ([, jobs]) => (jobs?.length ? 'new' : 'none'),
-  'bullmq.manage': ([action]) => (action === 'retry' || action === 'promote' ? 'finishing' : 'none'),
-  'bullmq.schedule': ([, action]) => (action === 'remove' ? 'none' : action === 'advance' ? 'finishing' : 'new'),
+  'bullmq.stage': ({ jobs }) => (jobs?.length ? 'new' : 'none'),
+  'bullmq.manage': ({ action }) => (action === 'retry' || action === 'promote' ? 'finishing' : 'none'),
+  'bullmq.schedule': ({ action }) => (action === 'remove' ? 'none' : action === 'advance' ? 'finishing' : 'new'),
   'line.write': classifyKey,
   'line.update': classifyKey,
   'line.bind': classifyKey,
@@ -88,10 +97,10 @@ function classify({ operation, name, body }: BatchedCommand, queues: ShardQueueS
 /** A job can hand over to one follow-up job. More would make the backlog grow. */
 function classifyAcks(acks: readonly Ack[], jobCount: number, queue: string, queues: ShardQueueService): SpaceUse {
   if (jobCount > 0)
-    return jobCount <= acks.filter(([id]) => isInFlight(queues, queue, id)).length ? 'finishing' : 'new';
+    return jobCount <= acks.filter(({ id }) => isInFlight(queues, queue, id)).length ? 'finishing' : 'new';
   const { retention, jobTables } = queues.lifecycle;
   if (!retention.isEnabled(queue) && !jobTables.hasRowsOf(queue)) return 'none';
-  return classifyJobData(Math.max(0, ...acks.map(([, , result]) => result?.length ?? 0)));
+  return classifyJobData(Math.max(0, ...acks.map(({ result }) => result?.length ?? 0)));
 }
 
 /** A shard that has stopped its deliveries discards these events. */
@@ -121,13 +130,13 @@ function classifyUpdate(update: JobUpdate, queue: string, { lifecycle, records }
   return logBytes === 0 && stateBytes <= WAITING_STATE_BYTES_MAX ? 'finishing' : 'new';
 }
 
-function classifySettlement([, , fields]: BullMQSettlement): SpaceUse {
-  const { result, state, error } = fromPairs(fields);
+function classifySettlement(settlement: BullMQSettlement): SpaceUse {
+  const { result, state, error } = fromPairs(SETTLEMENT.toFields(settlement).fields);
   return classifyJobData(Math.max((result?.length ?? 0) + bytesAfter(state), error?.[0].length ?? 0));
 }
 
 function classifyChange(
-  [job, action, fields]: ArgumentOf<'bullmq.change'>,
+  { job, action, fields }: FieldsOf<'bullmq.change'>,
   queue: string,
   queues: ShardQueueService,
 ): SpaceUse {
@@ -162,7 +171,9 @@ function classifyTransaction(
 ): SpaceUse {
   const [, writes, acks, jobs] = transaction;
   if (jobs.length === 0 && writes.every(([, value]) => value === null))
-    return largestOf(acks.map(([queue, ...ack]) => classifyAcks([ack], 0, queue || DEFAULT_QUEUE, queues)));
+    return largestOf(
+      acks.map(([queue, ...ack]) => classifyAcks([WORK_ACK.toFields(ack)], 0, queue || DEFAULT_QUEUE, queues)),
+    );
   const endingCount = acks.filter(([queue, id]) => isInFlight(queues, queue || DEFAULT_QUEUE, id)).length;
   return Math.max(1, jobs.length) <= endingCount + Number(advancesScheduler(transaction)) ? 'finishing' : 'new';
 }

@@ -1,5 +1,6 @@
 /** The queue service of a shard. A queue is only its messages, waiters and settings; without them it stores nothing. */
 
+import { SCHEDULE } from '../../../protocol/schema/services/queue-fields.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../../protocol/schema/primitives/permissions.js';
@@ -168,15 +169,15 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.extend': this.wrapHandler((argument, context) => this.commands.extend(argument, context), 'marked'),
     'queue.reject': this.wrapHandler((argument, context) => this.commands.reject(argument, context)),
     'queue.return': this.wrapHandler((argument, context) => this.commands.returnUnstarted(argument, context)),
-    'queue.redrive_page': this.wrapHandler(([limit, cursor], context) => {
-      const page = redrivePage(this.lifecycle, limit, cursor, context);
+    'queue.redrive_page': this.wrapHandler(({ most, cursor }, context) => {
+      const page = redrivePage(this.lifecycle, most, cursor, context);
       return 'form' in page ? page : result(encode([page.count, page.next]));
     }),
-    'queue.discard': this.wrapHandler(([id], context) => cancelJob(this.lifecycle, id, context)),
-    'queue.clear': this.wrapHandler(([state, belowId], context) =>
-      purgePage(this.lifecycle, state === '' ? DEFAULT_PURGE_MASK : STATE_MASKS[state], belowId, context),
+    'queue.discard': this.wrapHandler(({ id }, context) => cancelJob(this.lifecycle, id, context)),
+    'queue.clear': this.wrapHandler(({ state, cursor }, context) =>
+      purgePage(this.lifecycle, state === '' ? DEFAULT_PURGE_MASK : STATE_MASKS[state], cursor, context),
     ),
-    'queue.empty': this.wrapHandler(([belowId], context) => emptyPage(this.lifecycle, belowId, context), 'marked'),
+    'queue.empty': this.wrapHandler(({ cursor }, context) => emptyPage(this.lifecycle, cursor, context), 'marked'),
     // Reject a newer setting before any side effect, as a replica of an earlier release would reject it as malformed.
     'queue.configure': (argument, command, at, effects) => {
       const [changes] = argument;
@@ -396,8 +397,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     return true;
   }
 
-  setSchedule(queue: string, argument: ArgumentOf<'schedule.set'>, at: Position): Outcome {
-    const [[, body]] = argument;
+  setSchedule(queue: string, argument: FieldsOf<'schedule.set'>, at: Position): Outcome {
+    const { body } = SCHEDULE.toFields(argument.schedule);
     const rejection = this.#capacity.checkBodySize(body) ?? this.schedules.set(queue, argument, at);
     return rejection ?? result(TRUE_VALUE);
   }

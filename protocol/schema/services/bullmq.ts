@@ -1,4 +1,5 @@
 /** Declares the operations of the BullMQ backend. Each is one call of BullMQ, applied to native jobs. */
+import { param, params } from '../primitives/params.js';
 import {
   either,
   type Field,
@@ -22,6 +23,7 @@ import { type BullMQKeyKind, bullMQKeyOf } from './bullmq-format.js';
 import { CHILD_STANDINGS, OPEN_CHILD_POLICIES } from './flows.js';
 import { LOG_LINES } from './job-updates.js';
 import {
+  BODY,
   body,
   delay_ms,
   delivery,
@@ -108,13 +110,26 @@ const savedEntries = list(
 );
 
 const PLACEMENT = { priority, front: flag, drop_completed: flag, drop_failed: flag };
+export const HISTORY = params(
+  param('state', savedEntries, 'the saved state'),
+  param('log', LOG_LINES, 'the log'),
+  param('created', time, 'the Unix time of the creation'),
+  param('started', time, 'the Unix time of the last start'),
+  param('finished', time, 'the Unix time of the end'),
+);
+export const PARENT = params(
+  param('queue', name, 'the queue of the parent'),
+  param('id', jobId, 'the job id of the parent'),
+  param('policy', oneOf(...OPEN_CHILD_POLICIES), 'what happens to the parent if the child fails'),
+  param('json', longText, 'the text for the saved state of an existing job'),
+);
 const JOB_FIELDS = namedFields({
   ...PLACEMENT,
   queue: name,
   due: time,
   delay_ms,
   children: quantity('children', u32),
-  parent: tuple(name, jobId, oneOf(...OPEN_CHILD_POLICIES), longText),
+  parent: PARENT,
   expected: flag,
   dedup: longText,
   ttl_ms: quantity('ttl_ms', u53),
@@ -122,33 +137,44 @@ const JOB_FIELDS = namedFields({
   replace: flag,
   reschedule: flag,
   keep_last: flag,
-  history: tuple(savedEntries, LOG_LINES, time, time, time),
+  history: HISTORY,
   failure: text(20_000),
   result: opaqueBytes('result', LIMITS.body_bytes_max),
   record: tuple(count, oneOf('unprocessed', 'processed', 'ignored', 'failed'), flag),
 });
-export const BULLMQ_JOB = tuple(body, name, jobId, JOB_FIELDS);
+export const BULLMQ_JOB = params(
+  BODY,
+  param('name', name, 'the name of the job'),
+  param('id', jobId, 'the custom job id, or `""`'),
+  param('fields', JOB_FIELDS, 'further fields of the job'),
+);
+const NOW = param('now', time, "the client's Unix time in ms");
+const JOB = param('job', job, "a native ID, or BullMQ's job id");
+const action = <const A extends string>(...choices: A[]) => param('action', oneOf(...choices), 'the call to perform');
+const fields = <T>(field: Field<T>) => param('fields', field, 'the arguments of the action');
 const JOBS = list(BULLMQ_JOB, JOBS_MAX);
 
-const SETTLEMENT = tuple(
-  job,
-  oneOf('complete', 'fail', 'delay', 'retry', 'release', 'await', 'return'),
-  namedFields({
-    delivery,
-    token: longText,
-    result: opaqueBytes('result', LIMITS.body_bytes_max),
-    oversized: flag,
-    keep: count,
-    keep_ms: quantity('keep_ms', u53),
-    keep_limit: count,
-    error: tuple(text(20_000), stackTrace),
-    attempts: count,
-    counted: flag,
-    state: savedEntries,
-    due: time,
-    front: flag,
-    child: tuple(name, jobId),
-  }),
+export const SETTLEMENT = params(
+  JOB,
+  action('complete', 'fail', 'delay', 'retry', 'release', 'await', 'return'),
+  fields(
+    namedFields({
+      delivery,
+      token: longText,
+      result: opaqueBytes('result', LIMITS.body_bytes_max),
+      oversized: flag,
+      keep: count,
+      keep_ms: quantity('keep_ms', u53),
+      keep_limit: count,
+      error: tuple(text(20_000), stackTrace),
+      attempts: count,
+      counted: flag,
+      state: savedEntries,
+      due: time,
+      front: flag,
+      child: tuple(name, jobId),
+    }),
+  ),
 );
 const FETCH = namedFields({
   most: clamped('most', u32, JOBS_MAX),
@@ -204,7 +230,7 @@ export type SchedulerFields = ValuesByName<FieldValue<typeof SCHEDULER_FIELDS>[n
 function accessToAdd(jobs: readonly BullMQJob[], name: string): AccessRequirement[] {
   const queues = new Set([queueOrDefault(name)]);
   const keys: string[] = [];
-  for (const [, , , fields] of jobs) {
+  for (const { fields } of jobs.map(BULLMQ_JOB.toFields)) {
     const { queue = name, parent, dedup, ttl_ms } = fromPairs(fields);
     queues.add(queueOrDefault(queue)).add(queueOrDefault(parent?.[0] ?? queue));
     if (dedup !== undefined && ttl_ms) keys.push(bullMQKeyOf(queue, 'deduplication', dedup));
@@ -213,7 +239,7 @@ function accessToAdd(jobs: readonly BullMQJob[], name: string): AccessRequiremen
 }
 
 const jobsSince = (jobs: readonly BullMQJob[]) =>
-  jobs.some(([, , , fields]) => fields.some(([field]) => field === 'result')) ? 7 : 6;
+  jobs.some((job) => BULLMQ_JOB.toFields(job).fields.some(([field]) => field === 'result')) ? 7 : 6;
 
 function accessToList(queue: string, kind: BullMQKeyKind): AccessRequirement[] {
   return [{ level: 'read', kind: 'key', name: bullMQKeyOf(queueOrDefault(queue), kind), isPrefix: true }];
@@ -235,39 +261,50 @@ export const BULLMQ_SERVICE = {
       ...WRITE,
       lasting: ['wait'],
       grows: true,
-      needs: ([, jobs], queue) => accessToAdd(jobs, queue),
-      argument: tuple(time, JOBS, namedFields({ atomic: flag, staged: tuple(upload, count) })),
-      argumentSince: ([, jobs]) => jobsSince(jobs),
+      needs: ({ jobs }, queue) => accessToAdd(jobs, queue),
+      argument: params(
+        NOW,
+        param('jobs', JOBS, 'the jobs to add'),
+        param('options', namedFields({ atomic: flag, staged: tuple(upload, count) }), 'the options of the command'),
+      ),
+      argumentSince: ({ jobs }) => jobsSince(jobs),
       result: list(either(jobId, u32), JOBS_MAX),
-      description: `Adds BullMQ jobs. Argument: \`[the client's Unix time in ms, [[body, job name, custom job id or "", fields]...], options]\`. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. \`parent\` is \`[queue, job id, policy, JSON text for the saved state of an existing job]\`. The fields from \`dedup\` to \`keep_last\` are BullMQ's deduplication options. An imported job has \`history\`, which is \`[saved state, log, Unix times of its creation, last start and end]\`, and starts as failed if it also has a \`failure\`, or as completed if it has a \`result\`. Its custom job id can be a number that \`bullmq.reserve\` has reserved. An item with \`record\`, which is \`[position, standing, whether the parent must fail]\`, adds no job: it appends an imported child to \`parent\`, and its body is that child's result. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
-      text: ([, jobs], queue) => `${queuePrefix(queue)}bullmq add ${jobs.length}`,
+      description: `Adds BullMQ jobs. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. \`parent\` is \`[queue, job id, policy, JSON text for the saved state of an existing job]\`. The fields from \`dedup\` to \`keep_last\` are BullMQ's deduplication options. An imported job has \`history\`, which is \`[saved state, log, Unix times of its creation, last start and end]\`, and starts as failed if it also has a \`failure\`, or as completed if it has a \`result\`. Its custom job id can be a number that \`bullmq.reserve\` has reserved. An item with \`record\`, which is \`[position, standing, whether the parent must fail]\`, adds no job: it appends an imported child to \`parent\`, and its body is that child's result. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
+      text: ({ jobs }, queue) => `${queuePrefix(queue)}bullmq add ${jobs.length}`,
     }),
     'bullmq.stage': command(42, {
       ...WRITE,
       grows: true,
-      needs: ([, jobs], queue) => accessToAdd(jobs ?? [], queue),
-      argument: tuple(upload, orNull(JOBS)),
-      argumentSince: ([, jobs]) => jobsSince(jobs ?? []),
+      needs: ({ jobs }, queue) => accessToAdd(jobs ?? [], queue),
+      argument: params(
+        param('upload', upload, 'a number that the client chooses'),
+        param('jobs', orNull(JOBS), 'the jobs to store'),
+      ),
+      argumentSince: ({ jobs }) => jobsSince(jobs ?? []),
       result: u53,
       description:
-        'Stores a part of a flow that is too large for one `bullmq.add`. Argument: `[upload, jobs]`, where the client chooses the number `upload`. The end of the session, or nil in place of the jobs, discards an upload that was not committed. Result: the number of its jobs that have not been added yet.',
-      text: ([, jobs], queue) => `${queuePrefix(queue)}bullmq stage ${jobs?.length ?? 0}`,
+        'Stores a part of a flow that is too large for one `bullmq.add`. The end of the session, or nil in place of the jobs, discards an upload that was not committed. Result: the number of its jobs that have not been added yet.',
+      text: ({ jobs }, queue) => `${queuePrefix(queue)}bullmq stage ${jobs?.length ?? 0}`,
     }),
     'bullmq.work': command(43, {
       ...WRITE,
       lasting: ['wait', 'hold'],
-      argument: tuple(time, list(SETTLEMENT, JOBS_MAX), FETCH),
+      argument: params(
+        NOW,
+        param('settlements', list(SETTLEMENT, JOBS_MAX), 'the attempts to end'),
+        param('fetch', FETCH, 'the options of the delivery'),
+      ),
       result: either(JOB_DELIVERIES, u53),
-      description: `Ends the attempts of BullMQ jobs, all or none, and then delivers up to \`most\` jobs as \`queue.work\` does. Argument: \`[the client's Unix time in ms, [[job, action, fields]...], fetch options]\`. A job is a native ID or BullMQ's job id, and its lock is a \`delivery\` or the \`token\` of its fetch or of an extension. Without such a token, \`<worker id>:<number>\` is valid if the job's holder has the ephemeral key \`<queue>:worker:<worker id>\`. \`keep\`, \`keep_ms\` and \`keep_limit\` trim the finished jobs. \`limiter\` is \`[jobs, period in ms]\`. The action \`return\` undoes the delivery of a job that has not started, and ignores a stale lock. With a token or a rate limit, a wait ends without a job, and each ready job ends one such wait. Result: the jobs; or, at the rate limit or without \`most\`, the ms until the limiter's window ends. ${REFUSED} `,
-      text: ([, settlements, fetch], queue) =>
+      description: `Ends the attempts of BullMQ jobs, all or none, and then delivers up to \`most\` jobs as \`queue.work\` does. A job's lock is a \`delivery\` or the \`token\` of its fetch or of an extension. Without such a token, \`<worker id>:<number>\` is valid if the job's holder has the ephemeral key \`<queue>:worker:<worker id>\`. \`keep\`, \`keep_ms\` and \`keep_limit\` trim the finished jobs. \`limiter\` is \`[jobs, period in ms]\`. The action \`return\` undoes the delivery of a job that has not started, and ignores a stale lock. With a token or a rate limit, a wait ends without a job, and each ready job ends one such wait. Result: the jobs; or, at the rate limit or without \`most\`, the ms until the limiter's window ends. ${REFUSED} `,
+      text: ({ settlements, fetch }, queue) =>
         `${queuePrefix(queue)}bullmq settle ${settlements.length}, fetch ${fromPairs(fetch).most ?? 0}`,
     }),
     'bullmq.change': command(44, {
       ...WRITE,
       lasting: ['wait'],
-      argument: tuple(
-        job,
-        oneOf(
+      argument: params(
+        JOB,
+        action(
           'data',
           'progress',
           'log',
@@ -282,34 +319,40 @@ export const BULLMQ_SERVICE = {
           'detach',
           'free_dedup',
         ),
-        CHANGE_FIELDS,
+        fields(CHANGE_FIELDS),
       ),
       result: tuple(u53, cursor),
-      description: `Changes one BullMQ job. Argument: \`[job, action, fields]\`, where \`text\` and \`value\` are the arguments of BullMQ's call. Result: \`[the number that BullMQ's call returns, cursor]\`. The removal of a large flow returns a cursor that is not empty, with which the client repeats the command. ${REFUSED} ${WAITS}`,
-      text: ([reference, action], queue) => `${queuePrefix(queue)}bullmq ${action} ${JSON.stringify(reference)}`,
+      description: `Changes one BullMQ job. The fields \`text\` and \`value\` are the arguments of BullMQ's call. Result: \`[the number that BullMQ's call returns, cursor]\`. The removal of a large flow returns a cursor that is not empty, with which the client repeats the command. ${REFUSED} ${WAITS}`,
+      text: ({ job, action }, queue) => `${queuePrefix(queue)}bullmq ${action} ${JSON.stringify(job)}`,
     }),
     'bullmq.manage': command(45, {
       ...WRITE,
       lasting: ['wait'],
-      argument: tuple(
-        oneOf('clean', 'drain', 'retry', 'promote', 'stalled', 'obliterate', 'trim_events', 'limit'),
-        namedFields({ state, before: time, age_ms: quantity('age_ms', u53), value: count, force: flag, cursor }),
+      argument: params(
+        action('clean', 'drain', 'retry', 'promote', 'stalled', 'obliterate', 'trim_events', 'limit'),
+        fields(
+          namedFields({ state, before: time, age_ms: quantity('age_ms', u53), value: count, force: flag, cursor }),
+        ),
       ),
       result: tuple(u53, cursor, list(jobId, JOBS_MAX)),
-      description: `Runs one page of a bulk call of BullMQ. Argument: \`[action, fields]\`. \`age_ms\` selects finished jobs, and the Unix time \`before\` selects others. \`value\` is the maximum number of jobs to clean, the number of events to keep, or for \`limit\` the ms for which the rate limiter stays exhausted. Result: \`[count so far, cursor, the ids of the cleaned or stalled jobs]\`. A job whose lock has expired stays active until \`stalled\` requeues it. The client repeats the command with the cursor until that is empty. ${WAITS}`,
-      text: ([action], queue) => `${queuePrefix(queue)}bullmq ${action}`,
+      description: `Runs one page of a bulk call of BullMQ. \`age_ms\` selects finished jobs, and the Unix time \`before\` selects others. \`value\` is the maximum number of jobs to clean, the number of events to keep, or for \`limit\` the ms for which the rate limiter stays exhausted. Result: \`[count so far, cursor, the ids of the cleaned or stalled jobs]\`. A job whose lock has expired stays active until \`stalled\` requeues it. The client repeats the command with the cursor until that is empty. ${WAITS}`,
+      text: ({ action }, queue) => `${queuePrefix(queue)}bullmq ${action}`,
     }),
     'bullmq.schedule': command(46, {
       ...WRITE,
       lasting: ['wait'],
-      needs: ([schedulerId], queue) => [
+      needs: ({ id }, queue) => [
         writeAccess('queue', queueOrDefault(queue)),
-        writeAccess('key', bullMQKeyOf(queue, 'scheduler', schedulerId)),
+        writeAccess('key', bullMQKeyOf(queue, 'scheduler', id)),
       ],
-      argument: tuple(longText, oneOf('upsert', 'advance', 'remove'), SCHEDULER_FIELDS),
+      argument: params(
+        param('id', longText, 'the id of the scheduler'),
+        action('upsert', 'advance', 'remove'),
+        fields(SCHEDULER_FIELDS),
+      ),
       result: orNull(tuple(jobId, u53)),
-      description: `Changes a BullMQ job scheduler together with its next job. Argument: \`[scheduler id, action, fields]\`. \`next\` is the time that the client has computed from a cron pattern. \`advance\` has an effect only if \`producer\` is the scheduler's latest job. Result: \`[job id, delay in ms]\`, or nil if nothing has changed. ${REFUSED} ${WAITS}`,
-      text: ([, action], queue) => `${queuePrefix(queue)}bullmq ${action} scheduler`,
+      description: `Changes a BullMQ job scheduler together with its next job. \`next\` is the time that the client has computed from a cron pattern. \`advance\` has an effect only if \`producer\` is the scheduler's latest job. Result: \`[job id, delay in ms]\`, or nil if nothing has changed. ${REFUSED} ${WAITS}`,
+      text: ({ action }, queue) => `${queuePrefix(queue)}bullmq ${action} scheduler`,
     }),
     'bullmq.reserve': command(62, {
       ...WRITE,

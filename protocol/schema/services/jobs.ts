@@ -1,8 +1,11 @@
 /** Declares the commands that add jobs with named options (see `JOB_OPTIONS`). */
 
+import { param, params } from '../primitives/params.js';
+import { WORK_ACK } from './queue-delivery.js';
+import { BODY, id, RECEIPT, TARGET_QUEUE } from './queue-fields.js';
 import { either, type FieldValue, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
+import { quantity, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { writeAccess } from '../primitives/permissions.js';
 import { formatMsgpack } from './command-format.js';
@@ -12,15 +15,11 @@ import { DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_WRITE_ACCESS, queuePrefix } from './
 import { QUEUE_SERVICE } from './queues.js';
 import { command, scaledLimit } from './service.js';
 
-const { messages_per_command_max: batchLimit, job_value_bytes_max } = QUEUE_SERVICE.limits;
-const body = opaqueBytes('body', LIMITS.body_bytes_max);
-const id = named('id', identifier('id', u53));
-const delivery = named('delivery', identifier('delivery', u32));
-
-/** `[[id, delivery number, job result or nil]...]`. */
-const ACKS = list(tuple(id, delivery, orNull(opaqueBytes('result', job_value_bytes_max.value))), batchLimit.value);
-/** `[[queue, body, options]...]`. */
-export const ADDRESSED_JOBS = list(tuple(text(LIMITS.name_length_max), body, JOB_OPTION_LIST), batchLimit.value);
+const { messages_per_command_max: batchLimit } = QUEUE_SERVICE.limits;
+const OPTIONS = param('options', JOB_OPTION_LIST, 'the options of `queue.add`, as `[name, value]` pairs');
+export const ADDRESSED_JOBS = list(params(TARGET_QUEUE, BODY, OPTIONS), batchLimit.value);
+const NEW_JOBS = param('jobs', ADDRESSED_JOBS, 'the jobs to add');
+const CALL = tuple(ranged('name', text(LIMITS.name_length_max), 1, LIMITS.name_length_max), quantity('count', u32));
 const status = named('status', oneOf('added', 'duplicate'));
 /** `[[id, status]...]`. A unique job can have two more fields: the job that it replaced, and the job that it waits for. */
 export const ADD_RESULTS = list(either(tuple(id, status), tuple(id, status, u53, u53)), batchLimit.value);
@@ -53,11 +52,11 @@ export const JOB_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       grows: true,
-      argument: tuple(list(tuple(body, JOB_OPTION_LIST), batchLimit.value)),
-      argumentSince: ([jobs]) => jobOptionsSince(jobs),
+      argument: params(param('jobs', list(params(BODY, OPTIONS), batchLimit.value), 'the jobs to add')),
+      argumentSince: ({ jobs }) => jobOptionsSince(jobs),
       result: ADD_RESULTS,
-      description: `Adds jobs to a queue atomically, each with its own options. Argument: \`[[[body, [[option name, value]...]]...]]\`. Result: \`[id, status]\` for each job. For a duplicate, the ID is that of the existing job. If a unique job replaced a job or waits for one, its result is \`[id, status, ID of the replaced job or 0, ID of the job that it waits for or 0]\`. Options: ${describeJobOptions()}`,
-      text: ([jobs], queue) => {
+      description: `Adds jobs to a queue atomically, each with its own options. Result: \`[id, status]\` for each job. For a duplicate, the ID is that of the existing job. If a unique job replaced a job or waits for one, its result is \`[id, status, ID of the replaced job or 0, ID of the job that it waits for or 0]\`. Options: ${describeJobOptions()}`,
+      text: ({ jobs }, queue) => {
         const [first] = jobs;
         if (first === undefined || jobs.length > 1) return `${queuePrefix(queue)}produce ${jobs.length} messages`;
         const [value, options] = first;
@@ -67,33 +66,29 @@ export const JOB_SERVICE = {
     'queue.spawn': command(47, {
       since: 6,
       nameRule: QUEUE_NAMING,
-      needs: ([, , , jobs], name) => accessToQueues(name, jobs),
+      needs: ({ jobs }, name) => accessToQueues(name, jobs),
       grows: true,
-      argument: tuple(
-        id,
-        delivery,
-        list(
-          tuple(ranged('name', text(LIMITS.name_length_max), 1, LIMITS.name_length_max), quantity('count', u32)),
-          batchLimit.value,
-        ),
-        ADDRESSED_JOBS,
+      argument: params(
+        ...RECEIPT,
+        param('calls', list(CALL, batchLimit.value), 'the name and the number of children of each call'),
+        NEW_JOBS,
       ),
       result: orNull(u32),
       description:
-        'Adds children to a job in flight, and blocks that job until they have ended, all or nothing. Argument: `[id, delivery number, [[name, number of children]...], [[queue, body, options]...]]`. In the option `parent`, the job in flight has the position 0, and the new jobs count from 1. Each name is stored as a sleep, and as a step whose result is the `[first, end]` position of its children. Result: nil.',
-      text: ([jobId, , , jobs], queue) => `${queuePrefix(queue)}spawn ${jobs.length} under ${jobId}`,
+        'Adds children to a job in flight, and blocks that job until they have ended, all or nothing. In the option `parent`, the job in flight has the position 0, and the new jobs count from 1. Each name is stored as a sleep, and as a step whose result is the `[first, end]` position of its children. Result: nil.',
+      text: ({ id, jobs }, queue) => `${queuePrefix(queue)}spawn ${jobs.length} under ${id}`,
     }),
     'queue.commit': command(199, {
       since: 4,
       nameRule: QUEUE_NAMING,
-      needs: ([, jobs], name) => accessToQueues(name, jobs),
+      needs: ({ jobs }, name) => accessToQueues(name, jobs),
       grows: true,
-      argument: tuple(ACKS, ADDRESSED_JOBS),
-      argumentSince: ([, jobs]) => jobOptionsSince(jobs),
+      argument: params(param('acks', list(WORK_ACK, batchLimit.value), 'the finished jobs'), NEW_JOBS),
+      argumentSince: ({ jobs }) => jobOptionsSince(jobs),
       result: tuple(list(u32, batchLimit.value), ADD_RESULTS),
       description:
-        'Acknowledges messages of a queue and adds jobs to any queues of the same shard, all or nothing. Argument: `[[[id, delivery number, job result or nil]...], [[queue, body, options]...]]`, with the options of `queue.add`. Result: `[[status of each ack, as in queue.ack...], [[id, status] of each job...]]`. Fails with `STALE_RECEIPT` if a message was redelivered, with `NOT_FOUND` if it is gone, and with `INVALID` if a queue is in another shard.',
-      text: ([acks, jobs], queue) =>
+        'Acknowledges messages of a queue and adds jobs to any queues of the same shard, all or nothing. Result: `[[status of each ack, as in queue.ack...], [[id, status] of each job...]]`. Fails with `STALE_RECEIPT` if a message was redelivered, with `NOT_FOUND` if it is gone, and with `INVALID` if a queue is in another shard.',
+      text: ({ acks, jobs }, queue) =>
         `${queuePrefix(queue)}${acks.length === 0 ? '' : `ack ${acks.length}, `}produce ${jobs.length} messages`,
     }),
   },

@@ -1,5 +1,6 @@
 /** Declares `queue.batch`: several queue commands in one log entry, each with its own outcome. */
 
+import { param, params } from '../primitives/params.js';
 import { encode } from '../../encoding/codec.js';
 import { any, FieldError, type FieldValue, list, named, text, tuple, u32 } from '../../encoding/fields.js';
 import { MsgpackReader } from '../../encoding/reader.js';
@@ -78,12 +79,14 @@ const limits = {
 };
 const { batch_commands_max, batch_queues_max, batch_bytes_max, batch_error_bytes_max } = limits;
 
+const BATCHED = params(
+  param('queue', identifier('queue', u32), "the position of the command's queue, counted from 0"),
+  param('operation', identifier('operation', u32), 'the operation number'),
+  param('argument', opaqueBytes('argument', batch_bytes_max.value), 'the encoded argument'),
+);
 const BATCH_ARGUMENT = tuple(
   list(text(LIMITS.name_length_max), batch_queues_max.value),
-  list(
-    tuple(identifier('queue', u32), identifier('operation', u32), opaqueBytes('argument', batch_bytes_max.value)),
-    batch_commands_max.value,
-  ),
+  list(BATCHED, batch_commands_max.value),
 );
 const BATCH_FAILURE = tuple(u32, text(32), text(LIMITS.message_length_max), any);
 
@@ -95,11 +98,12 @@ const BATCH_OPERATION = command(195, {
   since: 4,
   needs: NO_PERMISSION,
   grows: (body) =>
-    decodeBatch(body)?.[1].some(([, operation, argument]) => findBatchable(operation, argument)?.grows(argument)) ??
-    true,
+    decodeBatch(body)?.[1]
+      .map(BATCHED.toFields)
+      .some(({ operation, argument }) => findBatchable(operation, argument)?.grows(argument)) ?? true,
   argument: BATCH_ARGUMENT,
   result: tuple(list(named('result', any), batch_commands_max.value), list(BATCH_FAILURE, batch_commands_max.value)),
-  description: `Runs several commands for the queues of one shard, in order. Each command succeeds or fails as if it had been sent alone, also if it is invalid or forbidden, or needs disk space. Waiting consumers are served after the last command. Argument: \`[[queue...], [[position of its queue, operation number, encoded argument]...]]\`, with positions from 0. The operations are ${BATCHABLE_NAMES.map((name) => `\`${name}\``).join(', ')}; an ack must have no follow-up messages. \`lane.void\` with the argument \`[]\` is a placeholder that fails with \`VOID\`. Any other command fails with \`UNKNOWN_COMMAND\`. Result: \`[[result of each command, or nil if it failed...], [[position of a failed command, code, message, details]...]]\`. Every such error is definite. Its message can be empty, for example in the response to a retry.`,
+  description: `Runs several commands for the queues of one shard, in order. Each command succeeds or fails as if it had been sent alone, also if it is invalid or forbidden, or needs disk space. Waiting consumers are served after the last command. Argument: \`[[queue...], [command...]]\`. The operations are ${BATCHABLE_NAMES.map((name) => `\`${name}\``).join(', ')}; an ack must have no follow-up messages. \`lane.void\` with the argument \`[]\` is a placeholder that fails with \`VOID\`. Any other command fails with \`UNKNOWN_COMMAND\`. Result: \`[[result of each command, or nil if it failed...], [[position of a failed command, code, message, details]...]]\`. Every such error is definite. Its message can be empty, for example in the response to a retry.`,
   text: formatBatch,
 });
 

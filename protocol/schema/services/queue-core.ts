@@ -1,5 +1,6 @@
 /** Declares the operations that add, list, configure and remove a queue's messages. */
 
+import { param, params } from '../primitives/params.js';
 import { either, flag, list, orNull, tuple, u32, u53 } from '../../encoding/fields.js';
 import { clamped, identifier } from '../primitives/bounds.js';
 import { READ_ALL_ACCESS } from '../primitives/permissions.js';
@@ -17,6 +18,7 @@ import {
   messageState,
   messageStateOrAll,
   NEW_MESSAGES,
+  MESSAGE_ID,
   name,
   QUEUE_SUMMARY_FIELDS,
   reason,
@@ -55,6 +57,8 @@ const LIST_QUEUES = read(31, {
 /** [priority and ID of the last redriven message, highest ID when the redrive began]. */
 const REDRIVE_CURSOR = orNull(tuple(clamped('priority', u32, PRIORITY.highest), id, id));
 
+const PURGE_CURSOR = param('cursor', identifier('below', u53), 'the cursor of the previous result, or 0');
+
 export const CORE_OPERATIONS = {
   'queue.enqueue': command(16, {
     since: 1,
@@ -84,11 +88,11 @@ export const CORE_OPERATIONS = {
     needs: QUEUE_WRITE_ACCESS,
     grows: true,
     nameRule: QUEUE_NAMING,
-    argument: tuple(NEW_MESSAGES, every_ms),
+    argument: params(NEW_MESSAGES, param('every_ms', every_ms, 'the interval at which the messages recur, or 0')),
     result: list(tuple(id, flag), batchLimit.value),
     description:
-      'Adds several messages to a queue atomically. Argument: `[[message...], every_ms]`, where a message is `[body, delay_ms, priority, deduplication ID or "", expire_ms]`. Result: `[id, whether it is a duplicate]` for each message. Priority 9 is delivered first; `queue.enqueue` uses 4. If a deduplication ID was used within the deduplication window of the queue, nothing is added and the result has the ID of the earlier message. A message expires if it is not taken within `expire_ms` after its delay ends (0: never). If `every_ms` is above 0, each message is delayed by that interval and recurs until its ID is removed. A recurring message replaces one with the same deduplication ID if the body, priority or interval differs.',
-    text: ([messages, every_ms], queue) => {
+      'Adds several messages to a queue atomically. Result: `[id, whether it is a duplicate]` for each message. If a deduplication ID was used within the deduplication window of the queue, nothing is added and the result has the ID of the earlier message. If `every_ms` is above 0, each message is delayed by that interval and recurs until its ID is removed. A recurring message replaces one with the same deduplication ID if the body, priority or interval differs.',
+    text: ({ messages, every_ms }, queue) => {
       const [first] = messages;
       if (first === undefined || messages.length > 1) return `${queuePrefix(queue)}produce ${messages.length} messages`;
       const [value, delay_ms, priority, dedup, expire_ms] = first;
@@ -103,11 +107,11 @@ export const CORE_OPERATIONS = {
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
     grows: true,
-    argument: tuple(name, NEW_MESSAGES),
+    argument: params(param('group', name, 'the message group'), NEW_MESSAGES),
     result: list(tuple(id, flag), batchLimit.value),
     description:
-      'Adds messages to a message group, which delivers one message at a time, in the order added. Each message waits until the previous one is acknowledged or is a dead letter. Argument: `[message group, [[body, 0, priority, deduplication ID, expire_ms]...]]`, with the message fields of `queue.produce`. Result: `[id, whether it is a duplicate]` for each message. Waiting messages count as `delayed`, except in operations that report the state `blocked`.',
-    text: ([group, messages], queue) => `${queuePrefix(queue)}produce ${messages.length} --group ${group}`,
+      'Adds messages to a message group, which delivers one message at a time, in the order added. Each message waits until the previous one is acknowledged or is a dead letter. The delay of each message must be 0. Result: `[id, whether it is a duplicate]` for each message. Waiting messages count as `delayed`, except in operations that report the state `blocked`.',
+    text: ({ group, messages }, queue) => `${queuePrefix(queue)}produce ${messages.length} --group ${group}`,
   }),
   'queue.size': read(18, {
     since: 1,
@@ -185,40 +189,54 @@ export const CORE_OPERATIONS = {
     since: 5,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(clamped('most', u32, limits.moves_per_command_max.value), REDRIVE_CURSOR),
+    argument: params(
+      param(
+        'most',
+        clamped('most', u32, limits.moves_per_command_max.value),
+        'the maximum number to move, or 0 for all',
+      ),
+      param('cursor', REDRIVE_CURSOR, 'the cursor of the previous result, or nil'),
+    ),
     result: tuple(u53, REDRIVE_CURSOR),
     description:
-      'Moves dead letters back into their queue, in delivery order and as far as the queue has capacity. They become ready at their original positions, with a failure count of 0. Argument: `[maximum number to move, or 0 for all, cursor]`. Result: `[number moved, next cursor]`. One command moves as many messages as its work budget allows. Start with the cursor nil, and repeat with each returned cursor until it is nil. The cursor skips the messages that fail again between the commands, and those that were added after the first command. Fails with `QUEUE_FULL` if the next dead letter does not fit.',
-    text: ([maxCount], queue) => `${queuePrefix(queue)}redrive ${maxCount === 0 ? 'all' : maxCount}`,
+      'Moves dead letters back into their queue, in delivery order and as far as the queue has capacity. They become ready at their original positions, with a failure count of 0. Result: `[number moved, next cursor]`. One command moves as many messages as its work budget allows. Start with the cursor nil, and repeat with each returned cursor until it is nil. The cursor skips the messages that fail again between the commands, and those that were added after the first command. Fails with `QUEUE_FULL` if the next dead letter does not fit.',
+    text: ({ most }, queue) => `${queuePrefix(queue)}redrive ${most || 'all'}`,
   }),
   'queue.clear': command(139, {
     since: 4,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(messageStateOrAll, identifier('below', u53)),
+    argument: params(
+      param(
+        'state',
+        messageStateOrAll,
+        'a state that `queue.peek` reports, or `""` for all messages that are not in flight',
+      ),
+      PURGE_CURSOR,
+    ),
     result: bulkResult,
     description:
-      'Removes the messages of a queue that are in a given state, as many per command as its work budget allows. Argument: `[state, cursor]`. The state is one that `queue.peek` reports, or `""` for all messages that are not in flight. Result: `[number removed, next cursor]`. Start with the cursor 0, and repeat with each returned cursor until it is 0. Messages that are added between the commands stay.',
-    text: ([filter], queue) => `${queuePrefix(queue)}purge${filter === '' ? '' : ` ${filter}`}`,
+      'Removes the messages of a queue that are in a given state, as many per command as its work budget allows. Result: `[number removed, next cursor]`. Start with the cursor 0, and repeat with each returned cursor until it is 0. Messages that are added between the commands stay.',
+    text: ({ state }, queue) => `${queuePrefix(queue)}purge${state === '' ? '' : ` ${state}`}`,
   }),
   'queue.empty': command(207, {
     since: 5,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(identifier('below', u53)),
+    argument: params(PURGE_CURSOR),
     result: bulkResult,
     description:
-      'Removes the messages of a queue in all states, including those in flight. Argument: `[cursor]`. The cursor and the result are those of `queue.clear`.',
+      'Removes the messages of a queue in all states, including those in flight. The cursor and the result are those of `queue.clear`.',
     text: (_, queue) => `${queuePrefix(queue)}purge all`,
   }),
   'queue.discard': command(140, {
     since: 4,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(id),
+    argument: params(MESSAGE_ID),
     result: messageState,
     description:
-      'Removes one message from a queue. Argument: `[id]`. Result: the state that the message had. Unlike `queue.remove`, it returns `blocked` for a message that was waiting for an earlier message of its message group.',
-    text: ([messageId], queue) => `${queuePrefix(queue)}remove ${messageId}`,
+      'Removes one message from a queue. Result: the state that the message had. Unlike `queue.remove`, it returns `blocked` for a message that was waiting for an earlier message of its message group.',
+    text: ({ id }, queue) => `${queuePrefix(queue)}remove ${id}`,
   }),
 } as const;

@@ -16,8 +16,10 @@ import {
   jobValue,
   legacyState,
   maxCount,
-  name,
-  priority,
+  BODY,
+  DELAY,
+  MESSAGE_PRIORITY,
+  TARGET_QUEUE,
   RECEIPT,
   RETURN_RESULT,
   reason,
@@ -45,12 +47,7 @@ const REASON = param('reason', reason, 'why the message has failed');
 const RECEIPTS = param('receipts', list(tuple(id, delivery), batchLimit.value), 'the deliveries');
 
 export const WORK_ACK = params(...RECEIPT, param('result', jobValue, 'the result of the job, or nil'));
-export const FOLLOW_UP = params(
-  param('queue', name, 'the queue of the message'),
-  param('body', body, 'the value of the message'),
-  param('delay_ms', delay_ms, 'the time before the message can be delivered'),
-  param('priority', priority, 'the priority of the message'),
-);
+export const FOLLOW_UP = params(TARGET_QUEUE, BODY, DELAY, MESSAGE_PRIORITY);
 export const NACK_PARAMS = params(
   ...RECEIPT,
   RETRY_DELAY,

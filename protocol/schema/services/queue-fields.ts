@@ -62,7 +62,18 @@ export const wait_ms = quantity('wait_ms', u32);
 export const delay_ms = quantity('delay_ms', u53);
 export const every_ms = quantity('every_ms', u53);
 export const scheduleName = ranged('name', name, 1, LIMITS.name_length_max);
-export const SCHEDULE_ARGUMENT = [scheduleName, body, priority, name, name, every_ms, flag] as const;
+export const BODY = param('body', body, 'any MessagePack value, encoded as bytes');
+export const DELAY = param('delay_ms', delay_ms, 'the time before the message can be delivered');
+export const MESSAGE_PRIORITY = param('priority', priority, 'the priority, of which 9 is delivered first');
+export const SCHEDULE = params(
+  param('name', scheduleName, 'the name of the schedule'),
+  BODY,
+  MESSAGE_PRIORITY,
+  param('cron', name, 'the cron expression, or `""`'),
+  param('timezone', name, 'the time zone of the cron expression, or `""` for UTC'),
+  param('every_ms', every_ms, 'the interval of a schedule without a cron expression'),
+  param('skips_missed', flag, 'skip runs that are missed by more than a minute, instead of making up for one'),
+);
 export const SCHEDULE_ROW = [name, body, u32, name, name, u53, flag, orNull(u53)] as const;
 /** A visibility timeout of 0 selects the queue's setting. */
 export const visibility_ms = ranged('visibility_ms', u32, 0, limits.visibility_ms_max.value);
@@ -70,17 +81,22 @@ export const legacyState: Field<LegacyMessageState> = named('state', oneOf(...LE
 export const legacyStateOrAll = named("state or ''", oneOf('', ...LEGACY_STATES));
 export const messageState: Field<MessageState> = named('state', oneOf(...MESSAGE_STATES));
 export const messageStateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
-export const RECEIPT = [
-  param('id', id, 'the ID of the message'),
-  param('delivery', delivery, 'the delivery number'),
-] as const;
+export const MESSAGE_ID = param('id', id, 'the ID of the message');
+export const RECEIPT = [MESSAGE_ID, param('delivery', delivery, 'the delivery number')] as const;
+export const TARGET_QUEUE = param('queue', name, 'the queue to add to');
 export const RETURN_RESULT = params(
   param('state', legacyState, 'the new state of the message'),
   param('again_ms', u53, 'the time until the message can be redelivered'),
 );
 export const bulkResult = tuple(u53, u53);
-/** The messages to produce: [[body, delay_ms, priority, deduplication ID, expire_ms]...]. */
-export const NEW_MESSAGES = list(tuple(body, delay_ms, priority, name, quantity('expire_ms', u53)), batchLimit.value);
+export const NEW_MESSAGE = params(
+  BODY,
+  DELAY,
+  MESSAGE_PRIORITY,
+  param('dedup', name, 'the deduplication ID, or `""`'),
+  param('expire_ms', quantity('expire_ms', u53), 'how long after its delay the undelivered message expires; 0: never'),
+);
+export const NEW_MESSAGES = param('messages', list(NEW_MESSAGE, batchLimit.value), 'the messages to add');
 
 /** Delivered messages: [[id, body, delivery number, failure count]...]. */
 export const DELIVERIES = list(tuple(id, body, delivery, u32), batchLimit.value);

@@ -17,7 +17,7 @@ import {
   maxCount,
   name,
   reason,
-  SCHEDULE_ARGUMENT,
+  SCHEDULE,
   SCHEDULE_ROW,
   storedValue,
   wait_ms,
@@ -138,12 +138,11 @@ export const SUPERSEDED_OPERATIONS = {
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
     grows: true,
-    argument: tuple(...SCHEDULE_ARGUMENT),
+    argument: SCHEDULE,
     result: flag,
-    description:
-      'Creates or updates a schedule, which adds a message to a queue at recurring times. Argument: `[schedule name, body, priority, cron expression or "", time zone, every_ms, skips]`. Result: true. The schedule runs at the times of the cron expression in the time zone (`""` for UTC), or else every `every_ms`. Runs that are missed by more than a minute are made up by a single run, or skipped if `skips` is true.',
-    text: ([scheduleName, value, , cron, , every_ms], queue) =>
-      `${queuePrefix(queue)}schedule ${scheduleName} ${formatMsgpack(value)} ${cron === '' ? formatExactMs(every_ms) : JSON.stringify(cron)}`,
+    description: 'Creates or updates a schedule, which adds a message to a queue at recurring times. Result: true.',
+    text: ({ name, body, cron, every_ms }, queue) =>
+      `${queuePrefix(queue)}schedule ${name} ${formatMsgpack(body)} ${cron === '' ? formatExactMs(every_ms) : JSON.stringify(cron)}`,
   }),
   'queue.schedules': read(106, {
     since: 3,

@@ -1,9 +1,10 @@
 /** Declares the operations that set, list and remove schedules. */
 
+import { param, params } from '../primitives/params.js';
 import { flag, list, named, oneOf, text, tuple, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { ranged } from '../primitives/bounds.js';
-import { name, SCHEDULE_ARGUMENT, SCHEDULE_ROW } from './queue-fields.js';
+import { name, SCHEDULE, SCHEDULE_ROW } from './queue-fields.js';
 import { QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
 import { command, read } from './service.js';
@@ -28,17 +29,21 @@ export const SCHEDULE_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
       grows: true,
-      argument: tuple(
-        tuple(...SCHEDULE_ARGUMENT),
-        flag,
-        ranged('start_at', u53, 0, SCHEDULE_TIME_MAX),
-        ranged('end_at', u53, 0, SCHEDULE_TIME_MAX),
+      argument: params(
+        param('schedule', SCHEDULE, 'the argument of `queue.schedule`'),
+        param(
+          'skips_overlap',
+          flag,
+          "skip a run while the schedule's previous job is in the queue and is not a dead letter",
+        ),
+        param('start_at', ranged('start_at', u53, 0, SCHEDULE_TIME_MAX), 'the earliest run in ms since 1970, or 0'),
+        param('end_at', ranged('end_at', u53, 0, SCHEDULE_TIME_MAX), 'the latest run in ms since 1970, or 0'),
       ),
       result: flag,
       description:
-        "Creates or updates a schedule of a queue, as `queue.schedule` does, with further options. Argument: `[argument of queue.schedule, skips overlap, start_at, end_at]`. Result: true. If `skips overlap` is true, a run is skipped while the schedule's previous job is in the queue and is not a dead letter. The schedule has no runs before `start_at` or after `end_at`, both in ms since 1970 (0: no limit). An interval schedule with `start_at` runs at that time plus multiples of its interval. Fails with `INVALID` if `end_at` is before `start_at`. `queue.schedule` resets these options.",
-      text: ([schedule, skipsOverlap, startAt, endAt], queue) =>
-        `${basicCommand.explain(schedule, queue, 0)}${skipsOverlap ? ' --overlap skip' : ''}${formatTimeFlag('start', startAt)}${formatTimeFlag('end', endAt)}`,
+        'Creates or updates a schedule of a queue, as `queue.schedule` does, with further options. Result: true. An interval schedule with `start_at` runs at that time plus multiples of its interval. Fails with `INVALID` if `end_at` is before `start_at`. `queue.schedule` resets these options.',
+      text: ({ schedule, skips_overlap, start_at, end_at }, queue) =>
+        `${basicCommand.explain(schedule, queue, 0)}${skips_overlap ? ' --overlap skip' : ''}${formatTimeFlag('start', start_at)}${formatTimeFlag('end', end_at)}`,
     }),
     'queue.unschedule': command(105, {
       since: 3,

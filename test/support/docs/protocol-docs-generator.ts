@@ -6,7 +6,7 @@ import { UNSCALED_SHARD_COUNT } from '../../../node/state-machine/scaled-limits.
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { Field } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { hasParams } from '../../../protocol/schema/primitives/params.js';
+import { hasParams, type Param } from '../../../protocol/schema/primitives/params.js';
 import type { LimitDeclaration, ServiceDeclaration } from '../../../protocol/schema/services/service.js';
 import { mergeDeclarations } from '../../../protocol/schema/services/services.js';
 import { hashedPart, hashName, SHARDS_DEFAULT, shardOf } from '../../../protocol/schema/shards.js';
@@ -183,9 +183,17 @@ const formatResultType = (result: Field<unknown>) =>
     ? `[${result.params.map(({ key, typeName }) => `${key}: ${typeName}`).join(', ')}]`
     : result.typeName;
 
+/** Lists the parameters of a field, each followed by those that it contains. */
+function listParams(field: Field<unknown>): Param[] {
+  const { shape } = field;
+  const inner = shape?.kind === 'list' ? [shape.item] : shape?.kind === 'orNull' ? [shape.field] : [];
+  const children = shape !== undefined && 'items' in shape ? shape.items : inner;
+  return [...('key' in field ? [field as Param] : []), ...children.flatMap(listParams)];
+}
+
 function describeParams(heading: string, field: Field<unknown>): string {
-  if (!hasParams(field)) return '';
-  return ` **${heading}.** ${field.params.map(({ key, help }) => `\`${key}\`: ${help}.`).join(' ')}`;
+  const sentences = new Set(listParams(field).map(({ key, help }) => `\`${key}\`: ${help}.`));
+  return sentences.size === 0 ? '' : ` **${heading}.** ${[...sentences].join(' ')}`;
 }
 
 function formatItem(item: Field<unknown>): string {

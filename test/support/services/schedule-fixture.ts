@@ -1,4 +1,5 @@
 /** A shard together with a leader that plans its cron schedules, on clocks that the test controls. */
+import { SCHEDULE } from '../../../protocol/schema/services/queue-fields.js';
 import { decodeEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
 import { CronPlanner } from '../../../node/leader/cron-planner.js';
 import type { Replica } from '../../../node/replicas/replica.js';
@@ -75,7 +76,8 @@ export function createShardWithLeader(start: number, version = 4) {
       ask(PRODUCER, 'queue.schedule', argumentOf(...args));
       settle();
     },
-    check: (...args: Parameters<typeof argumentOf>) => findCronProblem(leader, 'jobs', argumentOf(...args)),
+    check: (...args: Parameters<typeof argumentOf>) =>
+      findCronProblem(leader, 'jobs', SCHEDULE.toFields(argumentOf(...args))),
     pass: (ms: number) => advanceClocks(ms, ms, false),
     /** Sets the clocks forward, or back if `ms` is negative. */
     jump: (ms: number) => advanceClocks(0, ms, true),

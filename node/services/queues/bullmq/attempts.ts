@@ -1,6 +1,6 @@
 /** Handles `bullmq.work`, which ends attempts and starts the next ones. BullMQ decides on retries, so the queue never does. */
 import { clipText, text, u53 } from '../../../../protocol/encoding/fields.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQSettlement, FetchFields, SettlementFields } from '../../../../protocol/schema/services/bullmq.js';
 import { BULLMQ_SERVICE, type REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
@@ -81,7 +81,7 @@ export class Attempts {
   }
 
   /** Settles all jobs, or none and returns why. */
-  settle([now, settlements, fetch]: ArgumentOf<'bullmq.work'>, { queue, at }: BullMQContext): Outcome | undefined {
+  settle({ now, settlements, fetch }: FieldsOf<'bullmq.work'>, { queue, at }: BullMQContext): Outcome | undefined {
     const accepted = new Map<number, readonly [Action, SettlementFields]>();
     for (const [job, action, pairs] of settlements) {
       const id = this.#jobs.find(queue, job);
@@ -136,7 +136,7 @@ export class Attempts {
   }
 
   /** BullMQ emits no `drained` if the worker's fetch finds a pause, a delayed job or the rate limit. */
-  #omitsDrained(queue: string, fetch: ArgumentOf<'bullmq.work'>[2], at: Instant): boolean {
+  #omitsDrained(queue: string, fetch: FieldsOf<'bullmq.work'>['fetch'], at: Instant): boolean {
     const { lifecycle_events, paused } = this.#lifecycle.settings.get(queue);
     const { most, limiter } = fromPairs(lifecycle_events ? fetch : []);
     if (!most) return false;

@@ -1,5 +1,5 @@
 /** Handles `bullmq.manage`: each command runs one page of a bulk call, within the work budget. */
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import type { ValuesByName } from '../../../../protocol/schema/primitives/named-values.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
@@ -22,7 +22,7 @@ import { countInState, listState } from './state-lists.js';
 import type { BullMQContext, StoredJobs } from './stored-jobs.js';
 import { refuse } from './stored-jobs.js';
 
-type Fields = ValuesByName<ArgumentOf<'bullmq.manage'>[1][number]>;
+type Fields = ValuesByName<FieldsOf<'bullmq.manage'>['fields'][number]>;
 type BulkAction = 'clean' | 'drain' | 'retry' | 'promote' | 'stalled' | 'obliterate';
 
 const PAGE_JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
@@ -46,7 +46,7 @@ export class BulkCalls {
     this.#changes = changes;
   }
 
-  manage([action, pairs]: ArgumentOf<'bullmq.manage'>, { queue, at }: BullMQContext): Outcome | BlockedKey {
+  manage({ action, fields: pairs }: FieldsOf<'bullmq.manage'>, { queue, at }: BullMQContext): Outcome | BlockedKey {
     const fields = fromPairs(pairs);
     const { value = 0, cursor: [total = 0] = [] } = fields;
     if (action === 'limit') return this.#exhaustLimiter(queue, value, at);

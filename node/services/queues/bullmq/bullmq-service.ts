@@ -1,5 +1,5 @@
 /** The service of the BullMQ backend: it applies BullMQ's rules to native jobs and cache keys, one call per command. */
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
@@ -100,8 +100,8 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
     return {};
   }
 
-  #work(argument: ArgumentOf<'bullmq.work'>, command: Command, at: Position, effects: Effects): Outcome {
-    const [, settlements, options] = argument;
+  #work(argument: FieldsOf<'bullmq.work'>, command: Command, at: Position, effects: Effects): Outcome {
+    const { settlements, fetch: options } = argument;
     const queue = queueOrDefault(command.name);
     const refused = this.#run(command, at, effects, (context) => {
       // At the limit of queues with settings, accepted jobs must still run.
@@ -121,15 +121,15 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
   /** Returns the handler of a command that waits like a transaction if it finds a blocked key, and then runs again. */
   #withKeys<N extends KeyedOperation>(
     name: N,
-    handle: (argument: ArgumentOf<N>, context: BullMQContext) => Outcome | BlockedKey,
+    handle: (argument: FieldsOf<N>, context: BullMQContext) => Outcome | BlockedKey,
   ) {
     this.#transactions.onKeyAvailable(OPERATIONS[name].number, (command, at, effects) => {
       const outcome = this.#run(command, at, effects, (context) =>
-        handle(readArgument(name, command.body) as ArgumentOf<N>, context),
+        handle(readArgument(name, command.body) as FieldsOf<N>, context),
       );
       return outcome.form === 'blocked' ? KEY_STILL_BLOCKED : outcome;
     });
-    return (argument: ArgumentOf<N>, command: Command, at: Position, effects: Effects): Outcome => {
+    return (argument: FieldsOf<N>, command: Command, at: Position, effects: Effects): Outcome => {
       const outcome = this.#run(command, at, effects, (context) => handle(argument, context));
       return outcome.form === 'blocked' ? this.#transactions.waitForKey(outcome.key, command, at, effects) : outcome;
     };

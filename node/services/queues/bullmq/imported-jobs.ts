@@ -2,7 +2,7 @@
 import { clipText } from '../../../../protocol/encoding/fields.js';
 import { isLargeResult } from '../../../../protocol/schema/job-results.js';
 import type { BullMQJobFields } from '../../../../protocol/schema/services/bullmq.js';
-import { REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
+import { HISTORY, REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { RULES_V7 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
@@ -27,7 +27,7 @@ const toFinishDate = (finished: number, { date, wall = 0 }: Instant) =>
 export function restoreCompleted(jobs: StoredJobs, { queue, body, options, fields }: IncomingJob, at: Instant): string {
   const { ids, identities, retention } = jobs.lifecycle;
   const [history, result] = [fields.history as History, fields.result as Buffer];
-  const [, , created, started, finished] = history;
+  const { created, started, finished } = HISTORY.toFields(history);
   const id = ids.next(queue);
   if (!retention.willRetain(queue, id)) return options.key ?? String(id);
   identities.onAdded(queue, id, options);
@@ -53,7 +53,7 @@ export function restoreHistory(jobs: StoredJobs, { queue, fields }: IncomingJob,
   const { history, failure } = fields;
   if (history === undefined) return;
   const { lifecycle } = jobs;
-  const [, , created, started, finished] = history;
+  const { created, started, finished } = HISTORY.toFields(history);
   restoreRecords(jobs, queue, id, history, at);
   if (created > 0) lifecycle.events.restoreCreation(queue, id, created);
   if (started > 0) lifecycle.events.recordTime(queue, id, 'started', { ...at, wall: started });

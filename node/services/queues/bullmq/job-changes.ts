@@ -1,7 +1,7 @@
 /** Handles `bullmq.change`. */
 
 import { clipText } from '../../../../protocol/encoding/fields.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { ChangeFields } from '../../../../protocol/schema/services/bullmq.js';
 import { type BullMQState, countersOf } from '../../../../protocol/schema/services/bullmq-format.js';
@@ -27,7 +27,7 @@ import { refuse, tryEncode, visibilityOfLock } from './stored-jobs.js';
 
 /** The number that BullMQ's call returns, or the cursor with which the client repeats the command. */
 type Verdict = number | readonly number[] | Outcome | BlockedKey;
-type Action = ArgumentOf<'bullmq.change'>[1];
+type Action = FieldsOf<'bullmq.change'>['action'];
 
 const LOG_LINE_LENGTH_MAX = JOB_UPDATE_SERVICE.limits.job_log_line_length_max.value;
 const { job_value_bytes_max } = QUEUE_SERVICE.limits;
@@ -49,7 +49,7 @@ export class JobChanges {
     this.#updates = updates;
   }
 
-  change([job, action, pairs]: ArgumentOf<'bullmq.change'>, context: BullMQContext): Outcome | BlockedKey {
+  change({ job, action, fields: pairs }: FieldsOf<'bullmq.change'>, context: BullMQContext): Outcome | BlockedKey {
     const verdict = this.#decide(job, action, fromPairs(pairs), context);
     if (typeof verdict === 'number') return encodeResult([verdict, []]);
     return 'form' in verdict ? verdict : encodeResult([0, verdict]);

@@ -1,5 +1,6 @@
 /** Decides what adding a BullMQ job does: it is added, is a duplicate, replaces a job or becomes a successor. */
 
+import { PARENT } from '../../../../protocol/schema/services/bullmq.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
 import { REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
@@ -105,7 +106,7 @@ export class JobIntake {
     const { open } = this.#flows;
     if (parent !== undefined && fields.parent !== undefined) {
       if (!open.canAttach([queue, id], parent, at)) return REFUSALS.otherParent;
-      const [, , policy, parentText] = fields.parent;
+      const { policy, json: parentText } = PARENT.toFields(fields.parent);
       this.#jobs.openFlow(parent, at);
       open.attach([queue, id], key, parent, policy, this.#jobs.resultOf(queue, id));
       this.#jobs.save(queue, id, { parent: parentText }, at);

@@ -1,7 +1,7 @@
 /** Handles `bullmq.schedule`. A scheduler is a cache key, which changes together with its next job. BullMQ computes cron times. */
 
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQJob, BullMQJobState, SchedulerFields } from '../../../../protocol/schema/services/bullmq.js';
 import type { StoredScheduler } from '../../../../protocol/schema/services/bullmq-format.js';
@@ -43,7 +43,7 @@ export class JobSchedulers {
     this.#jobs = jobs;
   }
 
-  schedule([id, action, pairs]: ArgumentOf<'bullmq.schedule'>, context: BullMQContext): Outcome | BlockedKey {
+  schedule({ id, action, fields: pairs }: FieldsOf<'bullmq.schedule'>, context: BullMQContext): Outcome | BlockedKey {
     const { queue, at } = context;
     const key = bullMQKeyOf(queue, 'scheduler', id);
     const blocked = this.#jobs.keys.findBlock(key);

@@ -6,7 +6,7 @@
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { bytes, list, oneOf, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQJob } from '../../../../protocol/schema/services/bullmq.js';
 import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
@@ -96,7 +96,10 @@ export class JobUploads {
     for (const [[session], { state }] of this.#uploads.scan()) if (state === 'open') yield session;
   }
 
-  add([now, wires, options]: ArgumentOf<'bullmq.add'>, { queue, session, at }: BullMQContext): Outcome | BlockedKey {
+  add(
+    { now, jobs: wires, options }: FieldsOf<'bullmq.add'>,
+    { queue, session, at }: BullMQContext,
+  ): Outcome | BlockedKey {
     const jobs = wires.map((wire) => toIncomingJob(queue, wire, now, at));
     const { staged, atomic = staged !== undefined } = fromPairs(options);
     const key: UploadKey = staged === undefined ? this.#findFreeKey(at) : [session, staged[0]];
@@ -128,7 +131,7 @@ export class JobUploads {
     return encodeResult(verdicts);
   }
 
-  stage([number, wires]: ArgumentOf<'bullmq.stage'>, { queue, session, at }: BullMQContext): Outcome {
+  stage({ upload: number, jobs: wires }: FieldsOf<'bullmq.stage'>, { queue, session, at }: BullMQContext): Outcome {
     const key: UploadKey = [session, number];
     const upload = this.#uploads.get(key) ?? newUpload(queue);
     if (wires === null) this.#discard(key);

@@ -1,5 +1,6 @@
 /** Handles the queue commands that produce, settle, configure and purge, but not those that consume messages. */
 
+import { NEW_MESSAGE } from '../../../../protocol/schema/services/queue-fields.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, FieldsOf } from '../../../../protocol/schema/operations.js';
 import { FOLLOW_UP } from '../../../../protocol/schema/services/queue-delivery.js';
@@ -55,7 +56,7 @@ export class QueueCommands {
     this.#produceHandler = new ProduceHandler(lifecycle, limits);
   }
 
-  produce(argument: ArgumentOf<'queue.produce'>, { queue, at }: QueueCommandContext): Outcome {
+  produce(argument: FieldsOf<'queue.produce'>, { queue, at }: QueueCommandContext): Outcome {
     // Released entries serve the queue even if they are rejected.
     this.#lifecycle.changedQueues.mark(queue);
     return this.#produceHandler.produce(queue, argument, at);
@@ -82,12 +83,12 @@ export class QueueCommands {
     return result(encodeMessageIds(ids));
   }
 
-  produceToGroup([group, newMessages]: ArgumentOf<'queue.line'>, { queue, at }: QueueCommandContext): Outcome {
-    if (group === '' || newMessages.some(([, delay_ms]) => delay_ms > 0))
+  produceToGroup({ group, messages }: FieldsOf<'queue.line'>, { queue, at }: QueueCommandContext): Outcome {
+    if (group === '' || messages.some((message) => NEW_MESSAGE.toFields(message).delay_ms > 0))
       return rejection('INVALID', 'messages in a message group need a group name and cannot have a delay');
     // Released entries serve the queue even if they are rejected.
     this.#lifecycle.changedQueues.mark(queue);
-    return this.#produceHandler.produce(queue, [newMessages, 0], at, group);
+    return this.#produceHandler.produce(queue, { messages, every_ms: 0 }, at, group);
   }
 
   /** Acknowledges messages and produces follow-up messages. With follow-up messages, the command is all or nothing. */

@@ -1,6 +1,8 @@
 /** Handles `queue.produce`: skips duplicates, and adds either all of the remaining messages or none. */
 
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import { NEW_MESSAGE } from '../../../../protocol/schema/services/queue-fields.js';
+import type { Decoded } from '../../../../protocol/schema/primitives/params.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import type { MessageVolume } from '../../messages/counts.js';
@@ -12,8 +14,7 @@ import { DEDUP_ID_OVERHEAD_BYTES } from '../deduplication/dedup-window.js';
 import { NEVER_EXPIRES } from '../deduplication/recurring-dedup-ids.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 
-type ProduceArgument = ArgumentOf<'queue.produce'>;
-type NewMessageTuple = ProduceArgument[0][number];
+type NewMessage = Decoded<typeof NEW_MESSAGE>;
 
 const INVALID_PRIORITY = rejection('INVALID', `a message priority must be ${PRIORITY.lowest} to ${PRIORITY.highest}`);
 
@@ -33,14 +34,15 @@ export class ProduceHandler {
   }
 
   /** `group` is the message group of all new messages, or '' for none. */
-  produce(queue: string, [newMessages, every_ms]: ProduceArgument, at: Instant, group = ''): Outcome {
+  produce(queue: string, { messages, every_ms }: FieldsOf<'queue.produce'>, at: Instant, group = ''): Outcome {
+    const newMessages = messages.map(NEW_MESSAGE.toFields);
     const { counts, settings } = this.#lifecycle;
     const { dedup_window_ms } = settings.get(queue);
     const isDeduplicated = (dedupId: string) => dedupId !== '' && (every_ms > 0 || dedup_window_ms > 0);
     const newDedupIds = new Set<string>();
     let volume = ZERO_VOLUME;
     for (const newMessage of newMessages) {
-      const [body, , priority, dedupId] = newMessage;
+      const { body, priority, dedup: dedupId } = newMessage;
       const rejection = this.validateMessage(body, priority);
       if (rejection !== undefined) return rejection;
       if (newDedupIds.has(dedupId) || this.#findDuplicate(queue, newMessage, every_ms, at) !== undefined) continue;
@@ -52,10 +54,9 @@ export class ProduceHandler {
       checkDedupCapacity(this.#lifecycle, this.#limits, queue, [...newDedupIds], every_ms, at);
     if (rejection !== undefined) return rejection;
     const results = newMessages.map((newMessage): [number, boolean] => {
-      const [, , , dedupId] = newMessage;
       const existingId = this.#findDuplicate(queue, newMessage, every_ms, at);
       if (existingId === undefined)
-        return [this.#add(queue, newMessage, every_ms, at, isDeduplicated(dedupId), group), false];
+        return [this.#add(queue, newMessage, every_ms, at, isDeduplicated(newMessage.dedup), group), false];
       counts.duplicates++;
       return [existingId, true];
     });
@@ -67,8 +68,8 @@ export class ProduceHandler {
   }
 
   /** Returns the ID of an existing duplicate. A recurring one must also match in body, priority, interval and TTL. */
-  #findDuplicate(queue: string, newMessage: NewMessageTuple, every_ms: number, at: Instant): number | undefined {
-    const [body, , priority, dedupId, expire_ms] = newMessage;
+  #findDuplicate(queue: string, newMessage: NewMessage, every_ms: number, at: Instant): number | undefined {
+    const { body, priority, dedup: dedupId, expire_ms } = newMessage;
     if (dedupId === '') return undefined;
     const existingId =
       this.#lifecycle.recurringDedupIds.find(queue, dedupId, at.time) ??
@@ -82,9 +83,9 @@ export class ProduceHandler {
     return hasSameOptions && message.body.equals(body) ? existingId : undefined;
   }
 
-  #add(queue: string, message: NewMessageTuple, every_ms: number, at: Instant, dedup: boolean, group: string): number {
+  #add(queue: string, message: NewMessage, every_ms: number, at: Instant, dedup: boolean, group: string): number {
     const { recurringDedupIds, dedupWindow, settings } = this.#lifecycle;
-    const [body, delay_ms, priority, dedupId, expire_ms] = message;
+    const { body, delay_ms, priority, dedup: dedupId, expire_ms } = message;
     if (every_ms > 0 && at.hasTimestamp) {
       const existingId = recurringDedupIds.findNonExpiring(queue, dedupId);
       if (existingId !== undefined) this.#lifecycle.remove(queue, existingId, at);

@@ -1,7 +1,7 @@
 /** Handles `queue.spawn`, with which a running job adds children and waits for them. */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import type { Outcome } from '../../../engine/service.js';
 import { rejection, result } from '../../../engine/service.js';
@@ -22,7 +22,7 @@ const NO_BODY = Buffer.alloc(0);
 export function spawnChildren(
   { lifecycle, flows, records }: Pick<ShardQueueService, 'lifecycle' | 'flows' | 'records'>,
   adder: JobAdder,
-  [id, delivery, calls, newJobs]: ArgumentOf<'queue.spawn'>,
+  { id, delivery, calls, jobs: newJobs }: FieldsOf<'queue.spawn'>,
   { queue, at }: QueueCommandContext,
 ): Outcome {
   const jobs = parseJobs(newJobs);

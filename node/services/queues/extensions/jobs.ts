@@ -1,6 +1,6 @@
 /** Handles `queue.add`, `queue.commit` and the queue part of transactions. */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { type AddResult, type AddressedJob, JOB_SERVICE } from '../../../../protocol/schema/services/jobs.js';
 import { ACK_STATUS, queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
 import { RULES_V6 } from '../../../engine/rules.js';
@@ -56,13 +56,13 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     return { queue_job_data_bytes: { held: bytes, limit: bytes_max } };
   }
 
-  #add([newJobs]: ArgumentOf<'queue.add'>, { queue, at }: QueueCommandContext): Outcome {
+  #add({ jobs: newJobs }: FieldsOf<'queue.add'>, { queue, at }: QueueCommandContext): Outcome {
     const jobs = parseJobs(newJobs.map(([body, options]) => [queue, body, options]));
     if ('form' in jobs) return jobs;
     return this.#adder.check(jobs, at) ?? result(encode(this.#adder.add(jobs, at)));
   }
 
-  #commit([acks, newJobs]: ArgumentOf<'queue.commit'>, { queue, at }: QueueCommandContext): Outcome {
+  #commit({ acks, jobs: newJobs }: FieldsOf<'queue.commit'>, { queue, at }: QueueCommandContext): Outcome {
     const committed = this.#ackAndAdd(
       acks.map((ack) => [queue, ...ack]),
       newJobs,

@@ -8,9 +8,10 @@
  * time of day, so an interval schedule that has one is due by the wall clock until its first run.
  */
 
+import { SCHEDULE } from '../../../../protocol/schema/services/queue-fields.js';
 import { flag, text, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import type { InternalEntry, PlannedCronRun, PlannedRun } from '../../../engine/log-entries.js';
 import { RULES_V4 } from '../../../engine/rules.js';
@@ -147,8 +148,9 @@ export class Schedules {
   }
 
   /** Creates or updates a schedule. It keeps its previous job, and its next run if its times are unchanged. */
-  set(queue: string, argument: ArgumentOf<'schedule.set'>, at: Position): Outcome | undefined {
-    const [[name, body, priority, cron, timezone, every_ms, skipsMissed], skipsOverlap, startAt, endAt] = argument;
+  set(queue: string, argument: FieldsOf<'schedule.set'>, at: Position): Outcome | undefined {
+    const { schedule, skips_overlap: skipsOverlap, start_at: startAt, end_at: endAt } = argument;
+    const { name, body, priority, cron, timezone, every_ms, skips_missed: skipsMissed } = SCHEDULE.toFields(schedule);
     if ((cron === '') === (every_ms === 0))
       return rejection('INVALID', 'a schedule needs either a cron expression or an interval, but not both');
     if (endAt > 0 && endAt < startAt) return rejection('INVALID', "a schedule's end must not be before its start");

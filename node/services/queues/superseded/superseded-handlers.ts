@@ -1,6 +1,7 @@
 /** Handles the operations that newer ones have replaced. Their results are released, and must not change. */
+import { SCHEDULE } from '../../../../protocol/schema/services/queue-fields.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf, ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queue-model.js';
 import { fromPositional, toPositional } from '../../../../protocol/schema/services/queue-settings.js';
 import type { SUPERSEDED_OPERATIONS } from '../../../../protocol/schema/services/queue-superseded.js';
@@ -38,7 +39,7 @@ interface QueueService {
   readonly lifecycle: MessageLifecycle;
   readonly commands: QueueCommands;
   readonly schedules: Schedules;
-  setSchedule(queue: string, argument: ArgumentOf<'schedule.set'>, at: Position): Outcome;
+  setSchedule(queue: string, argument: FieldsOf<'schedule.set'>, at: Position): Outcome;
   wrapHandler<A>(
     handle: (argument: A, context: QueueCommandContext) => Outcome,
     order?: ServingOrder,
@@ -85,7 +86,11 @@ export function createSupersededHandlers(service: QueueService): SupersededHandl
       return result(encode(event !== undefined && isLegacyEvent(event) ? lastEvent : null));
     }),
     'queue.schedule': (argument, command, at) =>
-      service.setSchedule(command.name || DEFAULT_QUEUE, [argument, false, 0, 0], at),
+      service.setSchedule(
+        command.name || DEFAULT_QUEUE,
+        { schedule: SCHEDULE.toTuple(argument), skips_overlap: false, start_at: 0, end_at: 0 },
+        at,
+      ),
     'queue.schedules': withQueueName((argument, queue, now) =>
       result(encode(listSchedules(service.schedules, queue, argument, false, now))),
     ),

@@ -1,4 +1,6 @@
 /** Tests that the hand-written encoders and decoders of queue operations match the generic codec. */
+import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
+import { decoderOf } from '../../../../../protocol/schema/primitives/params.js';
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { readArgument } from '../../../../../node/engine/fast-codec.js';
@@ -34,13 +36,17 @@ const anyQueueArgument = fc.oneof(
   ),
 );
 
+function expectSameArgument(name: OperationName, fast: unknown, bytes: Buffer): void {
+  expect(fast && decoderOf(OPERATIONS[name].argument)(fast)).to.deep.equal(readArgument(name, bytes));
+}
+
 describe('hand-written decoders of queue arguments', () => {
   it('accepts and rejects the same input as the generic codec', () => {
     fc.assert(
       fc.property(arbitraryBody(anyQueueArgument), (bytes) => {
-        expect(decodeProduce(bytes)).to.deep.equal(readArgument('queue.produce', bytes));
-        expect(decodeConsume(bytes)).to.deep.equal(readArgument('queue.consume', bytes));
-        expect(decodeAck(bytes)).to.deep.equal(readArgument('queue.ack', bytes));
+        expectSameArgument('queue.produce', decodeProduce(bytes), bytes);
+        expectSameArgument('queue.consume', decodeConsume(bytes), bytes);
+        expectSameArgument('queue.ack', decodeAck(bytes), bytes);
       }),
       { numRuns: 1000 },
     );
@@ -51,7 +57,7 @@ describe('hand-written decoders of queue arguments', () => {
     fc.assert(
       fc.property(anyBuffer, fc.array(anyOption, { maxLength: 2 }), (body, options) => {
         const bytes = encode([[[body, options]]]);
-        expect(decodeAdd(bytes)).to.deep.equal(readArgument('queue.add', bytes));
+        expectSameArgument('queue.add', decodeAdd(bytes), bytes);
         // A socket's read buffer is reused.
         bytes.fill(0);
       }),
