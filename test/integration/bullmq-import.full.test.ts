@@ -241,6 +241,12 @@ describe('concord import bullmq', function () {
     expect(text).to.contain('redis-<id>: 1\n').and.contain('a:2: nodes before 0.6.0').and.contain('agree');
   });
 
+  it('neither pauses a queue nor reserves an id if --prepare is a dry run', async () => {
+    const report = await run({ ...ONE_JOB, 'a:id': '1', 'a:meta': {} }, { prepare: true, dryRun: true });
+    expect(report).to.include({ dry_run: true, prepared: false });
+    expect([await open().isPaused(), (await open().add('new', {})).id]).to.deep.equal([false, '1']);
+  });
+
   it('keeps the ids of the jobs that both sides add after --prepare, and only a pause from before it', async () => {
     const keys = { ...ONE_JOB, 'a:id': '1', 'a:meta': {}, 'b:meta': { paused: '1' } };
     for (const _ of ['first', 'repeated'])

@@ -44,6 +44,7 @@ describe('a BullMQ application whose cluster is restored', function () {
   let borrowing: Awaited<ReturnType<typeof startWaiting>>;
   let events: ReturnType<ScenarioApp['queueEvents']>;
   let warnings: string[];
+  let workerId: string;
   let outcomes: Record<'kept' | 'lost' | 'added', Promise<unknown>>;
   /** Each ends one run of a job, with that result. */
   const runs: ((result: string) => void)[] = [];
@@ -64,7 +65,10 @@ describe('a BullMQ application whose cluster is restored', function () {
     expect(await new ChildProgram(CLI_PROGRAM, ...flags, 'backup', backup).ended).to.equal(0);
     const lost = await app.add('lost', { delay: HOUR_MS });
     const hold = () => new Promise((resolve) => runs.push(resolve));
-    app.worker(({ name }) => (name === 'kept' ? hold() : Promise.resolve(name)), { lockDuration: HOUR_MS });
+    const first = app.worker(({ name }) => (name === 'kept' ? hold() : Promise.resolve(name)), {
+      lockDuration: HOUR_MS,
+    });
+    workerId = first.id;
     await until('the job runs', () => runs.length === 1);
     other.worker(hold, { lockDuration: HOUR_MS, runRetryDelay: 100 });
     const waits = { kept: kept.waitUntilFinished(events), lost: errorOf(lost.waitUntilFinished(events)) };
@@ -102,6 +106,11 @@ describe('a BullMQ application whose cluster is restored', function () {
     await until('the old run has ended', async () => isRefused() || (await app.queue.getJobState('kept')) !== 'active');
     runs[1]?.('new');
     expect(await outcomes.kept).to.equal('new');
+  });
+
+  it("publishes its workers' ids again, which makes their tokens valid in other processes", async () => {
+    const cache = (await cluster.client()).cache();
+    await until('the id is published', async () => (await cache.get(`{bull}${app.name}:worker:${workerId}`)) === true);
   });
 
   it('lists its workers again, and runs new jobs', async () => {
