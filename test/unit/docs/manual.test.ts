@@ -1,8 +1,10 @@
-/** Tests that the manual's pages are reachable from the README, and that their links and npm scripts exist. */
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+/** Tests the links, npm scripts, limits and defaults in all pages of the manual. UPDATE=1 rewrites the numbers. */
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
+import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { projectRoot } from '../../mutations/project-files.js';
+import { withDeclaredValues } from '../../support/docs/declared-values.js';
 
 const PROJECT_ROOT = projectRoot();
 const readProjectFile = (path: string) => readFileSync(join(PROJECT_ROOT, path), 'utf8');
@@ -55,7 +57,25 @@ describe('manual', () => {
       const mentioned = [...readProjectFile(page).matchAll(/npm run (?:-s )?([\w:]+)/g)].map(([, script]) => script);
       expect(Object.keys(scripts)).to.include.members(mentioned);
     });
+
+    it(`prints the declared limits and defaults in ${page}`, () => {
+      const updated = withDeclaredValues(readProjectFile(page));
+      if (process.env['UPDATE'] === '1') writeFileSync(join(PROJECT_ROOT, page), updated);
+      expect(readProjectFile(page), 'a number is outdated; run `npm run golden`').to.equal(updated);
+    });
   }
+
+  it('uses the newest entry and row versions in the recipe for a job option', () => {
+    const versions = readProjectFile('node/docs/design/queues.md').match(/(?<=\{ since: )\d+/g);
+    expect(versions?.map(Number)).to.deep.equal([NEWEST_ENTRY_VERSION, NEWEST_ENTRY_VERSION + 1]);
+  });
+
+  it('quotes only ratios of the benchmarks in the README', () => {
+    const rows = [...readProjectFile('README.md').matchAll(/\| ([\d.]+) \| ([\d.]+) \| ([\d.]+) \|$/gm)];
+    expect(rows).to.not.be.empty;
+    for (const [, replicated, single, native] of rows)
+      expect(readProjectFile('test/bench/README.md')).to.include(`| ${native} | ${single} | ${replicated} |`);
+  });
 
   it('makes every page reachable from the README', () => {
     const reached = new Set(['README.md']);

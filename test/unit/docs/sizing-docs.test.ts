@@ -46,19 +46,4 @@ describe('sizing figures in the manual', () => {
       expect(page).to.include(`${size(limit)} ${row(size(memory_budget), size(cache_bytes))}`);
     }
   });
-
-  it("give the default cluster's limits in the library's guides", () => {
-    const limits = limitsWith(SHARDS_DEFAULT);
-    const phrases = {
-      flows: `${count(limits.flow_children_max)} children`,
-      'job-events': `${count(limits.job_events_max)} events and ${size(limits.job_events_bytes_max)}`,
-      queues: row(count(shardCapacityOf(limits).messages)),
-      'rate-limits': `${count(limits.throttled_partitions_max)} partitions and ${count(limits.throttled_groups_max)}`,
-      retries: `${count(limits.reasons_max)} dead letters, and ${count(limits.stacks_max)} stack traces`,
-      schedules: `${count(limits.schedules_max)} schedules`,
-      steps: `${size(limits.job_data_bytes_max)} of per-job data`,
-    };
-    for (const [name, phrase] of Object.entries(phrases))
-      expect(readPage(`protocol/client/docs/${name}.md`), name).to.include(phrase);
-  });
 });
