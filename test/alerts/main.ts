@@ -2,7 +2,7 @@
  * Tests the Prometheus alert rules. Injects each fault of configs/drills and checks that the expected alerts fire, and
  * no others. Also checks that the dashboard's queries return data.
  *
- * Needs `prometheus` in PATH and takes half an hour: `npm run alerts`, or `npm run alerts -- disk-full` for one fault.
+ * `npm run test:release -- alerts -- disk-full` injects only one fault.
  */
 import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,6 +16,7 @@ import { until } from '../support/until.js';
 import { BasicLoad } from '../upgrade/basic-load.js';
 import { checkDashboardQueries } from './dashboard.js';
 import { type ActiveAlerts, Prometheus } from './prometheus.js';
+import { print } from '../support/report.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3', 'n4'];
 /** How long each fault lasts: enough for an alert with a one-minute delay, plus two scrapes and a rule evaluation. */
@@ -24,8 +25,6 @@ const FAULT_DURATION_MS = 120_000;
 const IGNORED_ALERTS = ['ConcordDiskSlow', 'ConcordDiskLow', 'ConcordBackupMissing'];
 const ALERTS_CLEAR_TIMEOUT_MS = 180_000;
 const READY_TIMEOUT_MS = 120_000;
-
-const print = (text: string) => void process.stdout.write(`${text}\n`);
 
 // Call `process.exit`, so that the exit handlers stop the child processes.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1));

@@ -1,6 +1,36 @@
 /** The parts that all comparisons with other systems share. */
 import { constants } from 'node:os';
 import { createDeferred, onSignals } from '../../tui/platform/control-flow.js';
+import { Command, CommanderError, InvalidArgumentError } from 'commander';
+import { parsePositiveInteger } from '../support/command-line.js';
+
+/** With a shorter run, a worker could receive its whole backlog at once. */
+const SECONDS_MIN = 0.05;
+
+/** Returns a command with the options `--runs` and `--seconds`. Parsing throws a CommanderError instead of exiting. */
+export function createComparisonCommand(script: string, seconds: { default: number; max: number }): Command {
+  const range = `from ${SECONDS_MIN} to ${seconds.max}`;
+  const parseSeconds = (text: string) => {
+    if (Number(text) >= SECONDS_MIN && Number(text) <= seconds.max) return Number(text);
+    throw new InvalidArgumentError(`Expected a number ${range}.`);
+  };
+  return new Command(`npm run ${script} --`)
+    .option('--runs <count>', 'measure each load this many times on each system', parsePositiveInteger, 5)
+    .option('--seconds <number>', `set the duration of one measurement, ${range}`, parseSeconds, seconds.default)
+    .configureOutput({ outputError() {} })
+    .exitOverride();
+}
+
+/** Exits with the code from `compare`. Exits explicitly, because clients keep reconnecting after an interrupted load. */
+export async function runAndExit(compare: () => Promise<number>): Promise<never> {
+  try {
+    process.exit(await compare());
+  } catch (error) {
+    const isHelp = error instanceof CommanderError && error.exitCode === 0;
+    if (!isHelp) console.error((error as Error).message);
+    process.exit(isHelp ? 0 : 1);
+  }
+}
 
 /**
  * Measures every system once per run, and returns each system's results. Each run starts with the next system,
@@ -36,9 +66,4 @@ export function reportOutcome(conditions: string, outcome: readonly string[] | N
   if (typeof outcome === 'string') return 128 + constants.signals[outcome];
   console.log([conditions, ...outcome].join('\n\n'));
   return 0;
-}
-
-export function formatMarkdownTable(header: readonly string[], rows: readonly (readonly string[])[]): string {
-  const formatRow = (cells: readonly string[]) => `| ${cells.join(' | ')} |`;
-  return [formatRow(header), `|${'---|'.repeat(header.length)}`, ...rows.map(formatRow)].join('\n');
 }

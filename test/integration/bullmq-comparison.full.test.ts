@@ -14,12 +14,12 @@ import { canRun } from '../support/conditional-tests.js';
 import { until } from '../support/until.js';
 
 const PROGRAM = fileURLToPath(new URL('../bench/bullmq/main.js', import.meta.url));
-const WARM_UP_TIMEOUT_MS = 120_000;
-const QUICK = ['--seconds', '0.05', '--warm-up', '1'];
+const START_TIMEOUT_MS = 120_000;
+const QUICK = ['--seconds', '0.05', '--warm-up', '0'];
 
 describe('comparison with BullMQ', () => {
   function runWithoutInstalledServers(systems: string) {
-    const args = [PROGRAM, '--systems', systems, '--only', 'add, one', '--runs', '1', ...QUICK];
+    const args = [PROGRAM, '--systems', systems, '--only', 'add, one', '--runs', '1', ...QUICK, '--warm-up', '1'];
     return spawnSync(process.execPath, args, { env: { PATH: '/nowhere' }, encoding: 'utf8' });
   }
 
@@ -97,16 +97,15 @@ describe('comparison with BullMQ', () => {
           'concord-single,bullmq-postgres,bullmq-redis-replicated',
           '--only',
           'concurrency 10',
-          '--seconds',
-          '0.05',
           '--runs',
           '50',
+          ...QUICK,
         );
         await until(
           'a load is running',
           () => output.stderr.includes('Measuring'),
           () => output.stderr,
-          WARM_UP_TIMEOUT_MS,
+          START_TIMEOUT_MS,
         );
         const commands = listServerCommands().join('\n');
         process.kill(receiver === 'process' ? pid : -pid, 'SIGINT');

@@ -14,6 +14,9 @@ describe('the runbooks', function () {
     itIf(hasMachines, `work as printed in ${page}.md, and keep the data`, async () => {
       let output = '';
       const hasPassed = await runIsolated(page, (text) => (output += text));
-      if (!hasPassed) expect.fail(`\`npm run machines -- ${page}\` failed:\n${output.slice(-OUTPUT_TAIL_CHARACTERS)}`);
+      if (!hasPassed)
+        expect.fail(
+          `\`npm run test:release -- machines -- ${page}\` failed:\n${output.slice(-OUTPUT_TAIL_CHARACTERS)}`,
+        );
     });
 });

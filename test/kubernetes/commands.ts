@@ -4,8 +4,8 @@ import { mkdirSync, openSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { print } from '../machines/site.js';
 import { projectRoot } from '../mutations/project-files.js';
+import { print } from '../support/report.js';
 
 /** Time limit of one command or wait. A rollout on a busy machine takes minutes. */
 const STEP_TIMEOUT_MS = 420_000;

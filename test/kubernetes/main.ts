@@ -1,6 +1,6 @@
 /**
- * Tests the Helm chart and the plain manifest under a real Kubernetes control plane. Needs root on Linux:
- * `npm run test:kubernetes [-- [--release DIRECTORY] scenario...]`. `--release` names a built checkout of 0.3.0.
+ * Tests the Helm chart and the plain manifest under a real Kubernetes control plane. The arguments of the suite
+ * `kubernetes` are `[--release DIRECTORY] [scenario...]`. `--release` names a built checkout of 0.3.0.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -9,7 +9,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { buildRelease } from '../support/released/build-release.js';
-import { requirePrograms } from './programs.js';
 
 const SCENARIO_NAMES = ['values', 'upgrade', 'chart'];
 const RELEASED_COMMIT = '9ab543ee';
@@ -18,11 +17,6 @@ const { values, positionals } = parseArgs({ options: { release: { type: 'string'
 const names = positionals.length > 0 ? positionals : SCENARIO_NAMES;
 const unknown = names.find((name) => !SCENARIO_NAMES.includes(name));
 if (unknown !== undefined) throw new Error(`unknown scenario ${unknown}: use ${SCENARIO_NAMES.join(', ')}`);
-requirePrograms();
-if (process.platform !== 'linux' || process.getuid?.() !== 0) {
-  process.stderr.write('this test creates network namespaces: run it as root on Linux\n');
-  process.exit(2);
-}
 
 const directory = mkdtempSync(join(tmpdir(), 'concord-kubernetes-'));
 const release = names.includes('upgrade') ? buildRelease(values.release ?? RELEASED_COMMIT, directory) : '';

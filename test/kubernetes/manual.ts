@@ -1,9 +1,9 @@
 /** Runs the procedures of node/docs/containers.md, so that the scenarios test the commands that operators type. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { print } from '../machines/site.js';
 import { projectRoot } from '../mutations/project-files.js';
 import type { TestKubernetes } from './test-kubernetes.js';
+import { print } from '../support/report.js';
 
 /** Returns the lines of the first code block after a heading. */
 function commandsUnder(heading: string): string[] {

@@ -16,11 +16,10 @@ const PACKAGE_BY_PROGRAM = {
 
 type Program = keyof typeof PACKAGE_BY_PROGRAM;
 
-/** Exits with code 2 if a program is not on `PATH`, and names each missing program and its package. */
-export function requirePrograms(programs = Object.keys(PACKAGE_BY_PROGRAM) as readonly Program[]): void {
+/** Names each program that is not on `PATH`, with its package. */
+export function findMissingPrograms(programs = Object.keys(PACKAGE_BY_PROGRAM) as readonly Program[]): string[] {
   const directories = (process.env['PATH'] ?? '').split(delimiter);
-  const missing = programs.filter((program) => !directories.some((directory) => existsSync(join(directory, program))));
-  for (const program of missing)
-    process.stderr.write(`${program} is not on PATH: install the package ${PACKAGE_BY_PROGRAM[program]}\n`);
-  if (missing.length > 0) process.exit(2);
+  return programs
+    .filter((program) => !directories.some((directory) => existsSync(join(directory, program))))
+    .map((program) => `${program} from the package ${PACKAGE_BY_PROGRAM[program]}`);
 }

@@ -4,13 +4,14 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CheckingClient } from '../machines/checking-client.js';
 import { connectToSwitch, type SimulatedMachine } from '../machines/machine.js';
-import { SimulatedSite, verify } from '../machines/site.js';
+import { SimulatedSite } from '../machines/site.js';
 import { TestCertificateAuthority } from '../support/certificate-authority.js';
 import { ClusterDns } from './cluster-dns.js';
 import { eventually, shell } from './commands.js';
 import { ControlPlane } from './control-plane.js';
 import { Kubelet } from './kubelet.js';
 import type { PodWorker } from './pod-worker.js';
+import { verify } from '../support/report.js';
 
 const SYNC_INTERVAL_MS = 500;
 const VOLUME_COUNT = 16;

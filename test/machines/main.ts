@@ -1,15 +1,10 @@
 /**
  * Runs the manual's runbooks, routine operations and disaster scenarios on machines that are simulated with namespaces:
- * `npm run machines [-- scenario...]`.
+ * `npm run test:release -- machines [-- scenario...]`.
  */
-import { canSimulateMachines, MACHINE_REQUIREMENTS, runIsolated } from './isolation.js';
+import { runIsolated } from './isolation.js';
 import { SCENARIOS } from './scenarios.js';
-import { print } from './site.js';
-
-if (!canSimulateMachines()) {
-  process.stderr.write(`cannot simulate machines: this needs ${MACHINE_REQUIREMENTS}\n`);
-  process.exit(2);
-}
+import { print } from '../support/report.js';
 
 const report: string[] = [];
 for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys(SCENARIOS)) {

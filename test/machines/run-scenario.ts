@@ -1,6 +1,6 @@
 /** Runs one scenario inside the namespaces that `runIsolated` has created. Its machines end with this process. */
 import { SCENARIOS } from './scenarios.js';
-import { print } from './site.js';
+import { print } from '../support/report.js';
 
 const [name = ''] = process.argv.slice(2);
 // Standard input closes if the parent dies.

@@ -4,17 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createSwitch, DIST_DIRECTORY, NETWORK_PREFIX, SimulatedMachine } from './machine.js';
+import { print } from '../support/report.js';
 
 export const NODE_SCRIPT = join(DIST_DIRECTORY, 'node/main.js');
 export const CLI_SCRIPT = join(DIST_DIRECTORY, 'tui/main.js');
 const OUTPUT_TIMEOUT_MS = 120_000;
-
-export const print = (text: string) => void process.stdout.write(`${text}\n`);
-
-export function verify(condition: boolean, description: string): void {
-  if (!condition) throw new Error(`check failed: ${description}`);
-  print(`✓ ${description}`);
-}
 
 /** Extracts the invitation from the output of `setup` or `invite`. */
 export function parseInvitation(text: string): string {

@@ -2,11 +2,11 @@
 """Plays the protocol of the cache (node/docs/design/cache.md) through all states that a small system can come to: one key, its row in a shard, a few caches with
 sessions and backups, and clients that write.
 
-npm run test:models                      all runs, then the protocol with each of the mistakes below, which have to be found: half a minute of processor time
-npm run test:models -- --list            the names of runs and mistakes
-                    -- --run NAME        one run
-                    -- --mistake NAME    the way to what a mistake breaks, step by step
-                    -- --long            larger runs, two minutes
+npm run test:release -- models   all runs, then the protocol with each of the mistakes below, which have to be found
+    -- --list                    the names of runs and mistakes
+    -- --run NAME                one run
+    -- --mistake NAME            the way to what a mistake breaks, step by step
+    -- --long                    larger runs, two minutes
 
 The shard is atomic: all that changes it are entries of its log. What others send may be late, and much of it in another order:
 - commands of a session come in order and once, for they have a lane; late, or never if the session ends first;

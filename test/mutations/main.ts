@@ -4,13 +4,14 @@
  */
 import { createHash } from 'node:crypto';
 import { availableParallelism } from 'node:os';
-import { Command, InvalidArgumentError } from 'commander';
+import { Command } from 'commander';
 import { MUTATIONS } from './all-mutations.js';
 import { applyEdits, type Detector, describeDetector, isSeed, type Mutation } from './mutation.js';
 import { projectRoot } from './project-files.js';
 import { formatHeader, formatResultRow, formatSummary, type MutationResult } from './report.js';
 import { runDetector, type Verdict } from './runner.js';
 import { findCatchingSeed, listCandidateSeeds, saveSeed } from './search.js';
+import { parsePositiveInteger } from '../support/command-line.js';
 
 interface MutationOptions {
   readonly only?: readonly string[];
@@ -42,12 +43,6 @@ function parseOptions(argv: readonly string[]): MutationOptions {
   if (isGiven('seedsMax') && !options.search) program.error('error: --seeds-max needs --search');
   if (isGiven('sampleSeed') && !isGiven('sample')) program.error('error: --sample-seed needs --sample');
   return options;
-}
-
-function parsePositiveInteger(text: string): number {
-  const value = Number(text);
-  if (Number.isSafeInteger(value) && value > 0) return value;
-  throw new InvalidArgumentError('expected an integer of 1 or more');
 }
 
 function selectByName(only: readonly string[] | undefined): readonly Mutation[] {

@@ -1,6 +1,6 @@
 /** Compares BullMQ on Concord with BullMQ on Redis: `npm run oracle -- --seeds 1000`. */
 import { Command } from 'commander';
-import { parsePositiveInteger } from '../soak/arguments.js';
+import { parsePositiveInteger } from '../support/command-line.js';
 import { hasRedis, startConcord, startRedis } from '../support/client/bullmq/servers.js';
 import { compareLoads } from './loads/run.js';
 import { recordAnswers } from './recording.js';

@@ -1,7 +1,4 @@
-/**
- * `npm run test:python`: runs client.py, which was written from the protocol specification alone, against three real
- * nodes. It is not part of `npm test`, which needs only Node.js.
- */
+/** Runs client.py, which was written from the protocol specification alone, against three real nodes. */
 import { type SpawnSyncReturns, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { projectRoot } from '../mutations/project-files.js';
@@ -15,12 +12,6 @@ type ClientRun = SpawnSyncReturns<string>;
 interface ClientReport {
   readonly ok: boolean;
   readonly redirects: number;
-}
-
-const python = spawnSync('python3', ['--version'], { encoding: 'utf8' });
-if (python.status !== 0) {
-  process.stderr.write('test:python needs python3, which was not found: nothing was tested\n');
-  process.exit(1);
 }
 
 const cluster = await TestCluster.make();

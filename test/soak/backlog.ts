@@ -7,26 +7,16 @@ import { TestCluster } from '../support/processes/cluster.js';
 import { evaluatePeakMemory, evaluateThroughput } from './large-queue.js';
 import { formatCount, formatSeconds, MIB } from './measurements.js';
 import { PeakUsage } from './peak-usage.js';
-import type { CriterionResult } from './soak-report.js';
+import { type ConfigOf, type CriterionResult, integer, mebibytes } from './scenario.js';
 
-export interface BacklogConfig {
-  readonly messages: number;
-  /** The size of one message, in bytes. */
-  readonly bytes: number;
-  readonly memory_budget: number;
-  /** The number of messages per throughput measurement. */
-  readonly count: number;
-  readonly rounds: number;
-}
-
-/** The default settings, for a full-size run. */
-export const BACKLOG_DEFAULTS: BacklogConfig = {
-  messages: 1_000_000,
-  bytes: 256,
-  memory_budget: 256 * MIB,
-  count: 20_000,
-  rounds: 5,
+export const BACKLOG_OPTIONS = {
+  messages: integer(1_000_000, 'number of messages in the backlog'),
+  bytes: integer(256, 'size of a message'),
+  memory_budget: mebibytes(256, 'memory budget of each node'),
+  count: integer(20_000, 'number of messages per throughput measurement'),
+  rounds: integer(5, 'number of throughput measurements'),
 };
+type BacklogConfig = ConfigOf<typeof BACKLOG_OPTIONS>;
 
 const QUEUE_NAME = 'jobs';
 /**

@@ -15,14 +15,12 @@ import { TestCluster } from '../support/processes/cluster.js';
 import { ChildProgram } from '../support/processes/program.js';
 import { RealNode } from '../support/processes/real-node.js';
 import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './measurements.js';
-import type { CriterionResult } from './soak-report.js';
+import { type ConfigOf, type CriterionResult, mebibytes } from './scenario.js';
 
-export interface BackupSoakConfig {
-  /** The total size of the files to store before the backup, in bytes. The same amount is stored as messages. */
-  readonly bytes: number;
-}
-
-export const BACKUP_DEFAULTS: BackupSoakConfig = { bytes: 512 * MIB };
+export const BACKUP_OPTIONS = {
+  bytes: mebibytes(512, 'total size of the files, and also of the messages'),
+};
+type BackupSoakConfig = ConfigOf<typeof BACKUP_OPTIONS>;
 
 const CLI_PATH = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const SHARD_COUNT = 4;

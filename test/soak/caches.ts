@@ -13,15 +13,13 @@ import { type RegisterInput, type RegisterOutput, registerModel } from '../simul
 import { TestCluster } from '../support/processes/cluster.js';
 import { formatCount, formatSeconds } from './measurements.js';
 import { SoakRandom } from './soak-random.js';
-import type { CriterionResult } from './soak-report.js';
+import { type ConfigOf, type CriterionResult, integer } from './scenario.js';
 
-export interface CacheSoakConfig {
-  /** The number of faults of each kind. */
-  readonly rounds: number;
-  readonly seed: number;
-}
-
-export const CACHE_SOAK_DEFAULTS: CacheSoakConfig = { rounds: 10, seed: 1 };
+export const CACHE_SOAK_OPTIONS = {
+  rounds: integer(10, 'number of faults of each of the eight kinds'),
+  seed: integer(1, 'seed for the client operations'),
+};
+type CacheSoakConfig = ConfigOf<typeof CACHE_SOAK_OPTIONS>;
 
 const SHARD_COUNT = 8;
 const CLIENT_COUNT = 4;
@@ -38,6 +36,8 @@ const RECOVERY_TIMEOUT_MS = 30_000;
 const CALL_TIMEOUT_MS = 8000;
 /** Timeout of the calls that probe for recovery. It is short because a paused node does not respond. */
 const PROBE_TIMEOUT_MS = 1000;
+/** The longest that a key can be unavailable: its owner's session TTL, which restarts if a new leader is elected. */
+const OUTAGE_MS_MAX = 5000;
 
 const FAULT_TARGET_ROLES = ['owner', 'backup', 'sharer', 'leader'] as const;
 const FAULT_ACTIONS = ['kill', 'pause'] as const;
@@ -46,20 +46,11 @@ type CacheFault = {
   readonly action: (typeof FAULT_ACTIONS)[number];
 };
 
-export interface CacheSoakResult {
-  readonly calls: number;
-  readonly unknown: number;
-  /** The linearizability violations that were found. Empty if there are none. */
-  readonly violation: string;
-  /** The time from each fault to the next successful write of the affected key. */
-  readonly outages: readonly { readonly fault: string; readonly ms: number }[];
-}
-
 /** Runs the soak test and reports each fault. */
 export async function runCacheSoak(
   { rounds, seed }: CacheSoakConfig,
   report: (line: string) => void,
-): Promise<CacheSoakResult> {
+): Promise<CriterionResult[]> {
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', shards: SHARD_COUNT });
   await cluster.start();
   const random = new SoakRandom(seed);
@@ -108,7 +99,24 @@ export async function runCacheSoak(
       report(explanation);
     }
   }
-  return { calls, unknown, violation, outages };
+  const longest = outages.reduce((longestSoFar, outage) => (outage.ms > longestSoFar.ms ? outage : longestSoFar), {
+    fault: '',
+    ms: 0,
+  });
+  return [
+    {
+      criterion: `${outages.length} faults: no stale read, and no acknowledged write lost or applied twice`,
+      observed:
+        violation ||
+        `${formatCount(calls)} calls, ${formatCount(unknown)} with an unknown outcome, all keys linearizable`,
+      passed: violation === '',
+    },
+    {
+      criterion: `a failed node's key is writable again within ${formatSeconds(OUTAGE_MS_MAX)}`,
+      observed: `${formatSeconds(longest.ms)} at most (${longest.fault})`,
+      passed: longest.ms <= OUTAGE_MS_MAX,
+    },
+  ];
 }
 
 /** Runs and records the calls of all clients on the keys that are used during one fault. */
@@ -220,29 +228,4 @@ async function writeUntilAccepted(
   throw new Error(
     `${key} could not be written for ${formatSeconds(RECOVERY_TIMEOUT_MS)}: ${await describeKeyState(control, key)}`,
   );
-}
-
-/** The longest that a key can be unavailable: its owner's session TTL, which restarts if a new leader is elected. */
-const OUTAGE_MS_MAX = 5000;
-
-/** Evaluates a run against the pass criteria, with one result for each criterion. */
-export function evaluateCacheSoak({ calls, unknown, violation, outages }: CacheSoakResult): CriterionResult[] {
-  const longest = outages.reduce((longestSoFar, outage) => (outage.ms > longestSoFar.ms ? outage : longestSoFar), {
-    fault: '',
-    ms: 0,
-  });
-  return [
-    {
-      criterion: `${outages.length} faults: no stale read, and no acknowledged write lost or applied twice`,
-      observed:
-        violation ||
-        `${formatCount(calls)} calls, ${formatCount(unknown)} with an unknown outcome, all keys linearizable`,
-      passed: violation === '',
-    },
-    {
-      criterion: `a failed node's key is writable again within ${formatSeconds(OUTAGE_MS_MAX)}`,
-      observed: `${formatSeconds(longest.ms)} at most (${longest.fault})`,
-      passed: longest.ms <= OUTAGE_MS_MAX,
-    },
-  ];
 }

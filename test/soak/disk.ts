@@ -4,17 +4,16 @@ import { formatCount, formatMib, MIB } from './measurements.js';
 import { MessageBodies } from './message-bodies.js';
 import { MessageStream } from './message-stream.js';
 import { PeakUsage } from './peak-usage.js';
-import type { CriterionResult } from './soak-report.js';
+import { type ConfigOf, type CriterionResult, integer, mebibytes } from './scenario.js';
 
-export interface DiskSoakConfig {
-  readonly commands: number;
-  readonly log_budget: number;
-  readonly segment_bytes: number;
-  /** The number of messages that stay in the queue throughout the run. */
-  readonly messages: number;
-  /** The size of one message, in bytes. */
-  readonly bytes: number;
-}
+export const DISK_SOAK_OPTIONS = {
+  commands: integer(10_000_000, 'number of commands'),
+  log_budget: mebibytes(512, 'log budget of each node'),
+  segment_bytes: integer(16 * MIB, 'log segment size of each node'),
+  messages: integer(0, 'number of messages that stay in the queue', 0),
+  bytes: integer(16, 'size of a message'),
+};
+type DiskSoakConfig = ConfigOf<typeof DISK_SOAK_OPTIONS>;
 
 const ENQUEUE_DEQUEUE_PAIRS_IN_FLIGHT = 512;
 const DISK_TO_LOG_BUDGET_RATIO_MAX = 3;
@@ -49,12 +48,3 @@ export async function runDiskSoak(config: DiskSoakConfig, report: (line: string)
     },
   ];
 }
-
-/** The default settings, for a full-size run. */
-export const DISK_SOAK_DEFAULTS: DiskSoakConfig = {
-  commands: 10_000_000,
-  log_budget: 512 * MIB,
-  segment_bytes: 16 * MIB,
-  messages: 0,
-  bytes: 16,
-};

@@ -15,25 +15,16 @@ import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './m
 import { MessageBodies } from './message-bodies.js';
 import { MessageStream } from './message-stream.js';
 import { PeakUsage } from './peak-usage.js';
-import type { CriterionResult } from './soak-report.js';
 import { type PhaseLatencies, SteadyLoad } from './steady-load.js';
+import { type ConfigOf, type CriterionResult, integer, mebibytes } from './scenario.js';
 
-export interface FilesJoinConfig {
-  /** The total size of the files that are stored before the node joins, in bytes. */
-  readonly bytes: number;
-  /** Puts and gets of small files per second. */
-  readonly files_per_s: number;
-  readonly commands_per_s: number;
-  /** How long latency is measured before the node joins. */
-  readonly seconds: number;
-}
-
-export const FILES_JOIN_DEFAULTS: FilesJoinConfig = {
-  bytes: 2048 * MIB,
-  files_per_s: 40,
-  commands_per_s: 400,
-  seconds: 10,
+export const FILES_JOIN_OPTIONS = {
+  bytes: mebibytes(2048, 'total size of the files that are stored before the node joins'),
+  files_per_s: integer(40, 'puts and gets of small files per second'),
+  commands_per_s: integer(400, 'enqueues and dequeues per second'),
+  seconds: integer(10, 'duration of the latency measurement before the join'),
 };
+type FilesJoinConfig = ConfigOf<typeof FILES_JOIN_OPTIONS>;
 
 /**
  * The sizes of the stored files, in bytes. Each size accounts for a quarter of the total, and is capped at that
@@ -52,26 +43,11 @@ const POLL_INTERVAL_MS = 200;
 const RECEIVED_TO_STORED_RATIO_MAX = 1.05;
 const MEMORY_BYTES_MAX = 200e6;
 
-interface FilesJoinResult {
-  readonly files: number;
-  /** The number of bytes that the new node received. */
-  readonly receivedBytes: number;
-  readonly storedBytes: number;
-  readonly joined_ms: number;
-  /** The error of the first failed command. Empty if none failed. */
-  readonly failure: string;
-  readonly before: readonly PhaseLatencies[];
-  readonly during: readonly PhaseLatencies[];
-  /** The number of files that have the correct hash when read from the new node. */
-  readonly intactFiles: number;
-  /** The number of chunks that the new node verified. `bad` counts those that were missing or corrupt. */
-  readonly checkedChunks: number;
-  readonly badChunks: number;
-  readonly peakMemory: number;
-}
-
 /** Runs the soak test and reports its progress. */
-export async function runFilesJoin(config: FilesJoinConfig, report: (line: string) => void): Promise<FilesJoinResult> {
+export async function runFilesJoin(
+  config: FilesJoinConfig,
+  report: (line: string) => void,
+): Promise<CriterionResult[]> {
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak' });
   using memory = PeakUsage.ofMemory(cluster);
   await cluster.start();
@@ -113,42 +89,13 @@ export async function runFilesJoin(config: FilesJoinConfig, report: (line: strin
   const failure = failures.find((message) => message !== '') ?? '';
   const files = hashes.size;
   const receivedBytes = fetched + pushed;
-  return {
-    files,
-    receivedBytes,
-    storedBytes,
-    joined_ms,
-    failure,
-    before,
-    during,
-    intactFiles,
-    checkedChunks,
-    badChunks,
-    peakMemory: memory.max,
-  };
-}
-
-/** Evaluates a run against the pass criteria, with one result for each criterion. */
-export function evaluateFilesJoin({ bytes }: FilesJoinConfig, run: FilesJoinResult): CriterionResult[] {
-  const {
-    files,
-    receivedBytes,
-    storedBytes,
-    joined_ms,
-    failure,
-    before,
-    during,
-    intactFiles,
-    checkedChunks,
-    badChunks,
-    peakMemory,
-  } = run;
+  const peakMemory = memory.max;
   const p99 = (latencies: readonly PhaseLatencies[]) =>
     latencies.map(({ histogram }) => histogram.quantile(0.99).toFixed(1)).join(' and ');
   const commands = during.reduce((sum, { histogram }) => sum + histogram.count, 0);
   return [
     {
-      criterion: `no command fails while a fourth node joins a cluster with ${formatMib(bytes)} of files under constant load`,
+      criterion: `no command fails while a fourth node joins a cluster with ${formatMib(config.bytes)} of files under constant load`,
       observed:
         failure ||
         `${formatCount(commands)} commands in ${formatSeconds(joined_ms)}; p99 for files and messages ${p99(before)} ms before, ${p99(during)} ms during the join`,

@@ -8,27 +8,22 @@ import { formatCount, formatMib, formatSeconds, MIB } from './measurements.js';
 import { MessageBodies } from './message-bodies.js';
 import { MessageStream } from './message-stream.js';
 import { PeakUsage } from './peak-usage.js';
-import type { CriterionResult } from './soak-report.js';
 import { type PhaseLatencies, SteadyLoad } from './steady-load.js';
+import { type ConfigOf, type CriterionResult, flag, integer, mebibytes } from './scenario.js';
 
-export interface CatchUpConfig {
-  /** The total size of the messages that stay in the queue throughout the run, in bytes. */
-  readonly live: number;
-  /** The total size of the messages that pass through the queue while the follower is down, in bytes. */
-  readonly log: number;
-  readonly memory_budget: number;
-  readonly log_budget: number;
-  readonly segment_bytes: number;
-  /** The minimum size of a message, in bytes. */
-  readonly bytes_min: number;
-  readonly bytes_max: number;
-  /** The rate of the steady load. */
-  readonly commands_per_s: number;
-  /** How long latency is measured before and after the outage. */
-  readonly seconds: number;
-  /** If true, the follower is stopped with SIGKILL instead of SIGTERM. */
-  readonly kill: boolean;
-}
+export const CATCH_UP_OPTIONS = {
+  live: mebibytes(256, 'size of the messages that stay in the queue'),
+  log: mebibytes(1024, 'size of the messages that pass through the queue while the follower is down'),
+  memory_budget: mebibytes(32, 'memory budget of each node'),
+  log_budget: mebibytes(512, 'log budget of each node'),
+  segment_bytes: integer(16 * MIB, 'log segment size of each node'),
+  bytes_min: integer(256, 'minimum size of a message'),
+  bytes_max: integer(4096, 'maximum size of a message'),
+  commands_per_s: integer(2000, 'commands per second of the steady load'),
+  seconds: integer(30, 'duration of the latency measurements before and after the outage'),
+  kill: flag('stop the follower with SIGKILL instead of SIGTERM'),
+};
+type CatchUpConfig = ConfigOf<typeof CATCH_UP_OPTIONS>;
 
 /** Commands in flight while the queue is filled or drained, and while the follower is down. */
 const COMMANDS_IN_FLIGHT = 256;
@@ -193,17 +188,3 @@ async function makeLeader(cluster: TestCluster, id: string): Promise<void> {
   if (leader !== id) await client.admin('transfer', { group: 's0', to: id }, { node: leader });
   await until(`${id} leads`, async () => (await cluster.leader('s0')) === id);
 }
-
-/** The default settings, for a full-size run. */
-export const CATCH_UP_DEFAULTS: CatchUpConfig = {
-  live: 256 * MIB,
-  log: 1024 * MIB,
-  memory_budget: 32 * MIB,
-  log_budget: 512 * MIB,
-  segment_bytes: 16 * MIB,
-  bytes_min: 256,
-  bytes_max: 4096,
-  commands_per_s: 2000,
-  seconds: 30,
-  kill: false,
-};

@@ -7,19 +7,16 @@ import type { Cluster } from '../../protocol/client/index.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { SmallDisk } from '../support/processes/small-disk.js';
-import { formatCount, formatMib, MIB } from './measurements.js';
-import type { CriterionResult } from './soak-report.js';
+import { formatCount, formatMib } from './measurements.js';
+import { type ConfigOf, type CriterionResult, integer, mebibytes } from './scenario.js';
 
-export interface FullDiskConfig {
-  readonly nodes: number;
-  /** The size of each node's disk, in bytes. */
-  readonly disk: number;
-  /** The size of each job's data, and of its result, in bytes. */
-  readonly bytes: number;
-  readonly result: number;
-}
-
-export const FULL_DISK_DEFAULTS: FullDiskConfig = { nodes: 3, disk: 64 * MIB, bytes: 2000, result: 4 };
+export const FULL_DISK_OPTIONS = {
+  nodes: integer(3, 'number of nodes'),
+  disk: mebibytes(64, 'size of the disk of each node'),
+  bytes: integer(2000, 'size of the data of a job'),
+  result: integer(4, 'size of the result of a job'),
+};
+type FullDiskConfig = ConfigOf<typeof FULL_DISK_OPTIONS>;
 
 const BULK_BYTES = 200_000;
 const BULK_JOBS_MAX = 500;

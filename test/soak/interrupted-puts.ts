@@ -9,23 +9,13 @@ import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { MIB } from './measurements.js';
-import type { CriterionResult } from './soak-report.js';
+import { type ConfigOf, type CriterionResult, integer } from './scenario.js';
 
-export interface InterruptedPutsConfig {
-  /** The number of kills. They are spread evenly over 1.2 times the duration of a put. */
-  readonly kills: number;
-  readonly bytes: number;
-}
-
-export const INTERRUPTED_PUTS_DEFAULTS: InterruptedPutsConfig = { kills: 40, bytes: 4 * MIB };
-
-export interface InterruptedPutsResult {
-  readonly kills: number;
-  /** The number of puts that the cluster acknowledged. */
-  readonly acknowledged: number;
-  readonly failedButApplied: number;
-  readonly violations: readonly string[];
-}
+export const INTERRUPTED_PUTS_OPTIONS = {
+  kills: integer(40, 'number of kills, spread evenly over 1.2 times the duration of a put'),
+  bytes: integer(4 * MIB, 'size of the file'),
+};
+type InterruptedPutsConfig = ConfigOf<typeof INTERRUPTED_PUTS_OPTIONS>;
 
 const FILE_PATH = 'x';
 /** The number of initial puts that measure how long a put takes. */
@@ -37,7 +27,7 @@ const CALL_TIMEOUT_MS = 20_000;
 export async function runInterruptedPuts(
   { kills, bytes }: InterruptedPutsConfig,
   report: (line: string) => void,
-): Promise<InterruptedPutsResult> {
+): Promise<CriterionResult[]> {
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak' });
   await cluster.start();
   await cluster.leader(COORDINATION_GROUP);
@@ -79,16 +69,6 @@ export async function runInterruptedPuts(
     else if (isNew) failedButApplied++;
     previousHash = currentHash;
   }
-  return { kills, acknowledged, failedButApplied, violations };
-}
-
-/** Evaluates a run against the pass criteria. */
-export function evaluateInterruptedPuts({
-  kills,
-  acknowledged,
-  failedButApplied,
-  violations,
-}: InterruptedPutsResult): CriterionResult[] {
   return [
     {
       criterion: `${kills} kills at every step of a put: all nodes have the old version, or all have the new version`,

@@ -17,21 +17,19 @@ import { formatCount, formatMib, formatSeconds, MIB, percentile } from './measur
 import { MessageBodies } from './message-bodies.js';
 import { MessageStream } from './message-stream.js';
 import { PeakUsage } from './peak-usage.js';
-import type { CriterionResult } from './soak-report.js';
 import { PAIRS_IN_FLIGHT_MAX, SteadyLoad } from './steady-load.js';
+import { type ConfigOf, type CriterionResult, integer, mebibytes } from './scenario.js';
 
-export interface LargeQueueConfig {
-  readonly messages: number;
-  /** The size of one message, in bytes. */
-  readonly bytes: number;
-  readonly memory_budget: number;
-  /** The number of commands per throughput measurement. */
-  readonly commands: number;
-  readonly rounds: number;
-  /** How long the event loop delay is measured, in seconds. */
-  readonly seconds: number;
-  readonly commands_per_s: number;
-}
+export const LARGE_QUEUE_OPTIONS = {
+  messages: integer(1_000_000, 'number of queued messages'),
+  bytes: integer(256, 'size of a message'),
+  memory_budget: mebibytes(256, 'memory budget of each node'),
+  commands: integer(50_000, 'number of commands per throughput measurement'),
+  rounds: integer(7, 'number of throughput measurements'),
+  seconds: integer(90, 'duration of the event loop measurement'),
+  commands_per_s: integer(8000, 'commands per second during the event loop measurement'),
+};
+type LargeQueueConfig = ConfigOf<typeof LARGE_QUEUE_OPTIONS>;
 
 const COMMANDS_IN_FLIGHT = 512;
 /** Pass criterion: the memory that a node can use in addition to its memory budget, in bytes. */
@@ -215,14 +213,3 @@ function evaluateLoopDelay(
     },
   ];
 }
-
-/** The default settings, for a full-size run. */
-export const LARGE_QUEUE_DEFAULTS: LargeQueueConfig = {
-  messages: 1_000_000,
-  bytes: 256,
-  memory_budget: 256 * MIB,
-  commands: 50_000,
-  rounds: 7,
-  seconds: 90,
-  commands_per_s: 8000,
-};

@@ -13,6 +13,14 @@ import { now, readJournal } from './journal.js';
 import { checkLockHistory, formatExcerpt, type LockViolation } from './lock-checker.js';
 import { type LockHistory, mergeJournals } from './lock-history.js';
 import { WorkerProcesses } from './worker-processes.js';
+import { SoakRandom } from './soak-random.js';
+import { type ConfigOf, type CriterionResult, integer } from './scenario.js';
+
+export const LOCK_SOAK_OPTIONS = {
+  runs: integer(5, 'number of runs'),
+  seconds: integer(120, 'duration of each run'),
+  seed: integer(1, 'seed of the first run; incremented for each further run'),
+};
 
 /** The TTL of the clients' sessions. */
 export const SESSION_TTL_MS = 2000;
@@ -41,6 +49,37 @@ export interface LockSoakResult {
   readonly violations: readonly LockViolation[];
   /** The path of a file with the history around each violation. Empty if there are no violations. */
   readonly evidencePath: string;
+}
+
+/** Returns one result for each run, and reports each violated guarantee. */
+export async function runRandomLockFaults(
+  { runs, seconds, seed: firstSeed }: ConfigOf<typeof LOCK_SOAK_OPTIONS>,
+  report: (line: string) => void,
+): Promise<CriterionResult[]> {
+  const results: CriterionResult[] = [];
+  for (let seed = firstSeed; seed < firstSeed + runs; seed++) {
+    const run = await runLockSoak(seed, (nemesis) =>
+      nemesis.injectRandomFaults(new SoakRandom(seed), SESSION_TTL_MS, AbortSignal.timeout(seconds * 1000)),
+    );
+    report(`seed ${seed}: ${describeRun(run)}`);
+    for (const { guarantee, description } of run.violations) report(`${guarantee}: ${description}`);
+    const passed = run.violations.length === 0;
+    const observed = passed ? `${run.operationCount} operations` : `see ${run.evidencePath}`;
+    results.push({ criterion: `seed ${seed}: the history violates no guarantee of locks`, observed, passed });
+  }
+  return results;
+}
+
+function describeRun({ acquires, faultCounts, fencedCounters, unfencedCounters, ...run }: LockSoakResult): string {
+  const outcomes = [...acquires].sort(([, a], [, b]) => b - a).map(([code, count]) => `${code || 'granted'} ${count}`);
+  return [
+    `acquires ${outcomes.join(' ')}`,
+    `${faultCounts.kills} kills ${faultCounts.pauses} pauses ${faultCounts.networkFaults} network faults`,
+    `longest gap ${(run.longestGrantGap_ms / 1000).toFixed(1)} s`,
+    `fenced updates ${fencedCounters.writes} (rejected ${fencedCounters.rejections}, lost ${fencedCounters.lostUpdates})`,
+    `unfenced ${unfencedCounters.writes} (lost ${unfencedCounters.lostUpdates})`,
+    `all locks free after ${run.allFree_ms.toFixed(0)} ms`,
+  ].join(' | ');
 }
 
 /** Runs the lock clients until `injectFaults` resolves, then checks their history and returns the result. */

@@ -1,51 +1,34 @@
-/**
- * `npm run soak:locks -- locks`, `stuck` or `scale`: tests locks on real processes for minutes. Exits with 1 on a
- * violation.
- */
-import { Command } from 'commander';
-import { parseDurationOption, parsePositiveInteger } from './arguments.js';
-import { formatLockSoakResult } from './lock-report.js';
-import { runLockScale } from './lock-scale.js';
-import { runLockSoak, SESSION_TTL_MS } from './locks.js';
-import { SoakRandom } from './soak-random.js';
-import { formatStuckHoldersResult, GRANT_DELAY_MS_MAX, runStuckHolders } from './stuck-holders.js';
+/** Runs one soak scenario on real processes, prints its pass criteria, and exits with 1 if a criterion is not met. */
+import { Command, Option } from 'commander';
+import { formatMarkdownTable, print } from '../support/report.js';
+import type { Scenario, SoakOption } from './scenario.js';
+import { SOAK_SCENARIOS } from './scenarios.js';
 
-const program = new Command('soak').description('Run long lock tests on a real cluster.');
+function createFlag(name: string, { default: value, help, argument }: SoakOption<unknown>): Option {
+  const flag = `--${name.replaceAll('_', '-')}`;
+  if (argument === undefined) return new Option(flag, help).default(value);
+  return new Option(`${flag} <${argument.name}>`, help).argParser(argument.parse).default(value, argument.defaultText);
+}
 
-program
-  .command('locks')
-  .description('use locks while nodes and clients are killed, paused and partitioned, and check the history')
-  .option('--runs <n>', 'number of runs', parsePositiveInteger, 5)
-  .option('--seconds <n>', 'duration of each run', parsePositiveInteger, 120)
-  .option('--seed <n>', 'seed of the first run; incremented for each further run', parsePositiveInteger, 1)
-  .action(async ({ runs, seconds, seed }: { runs: number; seconds: number; seed: number }) => {
-    for (let runSeed = seed; runSeed < seed + runs; runSeed++) {
-      const result = await runLockSoak(runSeed, (nemesis) =>
-        nemesis.injectRandomFaults(new SoakRandom(runSeed), SESSION_TTL_MS, AbortSignal.timeout(seconds * 1000)),
-      );
-      console.log(formatLockSoakResult(runSeed, result));
-      if (result.violations.length > 0) process.exitCode = 1;
-    }
-  });
+async function runAndReport(scenario: Scenario, config: Record<string, unknown>): Promise<void> {
+  const startedAt = performance.now();
+  const report = (line: string) =>
+    print(`${((performance.now() - startedAt) / 1000).toFixed(0).padStart(5)} s  ${line}`);
+  const results = await scenario.run(config, report);
+  const rows = results.map(({ criterion, observed, passed }) => [criterion, observed, passed ? 'yes' : '**NO**']);
+  if (rows.length > 0) print(`\n${formatMarkdownTable(['Criterion', 'Observed', 'Passed'], rows)}`);
+  if (results.some(({ passed }) => !passed)) process.exitCode = 1;
+}
 
-program
-  .command('stuck')
-  .description('check that waiters get the locks of holders that never release, once --hold expires')
-  .option('--holders <n>', 'number of holders', parsePositiveInteger, 1000)
-  .option('--hold <duration>', 'time limit of each hold', parseDurationOption, 2000)
-  .action(async ({ holders, hold }: { holders: number; hold: number }) => {
-    const result = await runStuckHolders(holders, hold);
-    console.log(formatStuckHoldersResult(result));
-    if (result.grantDelayLowerBounds_ms.some((ms) => ms > GRANT_DELAY_MS_MAX) || result.abortedHolders < holders)
-      process.exitCode = 1;
-  });
-
-program
-  .command('scale')
-  .description('measure latency, memory, failover and restart with many held locks and many waiters on one lock')
-  .option('--locks <n>', 'number of held locks', parsePositiveInteger, 100_000)
-  .option('--waiters <n>', 'number of waiters on one lock', parsePositiveInteger, 10_000)
-  .action(({ locks, waiters }: { locks: number; waiters: number }) => runLockScale(locks, waiters, console.log));
+const program = new Command('soak').description('Run a long test on real processes.');
+for (const [name, scenario] of Object.entries(SOAK_SCENARIOS)) {
+  const command = program.command(name).description(scenario.description);
+  const flags = Object.entries(scenario.options).map(([key, option]) => [key, createFlag(key, option)] as const);
+  for (const [, flag] of flags) command.addOption(flag);
+  command.action((values) =>
+    runAndReport(scenario, Object.fromEntries(flags.map(([key, flag]) => [key, values[flag.attributeName()]]))),
+  );
+}
 
 // Call `process.exit`, so that the exit handlers kill the child processes, including paused ones.
 process.once('SIGINT', () => process.exit(130));

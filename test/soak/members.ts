@@ -10,30 +10,20 @@ import { until } from '../support/until.js';
 import { formatCount, formatSeconds } from './measurements.js';
 import { MessageBodies } from './message-bodies.js';
 import { MessageStream } from './message-stream.js';
-import type { CriterionResult } from './soak-report.js';
 import { SteadyLoad } from './steady-load.js';
+import { type ConfigOf, type CriterionResult, integer } from './scenario.js';
 
-export interface MembershipSoakConfig {
-  /** Commands per second, summed over all queues. */
-  readonly commands_per_s: number;
-  readonly queues: number;
-  /** The delay between two membership changes, in seconds. */
-  readonly seconds: number;
-}
+export const MEMBERSHIP_SOAK_OPTIONS = {
+  commands_per_s: integer(2000, 'commands per second, over all queues'),
+  queues: integer(4, 'number of queues'),
+  seconds: integer(5, 'delay between two membership changes'),
+};
+type MembershipSoakConfig = ConfigOf<typeof MEMBERSHIP_SOAK_OPTIONS>;
 
 /** A membership change, and the time until every shard had reached its planned placement. */
 interface MembershipStep {
   readonly label: string;
   readonly settle_ms: number;
-}
-
-export interface MembershipSoakResult {
-  readonly steps: readonly MembershipStep[];
-  readonly commands: number;
-  /** The first failed command, or the first lost or duplicated message. Empty if there was none. */
-  readonly failure: string;
-  /** The maximum and mean number of shard replicas per node at the end. */
-  readonly replicasPerNode: { readonly max: number; readonly mean: number };
 }
 
 const MESSAGE_BYTES = { min: 64, max: 1024 } as const;
@@ -53,7 +43,7 @@ type ShardMapRow = readonly [
 export async function runMembershipSoak(
   config: MembershipSoakConfig,
   report: (line: string) => void,
-): Promise<MembershipSoakResult> {
+): Promise<CriterionResult[]> {
   await using cluster = await TestCluster.make({ election_ms: null, name: 'soak', shards: 32 });
   await cluster.start();
   const control = await cluster.client({ clientId: 'control' });
@@ -103,24 +93,12 @@ export async function runMembershipSoak(
     nonEmptyIndex < 0 ? '' : `${lengths[nonEmptyIndex]} unexpected messages remain in q${nonEmptyIndex}`;
   const rows = await readShardMap(control);
   const replicaCounts = finalMembers.map((id) => rows.filter(([, replicas]) => replicas.includes(id)).length);
-  return {
-    steps,
-    commands: streams.reduce((sum, { enqueueCount, dequeueCount }) => sum + enqueueCount + dequeueCount, 0),
-    failure: failures.find((message) => message !== '') ?? duplicateError,
-    replicasPerNode: {
-      max: Math.max(...replicaCounts),
-      mean: replicaCounts.reduce((sum, count) => sum + count, 0) / replicaCounts.length,
-    },
+  const commands = streams.reduce((sum, { enqueueCount, dequeueCount }) => sum + enqueueCount + dequeueCount, 0);
+  const failure = failures.find((message) => message !== '') ?? duplicateError;
+  const replicasPerNode = {
+    max: Math.max(...replicaCounts),
+    mean: replicaCounts.reduce((sum, count) => sum + count, 0) / replicaCounts.length,
   };
-}
-
-/** Evaluates a run against the pass criteria, with one result for each criterion. */
-export function evaluateMembershipSoak({
-  steps,
-  commands,
-  failure,
-  replicasPerNode,
-}: MembershipSoakResult): CriterionResult[] {
   return [
     {
       criterion:
@@ -152,6 +130,3 @@ async function isPlacementSettled(control: Cluster, members: readonly string[]):
 async function readShardMap(control: Cluster): Promise<readonly ShardMapRow[]> {
   return (await control.read('shard.map', [])).value as readonly ShardMapRow[];
 }
-
-/** The default settings, for a full-size run. */
-export const MEMBERSHIP_SOAK_DEFAULTS: MembershipSoakConfig = { commands_per_s: 2000, queues: 4, seconds: 5 };

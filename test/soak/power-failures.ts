@@ -15,15 +15,15 @@ import { CheckedQueueLoad } from './checked-queue-load.js';
 import { formatCount, MIB } from './measurements.js';
 import { MessageBodies } from './message-bodies.js';
 import { SoakRandom } from './soak-random.js';
-import type { CriterionResult } from './soak-report.js';
+import { type ConfigOf, type CriterionResult, integer } from './scenario.js';
 
-export interface PowerFailureConfig {
-  readonly cuts: number;
-  readonly seed: number;
-  /** The maximum interval between two power failures. */
-  readonly interval_ms_max: number;
-  readonly outage_ms_max: number;
-}
+export const POWER_FAILURE_OPTIONS = {
+  cuts: integer(50, 'number of power failures'),
+  seed: integer(1, 'seed for the timing of the failures'),
+  interval_ms_max: integer(1500, 'maximum interval between two power failures'),
+  outage_ms_max: integer(3000, 'maximum duration of a power failure'),
+};
+type PowerFailureConfig = ConfigOf<typeof POWER_FAILURE_OPTIONS>;
 
 export interface PowerFailureResult {
   readonly cuts: number;
@@ -205,11 +205,3 @@ async function drainUnderEachLeader(cluster: TestCluster, control: Cluster, load
   }
   await load.drain();
 }
-
-/** The default settings, for a full-size run. */
-export const POWER_FAILURE_DEFAULTS: PowerFailureConfig = {
-  cuts: 50,
-  seed: 1,
-  interval_ms_max: 1500,
-  outage_ms_max: 3000,
-};

@@ -4,13 +4,13 @@ import { TestCluster } from '../support/processes/cluster.js';
 import { evaluatePeakMemory } from './large-queue.js';
 import { formatCount, formatSeconds } from './measurements.js';
 import { PeakUsage } from './peak-usage.js';
-import type { CriterionResult } from './soak-report.js';
+import { type ConfigOf, type CriterionResult, flag, integer } from './scenario.js';
 
-export interface RaisedLimitConfig {
-  readonly messages: number;
-  /** If true, each job has a name and therefore times, like a job of BullMQ. */
-  readonly named: boolean;
-}
+export const RAISED_LIMIT_OPTIONS = {
+  messages: integer(5_000_000, 'number of queued jobs'),
+  named: flag('give each job a name and times, as BullMQ does'),
+};
+type RaisedLimitConfig = ConfigOf<typeof RAISED_LIMIT_OPTIONS>;
 
 const JOBS_PER_CALL = 1000;
 const BODY_LENGTH = 100;

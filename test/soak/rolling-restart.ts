@@ -8,24 +8,15 @@ import { until } from '../support/until.js';
 import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './measurements.js';
 import { PeakUsage } from './peak-usage.js';
 import { hasNodeCaughtUp } from './ready.js';
-import type { CriterionResult } from './soak-report.js';
+import { type ConfigOf, type CriterionResult, integer, mebibytes } from './scenario.js';
 
-export interface RollingRestartConfig {
-  readonly files: number;
-  readonly keys: number;
-  /** The size of each node's log at the start of the run, in bytes. */
-  readonly log: number;
-  /** The number of times that each node is restarted. */
-  readonly rounds: number;
-}
-
-/** The default settings, for a full-size run. */
-export const ROLLING_RESTART_DEFAULTS: RollingRestartConfig = {
-  files: 10_000,
-  keys: 300_000,
-  log: 100 * MIB,
-  rounds: 2,
+export const ROLLING_RESTART_OPTIONS = {
+  files: integer(10_000, 'number of files'),
+  keys: integer(300_000, 'number of keys'),
+  log: mebibytes(100, 'log size on each node at the start'),
+  rounds: integer(2, 'number of restarts of each node'),
 };
+type RollingRestartConfig = ConfigOf<typeof ROLLING_RESTART_OPTIONS>;
 
 const PUTS_IN_FLIGHT = 64;
 const KEYS_PER_BATCH = 500;

@@ -5,16 +5,14 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Queue } from '../../protocol/client/types.js';
 import { TestCluster } from '../support/processes/cluster.js';
-import type { CriterionResult } from './soak-report.js';
+import { type ConfigOf, type CriterionResult, integer } from './scenario.js';
 
-export interface ScheduleSoakConfig {
-  readonly schedules: number;
-  readonly seconds: number;
-  /** Seconds between two runs of a schedule. Must divide 60. */
-  readonly period: number;
-}
-
-export const SCHEDULE_SOAK_DEFAULTS: ScheduleSoakConfig = { schedules: 2000, seconds: 300, period: 10 };
+export const SCHEDULE_SOAK_OPTIONS = {
+  schedules: integer(2000, 'number of schedules, all in one shard'),
+  seconds: integer(300, 'duration of the measurement'),
+  period: integer(10, 'seconds between two runs of a schedule; must divide 60'),
+};
+type ScheduleSoakConfig = ConfigOf<typeof SCHEDULE_SOAK_OPTIONS>;
 
 const JOB_LATENESS_MS_MAX = 1000;
 /** Scheduled jobs that are due within this time after the leader is killed can be delayed by the election, in ms. */

@@ -7,15 +7,14 @@ import { connect } from '../../protocol/client/index.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { formatCount, formatMib, formatPercentiles, MIB, percentile } from './measurements.js';
 import { PeakUsage } from './peak-usage.js';
-import type { CriterionResult } from './soak-report.js';
+import { type ConfigOf, type CriterionResult, integer, mebibytes } from './scenario.js';
 
-export interface ClientChurnConfig {
-  readonly minutes: number;
-  readonly commands_per_s: number;
-  readonly memory_budget: number;
-}
-
-export const CLIENT_CHURN_DEFAULTS: ClientChurnConfig = { minutes: 30, commands_per_s: 1000, memory_budget: 256 * MIB };
+export const CLIENT_CHURN_OPTIONS = {
+  minutes: integer(30, 'duration of the run; at least 2, to compare two periods', 2),
+  commands_per_s: integer(1000, 'commands per second'),
+  memory_budget: mebibytes(256, 'memory budget of each node'),
+};
+type ClientChurnConfig = ConfigOf<typeof CLIENT_CHURN_OPTIONS>;
 
 /** The memory that a node can use in addition to its budget, as documented in configs/README.md. */
 const MEMORY_OVERHEAD_BYTES = 100 * MIB;
@@ -44,7 +43,7 @@ interface MinuteSample {
 export async function runClientChurn(
   config: ClientChurnConfig,
   report: (line: string) => void,
-): Promise<MinuteSample[]> {
+): Promise<CriterionResult[]> {
   const flags = ['--memory-budget', `${config.memory_budget}`, '--segment-bytes', `${16 * MIB}`];
   await using cluster = await TestCluster.make({ election_ms: null, name: 'guests', shards: 32, flags });
   using memory = PeakUsage.ofMemory(cluster);
@@ -89,7 +88,7 @@ export async function runClientChurn(
   }
   await Promise.all(activeClients);
   if (failure !== undefined) throw failure;
-  return minutes;
+  return evaluateClientChurn(config, minutes);
 }
 
 /** Runs one short-lived client from connect to close. */
@@ -112,7 +111,7 @@ async function runClient(nodes: readonly string[], number: number, latencies: nu
   }
 }
 
-export function evaluateClientChurn(
+function evaluateClientChurn(
   { memory_budget, commands_per_s }: ClientChurnConfig,
   minutes: readonly MinuteSample[],
 ): CriterionResult[] {

@@ -7,18 +7,16 @@ import { QUEUE_SETTINGS } from '../../protocol/schema/services/queue-settings.js
 import { TestCluster } from '../support/processes/cluster.js';
 import { formatCount, formatMib, MIB } from './measurements.js';
 import { diskUsageOf, PeakUsage } from './peak-usage.js';
+import { type ConfigOf, type CriterionResult, flag, integer, mebibytes } from './scenario.js';
 
-export interface SizingConfig {
-  readonly nodes: number;
-  readonly jobs: number;
-  readonly bytes: number;
-  /** If true, the jobs are added through BullMQ. */
-  readonly bullmq?: boolean;
-  /** Undefined: the node's default. */
-  readonly memoryBudget?: number;
-}
-
-export const SIZING_DEFAULTS: SizingConfig = { nodes: 3, jobs: 1_000_000, bytes: 1000 };
+export const SIZING_OPTIONS = {
+  nodes: integer(3, 'number of nodes'),
+  jobs: integer(1_000_000, 'number of jobs in the backlog'),
+  bytes: integer(1000, 'size of a job'),
+  bullmq: flag('add the jobs through BullMQ'),
+  memory_budget: mebibytes(0, 'memory budget of each node; by default, the node chooses it'),
+};
+type SizingConfig = ConfigOf<typeof SIZING_OPTIONS>;
 
 const PRODUCERS = 8;
 const BATCH_JOBS_MAX = 500;
@@ -28,9 +26,10 @@ const SETTLE_MS = 10_000;
 /** The native name of the BullMQ queue `backlog` with the default prefix. */
 const QUEUE_NAME = '{bull}backlog';
 
-export async function measureSizing(config: SizingConfig, report: (line: string) => void): Promise<void> {
-  const { nodes, jobs, bytes, memoryBudget } = config;
-  const budgetFlags = memoryBudget === undefined ? [] : ['--memory-budget', `${memoryBudget}`];
+/** Reports the figures, and has no pass criteria. */
+export async function measureSizing(config: SizingConfig, report: (line: string) => void): Promise<CriterionResult[]> {
+  const { nodes, jobs, bytes, memory_budget } = config;
+  const budgetFlags = memory_budget === 0 ? [] : ['--memory-budget', `${memory_budget}`];
   const flags = ['--segment-bytes', `${16 * MIB}`, ...budgetFlags];
   await using cluster = await TestCluster.make({ nodes, shards: null, flags });
   using memory = PeakUsage.ofMemory(cluster);
@@ -68,4 +67,5 @@ export async function measureSizing(config: SizingConfig, report: (line: string)
   await cluster.start();
   await queue.dequeue();
   report(`peak RssAnon during a restart ${memory}`);
+  return [];
 }

@@ -4,6 +4,12 @@ import type { Cluster, LockNews } from '../../protocol/client/index.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { now } from './journal.js';
 import { formatPercentiles } from './measurements.js';
+import { type CriterionResult, integer } from './scenario.js';
+
+export const STUCK_HOLDERS_OPTIONS = {
+  holders: integer(1000, 'number of holders'),
+  hold_ms: integer(2000, 'time limit of each hold'),
+};
 
 /**
  * The number of sessions for the holders, and also for the waiters. Several are needed, because a session is notified
@@ -13,7 +19,7 @@ const SESSION_COUNT = 4;
 const WAITERS_PER_LOCK = 2;
 const LOCK_WAIT_MS = 60_000;
 /** Pass criterion: the maximum delay from the end of a hold to the next grant. */
-export const GRANT_DELAY_MS_MAX = 1000;
+const GRANT_DELAY_MS_MAX = 1000;
 /** How often to check whether all holders have been notified. */
 const POLL_INTERVAL_MS = 10;
 /** The number of background loops that acquire and release their own locks as fast as possible. */
@@ -127,22 +133,18 @@ function clientAt(clients: readonly Cluster[], i: number): Cluster {
   return client;
 }
 
-/** Formats the result as a few lines of text. */
-export function formatStuckHoldersResult({
-  holders,
-  hold_ms,
-  grantDelayLowerBounds_ms,
-  grantDelayUpperBounds_ms,
-  abortedHolders,
-  lossEvents,
-  backgroundCycles,
-}: StuckHoldersResult): string {
-  const lateCount = grantDelayLowerBounds_ms.filter((ms) => ms > GRANT_DELAY_MS_MAX).length;
+export function evaluateStuckHolders(run: StuckHoldersResult): CriterionResult[] {
+  const { holders, grantDelayLowerBounds_ms, grantDelayUpperBounds_ms, abortedHolders } = run;
   return [
-    `${holders} holders for ${hold_ms} ms each, ${WAITERS_PER_LOCK} waiters per lock, ${backgroundCycles} background cycles`,
-    `delay after grant + hold: ${formatPercentiles(grantDelayLowerBounds_ms)}; more than ${GRANT_DELAY_MS_MAX} ms: ${lateCount}`,
-    `delay after request + hold: ${formatPercentiles(grantDelayUpperBounds_ms)}`,
-    `notified of their loss: ${abortedHolders} by signal, ${lossEvents} by event`,
-    lateCount === 0 && abortedHolders === holders ? 'ok' : 'FAILED',
-  ].join('\n');
+    {
+      criterion: `a waiter gets each of ${holders} locks within ${GRANT_DELAY_MS_MAX} ms after its hold of ${run.hold_ms} ms`,
+      observed: `at least ${formatPercentiles(grantDelayLowerBounds_ms)}; at most ${formatPercentiles(grantDelayUpperBounds_ms)}; ${run.backgroundCycles} background cycles`,
+      passed: grantDelayLowerBounds_ms.every((ms) => ms <= GRANT_DELAY_MS_MAX),
+    },
+    {
+      criterion: 'each holder is notified of its loss',
+      observed: `${abortedHolders} by signal, ${run.lossEvents} by event`,
+      passed: abortedHolders === holders,
+    },
+  ];
 }

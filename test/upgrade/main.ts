@@ -1,6 +1,6 @@
 /**
- * Tests a rolling upgrade of three nodes from an earlier release to this one, under load and with one rollback:
- * `npm run upgrade -- bb9b011`. Each argument is a commit, which is built first, or a directory with a built release.
+ * Tests a rolling upgrade of three nodes from an earlier release to this one, under load and with one rollback.
+ * Each argument is a commit, which is built first, or a directory with a built release.
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,6 +16,7 @@ import { BasicLoad } from './basic-load.js';
 import { CallTimer } from './call-timer.js';
 import { JobLoad } from './job-load.js';
 import { checkMixedBackends } from './mixed-backends.js';
+import { print, verify } from '../support/report.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3'];
 /** How long to wait for a restarted node to be ready. It is generous, to tolerate a busy machine. */
@@ -30,12 +31,6 @@ const UPGRADE_STEP_MS = 2000;
 const NEWER_FORMAT_ERROR = /run a newer version of Concord|rows (are )?of version \d+, .* or a newer one/;
 /** The oldest release that can read everything that this test stores. It must be raised when a format changes. */
 const OLDEST_RELEASE_WITH_SAME_FORMATS = '0.6.0';
-const print = (text: string) => void process.stdout.write(`${text}\n`);
-
-function verify(condition: boolean, description: string): void {
-  if (!condition) throw new Error(`check failed: ${description}`);
-  print(`✓ ${description}`);
-}
 
 function hasSameFormats(release: string): boolean {
   const { version } = JSON.parse(readFileSync(join(release, 'package.json'), 'utf8')) as { version: string };

@@ -36,7 +36,7 @@ export class Comparison {
 
   /** Returns a Markdown table for each kind of load that is selected. */
   async run(): Promise<string[]> {
-    await this.#warmUp();
+    if (this.#options.warmUpJobs > 0) await this.#warmUp();
     const throughputs: LoadResults<number>[] = [];
     for (const load of this.#options.throughputLoads) {
       if (load.isSequential) await this.#warmUpSequential(load);

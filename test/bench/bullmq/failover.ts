@@ -6,8 +6,9 @@ import { pollUntil } from '../../../tui/platform/control-flow.js';
 import { startTestCluster } from '../../../tui/testing.js';
 import { ServerProcesses } from '../../../tui/tools/bench/compare/server-processes.js';
 import { median } from '../../../tui/tools/bench/measurement/results.js';
-import { formatMarkdownTable, reportOutcome, watchForInterruption } from '../comparisons.js';
-import { PRIMARY_NAME, SYNC_EVERY_WRITE, startRedis, startSentinels } from './redis-servers.js';
+import { reportOutcome, watchForInterruption } from '../comparisons.js';
+import { PRIMARY_NAME, SYNC_EVERY_WRITE, startRedis, startSentinels } from '../../support/processes/redis.js';
+import { formatMarkdownTable } from '../../support/report.js';
 
 const QUEUE = 'jobs';
 const TRIALS = 3;

@@ -2,10 +2,10 @@
 import { createRequire } from 'node:module';
 import { availableParallelism } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import { reportOutcome, watchForInterruption } from '../comparisons.js';
+import { reportOutcome, runAndExit, watchForInterruption } from '../comparisons.js';
 import { Comparison } from './comparison.js';
 import { findRunnableSystems } from './installed-servers.js';
-import { type ComparisonOptions, parseOptions, USAGE } from './options.js';
+import { type ComparisonOptions, parseOptions } from './options.js';
 import { BenchServers } from './servers.js';
 
 const SIGNAL_GRACE_MS = 200;
@@ -38,12 +38,4 @@ function describeConditions({ runs, seconds }: ComparisonOptions, serverVersions
   return `${method} of ${seconds} s on ${availableParallelism()} cores, with ${versions}.`;
 }
 
-// Exits explicitly, because BullMQ's connections keep reconnecting after an interrupted load.
-try {
-  const options = parseOptions(process.argv.slice(2));
-  if (options.isHelp) console.log(USAGE);
-  process.exit(options.isHelp ? 0 : await compare(options));
-} catch (error) {
-  console.error(`bench:bullmq: ${(error as Error).message}`);
-  process.exit(1);
-}
+await runAndExit(() => compare(parseOptions(process.argv.slice(2))));

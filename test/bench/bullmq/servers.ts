@@ -8,7 +8,7 @@ import { createBullmqSystem } from './bullmq-system.js';
 import { createConcordSystem } from './concord-system.js';
 import type { JobSystem } from './job-system.js';
 import { PostgresServers } from './postgres-servers.js';
-import { SYNC_EVERY_WRITE, startRedis } from './redis-servers.js';
+import { SYNC_EVERY_WRITE, startRedis } from '../../support/processes/redis.js';
 import type { SystemId } from './systems.js';
 
 export class BenchServers {

@@ -1,10 +1,10 @@
 /** Compares counters with Redis, and watches and elections with etcd. Run with `npm run bench:coordination`. */
 import { createRequire } from 'node:module';
 import { availableParallelism } from 'node:os';
-import { reportOutcome, watchForInterruption } from '../comparisons.js';
+import { reportOutcome, runAndExit, watchForInterruption } from '../comparisons.js';
 import { Comparison } from './comparison.js';
 import { readEtcd3Version } from './etcd-client.js';
-import { type ComparisonOptions, parseOptions, USAGE } from './options.js';
+import { type ComparisonOptions, parseOptions } from './options.js';
 import { BenchServers, describePeers, type PeerId } from './servers.js';
 
 /** Prints the report, unless a signal interrupts the comparison. Returns the exit code after stopping the servers. */
@@ -33,12 +33,4 @@ async function describeConditions({ runs, seconds }: ComparisonOptions, peers: r
   return `${method} of ${seconds} s on ${availableParallelism()} cores, with ${versions.join(', ')}.`;
 }
 
-// Exits explicitly, because clients keep reconnecting after an interrupted load.
-try {
-  const options = parseOptions(process.argv.slice(2));
-  if (options.isHelp) console.log(USAGE);
-  process.exit(options.isHelp ? 0 : await compare(options));
-} catch (error) {
-  console.error(`bench:coordination: ${(error as Error).message}`);
-  process.exit(1);
-}
+await runAndExit(() => compare(parseOptions(process.argv.slice(2))));

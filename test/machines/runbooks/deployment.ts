@@ -3,7 +3,7 @@ import { cpSync } from 'node:fs';
 import { HOME, type Operator } from './operator.js';
 import type { Runbook, Section } from './section.js';
 
-const INSTALL_REASON = 'needs the npm registry; `npm run test:install` tests this method';
+const INSTALL_REASON = 'needs the npm registry; the release suite `packages:install` tests this method';
 const NODE_NUMBERS = [1, 2, 3];
 
 async function setUp(operator: Operator, section: Section): Promise<void> {

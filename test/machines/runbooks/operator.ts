@@ -9,7 +9,8 @@ import { DISK_PROBE_FILE } from '../../../node/storage/node-files.js';
 import { projectRoot } from '../../mutations/project-files.js';
 import { until } from '../../support/until.js';
 import { DIST_DIRECTORY, type SimulatedMachine } from '../machine.js';
-import { CLI_SCRIPT, NODE_SCRIPT, parseInvitation, print, SimulatedSite, verify } from '../site.js';
+import { CLI_SCRIPT, NODE_SCRIPT, parseInvitation, SimulatedSite } from '../site.js';
+import { print, verify } from '../../support/report.js';
 
 /** Ann's home directory, in which all commands run. It is in a directory that each machine has for itself. */
 export const HOME = '/var/lib/ann';

@@ -1,8 +1,8 @@
 /** The code blocks under one heading of the manual, which a procedure runs in order. */
 import type { SimulatedMachine } from '../machine.js';
-import { verify } from '../site.js';
 import { type PrintedCommand, parseCommands } from './code-blocks.js';
 import type { Operator } from './operator.js';
+import { verify } from '../../support/report.js';
 
 export type Procedure = (operator: Operator, section: Section) => Promise<void>;
 

@@ -37,7 +37,7 @@ describe('options of the BullMQ comparison', () => {
     '--systems=concord,etcd',
   ])
     it(`rejects ${option}`, () => {
-      expect(() => parseOptions([option])).to.throw(`${option.split('=')[0]} must be`);
+      expect(() => parseOptions([option])).to.throw(new RegExp(`${option.split('=')[0]} .* is invalid. Expected`));
     });
 });
 

@@ -1,4 +1,4 @@
-/** Tests the files that are generated from the Helm chart, without Helm. `npm run test:kubernetes` runs them. */
+/** Tests the files that are generated from the Helm chart, without Helm. The suite `kubernetes` runs them. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';

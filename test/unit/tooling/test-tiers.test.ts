@@ -45,7 +45,7 @@ describe('the GitHub workflows', () => {
       ...readdirSync(join(root, '.github/workflows')).map((name) => `.github/workflows/${name}`),
     ];
     const called = files.flatMap((path) => [...read(path).matchAll(/npm run ([\w:]+)/g)].map(([, name]) => name));
-    expect(called).to.include.members(['test:full', 'mutations']);
+    expect(called).to.include.members(['test:full', 'test:release']);
     expect(Object.keys(scripts)).to.include.members(called);
   });
 });
