@@ -12,11 +12,11 @@ import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { projectRoot } from '../mutations/project-files.js';
 import { hasNodeCaughtUp } from '../soak/ready.js';
 import { TestCluster } from '../support/processes/cluster.js';
+import { print } from '../support/report.js';
 import { until } from '../support/until.js';
 import { BasicLoad } from '../upgrade/basic-load.js';
 import { checkDashboardQueries } from './dashboard.js';
 import { type ActiveAlerts, Prometheus } from './prometheus.js';
-import { print } from '../support/report.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3', 'n4'];
 /** How long each fault lasts: enough for an alert with a one-minute delay, plus two scrapes and a rule evaluation. */

@@ -1,7 +1,7 @@
 /** The parts that all comparisons with other systems share. */
 import { constants } from 'node:os';
-import { createDeferred, onSignals } from '../../tui/platform/control-flow.js';
 import { Command, CommanderError, InvalidArgumentError } from 'commander';
+import { createDeferred, onSignals } from '../../tui/platform/control-flow.js';
 import { parsePositiveInteger } from '../support/command-line.js';
 
 /** With a shorter run, a worker could receive its whole backlog at once. */

@@ -3,12 +3,12 @@ import { writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { projectRoot } from '../mutations/project-files.js';
+import { verify } from '../support/report.js';
 import { CHART_PATH } from './chart-files.js';
 import { eventually, failureOf, shell } from './commands.js';
 import { ApiError } from './control-plane.js';
 import { followManual } from './manual.js';
 import type { NodeRow, TestKubernetes } from './test-kubernetes.js';
-import { verify } from '../support/report.js';
 
 const NAMESPACE = 'chart';
 const DOMAIN = 'cluster.test';

@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { projectRoot } from '../mutations/project-files.js';
-import type { TestKubernetes } from './test-kubernetes.js';
 import { print } from '../support/report.js';
+import type { TestKubernetes } from './test-kubernetes.js';
 
 /** Returns the lines of the first code block after a heading. */
 function commandsUnder(heading: string): string[] {

@@ -6,12 +6,12 @@ import { CheckingClient } from '../machines/checking-client.js';
 import { connectToSwitch, type SimulatedMachine } from '../machines/machine.js';
 import { SimulatedSite } from '../machines/site.js';
 import { TestCertificateAuthority } from '../support/certificate-authority.js';
+import { verify } from '../support/report.js';
 import { ClusterDns } from './cluster-dns.js';
 import { eventually, shell } from './commands.js';
 import { ControlPlane } from './control-plane.js';
 import { Kubelet } from './kubelet.js';
 import type { PodWorker } from './pod-worker.js';
-import { verify } from '../support/report.js';
 
 const SYNC_INTERVAL_MS = 500;
 const VOLUME_COUNT = 16;

@@ -1,10 +1,10 @@
 /** Applies the generated manifest over a running cluster of release 0.3.0, on machines without zone labels. */
 import { projectRoot } from '../mutations/project-files.js';
+import { verify } from '../support/report.js';
 import { RELEASED_MANIFEST_PATH } from './chart-files.js';
 import { eventually, shell } from './commands.js';
 import { followManual } from './manual.js';
 import type { NodeRow, TestKubernetes } from './test-kubernetes.js';
-import { verify } from '../support/report.js';
 
 const NAMESPACE = 'released';
 const IDS = ['concord-0', 'concord-1', 'concord-2'];

@@ -1,10 +1,10 @@
 /** Tests the chart's output for good and bad values with `helm template`, which needs no control plane. */
 import { readFileSync } from 'node:fs';
 import { parse, parseAllDocuments } from 'yaml';
+import { verify } from '../support/report.js';
 import type { Labels, Pod, Resource } from './api-objects.js';
 import { ALERTS_PATH, CHART_PATH, formatManifest, MANIFEST_PATH } from './chart-files.js';
 import { failureOf, shell } from './commands.js';
-import { verify } from '../support/report.js';
 
 /** The arguments of `helm template` that the chart must reject, and a part of each error message. */
 const MISTAKES = [

@@ -4,10 +4,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
+import { print, verify } from '../support/report.js';
 import { type AuditResult, CheckingClient } from './checking-client.js';
 import type { SimulatedMachine } from './machine.js';
 import { addNode, awaitOutput, NODE_SCRIPT, runConcord, type SimulatedSite } from './site.js';
-import { print, verify } from '../support/report.js';
 
 const DATA_DIRECTORY = '/var/lib/concord';
 const PARTITION_MS = 60_000;

@@ -2,9 +2,10 @@
  * Runs the manual's runbooks, routine operations and disaster scenarios on machines that are simulated with namespaces:
  * `npm run test:release -- machines [-- scenario...]`.
  */
+
+import { print } from '../support/report.js';
 import { runIsolated } from './isolation.js';
 import { SCENARIOS } from './scenarios.js';
-import { print } from '../support/report.js';
 
 const report: string[] = [];
 for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys(SCENARIOS)) {

@@ -4,9 +4,9 @@
  */
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { print, verify } from '../support/report.js';
 import { DIST_DIRECTORY } from './machine.js';
 import { CLI_SCRIPT, NODE_SCRIPT, parseInvitation, type SimulatedSite } from './site.js';
-import { print, verify } from '../support/report.js';
 
 const WORKER_SCRIPT = join(DIST_DIRECTORY, 'test/machines/worker.js');
 const CROWD_SCRIPT = join(DIST_DIRECTORY, 'test/machines/crowd.js');

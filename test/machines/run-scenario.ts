@@ -1,6 +1,7 @@
 /** Runs one scenario inside the namespaces that `runIsolated` has created. Its machines end with this process. */
-import { SCENARIOS } from './scenarios.js';
+
 import { print } from '../support/report.js';
+import { SCENARIOS } from './scenarios.js';
 
 const [name = ''] = process.argv.slice(2);
 // Standard input closes if the parent dies.

@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createSwitch, DIST_DIRECTORY, NETWORK_PREFIX, SimulatedMachine } from './machine.js';
 import { print } from '../support/report.js';
+import { createSwitch, DIST_DIRECTORY, NETWORK_PREFIX, SimulatedMachine } from './machine.js';
 
 export const NODE_SCRIPT = join(DIST_DIRECTORY, 'node/main.js');
 export const CLI_SCRIPT = join(DIST_DIRECTORY, 'tui/main.js');

@@ -5,13 +5,13 @@
 import { createHash } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import { Command } from 'commander';
+import { parsePositiveInteger } from '../support/command-line.js';
 import { MUTATIONS } from './all-mutations.js';
 import { applyEdits, type Detector, describeDetector, isSeed, type Mutation } from './mutation.js';
 import { projectRoot } from './project-files.js';
 import { formatHeader, formatResultRow, formatSummary, type MutationResult } from './report.js';
 import { runDetector, type Verdict } from './runner.js';
 import { findCatchingSeed, listCandidateSeeds, saveSeed } from './search.js';
-import { parsePositiveInteger } from '../support/command-line.js';
 
 interface MutationOptions {
   readonly only?: readonly string[];

@@ -1,7 +1,7 @@
 /** Compares BullMQ on Concord with BullMQ on Redis: `npm run oracle -- --seeds 1000`. */
 import { Command } from 'commander';
-import { parsePositiveInteger } from '../support/command-line.js';
 import { hasRedis, startConcord, startRedis } from '../support/client/bullmq/servers.js';
+import { parsePositiveInteger } from '../support/command-line.js';
 import { compareLoads } from './loads/run.js';
 import { recordAnswers } from './recording.js';
 import { compareSeed } from './run.js';

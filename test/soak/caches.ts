@@ -12,8 +12,8 @@ import { HistoryRecorder } from '../simulation/history/history.js';
 import { type RegisterInput, type RegisterOutput, registerModel } from '../simulation/history/register.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { formatCount, formatSeconds } from './measurements.js';
-import { SoakRandom } from './soak-random.js';
 import { type ConfigOf, type CriterionResult, integer } from './scenario.js';
+import { SoakRandom } from './soak-random.js';
 
 export const CACHE_SOAK_OPTIONS = {
   rounds: integer(10, 'number of faults of each of the eight kinds'),

@@ -15,8 +15,8 @@ import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './m
 import { MessageBodies } from './message-bodies.js';
 import { MessageStream } from './message-stream.js';
 import { PeakUsage } from './peak-usage.js';
-import { type PhaseLatencies, SteadyLoad } from './steady-load.js';
 import { type ConfigOf, type CriterionResult, integer, mebibytes } from './scenario.js';
+import { type PhaseLatencies, SteadyLoad } from './steady-load.js';
 
 export const FILES_JOIN_OPTIONS = {
   bytes: mebibytes(2048, 'total size of the files that are stored before the node joins'),

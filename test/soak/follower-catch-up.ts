@@ -8,8 +8,8 @@ import { formatCount, formatMib, formatSeconds, MIB } from './measurements.js';
 import { MessageBodies } from './message-bodies.js';
 import { MessageStream } from './message-stream.js';
 import { PeakUsage } from './peak-usage.js';
-import { type PhaseLatencies, SteadyLoad } from './steady-load.js';
 import { type ConfigOf, type CriterionResult, flag, integer, mebibytes } from './scenario.js';
+import { type PhaseLatencies, SteadyLoad } from './steady-load.js';
 
 export const CATCH_UP_OPTIONS = {
   live: mebibytes(256, 'size of the messages that stay in the queue'),

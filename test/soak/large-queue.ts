@@ -17,8 +17,8 @@ import { formatCount, formatMib, formatSeconds, MIB, percentile } from './measur
 import { MessageBodies } from './message-bodies.js';
 import { MessageStream } from './message-stream.js';
 import { PeakUsage } from './peak-usage.js';
-import { PAIRS_IN_FLIGHT_MAX, SteadyLoad } from './steady-load.js';
 import { type ConfigOf, type CriterionResult, integer, mebibytes } from './scenario.js';
+import { PAIRS_IN_FLIGHT_MAX, SteadyLoad } from './steady-load.js';
 
 export const LARGE_QUEUE_OPTIONS = {
   messages: integer(1_000_000, 'number of queued messages'),

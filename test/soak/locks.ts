@@ -12,9 +12,9 @@ import { type FaultCounts, SoakFaultInjector } from './fault-injector.js';
 import { now, readJournal } from './journal.js';
 import { checkLockHistory, formatExcerpt, type LockViolation } from './lock-checker.js';
 import { type LockHistory, mergeJournals } from './lock-history.js';
-import { WorkerProcesses } from './worker-processes.js';
-import { SoakRandom } from './soak-random.js';
 import { type ConfigOf, type CriterionResult, integer } from './scenario.js';
+import { SoakRandom } from './soak-random.js';
+import { WorkerProcesses } from './worker-processes.js';
 
 export const LOCK_SOAK_OPTIONS = {
   runs: integer(5, 'number of runs'),

@@ -10,8 +10,8 @@ import { until } from '../support/until.js';
 import { formatCount, formatSeconds } from './measurements.js';
 import { MessageBodies } from './message-bodies.js';
 import { MessageStream } from './message-stream.js';
-import { SteadyLoad } from './steady-load.js';
 import { type ConfigOf, type CriterionResult, integer } from './scenario.js';
+import { SteadyLoad } from './steady-load.js';
 
 export const MEMBERSHIP_SOAK_OPTIONS = {
   commands_per_s: integer(2000, 'commands per second, over all queues'),

@@ -14,8 +14,8 @@ import { until } from '../support/until.js';
 import { CheckedQueueLoad } from './checked-queue-load.js';
 import { formatCount, MIB } from './measurements.js';
 import { MessageBodies } from './message-bodies.js';
-import { SoakRandom } from './soak-random.js';
 import { type ConfigOf, type CriterionResult, integer } from './scenario.js';
+import { SoakRandom } from './soak-random.js';
 
 export const POWER_FAILURE_OPTIONS = {
   cuts: integer(50, 'number of power failures'),

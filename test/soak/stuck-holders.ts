@@ -56,7 +56,7 @@ export async function runStuckHolders(
   await cluster.leader('c');
   const holderClients = await connectClients(cluster, 'holder');
   const waiterClients = await connectClients(cluster, 'waiter');
-  const load = new BackgroundLockLoad(await cluster.client({ clientId: 'load' }));
+  await using load = new BackgroundLockLoad(await cluster.client({ clientId: 'load' }));
   const lossEvents: LockNews[] = [];
   for (const client of holderClients) client.onLockNews((event) => lossEvents.push(event));
   let abortedHolders = 0;
@@ -100,7 +100,7 @@ async function awaitGrant(client: Cluster, name: string): Promise<number> {
 }
 
 /** Acquires and releases uncontended locks until it is stopped. */
-class BackgroundLockLoad {
+class BackgroundLockLoad implements AsyncDisposable {
   #completedCycles = 0;
   #isStopped = false;
   readonly #loops: readonly Promise<void>[];
@@ -113,6 +113,11 @@ class BackgroundLockLoad {
     this.#isStopped = true;
     await Promise.all(this.#loops);
     return this.#completedCycles;
+  }
+
+  /** After a failure, closing the client would reject the loops' calls, which would hide that failure. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.stop();
   }
 
   async #runLoop(client: Cluster, name: string): Promise<void> {

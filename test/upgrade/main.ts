@@ -11,12 +11,12 @@ import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { hasNodeCaughtUp } from '../soak/ready.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { buildRelease } from '../support/released/build-release.js';
+import { print, verify } from '../support/report.js';
 import { until } from '../support/until.js';
 import { BasicLoad } from './basic-load.js';
 import { CallTimer } from './call-timer.js';
 import { JobLoad } from './job-load.js';
 import { checkMixedBackends } from './mixed-backends.js';
-import { print, verify } from '../support/report.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3'];
 /** How long to wait for a restarted node to be ready. It is generous, to tolerate a busy machine. */

@@ -6,9 +6,9 @@ import { ServerProcesses } from '../../../tui/tools/bench/compare/server-process
 import { readRssAnon } from '../../../tui/tools/bench/measurement/proc.js';
 import { formatCount, formatMib, MIB } from '../../soak/measurements.js';
 import { TestCluster } from '../../support/processes/cluster.js';
-import { reportOutcome, watchForInterruption } from '../comparisons.js';
 import { startRedis } from '../../support/processes/redis.js';
 import { formatMarkdownTable } from '../../support/report.js';
+import { reportOutcome, watchForInterruption } from '../comparisons.js';
 
 const QUEUE = 'backlog';
 const JOB_BYTES = 10_000;

@@ -6,9 +6,9 @@ import { pollUntil } from '../../../tui/platform/control-flow.js';
 import { startTestCluster } from '../../../tui/testing.js';
 import { ServerProcesses } from '../../../tui/tools/bench/compare/server-processes.js';
 import { median } from '../../../tui/tools/bench/measurement/results.js';
-import { reportOutcome, watchForInterruption } from '../comparisons.js';
 import { PRIMARY_NAME, SYNC_EVERY_WRITE, startRedis, startSentinels } from '../../support/processes/redis.js';
 import { formatMarkdownTable } from '../../support/report.js';
+import { reportOutcome, watchForInterruption } from '../comparisons.js';
 
 const QUEUE = 'jobs';
 const TRIALS = 3;

@@ -1,7 +1,7 @@
 /** Detects the optional servers, Redis and PostgreSQL, and leaves out the systems whose server is missing. */
 import { detectServerVersion } from '../../../tui/tools/bench/compare/server-host.js';
-import { readPostgresVersion } from './postgres-servers.js';
 import { REDIS_PROGRAM } from '../../support/processes/redis.js';
+import { readPostgresVersion } from './postgres-servers.js';
 import type { SystemId } from './systems.js';
 
 interface OptionalServer {

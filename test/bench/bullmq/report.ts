@@ -1,8 +1,8 @@
 /** Formats the medians of the runs as the Markdown tables of the benchmark page. */
 import { median } from '../../../tui/tools/bench/measurement/results.js';
+import { formatMarkdownTable } from '../../support/report.js';
 import type { Latency } from './arrival-loads.js';
 import { SYSTEM_TITLES, type SystemId } from './systems.js';
-import { formatMarkdownTable } from '../../support/report.js';
 
 export interface LoadResults<Result> {
   readonly title: string;

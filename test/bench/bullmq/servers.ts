@@ -4,11 +4,11 @@ import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js
 import type { Cluster } from '../../../protocol/client/index.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { ServerProcesses } from '../../../tui/tools/bench/compare/server-processes.js';
+import { SYNC_EVERY_WRITE, startRedis } from '../../support/processes/redis.js';
 import { createBullmqSystem } from './bullmq-system.js';
 import { createConcordSystem } from './concord-system.js';
 import type { JobSystem } from './job-system.js';
 import { PostgresServers } from './postgres-servers.js';
-import { SYNC_EVERY_WRITE, startRedis } from '../../support/processes/redis.js';
 import type { SystemId } from './systems.js';
 
 export class BenchServers {

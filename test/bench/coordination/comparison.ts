@@ -3,6 +3,7 @@ import { withTimeout } from '../../../tui/platform/control-flow.js';
 import { findEtcdLeader } from '../../../tui/tools/bench/drivers/etcd.js';
 import { median } from '../../../tui/tools/bench/measurement/results.js';
 import { GatewayProcess } from '../../support/processes/gateway.js';
+import { formatMarkdownTable } from '../../support/report.js';
 import { measureInTurns } from '../comparisons.js';
 import { connectClient, SYSTEMS, type Target } from './clients.js';
 import { CandidateProcesses } from './elections.js';
@@ -11,7 +12,6 @@ import { CALLERS, connectConcordCounter, connectRedisCounter, measureIncrements 
 import type { ComparisonOptions, LoadId } from './options.js';
 import type { Addresses } from './servers.js';
 import { measureWatches } from './watches.js';
-import { formatMarkdownTable } from '../../support/report.js';
 
 /**
  * The results of the warm-up runs are discarded. Node.js optimizes code only after thousands of calls, so the load with

@@ -1,8 +1,8 @@
 /** The procedures of node/docs/backup.md. */
 import { DISK_PROBE_FILE } from '../../../node/storage/node-files.js';
+import { verify } from '../../support/report.js';
 import { DATA_DIRECTORY, HOME, type Operator } from './operator.js';
 import type { Runbook, Section } from './section.js';
-import { verify } from '../../support/report.js';
 
 /** The number of rounds of data in monday.backup. */
 let backedUpRounds = 0;

@@ -1,9 +1,9 @@
 /** The procedures of node/docs/certificates.md. */
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { TestCertificateAuthority } from '../../support/certificate-authority.js';
+import { verify } from '../../support/report.js';
 import { HOME, type Operator } from './operator.js';
 import type { Runbook, Section } from './section.js';
-import { verify } from '../../support/report.js';
 
 const OPERATOR_SECRET_FILE = `${HOME}/.config/concord/concord.secret`;
 

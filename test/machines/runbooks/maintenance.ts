@@ -2,10 +2,10 @@
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { parse, stringify } from 'yaml';
 import { NODE_CONFIG_FILE } from '../../../protocol/config/settings.js';
+import { verify } from '../../support/report.js';
 import { parseInvitation } from '../site.js';
 import { DATA_DIRECTORY, HOME, type Operator } from './operator.js';
 import type { Runbook, Section } from './section.js';
-import { verify } from '../../support/report.js';
 
 /** The "new release" is this build. The release suite `upgrade` upgrades from earlier releases. */
 async function upgrade(operator: Operator, section: Section): Promise<void> {

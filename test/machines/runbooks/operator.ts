@@ -7,10 +7,10 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DISK_PROBE_FILE } from '../../../node/storage/node-files.js';
 import { projectRoot } from '../../mutations/project-files.js';
+import { print, verify } from '../../support/report.js';
 import { until } from '../../support/until.js';
 import { DIST_DIRECTORY, type SimulatedMachine } from '../machine.js';
 import { CLI_SCRIPT, NODE_SCRIPT, parseInvitation, SimulatedSite } from '../site.js';
-import { print, verify } from '../../support/report.js';
 
 /** Ann's home directory, in which all commands run. It is in a directory that each machine has for itself. */
 export const HOME = '/var/lib/ann';

@@ -1,4 +1,6 @@
 /** Runs the code blocks of the operating guides as they are printed, in the order of each page. */
+
+import { print, verify } from '../../support/report.js';
 import { BACKUP } from './backup.js';
 import { CERTIFICATES } from './certificates.js';
 import { type CodeBlock, readCodeBlocks } from './code-blocks.js';
@@ -6,7 +8,6 @@ import { DEPLOYMENT } from './deployment.js';
 import { MAINTENANCE } from './maintenance.js';
 import { Operator } from './operator.js';
 import { type Runbook, Section } from './section.js';
-import { print, verify } from '../../support/report.js';
 
 export const RUNBOOKS: readonly Runbook[] = [DEPLOYMENT, BACKUP, MAINTENANCE, CERTIFICATES];
 

@@ -1,8 +1,9 @@
 /** The code blocks under one heading of the manual, which a procedure runs in order. */
+
+import { verify } from '../../support/report.js';
 import type { SimulatedMachine } from '../machine.js';
 import { type PrintedCommand, parseCommands } from './code-blocks.js';
 import type { Operator } from './operator.js';
-import { verify } from '../../support/report.js';
 
 export type Procedure = (operator: Operator, section: Section) => Promise<void>;
 

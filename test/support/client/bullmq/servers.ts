@@ -5,8 +5,8 @@ import { createBullMQBackend } from '../../../../protocol/client/adapters/bullmq
 import { startTestCluster } from '../../../../tui/testing.js';
 import { ServerProcesses } from '../../../../tui/tools/bench/compare/server-processes.js';
 import { canRun } from '../../conditional-tests.js';
-import type { Backend } from './scenario.js';
 import { REDIS_PROGRAM, startRedis as startRedisServer } from '../../processes/redis.js';
+import type { Backend } from './scenario.js';
 
 export interface Server extends AsyncDisposable {
   /** Clients 0 and 1 share no connection and no state, like two processes. */
