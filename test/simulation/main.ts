@@ -3,7 +3,8 @@
  * violated.
  */
 import { availableParallelism } from 'node:os';
-import { Command, InvalidArgumentError, Option } from 'commander';
+import { Command, Option } from 'commander';
+import { parsePositiveInteger } from '../support/command-line.js';
 import { FAILED_SEEDS } from './failed-seeds.js';
 import { readRecordedTotals, recordRun } from './run-history.js';
 import { WORKLOAD_NAMES, type WorkloadName } from './seed-config.js';
@@ -126,10 +127,4 @@ async function runSeedRange(): Promise<void> {
   console.log(`${pace.toFixed(0)} simulated seconds per CPU second`);
   if (options.json) console.log(JSON.stringify({ first, pace, ...totals }));
   if (totals.failed.length > 0) process.exitCode = 1;
-}
-
-function parsePositiveInteger(text: string): number {
-  const value = Number(text);
-  if (!Number.isInteger(value) || value < 1) throw new InvalidArgumentError('Expected an integer of at least 1.');
-  return value;
 }

@@ -93,9 +93,9 @@ describe('manual', () => {
     for (const version of versions) expect(readProjectFile('README.md')).to.include(version);
   });
 
-  it('mentions the npm scripts for simulation, mutation tests, golden files, the Python client and the hash ring', () => {
+  it('mentions the npm scripts for simulation, mutation tests, golden files and the release suites', () => {
     const all = PAGE_PATHS.map(readProjectFile).join();
-    for (const script of ['simulate', 'mutations', 'golden', 'test:python', 'ring'])
+    for (const script of ['simulate', 'mutations', 'golden', 'test:release'])
       expect(all).to.include(`npm run ${script}`);
   });
 });
