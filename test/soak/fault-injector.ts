@@ -17,7 +17,13 @@ const ADMIN_TIMEOUT_MS = 1000;
 export type SoakFault =
   | { readonly kind: 'kill'; readonly nodes: readonly string[] }
   | { readonly kind: 'pause'; readonly nodes: readonly string[] }
-  | { readonly kind: 'cut'; readonly nodes: readonly string[]; readonly way: 'both' | 'in' | 'out' }
+  | {
+      readonly kind: 'cut';
+      readonly nodes: readonly string[];
+      readonly way: 'both' | 'in' | 'out';
+      /** If set, the nodes are partitioned only from these peers. */
+      readonly peers?: readonly string[];
+    }
   | { readonly kind: 'slow'; readonly nodes: readonly string[]; readonly ms: number }
   | { readonly kind: 'lose'; readonly nodes: readonly string[]; readonly percent: number }
   | { readonly kind: 'pause clients'; readonly place: number }
@@ -108,7 +114,7 @@ export class SoakFaultInjector {
           for (const node of fault.nodes) cluster.resume(node);
         };
       case 'cut':
-        return this.#applyNetworkFault(fault.nodes, 'partition', { peers: null, way: fault.way });
+        return this.#applyNetworkFault(fault.nodes, 'partition', { peers: fault.peers ?? null, way: fault.way });
       case 'slow':
         return this.#applyNetworkFault(fault.nodes, 'slow', { ms: fault.ms, disk: false, peers: null });
       case 'lose':

@@ -7,6 +7,7 @@ import { FILES_JOIN_OPTIONS, runFilesJoin } from './files-join.js';
 import { CATCH_UP_OPTIONS, evaluateCatchUp, runCatchUp } from './follower-catch-up.js';
 import { FULL_DISK_OPTIONS, runFullDisk } from './full-disk.js';
 import { INTERRUPTED_PUTS_OPTIONS, runInterruptedPuts } from './interrupted-puts.js';
+import { JOB_SOAK_OPTIONS, runJobSoak } from './jobs.js';
 import { LARGE_QUEUE_OPTIONS, runLargeQueueSoak } from './large-queue.js';
 import { LOCK_SOAK_OPTIONS, runRandomLockFaults } from './locks.js';
 import { MEMBERSHIP_SOAK_OPTIONS, runMembershipSoak } from './members.js';
@@ -80,6 +81,11 @@ export const SOAK_SCENARIOS = {
     'kill nodes at every step of a put, and check that all have the old version or all have the new one',
     INTERRUPTED_PUTS_OPTIONS,
     runInterruptedPuts,
+  ),
+  workers: defineScenario(
+    'produce and process jobs under each kind of fault in turn, while worker processes are killed at random',
+    JOB_SOAK_OPTIONS,
+    runJobSoak,
   ),
   schedules: defineScenario(
     'run many cron schedules on an idle cluster, kill the leader, and check that each job is produced once',

@@ -5,8 +5,6 @@ import { fileURLToPath } from 'node:url';
 import { type CounterRequest, ExternalCounter } from './external-counter.js';
 import type { MessageFromWorker, MessageToWorker, WorkerProcessConfig } from './lock-worker.js';
 
-const WORKER_SCRIPT = fileURLToPath(new URL('lock-worker.js', import.meta.url));
-
 /** The running child processes. They are killed on exit, because a paused child would never notice its parent exit. */
 const runningChildren = new Set<ChildProcess>();
 process.on('exit', () => {
@@ -32,20 +30,25 @@ export class WorkerProcesses implements AsyncDisposable {
   readonly #config: Omit<WorkerProcessConfig, 'clients' | 'journal'>;
   readonly #directory: string;
   readonly #clientsPerProcess: number;
+  readonly #script: string;
   readonly #onFailure: (description: string) => void;
   readonly #workers: WorkerProcess[] = [];
   #clientCount = 0;
 
-  /** `onFailure` is called if a process exits unexpectedly. */
+  /**
+   * `onFailure` is called if a process exits unexpectedly. `script` is the processes' entry point in this directory.
+   */
   constructor(
     config: Omit<WorkerProcessConfig, 'clients' | 'journal'>,
     directory: string,
     clientsPerProcess: number,
     onFailure: (description: string) => void,
+    script = 'lock-worker.js',
   ) {
     this.#config = config;
     this.#directory = directory;
     this.#clientsPerProcess = clientsPerProcess;
+    this.#script = fileURLToPath(new URL(script, import.meta.url));
     this.#onFailure = onFailure;
     for (const lock of config.locks) {
       this.counters.set(`${lock} fenced`, new ExternalCounter(true));
@@ -112,7 +115,7 @@ export class WorkerProcesses implements AsyncDisposable {
       clients,
       journal,
     };
-    const child = fork(WORKER_SCRIPT, [JSON.stringify(config)], { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
+    const child = fork(this.#script, [JSON.stringify(config)], { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
     runningChildren.add(child);
     const waitForMessage = (kind: string) =>
       new Promise<void>((resolve) => {

@@ -43,6 +43,7 @@ const SOAK_MINUTES: Readonly<Record<keyof typeof SOAK_SCENARIOS, number>> = {
   'full-disk': 45,
   caches: 30,
   files: 15,
+  workers: 30,
   schedules: 15,
   restarts: 30,
   members: 15,
