@@ -7,7 +7,7 @@ import type { Reply } from '../commands/runtime/reply.js';
 import type { CommandOutcome } from '../connection/command-call.js';
 import { createDeferred } from '../platform/control-flow.js';
 import { systemClock } from '../terminal/environment.js';
-import { BrowserLoader } from './browser/browser-loader.js';
+import { BrowserLoader } from './browser-loader.js';
 import { CommandRunner, type RunnerTask, type ScreenStore } from './command-runner.js';
 import { InputHandler } from './input-handler.js';
 import { pollRaftLog } from './raft-log-poller.js';

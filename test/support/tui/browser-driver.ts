@@ -1,9 +1,9 @@
 /** Drives the browser's key handling, reducer and view over a list in memory, without a cluster. */
 
-import { toBrowserAction } from '../../../tui/screen/browser/browser-input.js';
 import type { ClusterRequest, ItemDetails, ListItem, ListRequest } from '../../../tui/screen/browser/collection.js';
 import { collectionAt } from '../../../tui/screen/browser/collection-registry.js';
 import { readWindow } from '../../../tui/screen/browser/window-reader.js';
+import { toBrowserAction } from '../../../tui/screen/state/browser-input.js';
 import { listHeight, windowQuery } from '../../../tui/screen/state/browser-list.js';
 import type { BrowserAction } from '../../../tui/screen/state/browser-reducer.js';
 import { selectedItem } from '../../../tui/screen/state/browser-state.js';

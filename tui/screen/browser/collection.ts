@@ -1,7 +1,7 @@
 /** The interface between the browser and what it lists, such as queues, jobs or locks. */
 import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
 import type { MessageState } from '../../../protocol/schema/services/queue-model.js';
-import type { Tone } from '../view/theme.js';
+import type { Tone } from '../../format/tone.js';
 
 export const ROOT_COLLECTIONS = [
   'queues',

@@ -1,5 +1,4 @@
 /** Reads a *window*: the few screens of a list that the browser keeps in memory, however long the list is. */
-import type { ListWindow, WindowStart } from '../state/browser-state.js';
 import type { ClusterRequest, Collection, ListItem, ListOrder } from './collection.js';
 
 /** The page size of a read that passes over rows: a search, or a jump to the end. */
@@ -10,6 +9,27 @@ const WINDOW_STARTS_MAX = 10_000;
 const FOLLOWED_ROWS_MAX = 10_000;
 /** Maximum number of items that the browser sorts, because each refresh must read all of them. */
 export const SORTED_ITEMS_MAX = 10_000;
+
+export interface WindowStart {
+  /** The cursor of the item before the window. */
+  readonly after: string;
+  /** The number of items that preceded the window when the user scrolled past them. */
+  readonly offset: number;
+}
+
+/** The part of a list that is in memory. */
+export interface ListWindow {
+  /** The starts of all earlier windows and of this one, because listings cannot run backwards. Empty at the top. */
+  readonly starts: readonly WindowStart[];
+  readonly items: readonly ListItem[];
+  readonly hasMore: boolean;
+  /** The number of rows that were read, including those that the filter rejected. */
+  readonly scanned: number;
+  /** The shards whose items are missing. */
+  readonly unavailable: readonly string[];
+  /** True if the list was too long to sort, so that its later items are missing. */
+  readonly isPartlySorted?: boolean;
+}
 
 export interface WindowQuery {
   readonly starts: readonly WindowStart[];

@@ -1,7 +1,8 @@
 /** Marks jobs, and prepares the confirmation of an action. Pure. */
 import type { ItemAction, ListItem, RemovalCheck } from '../browser/collection.js';
 import { describeItem } from '../browser/collection-registry.js';
-import { actionTargets, type BrowserState, type ListWindow, queueTarget } from './browser-state.js';
+import type { ListWindow } from '../browser/window-reader.js';
+import { actionTargets, type BrowserState, queueTarget } from './browser-state.js';
 
 /** Bounds the reads with which each refresh checks a removal that waits for confirmation. */
 const MARKED_JOBS_MAX = 200;

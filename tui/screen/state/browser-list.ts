@@ -1,7 +1,7 @@
 /** Moves the selection of a browser list, and slides the list's window along with it. Pure. */
 import { collectionAt } from '../browser/collection-registry.js';
-import { advanceStart, type WindowQuery } from '../browser/window-reader.js';
-import { createList, type ListState, type ListWindow } from './browser-state.js';
+import { advanceStart, type ListWindow, type WindowQuery } from '../browser/window-reader.js';
+import { createList, type ListState } from './browser-state.js';
 
 /** The rows that the header, the borders, the tabs, the column headers and the status line take. */
 const LIST_FRAME_ROWS = 6;

@@ -10,16 +10,10 @@ import type {
   RootCollectionName,
 } from '../browser/collection.js';
 import { collectionAt, tabsAt } from '../browser/collection-registry.js';
+import type { ListWindow } from '../browser/window-reader.js';
 import { applyRemovalChecks, refreshMarks, requestAction, toggleMarks } from './browser-actions.js';
 import { applyProgress, applyWindow, listHeight, moveSelection, restartList } from './browser-list.js';
-import {
-  type BrowserState,
-  createList,
-  displayedLinks,
-  type ListState,
-  type ListWindow,
-  selectedItem,
-} from './browser-state.js';
+import { type BrowserState, createList, displayedLinks, type ListState, selectedItem } from './browser-state.js';
 
 type UserAction =
   /** Opens the browser at `collection`. Default: where it was closed. */

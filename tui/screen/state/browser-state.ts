@@ -1,26 +1,6 @@
 /** The state of the browser, which lists the queues, jobs, locks, keys and files of a live cluster. Not recorded. */
 import type { ItemAction, ItemDetails, Links, ListAddress, ListItem, ListSummary } from '../browser/collection.js';
-
-export interface WindowStart {
-  /** The cursor of the item before the window. */
-  readonly after: string;
-  /** The number of items that preceded the window when the user scrolled past them. */
-  readonly offset: number;
-}
-
-/** The part of a list that is in memory. */
-export interface ListWindow {
-  /** The starts of all earlier windows and of this one, because listings cannot run backwards. Empty at the top. */
-  readonly starts: readonly WindowStart[];
-  readonly items: readonly ListItem[];
-  readonly hasMore: boolean;
-  /** The number of rows that were read, including those that the filter rejected. */
-  readonly scanned: number;
-  /** The shards whose items are missing. */
-  readonly unavailable: readonly string[];
-  /** True if the list was too long to sort, so that its later items are missing. */
-  readonly isPartlySorted?: boolean;
-}
+import type { ListWindow, WindowStart } from '../browser/window-reader.js';
 
 export interface ListState {
   readonly address: ListAddress;

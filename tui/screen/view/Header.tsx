@@ -1,13 +1,14 @@
 /** The header row: the cluster's name, its health summary with a remedy, and its load. */
 
 import { formatRate, formatTimeWithMs, pluralize } from '../../format/format.js';
+import type { Tone } from '../../format/tone.js';
 import { type HealthSummary, summarizeHealth } from '../state/health-summary.js';
 import { totalRequestRates } from '../state/rate-samples.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { activeFaults, clusterTitle, isLive, sortedNodes } from '../state/selectors.js';
 import { Lines } from './Lines.js';
 import { dim, joinSegments, justify, type RowSegment, rowWidth, type ScreenRow, span, sparkline } from './row.js';
-import type { Theme, Tone } from './theme.js';
+import type { Theme } from './theme.js';
 
 export function Header({ state, theme }: { state: ScreenState; theme: Theme }) {
   const width = state.size.columns;

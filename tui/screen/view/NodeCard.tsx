@@ -1,12 +1,13 @@
 /** Renders a node as a card: its role in the title, and its term, commit index, load and cache inside, and its groups below. */
 import { formatCountOrDash, formatRate } from '../../format/format.js';
+import type { Tone } from '../../format/tone.js';
 import { wrapText } from '../../terminal/cells.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { ledGroupsRow, syncStatusSpan } from './group-row.js';
 import { Lines } from './Lines.js';
 import type { NodeDisplay } from './node-display.js';
 import { dim, fadeRow, justify, rowWidth, type ScreenRow, span, sparkline } from './row.js';
-import type { Theme, Tone } from './theme.js';
+import type { Theme } from './theme.js';
 
 /** Renders exactly `width` cells by `CARD_ROWS` rows. `peakRate` is the highest recent request rate of any node. */
 export function NodeCard({

@@ -2,8 +2,8 @@
 import { formatCompactCount, formatCount } from '../../format/format.js';
 import { displayWidth, wrapText } from '../../terminal/cells.js';
 import type { CursorPosition } from '../../terminal/frame-writer.js';
-import type { ScrollRange } from '../browser/browser-input.js';
 import { collectionAt, tabsAt } from '../browser/collection-registry.js';
+import type { ScrollRange } from '../state/browser-input.js';
 import type { BrowserState, ListState } from '../state/browser-state.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';

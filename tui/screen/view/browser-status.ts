@@ -1,6 +1,7 @@
 /** Renders the browser's status line and its key hints. */
 
 import { formatCount, pluralize } from '../../format/format.js';
+import type { Tone } from '../../format/tone.js';
 import { compareNames } from '../../syntax/names.js';
 import { truncateStart, wrapText, wrapWholeText } from '../../terminal/cells.js';
 import type { LinkName } from '../browser/collection.js';
@@ -17,7 +18,7 @@ import {
 } from '../state/browser-state.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { dim, joinSegments, justify, type ScreenRow, span } from './row.js';
-import type { GlyphName, Theme, Tone } from './theme.js';
+import type { GlyphName, Theme } from './theme.js';
 
 const UNAVAILABLE_SHARDS_NAMED_MAX = 4;
 

@@ -1,12 +1,13 @@
 /** The events panel, which lists cluster events, newest first. */
 
 import { formatTime } from '../../format/format.js';
+import type { Tone } from '../../format/tone.js';
 import { wrapText } from '../../terminal/cells.js';
 import type { EventKind, LoggedEvent } from '../state/screen-state.js';
 import type { LivePanel } from './live-panel.js';
 import { maskSessionIds } from './masked-names.js';
 import { dim, type ScreenRow, span } from './row.js';
-import type { GlyphName, Theme, Tone } from './theme.js';
+import type { GlyphName, Theme } from './theme.js';
 
 const EVENT_STYLES: Readonly<Record<EventKind, { glyph: GlyphName; tone: Tone }>> = {
   up: { glyph: 'up', tone: 'good' },

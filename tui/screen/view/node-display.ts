@@ -4,6 +4,7 @@ import type { CacheState } from '../../../protocol/schema/node-state.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import { formatAge, formatDuration, formatSize, pluralize } from '../../format/format.js';
+import type { Tone } from '../../format/tone.js';
 import { describeFaults, describeRepairWait } from '../../health/fault-text.js';
 import { describeSnapshotFailure } from '../../health/snapshot-problems.js';
 import { compareNames, formatList, formatNames } from '../../syntax/names.js';
@@ -23,7 +24,7 @@ import {
   type NodeCondition,
   staleDuration,
 } from '../state/selectors.js';
-import type { GlyphName, Theme, Tone } from './theme.js';
+import type { GlyphName, Theme } from './theme.js';
 
 interface ConditionStyle {
   readonly glyph: GlyphName;

@@ -10,6 +10,7 @@ import {
   summarizeReply,
 } from '../../commands/runtime/reply-presentation.js';
 import { formatDuration, formatLatency, formatSize } from '../../format/format.js';
+import type { Tone } from '../../format/tone.js';
 import { formatTrace } from '../../format/trace-lines.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { truncateEnd, wrapText, wrapWholeText } from '../../terminal/cells.js';
@@ -17,7 +18,7 @@ import { sanitize } from '../../terminal/sanitize.js';
 import type { OutputEntry } from '../state/screen-state.js';
 import { dim, fitRow, justify, rowText, rowWidth, type ScreenRow, sliceRow, span, type TextSpan } from './row.js';
 import { fitsUntruncated, isTable, TABLE_ROWS_MAX, tableRows } from './table.js';
-import type { Theme, Tone } from './theme.js';
+import type { Theme } from './theme.js';
 import { isPlainObject, recordRow, valueRow, wholeValueRow } from './value-row.js';
 
 const WRAPPED_ROWS_MAX = 12;

@@ -1,7 +1,9 @@
 /** Screen rows as data: styled text spans that are fitted to a width and painted as ANSI escape codes. */
+
+import type { Tone } from '../../format/tone.js';
 import { displayWidth, splitGraphemes, truncateEnd } from '../../terminal/cells.js';
 import { sanitize } from '../../terminal/sanitize.js';
-import { type Theme, TONE_CODES, type Tone } from './theme.js';
+import { type Theme, TONE_CODES } from './theme.js';
 
 export interface TextSpan {
   readonly text: string;

@@ -1,4 +1,5 @@
 /** The TUI's theme: Unicode and ASCII glyphs, and the palette colour of each tone. */
+import type { Tone } from '../../format/tone.js';
 
 /** The symbols that the TUI draws. Each is one cell wide. */
 export type Glyphs = Readonly<typeof UNICODE_GLYPHS>;
@@ -71,9 +72,6 @@ export interface Theme {
 export function createTheme(options: { readonly ascii: boolean; readonly colour: boolean }): Theme {
   return { glyphs: options.ascii ? ASCII_GLYPHS : UNICODE_GLYPHS, ascii: options.ascii, colour: options.colour };
 }
-
-/** The meaning of a text, which selects its colour. `command` marks something that the user can type or press. */
-export type Tone = 'plain' | 'good' | 'warn' | 'bad' | 'command';
 
 /** ANSI foreground codes, readable on light and dark backgrounds. `plain` uses the terminal's default colour. */
 export const TONE_CODES: Readonly<Record<Tone, number | null>> = {

@@ -2,9 +2,9 @@
 import { expect } from 'chai';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
-import { toBrowserAction } from '../../../../../tui/screen/browser/browser-input.js';
-import { BrowserLoader } from '../../../../../tui/screen/browser/browser-loader.js';
+import { BrowserLoader } from '../../../../../tui/screen/browser-loader.js';
 import type { ScreenStore } from '../../../../../tui/screen/command-runner.js';
+import { toBrowserAction } from '../../../../../tui/screen/state/browser-input.js';
 import { reduceScreen } from '../../../../../tui/screen/state/reducer.js';
 import { ReducerStore } from '../../../../../tui/screen/state/store.js';
 import { BrowserDriver } from '../../../../support/tui/browser-driver.js';

@@ -5,7 +5,7 @@ import type { Queue } from '../../../../../protocol/client/index.js';
 import { RemoteQueueAdmin } from '../../../../../protocol/client/queues/queue-admin.js';
 import type { Cluster } from '../../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
-import { BrowserLoader } from '../../../../../tui/screen/browser/browser-loader.js';
+import { BrowserLoader } from '../../../../../tui/screen/browser-loader.js';
 import type { ScreenStore } from '../../../../../tui/screen/command-runner.js';
 import { type InputDependencies, InputHandler } from '../../../../../tui/screen/input-handler.js';
 import { reduceScreen } from '../../../../../tui/screen/state/reducer.js';

@@ -1,7 +1,7 @@
 /** Tests the browser's selection, paging, filter, actions and rendering, on a list in memory. */
 import { expect } from 'chai';
-import { toBrowserAction } from '../../../../../tui/screen/browser/browser-input.js';
 import { textBlock, valueBlock } from '../../../../../tui/screen/browser/value-text.js';
+import { toBrowserAction } from '../../../../../tui/screen/state/browser-input.js';
 import { pickRecordedState } from '../../../../../tui/screen/state/screen-state.js';
 import { displayWidth } from '../../../../../tui/terminal/cells.js';
 import { BrowserDriver, deadJob } from '../../../../support/tui/browser-driver.js';

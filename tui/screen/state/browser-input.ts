@@ -1,8 +1,8 @@
 /** Translates a key press in the open browser into a browser action. Pure. */
 import type { KeyEvent } from '../../terminal/key-event.js';
-import { findBrowserCommand } from '../state/browser-keys.js';
-import type { BrowserAction } from '../state/browser-reducer.js';
-import type { BrowserState } from '../state/browser-state.js';
+import { findBrowserCommand } from './browser-keys.js';
+import type { BrowserAction } from './browser-reducer.js';
+import type { BrowserState } from './browser-state.js';
 
 /** The page size and the maximum scroll offset of the displayed content, in rows. */
 export interface ScrollRange {

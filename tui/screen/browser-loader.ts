@@ -1,17 +1,17 @@
 /** Performs the browser's I/O: refreshes the displayed list or item, and runs the action that the user requested. */
-import type { Cluster } from '../../../protocol/client/types.js';
-import { ConcordError, isUnavailable, isUnknownCommand } from '../../../protocol/errors.js';
-import type { Timer } from '../../../protocol/platform/env.js';
-import { cliHint } from '../../commands/runtime/execute.js';
-import type { ScreenStore } from '../command-runner.js';
-import { READONLY_REFUSAL } from '../state/browser-actions.js';
-import { listHeight, windowQuery } from '../state/browser-list.js';
-import type { BrowserAction } from '../state/browser-reducer.js';
-import type { ListWindow, RequestedAction } from '../state/browser-state.js';
-import type { ScreenClock } from '../state/store.js';
-import type { ClusterRequest, ItemAction } from './collection.js';
-import { collectionAt, describeItem, describeItems } from './collection-registry.js';
-import { readWindow } from './window-reader.js';
+import type { Cluster } from '../../protocol/client/types.js';
+import { ConcordError, isUnavailable, isUnknownCommand } from '../../protocol/errors.js';
+import type { Timer } from '../../protocol/platform/env.js';
+import { cliHint } from '../commands/runtime/execute.js';
+import type { ClusterRequest, ItemAction } from './browser/collection.js';
+import { collectionAt, describeItem, describeItems } from './browser/collection-registry.js';
+import { type ListWindow, readWindow } from './browser/window-reader.js';
+import type { ScreenStore } from './command-runner.js';
+import { READONLY_REFUSAL } from './state/browser-actions.js';
+import { listHeight, windowQuery } from './state/browser-list.js';
+import type { BrowserAction } from './state/browser-reducer.js';
+import type { RequestedAction } from './state/browser-state.js';
+import type { ScreenClock } from './state/store.js';
 
 const REFRESH_INTERVAL_MS = 1000;
 /** The pause after a refresh is at least this multiple of its duration, which limits the load of a long search. */
