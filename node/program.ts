@@ -1,10 +1,10 @@
 /** The main program of a node process. Modules that only some nodes need are imported lazily, for a fast start. */
 import { readFileSync, writeSync } from 'node:fs';
-import { createServer, Socket } from 'node:net';
+import { Socket } from 'node:net';
 import { logCacheBytesFor, memoryNeededFor } from '../protocol/config/memory-settings.js';
 import { ConcordError } from '../protocol/errors.js';
-import { parseAddress } from '../protocol/platform/address.js';
 import { lockDirectory } from '../protocol/platform/directory-lock.js';
+import { probePort } from '../protocol/platform/probe-port.js';
 import type { Credentials } from '../protocol/tls/credentials.js';
 import { DEFAULT_CACHE_SETTINGS } from './cache/node-cache.js';
 import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig } from './config/config.js';
@@ -272,15 +272,6 @@ class SupervisorPipe {
 function directoryInUseError(directory: string): Error {
   const advice = 'stop that process (it may be in another container), or choose another directory with --data';
   return new ConcordError('START_FAILED', `${directory} is in use by another concord-node process: ${advice}`);
-}
-
-/** Resolves to null if the port is free, otherwise to the error from listening on it. */
-function probePort(address: string): Promise<Error | null> {
-  return new Promise((resolve) => {
-    const server = createServer((socket) => socket.destroy());
-    server.once('error', resolve);
-    server.listen({ ...parseAddress(address), exclusive: true }, () => server.close(() => resolve(null)));
-  });
 }
 
 function portError(listen: string, error: Error): Error {

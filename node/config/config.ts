@@ -409,7 +409,7 @@ function resolvePeersAndJoin({ peers, id, join }: NodeConfig): Pick<NodeConfig, 
 }
 
 /** Returns the address at which peers reach the node: '' if it equals `listen`, null if it cannot be determined. */
-export function resolveAdvertise(
+function resolveAdvertise(
   { listen, advertise, peers, id }: Pick<NodeConfig, 'listen' | 'advertise' | 'peers' | 'id'>,
   addresses: readonly string[],
 ): string | null {
@@ -420,7 +420,7 @@ export function resolveAdvertise(
 }
 
 /** Returns the possible `advertise` values, quoted for pasting, of a node that listens on all addresses. */
-export function advertiseChoices(listen: string, addresses: readonly string[]): string[] {
+function advertiseChoices(listen: string, addresses: readonly string[]): string[] {
   return reachableAddresses(listen, addresses).map((address) => quoteForPasting(address));
 }
 

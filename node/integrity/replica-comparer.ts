@@ -4,6 +4,7 @@
  * the leader acts on a difference: it repeats the comparison and rebuilds one replica at a time.
  */
 import { ConcordError } from '../../protocol/errors.js';
+import { Backoff } from '../../protocol/platform/backoff.js';
 import type { ComparisonResult, ReplicaDifference } from '../../protocol/schema/node-state.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import { encodeDigestEntry } from '../engine/log-entries.js';
@@ -47,7 +48,7 @@ interface ComparisonState {
   /** On the leader: the previous comparison result, which counts only within the same term. */
   previous: { readonly term: number; readonly result: ComparisonResult } | undefined;
   nextComparisonAt: number;
-  recheck_backoff_ms: number;
+  readonly recheckBackoff: Backoff;
   /** Operator requests, each waiting for a comparison at a log index above `afterIndex`. */
   requests: { readonly afterIndex: number; readonly deadline: number; readonly respond: ComparisonCallback }[];
 }
@@ -80,7 +81,7 @@ export class ReplicaComparer {
         ...initial,
         lastClosedIndex: 0,
         nextComparisonAt,
-        recheck_backoff_ms: COMPARISON_RETRY_MS,
+        recheckBackoff: new Backoff(COMPARISON_RETRY_MS, RECHECK_BACKOFF_MS_MAX),
         requests: [],
       });
     }
@@ -124,7 +125,7 @@ export class ReplicaComparer {
     const group = this.#stateByGroup.get(id);
     this.#nextCheckAt = 0;
     if (group?.difference === undefined) return;
-    group.recheck_backoff_ms = COMPARISON_RETRY_MS;
+    group.recheckBackoff.reset();
     this.#scheduleComparison(id, COMPARISON_RETRY_MS);
   }
 
@@ -221,11 +222,9 @@ export class ReplicaComparer {
     if (raft.isLeader) this.#requestRebuildIfNeeded(group, result);
     // If a replica was too busy to compute a digest, retry soon. Otherwise a busy group might never be checked.
     const needsRecheck = group.difference !== undefined || digests.size > usable.size;
-    const delay_ms = needsRecheck ? Math.min(group.recheck_backoff_ms, this.#interval_ms) : this.#interval_ms;
+    const delay_ms = needsRecheck ? Math.min(group.recheckBackoff.nextDelayMs(), this.#interval_ms) : this.#interval_ms;
     const idle_ms = group.difference === undefined ? INTERVAL_TO_DIGEST_TIME_MIN * computing_ms : 0;
-    group.recheck_backoff_ms = needsRecheck
-      ? Math.min(2 * group.recheck_backoff_ms, RECHECK_BACKOFF_MS_MAX)
-      : COMPARISON_RETRY_MS;
+    if (!needsRecheck) group.recheckBackoff.reset();
     const satisfied = group.requests.filter(({ afterIndex }) => afterIndex < index);
     group.requests = group.requests.filter(({ afterIndex }) => afterIndex >= index);
     group.nextComparisonAt = group.requests.length > 0 ? now : now + Math.max(delay_ms, idle_ms);
@@ -246,7 +245,7 @@ export class ReplicaComparer {
     // Avoid a duplicate request: wait for two new comparisons. By then `node` reports its replica as stopped for the
     // rebuild, which blocks further requests.
     group.previous = undefined;
-    group.recheck_backoff_ms = COMPARISON_RETRY_MS;
+    group.recheckBackoff.reset();
   }
 
   #scheduleComparison(id: GroupId, delay_ms: number): void {

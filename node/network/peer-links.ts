@@ -6,6 +6,7 @@
 
 import { ConcordError } from '../../protocol/errors.js';
 import { isAddress, parseAddress } from '../../protocol/platform/address.js';
+import { Backoff } from '../../protocol/platform/backoff.js';
 import { startDeadline } from '../../protocol/platform/deadline.js';
 import type { Env, Timer } from '../../protocol/platform/env.js';
 import type { LinkFailure } from '../../protocol/schema/node-state.js';
@@ -65,7 +66,7 @@ interface PeerLink {
   hedge: Connection | null;
   hedgeTimer: Timer | null;
   hasEverConnected: boolean;
-  backoff_ms: number;
+  readonly backoff: Backoff;
   redialTimer: Timer | null;
   disconnectCount: number;
   readonly traffic: TrafficCounters;
@@ -229,7 +230,7 @@ export class PeerLinks {
     peer.addresses.onConnected(advertised, dialled);
     if (!peer.hasEverConnected && previous !== '' && previous !== peer.addresses.advertised) this.#seeds.add(previous);
     peer.hasEverConnected = true;
-    peer.backoff_ms = REDIAL_BACKOFF_MS_MIN;
+    peer.backoff.reset();
     this.#failures.clear(id);
     this.#watchdog.watch(connection, this.#handlers.idleTimeoutOf(id), (ms) =>
       this.#closeIdleLink(peer, connection, ms),
@@ -262,7 +263,7 @@ export class PeerLinks {
       hedge: null,
       hedgeTimer: null,
       hasEverConnected: false,
-      backoff_ms: REDIAL_BACKOFF_MS_MIN,
+      backoff: new Backoff(REDIAL_BACKOFF_MS_MIN, REDIAL_BACKOFF_MS_MAX),
       redialTimer: null,
       disconnectCount: 0,
       traffic: createTrafficCounters(),
@@ -292,12 +293,12 @@ export class PeerLinks {
     if (this.#isStopped || peer.redialTimer !== null || peer.connection !== null || peer.dialling !== null) return;
     const jitter = 0.5 + this.#env.random.uint32() / 0x1_0000_0000;
     const isEager = this.#isDialler(peer) || !peer.addresses.isDialRoundOver;
-    const delay_ms = isEager ? Math.max(peer.backoff_ms, delay_ms_min) : PASSIVE_DIAL_DELAY_MS;
+    const backoff_ms = peer.backoff.nextDelayMs();
+    const delay_ms = isEager ? Math.max(backoff_ms, delay_ms_min) : PASSIVE_DIAL_DELAY_MS;
     peer.redialTimer = this.#env.scheduler.after(delay_ms * jitter, () => {
       peer.redialTimer = null;
       this.#dial(peer);
     });
-    peer.backoff_ms = Math.min(REDIAL_BACKOFF_MS_MAX, peer.backoff_ms * 2);
   }
 
   /** Starts a connection attempt. If one is already in progress, the new attempt is a hedged one. */

@@ -4,6 +4,7 @@ import { constants } from 'node:os';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
+import { shellQuotePath } from '../../protocol/util/shell-quote.js';
 import { usageError } from '../startup/load-identity.js';
 import { createRealEnvironment } from '../startup/real-environment.js';
 import { ArchiveOutput } from './archive-output.js';
@@ -97,7 +98,7 @@ function formatReport({ groups, missingShards, missingChunks }: ClusterRecovery,
   lines.push(
     'Acknowledged commands may be missing, and unacknowledged commands may appear.',
     'Keep all old nodes stopped. Start the new cluster on a new machine, or on an old one after `concord-node reset`:',
-    `  sudo concord-node setup --from ${file === null ? 'FILE' : shellQuote(file)}`,
+    `  sudo concord-node setup --from ${file === null ? 'FILE' : shellQuotePath(file)}`,
   );
   return `${lines.join('\n')}\n`;
 }
@@ -106,8 +107,4 @@ function formatReport({ groups, missingShards, missingChunks }: ClusterRecovery,
 function formatLastEntryTime(groups: readonly ReplayedGroup[]): string {
   const date = new Date(Math.max(...groups.map((recovered) => recovered.lastEntryAt)));
   return date.getTime() > 0 ? `, last entry ${date.toISOString().slice(0, 19)}Z` : '';
-}
-
-function shellQuote(argument: string): string {
-  return /^[\w./-]+$/.test(argument) ? argument : `'${argument.replaceAll("'", "'\\''")}'`;
 }

@@ -3,6 +3,7 @@
  * belongs to the nodes whose points follow it. If a node joins or leaves, only keys next to its points move.
  */
 import { crc32 } from 'node:zlib';
+import { lowerBound } from '../../protocol/util/binary-search.js';
 
 /** With 256 points per node, the largest share among nine nodes is about 9 % above the mean. */
 const POINTS_PER_NODE = 256;
@@ -26,7 +27,8 @@ export function createHashRing(ids: Iterable<string>): HashRing {
 
 /** Returns all nodes in the order in which they follow `key` on the hash ring. */
 export function nodesAfter({ sortedNodes, points }: HashRing, key: string): string[] {
-  const start = lowerBound(points, ringPositionOf(key) * sortedNodes.length);
+  const position = ringPositionOf(key) * sortedNodes.length;
+  const start = lowerBound(points.length, (i) => (points[i] ?? 0) < position);
   const seen = new Set<string>();
   for (let i = start; seen.size < sortedNodes.length; i++) {
     const point = points[i % points.length] ?? 0;
@@ -44,15 +46,4 @@ export function ringPositionOf(text: string): number {
   hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
   hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
   return (hash ^ (hash >>> 16)) >>> 0;
-}
-
-function lowerBound(sorted: Float64Array, bound: number): number {
-  let low = 0;
-  let high = sorted.length;
-  while (low < high) {
-    const middle = (low + high) >> 1;
-    if ((sorted[middle] ?? 0) < bound) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }

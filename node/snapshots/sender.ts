@@ -3,6 +3,8 @@
  * The transfer follows the checkpoints that are written while it runs. Lost messages are retransmitted. After a leader
  * change or a restart, the transfer starts again from the beginning.
  */
+
+import { Backoff } from '../../protocol/platform/backoff.js';
 import type { OutgoingSnapshotState } from '../../protocol/schema/node-state.js';
 import { type MessageOf, SNAPSHOT_STATE, type WireMessage } from '../../protocol/wire/messages.js';
 import { forEachPackedRow } from '../environment/packed-rows.js';
@@ -73,7 +75,8 @@ interface OutgoingSnapshot {
   /** True once the last message, which contains the checkpoint metadata, has been sent. */
   isFullySent: boolean;
   nextProbeAt: number;
-  probeBackoff_ms: number;
+  /** The delays after the first probe. */
+  readonly probeBackoff: Backoff;
   /** The number of chunks that were sent before the oldest unanswered probe; null if no probe is unanswered. */
   chunksBeforeProbe: number | null;
   lastAckAt: number;
@@ -186,7 +189,7 @@ export class SnapshotSender {
       sentBytes: 0,
       isFullySent: false,
       nextProbeAt: now + PROBE_BACKOFF_MS_MIN,
-      probeBackoff_ms: PROBE_BACKOFF_MS_MIN,
+      probeBackoff: new Backoff(2 * PROBE_BACKOFF_MS_MIN, PROBE_BACKOFF_MS_MAX),
       chunksBeforeProbe: null,
       lastAckAt: now,
       lastProgressAt: now,
@@ -216,7 +219,7 @@ export class SnapshotSender {
     transfer.lastAckAt = this.#host.now();
     if (newlyAcked > 0 || !transfer.isOfferAccepted) {
       transfer.lastProgressAt = transfer.lastAckAt;
-      transfer.probeBackoff_ms = PROBE_BACKOFF_MS_MIN;
+      transfer.probeBackoff.reset();
       transfer.nextProbeAt = transfer.lastAckAt + PROBE_BACKOFF_MS_MIN;
     }
     transfer.isOfferAccepted = true;
@@ -256,8 +259,7 @@ export class SnapshotSender {
         continue;
       }
       if (now >= transfer.nextProbeAt) {
-        transfer.probeBackoff_ms = Math.min(2 * transfer.probeBackoff_ms, PROBE_BACKOFF_MS_MAX);
-        transfer.nextProbeAt = now + transfer.probeBackoff_ms;
+        transfer.nextProbeAt = now + transfer.probeBackoff.nextDelayMs();
         this.#probe(transfer);
       }
       next = Math.min(next, this.#sendChunks(transfer) ? now + SEND_BURST_MS / 2 : transfer.nextProbeAt);

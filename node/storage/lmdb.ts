@@ -24,7 +24,7 @@ export type Lmdb = RootDatabase<Buffer, Buffer>;
 export type ReadTransaction = ReturnType<Lmdb['useReadTransaction']>;
 
 /** Begins a read transaction. The caller must call `done` on it exactly once. */
-export function beginRead(db: Lmdb): ReadTransaction {
+function beginRead(db: Lmdb): ReadTransaction {
   // With dot notation, the linter would mistake this call for a React hook.
   return db['useReadTransaction']();
 }

@@ -41,8 +41,7 @@ import type { SegmentInventory, SegmentPin } from './segment-inventory.js';
 import { SegmentPreallocator } from './segment-preallocator.js';
 
 export type { EntryBatchHeader, GroupHardState, LogLocation, LogStartRecord, WriteBatch } from './log-format.js';
-export type { CheckpointEntry, RecoveredBatch, RecoveredGroup, RecoveredGroups } from './log-replay.js';
-export type { SegmentPin } from './segment-inventory.js';
+export type { CheckpointEntry, RecoveredGroups } from './log-replay.js';
 
 const DEFAULT_SEGMENT_BYTES = 64 << 20;
 /** A new node's first segment is small, so that creating it does not delay startup. */

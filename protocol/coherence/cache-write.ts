@@ -63,7 +63,7 @@ export function isConditionMet(condition: WriteCondition | null, { value, versio
 }
 
 /** Returns the integer in a stored value, 0 if the key does not exist, or NaN for any other value. */
-export function counterOf(value: Buffer | null): number {
+function counterOf(value: Buffer | null): number {
   if (value === null) return 0;
   const decoded = value.length <= NUMBER_BYTES_MAX ? decodeBody(value) : undefined;
   return Number.isSafeInteger(decoded) ? (decoded as number) : Number.NaN;

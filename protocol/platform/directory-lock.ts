@@ -197,11 +197,11 @@ function tryLink(path: string, name: string): boolean {
   }
 }
 
-function newestLockNumber(directory: string, name: string): number {
+export function newestLockNumber(directory: string, name: string): number {
   return listLockNumbers(directory, name).at(-1) ?? 0;
 }
 
-function listLockNumbers(directory: string, name: string): number[] {
+export function listLockNumbers(directory: string, name: string): number[] {
   const parsed = readdirSync(directory).map((file) => {
     const [prefix, number = '', suffix, ...rest] = file.split('.');
     return prefix === name && suffix === 'lock' && rest.length === 0 && /^\d{1,9}$/.test(number) ? Number(number) : 0;
@@ -209,7 +209,7 @@ function listLockNumbers(directory: string, name: string): number[] {
   return parsed.filter((number) => number > 0).sort((a, b) => a - b);
 }
 
-function lockFilePath(directory: string, name: string, number: number): string {
+export function lockFilePath(directory: string, name: string, number: number): string {
   return join(directory, `${name}.${number}.lock`);
 }
 

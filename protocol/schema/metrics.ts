@@ -9,9 +9,6 @@ import {
   summary,
 } from './primitives/metric.js';
 import { mergeDeclarations } from './services/services.js';
-
-export type { MetricKind } from './primitives/metric.js';
-
 import { USAGE_METRICS } from './usage-metrics.js';
 
 export const METRIC_PREFIX = 'concord_';

@@ -11,7 +11,7 @@ import { anchorPem } from './dialer.js';
 import { extractCertificates } from './pem.js';
 
 const KEY_ID_BYTES = 16;
-export const CHAIN_LENGTH_MAX = 10;
+const CHAIN_LENGTH_MAX = 10;
 /** Limits the search for certification paths, which is exponential in the number of cross-signed copies. */
 const CERT_PATHS_MAX = 500;
 
@@ -24,7 +24,7 @@ export function keyIdOf({ publicKey }: X509Certificate): Buffer {
 export const validFromMs = ({ validFrom }: X509Certificate): number => Date.parse(validFrom);
 export const validToMs = ({ validTo }: X509Certificate): number => Date.parse(validTo);
 
-export function isValidAt(certificate: X509Certificate, now: number): boolean {
+function isValidAt(certificate: X509Certificate, now: number): boolean {
   return validFromMs(certificate) <= now && now < validToMs(certificate);
 }
 
@@ -33,7 +33,7 @@ export function subjectOf({ subject, subjectAltName }: X509Certificate): string 
   return toSingleLine(subject || subjectAltName);
 }
 
-export function issuerOf({ issuer }: X509Certificate): string {
+function issuerOf({ issuer }: X509Certificate): string {
   return toSingleLine(issuer);
 }
 
@@ -42,11 +42,11 @@ function toSingleLine(name: string | undefined): string {
 }
 
 /** Node's `checkIssued` rejects some self-signed certificates that TLS accepts, so this checks name and signature. */
-export function isIssuedBy(certificate: X509Certificate, issuer: X509Certificate): boolean {
+function isIssuedBy(certificate: X509Certificate, issuer: X509Certificate): boolean {
   return certificate.issuer === issuer.subject && certificate.verify(issuer.publicKey);
 }
 
-export function isSelfSigned(certificate: X509Certificate): boolean {
+function isSelfSigned(certificate: X509Certificate): boolean {
   return isIssuedBy(certificate, certificate);
 }
 

@@ -17,8 +17,6 @@ import { DeferredSocket } from './deferred-socket.js';
 import { anchorPem, createDialer } from './dialer.js';
 import { clarifyTlsError } from './network.js';
 
-export type { SecretSource };
-
 export class SecretNetwork implements Network {
   readonly identity: ClientIdentity;
   readonly #store: SecretStore;

@@ -1,5 +1,6 @@
 /** The `concord completion` subcommand: generates shell completion scripts from the command definitions. */
 import type { Command } from 'commander';
+import { shellQuote } from '../../protocol/util/shell-quote.js';
 import { getCommandDefinition, getSupportedFlags, resolveCommandName } from '../commands/parser/command-lookup.js';
 import { complete, NO_COMPLETION_NAMES } from '../commands/parser/complete.js';
 import { hasShellForm } from '../commands/parser/topics.js';
@@ -182,8 +183,4 @@ function generateFishScript(subcommands: readonly SubcommandItem[], options: rea
     }),
     '',
   ].join('\n');
-}
-
-function shellQuote(text: string): string {
-  return `'${text.replaceAll("'", "'\\''")}'`;
 }

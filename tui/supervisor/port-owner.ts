@@ -4,6 +4,7 @@ import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { parseAddress } from '../../protocol/platform/address.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
+import { shellQuotePath } from '../../protocol/util/shell-quote.js';
 import { dial } from '../../protocol/wire/connection.js';
 import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
 import { tryOr } from '../platform/control-flow.js';
@@ -57,7 +58,7 @@ export function describePortOwner({ pid, command, cluster, data, address }: Port
   if (cluster === null) return command === null ? 'another process.' : `"${command}" (pid ${pid}).`;
   const name = cluster.split('#')[0];
   if (data === null) return `another cluster, ${name}. Connect to it with \`concord --connect ${address}\`.`;
-  const directory = /^[\w./-]+$/.test(data) ? data : `'${data.replaceAll("'", "'\\''")}'`;
+  const directory = shellQuotePath(data);
   const commands = `Open it with \`concord --data ${directory}\`, or stop it with \`concord down --data ${directory}\``;
   return `another cluster, ${name}, with data in ${data}. ${commands}.`;
 }

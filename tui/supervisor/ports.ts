@@ -1,7 +1,7 @@
 /** Checks whether ports are free, and finds free ports for temporary clusters and new nodes. */
-import { createServer } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
 import { formatAddress, parseAddress } from '../../protocol/platform/address.js';
+import { probePort } from '../../protocol/platform/probe-port.js';
 import { describePortOwner, findPortOwner } from './port-owner.js';
 
 /**
@@ -14,7 +14,7 @@ const PORT_MAX = 65_535;
 
 /** @throws ConcordError PORT_TAKEN if `address` (host:port) is in use, naming its owner if that can be found */
 export async function assertPortFree(id: string, address: string): Promise<void> {
-  const error = await tryListen(address);
+  const error = await probePort(address);
   if (error === null) return;
   if (error.code !== 'EADDRINUSE') {
     throw new ConcordError('START_FAILED', `${id} cannot listen on ${address}: ${error.message}`, {
@@ -33,7 +33,7 @@ export async function findNextAddress(taken: readonly string[]): Promise<string>
   const last = taken.map(parseAddress).reduce((highest, other) => (other.port > highest.port ? other : highest));
   for (let port = last.port + 1; port <= Math.min(last.port + PORT_ATTEMPTS_MAX, PORT_MAX); port++) {
     const address = formatAddress(last.host, port);
-    if ((await tryListen(address)) === null) return address;
+    if ((await probePort(address)) === null) return address;
   }
   throw new ConcordError('START_FAILED', `cannot find a free port above ${last.port} for the new node`);
 }
@@ -43,7 +43,7 @@ export async function findFreeAddresses(count: number): Promise<readonly string[
   const found = new Set<string>();
   for (let attempts = 0; attempts < PORT_ATTEMPTS_MAX && found.size < count; attempts++) {
     const address = `127.0.0.1:${PORT_RANGE.first + Math.floor(Math.random() * PORT_RANGE.count)}`;
-    if (!found.has(address) && (await tryListen(address)) === null) found.add(address);
+    if (!found.has(address) && (await probePort(address)) === null) found.add(address);
   }
   if (found.size < count)
     throw new ConcordError('START_FAILED', `cannot find ${count} free ports for the temporary cluster`);
@@ -53,12 +53,4 @@ export async function findFreeAddresses(count: number): Promise<readonly string[
 export function httpAddress(address: string, offset: number | null): string | null {
   const { host, port } = parseAddress(address);
   return offset === null ? null : formatAddress(host, port + offset);
-}
-
-function tryListen(address: string): Promise<NodeJS.ErrnoException | null> {
-  return new Promise((resolve) => {
-    const server = createServer();
-    server.once('error', resolve);
-    server.listen({ ...parseAddress(address), exclusive: true }, () => server.close(() => resolve(null)));
-  });
 }

@@ -1,11 +1,17 @@
 /** Identifies the supervisor that has locked a data directory, from the highest-numbered `keeper.N.lock` file. */
-import { readdirSync, readFileSync, readlinkSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { readFileSync, readlinkSync, renameSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
-import { isDirectoryLocked, lockDirectory } from '../../protocol/platform/directory-lock.js';
+import {
+  isDirectoryLocked,
+  listLockNumbers,
+  lockDirectory,
+  lockFilePath,
+  newestLockNumber,
+} from '../../protocol/platform/directory-lock.js';
 import { isRunningWithArgs } from './processes.js';
 
 const DIRECTORY_LOCK_NAME = 'cluster';
+const RECORD_NAME = 'keeper';
 
 export interface SupervisorRecord {
   readonly pid: number;
@@ -46,7 +52,7 @@ export async function findUsableHolder(directory: string): Promise<SupervisorRec
 }
 
 export async function hasDeadSupervisor(directory: string): Promise<boolean> {
-  if (newestLockNumber(directory) === 0 || (await findLiveLockHolder(directory)) !== null) return false;
+  if (newestLockNumber(directory, RECORD_NAME) === 0 || (await findLiveLockHolder(directory)) !== null) return false;
   // A starting supervisor holds the directory lock before its record is complete.
   return !(await isDirectoryLocked(directory, DIRECTORY_LOCK_NAME));
 }
@@ -58,24 +64,24 @@ export async function acquireSupervisorLock(directory: string, socket: string): 
   const previous = readNewestRecord(directory);
   if (previous !== null && isRunningHere(previous)) return false;
   const holder: SupervisorRecord = { pid: process.pid, socket, folder: directory, place: readNamespaces() };
-  const newest = newestLockNumber(directory);
-  const file = lockFilePath(directory, newest + 1);
+  const newest = newestLockNumber(directory, RECORD_NAME);
+  const file = lockFilePath(directory, RECORD_NAME, newest + 1);
   // Overwriting the old file needs no free space. A cluster must start on a full disk so that data can be deleted.
-  if (newest > 0) renameSync(lockFilePath(directory, newest), file);
+  if (newest > 0) renameSync(lockFilePath(directory, RECORD_NAME, newest), file);
   const text = JSON.stringify(holder);
   writeFileSync(file, text, { flag: newest > 0 ? 'r+' : 'w' });
   truncateSync(file, Buffer.byteLength(text));
-  for (const old of listLockNumbers(directory))
-    if (old <= newest) rmSync(lockFilePath(directory, old), { force: true });
+  for (const old of listLockNumbers(directory, RECORD_NAME))
+    if (old <= newest) rmSync(lockFilePath(directory, RECORD_NAME, old), { force: true });
   return true;
 }
 
 function readNewestRecord(directory: string): SupervisorRecord | null {
   for (;;) {
-    const number = newestLockNumber(directory);
+    const number = newestLockNumber(directory, RECORD_NAME);
     if (number === 0) return null;
     try {
-      return parseRecord(readFileSync(lockFilePath(directory, number), 'utf8'), directory);
+      return parseRecord(readFileSync(lockFilePath(directory, RECORD_NAME, number), 'utf8'), directory);
     } catch (error) {
       // The supervisor that wrote the next lock file has removed this one, so retry.
       if (!(error instanceof Error && 'code' in error && error.code === 'ENOENT')) throw error;
@@ -98,17 +104,4 @@ function parseRecord(text: string, defaultDirectory: string): SupervisorRecord |
 function readNamespaces(): string {
   if (process.platform !== 'linux') return '';
   return ['pid', 'net'].map((kind) => readlinkSync(`/proc/self/ns/${kind}`)).join(' ');
-}
-
-function newestLockNumber(directory: string): number {
-  return Math.max(0, ...listLockNumbers(directory));
-}
-
-function listLockNumbers(directory: string): number[] {
-  const names = readdirSync(directory);
-  return names.map((name) => Number(/^keeper\.(\d{1,9})\.lock$/.exec(name)?.[1] ?? 0)).filter((number) => number > 0);
-}
-
-function lockFilePath(directory: string, number: number): string {
-  return join(directory, `keeper.${number}.lock`);
 }

@@ -129,7 +129,7 @@ export interface FlagSpec {
 }
 
 /** The area that a command acts on. Help output groups commands by `HELP_TOPICS` instead. */
-export const COMMAND_SECTIONS = ['queue', 'locks', 'cache', 'files', 'cluster', 'nodes', 'terminal'] as const;
+const COMMAND_SECTIONS = ['queue', 'locks', 'cache', 'files', 'cluster', 'nodes', 'terminal'] as const;
 
 export interface CliCommandSpec {
   readonly section: (typeof COMMAND_SECTIONS)[number];

@@ -48,7 +48,7 @@ export function parseJson(text: string): unknown {
   return value;
 }
 
-export function readString(line: string, at: number): JsonReadResult {
+function readString(line: string, at: number): JsonReadResult {
   let end = at + 1;
   while (line[end] !== line[at]) {
     if (end >= line.length) throw usageError(UNCLOSED_QUOTE_MESSAGE, at);

@@ -7,6 +7,7 @@
  */
 import { constants, fstatSync, openSync, readlinkSync, statSync, writeSync } from 'node:fs';
 import { isatty } from 'node:tty';
+import { Backoff } from '../../protocol/platform/backoff.js';
 import { tryOr } from '../platform/control-flow.js';
 import { parseProcStat, readProcFile } from '../platform/procfs.js';
 
@@ -18,7 +19,7 @@ type WriteCallback = (error?: Error | null) => void;
 class TerminalQueue {
   readonly #fd: number;
   readonly #writes: { bytes: Uint8Array; readonly done: WriteCallback | undefined }[] = [];
-  #retryDelay_ms = 1;
+  readonly #backoff = new Backoff(1, RETRY_DELAY_MS_MAX);
 
   constructor(fd: number) {
     this.#fd = fd;
@@ -40,7 +41,7 @@ class TerminalQueue {
       try {
         while (write.bytes.length > 0) {
           write.bytes = write.bytes.subarray(writeSync(this.#fd, write.bytes));
-          this.#retryDelay_ms = 1;
+          this.#backoff.reset();
         }
       } catch (error) {
         if ((error as NodeJS.ErrnoException).code === 'EAGAIN') return false;
@@ -54,8 +55,7 @@ class TerminalQueue {
 
   readonly #writeOrRetry = (): void => {
     if (this.writeQueued()) return;
-    setTimeout(this.#writeOrRetry, this.#retryDelay_ms);
-    this.#retryDelay_ms = Math.min(2 * this.#retryDelay_ms, RETRY_DELAY_MS_MAX);
+    setTimeout(this.#writeOrRetry, this.#backoff.nextDelayMs());
   };
 }
 

@@ -31,8 +31,8 @@ const BUFFERED_STDERR_WRITES_MAX = 200;
 const TERMINATION_SIGNALS = ['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM', 'SIGUSR2', 'SIGALRM', 'SIGXCPU'] as const;
 export type TerminationSignal = (typeof TERMINATION_SIGNALS)[number];
 
-export function signalExitCode(signal: TerminationSignal): number {
-  return 128 + constants.signals[signal];
+export function signalExitCode(signal: NodeJS.Signals | null): number {
+  return 128 + (signal === null ? 0 : constants.signals[signal]);
 }
 
 export interface TtyHandlers {

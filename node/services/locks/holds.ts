@@ -2,6 +2,8 @@
  * The holds of one lock, sorted by session and owner number. Nearly all locks have a few holds, which take the least
  * memory in an array. Thousands of shared holds need an index, because each change would shift the rest of an array.
  */
+
+import { lowerBound } from '../../../protocol/util/binary-search.js';
 import { MemoryIndex } from '../../engine/tables/table.js';
 
 const ARRAY_HOLDS_MAX = 512;
@@ -67,14 +69,7 @@ export function* holdsFrom<H extends Hold>(holds: LockHolds<H>, owner: Owner): I
 
 /** Binary search for the index of the owner's hold, or for its insertion point. */
 function positionOf(holds: readonly Hold[], owner: Owner): number {
-  let low = 0;
-  let high = holds.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (compareOwners((holds[middle] as Hold).owner, owner) < 0) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return lowerBound(holds.length, (i) => compareOwners((holds[i] as Hold).owner, owner) < 0);
 }
 
 function compareOwners(a: Owner, b: Owner): number {

@@ -1,4 +1,6 @@
 /** The wait queue of a lock. It keeps one sorted list per mode, to find conflicting earlier requests quickly. */
+
+import { lowerBound } from '../../../protocol/util/binary-search.js';
 import { CONFLICTING_MODES, EXCLUSIVE, MODES, type Mode, SHARED, UPDATE } from './modes.js';
 
 /** Minimum number of empty slots at the front of a list before the list is compacted. */
@@ -126,16 +128,10 @@ class WaiterList<Item extends WaitQueueItem> {
   }
 
   countAhead(order: number): number {
-    let low = 0;
-    let high = this.size;
+    const { size } = this;
     // Fast path: new waiters usually go last.
-    if (high > 0 && (this.at(high - 1) as Item).order < order) return high;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.at(middle) as Item).order < order) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    if (size > 0 && (this.at(size - 1) as Item).order < order) return size;
+    return lowerBound(size, (i) => (this.at(i) as Item).order < order);
   }
 
   itemsAhead(order: number): readonly Item[] {

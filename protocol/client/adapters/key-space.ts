@@ -3,6 +3,7 @@
 import { escapeText, hashIfLonger, isHash, unescapeText } from '../../encoding/key-encoding.js';
 import type { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
+import { createBatchMapper } from '../../util/batches.js';
 import { isPrintable } from '../../util/printable.js';
 import type { Cache, Durability } from '../cache/types.js';
 import { checkDuration, checkOptions, checkTimeout, describeValue, throwInvalid } from '../session/arguments.js';
@@ -134,13 +135,7 @@ export function emitStoreWarning(code: string, text: string): void {
   process.emitWarning(text, { type: 'ConcordWarning', code });
 }
 
-/** Like `Promise.all(items.map(action))`, with a bounded number of actions in flight. */
-export async function mapInBatches<I, R>(items: readonly I[], action: (item: I) => Promise<R>): Promise<R[]> {
-  const results: R[] = [];
-  while (results.length < items.length)
-    results.push(...(await Promise.all(items.slice(results.length, results.length + BATCH_SIZE).map(action))));
-  return results;
-}
+export const mapInBatches = createBatchMapper(BATCH_SIZE);
 
 /** Resolves to false if a conditional write fails because the key has changed. */
 export async function tryConditionalWrite(write: Promise<void>): Promise<boolean> {

@@ -12,7 +12,7 @@ export const OPTIONS_ATTRIBUTE = 'BullMQ options';
 export const SCHEDULER_ATTRIBUTE = 'BullMQ scheduler';
 const DEFAULT_BACKOFF_MS = 1000;
 
-export function isJobBody(body: unknown): body is JobBody {
+function isJobBody(body: unknown): body is JobBody {
   const { data, opts } = (body ?? {}) as Partial<JobBody>;
   return typeof data === 'string' && typeof opts === 'string';
 }

@@ -11,17 +11,11 @@ import { type HeapTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { allGroupNames } from '../../schema/routing.js';
 import { CACHE_CLIENT_PREFIX, type LineState } from '../../schema/services/cache.js';
 import { cancelledError, onAbort } from '../session/abort.js';
-import {
-  checkFunction,
-  checkName,
-  checkOptions,
-  deriveClientId,
-  describeValue,
-  throwInvalid,
-} from '../session/arguments.js';
+import { checkName, checkOptions, deriveClientId, describeValue, throwInvalid } from '../session/arguments.js';
 import { createRejecter } from '../session/async-stack.js';
 import { abandonedQueryError } from '../session/call-errors.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { registerListener } from '../session/listeners.js';
 import type { CallOptions } from '../session/types.js';
 import { CacheHost, type CacheHostHandlers } from './host.js';
 import { forEachConcurrent } from './key-listing.js';
@@ -42,7 +36,6 @@ import type { KeyRegistration, KeyWatch, RegisterOptions, WatchOptions } from '.
 
 const DEFAULT_LINES_MAX = 10_000;
 const DEFAULT_BYTES_MAX = 64 << 20;
-const LISTENERS_MAX = 1024;
 
 /** Maximum reads in flight for one `getMany`. The other keys are queued, so their timeouts do not start yet. */
 const READS_IN_FLIGHT_MAX = 512;
@@ -206,12 +199,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
 
   onInvalidate(listener: (key: string) => void, unused?: unknown): () => void {
     CACHE_OPTIONS.onInvalidate.checkSurplusArgument(unused);
-    checkFunction('the listener', listener);
-    if (this.#listeners.size >= LISTENERS_MAX)
-      throw new RangeError(`cannot add an onInvalidate listener: the maximum is ${LISTENERS_MAX} per client`);
-    // Wrap the listener, so that the same function can be registered twice.
-    const wrapper = (key: string) => listener(key);
-    this.#listeners.add(wrapper);
+    const unregister = registerListener('onInvalidate', this.#listeners, listener);
     const call = this.#connection.longRunningCalls.open({
       subject: 'an onInvalidate listener',
       groups: allGroupNames(this.#connection.links.shards),
@@ -223,7 +211,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     });
     return () => {
       call.close();
-      this.#listeners.delete(wrapper);
+      unregister();
     };
   }
 

@@ -3,7 +3,7 @@
  * last chunk and uploads it again, followed by the new bytes.
  */
 import { ConcordError } from '../../errors.js';
-import { Backoff } from '../links/backoff.js';
+import { Backoff } from '../../platform/backoff.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { abortableSleep, type ChunkClient, type ChunkOptions } from './chunk-client.js';
 import { CHUNK_BYTES, readFirstChunk } from './chunks.js';
@@ -134,7 +134,7 @@ export class FileAppender {
 
   #createBackoff({ signal }: ChunkOptions): () => Promise<void> {
     const { timers, random } = this.#connection;
-    const backoff = new Backoff(random, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
+    const backoff = new Backoff(BACKOFF_MIN_MS, BACKOFF_MAX_MS, random);
     return () => abortableSleep(timers, backoff.nextDelayMs(), signal);
   }
 

@@ -1,11 +1,11 @@
 /** Reads and writes file chunks over separate connections, so that session keepalives never wait behind file data. */
 
 import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
+import { Backoff } from '../../platform/backoff.js';
 import type { Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { FILE_SERVICE } from '../../schema/services/files.js';
-import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
 import type { ResolvedOptions } from '../session/arguments.js';
 import { abandonedQueryError } from '../session/call-errors.js';
@@ -75,7 +75,7 @@ export class ChunkClient {
   /** Retries `run` with backoff while too few nodes are available, for up to `timeout_ms`. */
   async withRetry<T>({ timeout_ms, signal }: ChunkOptions, run: () => Promise<T>): Promise<T> {
     const deadline_ms = this.#queries.timers.now() + timeout_ms;
-    const backoff = new Backoff(this.#queries.random, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
+    const backoff = new Backoff(BACKOFF_MIN_MS, BACKOFF_MAX_MS, this.#queries.random);
     for (;;) {
       try {
         return await run();

@@ -2,11 +2,11 @@
 
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
+import { Backoff } from '../../platform/backoff.js';
 import type { Env, Timer } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../wire/connection.js';
 import type { MessageOf, WireMessage } from '../../wire/messages.js';
-import { Backoff } from './backoff.js';
 import { RequestTable } from './request-table.js';
 
 /** Reconnect backoff, measured from the start of one connection attempt to the start of the next. */
@@ -156,7 +156,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.node = options.node;
     this.isSeed = options.isSeed;
     this.#idleChecks_max = options.idleChecks_max ?? IDLE_CHECKS_MAX;
-    this.#backoff = new Backoff(env.random, REDIAL_MS_MIN, REDIAL_MS_MAX);
+    this.#backoff = new Backoff(REDIAL_MS_MIN, REDIAL_MS_MAX, env.random);
   }
 
   get address(): string {

@@ -1,8 +1,8 @@
 /** One candidate of an election: its campaigns, which outlast sessions, and the loop of `election.run()`. */
 import { ConcordError, type ErrorCode } from '../../errors.js';
+import { Backoff } from '../../platform/backoff.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
-import { Backoff } from '../links/backoff.js';
 import { onAbort } from '../session/abort.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { isRefusal, type LongRunningCall } from '../session/long-running-calls.js';
@@ -81,7 +81,7 @@ export class Candidate<Value> {
   /** Resolves when `lead` has finished its work, or after `stop`. @throws ConcordError if a campaign cannot succeed */
   async run(lead: (leadership: Leadership<Value>) => unknown, report: (error: unknown) => void): Promise<void> {
     const { timers, random } = this.#host.connection;
-    const backoff = new Backoff(random, RUN_BACKOFF_MS.first, RUN_BACKOFF_MS.last);
+    const backoff = new Backoff(RUN_BACKOFF_MS.first, RUN_BACKOFF_MS.last, random);
     const retrier = new Retrier(this.#host.connection, this.#call, RUN_BACKOFF_MS);
     while (!this.stopSignal.aborted) {
       let lock: LockHandle;

@@ -2,6 +2,7 @@
 import { ConcordError } from '../../errors.js';
 import { checkFunction, checkOptions } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
+import { registerListener } from '../session/listeners.js';
 import { PERMISSION_LOST_REASON } from './hold-state.js';
 import { LockEventPoller } from './lock-event-poller.js';
 import { LockHandle, type LockHold } from './lock-handle.js';
@@ -12,8 +13,6 @@ import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore
 
 // Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;
-
-const LISTENERS_MAX = 1024;
 
 type LockRequestOptions = AcquireOptions & { readonly context?: LockContext };
 
@@ -72,15 +71,9 @@ export class LockService implements ClientService {
     return createSemaphore(name, this.#connection, this.#sessionHolds, this.#permitsByOwner, () => ++this.#lastOwnerId);
   }
 
-  /** @throws RangeError if the client already has `LISTENERS_MAX` listeners */
+  /** @throws RangeError if the client already has the maximum number of listeners */
   addListener(listener: (event: LockEvent) => void): () => void {
-    checkFunction('the listener', listener);
-    if (this.#listeners.size >= LISTENERS_MAX)
-      throw new RangeError(`cannot add an onLockNews listener: the maximum is ${LISTENERS_MAX} per client`);
-    // Wrap the listener, so that one function can be registered twice.
-    const wrapper = (event: LockEvent) => listener(event);
-    this.#listeners.add(wrapper);
-    return () => this.#listeners.delete(wrapper);
+    return registerListener('onLockNews', this.#listeners, listener);
   }
 
   onSessionSuspended(): void {

@@ -8,15 +8,14 @@ import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
 import { SecretStore } from '../../secrets/secret-store.js';
 import type { CloseReason } from '../../wire/connection.js';
 import type { Link } from '../links/link.js';
-import { checkFunction } from './arguments.js';
 import { callListener } from './callbacks.js';
 import type { ClientService, ClusterConnection } from './connection.js';
+import { registerListener } from './listeners.js';
 import type { ConnectionInfo } from './types.js';
 
 // Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;
 
-const LISTENERS_MAX = 1024;
 /** The interval of the links' idle checks, with which the checks share a wakeup. */
 const CHECK_INTERVAL_MS = 1000;
 /** A refusal counts after this many checks in a row, during which every link has dialed again. */
@@ -44,15 +43,9 @@ export class ConnectionMonitor implements ClientService {
     return this.#info;
   }
 
-  /** @throws RangeError if the client already has `LISTENERS_MAX` listeners */
+  /** @throws RangeError if the client already has the maximum number of listeners */
   addListener(listener: (info: ConnectionInfo) => void): () => void {
-    checkFunction('the listener', listener);
-    if (this.#listeners.size >= LISTENERS_MAX)
-      throw new RangeError(`cannot add an onConnectionChange listener: the maximum is ${LISTENERS_MAX} per client`);
-    // Wrap the listener, so that one function can be registered twice.
-    const wrapper = (info: ConnectionInfo) => listener(info);
-    this.#listeners.add(wrapper);
-    return () => this.#listeners.delete(wrapper);
+    return registerListener('onConnectionChange', this.#listeners, listener);
   }
 
   onLinkUp({ address }: Link): void {

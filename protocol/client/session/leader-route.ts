@@ -1,6 +1,7 @@
 /** Routes a lane's commands to the leader. Backs off after rejections, and probes each node if no leader is known. */
+
+import { Backoff } from '../../platform/backoff.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
-import { Backoff } from '../links/backoff.js';
 import type { Link } from '../links/link.js';
 import type { LinkPool } from '../links/links.js';
 import type { Call } from './call.js';
@@ -30,7 +31,7 @@ export class LeaderRoute {
     this.#links = queries.links;
     this.#timers = queries.timers;
     this.#follow = followsRedirects;
-    this.#backoff = new Backoff(queries.random, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
+    this.#backoff = new Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX, queries.random);
     this.#backoffTimer = new CallbackTimer(() => {
       this.#canProbeForLeader = true;
       this.#probesLeft = this.#links.all.length;

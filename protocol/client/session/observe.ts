@@ -5,9 +5,9 @@ import type { CloseReason } from '../../wire/connection.js';
 import type { Link, NodeResponse, PushMessage } from '../links/link.js';
 import { describeValue, throwInvalid } from './arguments.js';
 import type { ClientService, ClusterConnection } from './connection.js';
+import { checkListenerLimit } from './listeners.js';
 import type { NodeEvent } from './types.js';
 
-const LISTENERS_MAX = 1024;
 const DEFAULT_INTERVAL_MS = 100;
 const INTERVAL_MS_MAX = 2 ** 32 - 1;
 
@@ -45,8 +45,7 @@ export class NodeObservers implements ClientService {
 
   /** Adds a listener, which receives the cached node states asynchronously. Returns a function that removes it. */
   add(callback: (event: NodeEvent) => void, interval_ms: number): () => void {
-    if (this.#listeners.size >= LISTENERS_MAX)
-      throw new RangeError(`cannot add an observe listener: the maximum is ${LISTENERS_MAX} per client`);
+    checkListenerLimit('observe', this.#listeners.size);
     const listener: NodeListener = { callback, interval_ms, isStarted: false };
     this.#listeners.add(listener);
     this.#updateSubscriptions();

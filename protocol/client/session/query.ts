@@ -4,11 +4,11 @@
  */
 
 import { ConcordError } from '../../errors.js';
+import { Backoff } from '../../platform/backoff.js';
 import type { Env, Random } from '../../platform/env.js';
 import { CallbackTimer, type HeapTimer, TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
 import type { TraceHop } from '../../schema/trace-data.js';
 import type { MessageOf, WireMessage } from '../../wire/messages.js';
-import { Backoff } from '../links/backoff.js';
 import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { LinkPool } from '../links/links.js';
 import { subjectOf } from './call.js';
@@ -118,7 +118,7 @@ export class Query implements HeapTimer, LinkRequest {
   constructor(queries: Queries, spec: QuerySpec, timeout_ms: number) {
     this.#queries = queries;
     this.#spec = spec;
-    this.#backoff = new Backoff(queries.random, BACKOFF_MS_MIN, BACKOFF_MS_MAX);
+    this.#backoff = new Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX, queries.random);
     this.#started_ms = queries.timers.now();
     queries.inFlight.add(this);
     queries.timers.set(this, timeout_ms);

@@ -1,8 +1,8 @@
 /** Retries one step of a long-running call with backoff, and reports the errors. */
 import type { ConcordError } from '../../errors.js';
+import { Backoff } from '../../platform/backoff.js';
 import type { Random } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
-import { Backoff } from '../links/backoff.js';
 import { onAbort } from './abort.js';
 import { isPermanent, type LongRunningCall } from './long-running-calls.js';
 
@@ -25,7 +25,7 @@ export class Retrier {
   constructor(host: RetrierHost, call: LongRunningCall, backoff_ms = BACKOFF_MS) {
     this.#host = host;
     this.#call = call;
-    this.#backoff = new Backoff(host.random, backoff_ms.first, backoff_ms.last);
+    this.#backoff = new Backoff(backoff_ms.first, backoff_ms.last, host.random);
   }
 
   get isWaiting(): boolean {

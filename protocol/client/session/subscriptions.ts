@@ -4,12 +4,12 @@
  */
 import { encode } from '../../encoding/codec.js';
 import { ConcordError } from '../../errors.js';
+import { Backoff } from '../../platform/backoff.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import type { Operation } from '../../schema/services/service.js';
 import type { MessageOf } from '../../wire/messages.js';
-import { Backoff } from '../links/backoff.js';
 import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { isBootstrapped, type LinksWatcher } from '../links/links.js';
 import { abandonedQueryError } from './call-errors.js';
@@ -199,7 +199,7 @@ export class Subscription implements LinkRequest {
   #backOff(): void {
     const { timers, random } = this.#owner.queries;
     this.#retry ??= {
-      backoff: new Backoff(random, BACKOFF_MS_MIN, BACKOFF_MS_MAX),
+      backoff: new Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX, random),
       timer: new CallbackTimer(() => this.#reopen()),
     };
     timers.set(this.#retry.timer, this.#retry.backoff.nextDelayMs());

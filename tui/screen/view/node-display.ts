@@ -86,7 +86,6 @@ export interface NodeDisplay {
   readonly replicaCount: number | null;
   /** Cache line counts by state, and the hit rate; null if the node has no cache or is not live. */
   readonly cache: { readonly lines: string; readonly hits: string } | null;
-  readonly log_bytes: number | null;
   readonly faults: string;
   /** A warning about a live node, such as a fault, a full disk or a suspended vote; '' if there is none. */
   readonly warning: string;
@@ -137,7 +136,6 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
     missingEntries: countMissingEntries(state, node),
     rates: ownValue(state.work, node.id)?.rates ?? [],
     cache: stale_ms === null ? describeCache(node.told.cache) : null,
-    log_bytes: node.told.bytes?.log ?? null,
     faults: describeFaults(activeFaults(state, node)).join(', '),
     warning: stale_ms === null ? warningFor(state, node, condition) : '',
     failoverTexts: stale_ms === null ? [] : describeFailover(state, node),

@@ -2,6 +2,7 @@
 import type { JobsOptions } from 'bullmq';
 import type { BullMQJobState } from '../../../protocol/schema/services/bullmq.js';
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
+import { createBatchMapper } from '../../../protocol/util/batches.js';
 
 export type Verb = 'import' | 'export';
 export type Hash = Readonly<Record<string, string | undefined>>;
@@ -147,18 +148,7 @@ export async function listJobs(queue: QueueEnd, states: readonly CopiedState[] =
   return lists.flat().filter(({ id }) => !seen.has(id) && seen.add(id));
 }
 
-export async function mapInBatches<T, R>(
-  items: readonly T[],
-  call: (item: T) => Promise<R>,
-  onProgress?: OnProgress,
-): Promise<R[]> {
-  const results: R[] = [];
-  while (results.length < items.length) {
-    results.push(...(await Promise.all(items.slice(results.length, results.length + CONCURRENT_CALLS).map(call))));
-    onProgress?.(results.length, items.length);
-  }
-  return results;
-}
+export const mapInBatches = createBatchMapper(CONCURRENT_CALLS);
 
 export function chunksOf<T>(items: readonly T[], size: number): T[][] {
   return Array.from({ length: Math.ceil(items.length / size) }, (_, i) => items.slice(i * size, (i + 1) * size));

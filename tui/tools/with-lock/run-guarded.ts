@@ -1,10 +1,10 @@
 /** Runs a program while a lock is held. If the lock is lost, terminates the program and all its descendants. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { constants } from 'node:os';
 import type { Lock } from '../../../protocol/client/types.js';
 import { shareStandardError } from '../../line-mode/standard-streams.js';
 import { ignoringSighup } from '../../platform/nohup.js';
+import { signalExitCode } from '../../terminal/tty-mode.js';
 import { identifyProcess, ProcessTree } from './process-tree.js';
 import { Watchdog } from './watchdog.js';
 
@@ -28,7 +28,6 @@ export interface ProgramExit {
 
 const EXIT_CANNOT_RUN = 126;
 const EXIT_NOT_FOUND = 127;
-const EXIT_SIGNAL_BASE = 128;
 
 export type GuardingLock = Pick<Lock, 'name' | 'token' | 'fence' | 'signal'>;
 
@@ -111,8 +110,4 @@ function waitForExit(child: ChildProcess, file: string): Promise<ProgramExit & {
 function toSpawnFailure(file: string, error: NodeJS.ErrnoException): ProgramExit {
   if (error.code === 'ENOENT') return { code: EXIT_NOT_FOUND, failure: `program not found: ${file}` };
   return { code: EXIT_CANNOT_RUN, failure: `cannot run ${file}: ${error.message}` };
-}
-
-function signalExitCode(signal: NodeJS.Signals | null): number {
-  return EXIT_SIGNAL_BASE + (signal === null ? 0 : constants.signals[signal]);
 }

@@ -5,8 +5,8 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { describe, it } from 'mocha';
-import { Backoff } from '../../../../../protocol/client/links/backoff.js';
 import { LeaderTable } from '../../../../../protocol/client/links/leaders.js';
+import { Backoff } from '../../../../../protocol/platform/backoff.js';
 import { CallbackTimer, TimerHeap, UNSET_SLOT } from '../../../../../protocol/platform/timer-heap.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 
@@ -158,10 +158,15 @@ describe('client leader tracking', () => {
 
 describe('client retry backoff', () => {
   it('doubles up to the maximum with jitter, and restarts after a reset', () => {
-    const backoff = new Backoff(new FakeEnv(3).random, 50, 2000);
+    const backoff = new Backoff(50, 2000, new FakeEnv(3).random);
     for (const max_ms of [50, 100, 200, 400, 800, 1600, 2000, 2000])
       expect(backoff.nextDelayMs()).to.be.within(max_ms / 2, max_ms);
     backoff.reset();
     expect(backoff.nextDelayMs()).to.be.within(25, 50);
+  });
+
+  it('has exact delays without a source of random numbers', () => {
+    const backoff = new Backoff(50, 150);
+    expect([1, 2, 3, 4].map(() => backoff.nextDelayMs())).to.deep.equal([50, 100, 150, 150]);
   });
 });
