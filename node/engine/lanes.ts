@@ -49,7 +49,7 @@ const RESPONSE_REJECTED = 1;
 const RESPONSE_DEFERRED = 2;
 
 /** The commands of one session that can wait in a Raft group. Each idle worker of a process has one. */
-export const PENDING_COMMANDS_MAX = 8192;
+const PENDING_COMMANDS_MAX = 8192;
 
 const NO_BYTES = Buffer.alloc(0);
 /** The fixed number of bytes that a rejection counts for in the limits on cached responses. */

@@ -71,19 +71,10 @@ export class QueueInspector {
     return body === null && state !== 'completed' ? undefined : [id, state, body, ...rest];
   }
 
-  /** Returns up to `n` messages in delivery order. Large messages shorten a page, so only an empty one is last. */
-  messagePage(selection: MessageSelection, options: CallOptions): Promise<QueuedMessage<Buffer>[]> {
-    return this.messages(selection, options, true);
-  }
-
   /** Returns `n` messages in delivery order, or fewer if the queue has no more. */
-  async messages(
-    { after, ...selection }: MessageSelection,
-    options: CallOptions,
-    isOnePage = false,
-  ): Promise<QueuedMessage<Buffer>[]> {
+  async messages({ after, ...selection }: MessageSelection, options: CallOptions): Promise<QueuedMessage<Buffer>[]> {
     const cursor = after && [after.priority, after.id];
-    const rows = await this.jobs({ ...selection, cursor, brief: true }, options, isOnePage);
+    const rows = await this.jobs({ ...selection, cursor, brief: true }, options);
     return rows.map(([id, state, body, [priority, , deliveries, failures, until_ms], error, , , , identity]) => ({
       ...{ id, state: state as MessageState, body: body as Buffer, deliveries, failures, priority, until_ms },
       reason: error?.[0] ?? '',

@@ -1,5 +1,6 @@
 /** The retry policy of a step that has its own attempt limit. */
 import { QUEUE_SETTINGS } from '../../schema/services/queue-settings.js';
+import { delayBeforeJitter } from '../../schema/services/retry-policy.js';
 import { throwInvalid } from '../session/arguments.js';
 import { OptionNames } from '../session/option-names.js';
 import { RETRY_ALIASES, RETRY_KEYS, type RetryPolicy } from './retry-policy.js';
@@ -27,7 +28,5 @@ export function parseStepPolicy(options: StepOptions | undefined): RetryPolicy |
 
 /** Returns the delay in ms after failure number `failures`. `random` is in [0, 1). */
 export function stepBackoff(policy: RetryPolicy, failures: number, random: number): number {
-  const { backoff, backoff_ms, backoff_max_ms, jitter_percent } = policy;
-  const grown_ms = backoff === 'fixed' ? 0 : Math.min(backoff_ms * 2 ** Math.min(failures - 1, 32), backoff_max_ms);
-  return Math.ceil(Math.max(backoff_ms, grown_ms) * (1 - (random * jitter_percent) / 100));
+  return Math.ceil(delayBeforeJitter(policy, failures) * (1 - (random * policy.jitter_percent) / 100));
 }

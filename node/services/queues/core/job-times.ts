@@ -17,7 +17,7 @@ export interface JobTimeline {
   readonly progressEvent: number;
 }
 
-export const EMPTY_TIMELINE: JobTimeline = { created: 0, started: 0, finished: 0, progressEvent: 0 };
+const EMPTY_TIMELINE: JobTimeline = { created: 0, started: 0, finished: 0, progressEvent: 0 };
 
 const FIELD_OFFSETS = { created: 0, started: 1, finished: 2, progressEvent: 3 } as const;
 const FIELDS_PER_JOB = 4;

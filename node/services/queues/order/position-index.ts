@@ -3,6 +3,7 @@
  * first position, a reverse scan and a count therefore need no range scan of the state store.
  */
 import { list, tuple, u53 } from '../../../../protocol/encoding/fields.js';
+import { lowerBound } from '../../../../protocol/util/binary-search.js';
 import { totalsBy } from '../../../engine/tables/indexes.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
@@ -30,13 +31,7 @@ export function comparePositions(a: JobPosition, b: JobPosition): number {
 }
 
 function countBefore(block: readonly JobPosition[], position: JobPosition): number {
-  let low = 0;
-  for (let high = block.length; low < high; ) {
-    const middle = (low + high) >>> 1;
-    if (comparePositions(block[middle] as JobPosition, position) < 0) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return lowerBound(block.length, (i) => comparePositions(block[i] as JobPosition, position) < 0);
 }
 
 export class PositionIndex {

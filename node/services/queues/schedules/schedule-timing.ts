@@ -5,9 +5,9 @@ import { RULES_V4 } from '../../../engine/rules.js';
 import type { Instant, Position } from '../../../engine/service.js';
 
 /** Runs that are at most this overdue are all produced, so a leader change loses none. Older runs merge into one. */
-export const CATCH_UP_OVERDUE_MS_MAX = 5000;
+const CATCH_UP_OVERDUE_MS_MAX = 5000;
 /** Schedules with a shorter interval never catch up on overdue runs, because that would delay other schedules. */
-export const CATCH_UP_INTERVAL_MS_MIN = 1000;
+const CATCH_UP_INTERVAL_MS_MIN = 1000;
 export const NEVER_DUE = Number.MAX_SAFE_INTEGER;
 /** The due time of a cron schedule whose next run the leader has not computed yet. */
 export const DUE_UNPLANNED = 0;
