@@ -70,6 +70,7 @@ export function params<const P extends readonly Param[]>(...items: P): ParamsOf<
     },
     toTuple(input: Readonly<Record<string, unknown>>) {
       const value = keys.map((key, i) => (input[key] === undefined ? defaults[i] : input[key]));
+      if (lengths.length === 1) return value;
       const needed = value.findLastIndex((item, i) => item !== defaults[i]) + 1;
       value.length = lengths.find((length) => length >= needed) as number;
       return value;
