@@ -10,6 +10,7 @@ import {
 import type { AccessRequirement } from '../../protocol/schema/primitives/permissions.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
+import { readArgument } from '../engine/fast-codec.js';
 import { requiredAccessOf } from './required-permissions.js';
 
 /** An audited request. The text fields have the same meaning as in `AuditLine`. */
@@ -83,11 +84,12 @@ export function auditActionOfCommand(envelope: Envelope): AuditAction | undefine
 function describeOperation(request: Pick<Envelope, 'operation' | 'name' | 'body'>, requestId: string): AuditAction {
   const { name: action, operation, service } = findOperation(request.operation) as DeclaredOperation;
   const argument = tryDecode(() => operation.argument.check(decode(request.body)) as readonly unknown[]);
-  const [subject, , secretsKept] = argument ?? [];
+  const [subject] = argument ?? [];
   const target = service.home === 'shard' ? request.name || DEFAULT_QUEUE : formatValue(subject);
   const text = argument === undefined ? '' : operation.explain(argument, request.name, 0);
-  // Only `secretsKept` shows whether `user.set` revokes the user's earlier secrets, so the audit log includes it.
-  const suffix = action === 'user.set' && argument !== undefined ? ` (earlier secrets kept: up to ${secretsKept})` : '';
+  // Only `secrets` shows whether `user.set` revokes the user's earlier secrets, so the audit log includes it.
+  const kept = action === 'user.set' ? readArgument(action, request.body)?.secrets : undefined;
+  const suffix = kept === undefined ? '' : ` (earlier secrets kept: up to ${kept})`;
   return { action, target, detail: text + suffix, request: requestId, isRoutine: ROUTINE_OPERATIONS.has(action) };
 }
 

@@ -2,7 +2,7 @@
 
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
-import { CACHE_SESSION_TTL_MS } from '../../protocol/schema/services/cache.js';
+import { CACHE_SESSION_TTL_MS, GIVEN_LINE } from '../../protocol/schema/services/cache.js';
 import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { PressureController } from '../checkpoints/pressure-controller.js';
@@ -532,18 +532,14 @@ function backlogError(): ConcordError {
 }
 
 function closedSessionOf({ operation, body }: Envelope): number {
-  if (operation !== SESSION_CLOSE) return 0;
-  const [session = 0] = readArgument('session.close', body) ?? [];
-  return session;
+  return operation === SESSION_CLOSE ? (readArgument('session.close', body)?.session ?? 0) : 0;
 }
 
 function backupSessionOf({ operation, body }: Envelope): number {
-  if (operation === LINE_TAKE) {
-    const [, backup = 0] = readArgument('line.take', body) ?? [];
-    return backup;
-  }
+  if (operation === LINE_TAKE) return readArgument('line.take', body)?.backup ?? 0;
   if (operation !== LINE_GIVE) return 0;
-  return (readArgument('line.give', body) ?? []).reduce((newest, [, , , backup]) => Math.max(newest, backup), 0);
+  const lines = readArgument('line.give', body) ?? [];
+  return lines.reduce((newest, line) => Math.max(newest, GIVEN_LINE.toFields(line).backup), 0);
 }
 
 function rejectCommand(

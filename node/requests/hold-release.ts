@@ -60,13 +60,13 @@ export function isReleasingOwnHold(
     case 'lock.convert': {
       const argument = readArgument(operationName, body);
       if (argument === undefined) return false;
-      const [owner, lock, mode] = argument;
+      const { owner, lock, mode } = argument;
       return mode <= (machine.service(ClusterLockService)?.heldModeOf(session, owner, lock) ?? 0);
     }
     case 'sem.release': {
       const argument = readArgument(operationName, body);
       if (argument === undefined) return false;
-      const [owner, semaphore] = argument;
+      const { owner, name: semaphore } = argument;
       return (machine.service(SemaphoreService)?.permitsOf(session, owner, semaphore) ?? 0) > 0;
     }
     default:

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { type Document, isMap, parseDocument } from 'yaml';
 import { addSecret } from '../../protocol/client/admin/user-secrets.js';
 import type { Cluster } from '../../protocol/client/index.js';
+import { SET_USER_PARAMS } from '../../protocol/schema/services/users.js';
 import { generateSecret, parseSecretList, type Secret } from '../../protocol/secrets/secret.js';
 import { decodeTextFile, TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { usageError } from '../startup/load-identity.js';
@@ -92,7 +93,8 @@ export async function createOperator(
 ): Promise<string> {
   // Each machine gets its own secret, so that the secret of a lost machine can be revoked separately.
   const secret = generateSecret(operatorName(user, node.id), tlsIdentity);
-  await cluster.command('user.set', [secret.user, [['operate', '', '']], 0, null, 0]);
+  const argument = SET_USER_PARAMS.toTuple({ name: secret.user, rights: [['operate', '', '']], secrets: 0 });
+  await cluster.command('user.set', argument);
   // A repeated setup replaces the secret that the interrupted setup created.
   await addSecret(cluster, secret, true);
   const directory = join(user.home, '.config', 'concord');

@@ -4,7 +4,7 @@ import { decode, encode } from '../encoding/codec.js';
 import { bytes, type FieldValue, orNull, tuple, u53 } from '../encoding/fields.js';
 import { encodeValue } from '../encoding/user-value.js';
 import { ConcordError } from '../errors.js';
-import { type ArgumentOf, OPERATIONS } from '../schema/operations.js';
+import { type FieldsOf, OPERATIONS } from '../schema/operations.js';
 import { CACHE_SERVICE, HELD_LINE_STATE, KEEP_EXPIRY_MARKER, TAKE_MODE } from '../schema/services/cache.js';
 import type { GiveAction, LineGrant, TakeMode } from './actions.js';
 import type { LineRecord } from './cache-line.js';
@@ -121,24 +121,13 @@ export function decodeRecallNotice(response: unknown): RecallNotice {
   return { recalls, orphans };
 }
 
-/** The write that the argument of each operation describes. Its bytes share memory with the argument. */
-export const toCacheWrite = {
-  'line.write': ([value, expire_ms, condition]: ArgumentOf<'line.write'>): CacheWrite => ({
-    value,
-    expire_ms,
-    condition,
-  }),
-  'line.update': ([value, version]: ArgumentOf<'line.update'>): CacheWrite => ({
-    value,
-    expire_ms: null,
-    condition: ['version', version],
-  }),
-  'line.increment': ([by, expire_ms]: ArgumentOf<'line.increment'>): CacheWrite => ({ by, expire_ms }),
-  'line.expire': ([expire_ms]: ArgumentOf<'line.expire'>): CacheWrite => ({ keepsValue: true, expire_ms }),
-};
+/** The write that a `line.update` describes. */
+export function toValueWrite({ value, version }: FieldsOf<'line.update'>): CacheWrite {
+  return { value, expire_ms: null, condition: ['version', version] };
+}
 
 /** The operations that a node's cache can also apply in memory. */
-export type WriteOperationName = keyof typeof toCacheWrite;
+export type WriteOperationName = 'line.write' | 'line.update' | 'line.increment' | 'line.expire';
 
 /** True for the operations whose argument is the whole `change` of a `cache_write`. The others have their name first. */
 export function isUnnamedWrite(name: WriteOperationName): boolean {
@@ -149,14 +138,20 @@ export function isUnnamedWrite(name: WriteOperationName): boolean {
 export function decodeCacheWrite(encoded: Buffer): CacheWrite {
   const change = decode(encoded);
   const [first, second] = Array.isArray(change) ? (change as unknown[]) : [];
-  if (first === 'line.increment' || first === 'line.expire')
-    return toCacheWrite[first](OPERATIONS[first].argument.check(second) as never);
+  if (first === 'line.increment') {
+    const [by, expire_ms] = OPERATIONS[first].argument.check(second);
+    return { by, expire_ms };
+  }
+  if (first === 'line.expire') {
+    const [expire_ms] = OPERATIONS[first].argument.check(second);
+    return { keepsValue: true, expire_ms };
+  }
   if (Array.isArray(change) && change.length === 2) {
     const [value, version] = operations['line.update'].argument.check(change);
-    return toCacheWrite['line.update']([copyIfPooled(value), version]);
+    return toValueWrite({ value: copyIfPooled(value), version });
   }
   const [value, expire_ms, condition] = operations['line.write'].argument.check(change);
-  return toCacheWrite['line.write']([copyIfPooled(value), expire_ms, condition]);
+  return { value: copyIfPooled(value), expire_ms, condition };
 }
 
 /** Returns the command that applies a write through the shard's log. */

@@ -1,13 +1,13 @@
 /** The rules for the names in a transaction, which both the client library and the shard check. */
-import type { ArgumentOf } from './operations.js';
 import { KEY_NAMING } from './services/cache.js';
 import { DEFAULT_QUEUE, QUEUE_NAMING } from './services/queue-model.js';
+import type { Transaction } from './services/transactions.js';
 import { hashedPart, suggestTaggedNames } from './shards.js';
 
 /** Returns why a transaction that is routed by `firstName` is invalid, or undefined if it is valid. */
 export function findTransactionProblem(
   firstName: string,
-  [checks, writes, acks, jobs]: ArgumentOf<'transaction.commit'>,
+  { checks, writes, acks, jobs }: Transaction,
 ): string | undefined {
   const keys = [...checks, ...writes].map(([key]) => key);
   const queues = [...new Set([...acks, ...jobs].map(([queue]) => queue || DEFAULT_QUEUE))];

@@ -7,9 +7,16 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import { text } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
+import type { Decoded } from '../../../protocol/schema/primitives/params.js';
 import { type AccessRequirement, readAccess, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
-import { CACHE_SERVICE, HELD_LINE_STATE, KEEP_EXPIRY_MARKER } from '../../../protocol/schema/services/cache.js';
+import {
+  CACHE_RECORD,
+  CACHE_SERVICE,
+  GIVEN_LINE,
+  HELD_LINE_STATE,
+  KEEP_EXPIRY_MARKER,
+} from '../../../protocol/schema/services/cache.js';
 import type { HoldClaim, HoldScan } from '../../engine/claims.js';
 import { firstItems, hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import { writeInteger } from '../../engine/fast-codec.js';
@@ -51,9 +58,6 @@ import { holdOf, type LastWrites, type LineRow, NO_WRITERS, RECALL_LEVEL } from 
 const VERSIONS_SKIPPED_ON_LOSS = 2 ** 32;
 /** Maximum number of values that expire per log entry. The rest expire with the next entry. */
 const EXPIRED_KEYS_PER_ENTRY_MAX = 1000;
-
-/** A key's state as caches send it: [value, version, remaining TTL in ms, writers]. */
-type SentLineRecord = ArgumentOf<'line.recover'>[2][number][1];
 
 /** Cache line metrics since this process started, summed over all shards. */
 export class CacheLineCounts {
@@ -125,13 +129,14 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   #relinquishLine(session: number, item: ArgumentOf<'line.give'>[number], at: Position, effects: Effects): boolean {
-    const [key, grant, keep, backup, record] = item;
+    const { key, grant, keep, backup, record: sent } = GIVEN_LINE.toFields(item);
     const line = this.#lines.get(key);
     // Ignore a message about an earlier grant, or about a cache line that is being recovered from the backup replica.
     if (line === undefined || holdOf(line, session)?.grantIndex !== grant || line.isOrphaned) return false;
     const isOwner = line.owner === session;
     if (keep === HELD_LINE_STATE.E && !isOwner) return false;
-    const isNewer = record !== null && versionOf(record) > (this.#directory.backupFlushedVersions.get(key) ?? 0);
+    const record = sent && CACHE_RECORD.toFields(sent);
+    const isNewer = record !== null && record.version > (this.#directory.backupFlushedVersions.get(key) ?? 0);
     if (isOwner && isNewer) this.#writeRecord(key, record, at);
     this.#lines.touch(key);
     if (keep === HELD_LINE_STATE.E) {
@@ -145,14 +150,9 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   /** Stores a backup replica's copies of writes by a cache whose session has ended, even if this shard is unaware. */
-  #recoverFromBackup(
-    backup: number,
-    [owner, isLast, records]: ArgumentOf<'line.recover'>,
-    at: Position,
-    effects: Effects,
-  ): Outcome {
-    const written = this.#writeNewerRecords(backup, owner, records, at);
-    if (isLast) this.#freeRecoveredLines(owner, backup, '', at, effects);
+  #recoverFromBackup(backup: number, argument: FieldsOf<'line.recover'>, at: Position, effects: Effects): Outcome {
+    const written = this.#writeNewerRecords(backup, argument, at);
+    if (argument.last) this.#freeRecoveredLines(argument.owner, backup, '', at, effects);
     return result(writeInteger(written.length));
   }
 
@@ -171,18 +171,19 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   /** Stores a backup replica's copies of writes by an unresponsive cache, which may be alive and change replicas. */
-  #saveRecords(backup: number, [owner, records]: ArgumentOf<'line.save'>, at: Position): Outcome {
-    const written = this.#writeNewerRecords(backup, owner, records, at);
+  #saveRecords(backup: number, argument: FieldsOf<'line.save'>, at: Position): Outcome {
+    const written = this.#writeNewerRecords(backup, argument, at);
     for (const key of written) this.#directory.backupFlushedVersions.put(key, this.#keys.versionOf(key));
     return result(writeInteger(written.length));
   }
 
   /** Stores those of a backup replica's records that are newer than the shard's version. Returns their keys. */
-  #writeNewerRecords(backup: number, owner: number, records: ArgumentOf<'line.save'>[1], at: Position): string[] {
+  #writeNewerRecords(backup: number, { owner, records }: FieldsOf<'line.save'>, at: Position): string[] {
     const written: string[] = [];
-    for (const [key, record] of records) {
+    for (const [key, sent] of records) {
+      const record = CACHE_RECORD.toFields(sent);
       const line = this.#lines.get(key);
-      if (line === undefined || !isBackedUpBy(line, backup, owner) || versionOf(record) <= this.#keys.versionOf(key))
+      if (line === undefined || !isBackedUpBy(line, backup, owner) || record.version <= this.#keys.versionOf(key))
         continue;
       this.#writeRecord(key, record, at);
       written.push(key);
@@ -190,11 +191,11 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     return written;
   }
 
-  #writeRecord(key: string, [value, version, ttl_ms, writers]: SentLineRecord, at: Position): void {
+  #writeRecord(key: string, { value, version, expire_ms, writers }: Decoded<typeof CACHE_RECORD>, at: Position): void {
     // Recomputing the expiry time from the remaining TTL would delay it with each change of owner.
     const keepsExpiry = at.rulesVersion >= RULES_V4 && hasKeepExpiryMarker(writers);
     const stored = keepsExpiry && value !== null ? (this.#keys.find(key)?.expires ?? 0) : 0;
-    const expires = stored > 0 ? stored : expiryOf(ttl_ms, at);
+    const expires = stored > 0 ? stored : expiryOf(expire_ms, at);
     const isEmpty = keepsExpiry || writers.length === 0;
     this.#directory.writeKey(key, { value, version, expires, writers: isEmpty ? NO_WRITERS : writers });
     this.#directory.updateExpiry(key);
@@ -403,8 +404,4 @@ function hasKeepExpiryMarker(writers: LastWrites): boolean {
 
 function isBackedUpBy(line: LineRow, backup: number, owner: number): boolean {
   return line.owner === owner && line.backup === backup;
-}
-
-function versionOf([, version]: SentLineRecord): number {
-  return version;
 }

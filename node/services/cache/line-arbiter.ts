@@ -8,7 +8,7 @@ import {
   toWriteResult,
 } from '../../../protocol/coherence/cache-write.js';
 import { encode } from '../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { getOrInsert } from '../../../protocol/util/maps.js';
 import { RULES_V4, RULES_V7 } from '../../engine/rules.js';
@@ -35,7 +35,6 @@ import {
   type LineRequest,
   recallLevelOf,
   stateAfterRecall,
-  takeModeOf,
   toLineRequest,
 } from './line-request.js';
 import {
@@ -234,14 +233,14 @@ export class LineArbiter {
     return this.#shareOutcome(key, value, ['read', version], () => result(encode([value, version])));
   }
 
-  #refusesOwnership(key: string, take: ArgumentOf<'line.take'>): boolean {
-    return takeModeOf(take) === TAKE_MODE.X && this.directory.isWriteThrough(key);
+  #refusesOwnership(key: string, take: FieldsOf<'line.take'>): boolean {
+    return take.mode === TAKE_MODE.X && this.directory.isWriteThrough(key);
   }
 
-  #grantLine(key: string, session: number, take: ArgumentOf<'line.take'>, at: Position): Outcome {
+  #grantLine(key: string, session: number, take: FieldsOf<'line.take'>, at: Position): Outcome {
     if (this.#refusesOwnership(key, take))
       return at.rulesVersion < RULES_V7 ? OWNERSHIP_REFUSED : this.#resultWithoutGrant(key, at);
-    const [mode, backup] = take;
+    const { mode, backup } = take;
     const { cache_keys_max, cache_holds_max, sharers_max } = this.limits;
     const existing = this.#lines.get(key);
     const isHeld = existing !== undefined && holdOf(existing, session) !== undefined;

@@ -1,7 +1,7 @@
 /** Read-only queries on a shard's cache lines: outstanding recalls for caches, and listings for users. */
 import { encode } from '../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { CACHE_SERVICE, KEY_NAMING, LINE_OWNERSHIP } from '../../../protocol/schema/services/cache.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { literalPrefixOf, matchesGlob } from '../../engine/glob.js';
@@ -73,7 +73,7 @@ export class CacheLineQueries {
     return result(encode([version, ownershipOf(line), owner, backup, sharers, waiting.length, bytes, ttl_ms]));
   }
 
-  listLines([glob, after, limit]: ArgumentOf<'line.list'>, now: Instant, scope = PermittedNames.ALL): Outcome {
+  listLines({ glob, after, limit }: FieldsOf<'line.list'>, now: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
     const scan = new NameScan((from) => this.#directory.keys.scanAfter('', from), scope, literalPrefixOf(glob), after);
     return listInSteps(now, KEYS_PER_STEP, (keys_max) => {
@@ -96,7 +96,7 @@ export class CacheLineQueries {
     });
   }
 
-  listKeys([prefix, after, limit]: ArgumentOf<'line.keys'>, start: Instant, scope = PermittedNames.ALL): Outcome {
+  listKeys({ prefix, after, limit }: FieldsOf<'line.keys'>, start: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
     const scan = new NameScan((from) => this.#directory.keys.scanAfter('', from), scope, prefix, after);
     return listInSteps(start, KEYS_PER_STEP, (keys_max, now) => {

@@ -1,8 +1,8 @@
 /** Decodes what a command needs from a cache line, and determines which caches must relinquish their copies. */
 import type { CacheWrite } from '../../../protocol/coherence/cache-write.js';
-import { toCacheWrite } from '../../../protocol/coherence/wire.js';
+import { toValueWrite } from '../../../protocol/coherence/wire.js';
 import { encode } from '../../../protocol/encoding/codec.js';
-import { type ArgumentOf, OPERATIONS } from '../../../protocol/schema/operations.js';
+import { type FieldsOf, OPERATIONS } from '../../../protocol/schema/operations.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { readArgument } from '../../engine/fast-codec.js';
 import { EXPIRY_RECALL_OPERATION, type LineRow, RECALL_LEVEL, type WaitingRequest } from './rows.js';
@@ -16,7 +16,7 @@ export const TRANSACTION_ACCESS_BODIES = { check: Buffer.from([0]), write: Buffe
 
 export type LineRequest =
   /** With `peeks`, the result has the key's record, but no grant. */
-  | { readonly take: ArgumentOf<'line.take'>; readonly peeks?: true }
+  | { readonly take: FieldsOf<'line.take'>; readonly peeks?: true }
   /** With `binds`, the key becomes an ephemeral key of the requesting session. */
   | { readonly write: CacheWrite; readonly binds?: true }
   | { readonly read: 'value' | 'ttl' }
@@ -26,22 +26,13 @@ export type LineRequest =
 
 /** The request that each operation on one key makes. */
 export const toLineRequest = {
-  'line.take': (take: ArgumentOf<'line.take'>): LineRequest => ({ take }),
-  'line.peek': (): LineRequest => ({ take: [TAKE_MODE.S, 0], peeks: true }),
-  'line.write': (argument: ArgumentOf<'line.write'>): LineRequest => ({ write: toCacheWrite['line.write'](argument) }),
-  'line.update': (argument: ArgumentOf<'line.update'>): LineRequest => ({
-    write: toCacheWrite['line.update'](argument),
-  }),
-  'line.increment': (argument: ArgumentOf<'line.increment'>): LineRequest => ({
-    write: toCacheWrite['line.increment'](argument),
-  }),
-  'line.expire': (argument: ArgumentOf<'line.expire'>): LineRequest => ({
-    write: toCacheWrite['line.expire'](argument),
-  }),
-  'line.bind': (argument: ArgumentOf<'line.bind'>): LineRequest => ({
-    write: toCacheWrite['line.write'](argument),
-    binds: true,
-  }),
+  'line.take': (take: FieldsOf<'line.take'>): LineRequest => ({ take }),
+  'line.peek': (): LineRequest => ({ take: { mode: TAKE_MODE.S, backup: 0 }, peeks: true }),
+  'line.write': (write: FieldsOf<'line.write'>): LineRequest => ({ write }),
+  'line.update': (update: FieldsOf<'line.update'>): LineRequest => ({ write: toValueWrite(update) }),
+  'line.increment': (write: FieldsOf<'line.increment'>): LineRequest => ({ write }),
+  'line.expire': (expiry: FieldsOf<'line.expire'>): LineRequest => ({ write: { keepsValue: true, ...expiry } }),
+  'line.bind': (write: FieldsOf<'line.bind'>): LineRequest => ({ write, binds: true }),
   'line.read': (): LineRequest => ({ read: 'value' }),
   'line.ttl': (): LineRequest => ({ read: 'ttl' }),
 };
@@ -72,14 +63,14 @@ export function decodeLineRequest({
 
 /** Returns the `RECALL_LEVEL` level that the request demands from conflicting caches. */
 export function recallLevelOf(request: LineRequest): number {
-  if ('take' in request) return takeModeOf(request.take) === TAKE_MODE.X ? RECALL_LEVEL.give : RECALL_LEVEL.share;
+  if ('take' in request) return request.take.mode === TAKE_MODE.X ? RECALL_LEVEL.give : RECALL_LEVEL.share;
   const isRead = 'read' in request || ('transaction' in request && request.transaction === 'check');
   return isRead ? RECALL_LEVEL.share : RECALL_LEVEL.give;
 }
 
 /** True if the request needs write permission. So does a request that can make a cache the key's owner. */
 export function needsWriteAccess(request: LineRequest): boolean {
-  return 'take' in request ? takeModeOf(request.take) !== TAKE_MODE.S : recallLevelOf(request) === RECALL_LEVEL.give;
+  return 'take' in request ? request.take.mode !== TAKE_MODE.S : recallLevelOf(request) === RECALL_LEVEL.give;
 }
 
 /**
@@ -94,8 +85,4 @@ export function isConflicting(line: LineRow, session: number, requester: number,
 /** Returns the state (`HELD_LINE_STATE.S` or `HELD_LINE_STATE.I`) in which a cache can keep a recalled cache line. */
 export function stateAfterRecall(recall: number): number {
   return recall === RECALL_LEVEL.share ? HELD_LINE_STATE.S : HELD_LINE_STATE.I;
-}
-
-export function takeModeOf([mode]: ArgumentOf<'line.take'>): number {
-  return mode;
 }

@@ -2,7 +2,7 @@
  * Serves `watch.changes`. A page has the changed keys first and then continues the listing, so that a long listing
  * keeps up with the changes. Every row has the current state of its key, so no row is older than an earlier one.
  */
-import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf, ResultOf } from '../../../protocol/schema/operations.js';
 import { WATCH_SERVICE, type WatchedKeyRow } from '../../../protocol/schema/services/watches.js';
 import { ResponsePage } from '../../engine/paging.js';
 import type { CoherenceDirectory } from './directory.js';
@@ -16,10 +16,10 @@ type KeyPage = ResponsePage<WatchedKeyRow>;
 
 export function readWatchPage(
   directory: CoherenceDirectory,
-  [name, isPrefix, cursor]: ArgumentOf<'watch.changes'>,
+  { target: name, prefix, cursor }: FieldsOf<'watch.changes'>,
   date: number,
 ): ResultOf<'watch.changes'> {
-  const targetKey: TargetKey = [Number(isPrefix), name];
+  const targetKey: TargetKey = [Number(prefix), name];
   const target = directory.targets.find(targetKey);
   if (target === undefined) return null;
   const [targetId, change = 0, lastListed = null] = cursor ?? [];

@@ -3,7 +3,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import { text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
 import { KEY_NAMING } from '../../../protocol/schema/services/cache.js';
 import { WATCH_SERVICE, watchAccess } from '../../../protocol/schema/services/watches.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
@@ -41,7 +41,7 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
   readonly declaration = WATCH_SERVICE;
   readonly handlers: Handlers<typeof WATCH_SERVICE> = {
     'watch.open': (argument, { session }, at, effects) => this.#open(session, argument, at, effects),
-    'watch.close': ([id], { session }) => {
+    'watch.close': ({ id }, { session }) => {
       this.#close([session, id]);
       return result(NULL_VALUE);
     },
@@ -108,7 +108,8 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     };
   }
 
-  #open(session: number, [id, name, isPrefix]: ArgumentOf<'watch.open'>, at: Position, effects: Effects): Outcome {
+  #open(session: number, argument: FieldsOf<'watch.open'>, at: Position, effects: Effects): Outcome {
+    const { id, target: name, prefix: isPrefix } = argument;
     if (!isPrefix && !KEY_NAMING.isValid(name)) return rejection('INVALID', KEY_NAMING.rule);
     const { watches_max } = this.#arbiter.limits;
     const targetKey: TargetKey = [Number(isPrefix), name];

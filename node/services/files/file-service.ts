@@ -6,7 +6,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import { findPathProblem } from '../../../protocol/schema/file-path.js';
 import type { RecentFile } from '../../../protocol/schema/node-state.js';
-import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
+import type { ArgumentOf, FieldsOf, ResultOf } from '../../../protocol/schema/operations.js';
 import {
   fileQuorumOf,
   isFileQuorum,
@@ -14,7 +14,12 @@ import {
   REPLICAS_DEFAULT,
   type ZoneLookup,
 } from '../../../protocol/schema/primitives/replication.js';
-import { expectedVersion, FILE_SERVICE } from '../../../protocol/schema/services/files.js';
+import {
+  expectedVersion,
+  FILE_SERVICE,
+  PUT_PARAMS,
+  type VersionCondition,
+} from '../../../protocol/schema/services/files.js';
 import { hasBudget } from '../../engine/entry-budget.js';
 import { FALSE_VALUE, TRUE_VALUE } from '../../engine/fast-codec.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
@@ -125,11 +130,8 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   readonly #onVersionDeleted: OnVersionDeleted;
   readonly #replication: ReplicationPolicy;
   readonly handlers: Handlers<typeof FILE_SERVICE> = {
-    'file.put': (argument, _command, at) => {
-      const [, , , , , , , condition] = argument;
-      return this.#put(argument, at, this.#descriptionOf(expectedVersion(condition) ?? 0));
-    },
-    'file.describe': ([argument, description], _command, at) => this.#put(argument, at, description),
+    'file.put': (put, _command, at) => this.#put(put, at, this.#descriptionOf(expectedVersion(put.condition) ?? 0)),
+    'file.describe': ({ put, description }, _command, at) => this.#put(PUT_PARAMS.toFields(put), at, description),
     'file.remove': (argument, _command, at) => this.#remove(argument, at),
     'file.move': (argument, _command, at) => this.#move(argument, at),
     'file.revert': (argument, _command, at) => this.#revert(argument, at),
@@ -266,8 +268,8 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 
   // ---- commands
 
-  #put(argument: ArgumentOf<'file.put'>, at: Position, description: StoredDescription): Outcome {
-    const [path, root, size, sha256, hashState, staged_at, nodes, condition] = argument;
+  #put(argument: FieldsOf<'file.put'>, at: Position, description: StoredDescription): Outcome {
+    const { path, root, size, sha256, hash_state, staged_at, nodes, condition } = argument;
     const rejected = this.#checkWritable(path, condition);
     if (rejected !== undefined) return rejected;
     if (size > FILE_SERVICE.limits.file_bytes_max.value)
@@ -299,17 +301,17 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
       nodes: staged.join(' '),
       root: hashToString(root),
       sha256: isMultiChunk && sha256 !== null ? hashToString(sha256) : '',
-      hashState: isMultiChunk && hashState !== null ? hashToString(hashState) : '',
+      hashState: isMultiChunk && hash_state !== null ? hashToString(hash_state) : '',
     });
   }
 
-  #remove([path, condition]: ArgumentOf<'file.remove'>, at: Position): Outcome {
+  #remove({ path, condition }: FieldsOf<'file.remove'>, at: Position): Outcome {
     const row = this.#findExisting(path);
     if (row === undefined) return rejectMissingFile(path);
     return this.#checkCondition(path, condition) ?? versionResult(this.#markDeleted(path, row, at));
   }
 
-  #move([from, to, condition]: ArgumentOf<'file.move'>, at: Position): Outcome {
+  #move({ from, to, condition }: FieldsOf<'file.move'>, at: Position): Outcome {
     const row = this.#findExisting(from);
     const [newest] = row?.versions ?? [];
     if (row === undefined || newest === undefined) return rejectMissingFile(from);
@@ -320,7 +322,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return this.#addVersion(to, this.#copyVersion(newest, at));
   }
 
-  #revert([path, number]: ArgumentOf<'file.revert'>, at: Position): Outcome {
+  #revert({ path, version: number }: FieldsOf<'file.revert'>, at: Position): Outcome {
     const row = this.#fileByPath.get(path);
     const target = row?.versions.find((version) => version.number === number);
     if (target === undefined)
@@ -346,7 +348,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     );
   }
 
-  #checkWritable(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
+  #checkWritable(path: string, condition: VersionCondition): Outcome | undefined {
     const problem = findPathProblem(path);
     if (problem !== undefined) return rejection('BAD_PATH', `${path} ${problem}`, { path });
     const conflict = this.#checkCondition(path, condition);
@@ -359,7 +361,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     );
   }
 
-  #checkCondition(path: string, condition: ArgumentOf<'file.remove'>[1]): Outcome | undefined {
+  #checkCondition(path: string, condition: VersionCondition): Outcome | undefined {
     const current = this.newest(path)?.number ?? 0;
     if ((expectedVersion(condition) ?? current) === current) return undefined;
     const message =
@@ -422,7 +424,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 
   // ---- reads
 
-  #find([path, number]: ArgumentOf<'file.find'>, now: number): NonNullable<ResultOf<'file.find'>> | undefined {
+  #find({ path, version: number }: FieldsOf<'file.find'>, now: number): NonNullable<ResultOf<'file.find'>> | undefined {
     const row = number === 0 ? this.#findExisting(path) : this.#fileByPath.get(path);
     const found = number === 0 ? row?.versions[0] : row?.versions.find((version) => version.number === number);
     if (found === undefined) return undefined;
@@ -437,7 +439,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return [...this.#members()].map(({ id }) => id).filter((id) => !nodes.includes(id));
   }
 
-  #list([prefix, after, limit]: ArgumentOf<'file.list'>, start: Instant, scope = PermittedNames.ALL): Outcome {
+  #list({ prefix, after, limit }: FieldsOf<'file.list'>, start: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, FILE_SERVICE.limits.files_per_list_max.value));
     let bytes = 0;
     const scan = new NameScan((from) => this.#fileByPath.scan(from), scope, prefix, after);
@@ -454,7 +456,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     });
   }
 
-  #listVersions([path]: ArgumentOf<'file.versions'>, now: number): Outcome {
+  #listVersions({ path }: FieldsOf<'file.versions'>, now: number): Outcome {
     const { versions, deletionNumber, removedAt } = this.#fileByPath.get(path) ?? {
       versions: [],
       deletionNumber: 0,

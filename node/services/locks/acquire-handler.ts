@@ -1,5 +1,5 @@
 /** Handles the commands that request locks: `lock.acquire` and `lock.convert`. */
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { withinBudget } from '../../engine/entry-budget.js';
 import { RULES_V4 } from '../../engine/rules.js';
 import { type Command, type Outcome, rejection, result, TOO_MANY_PENDING } from '../../engine/service.js';
@@ -43,12 +43,12 @@ export class AcquireHandler {
   }
 
   /** Grants all requested locks or none. If they are unavailable and `wait_ms` > 0, the command waits for them. */
-  acquire(command: Command, argument: ArgumentOf<'lock.acquire'>, context: ApplyContext): Outcome {
-    const [ownerNumber, locks, wait_ms, hold_ms, delay_ms, birthIndex, note] = argument;
+  acquire(command: Command, argument: FieldsOf<'lock.acquire'>, context: ApplyContext): Outcome {
+    const { locks, wait_ms, hold_ms, delay_ms, birth, note } = argument;
     const { index } = context.at;
     const invalidReason = validateLocks(locks);
     if (invalidReason !== undefined) return rejection('INVALID', invalidReason);
-    const owner = this.#tables.getOrCreateOwner(command.session, ownerNumber, index);
+    const owner = this.#tables.getOrCreateOwner(command.session, argument.owner, index);
     const request = createRequest(command, owner, wait_ms, context, { kind: 'acquire', hold_ms, delay_ms, note });
     for (const [name, mode] of locks) {
       const lock = this.#tables.getOrCreateLock(name, index);
@@ -67,15 +67,15 @@ export class AcquireHandler {
       // `validateLocks` has already checked that `mode` is a valid lock mode.
       addItem(request, lock, mode as Mode, hold?.mode);
     }
-    return this.#grantOrWait(request, birthIndex, wait_ms, context);
+    return this.#grantOrWait(request, birth, wait_ms, context);
   }
 
   /** Changes the mode of a held lock. A downgrade is immediate, and an upgrade can wait for up to `wait_ms`. */
-  convert(command: Command, argument: ArgumentOf<'lock.convert'>, context: ApplyContext): Outcome {
-    const [ownerNumber, name, mode, wait_ms, birthIndex] = argument;
+  convert(command: Command, argument: FieldsOf<'lock.convert'>, context: ApplyContext): Outcome {
+    const { lock: name, mode, wait_ms, birth } = argument;
     const { index } = context.at;
     if (!isMode(mode)) return rejection('INVALID', INVALID_MODE_MESSAGE);
-    const owner = this.#tables.getOrCreateOwner(command.session, ownerNumber, index);
+    const owner = this.#tables.getOrCreateOwner(command.session, argument.owner, index);
     const lock = this.#tables.getOrCreateLock(name, index);
     const hold = findHold(lock, owner);
     if (hold === undefined) return this.#rejections.notHolder(name);
@@ -88,7 +88,7 @@ export class AcquireHandler {
     if (hold.mode === mode) return result(encodeGrant(lock, mode));
     const request = createRequest(command, owner, wait_ms, context, CONVERSION_OPTIONS);
     addItem(request, lock, mode, hold.mode);
-    return this.#grantOrWait(request, birthIndex, wait_ms, context);
+    return this.#grantOrWait(request, birth, wait_ms, context);
   }
 
   /** Breaks the suspected deadlocks that remain after all ending waits and holds have been removed. */

@@ -15,7 +15,7 @@ export class ElectionService implements GroupService<typeof ELECTION_SERVICE> {
   constructor(locks: ClusterLockService, clientOf: ClientNameLookup) {
     this.changes = locks.tokenChanges;
     this.handlers = {
-      'election.leader': ([election]) => {
+      'election.leader': ({ election }) => {
         const hold = locks.exclusiveHoldOf(election);
         return result(hold ? encode([hold.lock.token, clientOf(hold.owner.session), hold.note]) : NULL_VALUE);
       },

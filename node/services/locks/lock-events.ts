@@ -2,7 +2,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import { text, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { withinBudget } from '../../engine/entry-budget.js';
 import {
   type CommandId,
@@ -99,7 +99,7 @@ export class LockEvents {
   /** Deletes confirmed events, then returns the rest or waits for one. Replaces the session's previous listener. */
   listen(
     { session, lane }: CommandId,
-    [confirmed, wait_ms]: ArgumentOf<'lock.news'>,
+    { seq: confirmed, wait_ms }: FieldsOf<'lock.news'>,
     { at, effects }: ApplyContext,
   ): Outcome {
     for (const [key] of this.#events.scan([session, 0], [session, confirmed + 1])) this.#events.delete(key);

@@ -1,7 +1,7 @@
 /** Read-only lock operations: inspect one lock, list locks, list wait-for edges and check a fencing token. */
 
 import { encode } from '../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { FIRST_CLAIM } from '../../engine/claims.js';
 import { NULL_VALUE } from '../../engine/fast-codec.js';
@@ -58,16 +58,16 @@ export class LockQueries {
   }
 
   /** Returns the next holders and waiters of a lock that the client does not have yet. Both share one row limit. */
-  find([name, knownHolders = 0, knownQueue = 0]: readonly [string, number?, number?], time: number): Outcome {
+  find({ lock: name, skip_holders, skip_waiters }: FieldsOf<'lock.find'>, time: number): Outcome {
     const lock = this.#tables.locks.get(name);
     if (lock === undefined) return result(NULL_VALUE);
     const { token, holds, queue, blockedUntil } = lock;
     const waiting = queue?.size ?? 0;
-    const holders_max = Math.max(RESPONSE_ROWS_MAX / 2, RESPONSE_ROWS_MAX - Math.max(0, waiting - knownQueue));
-    const pageHolds = holds.slice(knownHolders, knownHolders + holders_max);
+    const holders_max = Math.max(RESPONSE_ROWS_MAX / 2, RESPONSE_ROWS_MAX - Math.max(0, waiting - skip_waiters));
+    const pageHolds = holds.slice(skip_holders, skip_holders + holders_max);
     const holders = pageHolds.map((hold) => this.#toHolderRow(hold, time));
-    const frontItems = queue?.firstItems(knownQueue + RESPONSE_ROWS_MAX - holders.length) ?? [];
-    const waiters = frontItems.slice(knownQueue).map((item) => this.#toWaiterRow(item, time));
+    const frontItems = queue?.firstItems(skip_waiters + RESPONSE_ROWS_MAX - holders.length) ?? [];
+    const waiters = frontItems.slice(skip_waiters).map((item) => this.#toWaiterRow(item, time));
     const delay_left_ms = Math.max(0, blockedUntil - time);
     return result(encode([name, token, holders, waiters, holds.length, waiting, delay_left_ms]));
   }
@@ -89,11 +89,7 @@ export class LockQueries {
   }
 
   /** Lists locks in name order, starting after the name `after`. An empty glob matches all locks. */
-  list(
-    [glob, session, limit, after = '']: readonly [string, number, number, string?],
-    now: Instant,
-    scope = PermittedNames.ALL,
-  ): Outcome {
+  list({ glob, session, limit, after }: FieldsOf<'lock.list'>, now: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
     const isMatch = (name: string) => name > after && (glob === '' || matchesGlob(name, glob));
     if (session > 0) return this.#listHeldBy(session, (name) => scope.has(name) && isMatch(name), page, now);
@@ -108,7 +104,7 @@ export class LockQueries {
   }
 
   /** Lists wait-for edges by session. If no holder conflicts, the blocker is the nearest conflicting waiter ahead. */
-  listWaits([limit, skip = 0]: readonly [number, number?], now: Instant, scope = PermittedNames.ALL): Outcome {
+  listWaits({ limit, skip }: FieldsOf<'lock.waits'>, now: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
     let toSkip = skip;
     let from: readonly [number, number] | undefined;
@@ -133,7 +129,7 @@ export class LockQueries {
   }
 
   /** Responds with [whether the lock is held with `token`, the lock's current token]. */
-  checkFence([name, token]: ArgumentOf<'lock.fence'>): Outcome {
+  checkFence({ lock: name, token }: FieldsOf<'lock.fence'>): Outcome {
     const lock = this.#tables.locks.get(name);
     const valid = lock !== undefined && lock.holds.length > 0 && lock.token === token;
     return result(encode([valid, lock?.token ?? 0]));

@@ -1,5 +1,5 @@
 /** Ends lock holds and requests on release, revocation, timeout or the end of their session. */
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
 import { hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import { type Command, type Outcome, rejection, result } from '../../engine/service.js';
@@ -30,10 +30,10 @@ export class ReleaseHandler {
   }
 
   /** Lowers the hold count by `times` (0: releases the lock fully). Responds with [mode, remaining count, token]. */
-  release({ session }: Command, argument: ArgumentOf<'lock.release'>, context: ApplyContext): Outcome {
-    const [ownerNumber, name, token, times] = argument;
+  release({ session }: Command, argument: FieldsOf<'lock.release'>, context: ApplyContext): Outcome {
+    const { owner, lock: name, token, times } = argument;
     const lock = this.#tables.locks.get(name);
-    const hold = lock && findHold(lock, this.#tables.getOrCreateOwner(session, ownerNumber, 0));
+    const hold = lock && findHold(lock, this.#tables.getOrCreateOwner(session, owner, 0));
     if (lock === undefined || hold === undefined) return this.#rejections.notHolder(name);
     const { token: currentToken } = lock;
     if (token > 0 && token !== currentToken) return this.#rejections.staleToken(name, currentToken);
@@ -50,7 +50,7 @@ export class ReleaseHandler {
   }
 
   /** Revokes all holds of a lock. If `after_ms` > 0, the holders are notified and have that long to release it. */
-  revoke([name, after_ms]: ArgumentOf<'lock.revoke'>, context: ApplyContext): Outcome {
+  revoke({ lock: name, after_ms }: FieldsOf<'lock.revoke'>, context: ApplyContext): Outcome {
     const lock = this.#tables.locks.get(name);
     if (lock === undefined) return result(encodeIntegers([0, 0]));
     const { token } = lock;

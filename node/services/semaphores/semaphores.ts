@@ -1,7 +1,7 @@
 /** The semaphore service: named sets of permits that are granted in FIFO order. Every wait has a deadline. */
 import { encode } from '../../../protocol/encoding/codec.js';
 import { u32, u53 } from '../../../protocol/encoding/fields.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { type AccessRequirement, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { SEMAPHORE_SERVICE } from '../../../protocol/schema/services/semaphores.js';
@@ -78,7 +78,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     'sem.set': (argument, _command, at, effects) => this.#setLimit(argument, at, effects),
     'sem.acquire': (argument, command, at, effects) => this.#acquire(command, argument, at, effects),
     'sem.release': (argument, { session }, at, effects) => this.#release(session, argument, at, effects),
-    'sem.find': ([name]) => this.#find(name),
+    'sem.find': ({ name }) => this.#find(name),
   };
 
   constructor(tables: Tables, clientOf: ClientNameLookup, limits: SemaphoreLimits = SEMAPHORE_LIMITS) {
@@ -184,7 +184,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     };
   }
 
-  #setLimit([name, limit]: ArgumentOf<'sem.set'>, at: Position, effects: Effects): Outcome {
+  #setLimit({ name, limit }: FieldsOf<'sem.set'>, at: Position, effects: Effects): Outcome {
     const problem = validateLockName(name);
     if (problem !== undefined) return rejection('INVALID', problem);
     const { semaphores_max } = this.#limits;
@@ -197,9 +197,9 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     return this.#permitsResponse(this.#heldByName.get(name) ?? 0, name);
   }
 
-  #acquire(command: Command, argument: ArgumentOf<'sem.acquire'>, at: Position, effects: Effects): Outcome {
+  #acquire(command: Command, argument: FieldsOf<'sem.acquire'>, at: Position, effects: Effects): Outcome {
     const { session, lane } = command;
-    const [owner, name, permits, wait_ms] = argument;
+    const { owner, name, permits, wait_ms } = argument;
     const limit = this.#semaphores.get(name);
     if (limit === undefined) return noSuchSemaphoreError(name);
     if (permits === 0) return rejection('INVALID', 'the number of permits to acquire must be at least 1');
@@ -238,7 +238,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
 
   #release(
     session: number,
-    [owner, name, permits]: ArgumentOf<'sem.release'>,
+    { owner, name, permits }: FieldsOf<'sem.release'>,
     at: Position,
     effects: Effects,
   ): Outcome {

@@ -73,7 +73,7 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
   readonly #sessions_max: number;
   readonly handlers: Handlers<typeof SESSION_SERVICE> = {
     'session.open': (argument, command, at) => this.#open(argument, command, at),
-    'session.close': ([id], { session }, at, effects) =>
+    'session.close': ({ session: id }, { session }, at, effects) =>
       result(this.#close(id, session, at, effects) ? TRUE_VALUE : FALSE_VALUE),
     'session.list': () => {
       const first = firstItems(this.all(), limits.session_rows_max.value);

@@ -1,8 +1,11 @@
 /** Runs a transaction whose keys no cache blocks. Every check precedes the first change. */
 import { isConditionMet } from '../../../protocol/coherence/cache-write.js';
 import { encode } from '../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
-import { type KeySnapshot, TRANSACTION_SERVICE } from '../../../protocol/schema/services/transactions.js';
+import {
+  type KeySnapshot,
+  TRANSACTION_SERVICE,
+  type Transaction,
+} from '../../../protocol/schema/services/transactions.js';
 import { RULES_V6 } from '../../engine/rules.js';
 import { type Effects, type Outcome, type Position, result } from '../../engine/service.js';
 import { type LineArbiter, TOO_MANY_KEYS } from '../cache/line-arbiter.js';
@@ -10,11 +13,10 @@ import type { JobService } from '../queues/extensions/jobs.js';
 
 const SNAPSHOT_BYTES_MAX = TRANSACTION_SERVICE.limits.transaction_snapshot_bytes_max.value;
 
-export type Transaction = ArgumentOf<'transaction.commit'>;
 export type KeyAccess = ReadonlyMap<string, 'check' | 'write'>;
 
 /** Returns each key of the transaction once, with the strongest access that the transaction needs. */
-export function keyAccessOf([checks, writes]: Transaction): KeyAccess {
+export function keyAccessOf({ checks, writes }: Transaction): KeyAccess {
   return new Map([
     ...checks.map(([key]) => [key, 'check'] as const),
     ...writes.map(([key]) => [key, 'write'] as const),
@@ -22,11 +24,11 @@ export function keyAccessOf([checks, writes]: Transaction): KeyAccess {
 }
 
 /** True if a transaction adds the next job of an existing BullMQ scheduler. A worker does so before it runs the last one. */
-export function advancesScheduler([checks, , , jobs]: Transaction): boolean {
+export function advancesScheduler({ checks, jobs }: Transaction): boolean {
   const [queue] = jobs[0] ?? [];
-  return (
-    jobs.length === 1 && checks.some(([key, [, version]]) => version !== 0 && key.startsWith(`${queue}:scheduler:`))
-  );
+  if (jobs.length !== 1) return false;
+  const prefix = `${queue}:scheduler:`;
+  return checks.some(([key, [kind, expected]]) => (kind === 'value' || expected > 0) && key.startsWith(prefix));
 }
 
 export function runTransaction(
@@ -36,7 +38,7 @@ export function runTransaction(
   at: Position,
   effects: Effects,
 ): Outcome {
-  const [checks, writes, acks, jobs] = transaction;
+  const { checks, writes, acks, jobs } = transaction;
   const { keys } = arbiter.directory;
   for (const key of keyAccessOf(transaction).keys()) arbiter.prepareKey(key, at, effects);
   const hasValue = (key: string) => (keys.find(key)?.position ?? 0) > 0;
@@ -63,8 +65,9 @@ export function runTransaction(
 }
 
 /** Adds the checked keys to the conflict of a read-only transaction, so that frequent writers cannot starve it. */
-function withSnapshot(conflict: Outcome, arbiter: LineArbiter, [checks, ...changes]: Transaction): Outcome {
-  if (conflict.form !== 'rejection' || checks.length === 1 || changes.some(({ length }) => length > 0)) return conflict;
+function withSnapshot(conflict: Outcome, arbiter: LineArbiter, { checks, ...changes }: Transaction): Outcome {
+  const hasChanges = Object.values(changes).some(({ length }) => length > 0);
+  if (conflict.form !== 'rejection' || checks.length === 1 || hasChanges) return conflict;
   const snapshot: KeySnapshot = [];
   let bytes = 0;
   for (const [key] of checks) {

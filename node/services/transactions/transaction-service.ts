@@ -4,10 +4,14 @@
  */
 import { bytes, list, text, u32 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { findOperation } from '../../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../../protocol/schema/primitives/permissions.js';
-import { TRANSACTION_SERVICE, transactionAccess } from '../../../protocol/schema/services/transactions.js';
+import {
+  TRANSACTION,
+  TRANSACTION_SERVICE,
+  type Transaction,
+  transactionAccess,
+} from '../../../protocol/schema/services/transactions.js';
 import { findTransactionProblem } from '../../../protocol/schema/transaction-rules.js';
 import { EntryBudget } from '../../engine/entry-budget.js';
 import { readArgument } from '../../engine/fast-codec.js';
@@ -40,7 +44,7 @@ import {
 import type { LineRow } from '../cache/rows.js';
 import type { JobService } from '../queues/extensions/jobs.js';
 import { DirectKeys } from './direct-keys.js';
-import { type KeyAccess, keyAccessOf, runTransaction, type Transaction } from './run-transaction.js';
+import { type KeyAccess, keyAccessOf, runTransaction } from './run-transaction.js';
 
 type CommandKey = readonly [session: number, lane: number];
 
@@ -206,10 +210,9 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
       return [];
     }
     const foreign = this.#foreign.get([session, lane]);
-    const transaction: Transaction = foreign === undefined ? decodeTransaction(body) : [[], [], [], []];
-    this.#budget.spend(
-      transaction.reduce((count, items) => count + items.length, Math.ceil(body.length / BYTES_PER_ITEM)),
-    );
+    const transaction = foreign === undefined ? decodeTransaction(body) : TRANSACTION.toFields([[], [], [], []]);
+    const itemCount = Object.values(transaction).reduce((count, items) => count + items.length, 0);
+    this.#budget.spend(itemCount + Math.ceil(body.length / BYTES_PER_ITEM));
     at.work?.spend(0, body.length);
     this.#remove([session, lane]);
     for (const key of keys) arbiter.directory.dequeue(key, lineOf(key));
@@ -251,5 +254,5 @@ function chargedBytesOf({ keys, body }: WaitingTransaction): number {
 
 /** `body` was decoded once before it was stored. */
 function decodeTransaction(body: Buffer): Transaction {
-  return readArgument('transaction.commit', body) as ArgumentOf<'transaction.commit'>;
+  return readArgument('transaction.commit', body) as Transaction;
 }

@@ -2,7 +2,7 @@
 import { timingSafeEqual } from 'node:crypto';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { bytes, type Field, list, tuple, u53 } from '../../../protocol/encoding/fields.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
 import type { Permission } from '../../../protocol/schema/primitives/permissions.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import {
@@ -196,7 +196,8 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     return { users: { held: this.#table.size, limit: this.#limits.users_max } };
   }
 
-  #set([name, packedPermissions, secretsToKeep, hash, ttl_ms]: ArgumentOf<'user.set'>, at: Position): Outcome {
+  #set(argument: FieldsOf<'user.set'>, at: Position): Outcome {
+    const { name, rights: packedPermissions, secrets: secretsToKeep, hash, ttl_ms } = argument;
     // Release 0.2.0 cannot parse this permission, and its replicas must reach the same result.
     if (at.rulesVersion < RULES_V4 && packedPermissions?.some(([level]) => level === 'backup'))
       return rejectMalformed('user.set');
@@ -228,7 +229,7 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     return result(encode([packPermissions(rights), secrets.length]));
   }
 
-  #addSecret([name, hash, authority, replaces]: ArgumentOf<'user.secret'>): Outcome {
+  #addSecret({ name, hash, authority, replaces }: FieldsOf<'user.secret'>): Outcome {
     if (hash.length !== SECRET_HASH_BYTES) return rejection('INVALID', "a secret's SHA-256 hash must be 32 bytes long");
     if (authority.length !== CA_ID_BYTES)
       return rejection('INVALID', 'the ID of a certificate authority must be 16 bytes long');

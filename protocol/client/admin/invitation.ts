@@ -2,6 +2,7 @@
 
 import { ConcordError } from '../../errors.js';
 import { isAddress } from '../../platform/address.js';
+import { SET_USER_PARAMS } from '../../schema/services/users.js';
 import { generateSecret, hashSecret, parseSecret, type Secret } from '../../secrets/secret.js';
 import type { Cluster } from '../types.js';
 import { listUsers } from './listings.js';
@@ -38,7 +39,8 @@ export async function createInvitation(
   const { rows } = await listUsers(cluster, 'join-');
   const usedNumbers = rows.map(([name]) => Number(/^join-(\d+)$/.exec(name)?.[1] ?? 0));
   const secret = generateSecret(`join-${Math.max(0, ...usedNumbers) + 1}`, clusterTrust);
-  await cluster.command('user.set', [secret.user, [['join', '', '']], 0, hashSecret(secret.text), INVITATION_TTL_MS]);
+  const user = { name: secret.user, secrets: 0, hash: hashSecret(secret.text), ttl_ms: INVITATION_TTL_MS };
+  await cluster.command('user.set', SET_USER_PARAMS.toTuple({ ...user, rights: [['join', '', '']] }));
   const connectedAddresses = cluster.members.filter(({ connected }) => connected).map(({ address }) => address);
   return { nodes: connectedAddresses.slice(0, 1), secret };
 }

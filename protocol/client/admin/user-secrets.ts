@@ -1,7 +1,7 @@
 /** Adds secrets to users, and lists the certificate authority (CA) of each secret. Has fallbacks for release 0.2.0. */
 import { isUnknownCommand } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
-import { USER_SERVICE } from '../../schema/services/users.js';
+import { ADD_SECRET_PARAMS, SET_USER_PARAMS, USER_SERVICE } from '../../schema/services/users.js';
 import { hashSecret, type Secret } from '../../secrets/secret.js';
 import type { UserAuthorities } from '../../tls/authorities.js';
 import type { CallOptions, CallResponse, Cluster } from '../types.js';
@@ -14,11 +14,12 @@ export async function addSecret(
   replaces = false,
   options?: CallOptions,
 ): Promise<CallResponse> {
+  const secret = { name: user, hash: hashSecret(text), authority: authorityId, replaces };
   try {
-    return await cluster.command('user.secret', [user, hashSecret(text), authorityId, replaces], options);
+    return await cluster.command('user.secret', ADD_SECRET_PARAMS.toTuple(secret), options);
   } catch (error) {
     if (!isUnknownCommand(error)) throw error;
-    return await cluster.command('user.set', [user, null, 1, hashSecret(text), 0], options);
+    return await cluster.command('user.set', SET_USER_PARAMS.toTuple({ ...secret, rights: null, secrets: 1 }), options);
   }
 }
 

@@ -2,9 +2,8 @@
 
 import type { FieldValue } from '../../encoding/fields.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
-import type { ArgumentOf } from '../../schema/operations.js';
 import { COORDINATION_DESTINATION } from '../../schema/routing.js';
-import { type FILE_DESCRIPTION, FILE_SERVICE } from '../../schema/services/files.js';
+import { type FILE_DESCRIPTION, FILE_SERVICE, PUT_PARAMS } from '../../schema/services/files.js';
 import { type ResolvedOptions, toVersionCondition } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
@@ -107,7 +106,8 @@ export class FileCatalog {
     ifVersion: number | undefined,
   ): Promise<StoredFile> {
     const condition = toVersionCondition(ifVersion);
-    const file: ArgumentOf<'file.put'> = [path, root, size, sha256, hashState, staged_at, [...nodes], condition];
+    const contents = { root, size, sha256, hash_state: hashState };
+    const file = PUT_PARAMS.toTuple({ path, ...contents, staged_at, nodes: [...nodes], condition });
     const decode = ({ value }: CallResponse) => decodeFileVersion(value);
     const version = await (description === undefined
       ? this.#connection.runAtCoordination('file.put', file, options, decode)

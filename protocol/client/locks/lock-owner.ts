@@ -2,8 +2,14 @@
 
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
-import type { ArgumentOf } from '../../schema/operations.js';
-import { LOCK_MODES, type LockMode, lockModeName } from '../../schema/services/locks.js';
+import {
+  ACQUIRE_PARAMS,
+  CONVERT_PARAMS,
+  LOCK_MODES,
+  type LockMode,
+  lockModeName,
+  RELEASE_PARAMS,
+} from '../../schema/services/locks.js';
 import {
   checkDuration,
   checkName,
@@ -56,21 +62,21 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   }
 
   async acquire(
-    locks: string | readonly (string | readonly [string, LockMode])[],
+    names: string | readonly (string | readonly [string, LockMode])[],
     rawOptions?: AcquireOptions,
   ): Promise<Lock[]> {
     const options = checkOptions(LOCK_OPTIONS.acquire.check(rawOptions));
-    const requested = parseLockList(locks, options.mode ?? 'x');
+    const locks = parseLockList(names, options.mode ?? 'x');
     const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
     const hold_ms = checkDuration('hold_ms', options.hold_ms, DURATION_MS_MAX);
     const delay_ms = checkDuration('delay_ms', options.delay_ms, DURATION_MS_MAX);
+    const { owner } = this;
     const note = options.note ?? '';
-    const buildArgument = (): ArgumentOf<'lock.acquire'> => {
-      return [this.owner, requested, wait_ms, hold_ms, delay_ms, this.#deadlockBirthIndex, note];
-    };
+    const buildArgument = () =>
+      ACQUIRE_PARAMS.toTuple({ owner, locks, wait_ms, hold_ms, delay_ms, birth: this.#deadlockBirthIndex, note });
     const handles = await this.#trackRequest(() =>
       this.#sessionHolds.acquire('lock.acquire', buildArgument(), options, wait_ms, {
-        subject: `lock ${requested[0]?.[0]}`,
+        subject: `lock ${locks[0]?.[0]}`,
         accept: (response) => this.#acceptGrants(decodeGrants(response)),
         discard: (response) => {
           for (const grant of decodeGrants(response)) this.#releaseUnused(grant);
@@ -82,7 +88,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   }
 
   release(handle: LockHandle, options: CallOptions | undefined): Promise<void> {
-    return this.#sessionHolds.release(handle, 'lock.release', [this.owner, handle.name, 0, 1], options);
+    return this.#sessionHolds.release(handle, 'lock.release', this.#releaseArgument(handle.name), options);
   }
 
   async convert(
@@ -94,9 +100,9 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const { hold } = handle;
     const previousMode = hold.mode;
     const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
-    const buildArgument = (): ArgumentOf<'lock.convert'> => {
-      return [this.owner, hold.name, encodeMode(mode), wait_ms, this.#deadlockBirthIndex];
-    };
+    const request = { owner: this.owner, lock: hold.name, wait_ms };
+    const buildArgument = () =>
+      CONVERT_PARAMS.toTuple({ ...request, mode: encodeMode(mode), birth: this.#deadlockBirthIndex });
     const onConverted = (response: CallResponse) => updateHold(hold, decodeGrant(response.value));
     try {
       if (LOCK_MODES[mode] <= LOCK_MODES[hold.mode]) {
@@ -153,7 +159,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   }
 
   sendRelease(handle: LockHandle): void {
-    this.#sessionHolds.sendInBackground('lock.release', [this.owner, handle.name, 0, 1]);
+    this.#sessionHolds.sendInBackground('lock.release', this.#releaseArgument(handle.name));
   }
 
   /** Handles the cluster's report that this owner's hold of lock `name` with fencing token `token` has ended. */
@@ -230,11 +236,11 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
 
   /** Releases one grant with this token, which may already have ended. A grant with a higher token is unaffected. */
   #releaseToken(name: string, token: number): void {
-    this.#sessionHolds.sendInBackground('lock.release', [this.owner, name, token, 1]);
+    this.#sessionHolds.sendInBackground('lock.release', this.#releaseArgument(name, token));
   }
 
   #releaseUnused(grant: LockGrant): void {
-    this.#sessionHolds.sendInBackground('lock.release', [this.owner, grant.name, 0, 1]);
+    this.#sessionHolds.sendInBackground('lock.release', this.#releaseArgument(grant.name));
     const hold = this.#holdByLock.get(grant.name);
     if (hold !== undefined) this.#revertUpgrade(hold, grant);
   }
@@ -245,10 +251,14 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const grant = { name: hold.name, mode: this.#requestsInFlight === 0 ? hold.mode : mode, token };
     updateHold(hold, grant);
     if (grant.mode === mode) return;
-    const argument: ArgumentOf<'lock.convert'> = [this.owner, hold.name, encodeMode(grant.mode), 0, 0];
+    const argument = CONVERT_PARAMS.toTuple({ owner: this.owner, lock: hold.name, mode: encodeMode(grant.mode) });
     this.#sessionHolds.sendInBackground('lock.convert', argument, (response) =>
       updateHold(hold, decodeGrant(response.value)),
     );
+  }
+
+  #releaseArgument(lock: string, token?: number) {
+    return RELEASE_PARAMS.toTuple({ owner: this.owner, lock, token });
   }
 
   #deactivateIfIdle(): void {

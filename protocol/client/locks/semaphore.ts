@@ -1,6 +1,7 @@
 /** Implements `Semaphore` and `Permits`: acquires a number of permits atomically, and releases them together. */
 
 import type { ResultOf } from '../../schema/operations.js';
+import { ACQUIRE_PERMITS_PARAMS } from '../../schema/services/semaphores.js';
 import { checkName, checkOptions, checkWaitMs, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions } from '../session/types.js';
@@ -29,7 +30,8 @@ export function createSemaphore(
         throwInvalid(`the number of permits must be an integer from 1 to ${PERMITS_MAX}, got ${describeValue(count)}`);
       const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
       const handle = new PermitsHandle(name, permits, nextOwnerId(), sessionHolds, permitsByOwner);
-      return await sessionHolds.acquire('sem.acquire', [handle.owner, name, permits, wait_ms], options, wait_ms, {
+      const argument = ACQUIRE_PERMITS_PARAMS.toTuple({ owner: handle.owner, name, permits, wait_ms });
+      return await sessionHolds.acquire('sem.acquire', argument, options, wait_ms, {
         subject: `semaphore ${name}`,
         accept: () => {
           handle.register();

@@ -4,11 +4,11 @@ import { encodeCacheValue, withDecodedValue } from '../../coherence/wire.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
 import { checkJobValueSize } from '../../schema/job-results.js';
-import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
+import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import type { AddressedJob } from '../../schema/services/jobs.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { type KeySnapshot, TRANSACTION_SERVICE } from '../../schema/services/transactions.js';
+import { type KeySnapshot, TRANSACTION, TRANSACTION_SERVICE } from '../../schema/services/transactions.js';
 import { findTransactionProblem } from '../../schema/transaction-rules.js';
 import { Delivery } from '../queues/delivery.js';
 import { encodeJob, toProduceResult } from '../queues/job-options.js';
@@ -116,11 +116,12 @@ export async function commitTransaction(
   const [name] = checks[0] ?? writes[0] ?? receipts[0] ?? jobs[0] ?? [];
   connection.checkCall(options);
   if (name === undefined) return { versions: [], jobs: [] };
-  const toArgument = (newJobs: AddressedJob[]): ArgumentOf<'transaction.commit'> => [checks, writes, receipts, newJobs];
-  const problem = findTransactionProblem(name, toArgument(jobs));
+  const transaction = { checks, writes, acks: receipts, jobs };
+  const problem = findTransactionProblem(name, transaction);
   if (problem !== undefined) throwInvalid(problem);
   const destination = routeOperation('transaction.commit', name, connection.links.shards);
   const decode = responseValue<ResultOf<'transaction.commit'>>;
+  const toArgument = (newJobs: AddressedJob[]) => TRANSACTION.toTuple({ ...transaction, jobs: newJobs });
   const send = (newJobs: AddressedJob[], callOptions: CallOptions | undefined) =>
     connection.runAt(destination, 'transaction.commit', toArgument(newJobs), callOptions, decode);
   const committing = jobs.length === 0 ? send(jobs, options) : traceSend(connection, jobs, options, send);

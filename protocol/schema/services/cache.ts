@@ -8,6 +8,7 @@ import { LIMITS } from '../../limits.js';
 import { isPrintable } from '../../util/printable.js';
 import { clamped, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
 import { counter, gauge, limitedGauge } from '../primitives/metric.js';
+import { param, params } from '../primitives/params.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { formatMsFlag, formatMsgpack } from './command-format.js';
 import { scopedListing } from './scoped.js';
@@ -108,48 +109,69 @@ export const KEEP_EXPIRY_MARKER = [0, 0, 0] as const;
 
 const session = identifier('session', u53);
 const key = text(LIMITS.name_length_max);
-const value = orNull(opaqueBytes('value', limits.value_bytes_max.value));
+const valueBytes = opaqueBytes('value', limits.value_bytes_max.value);
+const value = orNull(valueBytes);
 const { lines_per_command_max, sharers_max } = limits;
 const version = identifier('version', u53);
+const takeMode = named('u32', identifier('mode', between(TAKE_MODE.S, TAKE_MODE.X)));
 // Cache writes are acknowledged before they are flushed, so a flushed record must accept any TTL that a write does.
-const expire_ms = quantity('expire_ms', u53);
-const pageSize = clamped('limit', u32, lines_per_command_max.value);
+export const EXPIRY = param('expire_ms', quantity('expire_ms', u53), 'the time until the key expires, or 0 for never');
+export const VALUE = param('value', value, 'the new value, or nil to delete the key');
+export const NEW_VALUE = param('value', valueBytes, 'the new value');
+export const KEY = param('key', key, 'the cache key');
+const BACKUP = param(
+  'backup',
+  session,
+  "the session of the backup replica, the second cache that keeps the owner's unflushed writes",
+);
+const PAGE = [
+  param('after', key, 'the key after which to start'),
+  param('limit', clamped('limit', u32, lines_per_command_max.value), 'the maximum number of rows'),
+] as const;
 
-/**
- * [value or null, version, remaining TTL in ms or 0 for none, list]. The list was meant for the last writes of clients.
- * Shards store it unchanged, and caches send it empty or with `KEEP_EXPIRY_MARKER`.
- */
-const CACHE_RECORD = tuple(
-  value,
-  ranged('version', u53, 0, limits.key_version_max.value),
-  expire_ms,
-  list(tuple(session, identifier('number', u53), version), limits.writers_max.value),
+const lastWrites = list(tuple(session, identifier('number', u53), version), limits.writers_max.value);
+/** `writers` was meant for the last writes of clients. Caches send it empty or with `KEEP_EXPIRY_MARKER`. */
+export const CACHE_RECORD = params(
+  param('value', value, 'the value of the key, or nil if it has none'),
+  param('version', ranged('version', u53, 0, limits.key_version_max.value), 'the version of the value'),
+  EXPIRY,
+  param('writers', lastWrites, 'a list that shards store unchanged'),
 );
 const record = named('record', CACHE_RECORD);
+const OWNER = param('owner', session, 'the session of the cache that made the writes');
+const RECORDS = param('records', list(tuple(key, record), lines_per_command_max.value), 'the writes, by key');
+
+export const GIVEN_LINE = params(
+  KEY,
+  param('grant', identifier('grant', u53), 'the grant from `line.take`; the item fails if it is not the current one'),
+  param('keep', ranged('state', u32, HELD_LINE_STATE.I, HELD_LINE_STATE.E), '0 (none), 1 (shared) or 2 (exclusive)'),
+  BACKUP,
+  param('record', orNull(record), 'the value and its version, or nil if the shard already has the value'),
+);
 
 /** An expected version (0: the key does not exist), or an expected value. */
 export const KEY_CONDITION = either(tuple(oneOf('version'), version), tuple(oneOf('value'), value));
-export const WRITE_CONDITION = orNull(KEY_CONDITION);
+export const CONDITION = param('condition', orNull(KEY_CONDITION), 'the expected version or value, or nil');
 
 const LIST_LINES = read(87, {
   since: 2,
   needs: READ_ALL_ACCESS,
-  argument: tuple(key, key, pageSize),
+  argument: params(param('glob', key, 'the pattern that the keys must match'), ...PAGE),
   malformedMessage: 'invalid argument for line.list: expected [glob, after, limit]',
   result: list(tuple(key, u53, u32, session, u32, u32), lines_per_command_max.value),
   description:
-    'Lists the cache lines (cached keys) of one shard in key order. Argument: `[glob, key after which to start, maximum rows]`. Result: one row per key, `[key, version, ownership, owner, sharers, waiting requests]`. Ownership is 0 (free), 1 (shared), 2 (owned by one cache) or 3 (owned by a cache whose session has ended).',
-  text: ([glob]) => `lines ${glob}`,
+    'Lists the cache lines (cached keys) of one shard in key order. Result: one row per key, `[key, version, ownership, owner, sharers, waiting requests]`. Ownership is 0 (free), 1 (shared), 2 (owned by one cache) or 3 (owned by a cache whose session has ended).',
+  text: ({ glob }) => `lines ${glob}`,
 });
 
 const LIST_KEYS = read(89, {
   since: 3,
   needs: READ_ALL_ACCESS,
-  argument: tuple(key, key, pageSize),
+  argument: params(param('prefix', key, 'the prefix of the keys'), ...PAGE),
   result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
   description:
-    'Lists the cache keys of one shard in order, one page at a time. Argument: `[prefix, key after which to start, page size]`. Result: one row `[key, whether it has a value]` per key. The second item is nil if a cache holds the key exclusively, because only that cache knows. A page can be short, so continue until a page is empty.',
-  text: ([prefix]) => `keys ${prefix}`,
+    'Lists the cache keys of one shard in order, one page at a time. Result: one row `[key, whether it has a value]` per key. The second item is nil if a cache holds the key exclusively, because only that cache knows. A page can be short, so continue until a page is empty.',
+  text: ({ prefix }) => `keys ${prefix}`,
 });
 
 export const CACHE_SERVICE = {
@@ -217,14 +239,14 @@ export const CACHE_SERVICE = {
     'line.take': command(80, {
       lasting: ['wait', 'hold'],
       since: 2,
-      needs: ([mode], name) => [mode === TAKE_MODE.S ? readAccess('key', name) : writeAccess('key', name)],
+      needs: ({ mode }, name) => [mode === TAKE_MODE.S ? readAccess('key', name) : writeAccess('key', name)],
       nameRule: KEY_NAMING,
-      argument: tuple(named('u32', identifier('mode', between(TAKE_MODE.S, TAKE_MODE.X))), session),
+      argument: params(param('mode', takeMode, 'the kind of hold to request'), BACKUP),
       malformedMessage: 'invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
       result: tuple(u53, u32, record, session),
       description:
-        "Acquires a cache line: the right of the sending cache to keep a copy of a key. Argument: `[mode, backup]`. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. `backup` is the session of the backup replica, the second cache that keeps the owner's unflushed writes. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. `grant` is 0 in every mode if the session's TTL is above 2,500 ms, and in mode 3 if the key is watched or bound to a session. The cache must then send its writes through the log. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
-      text: ([mode], name) => `take ${name} ${stateLetterOf(TAKE_MODE, mode)}`,
+        "Acquires a cache line: the right of the sending cache to keep a copy of a key. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. `grant` is 0 in every mode if the session's TTL is above 2,500 ms, and in mode 3 if the key is watched or bound to a session. The cache must then send its writes through the log. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
+      text: ({ mode }, name) => `take ${name} ${stateLetterOf(TAKE_MODE, mode)}`,
     }),
     'line.peek': command(90, {
       lasting: ['wait'],
@@ -241,49 +263,42 @@ export const CACHE_SERVICE = {
       since: 2,
       // Relinquishing a cache line affects and reveals only a hold of the caller's own session.
       needs: (lines) =>
-        lines.flatMap(([key, , keptState, , record]) =>
-          record === null && keptState !== HELD_LINE_STATE.E ? NO_PERMISSION : writeAccess('key', key),
-        ),
-      argument: list(
-        tuple(
-          key,
-          identifier('grant', u53),
-          ranged('state', u32, HELD_LINE_STATE.I, HELD_LINE_STATE.E),
-          session,
-          orNull(record),
-        ),
-        lines_per_command_max.value,
-      ),
+        lines
+          .map(GIVEN_LINE.toFields)
+          .flatMap(({ key, keep, record }) =>
+            record === null && keep !== HELD_LINE_STATE.E ? NO_PERMISSION : writeAccess('key', key),
+          ),
+      argument: list(GIVEN_LINE, lines_per_command_max.value),
       malformedMessage: 'invalid argument for line.give: expected [[key, grant, state, backup, record]...]',
       result: list(flag, lines_per_command_max.value),
       description:
-        "Relinquishes or downgrades the sender's cache lines (its copies of keys), and writes their values back to the shard. Argument: one item `[key, grant, state to keep, backup, record]` per key, all of the same shard. Result: a success flag per item. `grant` and `backup` are as in `line.take`, and an item fails if its grant is not the current one. The state to keep is 0 (none), 1 (shared) or 2 (exclusive). `record` has the value and its version, or is nil if the shard already has the value. A record whose last item is `[[0, 0, 0]]` keeps the stored expiry.",
+        "Relinquishes or downgrades the sender's cache lines (its copies of keys), and writes their values back to the shard. The argument has one item per key, all of the same shard. `keep` is the state in which the sender keeps the line. Result: a success flag per item. A record whose last item is `[[0, 0, 0]]` keeps the stored expiry.",
       text: (lines) => {
-        const [key, , keptState] = lines[0] ?? [];
-        return lines.length === 1
-          ? `give ${key}, keep ${stateLetterOf(HELD_LINE_STATE, keptState)}`
+        const line = lines.length === 1 && lines[0] && GIVEN_LINE.toFields(lines[0]);
+        return line
+          ? `give ${line.key}, keep ${stateLetterOf(HELD_LINE_STATE, line.keep)}`
           : `give ${lines.length} lines`;
       },
     }),
     'line.recover': command(82, {
       since: 2,
-      needs: ([, , records]) => records.map(([key]) => writeAccess('key', key)),
-      argument: tuple(session, flag, list(tuple(key, record), lines_per_command_max.value)),
+      needs: ({ records }) => records.map(([key]) => writeAccess('key', key)),
+      argument: params(OWNER, param('last', flag, 'end the recovery'), RECORDS),
       malformedMessage: 'invalid argument for line.recover: expected [owner, last, [[key, record]...]]',
       result: u53,
       description:
-        "Stores the unflushed writes of a cache whose session has ended. The sender is that cache's backup replica, which has copies of those writes. Argument: `[session of the ended cache, last, [[key, record]...]]`. Result: the number of records that were newer than the stored ones. If `last` is true, the shard also frees the ended cache's lines for which the sender is the backup replica.",
-      text: ([owner, , lines]) => `recover ${lines.length} lines of ${owner}`,
+        "Stores the unflushed writes of a cache whose session has ended. The sender is that cache's backup replica, which has copies of those writes. Result: the number of records that were newer than the stored ones. If `last` is true, the shard also frees the ended cache's lines for which the sender is the backup replica.",
+      text: ({ owner, records }) => `recover ${records.length} lines of ${owner}`,
     }),
     'line.save': command(88, {
       since: 3,
-      needs: ([, records]) => records.map(([key]) => writeAccess('key', key)),
-      argument: tuple(session, list(tuple(key, record), lines_per_command_max.value)),
+      needs: ({ records }) => records.map(([key]) => writeAccess('key', key)),
+      argument: params(OWNER, RECORDS),
       malformedMessage: 'invalid argument for line.save: expected [owner, [[key, record]...]]',
       result: u53,
       description:
-        "Stores the unflushed writes of a cache that has become unreachable. That cache's backup replica, which has copies of the writes, sends them in case it fails too. Argument: `[session of the unreachable cache, [[key, record]...]]`. Result: the number of records that were newer than the stored ones. The unreachable cache keeps its cache lines, but from then on the shard accepts its records only if they are newer.",
-      text: ([owner, lines]) => `save ${lines.length} lines of ${owner}`,
+        "Stores the unflushed writes of a cache that has become unreachable. That cache's backup replica, which has copies of the writes, sends them in case it fails too. Result: the number of records that were newer than the stored ones. The unreachable cache keeps its cache lines, but from then on the shard accepts its records only if they are newer.",
+      text: ({ owner, records }) => `save ${records.length} lines of ${owner}`,
     }),
     'line.reclaim': command(154, {
       since: 4,
@@ -300,17 +315,17 @@ export const CACHE_SERVICE = {
       needs: { fromName: (name) => writeAccess('key', name) },
       grows: writesValue,
       nameRule: KEY_NAMING,
-      argument: tuple(value, expire_ms, WRITE_CONDITION),
+      argument: params(VALUE, EXPIRY, CONDITION),
       malformedMessage: 'invalid argument for line.write: expected [value, expire_ms, condition]',
       result: tuple(u53),
       description:
-        "Writes a cache key through the Raft log. Argument: `[value or nil to delete the key, TTL in ms or 0 for none, condition]`. Result: `[new version]`. If the condition on the key's version or value does not hold, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.",
-      text: ([newValue, expire_ms, condition], name) => {
+        "Writes a cache key through the Raft log. Result: `[new version]`. If the condition on the key's version or value does not hold, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.",
+      text: ({ value, expire_ms, condition }, name) => {
         const [kind, expected] = condition ?? [];
         const versionFlag = kind === 'version' ? ` --if-version ${expected}` : '';
         const from = kind === 'value' ? ` ${formatExpected(expected)}` : '';
-        const to = newValue === null ? '' : ` ${formatMsgpack(newValue)}`;
-        const verb = kind === 'value' ? 'cas' : newValue === null ? 'del' : 'write';
+        const to = value === null ? '' : ` ${formatMsgpack(value)}`;
+        const verb = kind === 'value' ? 'cas' : value === null ? 'del' : 'write';
         return `${verb} ${name}${from}${to}${versionFlag}${formatMsFlag('expire', expire_ms)}`;
       },
     }),
@@ -320,11 +335,11 @@ export const CACHE_SERVICE = {
       needs: { fromName: (name) => writeAccess('key', name) },
       grows: true,
       nameRule: KEY_NAMING,
-      argument: tuple(opaqueBytes('value', limits.value_bytes_max.value), version),
+      argument: params(NEW_VALUE, param('version', version, 'the expected version, or 0 if the key must not exist')),
       result: tuple(u53),
       description:
-        'Replaces the value of a cache key if the key has the expected version, and keeps its expiry. Argument: `[value, expected version]`, where version 0 means that the key does not exist. Result: `[new version]`. For any other version, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.',
-      text: ([newValue, version], name) => `update ${name} ${formatMsgpack(newValue)} --if-version ${version}`,
+        'Replaces the value of a cache key if the key has the expected version, and keeps its expiry. Result: `[new version]`. For any other version, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.',
+      text: ({ value, version }, name) => `update ${name} ${formatMsgpack(value)} --if-version ${version}`,
     }),
     'line.read': command(84, {
       lasting: ['wait'],
@@ -377,7 +392,7 @@ function writesValue(argument: Buffer): boolean {
   return argument[1] !== NIL_TAG;
 }
 
-function stateLetterOf(letters: Readonly<Record<string, number>>, number: number | undefined): string {
+function stateLetterOf(letters: Readonly<Record<string, number>>, number: number): string {
   return Object.keys(letters).find((letter) => letters[letter] === number) ?? '?';
 }
 

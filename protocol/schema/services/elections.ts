@@ -6,6 +6,7 @@
 import { named, orNull, text, tuple, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { identifier } from '../primitives/bounds.js';
+import { param, params } from '../primitives/params.js';
 import { readAccess } from '../primitives/permissions.js';
 import { LOCK_SERVICE } from './locks.js';
 import { read } from './service.js';
@@ -20,17 +21,20 @@ export const ELECTION_SERVICE = {
   operations: {
     'election.leader': read(240, {
       since: 4,
-      needs: ([election]) => [readAccess('lock', election)],
-      argument: tuple(name, orNull(identifier('token', u53))),
+      needs: ({ election }) => [readAccess('lock', election)],
+      argument: params(
+        param('election', name, 'the name of the election'),
+        param('token', orNull(identifier('token', u53)), 'the last token received: 0 for no leader, and nil at first'),
+      ),
       result: orNull(tuple(named('token', u53), named('client', name), named('note', note))),
       subscription: {
-        topic: ([election]) => ({ name: election }),
-        next: ([election], leader): [string, number] => [election, leader?.[0] ?? 0],
-        isEmpty: ([, knownToken], leader) => (leader?.[0] ?? 0) === knownToken,
+        topic: ({ election }) => ({ name: election }),
+        next: ({ election }, leader) => ({ election, token: leader?.[0] ?? 0 }),
+        isEmpty: ({ token }, leader) => (leader?.[0] ?? 0) === token,
       },
       description:
-        "Returns the leader of an election, which is the exclusive holder of the lock with the election's name. A candidate campaigns with `lock.acquire` in mode 3, with its value as JSON in the note, and resigns with `lock.release`. As a subscription, the read sends the leader whenever it differs from the last one sent. Argument: `[election, last token received]`, where the token is 0 for no leader, and nil before the first result. Result: `[fencing token, client ID, note]`, or nil if there is no leader.",
-      text: ([election]) => `election ${election}`,
+        "Returns the leader of an election, which is the exclusive holder of the lock with the election's name. A candidate campaigns with `lock.acquire` in mode 3, with its value as JSON in the note, and resigns with `lock.release`. As a subscription, the read sends the leader whenever it differs from the last one sent. Result: `[fencing token, client ID, note]`, or nil if there is no leader.",
+      text: ({ election }) => `election ${election}`,
     }),
   },
 } as const;

@@ -25,9 +25,10 @@ import {
 import { LIMITS } from '../../limits.js';
 import { clamped, identifier, ranged } from '../primitives/bounds.js';
 import { counter, gauge, limitedGauge } from '../primitives/metric.js';
+import { type Decoded, param, params } from '../primitives/params.js';
 import { OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { scopedListing } from './scoped.js';
-import { command, limit, read, type StagedFileRef } from './service.js';
+import { command, limit, read } from './service.js';
 
 const limits = {
   file_bytes_max: limit(4 * 2 ** 30, 'Size of a file.'),
@@ -79,7 +80,11 @@ const age_ms = u53;
 const hashState = orNull(HASH_FIELD);
 const node = named('node', text(LIMITS.id_length_max));
 const nodes = list(node, LIMITS.members_max);
-const ifVersion = named('condition', orNull(tuple(oneOf('version'), version)));
+const VERSION_CONDITION = params(
+  param('kind', oneOf('version'), 'the kind of condition'),
+  param('expected', version, 'the expected version, or 0 if the file must not exist'),
+);
+const ifVersion = named('condition', orNull(VERSION_CONDITION));
 
 const METADATA_PAIR = tuple(text(limits.metadata_length_max.value), text(limits.metadata_length_max.value));
 const METADATA_PAIRS = list(METADATA_PAIR, LIMITS.items_max);
@@ -103,39 +108,48 @@ const METADATA: Field<readonly (readonly [name: string, text: string])[]> = {
 export const FILE_DESCRIPTION = tuple(text(limits.content_type_length_max.value), METADATA);
 const description = named('description', FILE_DESCRIPTION);
 
-const PUT_ARGUMENT = tuple(path, hash, size, orNull(hash), hashState, identifier('staged_at', u53), nodes, ifVersion);
+const PATH = param('path', path, 'the path of the file');
+const CONDITION = param('condition', ifVersion, "a condition on the file's version, or nil");
+const LOOKUP_PARAMS = params(PATH, param('version', version, 'the version, or 0 for the newest'));
+export const PUT_PARAMS = params(
+  PATH,
+  param('root', hash, 'the root hash'),
+  param('size', size, 'the size in bytes'),
+  param('sha256', orNull(hash), 'nil for a file of at most one chunk, whose root hash is its SHA-256'),
+  param('hash_state', hashState, 'the eight big-endian SHA-256 state words after the last full chunk, or nil'),
+  param('staged_at', identifier('staged_at', u53), 'the time that the `chunks_spread` request returned'),
+  param('nodes', nodes, 'the nodes that the `chunks_spread` request returned'),
+  CONDITION,
+);
 const FIND_RESULT = tuple(version, hash, size, hash, hashState, age_ms, nodes, nodes);
 
-const toStagedFile = ([path, root, size, , , , nodes]: FieldValue<typeof PUT_ARGUMENT>): StagedFileRef => ({
-  path,
-  root,
-  size,
-  nodes,
-});
+export type VersionCondition = FieldValue<typeof ifVersion>;
 
-type VersionCondition = readonly ['version', number] | null;
-
-export function expectedVersion(condition: VersionCondition): number | undefined {
-  const [, version] = condition ?? [];
-  return version;
-}
+export const expectedVersion = (condition: VersionCondition): number | undefined =>
+  condition === null ? undefined : VERSION_CONDITION.toFields(condition).expected;
 
 const formatCondition = (condition: VersionCondition): string =>
   condition === null ? '' : ` --if-version ${expectedVersion(condition)}`;
 
+const formatPut = ({ path, size, condition }: Decoded<typeof PUT_PARAMS>, type = ''): string =>
+  `put ${path}, ${size} bytes${type === '' ? '' : ` of ${type}`}${formatCondition(condition)}`;
+
+const formatLookup = ({ path, version }: Decoded<typeof LOOKUP_PARAMS>): string =>
+  `stat ${path}${version === 0 ? '' : ` --version ${version}`}`;
+
 const LIST_FILES = read(118, {
   since: 2,
   needs: READ_ALL_ACCESS,
-  argument: tuple(
-    text(limits.path_bytes_max.value),
-    text(limits.path_bytes_max.value),
-    clamped('limit', u32, limits.files_per_list_max.value),
+  argument: params(
+    param('prefix', text(limits.path_bytes_max.value), 'the prefix of the paths'),
+    param('after', text(limits.path_bytes_max.value), 'the path after which to start'),
+    param('limit', clamped('limit', u32, limits.files_per_list_max.value), 'the maximum number of rows'),
   ),
   malformedMessage: 'invalid argument for file.list: expected [prefix, after, limit]',
   result: list(tuple(path, version, size, hash, age_ms, nodes), limits.files_per_list_max.value),
   description:
-    'Lists files in path order, one page at a time. Argument: `[path prefix, path after which to start, page size]`. Result: one row per file, `[path, version, size, sha256, age_ms, nodes that have the file]`. A page can be short, so continue until a page is empty.',
-  text: ([prefix]) => `ls ${prefix}`,
+    'Lists files in path order, one page at a time. Result: one row per file, `[path, version, size, sha256, age_ms, nodes that have the file]`. A page can be short, so continue until a page is empty.',
+  text: ({ prefix }) => `ls ${prefix}`,
 });
 
 export const FILE_SERVICE = {
@@ -162,48 +176,48 @@ export const FILE_SERVICE = {
   operations: {
     'file.put': command(112, {
       since: 2,
-      needs: ([path]) => [writeAccess('file', path)],
+      needs: ({ path }) => [writeAccess('file', path)],
       grows: true,
-      argument: PUT_ARGUMENT,
-      staged: toStagedFile,
+      argument: PUT_PARAMS,
+      staged: (put) => put,
       malformedMessage:
         'invalid argument for file.put: expected [path, root, size, sha256, hash state, staged_at, nodes, condition]',
       result: tuple(version),
       description:
-        'Commits a new version of a file whose chunks the client has already uploaded. Argument: `[path, root hash, size, sha256, hash state, staged_at, nodes, condition]`. Result: `[new version]`. `nodes` and `staged_at` are the nodes and the time that the `chunks_spread` request returned. `sha256` is nil for a file of at most one chunk, whose root hash is its SHA-256. The hash state lets later appends continue the SHA-256: it is the eight big-endian state words after the last full chunk, or nil. The condition can require that the file has a given version, whose content type and metadata the new version then keeps. If the condition does not hold, the command fails with `CONFLICT` and the detail `version`. If it fails with `RESTAGE`, send `chunks_spread` again and retry.',
-      text: ([name, , bytes, , , , , condition]) => `put ${name}, ${bytes} bytes${formatCondition(condition)}`,
+        'Commits a new version of a file whose chunks the client has already uploaded. Result: `[new version]`. The hash state lets later appends continue the SHA-256. The condition can require that the file has a given version, whose content type and metadata the new version then keeps. If the condition does not hold, the command fails with `CONFLICT` and the detail `version`. If it fails with `RESTAGE`, send `chunks_spread` again and retry.',
+      text: (put) => formatPut(put),
     }),
     'file.remove': command(113, {
       since: 2,
-      needs: ([path]) => [writeAccess('file', path)],
-      argument: tuple(path, ifVersion),
+      needs: ({ path }) => [writeAccess('file', path)],
+      argument: params(PATH, CONDITION),
       malformedMessage: 'invalid argument for file.remove: expected [path, condition]',
       result: tuple(version),
       description:
-        "Removes a file. Its versions can still be read and restored for 24 hours. Argument: `[path, condition on the file's version or nil]`. Result: `[version that records the removal]`.",
-      text: ([name, condition]) => `rm ${name}${formatCondition(condition)}`,
+        'Removes a file. Its versions can still be read and restored for 24 hours. Result: `[version that records the removal]`.',
+      text: ({ path, condition }) => `rm ${path}${formatCondition(condition)}`,
     }),
     'file.move': command(114, {
       since: 2,
-      needs: ([from, to]) => [writeAccess('file', from), writeAccess('file', to)],
+      needs: ({ from, to }) => [writeAccess('file', from), writeAccess('file', to)],
       grows: true,
-      argument: tuple(path, path, ifVersion),
+      argument: params(param('from', path, 'the old path'), param('to', path, 'the new path'), CONDITION),
       malformedMessage: 'invalid argument for file.move: expected [from, to, condition]',
       result: tuple(version),
       description:
-        'Renames a file. Earlier versions stay at the old path. Argument: `[old path, new path, condition on the version at the new path or nil]`. Result: `[version of the file at the new path]`.',
-      text: ([from, to, condition]) => `mv ${from} ${to}${formatCondition(condition)}`,
+        'Renames a file. Earlier versions stay at the old path. The condition applies to the file at the new path. Result: `[version of the file at the new path]`.',
+      text: ({ from, to, condition }) => `mv ${from} ${to}${formatCondition(condition)}`,
     }),
     'file.revert': command(115, {
       since: 2,
-      needs: ([path]) => [writeAccess('file', path)],
+      needs: ({ path }) => [writeAccess('file', path)],
       grows: true,
-      argument: tuple(path, version),
+      argument: params(PATH, param('version', version, 'the version to restore')),
       malformedMessage: 'invalid argument for file.revert: expected [path, version]',
       result: tuple(version),
       description:
-        'Restores an earlier version of a file as a new version, even if the file was removed. Argument: `[path, version to restore]`. Result: `[new version]`.',
-      text: ([name, to]) => `revert ${name} ${to}`,
+        'Restores an earlier version of a file as a new version, even if the file was removed. Result: `[new version]`.',
+      text: ({ path, version }) => `revert ${path} ${version}`,
     }),
     'file.holds': command(116, {
       since: 2,
@@ -226,46 +240,48 @@ export const FILE_SERVICE = {
     }),
     'file.find': read(117, {
       since: 2,
-      needs: ([path]) => [readAccess('file', path)],
-      argument: tuple(path, version),
+      needs: ({ path }) => [readAccess('file', path)],
+      argument: LOOKUP_PARAMS,
       malformedMessage: 'invalid argument for file.find: expected [path, version]',
       result: orNull(FIND_RESULT),
       description:
-        'Looks up one version of a file. Argument: `[path, version or 0 for the newest]`. Result: nil, or `[version, root hash, size, sha256, hash state, age_ms, nodes that have the file, nodes that lack it]`. The hashes are as in `file.put`. For a removed file, version 0 returns nil.',
-      text: ([name, fileVersion]) => `stat ${name}${fileVersion === 0 ? '' : ` --version ${fileVersion}`}`,
+        'Looks up one version of a file. Result: nil, or `[version, root hash, size, sha256, hash state, age_ms, nodes that have the file, nodes that lack it]`. The hashes are as in `file.put`. For a removed file, version 0 returns nil.',
+      text: formatLookup,
     }),
     'file.list': LIST_FILES,
     'file.list_scoped': scopedListing(160, 'file', 'file.list', LIST_FILES),
     'file.versions': read(119, {
       since: 2,
-      needs: ([path]) => [readAccess('file', path)],
-      argument: tuple(path),
+      needs: ({ path }) => [readAccess('file', path)],
+      argument: params(PATH),
       malformedMessage: 'invalid argument for file.versions: expected [path]',
       result: list(tuple(version, size, orNull(hash), age_ms), limits.versions_max.value + 1),
       description:
-        'Lists the versions of a file, newest first. Argument: `[path]`. Result: one row `[version, size, sha256, age_ms]` per version. `sha256` is nil for a version that records a removal. The list is empty if the file has not existed within the last 24 hours.',
-      text: ([name]) => `versions ${name}`,
+        'Lists the versions of a file, newest first. Result: one row `[version, size, sha256, age_ms]` per version. `sha256` is nil for a version that records a removal. The list is empty if the file has not existed within the last 24 hours.',
+      text: ({ path }) => `versions ${path}`,
     }),
     'file.describe': command(120, {
       since: 3,
       grows: true,
-      needs: ([[path]]) => [writeAccess('file', path)],
-      argument: tuple(PUT_ARGUMENT, description),
-      staged: ([put]) => toStagedFile(put),
+      needs: ({ put: [path] }) => [writeAccess('file', path)],
+      argument: params(
+        param('put', PUT_PARAMS, 'the argument of `file.put`'),
+        param('description', description, '`[content type, [[metadata name, value]...]]`'),
+      ),
+      staged: ({ put }) => PUT_PARAMS.toFields(put),
       result: tuple(version),
       description:
-        'Commits a new version of a file, as `file.put` does, and also sets its content type and metadata. Argument: `[argument of file.put, [content type, [[metadata name, value]...]]]`. Pass `""` for no content type and `[]` for no metadata. Result: `[new version]`.',
-      text: ([[name, , bytes, , , , , condition], [type]]) =>
-        `put ${name}, ${bytes} bytes${type === '' ? '' : ` of ${type}`}${formatCondition(condition)}`,
+        'Commits a new version of a file, as `file.put` does, and also sets its content type and metadata. Pass `""` for no content type and `[]` for no metadata. Result: `[new version]`.',
+      text: ({ put, description: [type] }) => formatPut(PUT_PARAMS.toFields(put), type),
     }),
     'file.look': read(121, {
       since: 3,
-      needs: ([path]) => [readAccess('file', path)],
-      argument: tuple(path, version),
+      needs: ({ path }) => [readAccess('file', path)],
+      argument: LOOKUP_PARAMS,
       result: orNull(tuple(FIND_RESULT, description)),
       description:
-        'Looks up one version of a file, including its content type and metadata. Argument: `[path, version]`. Result: nil, or `[result of file.find, [content type, [[metadata name, value]...]]]`.',
-      text: ([name, fileVersion]) => `stat ${name}${fileVersion === 0 ? '' : ` --version ${fileVersion}`}`,
+        'Looks up one version of a file, including its content type and metadata. Result: nil, or `[result of file.find, [content type, [[metadata name, value]...]]]`.',
+      text: formatLookup,
     }),
   },
 } as const;

@@ -1,15 +1,16 @@
 /** Declares counters, expiry changes and ephemeral keys. Each command waits for its key as `line.write` does. */
 
 import { between, named, orNull, tuple, u53 } from '../../encoding/fields.js';
-import { opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
+import { ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
+import { param, params } from '../primitives/params.js';
 import { readAccess, writeAccess } from '../primitives/permissions.js';
-import { CACHE_SERVICE, KEY_NAMING, WRITE_CONDITION } from './cache.js';
+import { CONDITION, EXPIRY, KEY_NAMING, NEW_VALUE } from './cache.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
 import { command, read, scaledLimit } from './service.js';
 
 const SAFE_INTEGER = named('integer', between(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER));
-const expire_ms = quantity('expire_ms', u53);
+const increment = ranged('by', SAFE_INTEGER, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
 const KEY_WRITE_ACCESS = { fromName: (name: string) => writeAccess('key', name) };
 
 export const KEY_SERVICE = {
@@ -27,22 +28,22 @@ export const KEY_SERVICE = {
       needs: KEY_WRITE_ACCESS,
       grows: true,
       nameRule: KEY_NAMING,
-      argument: tuple(ranged('by', SAFE_INTEGER, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER), expire_ms),
+      argument: params(param('by', increment, 'the number to add'), EXPIRY),
       result: tuple(u53, SAFE_INTEGER, u53),
       description:
-        'Adds a number to the integer in a cache key. A key that does not exist counts as 0. Argument: `[number to add, TTL in ms or 0 for none]`, where the TTL applies only if the key does not exist. Result: `[new version, new value, remaining TTL in ms or 0 for none]`. Fails with `INVALID` if the value or the sum is not an integer within ±(2^53 - 1). If the command has to wait, the leader responds with `pending` and sends the result later.',
-      text: ([by, ttl_ms], name) => `increment ${name} ${by}${formatMsFlag('expire', ttl_ms)}`,
+        'Adds a number to the integer in a cache key. A key that does not exist counts as 0. `expire_ms` applies only if the key does not exist. Result: `[new version, new value, remaining TTL in ms or 0 for none]`. Fails with `INVALID` if the value or the sum is not an integer within ±(2^53 - 1). If the command has to wait, the leader responds with `pending` and sends the result later.',
+      text: ({ by, expire_ms }, name) => `increment ${name} ${by}${formatMsFlag('expire', expire_ms)}`,
     }),
     'line.expire': command(231, {
       lasting: ['wait'],
       since: 4,
       needs: KEY_WRITE_ACCESS,
       nameRule: KEY_NAMING,
-      argument: tuple(expire_ms),
+      argument: params(EXPIRY),
       result: tuple(u53),
       description:
-        'Replaces the expiry of a cache key, and keeps its value. Argument: `[TTL in ms or 0 for none]`. Result: `[new version, or 0 if the key does not exist]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
-      text: ([ttl_ms], name) => `expire ${name} ${ttl_ms === 0 ? 'never' : formatExactMs(ttl_ms)}`,
+        'Replaces the expiry of a cache key, and keeps its value. Result: `[new version, or 0 if the key does not exist]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
+      text: ({ expire_ms }, name) => `expire ${name} ${expire_ms === 0 ? 'never' : formatExactMs(expire_ms)}`,
     }),
     'line.ttl': command(232, {
       lasting: ['wait'],
@@ -61,13 +62,13 @@ export const KEY_SERVICE = {
       needs: KEY_WRITE_ACCESS,
       grows: true,
       nameRule: KEY_NAMING,
-      argument: tuple(opaqueBytes('value', CACHE_SERVICE.limits.value_bytes_max.value), expire_ms, WRITE_CONDITION),
+      argument: params(NEW_VALUE, EXPIRY, CONDITION),
       result: tuple(u53),
       description:
         "Writes a cache key, and binds it to the sender's session. The argument and the result are those of `line.write`, but the value cannot be nil. The shard deletes the key when the session ends. The binding lasts until the key is deleted, expires or is bound to another session. No cache can own a bound key.",
-      text: ([value, ttl_ms, condition], name) => {
+      text: ({ value, expire_ms, condition }, name) => {
         const versionFlag = condition?.[0] === 'version' ? ` --if-version ${condition[1]}` : '';
-        return `write ${name} ${formatMsgpack(value)} --ephemeral${versionFlag}${formatMsFlag('expire', ttl_ms)}`;
+        return `write ${name} ${formatMsgpack(value)} --ephemeral${versionFlag}${formatMsFlag('expire', expire_ms)}`;
       },
     }),
     'line.binding': read(252, {

@@ -3,10 +3,11 @@
  * fencing token increases whenever it enters or leaves exclusive mode, so that a former holder's requests are rejected.
  */
 
-import { either, flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { clamped, identifier, quantity, ranged } from '../primitives/bounds.js';
 import { counter, gauge, histogram, limitedGauge } from '../primitives/metric.js';
+import { param, params } from '../primitives/params.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { formatMsFlag, formatOwner } from './command-format.js';
 import { scopedListing } from './scoped.js';
@@ -63,14 +64,39 @@ const name = text(LIMITS.name_length_max);
 const note = text(limits.note_length_max.value);
 const LOCK_ROWS_MAX = limits.lock_rows_max.value;
 
-const ownerArg = identifier('owner', u53);
-const modeArg = ranged('mode', u32, LOCK_MODES.s, LOCK_MODES.x);
-const wait_ms = quantity('wait_ms', u32);
-const deadlockSeniority = identifier('birth', u53);
+export const OWNER = param('owner', identifier('owner', u53), "the client's number for the holder within its session");
+export const WAIT = param('wait_ms', quantity('wait_ms', u32), 'the longest time to wait', { default: 0 });
+export const NOTE = param('note', note, 'a note that `concord lock` shows next to the holder', { default: '' });
+const LOCK = param('lock', name, 'the name of the lock');
+const MODE = param('mode', ranged('mode', u32, LOCK_MODES.s, LOCK_MODES.x), '1 (shared), 2 (update) or 3 (exclusive)');
+const BIRTH = param(
+  'birth',
+  identifier('birth', u53),
+  '0, except in a retry after `DEADLOCK`: the `birth` detail of that error, with which the owner keeps its seniority in later deadlocks',
+  { default: 0 },
+);
+const LIMIT = param('limit', clamped('limit', u32, LOCK_ROWS_MAX), 'the maximum number of rows');
 const tokenArg = identifier('token', u53);
-const sessionArg = identifier('session', u53);
-const pageSize = clamped('limit', u32, LOCK_ROWS_MAX);
-const rowsToSkip = quantity('skip', u32);
+const skipParam = <const K extends string>(key: K, rows: string) =>
+  param(key, quantity('skip', u32), `the number of ${rows} to skip, for a later page`, { default: 0, since: 1 });
+
+const REQUESTED_LOCK = params(LOCK, MODE);
+export const ACQUIRE_PARAMS = params(
+  OWNER,
+  param('locks', list(REQUESTED_LOCK, limits.locks_per_request_max.value), 'the locks to acquire'),
+  WAIT,
+  param('hold_ms', quantity('hold_ms', u32), 'if above 0, the time until the locks are released', { default: 0 }),
+  param('delay_ms', quantity('delay_ms', u32), 'how long the locks stay unavailable if their session ends'),
+  BIRTH,
+  NOTE,
+);
+export const RELEASE_PARAMS = params(
+  OWNER,
+  LOCK,
+  param('token', tokenArg, 'the fencing token, or 0', { default: 0 }),
+  param('times', quantity('times', u32), 'the decrease of the hold count; 0 releases the lock fully', { default: 1 }),
+);
+export const CONVERT_PARAMS = params(OWNER, LOCK, MODE, WAIT, BIRTH);
 
 const lock = named('lock', name);
 const session = named('session', u53);
@@ -105,7 +131,12 @@ const waiterRow = tuple(
 const LIST_LOCKS = read(38, {
   since: 1,
   needs: READ_ALL_ACCESS,
-  argument: either(tuple(name, sessionArg, pageSize), tuple(name, sessionArg, pageSize, name)),
+  argument: params(
+    param('glob', name, 'the pattern that the names must match'),
+    param('session', identifier('session', u53), 'the session whose locks to list, or 0 for all sessions'),
+    LIMIT,
+    param('after', name, 'the name after which to start', { default: '', since: 1 }),
+  ),
   malformedMessage: 'invalid argument for lock.list: expected [glob, session, limit] or [glob, session, limit, after]',
   result: list(
     tuple(
@@ -118,22 +149,21 @@ const LIST_LOCKS = read(38, {
     ),
     LOCK_ROWS_MAX,
   ),
-  description:
-    'Lists the locks that are held or waited for, in name order. Argument: `[glob, session, limit]` or `[glob, session, limit, after]`, which selects up to `limit` locks whose names match `glob` and sort after the name `after`. A `session` other than 0 selects only the locks of that session.',
-  text: ([glob, sessionId]) => (sessionId === 0 ? `locks ${glob}` : `locks ${glob} of ${sessionId}`),
+  description: 'Lists the locks that are held or waited for, in name order.',
+  text: ({ glob, session }) => (session === 0 ? `locks ${glob}` : `locks ${glob} of ${session}`),
 });
 
 const LIST_WAIT_EDGES = read(39, {
   since: 1,
   needs: READ_ALL_ACCESS,
-  argument: either(tuple(pageSize), tuple(pageSize, rowsToSkip)),
+  argument: params(LIMIT, skipParam('skip', 'rows')),
   malformedMessage: 'invalid argument for lock.waits: expected [limit] or [limit, skip]',
   result: list(
     tuple(session, owner, named('mode requested', u32), session, owner, lock, named('mode held', u32)),
     LOCK_ROWS_MAX,
   ),
   description:
-    'Lists which lock requests are blocked by which owners: the edges of the wait-for graph. Argument: `[maximum rows]` or `[maximum rows, rows to skip]`. Each row of the result names a waiter and then the owner that blocks it. The mode held is 0 if that owner does not hold the lock, but is ahead in the wait queue.',
+    'Lists which lock requests are blocked by which owners: the edges of the wait-for graph. Each row of the result names a waiter and then the owner that blocks it. The mode held is 0 if that owner does not hold the lock, but is ahead in the wait queue.',
   text: () => 'waits',
 });
 
@@ -189,83 +219,75 @@ export const LOCK_SERVICE = {
     'lock.acquire': command(32, {
       lasting: ['wait', 'hold'],
       since: 1,
-      needs: ([, locks]) => locks.map(([lockName]) => writeAccess('lock', lockName)),
-      argument: tuple(
-        ownerArg,
-        list(tuple(name, modeArg), limits.locks_per_request_max.value),
-        wait_ms,
-        quantity('hold_ms', u32),
-        quantity('delay_ms', u32),
-        deadlockSeniority,
-        note,
-      ),
+      needs: ({ locks }) => locks.map(([lock]) => writeAccess('lock', lock)),
+      argument: ACQUIRE_PARAMS,
       malformedMessage:
         'invalid argument for lock.acquire: expected [owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]',
       result: list(grant, limits.locks_per_request_max.value),
       description:
-        'Acquires one or more locks atomically. Argument: `[owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]`. Result: `[lock, mode, fencing token]` for each lock, in request order. `owner` is a number that the client chooses to identify the holder within its session. The modes are 1 (shared), 2 (update) and 3 (exclusive). If the owner already holds a lock in that mode or a stronger one, its hold count increases. If a lock is unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`. A `hold_ms` above 0 releases the locks automatically after that time. If the session ends while it holds the locks, they stay unavailable for `delay_ms`. `birth` is 0, except in a retry after `DEADLOCK`: pass the `birth` detail of that error, so that the owner keeps its seniority in later deadlocks.',
-      text: ([ownerId, locks, wait_ms, hold_ms, delay_ms, , noteText]) => {
-        const names = locks.map(([lockName]) => lockName).join(' ');
-        const modes = locks.map(([, number]) => modeLetter(number));
+        'Acquires one or more locks atomically. Result: `[lock, mode, fencing token]` for each lock, in request order. If the owner already holds a lock in that mode or a stronger one, its hold count increases. If a lock is unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`.',
+      text: ({ owner, locks, wait_ms, hold_ms, delay_ms, note }) => {
+        const names = locks.map(([lock]) => lock).join(' ');
+        const modes = locks.map((item) => modeLetter(REQUESTED_LOCK.toFields(item).mode));
         const modeText = modes.every((mode) => mode === modes[0]) ? (modes[0] ?? 'x') : modes.join(',');
         const verb = wait_ms === 0 ? 'try' : 'acquire';
         const flags = `${formatMsFlag('wait', wait_ms)}${formatMsFlag('hold', hold_ms)}${formatMsFlag('delay', delay_ms)}`;
-        return `${verb} ${names} --mode ${modeText}${flags}${noteText === '' ? '' : ` --note ${noteText}`}${formatOwner(ownerId)}`;
+        return `${verb} ${names} --mode ${modeText}${flags}${note === '' ? '' : ` --note ${note}`}${formatOwner(owner)}`;
       },
     }),
     'lock.release': command(33, {
       since: 1,
       // No permission is needed, because a release affects and reveals only a hold of the caller's own session.
       needs: NO_PERMISSION,
-      argument: tuple(ownerArg, name, tokenArg, quantity('times', u32)),
+      argument: RELEASE_PARAMS,
       malformedMessage: 'invalid argument for lock.release: expected [owner, lock, token, times]',
       result: tuple(mode, countField('times still held'), token),
       description:
-        "Releases a reentrant lock. Argument: `[owner, lock, fencing token or 0, times]`. The owner's hold count decreases by `times`; if `times` is 0, the lock is released completely. Fails with `STALE_TOKEN` if the token is neither 0 nor the lock's current token.",
-      text: ([ownerId, lockName, lockToken, times]) =>
-        `release ${lockName}${lockToken === 0 ? '' : ` --token ${lockToken}`}${times === 0 ? '' : ` x${times}`}${formatOwner(ownerId)}`,
+        "Releases a reentrant lock. Fails with `STALE_TOKEN` if the token is neither 0 nor the lock's current token.",
+      text: ({ owner, lock, token, times }) =>
+        `release ${lock}${token === 0 ? '' : ` --token ${token}`}${times === 0 ? '' : ` x${times}`}${formatOwner(owner)}`,
     }),
     'lock.convert': command(34, {
       lasting: ['wait', 'hold'],
       since: 1,
       // Converting to shared mode needs no permission, because it can only weaken the caller's own hold.
-      needs: ([, lockName, newMode]) => (newMode === LOCK_MODES.s ? NO_PERMISSION : [writeAccess('lock', lockName)]),
-      argument: tuple(ownerArg, name, modeArg, wait_ms, deadlockSeniority),
+      needs: ({ lock, mode }) => (mode === LOCK_MODES.s ? NO_PERMISSION : [writeAccess('lock', lock)]),
+      argument: CONVERT_PARAMS,
       malformedMessage: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',
       result: grant,
       description:
-        'Changes the mode in which an owner holds a lock. Argument: `[owner, lock, new mode, wait_ms, birth]`, with the fields of `lock.acquire`. A downgrade is immediate. An upgrade waits for the other holders, but goes ahead of all waiters.',
-      text: ([ownerId, lockName, newMode, wait_ms]) =>
-        `convert ${lockName} ${modeLetter(newMode)}${formatMsFlag('wait', wait_ms)}${formatOwner(ownerId)}`,
+        'Changes the mode in which an owner holds a lock. A downgrade is immediate. An upgrade waits for the other holders, but goes ahead of all waiters.',
+      text: ({ owner, lock, mode, wait_ms }) =>
+        `convert ${lock} ${modeLetter(mode)}${formatMsFlag('wait', wait_ms)}${formatOwner(owner)}`,
     }),
     'lock.revoke': command(35, {
       since: 1,
       needs: OPERATE_ACCESS,
-      argument: tuple(name, quantity('after_ms', u32)),
+      argument: params(LOCK, param('after_ms', quantity('after_ms', u32), 'the time until the revocation')),
       malformedMessage: 'invalid argument for lock.revoke: expected [lock, after_ms]',
       result: tuple(named('token or 0', u53), countField('holders')),
       description:
-        'Takes a lock away from all its holders, and notifies them through `lock.news`. Argument: `[lock, after_ms]`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`.',
-      text: ([lockName, after_ms]) => `revoke ${lockName}${formatMsFlag('after', after_ms)}`,
+        'Takes a lock away from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`.',
+      text: ({ lock, after_ms }) => `revoke ${lock}${formatMsFlag('after', after_ms)}`,
     }),
     'lock.news': command(36, {
       lasting: ['wait'],
       since: 1,
       needs: NO_PERMISSION,
-      argument: tuple(identifier('seq', u53), wait_ms),
+      argument: params(param('seq', identifier('seq', u53), 'the number of the last event to confirm'), WAIT),
       malformedMessage: 'invalid argument for lock.news: expected [seq, wait_ms]',
       result: list(
         tuple(named('seq', u53), named('kind', u53), owner, lock, token, named('ms', u53)),
         limits.session_news_max.value,
       ),
       description:
-        "Returns the events that affect a session's locks, and can wait for the next one. Argument: `[seq, wait_ms]`. The command confirms the events up to the number `seq`, and returns the later ones. Event kind 1: the lock was held longer than its `hold_ms`. Kind 2: the lock was revoked. Kind 3: the holder is asked to release the lock within the event's `ms`. Kind 4: the user has lost the permission for this lock (kind 2 follows) or semaphore (the token is 0). If there are no events, the leader responds with `pending` and sends the result later: an empty list if `wait_ms` passes first. A second `lock.news` of the session ends the wait of the first.",
-      text: ([seq, wait_ms]) => `lock events after ${seq}${formatMsFlag('wait', wait_ms)}`,
+        "Returns the events that affect a session's locks, and can wait for the next one. The command confirms the events up to the number `seq`, and returns the later ones. Event kind 1: the lock was held longer than its `hold_ms`. Kind 2: the lock was revoked. Kind 3: the holder is asked to release the lock within the event's `ms`. Kind 4: the user has lost the permission for this lock (kind 2 follows) or semaphore (the token is 0). If there are no events, the leader responds with `pending` and sends the result later: an empty list if `wait_ms` passes first. A second `lock.news` of the session ends the wait of the first.",
+      text: ({ seq, wait_ms }) => `lock events after ${seq}${formatMsFlag('wait', wait_ms)}`,
     }),
     'lock.find': read(37, {
       since: 1,
-      needs: ([lockName]) => [readAccess('lock', lockName)],
-      argument: either(tuple(name), tuple(name, rowsToSkip, rowsToSkip)),
+      needs: ({ lock }) => [readAccess('lock', lock)],
+      argument: params(LOCK, skipParam('skip_holders', 'holders'), skipParam('skip_waiters', 'waiters')),
       malformedMessage: 'invalid argument for lock.find: expected [lock] or [lock, holders to skip, waiters to skip]',
       result: orNull(
         tuple(
@@ -278,9 +300,8 @@ export const LOCK_SERVICE = {
           durationField('delay_left'),
         ),
       ),
-      description:
-        'Returns up to 500 holders and 500 waiters of a lock, and their total counts. Argument: `[lock]`, or `[lock, holders to skip, waiters to skip]` for a later page.',
-      text: ([lockName]) => `lock ${lockName}`,
+      description: 'Returns up to 500 holders and 500 waiters of a lock, and their total counts.',
+      text: ({ lock }) => `lock ${lock}`,
     }),
     'lock.list': LIST_LOCKS,
     'lock.list_scoped': scopedListing(162, 'lock', 'lock.list', LIST_LOCKS),
@@ -288,13 +309,13 @@ export const LOCK_SERVICE = {
     'lock.waits_scoped': scopedListing(163, 'lock', 'lock.waits', LIST_WAIT_EDGES),
     'lock.fence': read(40, {
       since: 1,
-      needs: ([lockName]) => [readAccess('lock', lockName)],
-      argument: tuple(name, tokenArg),
+      needs: ({ lock }) => [readAccess('lock', lock)],
+      argument: params(LOCK, param('token', tokenArg, 'the fencing token to check')),
       malformedMessage: 'invalid argument for lock.fence: expected [lock, token]',
       result: tuple(named('valid', flag), token),
       description:
-        'Checks whether a fencing token is still valid, which means that the lock is currently held under that token. Argument: `[lock, token]`. Result: `[valid, current token or 0]`.',
-      text: ([lockName, lockToken]) => `fence ${lockName}:${lockToken}`,
+        'Checks whether a fencing token is still valid, which means that the lock is currently held under that token. Result: `[valid, current token or 0]`.',
+      text: ({ lock, token }) => `fence ${lock}:${token}`,
     }),
   },
 } as const;

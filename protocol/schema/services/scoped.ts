@@ -3,8 +3,9 @@
  * variant, which carries the user's permission patterns. The patterns are part of the argument so that every replica
  * computes the same response to a fenced listing, whatever it knows about users.
  */
-import { list, text, tuple } from '../../encoding/fields.js';
+import { type Field, list, text } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
+import { decoderOf, param, params } from '../primitives/params.js';
 import { patternReadAccess, type ResourceKind } from '../primitives/permissions.js';
 import { type Operation, read } from './service.js';
 import { USER_SERVICE } from './users.js';
@@ -19,21 +20,28 @@ export interface ListingScope {
 }
 
 /** Declares a variant of `listing`, the operation called `name`, that returns only the names that a user may read. */
-export function scopedListing<A, R>(
+export function scopedListing<A, R, L extends Field<A>>(
   number: number,
   kind: ResourceKind,
   name: string,
-  listing: Operation<A, R, 'read'>,
-): Operation<readonly [string[], A], R, 'read'> & { readonly scoping: ListingScope } {
+  listing: Operation<A, R, 'read'> & { readonly argument: L },
+) {
   const operation = read(number, {
     since: 4,
-    needs: ([patterns]) => patterns.map((pattern) => patternReadAccess(kind, pattern)),
-    argument: tuple(NAME_PATTERNS, listing.argument),
+    needs: ({ patterns }) => patterns.map((pattern) => patternReadAccess(kind, pattern)),
+    argument: params(
+      param('patterns', NAME_PATTERNS, "name patterns, each of which must be one of the user's permissions"),
+      param<'argument', A>('argument', listing.argument, `the argument of \`${name}\``),
+    ),
     result: listing.result,
-    description: `Lists only the ${kind}s that a user is permitted to read, and otherwise works like \`${name}\`. A node substitutes this operation if a user without the permission \`read all\` sends \`${name}\`. Argument: \`[[name pattern...], argument of ${name}]\`. Each pattern must be one of the user's permissions, and the result has only the ${kind}s that match a pattern.`,
-    text: ([patterns, argument], target, lane) =>
+    description: `Lists only the ${kind}s that a user is permitted to read, and otherwise works like \`${name}\`. A node substitutes this operation if a user without the permission \`read all\` sends \`${name}\`. The result has only the ${kind}s that match a pattern.`,
+    text: ({ patterns, argument }, target, lane) =>
       `${listing.explain(argument, target, lane)} within ${patterns.join(' ')}`,
   });
+  // The handler receives the listing's argument as the unrestricted handler does, so that both can share their code.
+  const decodeListing = decoderOf(listing.argument);
+  const toFields = ([patterns, argument]: readonly [string[], A]) => [patterns, decodeListing(argument)] as const;
+  const argument: Field<readonly [string[], A]> & { toFields: typeof toFields } = { ...operation.argument, toFields };
   const scoping: ListingScope = { replaces: listing.number, kind };
-  return { ...operation, scoping };
+  return { ...operation, argument, scoping };
 }

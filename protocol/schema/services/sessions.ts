@@ -4,6 +4,7 @@ import { flag, list, named, text, tuple, u32, u53 } from '../../encoding/fields.
 import { LIMITS } from '../../limits.js';
 import { identifier, ranged } from '../primitives/bounds.js';
 import { counter, limitedGauge } from '../primitives/metric.js';
+import { param, params } from '../primitives/params.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS } from '../primitives/permissions.js';
 import { nodeOfCache } from './cache.js';
 import { formatExactMs } from './command-format.js';
@@ -46,13 +47,13 @@ export const SESSION_SERVICE = {
     }),
     'session.close': command(2, {
       since: 1,
-      needs: ([session]) => [{ session }],
-      argument: tuple(identifier('session', u53)),
+      needs: ({ session }) => [{ session }],
+      argument: params(param('session', identifier('session', u53), 'the ID of the session')),
       malformedMessage: 'invalid argument for session.close: expected [session]',
       result: flag,
       description:
-        "Ends a session, which need not be the sender's own. Argument: `[session ID]`. Result: false if the session had already ended.",
-      text: ([id]) => `close session ${id}`,
+        "Ends a session, which need not be the sender's own. Result: false if the session had already ended.",
+      text: ({ session }) => `close session ${session}`,
     }),
     'session.list': read(5, {
       since: 1,

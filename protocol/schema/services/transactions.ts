@@ -1,12 +1,13 @@
 /** Declares transactions, which check and write keys, and acknowledge and add jobs, in one log entry. */
 
 import { decode } from '../../encoding/codec.js';
-import { list, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { type FieldValue, list, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { identifier, opaqueBytes, quantity } from '../primitives/bounds.js';
+import { identifier, opaqueBytes } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
+import { type Decoded, param, params } from '../primitives/params.js';
 import { type AccessRequirement, readAccess, writeAccess } from '../primitives/permissions.js';
-import { CACHE_SERVICE, KEY_CONDITION, KEY_NAMING } from './cache.js';
+import { EXPIRY, KEY, KEY_CONDITION, KEY_NAMING, VALUE } from './cache.js';
 import { jobOptionsSince } from './job-options.js';
 import { ADD_RESULTS, ADDRESSED_JOBS } from './jobs.js';
 import { DEFAULT_QUEUE } from './queue-model.js';
@@ -28,28 +29,32 @@ const limits = {
 const { messages_per_command_max, job_value_bytes_max } = QUEUE_SERVICE.limits;
 const name = text(LIMITS.name_length_max);
 const KEYS_MAX = limits.transaction_keys_max.value;
-const value = orNull(opaqueBytes('value', CACHE_SERVICE.limits.value_bytes_max.value));
 const jobResult = orNull(opaqueBytes('result', job_value_bytes_max.value));
 
-const TRANSACTION = tuple(
-  list(tuple(name, KEY_CONDITION), KEYS_MAX),
-  list(tuple(name, value, quantity('expire_ms', u53)), KEYS_MAX),
-  list(tuple(name, identifier('id', u53), identifier('delivery', u32), jobResult), messages_per_command_max.value),
-  ADDRESSED_JOBS,
+const WRITE = params(KEY, VALUE, EXPIRY);
+const ACK = params(
+  param('queue', name, 'the queue of the message'),
+  param('id', identifier('id', u53), 'the ID of the message'),
+  param('delivery', identifier('delivery', u32), 'the delivery number'),
+  param('result', jobResult, 'the result of the job, or nil'),
 );
+
+export const TRANSACTION = params(
+  param('checks', list(tuple(name, KEY_CONDITION), KEYS_MAX), '`[key, condition]`, with a condition of `line.write`'),
+  param('writes', list(WRITE, KEYS_MAX), 'the keys to write or delete'),
+  param('acks', list(ACK, messages_per_command_max.value), 'the messages to acknowledge'),
+  param('jobs', ADDRESSED_JOBS, '`[queue, body, options]` of each job to add, with the options of `queue.add`'),
+);
+
+export type Transaction = Decoded<typeof TRANSACTION>;
+
+export const isDeletion = (write: FieldValue<typeof WRITE>) => WRITE.toFields(write).value === null;
 
 /** The state of all checked keys in the log entry that rejected a read-only transaction. */
 export type KeySnapshot = (readonly [key: string, value: Buffer | null, version: number])[];
 
-type NamedItems = readonly (readonly [name: string, ...unknown[]])[];
-
 /** Returns the permissions that a transaction needs. A failed condition reveals the key's value. */
-export function transactionAccess([checks, writes, acks, jobs]: readonly [
-  NamedItems,
-  NamedItems,
-  NamedItems,
-  NamedItems,
-]): AccessRequirement[] {
+export function transactionAccess({ checks, writes, acks, jobs }: Transaction): AccessRequirement[] {
   return [
     ...checks.map(([key]) => readAccess('key', key)),
     ...writes.map(([key]) => writeAccess('key', key)),
@@ -62,10 +67,8 @@ export function transactionAccess([checks, writes, acks, jobs]: readonly [
 /** Checks, deletions and acks without a result must stay possible while disks are nearly full. */
 function addsData(argument: Buffer): boolean {
   try {
-    const [, writes, acks, jobs] = TRANSACTION.check(decode(argument));
-    return (
-      jobs.length > 0 || writes.some(([, bytes]) => bytes !== null) || acks.some(([, , , bytes]) => bytes !== null)
-    );
+    const { writes, acks, jobs } = TRANSACTION.toFields(TRANSACTION.check(decode(argument)));
+    return jobs.length > 0 || !writes.every(isDeletion) || acks.some((ack) => ACK.toFields(ack).result !== null);
   } catch {
     return true;
   }
@@ -89,13 +92,13 @@ export const TRANSACTION_SERVICE = {
       grows: addsData,
       nameRule: KEY_NAMING,
       argument: TRANSACTION,
-      argumentSince: ([, , , jobs]) => jobOptionsSince(jobs),
+      argumentSince: ({ jobs }) => jobOptionsSince(jobs),
       result: tuple(list(u53, KEYS_MAX), ADD_RESULTS),
       description:
-        'Checks conditions on cache keys, and then writes keys, acknowledges messages and adds jobs, all or nothing. Argument: `[[[key, condition]...], [[key, value or nil to delete it, TTL in ms or 0]...], [[queue, id, delivery number, job result or nil]...], [[queue, body, options]...]]`, with the conditions of `line.write` and the options of `queue.add`. All keys and queues must have the same hashed part as the name in the envelope, which is normally a shared `{tag}`. Result: `[[version of each written key...], [[id, status] of each job...]]`. Fails with `CONFLICT` and the details `key`, `version` and `value` if a condition does not hold, and with the errors of `queue.commit`. If the transaction has several conditions and no changes, the detail `snapshot` can list `[key, value or nil, version or 0]` for all of them. If caches must first relinquish keys, the leader responds with `pending` and sends the result later.',
-      text: ([checks, writes, acks, jobs], firstName) => {
-        const sets = writes.filter(([, newValue]) => newValue !== null);
-        const deletions = writes.filter(([, newValue]) => newValue === null);
+        'Checks conditions on cache keys, and then writes keys, acknowledges messages and adds jobs, all or nothing. All keys and queues must have the same hashed part as the name in the envelope, which is normally a shared `{tag}`. Result: `[[version of each written key...], [[id, status] of each job...]]`. Fails with `CONFLICT` and the details `key`, `version` and `value` if a condition does not hold, and with the errors of `queue.commit`. If the transaction has several conditions and no changes, the detail `snapshot` can list `[key, value or nil, version or 0]` for all of them. If caches must first relinquish keys, the leader responds with `pending` and sends the result later.',
+      text: ({ checks, writes, acks, jobs }, firstName) => {
+        const sets = writes.filter((write) => !isDeletion(write));
+        const deletions = writes.filter(isDeletion);
         const parts = Object.entries({ check: checks, set: sets, delete: deletions, produce: jobs, ack: acks });
         const counts = parts.flatMap(([verb, { length }]) => (length === 0 ? [] : `${verb} ${length}`));
         return `transaction ${firstName}: ${counts.join(', ') || 'empty'}`;

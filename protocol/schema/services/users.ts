@@ -4,6 +4,7 @@ import { bytes, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '
 import { LIMITS } from '../../limits.js';
 import { clamped, opaqueBytes, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
+import { param, params } from '../primitives/params.js';
 import {
   formatPermissions,
   OPERATE_ACCESS,
@@ -51,6 +52,24 @@ export const packPermissions = (permissions: readonly Permission[]): PackedPermi
 export const unpackPermissions = (packed: readonly PackedPermission[]): Permission[] =>
   packed.map(([level, kind, names]) => ({ level, kind, names }));
 
+const NAME = param('name', name, 'the name of the user');
+const secretHash = opaqueBytes('hash', SECRET_HASH_BYTES);
+const lifetime = ranged('ttl_ms', u53, 0, limits.user_ttl_ms_max.value);
+
+export const SET_USER_PARAMS = params(
+  NAME,
+  param('rights', orNull(PERMISSION_LIST), 'the permissions, or nil to leave them unchanged'),
+  param('secrets', clamped('secrets', u32, limits.secrets_max.value), 'the number of existing secrets to keep'),
+  param('hash', orNull(secretHash), 'the SHA-256 of a new secret, or nil', { default: null }),
+  param('ttl_ms', lifetime, 'if above 0, the time until the user is removed', { default: 0 }),
+);
+export const ADD_SECRET_PARAMS = params(
+  NAME,
+  param('hash', secretHash, 'the SHA-256 of the new secret'),
+  param('authority', opaqueBytes('authority', CA_ID_BYTES), 'the ID of the CA'),
+  param('replaces', named('replaces', flag), 'keep the newest secret for a different CA instead, if there is one'),
+);
+
 export const USER_SERVICE = {
   home: 'c',
   limits,
@@ -62,19 +81,13 @@ export const USER_SERVICE = {
       since: 3,
       needs: OPERATE_ACCESS,
       grows: true,
-      argument: tuple(
-        name,
-        orNull(PERMISSION_LIST),
-        clamped('secrets', u32, limits.secrets_max.value),
-        orNull(opaqueBytes('hash', SECRET_HASH_BYTES)),
-        ranged('ttl_ms', u53, 0, limits.user_ttl_ms_max.value),
-      ),
+      argument: SET_USER_PARAMS,
       result: tuple(named('rights', PERMISSION_LIST), named('secrets', u32)),
       description:
-        'Creates or updates a user. Argument: `[name, permissions or nil to leave them unchanged, number of existing secrets to keep, SHA-256 of a new secret or nil, ttl_ms]`. A secret is the credential with which the user authenticates; the newest ones are kept. A `ttl_ms` above 0 removes the user after that time.',
-      text: ([user, permissions, , secret, ttl_ms]) => {
-        const permissionText = permissions === null ? '' : ` ${formatPermissions(unpackPermissions(permissions))}`;
-        return `user ${user}${permissionText}${secret === null ? '' : ' with a new secret'}${formatMsFlag('expire', ttl_ms)}`;
+        'Creates or updates a user. A secret is the credential with which the user authenticates; the newest ones are kept.',
+      text: ({ name, rights, hash, ttl_ms }) => {
+        const permissionText = rights === null ? '' : ` ${formatPermissions(unpackPermissions(rights))}`;
+        return `user ${name}${permissionText}${hash === null ? '' : ' with a new secret'}${formatMsFlag('expire', ttl_ms)}`;
       },
     }),
     'user.remove': command(129, {
@@ -108,16 +121,11 @@ export const USER_SERVICE = {
       since: 4,
       needs: OPERATE_ACCESS,
       grows: true,
-      argument: tuple(
-        name,
-        opaqueBytes('hash', SECRET_HASH_BYTES),
-        opaqueBytes('authority', CA_ID_BYTES),
-        named('replaces', flag),
-      ),
+      argument: ADD_SECRET_PARAMS,
       result: tuple(named('rights', PERMISSION_LIST), named('secrets', u32)),
       description:
-        'Adds a secret (a login credential) to a user, and records the certificate authority (CA) that the secret identifies. Argument: `[name, SHA-256 of the new secret, CA ID, replaces]`. The user also keeps their newest previous secret. If `replaces` is true and the user has a secret for a different CA, they keep the newest such secret instead.',
-      text: ([user]) => `user ${user} with a new secret`,
+        'Adds a secret (a login credential) to a user, and records the certificate authority (CA) that the secret identifies. The user also keeps their newest previous secret.',
+      text: ({ name }) => `user ${name} with a new secret`,
     }),
     'user.authorities': read(167, {
       since: 4,

@@ -7,6 +7,7 @@ import { any, type FieldValue, flag, list, named, orNull, text, tuple, u32, u53 
 import { LIMITS } from '../../limits.js';
 import { clamped, identifier, opaqueBytes } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
+import { param, params } from '../primitives/params.js';
 import { type AccessRequirement, NO_PERMISSION, READ_ALL_ACCESS, readAccess } from '../primitives/permissions.js';
 import { CACHE_SERVICE } from './cache.js';
 import { command, limit, read, scaledLimit } from './service.js';
@@ -38,6 +39,8 @@ const watchId = identifier('watch', u53);
 const CURSOR = named('cursor', tuple(identifier('target', u53), identifier('change', u53), orNull(name)));
 /** [key, version, value or nil, whether the key has expired]. */
 const KEY_ROW = tuple(name, u53, orNull(opaqueBytes('value', CACHE_SERVICE.limits.value_bytes_max.value)), flag);
+const WATCH_ID = param('id', watchId, 'the ID of the watch, which the client chooses to be unique in its session');
+const TARGET = [param('target', name, 'the key or prefix'), param('prefix', flag, 'watch a prefix')] as const;
 
 export type WatchCursor = FieldValue<typeof CURSOR>;
 export type WatchedKeyRow = FieldValue<typeof KEY_ROW>;
@@ -58,35 +61,35 @@ export const WATCH_SERVICE = {
     'watch.open': command(234, {
       lasting: ['hold'],
       since: 4,
-      needs: ([, target, isPrefix]) => [watchAccess(target, isPrefix)],
-      argument: tuple(watchId, name, flag),
+      needs: ({ target, prefix }) => [watchAccess(target, prefix)],
+      argument: params(WATCH_ID, ...TARGET),
       result: named('nil', any),
       description:
-        'Registers a watch of a cache key or of a key prefix, until `watch.close` or the end of the session. Argument: `[watch ID, key or prefix, whether it is a prefix]`, where the client chooses an ID that is unique in its session. Result: nil. Send it to each shard that can have such keys. The shard recalls the matching cache lines that caches own, and from then on grants only shared copies. A second command with the same ID replaces the watch.',
-      text: ([id, target, isPrefix]) => `watch ${formatTarget(target, isPrefix)} (watch ${id})`,
+        'Registers a watch of a cache key or of a key prefix, until `watch.close` or the end of the session. Result: nil. Send it to each shard that can have such keys. The shard recalls the matching cache lines that caches own, and from then on grants only shared copies. A second command with the same ID replaces the watch.',
+      text: ({ id, target, prefix }) => `watch ${formatTarget(target, prefix)} (watch ${id})`,
     }),
     'watch.close': command(235, {
       since: 4,
       // The command affects only a watch of the caller's own session.
       needs: NO_PERMISSION,
-      argument: tuple(watchId),
+      argument: params(WATCH_ID),
       result: named('nil', any),
-      description: 'Ends a watch of the session, if it exists. Argument: `[watch ID]`. Result: nil.',
-      text: ([id]) => `close watch ${id}`,
+      description: 'Ends a watch of the session, if it exists. Result: nil.',
+      text: ({ id }) => `close watch ${id}`,
     }),
     'watch.changes': read(236, {
       since: 4,
-      needs: ([target, isPrefix]) => [watchAccess(target, isPrefix)],
-      argument: tuple(name, flag, orNull(CURSOR)),
+      needs: ({ target, prefix }) => [watchAccess(target, prefix)],
+      argument: params(...TARGET, param('cursor', orNull(CURSOR), 'the cursor of the previous result, or nil')),
       result: orNull(tuple(CURSOR, flag, list(KEY_ROW, limits.watch_rows_max.value))),
       subscription: {
-        topic: ([target, isPrefix]) => (isPrefix ? { name: target, isPrefix } : { name: target }),
-        next: ([target, isPrefix], page) => (page === null ? undefined : ([target, isPrefix, page[0]] as const)),
-        isEmpty: ([, , cursor], page) => page?.[0].every((item, i) => item === cursor?.[i]) === true,
+        topic: ({ target, prefix }) => (prefix ? { name: target, isPrefix: true } : { name: target }),
+        next: (fields, page) => (page === null ? undefined : { ...fields, cursor: page[0] }),
+        isEmpty: ({ cursor }, page) => page?.[0].every((item, i) => item === cursor?.[i]) === true,
       },
       description:
-        'Lists the current values of a watched key or prefix in one shard, and then the keys that have changed. Argument: `[key or prefix, whether it is a prefix, cursor or nil]`. Result: nil if no session has registered such a watch with `watch.open`, and otherwise `[next cursor, whether a listing starts, [[key, version, value or nil, whether the key has expired]...]]`. Each row has the current state of its key, so a version can repeat. A listing starts if the cursor is nil or too old, and is complete once the last item of the cursor is nil. A key that the client knew before a listing, and that the listing did not return, was deleted. The listing waits at a key that a cache still owns.',
-      text: ([target, isPrefix]) => `changes of ${formatTarget(target, isPrefix)}`,
+        'Lists the current values of a watched key or prefix in one shard, and then the keys that have changed. Result: nil if no session has registered such a watch with `watch.open`, and otherwise `[next cursor, whether a listing starts, [[key, version, value or nil, whether the key has expired]...]]`. Each row has the current state of its key, so a version can repeat. A listing starts if the cursor is nil or too old, and is complete once the last item of the cursor is nil. A key that the client knew before a listing, and that the listing did not return, was deleted. The listing waits at a key that a cache still owns.',
+      text: ({ target, prefix }) => `changes of ${formatTarget(target, prefix)}`,
     }),
     'watch.list': read(251, {
       since: 5,

@@ -51,8 +51,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: COHERENCE_FILE,
-        before: 'versionOf(record) > (this.#directory.backupFlushedVersions.get(key) ?? 0);',
-        after: 'versionOf(record) > 0;',
+        before: 'record.version > (this.#directory.backupFlushedVersions.get(key) ?? 0);',
+        after: 'record.version > 0;',
       },
     ],
   },
@@ -255,7 +255,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       "A backup replica's record of a dead owner's write is stored although the row is newer, which undoes acknowledged writes.",
     caughtBy: directedTest('keeps a write that reached the Raft log but not the backup replica'),
     source: "Concord's cache model",
-    edits: [{ file: COHERENCE_FILE, before: ' || versionOf(record) <= this.#keys.versionOf(key)', after: '' }],
+    edits: [{ file: COHERENCE_FILE, before: ' || record.version <= this.#keys.versionOf(key)', after: '' }],
   },
   {
     name: 'cache-write-not-deduplicated',

@@ -83,9 +83,9 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RELEASE_HANDLER_FILE,
-        before: 'const hold = lock && findHold(lock, this.#tables.getOrCreateOwner(session, ownerNumber, 0));',
+        before: 'const hold = lock && findHold(lock, this.#tables.getOrCreateOwner(session, owner, 0));',
         after:
-          'const hold = lock && (findHold(lock, this.#tables.getOrCreateOwner(session, ownerNumber, 0)) ?? [...lock.holds][0]);',
+          'const hold = lock && (findHold(lock, this.#tables.getOrCreateOwner(session, owner, 0)) ?? [...lock.holds][0]);',
       },
     ],
     caughtBy: {

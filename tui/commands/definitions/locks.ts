@@ -3,7 +3,7 @@ import { type Cluster, type Lock, type LockMode, WAIT_MS } from '../../../protoc
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
-import { LOCK_MODES } from '../../../protocol/schema/services/locks.js';
+import { CONVERT_PARAMS, LOCK_MODES, RELEASE_PARAMS } from '../../../protocol/schema/services/locks.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, runAsOutcome } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
 import { formatRecord, formatTable, type TableRow } from '../../format/table.js';
@@ -99,11 +99,8 @@ export const LOCK_COMMANDS = {
       const hold = call.locks.latestHold(lock);
       if (hold === undefined || (token !== undefined && token !== hold.token)) {
         // This CLI session has no such hold. Send the release anyway, so that the cluster returns the error.
-        const receipt = await cluster.command(
-          'lock.release',
-          [owner, lock, token ?? 0, 1],
-          call.callOptions(call.node),
-        );
+        const argument = RELEASE_PARAMS.toTuple({ owner, lock, token });
+        const receipt = await cluster.command('lock.release', argument, call.callOptions(call.node));
         const [, held] = receipt.value as ResultOf<'lock.release'>;
         return outcomeOf(receipt, { lock, held });
       }
@@ -141,7 +138,7 @@ export const LOCK_COMMANDS = {
       const { owner } = call.locks.getLockContext(cluster);
       const hold = call.locks.latestHold(lock);
       if (hold === undefined) {
-        const argument = [owner, lock, LOCK_MODES[mode], 0, 0] as const;
+        const argument = CONVERT_PARAMS.toTuple({ owner, lock, mode: LOCK_MODES[mode] });
         const receipt = await cluster.command('lock.convert', argument, call.callOptions(call.node));
         const [, newMode, token] = receipt.value as ResultOf<'lock.convert'>;
         return outcomeOf(receipt, { lock, mode: decodeLockMode(newMode), token, session: cluster.session.id });

@@ -2,6 +2,7 @@
 import { type Receipt, WAIT_MS } from '../../../protocol/client/index.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { ACQUIRE_PERMITS_PARAMS } from '../../../protocol/schema/services/semaphores.js';
 import { outcomeOf } from '../../connection/command-call.js';
 import { defineCommand } from './define-command.js';
 
@@ -51,10 +52,8 @@ export const SEMAPHORE_COMMANDS = {
             throw new ConcordError('USAGE', `missing the number of permits, as in \`sem ${name} set 3\``);
           return toSemaphoreChangeOutcome(await cluster.command('sem.set', [name, n], options), name);
         case 'acquire': {
-          const acquiring = cluster.command('sem.acquire', [owner, name, n ?? 1, wait_ms], {
-            ...options,
-            onError: call.onError,
-          });
+          const argument = ACQUIRE_PERMITS_PARAMS.toTuple({ owner, name, permits: n, wait_ms });
+          const acquiring = cluster.command('sem.acquire', argument, { ...options, onError: call.onError });
           return toSemaphoreChangeOutcome(
             await call.withWaitNotice(`waiting for permits of semaphore ${name}`, wait_ms, acquiring),
             name,

@@ -9,9 +9,10 @@ import { isPlainObject } from '../../../protocol/encoding/codec.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { checkJobValueSize } from '../../../protocol/schema/job-results.js';
-import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt, parseReceipt } from '../../../protocol/schema/receipt.js';
 import type { AddResult } from '../../../protocol/schema/services/jobs.js';
+import { TRANSACTION } from '../../../protocol/schema/services/transactions.js';
 import { findTransactionProblem } from '../../../protocol/schema/transaction-rules.js';
 import { outcomeOf } from '../../connection/command-call.js';
 import { readJsonFile } from './body-file.js';
@@ -78,11 +79,11 @@ export const TRANSACTION_COMMANDS = {
       const deliveries = acks.map(
         ({ receipt, result }) => [receipt.queue, receipt.id, receipt.delivery, result] as const,
       );
-      const argument: ArgumentOf<'transaction.commit'> = [checks, writes, deliveries, jobs];
+      const fields = { checks, writes, acks: deliveries, jobs };
       const [key] = checks[0] ?? writes[0] ?? deliveries[0] ?? jobs[0] ?? [];
       if (key === undefined)
         throwInvalid('the transaction is empty: add an item to check, set, delete, produce or ack');
-      const problem = findTransactionProblem(key, argument);
+      const problem = findTransactionProblem(key, fields);
       if (problem !== undefined) throwInvalid(problem);
       const cluster = await call.cluster();
       for (const { receipt } of acks) requireSameCluster(receipt, cluster);
@@ -97,7 +98,7 @@ export const TRANSACTION_COMMANDS = {
         call,
       );
       const response = await cluster
-        .command('transaction.commit', argument, { ...call.callOptions(call.node), key })
+        .command('transaction.commit', TRANSACTION.toTuple(fields), { ...call.callOptions(call.node), key })
         .catch((error: unknown) => Promise.reject(withDecodedValue(error)));
       const [versions, added] = response.value as ResultOf<'transaction.commit'>;
       return outcomeOf(response, [

@@ -10,7 +10,12 @@ import {
   type Permission,
   parsePermissions,
 } from '../../../protocol/schema/primitives/permissions.js';
-import { packPermissions, USER_SERVICE, unpackPermissions } from '../../../protocol/schema/services/users.js';
+import {
+  packPermissions,
+  SET_USER_PARAMS,
+  USER_SERVICE,
+  unpackPermissions,
+} from '../../../protocol/schema/services/users.js';
 import { generateSecret } from '../../../protocol/secrets/secret.js';
 import { type CommandCall, type CommandOutcome, outcomeOf } from '../../connection/command-call.js';
 import {
@@ -186,9 +191,10 @@ async function changeUser(
   if (action === 'forget') preventLockout(name, await fetchAuthorityStatus(cluster, options));
   const permissions = action === 'forget' ? null : parsePermissions([action, ...resources]);
   if (typeof permissions === 'string') throw new ConcordError('USAGE', permissions);
-  const secretsToKeep = action === 'forget' ? SECRETS_MAX - 1 : SECRETS_MAX;
+  const rights = permissions && packPermissions(permissions);
+  const secrets = action === 'forget' ? SECRETS_MAX - 1 : SECRETS_MAX;
   const receipt = await cluster
-    .command('user.set', [name, permissions && packPermissions(permissions), secretsToKeep, null, 0], options)
+    .command('user.set', SET_USER_PARAMS.toTuple({ name, rights, secrets }), options)
     .catch((error: unknown) => {
       throw explainUnknownPermission(error, permissions ?? []);
     });

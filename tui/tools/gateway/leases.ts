@@ -10,6 +10,7 @@ import { ACK_POLICY } from '../../../protocol/client/session/call.js';
 import type { CallOptions } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { formatFence } from '../../../protocol/schema/fence.js';
+import { ACQUIRE_PARAMS, CONVERT_PARAMS, RELEASE_PARAMS } from '../../../protocol/schema/services/locks.js';
 import { GATEWAY_LIMITS } from './limits.js';
 import { HttpError, overloaded } from './problems.js';
 
@@ -54,11 +55,10 @@ export class Leases {
     const held_ms = Math.ceil(ttl_ms * CLOCK_MARGIN);
     // The client resends the release until it runs, even while it closes.
     const discard = () => void this.#end({ id, owner, name }).catch(() => {});
+    const argument = ACQUIRE_PARAMS.toTuple({ owner, locks: [[name, mode]], wait_ms, delay_ms: held_ms, note });
     this.#acquiringCount++;
     const [grant] = await this.#client
-      .request('lock.acquire', [owner, [[name, mode]], wait_ms, 0, held_ms, 0, note], options, {
-        onLateResult: discard,
-      })
+      .request('lock.acquire', argument, options, { onLateResult: discard })
       .finally(() => this.#acquiringCount--);
     const waited_ms = Math.floor((performance.now() - started_ms) / CLOCK_MARGIN);
     const lease = { ...request, id, owner, token: grant?.[2] ?? 0, timer: setTimeout(discard, held_ms).unref() };
@@ -78,7 +78,8 @@ export class Leases {
     const lease = await this.#find(name, id, options);
     lease.timer.refresh();
     // A conversion to the same mode changes nothing, and proves that this owner still holds the lock.
-    await this.#client.request('lock.convert', [lease.owner, name, lease.mode, 0, 0], options).catch(rethrowLoss);
+    const argument = CONVERT_PARAMS.toTuple({ owner: lease.owner, lock: name, mode: lease.mode });
+    await this.#client.request('lock.convert', argument, options).catch(rethrowLoss);
     return describe(await this.#find(name, id, options));
   }
 
@@ -89,7 +90,8 @@ export class Leases {
   #end({ id, owner, name }: Pick<Lease, 'id' | 'owner' | 'name'>, options: CallOptions = {}): Promise<unknown> {
     clearTimeout(this.#leaseById.get(id)?.timer);
     this.#leaseById.delete(id);
-    return this.#client.request('lock.release', [owner, name, 0, 0], options, ACK_POLICY);
+    const argument = RELEASE_PARAMS.toTuple({ owner, lock: name, times: 0 });
+    return this.#client.request('lock.release', argument, options, ACK_POLICY);
   }
 
   async #find(name: string, id: string, options: CallOptions): Promise<Lease> {

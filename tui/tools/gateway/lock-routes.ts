@@ -1,9 +1,9 @@
 /** The routes of locks. */
 import * as z from 'zod';
 import { LIMITS } from '../../../protocol/limits.js';
-import { LOCK_MODES, LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
+import { LOCK_MODES, NOTE } from '../../../protocol/schema/services/locks.js';
 import { GATEWAY_LIMITS } from './limits.js';
-import { defineRoute, FENCE_HEADER, integer, runWait, WAIT_MS } from './route.js';
+import { defineRoute, FENCE_HEADER, integer, runWait, schemaOf, WAIT_MS } from './route.js';
 
 const LEASE = {
   lease: z.string().describe('Identifies the lease, on the gateway that granted it and for the same secret.'),
@@ -28,7 +28,7 @@ export const LOCK_ROUTES = [
       mode: z.enum(['exclusive', 'shared']).default('exclusive'),
       ttl_ms: LEASE.ttl_ms.default(30_000),
       wait_ms: WAIT_MS.default(0),
-      note: z.string().max(LOCK_SERVICE.limits.note_length_max.value).default('').describe('Shown by `concord lock`.'),
+      ...schemaOf([NOTE]),
     },
     example: { ttl_ms: 30_000 },
     result: z.object({

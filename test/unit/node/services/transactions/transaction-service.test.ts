@@ -4,7 +4,6 @@ import { encodeSweepEntry, encodeTimestampEntry } from '../../../../../node/engi
 import { CoherenceService } from '../../../../../node/services/cache/coherence-service.js';
 import { ValueStore } from '../../../../../node/services/cache/key-store.js';
 import { CACHE_LINE_LIMITS, type CacheLineLimits } from '../../../../../node/services/cache/limits.js';
-import type { Transaction } from '../../../../../node/services/transactions/run-transaction.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import type { ApplyResult } from '../../../../../node/state-machine/group-machine.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
@@ -12,6 +11,8 @@ import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../
 import { HELD_LINE_STATE, TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
 import { responseOf, TestReplica } from '../../../../support/services/test-replica.js';
 import { patch } from '../../../../support/stub.js';
+
+type Transaction = ArgumentOf<'transaction.commit'>;
 
 /** Session IDs. */
 const [CACHE, OTHER_CACHE, READER, CLIENT, OTHER_CLIENT] = [1, 2, 3, 4, 5] as const;
