@@ -2,7 +2,6 @@
 import { WORK_ACK } from '../../protocol/schema/services/queue-delivery.js';
 import { SETTLEMENT } from '../../protocol/schema/services/bullmq.js';
 import {
-  type ArgumentOf,
   type FieldsOf,
   findOperation,
   OPERATIONS,
@@ -14,6 +13,7 @@ import type { JobUpdate } from '../../protocol/schema/services/job-updates.js';
 import type { BatchedCommand } from '../../protocol/schema/services/queue-batches.js';
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queue-model.js';
 import { QUEUE_DEFAULTS } from '../../protocol/schema/services/queue-settings.js';
+import { isDeletion, type Transaction } from '../../protocol/schema/services/transactions.js';
 import { readArgument } from '../engine/fast-codec.js';
 import type { Replica } from '../replicas/replica.js';
 import { toCount } from '../services/queues/bullmq/stored-jobs.js';
@@ -152,11 +152,7 @@ function classifyChange(
   return action === 'delay' || action === 'priority' || action === 'retry' ? 'finishing' : 'none';
 }
 
-function classifyKey(
-  [value]: readonly [Buffer | null, ...unknown[]],
-  key: string,
-  queues: ShardQueueService,
-): SpaceUse {
+function classifyKey({ value }: { readonly value: Buffer | null }, key: string, queues: ShardQueueService): SpaceUse {
   if (value === null) return 'none';
   const [prefix, queue] = WORKER_KEY.exec(key) ?? [];
   const { messages, settings } = queues.lifecycle;
@@ -164,13 +160,9 @@ function classifyKey(
   return key === prefix ? classifyJobData(value.length) : 'finishing';
 }
 
-function classifyTransaction(
-  transaction: ArgumentOf<'transaction.commit'>,
-  _: string,
-  queues: ShardQueueService,
-): SpaceUse {
-  const [, writes, acks, jobs] = transaction;
-  if (jobs.length === 0 && writes.every(([, value]) => value === null))
+function classifyTransaction(transaction: Transaction, _: string, queues: ShardQueueService): SpaceUse {
+  const { writes, acks, jobs } = transaction;
+  if (jobs.length === 0 && writes.every(isDeletion))
     return largestOf(
       acks.map(([queue, ...ack]) => classifyAcks([WORK_ACK.toFields(ack)], 0, queue || DEFAULT_QUEUE, queues)),
     );

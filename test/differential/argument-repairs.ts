@@ -1,12 +1,13 @@
 /** Makes generated arguments satisfy the rules that the shape of their fields cannot express. */
 
 import { BullMQService } from '../../node/services/queues/bullmq/bullmq-service.js';
-import type { Transaction } from '../../node/services/transactions/run-transaction.js';
 import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { hashedPart } from '../../protocol/schema/shards.js';
 import { listIds } from '../support/services/bullmq-invariants.js';
 import type { RandomChoices } from './random-choices.js';
+
+type Transaction = ArgumentOf<'transaction.commit'>;
 
 /** The other arguments stay as generated, so that their rejection is tested too. */
 const REPAIR_CHANCE = 0.8;

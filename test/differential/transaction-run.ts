@@ -6,7 +6,6 @@ import type { Outcome } from '../../node/engine/service.js';
 import { CoherenceService } from '../../node/services/cache/coherence-service.js';
 import { CACHE_LINE_LIMITS } from '../../node/services/cache/limits.js';
 import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
-import type { Transaction } from '../../node/services/transactions/run-transaction.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
 import { HELD_LINE_STATE, KEY_NAMING, TAKE_MODE } from '../../protocol/schema/services/cache.js';
@@ -15,6 +14,8 @@ import { RandomChoices } from './random-choices.js';
 import { ReplicaPair } from './replica-pair.js';
 import { ALL_OPERATIONS } from './run.js';
 import { DifferentialWorkload } from './workload.js';
+
+type Transaction = ArgumentOf<'transaction.commit'>;
 
 const KEYS = ['a{t}', 'b{t}', 'c{t}', 'd{t}'] as const;
 const [NAME] = KEYS;

@@ -83,7 +83,7 @@ export class SemaphoreChecker {
     const decoded = decodeEntry(entry);
     if (decoded === undefined || !('envelope' in decoded) || decoded.envelope.operation !== ACQUIRE_OPERATION) return;
     if (outcome?.form !== 'result' || !isNew) return;
-    const [, name = ''] = readArgument('sem.acquire', decoded.envelope.body) ?? [];
+    const { name = '' } = readArgument('sem.acquire', decoded.envelope.body) ?? {};
     if (!heldBySemaphore.has(name))
       throw new InvariantViolation(`session ${session} was granted permits of ${name}, but none are recorded as held`);
     if (this.#waitQueues.first(name) !== undefined)
