@@ -59,7 +59,7 @@ export interface GroupHistoryContext {
 
 export class GroupHistory {
   readonly #groupId: string;
-  readonly #context: GroupHistoryContext;
+  readonly #context: GroupHistoryContext | undefined;
   /** The leader of each term, for the Election Safety check. */
   readonly #leaderByTerm = new Map<number, string>();
   /** The highest term in which any node has started an election. */
@@ -77,7 +77,8 @@ export class GroupHistory {
   /** The furthest that cluster time has lagged behind the fastest possible node clock at any committed entry, in ms. */
   #clusterTimeLag_max = Number.NEGATIVE_INFINITY;
 
-  constructor(id: string, context: GroupHistoryContext) {
+  /** Without a `context`, as in the tests of the Raft core, cluster time is not checked. */
+  constructor(id: string, context?: GroupHistoryContext) {
     this.#groupId = id;
     this.#context = context;
   }
@@ -204,8 +205,8 @@ export class GroupHistory {
           entry: Buffer.from(entry),
           time,
           version,
-          createdAt: this.#context.now(),
-          wallTime: this.#context.wallTime(),
+          createdAt: this.#context?.now() ?? 0,
+          wallTime: this.#context?.wallTime() ?? 0,
           mayBeOld,
         });
       else if (known.digest !== digest)
@@ -247,8 +248,8 @@ export class GroupHistory {
     const before = this.#configurations.at(-1)?.configuration ?? null;
     if (before !== null && (next === before || formatConfiguration(next) === formatConfiguration(before))) return;
     this.#configurations.push({ index, configuration: next });
-    this.#context.note(`${this.#groupId} has configuration ${formatConfiguration(next)} from entry ${index}`);
-    if (before !== null) this.#context.count('group changed its members');
+    this.#context?.note(`${this.#groupId} has configuration ${formatConfiguration(next)} from entry ${index}`);
+    if (before !== null) this.#context?.count('group changed its members');
     if (before !== null && !haveIntersectingQuorums(before, next))
       throw new InvariantViolation(
         `${this.#groupId} changed from ${formatConfiguration(before)} to ${formatConfiguration(next)} in entry ${index}, but their quorums need not intersect`,
@@ -259,7 +260,7 @@ export class GroupHistory {
   // whichever nodes created them.
   #checkClusterTime(index: number, term: number): void {
     const known = this.#entries.get(entryKey(index, term));
-    if (known === undefined) return;
+    if (known === undefined || this.#context === undefined) return;
     const lag = known.createdAt * FASTEST_CLOCK_RATE - known.time;
     const early = this.#clusterTimeLag_max - lag;
     if (early > CLUSTER_TIME_ROUNDING_MS)

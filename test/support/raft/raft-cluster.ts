@@ -1,10 +1,10 @@
 /** A simulated Raft cluster for tests, with methods to inject faults, drive the nodes and inspect their state. */
 import { allMembers } from '../../../node/raft/quorum.js';
 import type { Members, NodeId } from '../../../node/raft/types.js';
+import { InvariantViolation } from '../../simulation/invariant-violation.js';
 import { patch } from '../stub.js';
 import type { DataLossKind } from './raft-disk.js';
 import { GROUP, textEntry } from './raft-harness.js';
-import { RaftViolation } from './raft-safety-checker.js';
 import type { SimulatedRead } from './raft-simulated-node.js';
 import { linkKey, RaftSimulation } from './raft-simulation.js';
 
@@ -152,13 +152,13 @@ export class RaftCluster extends RaftSimulation {
 
   /**
    * Advances simulated time until `condition` is true, and returns the elapsed ms.
-   * @throws RaftViolation after `limit_ms`
+   * @throws InvariantViolation after `limit_ms`
    */
   until(condition: () => boolean, limit_ms = 20_000): number {
     const begin = this.now;
     while (!condition())
       if (!this.step(begin + limit_ms))
-        throw new RaftViolation(
+        throw new InvariantViolation(
           `condition not met within ${limit_ms} ms: ${condition}\n${this.trace.slice(-30).join('\n')}`,
         );
     return this.now - begin;

@@ -8,8 +8,9 @@ import { RaftGroup } from '../../../node/raft/group.js';
 import { MultiRaft } from '../../../node/raft/multi-raft.js';
 import type { LogWrite, RandomSource, ReadIndexResult } from '../../../node/raft/state.js';
 import type { Configuration, NodeId, RaftSettings } from '../../../node/raft/types.js';
+import { InvariantViolation } from '../../simulation/invariant-violation.js';
 import { ReplicaDisk, type StoredCheckpoint } from './raft-disk.js';
-import { type CheckedNode, RaftViolation } from './raft-safety-checker.js';
+import type { CheckedNode } from './raft-safety-checker.js';
 
 /** A read request and, once it completes, its result. */
 export interface SimulatedRead {
@@ -136,7 +137,7 @@ export class SimulatedRaftNode implements CheckedNode {
     while (!paused && state.length < raft.commit) {
       const batch = raft.log.batchAt(state.length + 1);
       if (batch === undefined)
-        throw new RaftViolation(`${this.id}: entry ${state.length + 1} must be applied but is not in the log`);
+        throw new InvariantViolation(`${this.id}: entry ${state.length + 1} must be applied but is not in the log`);
       const bytes = batch.bytes ?? (batch.location as Buffer);
       const { term } = batch;
       forEachEntry(bytes, state.length + 1, Math.min(raft.commit, lastIndexOf(batch)), (_, entry) =>
@@ -204,7 +205,7 @@ export class SimulatedRaftNode implements CheckedNode {
     this.diskOf(raft.id).checkpoint = checkpoint;
     const { index, term, time, configuration } = checkpoint;
     if (!raft.installSnapshot({ index, term, time, configuration, leaderTerm }, now))
-      throw new RaftViolation('Raft rejected a snapshot that it had allowed');
+      throw new InvariantViolation('Raft rejected a snapshot that it had allowed');
     this.#appliedByGroup.set(raft.id, [...checkpoint.applied]);
     return true;
   }

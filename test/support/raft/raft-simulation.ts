@@ -11,10 +11,11 @@ import {
   type PeerMessage,
   type RaftSettings,
 } from '../../../node/raft/types.js';
+import { InvariantViolation } from '../../simulation/invariant-violation.js';
 import { seededRandom } from '../../simulation/time.js';
 import type { StoredCheckpoint } from './raft-disk.js';
 import { GROUP } from './raft-harness.js';
-import { RaftSafetyChecker, RaftViolation } from './raft-safety-checker.js';
+import { RaftSafetyChecker } from './raft-safety-checker.js';
 import { SimulatedRaftNode } from './raft-simulated-node.js';
 
 export interface RaftClusterOptions {
@@ -155,7 +156,7 @@ export class RaftSimulation {
     machine.startWrite(this.now);
     this.checker.checkNode(machine);
     if (multi.groups.get(GROUP) !== undefined && this.group(machine.id).clusterTimeAt(this.now) > this.now)
-      throw new RaftViolation('cluster time is ahead of simulated time');
+      throw new InvariantViolation('cluster time is ahead of simulated time');
   }
 
   #loadBatch(machine: SimulatedRaftNode, raft: RaftGroup, batch: EntryBatch): void {
@@ -170,7 +171,7 @@ export class RaftSimulation {
   // response.
   #sendSnapshot(machine: SimulatedRaftNode, raft: RaftGroup, to: NodeId): void {
     const { checkpoint } = machine.diskOf(raft.id);
-    if (checkpoint === null) throw new RaftViolation(`${machine.id} has no checkpoint for ${to}`);
+    if (checkpoint === null) throw new InvariantViolation(`${machine.id} has no checkpoint for ${to}`);
     this.snapshotsSent++;
     this.addTrace(`${machine.id} sends ${to} a snapshot as of ${checkpoint.index}`);
     const leaderTerm = raft.term;
@@ -292,11 +293,11 @@ export class RaftSimulation {
   #onReadResult(machine: SimulatedRaftNode, result: ReadIndexResult): void {
     const pendingRead = machine.reads[result.context - 1];
     if (pendingRead === undefined || pendingRead.result !== null)
-      throw new RaftViolation(`unexpected response to read ${result.context}`);
+      throw new InvariantViolation(`unexpected response to read ${result.context}`);
     pendingRead.result = result;
     if (!result.refused) this.readsServed++;
     if (!result.refused && result.index < pendingRead.minIndex)
-      throw new RaftViolation(
+      throw new InvariantViolation(
         `stale read at ${pendingRead.node}: index ${result.index}, but ${pendingRead.minIndex} was already committed`,
       );
   }
