@@ -4,7 +4,7 @@ import { BullMQService } from '../../node/services/queues/bullmq/bullmq-service.
 import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
 import { hashedPart } from '../../protocol/schema/shards.js';
-import { listIds } from '../support/services/bullmq-invariants.js';
+import { listIds } from '../support/services/queue-invariants.js';
 import type { RandomChoices } from './random-choices.js';
 
 type Transaction = ArgumentOf<'transaction.commit'>;

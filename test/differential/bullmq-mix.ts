@@ -18,8 +18,8 @@ import { bullMQKeyOf } from '../../protocol/schema/services/bullmq-format.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { CHILD_STANDINGS, DEAD_CHILD_POLICIES, OPEN_CHILD_POLICIES } from '../../protocol/schema/services/flows.js';
 import type { AddressedJob } from '../../protocol/schema/services/jobs.js';
-import { checkPositionsAndFlows, listIds } from '../support/services/bullmq-invariants.js';
 import { bullMQJob, STALLED_CHECK, settlement } from '../support/services/bullmq-jobs.js';
+import { listIds } from '../support/services/queue-invariants.js';
 import { declarationOf } from './clients.js';
 import { WALL_CLOCK_START_MS } from './housekeeping.js';
 import { JobMix, QUEUES, type SharedJobs } from './job-mix.js';
@@ -59,7 +59,7 @@ class BullMQClients {
   runRound(queue: string): void {
     const { random, pair, jobIds } = this.#shared;
     if (pair.rulesVersion < RULES_V6) return;
-    this.#check();
+    pair.checkInvariants();
     if (random.chance(0.4)) this.#contendForKeys(queue);
     if (random.chance(0.7)) this.#add(queue);
     if (random.chance(0.25)) this.#addFlow(queue);
@@ -112,10 +112,6 @@ class BullMQClients {
       if (entries === PAGES_MAX) throw new Error('deferred work does not end');
       workload.clients.propose(encodeTickEntry(), () => 'tick');
     }
-  }
-
-  #check(): void {
-    for (const queue of QUEUES) checkPositionsAndFlows(this.#shared.pair.machine, queue);
   }
 
   #send<N extends OperationName>(

@@ -10,6 +10,7 @@ import { createRowTransform, initialRows, RESTORE_COUNTER_OFFSET } from '../../n
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
 import type { DeclaredOperation } from '../../protocol/schema/operations.js';
+import { QueueInvariantChecker } from '../support/services/queue-invariants.js';
 import { findExcessWork } from '../support/services/work-check.js';
 import {
   checkEqual,
@@ -45,6 +46,8 @@ export class ReplicaPair {
   rulesVersion = RULES_V3;
   readonly #limits: MachineLimits;
   readonly #observer: InputObserver | undefined;
+  /** Reads only the replaying replica, so that the other one still has to load the rows that an entry needs. */
+  readonly #queueChecker = new QueueInvariantChecker();
   #replayedReplica: TestReplica;
   /** The replica that restarts from its stored rows. Undefined during `withoutComparing`. */
   #rebuiltReplica: TestReplica | undefined;
@@ -88,6 +91,7 @@ export class ReplicaPair {
     applied = this.#replayedReplica.apply(entry, position);
     const excess = findExcessWork(this.machine, entry, applied);
     if (excess !== undefined) throw new Error(excess);
+    this.#queueChecker.onApplied(this.machine);
     if (this.#rebuiltReplica === undefined) return applied;
     checkEqual('a response', applied, this.#rebuiltReplica.apply(entry, position), formatApplied);
     if (this.machine.rules.version >= RULES_V6)
@@ -130,6 +134,11 @@ export class ReplicaPair {
     this.#recordEvent(() => (isCheckpointed ? 'checkpoint and restart' : 'crash and restart'));
     if (isCheckpointed) this.#rebuiltReplica?.checkpoint();
     this.#rebuiltReplica?.restart();
+  }
+
+  /** Checks the queues now. `apply` checks a large state only after some entries. */
+  checkInvariants(): void {
+    this.#queueChecker.check(this.machine);
   }
 
   compare(): void {

@@ -18,6 +18,7 @@ import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP, routeQueue } from '../../protocol/schema/routing.js';
 import { decodeBatch } from '../../protocol/schema/services/queue-batches.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
+import { QueueInvariantChecker } from '../support/services/queue-invariants.js';
 import { findExcessWork } from '../support/services/work-check.js';
 import { CacheSessionChecker } from './cache-session-checker.js';
 import { FenceChecker } from './fence-checker.js';
@@ -62,6 +63,7 @@ export function replayLog(
   const tables = new Tables();
   const fences = new FenceChecker();
   const wallTimes = new WallTimeChecker();
+  const queues = new QueueInvariantChecker();
   const endedSessions = new Set<number>();
   let machine: GroupMachine;
   let checkEntry: EntryCheck;
@@ -96,6 +98,7 @@ export function replayLog(
       const excess = findExcessWork(machine, entry, applied);
       if (excess !== undefined) throw new InvariantViolation(excess);
       checkEntry(entry, at, applied);
+      queues.onApplied(machine);
       fences.onApplied(entry, applied);
       wallTimes.onApplied(decodeEntry(entry), machine.timeline.dateAt(at.time), createdAt);
       rebuildChecker.onApplied(entry, at);
@@ -110,6 +113,7 @@ export function replayLog(
     }
   }
   checkEnd();
+  queues.check(machine);
   return machine.fingerprint();
 }
 

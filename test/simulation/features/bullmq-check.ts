@@ -5,15 +5,13 @@ import type { GroupMachine } from '../../../node/state-machine/group-machine.js'
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import type { BullMQJob } from '../../../protocol/schema/services/bullmq.js';
-import { checkPositionsAndFlows, listIds } from '../../support/services/bullmq-invariants.js';
+import { listIds } from '../../support/services/queue-invariants.js';
 import { stub } from '../../support/stub.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { CompletedCommand, LogPoint } from './command-replay.js';
 
 export const QUEUES = { jobs: '{bull}jobs', limited: '{bull}limited', scheduled: '{bull}scheduled' } as const;
 export const SCHEDULER_ID = 'tick';
-/** The check of positions and flows reads all jobs, so it runs once in this many log entries. */
-const FULL_CHECK_INTERVAL = 25;
 
 export function ensure(condition: unknown, violation: string): asserts condition {
   if (!condition) throw new InvariantViolation(`BullMQ: ${violation}`);
@@ -55,7 +53,6 @@ export class BullMQChecker {
       } else if (operation === 'bullmq.schedule' && result !== null) this.#cover(`${argument[1]} of a scheduler`);
     if (machine.resourceUsage().transaction_waiting_bytes?.held) this.#cover('command that waits for a cached key');
     this.#checkScheduler(jobs, at);
-    if (at.index % FULL_CHECK_INTERVAL === 0) checkPositionsAndFlows(machine, QUEUES.jobs);
   }
 
   /** `isStored` tells whether a job is still unfinished in its queue. A call that has timed out can add one late. */

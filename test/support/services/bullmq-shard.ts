@@ -7,7 +7,6 @@ import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import type { BullMQJob, BullMQJobState, BullMQSettlement } from '../../../protocol/schema/services/bullmq.js';
 import { declarationOf, SimulatedClients } from '../../differential/clients.js';
 import { ReplicaPair } from '../../differential/replica-pair.js';
-import { checkPositionsAndFlows } from './bullmq-invariants.js';
 import { responseOf } from './test-replica.js';
 
 export const QUEUE = '{bull}jobs';
@@ -66,7 +65,7 @@ export class BullMQShard {
     const { pair } = this;
     pair.time += ms;
     while (pair.machine.deadline(pair.time) <= pair.time) this.#clients.propose(encodeTickEntry(), () => 'tick');
-    checkPositionsAndFlows(pair.machine, QUEUE);
+    pair.checkInvariants();
     return this;
   }
 }

@@ -178,6 +178,17 @@ export class JobLedger {
     }
   }
 
+  checkPartitions(concurrency: number): void {
+    const inFlight = new Map<string, number>();
+    for (const job of this.unfinished) {
+      if (job.options.partition === undefined || this.inspect(job).state !== 'taken') continue;
+      const key = `${job.queue} ${job.options.partition}`;
+      const count = (inFlight.get(key) ?? 0) + 1;
+      inFlight.set(key, count);
+      if (count > concurrency) this.violate('partition', job, `is in a partition with ${count} jobs in flight`);
+    }
+  }
+
   /** Checks that each key belongs to one job, and that no retention class exceeds its count. */
   checkRetention(): void {
     const seen = new Map<string, number>();

@@ -17,7 +17,7 @@ import type { AddResult, AddressedJob } from '../../../protocol/schema/services/
 import { MESSAGE_STATES } from '../../../protocol/schema/services/queue-model.js';
 import { RandomChoices } from '../../differential/random-choices.js';
 import { JobLedger, type TrackedJob } from './job-ledger.js';
-import { checkPartitions } from './partition-invariants.js';
+import { QueueInvariantChecker } from './queue-invariants.js';
 import { createQueueShard, PRODUCER } from './queue-shard-fixture.js';
 import { responseOf } from './test-replica.js';
 
@@ -75,6 +75,7 @@ export function runJobScenario(seed: number, rulesVersion: number): ScenarioRepo
 
 class JobScenario {
   readonly #shard = createQueueShard({ moves_per_command_max: PAGE_JOBS });
+  readonly #queueChecker = new QueueInvariantChecker();
   readonly #ledger = new JobLedger(this.#shard.replica, QUEUES);
   readonly #random: RandomChoices;
   readonly #isCurrent: boolean;
@@ -121,7 +122,8 @@ class JobScenario {
       this.#advance(random.pick([0, 0, 20, 100, 400]));
       this.#ledger.checkWaits();
       if (this.#isCurrent) this.#ledger.checkRetention();
-      if (this.#isCurrent) checkPartitions(this.#shard.replica, this.#ledger, PARTITION_CONCURRENCY);
+      if (this.#isCurrent) this.#ledger.checkPartitions(PARTITION_CONCURRENCY);
+      this.#queueChecker.check(this.#shard.replica.machine);
     }
     this.#drain();
     for (const { endings } of this.#ledger.jobs) this.#coverage.add(String(endings));

@@ -86,6 +86,11 @@ export class JobTables {
     return table;
   }
 
+  /** The tables that have rows only for the jobs that a queue has or retains. */
+  get deletedWithJob(): JobTable<unknown>[] {
+    return this.#deletedWithJob.filter((store) => store instanceof JobTable);
+  }
+
   /** Has `store.delete` called whenever the rows of a job are deleted. */
   deleteWithJob(store: JobRowOwner): void {
     this.#deletedWithJob.push(store);
@@ -142,7 +147,8 @@ export class JobTable<V> {
   /** The total size of this table's rows. */
   bytes = 0;
   readonly #rows: PagedIndex<JobKey, V> | JobRowBlocks<V>;
-  readonly #usageByQueue: Table<string, Usage>;
+  readonly name: string;
+  readonly usageByQueue: Table<string, Usage>;
   readonly #codec: JobRowCodec<V>;
   #firstJobs: FirstJobs<V> | undefined;
 
@@ -154,7 +160,8 @@ export class JobTable<V> {
       bytesOf: (key, row) => jobRowBytes(key[0], codec.sizeOf(row)),
     };
     this.#rows = codec.isDense ? new JobRowBlocks(open, rowCodec) : open(rowCodec);
-    this.#usageByQueue = usageByQueue;
+    this.name = name;
+    this.usageByQueue = usageByQueue;
     this.#codec = codec;
     usageByQueue.observe((_, previous = NO_USAGE, usage = NO_USAGE) => {
       this.bytes += usage.bytes - previous.bytes;
@@ -173,12 +180,12 @@ export class JobTable<V> {
   }
 
   bytesOfQueue(queue: string): number {
-    return (this.#usageByQueue.get(queue) ?? NO_USAGE).bytes;
+    return (this.usageByQueue.get(queue) ?? NO_USAGE).bytes;
   }
 
   /** Calls `listener` after each change of `bytesOfQueue`. */
   observeUsage(listener: (queue: string) => void): void {
-    this.#usageByQueue.observe((queue) => listener(queue));
+    this.usageByQueue.observe((queue) => listener(queue));
   }
 
   /** Reports each change, for an index in a derived table (see `maintainIndex`). */
@@ -187,7 +194,7 @@ export class JobTable<V> {
   }
 
   hasRowsOf(queue: string): boolean {
-    return this.#usageByQueue.size > 0 && this.#usageByQueue.get(queue) !== undefined;
+    return this.usageByQueue.size > 0 && this.usageByQueue.get(queue) !== undefined;
   }
 
   get(queue: string, id: number): V | undefined {
@@ -215,8 +222,8 @@ export class JobTable<V> {
 
   #addUsage(queue: string, rows: number, bytes: number): void {
     if (rows === 0 && bytes === 0) return;
-    const { rows: oldRows, bytes: oldBytes } = this.#usageByQueue.get(queue) ?? NO_USAGE;
-    if (oldRows + rows === 0) this.#usageByQueue.delete(queue);
-    else this.#usageByQueue.put(queue, { rows: oldRows + rows, bytes: oldBytes + bytes });
+    const { rows: oldRows, bytes: oldBytes } = this.usageByQueue.get(queue) ?? NO_USAGE;
+    if (oldRows + rows === 0) this.usageByQueue.delete(queue);
+    else this.usageByQueue.put(queue, { rows: oldRows + rows, bytes: oldBytes + bytes });
   }
 }

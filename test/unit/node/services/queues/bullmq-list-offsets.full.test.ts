@@ -6,9 +6,9 @@ import { seekOffset } from '../../../../../node/services/queues/bullmq/list-offs
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { SEGMENT_JOBS } from '../../../../../node/services/queues/retention/list-segments.js';
 import type { BullMQJobFields, BullMQJobState } from '../../../../../protocol/schema/services/bullmq.js';
-import { listIds } from '../../../../support/services/bullmq-invariants.js';
 import { bullMQJob, settlement } from '../../../../support/services/bullmq-jobs.js';
 import { BullMQShard, NOW, QUEUE } from '../../../../support/services/bullmq-shard.js';
+import { listIds } from '../../../../support/services/queue-invariants.js';
 import { stub } from '../../../../support/stub.js';
 
 const JOB_COUNT = 1500;
