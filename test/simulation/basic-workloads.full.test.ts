@@ -1,16 +1,17 @@
 /** Runs one full-length seed of each basic workload. The other workloads have their own tests. */
 import { expect } from 'chai';
 import { omitStackTraces } from '../support/stack-traces.js';
+import { runPinnedSeeds } from './pinned-seeds.js';
 import type { FeatureName, WorkloadName } from './seed-config.js';
 import { generateSeedConfig, runSeed } from './seed-run.js';
 
 /** Timeout for two runs of a seed on a busy machine, in ms. */
 const TEST_TIMEOUT_MS = 600_000;
 
-/** The fastest seed of each workload, on 3 or 4 nodes. */
-const FASTEST_SEED_BY_WORKLOAD: Readonly<Record<Exclude<WorkloadName, FeatureName | 'small-disks'>, number>> = {
+/** A fast seed of each workload, on 3 or 4 nodes. */
+const SEED_BY_WORKLOAD: Readonly<Record<Exclude<WorkloadName, FeatureName | 'small-disks'>, number>> = {
   queue: 12,
-  locks: 65,
+  locks: 4,
   caches: 16,
   workers: 14,
   files: 21,
@@ -21,16 +22,12 @@ describe('a full-length simulator seed', function () {
   this.timeout(TEST_TIMEOUT_MS);
   omitStackTraces();
 
-  for (const [work, seed] of Object.entries(FASTEST_SEED_BY_WORKLOAD) as [WorkloadName, number][]) {
+  for (const [work, seed] of Object.entries(SEED_BY_WORKLOAD) as [WorkloadName, number][]) {
     const checksDeterminism = DETERMINISM_WORKLOADS.includes(work);
     it(`holds all invariants${checksDeterminism ? ' and is deterministic' : ''} with the ${work} workload`, async () => {
       expect(generateSeedConfig(seed).workload).to.equal(work);
-      const { trace, events, isInconclusive } = await runSeed(seed);
-      expect(isInconclusive).to.equal(false);
-      if (!checksDeterminism) return;
-      const rerun = await runSeed(seed);
-      expect(rerun.trace).to.deep.equal(trace);
-      expect(rerun.events).to.equal(events);
+      const { runs } = await runPinnedSeeds(work, [seed]);
+      if (checksDeterminism) expect([await runSeed(seed)]).to.deep.equal(runs);
     });
   }
 });

@@ -325,6 +325,7 @@ function hasWriteBatches(segment: Buffer): boolean {
 
 function isolateLeaderSilently(cluster: SimulatedCluster, leader: string): () => void {
   const others = cluster.ids.filter((id) => id !== leader);
+  cluster.count('leader isolated');
   for (const other of others) cluster.network.resetOneSide(other, leader);
   return blockLinks(cluster, linksBetween(leader, others));
 }

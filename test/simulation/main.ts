@@ -1,6 +1,6 @@
 /**
  * `npm run simulate`: runs seeds of the simulated cluster and reports the results. Exits with 1 if an invariant was
- * violated.
+ * violated, or if over a fifth of a workload's seeds are inconclusive.
  */
 import { availableParallelism } from 'node:os';
 import { Command, Option } from 'commander';
@@ -10,7 +10,7 @@ import { readRecordedTotals, recordRun } from './run-history.js';
 import { WORKLOAD_NAMES, type WorkloadName } from './seed-config.js';
 import { runSeeds } from './seed-pool.js';
 import { runSeed, SeedFailure } from './seed-run.js';
-import { formatTotals, SeedTally, sumTotals } from './tally.js';
+import { formatTotals, hasTooManyInconclusive, SeedTally, sumTotals } from './tally.js';
 import { recordSeed } from './tui-recorder.js';
 
 interface SimulateOptions {
@@ -119,6 +119,11 @@ async function runSeedRange(): Promise<void> {
   for (const [work, { totals }] of tallyByWorkload) {
     if (options.eachWork) console.log(`${work}: ${formatTotals(totals)[0]}`);
     if (options.ledger) recordRun(firstOf(work), totals, work);
+    // A seed that has failed stays useful however few of its calls succeed.
+    if (options.failed || !hasTooManyInconclusive(totals)) continue;
+    const subject = `${totals.void} of ${totals.seeds} seeds${work ? ` of ${work}` : ''}`;
+    console.error(`error: ${subject} are inconclusive (maximum: a fifth); make the workload complete more calls`);
+    process.exitCode = 1;
   }
   const totals = sumTotals([...tallyByWorkload.values()].map((tally) => tally.totals));
   const { user, system } = process.cpuUsage(cpuAtStart);

@@ -1,7 +1,7 @@
 /** Runs seeds of the `small-disks` workload, in which followers discard their state under random faults. */
 import { expect } from 'chai';
 import { omitStackTraces } from '../support/stack-traces.js';
-import { runSeed } from './seed-run.js';
+import { runPinnedSeeds } from './pinned-seeds.js';
 
 /** Timeout for all seeds on a busy machine, in ms. */
 const TEST_TIMEOUT_MS = 600_000;
@@ -14,12 +14,7 @@ describe('seeds with disks that cannot hold two copies of a shard', function () 
   omitStackTraces();
 
   it('hold all invariants although followers discard their state, and nodes then crash', async () => {
-    const counted: string[] = [];
-    for (const seed of SEEDS) {
-      const { isInconclusive, faults } = await runSeed(seed, 'small-disks');
-      expect(isInconclusive, `seed ${seed} is inconclusive`).to.equal(false);
-      counted.push(...faults.keys());
-    }
-    expect(counted).to.include.members(EVENT_NAMES);
+    const { eventNames } = await runPinnedSeeds('small-disks', SEEDS);
+    expect(eventNames).to.include.members(EVENT_NAMES);
   });
 });

@@ -4,6 +4,8 @@ import type { SeedOutcome } from './seed-pool.js';
 
 const MS_PER_HOUR = 3_600_000;
 
+const INCONCLUSIVE_SHARE_MAX = 1 / 5;
+
 /** Totals of a set of seeds. Inconclusive (`void`) and failed seeds are counted, but excluded from the other sums. */
 export interface SeedTotals {
   readonly seeds: number;
@@ -47,6 +49,11 @@ export class SeedTally {
       faults: Object.fromEntries([...this.#faultCounts].sort(([a], [b]) => (a < b ? -1 : 1))),
     };
   }
+}
+
+/** True if so many seeds are inconclusive that the run proves too little about their workload. */
+export function hasTooManyInconclusive(totals: Pick<SeedTotals, 'seeds' | 'void'>): boolean {
+  return totals.void / totals.seeds > INCONCLUSIVE_SHARE_MAX;
 }
 
 /** Adds up the totals of several runs. */

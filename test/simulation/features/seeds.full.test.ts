@@ -1,8 +1,9 @@
 /** Runs a few seeds of each feature workload. Together, they must exercise every guarantee of that workload. */
 import { expect } from 'chai';
 import { omitStackTraces } from '../../support/stack-traces.js';
+import { runPinnedSeeds } from '../pinned-seeds.js';
 import { FEATURE_NAMES, type FeatureName } from '../seed-config.js';
-import { generateSeedConfig, runSeed } from '../seed-run.js';
+import { generateSeedConfig } from '../seed-run.js';
 
 /** Timeout for the seeds of one workload on a busy machine, in ms. */
 const TEST_TIMEOUT_MS = 300_000;
@@ -67,7 +68,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     ],
   },
   partitions: {
-    seeds: [239],
+    seeds: [189],
     checks: [
       'delivery at the concurrency limit of a partition',
       'delivery at the rate limit of a partition',
@@ -121,7 +122,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     ],
   },
   watches: {
-    seeds: [154],
+    seeds: [248],
     checks: [
       'initial value',
       'set event',
@@ -186,7 +187,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     ],
   },
   keys: {
-    seeds: [2],
+    seeds: [154],
     checks: [
       'duplicate of a queued job',
       'duplicate of a completed job',
@@ -224,13 +225,10 @@ describe('feature workloads under faults', function () {
   for (const workload of FEATURE_NAMES)
     it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster`, async () => {
       const { seeds, checks } = SEEDS_BY_WORKLOAD[workload];
-      const counted = new Set<string>();
-      for (const seed of seeds) {
-        const run = await runSeed(seed, workload);
-        expect(run.isInconclusive, `seed ${seed} is inconclusive`).to.equal(false);
-        for (const name of run.faults.keys()) counted.add(name);
-      }
-      const unexercised = [...checks, ...IDLE_TIMER_CHECK_NAMES].filter((check) => !counted.has(`checked: ${check}`));
+      const { eventNames } = await runPinnedSeeds(workload, seeds);
+      const unexercised = [...checks, ...IDLE_TIMER_CHECK_NAMES].filter(
+        (check) => !eventNames.includes(`checked: ${check}`),
+      );
       expect(unexercised, 'never exercised').to.deep.equal([]);
     });
 

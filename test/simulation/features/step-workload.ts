@@ -14,7 +14,8 @@ const RESULT_LENGTHS = [0, 0, 5000] as const;
 
 export class StepWorkload implements ClientWorkload {
   readonly calls: CallChecker;
-  readonly concurrency_max = 4;
+  /** The worker is one action, and an outage blocks the others for seconds. With fewer, seeds make too few calls. */
+  readonly concurrency_max = 16;
   readonly #context: FeatureContext;
   readonly #observed: StepObservations = { calls: [], logReads: [] };
   readonly #producedIds: number[] = [];
