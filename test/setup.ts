@@ -1,6 +1,7 @@
 /** Global mocha setup: enables source maps in stack traces, and makes an unhandled rejection fail the current test. */
 import { config } from 'chai';
 import fc from 'fast-check';
+import { printOmissions } from './support/omitted-tests.js';
 
 const collectedErrors = new Set<unknown>();
 
@@ -30,6 +31,9 @@ function throwCollectedError(): void {
 }
 
 const nextLoopIteration = () => new Promise<void>((resolve) => setImmediate(resolve));
+
+/** Mocha calls this export once, in its main process, after the reporter's summary. */
+export const mochaGlobalTeardown = printOmissions;
 
 /** Mocha's root hooks. Mocha finds them by this export name. */
 export const mochaHooks = {

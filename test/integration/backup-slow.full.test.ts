@@ -35,29 +35,33 @@ describe('a slow backup', function () {
     await client.queue('jobs').dequeue();
   }
 
-  itIf(CAN_MOUNT_SMALL_DISK, 'is aborted before the node refuses data or its log loses space', async () => {
-    const { cluster, client, path, concord } = await startOnSmallDisk();
-    for (let i = 0; i < STORED_MESSAGES; i++) await client.queue('jobs').enqueue(BODY);
-    const reader = 'head -c 200000; touch stalled; until [ -e resume ]; do sleep 0.1; done; cat';
-    const backup = runBash(cluster.directory, `${concord} backup - | (${reader}) > cut`);
-    try {
-      await until('the destination stalls', () => existsSync(join(cluster.directory, 'stalled')));
-      for (let bytes = 0; bytes < DISK_BYTES; bytes += BODY.length) await replaceMessage(client);
-    } finally {
-      writeFileSync(join(cluster.directory, 'resume'), '');
-    }
-    const { code, err } = await backup;
-    expect(code).to.equal(1);
-    expect(err).to.match(/too much disk space\. No backup was produced.*local file first/s);
-    expect(readFileSync(`${path}/data/node.log`, 'utf8'))
-      .to.include('backup aborted')
-      .and.not.include('refusing new data');
-    const { bavail, bsize } = statfsSync(path);
-    expect(bavail * bsize).to.be.above(DISK_BYTES / 4);
-    expect((await runBash(cluster.directory, 'concord backup --verify cut')).err).to.include('does not restore');
-  });
+  itIf(
+    { 'user namespaces': CAN_MOUNT_SMALL_DISK },
+    'is aborted before the node refuses data or its log loses space',
+    async () => {
+      const { cluster, client, path, concord } = await startOnSmallDisk();
+      for (let i = 0; i < STORED_MESSAGES; i++) await client.queue('jobs').enqueue(BODY);
+      const reader = 'head -c 200000; touch stalled; until [ -e resume ]; do sleep 0.1; done; cat';
+      const backup = runBash(cluster.directory, `${concord} backup - | (${reader}) > cut`);
+      try {
+        await until('the destination stalls', () => existsSync(join(cluster.directory, 'stalled')));
+        for (let bytes = 0; bytes < DISK_BYTES; bytes += BODY.length) await replaceMessage(client);
+      } finally {
+        writeFileSync(join(cluster.directory, 'resume'), '');
+      }
+      const { code, err } = await backup;
+      expect(code).to.equal(1);
+      expect(err).to.match(/too much disk space\. No backup was produced.*local file first/s);
+      expect(readFileSync(`${path}/data/node.log`, 'utf8'))
+        .to.include('backup aborted')
+        .and.not.include('refusing new data');
+      const { bavail, bsize } = statfsSync(path);
+      expect(bavail * bsize).to.be.above(DISK_BYTES / 4);
+      expect((await runBash(cluster.directory, 'concord backup --verify cut')).err).to.include('does not restore');
+    },
+  );
 
-  itIf(CAN_MOUNT_SMALL_DISK, 'succeeds on a disk that is full of messages', async () => {
+  itIf({ 'user namespaces': CAN_MOUNT_SMALL_DISK }, 'succeeds on a disk that is full of messages', async () => {
     const { cluster, client, concord } = await startOnSmallDisk();
     let refusal: ConcordError | undefined;
     while (refusal === undefined)

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { describeIf, itIf, LINUX } from '../support/conditional-tests.js';
 import { until } from '../support/processes/local-cluster.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
@@ -143,10 +144,8 @@ describe('concord bench', function () {
     expect(readdirSync(home)).to.deep.equal([]);
   });
 
-  describe('compare', () => {
-    // The tests replace PATH, in which the supervisor needs `ps` on other platforms.
-    if (process.platform !== 'linux') return;
-
+  // The tests replace PATH, in which the supervisor needs `ps` on other platforms.
+  describeIf(LINUX, 'compare', () => {
     /** Runs `bench compare` with a mock as the only other server. */
     function runComparison(...args: string[]): Promise<BenchOutput> {
       writeFileSync(join(home, 'redis-server'), MOCK_REDIS, { mode: 0o755 });
@@ -287,8 +286,7 @@ describe('concord bench', function () {
       expect(await cluster.queue().size()).to.equal(0);
     });
 
-    it('generates load in a child process that exits when the benchmark is killed', async () => {
-      if (process.platform !== 'linux') return;
+    itIf(LINUX, 'generates load in a child process that exits when the benchmark is killed', async () => {
       let loads: number[] = [];
       await new Promise((resolve) => {
         void runBench(withConnect('read', '--seconds', '60'), {

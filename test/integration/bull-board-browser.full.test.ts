@@ -60,47 +60,51 @@ describe('Bull Board in Chromium', function () {
   this.timeout(180_000);
 
   for (const [kind, startQueue] of Object.entries(QUEUE_KINDS))
-    itIf(HAS_CHROMIUM, `shows the stack trace and HTML of a failed ${kind} job as text, and retries it`, async () => {
-      await using nodes = await startTestCluster({ nodes: 1 });
-      let runs = 0;
-      async function sendWelcomeEmail(): Promise<void> {
-        if (++runs === 1) throw new Error(`the mail server rejected ${HTML}`);
-      }
-      const cluster = await nodes.connect({ timeout_ms: 30_000 });
-      await using queue = await startQueue(cluster, { to: 'ada@example.com', html: HTML }, sendWelcomeEmail);
-      await using board = await startBoardServer();
-      board.add(queue.adapter);
-      const countOf = async (status: 'failed' | 'completed') => (await board.page('emails')).counts[status];
-      await until('the job has failed', async () => (await countOf('failed')) === 1);
+    itIf(
+      { chromium: HAS_CHROMIUM },
+      `shows the stack trace and HTML of a failed ${kind} job as text, and retries it`,
+      async () => {
+        await using nodes = await startTestCluster({ nodes: 1 });
+        let runs = 0;
+        async function sendWelcomeEmail(): Promise<void> {
+          if (++runs === 1) throw new Error(`the mail server rejected ${HTML}`);
+        }
+        const cluster = await nodes.connect({ timeout_ms: 30_000 });
+        await using queue = await startQueue(cluster, { to: 'ada@example.com', html: HTML }, sendWelcomeEmail);
+        await using board = await startBoardServer();
+        board.add(queue.adapter);
+        const countOf = async (status: 'failed' | 'completed') => (await board.page('emails')).counts[status];
+        await until('the job has failed', async () => (await countOf('failed')) === 1);
 
-      await using browser = await chromium.launch({
-        executablePath: CHROMIUM,
-        args: ['--disable-gpu', '--disable-quic', '--disable-background-networking', '--disable-component-update'],
-      });
-      const page = await browser.newPage({ viewport: { width: 1200, height: 560 }, locale: 'en-US' });
-      page.setDefaultTimeout(60_000);
-      const pageErrors: Error[] = [];
-      page.on('pageerror', (error) => pageErrors.push(error));
-      // The page links to web fonts.
-      await page.route(
-        (url) => url.origin !== board.url,
-        (route) => route.abort(),
-      );
+        await using browser = await chromium.launch({
+          executablePath: CHROMIUM,
+          args: ['--disable-gpu', '--disable-quic', '--disable-background-networking', '--disable-component-update'],
+        });
+        const page = await browser.newPage({ viewport: { width: 1200, height: 560 }, locale: 'en-US' });
+        page.setDefaultTimeout(60_000);
+        const pageErrors: Error[] = [];
+        page.on('pageerror', (error) => pageErrors.push(error));
+        // The page links to web fonts.
+        await page.route(
+          (url) => url.origin !== board.url,
+          (route) => route.abort(),
+        );
 
-      async function expectText(tab: string, ...texts: string[]): Promise<void> {
-        await page.getByRole('tab', { name: tab }).click();
-        for (const text of texts) await page.getByText(text).first().waitFor();
-        expect(await page.locator('#injected').count()).to.equal(0);
-        if (SCREENSHOTS) await page.screenshot({ path: join(SCREENSHOTS, `${kind}-${tab}.png`) });
-      }
+        async function expectText(tab: string, ...texts: string[]): Promise<void> {
+          await page.getByRole('tab', { name: tab }).click();
+          for (const text of texts) await page.getByText(text).first().waitFor();
+          expect(await page.locator('#injected').count()).to.equal(0);
+          if (SCREENSHOTS) await page.screenshot({ path: join(SCREENSHOTS, `${kind}-${tab}.png`) });
+        }
 
-      await page.goto(`${board.url}/queue/emails?status=failed`);
-      await expectText('Data', HTML);
-      await expectText('Error', `the mail server rejected ${HTML}`, 'sendWelcomeEmail');
-      // The job's buttons have no names. The first one retries it.
-      await page.locator('[class*=jobActions] button').first().click();
-      await page.getByRole('button', { name: 'Confirm' }).click();
-      await until('the retried job has completed', async () => (await countOf('completed')) === 1);
-      expect([runs, await countOf('failed'), pageErrors]).to.deep.equal([2, 0, []]);
-    });
+        await page.goto(`${board.url}/queue/emails?status=failed`);
+        await expectText('Data', HTML);
+        await expectText('Error', `the mail server rejected ${HTML}`, 'sendWelcomeEmail');
+        // The job's buttons have no names. The first one retries it.
+        await page.locator('[class*=jobActions] button').first().click();
+        await page.getByRole('button', { name: 'Confirm' }).click();
+        await until('the retried job has completed', async () => (await countOf('completed')) === 1);
+        expect([runs, await countOf('failed'), pageErrors]).to.deep.equal([2, 0, []]);
+      },
+    );
 });

@@ -10,7 +10,7 @@ import { tryOr } from '../../tui/platform/control-flow.js';
 import { ARRIVAL_LOADS } from '../bench/bullmq/arrival-loads.js';
 import { SYSTEM_IDS } from '../bench/bullmq/systems.js';
 import { THROUGHPUT_LOADS } from '../bench/bullmq/throughput-loads.js';
-import { canRun } from '../support/conditional-tests.js';
+import { canRun, describeIf, LINUX } from '../support/conditional-tests.js';
 import { until } from '../support/until.js';
 
 const PROGRAM = fileURLToPath(new URL('../bench/bullmq/main.js', import.meta.url));
@@ -37,10 +37,13 @@ describe('comparison with BullMQ', () => {
     expect(status).to.equal(1);
   });
 
-  if (process.platform !== 'linux' || !canRun('redis-server', '--version')) return;
-  if (!canRun('sh', '-c', '"$(pg_config --bindir)/postgres" --version')) return;
+  const requirements = {
+    ...LINUX,
+    'redis-server': canRun('redis-server', '--version'),
+    postgres: canRun('sh', '-c', '"$(pg_config --bindir)/postgres" --version'),
+  };
 
-  describe('with Redis and PostgreSQL installed', function () {
+  describeIf(requirements, 'with Redis and PostgreSQL installed', function () {
     this.timeout(360_000);
     /** The benchmark's TMPDIR. Every server has its data and its working directory in it. */
     let directory: string;

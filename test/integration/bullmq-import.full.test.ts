@@ -347,7 +347,7 @@ describe('concord import bullmq', function () {
     );
   });
 
-  itIf(hasRedis(), 'copies what BullMQ has written to a real Redis, through the CLI', async () => {
+  itIf({ 'redis-server': hasRedis() }, 'copies what BullMQ has written to a real Redis, through the CLI', async () => {
     await using server = await startRedis();
     const connection = server.backendFor(bullmq).connection as Redis;
     const source = new bullmq.Queue('a', { prefix, connection }, bullmq.createRedisBackend);

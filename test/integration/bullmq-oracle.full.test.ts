@@ -13,14 +13,14 @@ const LOAD_SEEDS = [2, 14];
 describe('the BullMQ oracle', function () {
   this.timeout(180_000);
 
-  itIf(hasRedis(), 'gets the same answers from Concord and from a running Redis', async () => {
+  itIf({ 'redis-server': hasRedis() }, 'gets the same answers from Concord and from a running Redis', async () => {
     await using concord = await startConcord();
     await using redis = await startRedis();
     const differences = await Promise.all(SEEDS.map((seed) => compareSeed(concord, redis, seed)));
     expect(differences.filter(Boolean).join('\n\n')).to.equal('');
   });
 
-  itIf(hasRedis(), 'gets the same answers from Concord and from Redis under load', async () => {
+  itIf({ 'redis-server': hasRedis() }, 'gets the same answers from Concord and from Redis under load', async () => {
     await using concord = await startConcord();
     await using redis = await startRedis();
     for (const seed of LOAD_SEEDS) {

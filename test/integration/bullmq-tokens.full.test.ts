@@ -3,12 +3,13 @@ import * as library from 'bullmq';
 import { expect } from 'chai';
 import { errorOf, HOUR_MS, ScenarioApp } from '../support/client/bullmq/scenario.js';
 import { hasRedis, type Server, startConcord, startRedis } from '../support/client/bullmq/servers.js';
+import { describeIf } from '../support/conditional-tests.js';
 import { until } from '../support/until.js';
 
-const SERVERS = { Concord: startConcord, ...(hasRedis() && { Redis: startRedis }) };
+const SERVERS = { Concord: startConcord, Redis: startRedis };
 
 for (const [name, start] of Object.entries(SERVERS))
-  describe(`the token of a BullMQ processor on ${name}`, () => {
+  describeIf({ 'redis-server': name !== 'Redis' || hasRedis() }, `the token of a BullMQ processor on ${name}`, () => {
     let server: Server;
     let own: ScenarioApp;
     let other: ScenarioApp;

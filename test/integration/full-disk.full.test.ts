@@ -114,15 +114,19 @@ describe('full disks', function () {
   }
 
   for (const nodes of [1, 3])
-    itIf(CAN_MOUNT_SMALL_DISK, `recovers from messages, keys and files in turn, on ${nodes} of ${nodes}`, async () => {
-      await start(nodes);
-      await fillWithMessagesAndPurge();
-      await fillWithKeysAndDelete();
-      await fillWithFilesAndRemove();
-    });
+    itIf(
+      { 'user namespaces': CAN_MOUNT_SMALL_DISK },
+      `recovers from messages, keys and files in turn, on ${nodes} of ${nodes}`,
+      async () => {
+        await start(nodes);
+        await fillWithMessagesAndPurge();
+        await fillWithKeysAndDelete();
+        await fillWithFilesAndRemove();
+      },
+    );
 
   itIf(
-    CAN_MOUNT_SMALL_DISK,
+    { 'user namespaces': CAN_MOUNT_SMALL_DISK },
     'lets a first BullMQ worker finish all jobs, whose results exceed the reserve',
     async () => {
       const results = await runFullDisk({ nodes: 1, disk: DISK_BYTES, bytes: 40_000, result: 40_000 }, () => {});
@@ -130,17 +134,21 @@ describe('full disks', function () {
     },
   );
 
-  itIf(CAN_MOUNT_SMALL_DISK, 'recovers after a restart on a disk without any free byte', async () => {
-    await start(1);
-    const stored = await fill(() => client.queue().enqueue(BODY));
-    await cluster.kill();
-    const path = disks[0]?.path ?? '';
-    expect(() => writeFileSync(`${path}/other`, Buffer.alloc(DISK_BYTES))).to.throw('ENOSPC');
-    expect(statfsSync(path).bavail).to.equal(0);
-    await startNodes();
-    client = await cluster.client();
-    expect(await client.queue().size()).to.equal(stored.length);
-    await client.queue().purge();
-    await waitUntilAccepted(() => client.queue().enqueue('small'));
-  });
+  itIf(
+    { 'user namespaces': CAN_MOUNT_SMALL_DISK },
+    'recovers after a restart on a disk without any free byte',
+    async () => {
+      await start(1);
+      const stored = await fill(() => client.queue().enqueue(BODY));
+      await cluster.kill();
+      const path = disks[0]?.path ?? '';
+      expect(() => writeFileSync(`${path}/other`, Buffer.alloc(DISK_BYTES))).to.throw('ENOSPC');
+      expect(statfsSync(path).bavail).to.equal(0);
+      await startNodes();
+      client = await cluster.client();
+      expect(await client.queue().size()).to.equal(stored.length);
+      await client.queue().purge();
+      await waitUntilAccepted(() => client.queue().enqueue('small'));
+    },
+  );
 });

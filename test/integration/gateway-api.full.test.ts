@@ -32,7 +32,7 @@ describe('HTTP gateway', function () {
     (await http.json(`POST /queues/${queue}/consume`, { wait_ms: 30_000, ...fields })).jobs[0];
 
   itIf(
-    canRun('bash', '-c', 'curl --json 1 --version && jq --version'),
+    { 'curl with --json': canRun('curl', '--json', '1', '--version'), jq: canRun('jq', '--version') },
     "prints what the manual's curl examples show",
     async () => {
       const page = readFileSync(join(projectRoot(), 'tui/docs/gateway.md'), 'utf8');

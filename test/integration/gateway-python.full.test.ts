@@ -9,7 +9,7 @@ import { expect } from 'chai';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { RandomChoices } from '../differential/random-choices.js';
 import { projectRoot } from '../mutations/project-files.js';
-import { canRun } from '../support/conditional-tests.js';
+import { canRun, describeIf } from '../support/conditional-tests.js';
 import { useSharedCluster } from '../support/processes/cluster.js';
 import { GatewayProcess } from '../support/processes/gateway.js';
 import { until } from '../support/until.js';
@@ -43,10 +43,11 @@ function checkLeases({ lease, orphaned }: LoadLog): void {
   expect(survivors, 'the leases that outlived their gateway').to.have.length(1);
 }
 
-describe('Python programs on the HTTP gateway', function () {
+// On macOS, processes share `time.monotonic()` only since Python 3.10.
+const PYTHON = { 'Python 3.10': canRun('python3', '-c', 'import sys; assert sys.version_info >= (3, 10)') };
+
+describeIf(PYTHON, 'Python programs on the HTTP gateway', function () {
   const shared = useSharedCluster();
-  // On macOS, processes share `time.monotonic()` only since Python 3.10.
-  if (!canRun('python3', '-c', 'import sys; assert sys.version_info >= (3, 10)')) return;
   this.timeout(400_000);
   const gatewayByUrl = new Map<string, GatewayProcess>();
   const programs: ChildProcess[] = [];

@@ -10,7 +10,7 @@ import { routeQueue } from '../../protocol/schema/routing.js';
 import { SHARDS_DEFAULT } from '../../protocol/schema/shards.js';
 import type { Reply } from '../../tui/commands/runtime/reply.js';
 import { startTestCluster } from '../../tui/testing.js';
-import { itIf } from '../support/conditional-tests.js';
+import { itIf, LINUX } from '../support/conditional-tests.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
@@ -117,7 +117,7 @@ describe('line mode without a cluster', () => {
     }
   });
 
-  itIf(process.platform === 'linux', 'rejects an argument that is not valid UTF-8', async () => {
+  itIf(LINUX, 'rejects an argument that is not valid UTF-8', async () => {
     const { code, err } = await runShell(`"$0" "$1" help "$(printf 'caf\\351')"`);
     expect(code).to.equal(2);
     expect(err).to.contain('not valid UTF-8');

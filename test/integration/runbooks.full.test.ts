@@ -11,12 +11,14 @@ describe('the runbooks', function () {
   const hasMachines = canSimulateMachines();
 
   for (const { page } of RUNBOOKS)
-    itIf(hasMachines, `work as printed in ${page}.md, and keep the data`, async () => {
-      let output = '';
-      const hasPassed = await runIsolated(page, (text) => (output += text));
-      if (!hasPassed)
-        expect.fail(
-          `\`npm run test:release -- machines -- ${page}\` failed:\n${output.slice(-OUTPUT_TAIL_CHARACTERS)}`,
-        );
-    });
+    itIf(
+      { 'user namespaces, ip, gzip and curl': hasMachines },
+      `work as printed in ${page}.md, and keep the data`,
+      async () => {
+        let output = '';
+        const hasPassed = await runIsolated(page, (text) => (output += text));
+        if (!hasPassed)
+          expect.fail(`\`npm run test:release -- machines -- ${page}\` failed:\n${output.slice(-OUTPUT_TAIL_CHARACTERS)}`);
+      },
+    );
 });

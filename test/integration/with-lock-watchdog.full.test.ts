@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { readProcFile } from '../../tui/platform/procfs.js';
+import { describeIf, LINUX } from '../support/conditional-tests.js';
 import { until } from '../support/until.js';
 
 const WITH_LOCK_STUB = fileURLToPath(new URL('../support/processes/stub-with-lock.js', import.meta.url));
@@ -18,7 +19,7 @@ const HARD_TO_KILL_SCRIPT = [
   'wait',
 ].join('\n');
 
-(process.platform === 'linux' ? describe : describe.skip)('the with-lock watchdog', () => {
+describeIf(LINUX, 'the with-lock watchdog', () => {
   let child: ChildProcess;
   let pids: number[] = [];
   let output = '';

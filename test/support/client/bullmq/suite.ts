@@ -2,7 +2,7 @@
 import * as newest from 'bullmq';
 import * as oldestModule from 'bullmq-oldest';
 import { expect } from 'chai';
-import { itIf } from '../../conditional-tests.js';
+import { describeIf } from '../../conditional-tests.js';
 import { type Scenario, ScenarioApp } from './scenario.js';
 import { hasRedis, type Server, startConcord, startRedis } from './servers.js';
 
@@ -12,7 +12,7 @@ const LIBRARIES = { newest, oldest: oldest as typeof newest };
 
 export function defineScenarioTests(scenarios: readonly Scenario[]): void {
   describe('on Concord', () => defineServerTests(scenarios, startConcord));
-  if (hasRedis()) describe('on Redis', () => defineServerTests(scenarios, startRedis));
+  describeIf({ 'redis-server': hasRedis() }, 'on Redis', () => defineServerTests(scenarios, startRedis));
 }
 
 function defineServerTests(scenarios: readonly Scenario[], start: () => Promise<Server>): void {
@@ -23,8 +23,8 @@ function defineServerTests(scenarios: readonly Scenario[], start: () => Promise<
   after(() => server?.[Symbol.asyncDispose]());
 
   for (const [version, library] of Object.entries(LIBRARIES))
-    for (const { title, run, expected, needsNewest } of scenarios)
-      itIf(!needsNewest || library === newest, `${title} (${version} BullMQ)`, async () => {
+    for (const { title, run, expected } of scenarios.filter(({ needsNewest }) => !needsNewest || library === newest))
+      it(`${title} (${version} BullMQ)`, async () => {
         const app = new ScenarioApp(server.backendFor(library));
         try {
           expect({ observed: await run(app), errors: app.errors }).to.eql({ observed: expected, errors: [] });

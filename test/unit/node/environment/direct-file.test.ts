@@ -18,6 +18,7 @@ import type { Callback, File } from '../../../../node/environment/environment.js
 import { realFileSystem } from '../../../../node/environment/real-file-system.js';
 import { createSegment, type Segment } from '../../../../node/storage/segment.js';
 import { realEnv } from '../../../../protocol/platform/real-env.js';
+import { describeIf, LINUX } from '../../../support/conditional-tests.js';
 import { toPromise } from '../../../support/storage/files-compliance.js';
 
 const SECTOR_DATA = Buffer.alloc(512, 'a');
@@ -114,47 +115,43 @@ describe('direct I/O file', () => {
 });
 
 // Only Linux supports `O_DIRECT` and exposes the open flags of a descriptor.
-if (process.platform === 'linux')
-  describe('new log segment on a real disk', () => {
-    /** Returns the open flags of each descriptor that this process has for `path`. */
-    function flagsOf(path: string): number[] {
-      const isOfFile = (fd: string) => {
-        try {
-          return readlinkSync(`/proc/self/fd/${fd}`) === path;
-        } catch {
-          // The descriptor that was used to list the directory is already closed.
-          return false;
-        }
-      };
-      const info = (fd: string) => readFileSync(`/proc/self/fdinfo/${fd}`, 'utf8');
-      const descriptors = readdirSync('/proc/self/fd').filter(isOfFile);
-      return descriptors.map((fd) => Number.parseInt(/^flags:\s+(\d+)/m.exec(info(fd))?.[1] ?? '', 8));
-    }
-
-    function supportsDirectWrites(path: string): boolean {
+describeIf(LINUX, 'new log segment on a real disk', () => {
+  /** Returns the open flags of each descriptor that this process has for `path`. */
+  function flagsOf(path: string): number[] {
+    const isOfFile = (fd: string) => {
       try {
-        closeSync(openSync(path, constants.O_WRONLY | constants.O_DIRECT));
-        return true;
+        return readlinkSync(`/proc/self/fd/${fd}`) === path;
       } catch {
+        // The descriptor that was used to list the directory is already closed.
         return false;
       }
-    }
+    };
+    const info = (fd: string) => readFileSync(`/proc/self/fdinfo/${fd}`, 'utf8');
+    const descriptors = readdirSync('/proc/self/fd').filter(isOfFile);
+    return descriptors.map((fd) => Number.parseInt(/^flags:\s+(\d+)/m.exec(info(fd))?.[1] ?? '', 8));
+  }
 
-    it('is opened with O_DIRECT if the file system supports it, and always with O_DSYNC', async () => {
-      const directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord-direct-')));
-      try {
-        const options = { files: realFileSystem, scheduler: realEnv().scheduler, directory, id: 1, size: 4096 };
-        const { path, file } = (await toPromise<Segment | null>((done) => createSegment(options, done))) as Segment;
-        const flags = flagsOf(path);
-        await toPromise<void>((done) => file.close(done));
-        const countWithFlag = (flag: number) => flags.filter((all) => (all & flag) === flag).length;
-        const direct = Number(supportsDirectWrites(path));
-        expect([countWithFlag(constants.O_DIRECT), countWithFlag(constants.O_DSYNC)]).to.deep.equal([
-          direct,
-          1 + direct,
-        ]);
-      } finally {
-        rmSync(directory, { recursive: true });
-      }
-    });
+  function supportsDirectWrites(path: string): boolean {
+    try {
+      closeSync(openSync(path, constants.O_WRONLY | constants.O_DIRECT));
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
+  it('is opened with O_DIRECT if the file system supports it, and always with O_DSYNC', async () => {
+    const directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord-direct-')));
+    try {
+      const options = { files: realFileSystem, scheduler: realEnv().scheduler, directory, id: 1, size: 4096 };
+      const { path, file } = (await toPromise<Segment | null>((done) => createSegment(options, done))) as Segment;
+      const flags = flagsOf(path);
+      await toPromise<void>((done) => file.close(done));
+      const countWithFlag = (flag: number) => flags.filter((all) => (all & flag) === flag).length;
+      const direct = Number(supportsDirectWrites(path));
+      expect([countWithFlag(constants.O_DIRECT), countWithFlag(constants.O_DSYNC)]).to.deep.equal([direct, 1 + direct]);
+    } finally {
+      rmSync(directory, { recursive: true });
+    }
   });
+});

@@ -74,7 +74,7 @@ describe('diagnostic log file', () => {
     });
   });
 
-  itIf(fs.existsSync('/dev/full'), 'returns from a flush even if the disk is full', () => {
+  itIf({ '/dev/full': fs.existsSync('/dev/full') }, 'returns from a flush even if the disk is full', () => {
     const full = fs.openSync('/dev/full', 'a');
     const log = new LogFile(full);
     log.write('last words\n');

@@ -10,7 +10,7 @@ import type { StateStore } from '../../../../node/environment/state-store.js';
 import { openLmdb } from '../../../../node/storage/lmdb.js';
 import { createLmdbStores } from '../../../../node/storage/lmdb-store.js';
 import { rowKey } from '../../../../node/storage/store-format.js';
-import { canRun, itIf } from '../../../support/conditional-tests.js';
+import { canRun, itIf, LINUX } from '../../../support/conditional-tests.js';
 import { errorCodeOf, toPromise } from '../../../support/storage/files-compliance.js';
 import {
   commitRows,
@@ -84,7 +84,7 @@ describe('compaction of a state store on a real disk', () => {
       expect(verifyRows(store)).to.equal(number);
     });
 
-  itIf(process.platform === 'linux', 'releases the previous file once its last reader is closed', async () => {
+  itIf(LINUX, 'releases the previous file once its last reader is closed', async () => {
     const isPreviousFileMapped = () =>
       fs.readFileSync('/proc/self/maps', 'utf8').includes(`${directory}/data.mdb (del`);
     store = await openStore(stores, directory);
@@ -134,7 +134,7 @@ describe('compaction of a state store on a real disk', () => {
 
 describe('a state store on a small disk', () => {
   const MOUNT = 'mount -t tmpfs -o size=32m tmpfs "$0"';
-  const canMount = canRun('unshare', '-rm', 'sh', '-c', MOUNT, tmpdir());
+  const mounting = { 'user namespaces': canRun('unshare', '-rm', 'sh', '-c', MOUNT, tmpdir()) };
 
   function run(scenario: string) {
     const disk = fs.mkdtempSync(join(tmpdir(), 'concord-disk-'));
@@ -146,20 +146,20 @@ describe('a state store on a small disk', () => {
     return { ...JSON.parse(stdout), stderr };
   }
 
-  itIf(canMount, 'refuses a compaction whose copy does not fit, and compacts once there is space', () => {
+  itIf(mounting, 'refuses a compaction whose copy does not fit, and compacts once there is space', () => {
     const { refusal, ...rest } = run('copy too large');
     expect(refusal).to.include({ code: 'ENOSPC', hasLeftovers: false });
     expect(refusal.message).to.match(/^the copy needs 13\.\d MiB of free space, but the disk has 8\.0 MiB$/);
     expect(rest).to.deep.equal({ retry: null, rows: 130, stderr: '' });
   });
 
-  itIf(canMount, 'removes the copy if the disk fills during a compaction', () => {
+  itIf(mounting, 'removes the copy if the disk fills during a compaction', () => {
     const { failure, ...rest } = run('disk fills during the copy');
     expect(failure).to.include({ code: 'ENOSPC', hasLeftovers: false });
     expect(rest).to.include({ retry: null, rows: 130 });
   });
 
-  itIf(canMount, "limits LMDB's error output while the disk is full, and commits once there is space", () => {
+  itIf(mounting, "limits LMDB's error output while the disk is full, and commits once there is space", () => {
     const { stderr, ...rest } = run('commit on a full disk');
     expect(rest).to.deep.equal({ isDiskFull: false, rows: 140 });
     expect(stderr.match(/Write error/g)).to.have.length.within(1, 6);

@@ -1,10 +1,9 @@
 /** Tests the scheduling priority of the thread that writes the state store. */
 import { expect } from 'chai';
 import { lowerThreadPriority } from '../../../../node/storage/writer-messages.js';
+import { describeIf, LINUX } from '../../../support/conditional-tests.js';
 
-describe("priority of the state store's writer thread", () => {
-  if (process.platform !== 'linux') return;
-
+describeIf(LINUX, "priority of the state store's writer thread", () => {
   /** Simulates a non-root process, which can only raise its niceness. Returns the thread's final niceness. */
   function finalNiceness(niceness: number, allowed = true): number {
     lowerThreadPriority({

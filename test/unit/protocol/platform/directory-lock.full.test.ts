@@ -104,7 +104,7 @@ describe('directory lock', () => {
 
   // Namespaces require root on Linux.
   itIf(
-    canRun('unshare', '--mount', 'mount', '-t', 'tmpfs', 'none', tmpdir()),
+    { 'the right to mount': canRun('unshare', '--mount', 'mount', '-t', 'tmpfs', 'none', tmpdir()) },
     'fails with a clear error on macOS if no lock file can be created',
     async () => {
       // A disk with one free inode fits the guard file but not the socket. A full disk fits neither.
@@ -123,7 +123,7 @@ describe('directory lock', () => {
   );
 
   itIf(
-    canRun('unshare', '--net', '--pid', '--fork', '--mount-proc', 'true'),
+    { 'the right to create namespaces': canRun('unshare', '--net', '--pid', '--fork', '--mount-proc', 'true') },
     'excludes a process in another container that mounts the directory at another path',
     async () => {
       const unshare = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount', '--mount-proc'];

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { createDirectory } from '../../../../protocol/platform/durable-directory.js';
 import { LocalNodeRegistry } from '../../../../tui/supervisor/node-registry.js';
-import { itIf } from '../../../support/conditional-tests.js';
+import { itIf, LINUX } from '../../../support/conditional-tests.js';
 
 describe('durable directory entries', () => {
   const { openSync, fsyncSync, renameSync } = fs;
@@ -49,7 +49,7 @@ describe('durable directory entries', () => {
     expect(calls, 'an existing directory needs no sync').to.have.length(3);
   });
 
-  itIf(process.platform === 'linux', 'throws ENOENT if the file system does not allow creating the directory', () => {
+  itIf(LINUX, 'throws ENOENT if the file system does not allow creating the directory', () => {
     expect(() => createDirectory('/proc/no-such/data')).to.throw('ENOENT');
   });
 

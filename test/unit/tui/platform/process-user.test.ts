@@ -15,15 +15,19 @@ describe('user of the current process', () => {
   });
 
   // Only root can spawn a process as another user.
-  itIf(process.getuid?.() === 0, 'derives a data directory and a short socket path for a UID without a name', () => {
-    const uid = 54_321;
-    const program = fileURLToPath(new URL('../../../support/processes/user-paths.js', import.meta.url));
-    const { HOME: _, ...env } = process.env;
-    const options = { uid, gid: uid, env: { ...env, TMPDIR: tmpdir() }, cwd: '/', encoding: 'utf8' } as const;
-    const { stdout, stderr } = spawnSync(process.execPath, [program], options);
-    const directory = join(tmpdir(), `concord-${uid}`);
-    rmSync(directory, { recursive: true, force: true });
-    expect(stderr).to.equal('');
-    expect(stdout).to.match(new RegExp(`^${directory}/\\w+\\.sock /.+/data/local\\n$`));
-  });
+  itIf(
+    { root: process.getuid?.() === 0 },
+    'derives a data directory and a short socket path for a UID without a name',
+    () => {
+      const uid = 54_321;
+      const program = fileURLToPath(new URL('../../../support/processes/user-paths.js', import.meta.url));
+      const { HOME: _, ...env } = process.env;
+      const options = { uid, gid: uid, env: { ...env, TMPDIR: tmpdir() }, cwd: '/', encoding: 'utf8' } as const;
+      const { stdout, stderr } = spawnSync(process.execPath, [program], options);
+      const directory = join(tmpdir(), `concord-${uid}`);
+      rmSync(directory, { recursive: true, force: true });
+      expect(stderr).to.equal('');
+      expect(stdout).to.match(new RegExp(`^${directory}/\\w+\\.sock /.+/data/local\\n$`));
+    },
+  );
 });

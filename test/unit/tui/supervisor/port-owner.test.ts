@@ -32,7 +32,7 @@ describe('identifying the owner of a port', () => {
   });
 
   // `lsof` is always installed on macOS.
-  itIf(canRun('lsof', '-v'), 'finds the owning process on Linux and on macOS', () => {
+  itIf({ lsof: canRun('lsof', '-v') }, 'finds the owning process on Linux and on macOS', () => {
     for (const platform of ['linux', 'darwin'])
       expect(execFileSync(process.execPath, [LISTENER_PATH, platform], { encoding: 'utf8' })).to.equal('true\n');
   });

@@ -18,6 +18,7 @@ import { expectRejection } from '../../../support/processes/local-cluster.js';
 const SUPERVISOR_PATH = fileURLToPath(new URL('../../../support/processes/supervisor-locker.js', import.meta.url));
 
 const UNSHARE_COMMAND = ['unshare', '--net', '--pid', '--fork', '--kill-child', '--mount-proc'];
+const CONTAINERS = { 'the right to create namespaces': canRun('env', ...UNSHARE_COMMAND, 'true') };
 
 describe('supervisor lock on a data directory', () => {
   let home: string;
@@ -70,27 +71,19 @@ describe('supervisor lock on a data directory', () => {
   });
 
   // `unshare` requires Linux and root.
-  itIf(
-    canRun('env', ...UNSHARE_COMMAND, 'true'),
-    'stays in effect if the supervisor runs in another container',
-    async () => {
-      await start(...UNSHARE_COMMAND);
-      const { message } = await expectRejection(findUsableHolder(directory), 'START_FAILED');
-      expect(message).to.contain(`${directory} is in use`).and.contain('another container').and.contain('--data');
-      expect(await acquireSupervisorLock(directory, '/other')).to.equal(false);
-      await kill();
-      expect(await findUsableHolder(directory)).to.equal(null);
-    },
-  );
+  itIf(CONTAINERS, 'stays in effect if the supervisor runs in another container', async () => {
+    await start(...UNSHARE_COMMAND);
+    const { message } = await expectRejection(findUsableHolder(directory), 'START_FAILED');
+    expect(message).to.contain(`${directory} is in use`).and.contain('another container').and.contain('--data');
+    expect(await acquireSupervisorLock(directory, '/other')).to.equal(false);
+    await kill();
+    expect(await findUsableHolder(directory)).to.equal(null);
+  });
 
-  itIf(
-    canRun('env', ...UNSHARE_COMMAND, 'true'),
-    'is taken over from a supervisor whose container is gone',
-    async () => {
-      await start(...UNSHARE_COMMAND);
-      await kill();
-      await start();
-      expect(await findUsableHolder(directory)).to.include({ pid: supervisor.pid });
-    },
-  );
+  itIf(CONTAINERS, 'is taken over from a supervisor whose container is gone', async () => {
+    await start(...UNSHARE_COMMAND);
+    await kill();
+    await start();
+    expect(await findUsableHolder(directory)).to.include({ pid: supervisor.pid });
+  });
 });

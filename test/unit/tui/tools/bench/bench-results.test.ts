@@ -26,6 +26,7 @@ import {
   usageBetween,
 } from '../../../../../tui/tools/bench/measurement/usage.js';
 import { formatBenchReport } from '../../../../../tui/tools/bench/report.js';
+import { itIf, LINUX } from '../../../../support/conditional-tests.js';
 
 const REPORT_COLUMNS_MAX = 80;
 
@@ -38,8 +39,7 @@ describe('process statistics from /proc', () => {
     expect(parseMachineCpu('cpu  100 20 3 9999 5 6 7 8\ncpu0 50 10 1 5000 2 3 3 4\n')).to.equal(1_230_000);
   });
 
-  it('reports more CPU time after the process has done work', () => {
-    if (process.platform !== 'linux') return;
+  itIf(LINUX, 'reports more CPU time after the process has done work', () => {
     const machine = readMachineCpu_us() ?? Number.NaN;
     const before = readProcessCpu(process.pid)?.user_us ?? Number.NaN;
     const ownStart_us = readOwnCpu().user_us;
