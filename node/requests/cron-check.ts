@@ -1,7 +1,8 @@
 /** Checks cron expressions on the leader. A state machine cannot, because time zone data differs between nodes. */
-import { SCHEDULE } from '../../protocol/schema/services/queue-fields.js';
+
 import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
 import { type FieldsOf, OPERATIONS } from '../../protocol/schema/operations.js';
+import { SCHEDULE } from '../../protocol/schema/services/queue-fields.js';
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queue-model.js';
 import { readArgument } from '../engine/fast-codec.js';
 import { RULES_V4 } from '../engine/rules.js';

@@ -1,16 +1,12 @@
 /** Decides by its effect on the leader's state whether a command can use the reserve of a full disk. */
-import { WORK_ACK } from '../../protocol/schema/services/queue-delivery.js';
-import { SETTLEMENT } from '../../protocol/schema/services/bullmq.js';
-import {
-  type FieldsOf,
-  findOperation,
-  OPERATIONS,
-  type OperationName,
-} from '../../protocol/schema/operations.js';
+
+import { type FieldsOf, findOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
 import type { BullMQSettlement } from '../../protocol/schema/services/bullmq.js';
+import { SETTLEMENT } from '../../protocol/schema/services/bullmq.js';
 import type { JobUpdate } from '../../protocol/schema/services/job-updates.js';
 import type { BatchedCommand } from '../../protocol/schema/services/queue-batches.js';
+import { WORK_ACK } from '../../protocol/schema/services/queue-delivery.js';
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queue-model.js';
 import { QUEUE_DEFAULTS } from '../../protocol/schema/services/queue-settings.js';
 import { isDeletion, type Transaction } from '../../protocol/schema/services/transactions.js';

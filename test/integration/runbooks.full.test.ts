@@ -18,7 +18,9 @@ describe('the runbooks', function () {
         let output = '';
         const hasPassed = await runIsolated(page, (text) => (output += text));
         if (!hasPassed)
-          expect.fail(`\`npm run test:release -- machines -- ${page}\` failed:\n${output.slice(-OUTPUT_TAIL_CHARACTERS)}`);
+          expect.fail(
+            `\`npm run test:release -- machines -- ${page}\` failed:\n${output.slice(-OUTPUT_TAIL_CHARACTERS)}`,
+          );
       },
     );
 });

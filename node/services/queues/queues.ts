@@ -1,9 +1,9 @@
 /** The queue service of a shard. A queue is only its messages, waiters and settings; without them it stores nothing. */
 
-import { SCHEDULE } from '../../../protocol/schema/services/queue-fields.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../../protocol/schema/primitives/permissions.js';
+import { SCHEDULE } from '../../../protocol/schema/services/queue-fields.js';
 import { ACK_STATUS, DEFAULT_QUEUE } from '../../../protocol/schema/services/queue-model.js';
 import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';

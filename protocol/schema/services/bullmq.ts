@@ -1,5 +1,5 @@
 /** Declares the operations of the BullMQ backend. Each is one call of BullMQ, applied to native jobs. */
-import { param, params } from '../primitives/params.js';
+
 import {
   either,
   type Field,
@@ -17,6 +17,7 @@ import { LIMITS } from '../../limits.js';
 import { clamped, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
 import type { ValuesByName } from '../primitives/named-values.js';
 import { fromPairs, namedFields } from '../primitives/named-values.js';
+import { param, params } from '../primitives/params.js';
 import type { AccessRequirement } from '../primitives/permissions.js';
 import { writeAccess } from '../primitives/permissions.js';
 import { type BullMQKeyKind, bullMQKeyOf } from './bullmq-format.js';

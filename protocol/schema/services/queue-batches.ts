@@ -1,12 +1,12 @@
 /** Declares `queue.batch`: several queue commands in one log entry, each with its own outcome. */
 
-import { param, params } from '../primitives/params.js';
 import { encode } from '../../encoding/codec.js';
 import { any, FieldError, type FieldValue, list, named, text, tuple, u32 } from '../../encoding/fields.js';
 import { MsgpackReader } from '../../encoding/reader.js';
 import { createScratchBuffer, MsgpackWriter } from '../../encoding/writer.js';
 import { LIMITS } from '../../limits.js';
 import { identifier, opaqueBytes } from '../primitives/bounds.js';
+import { param, params } from '../primitives/params.js';
 import { NO_PERMISSION, writeAccess } from '../primitives/permissions.js';
 import { JOB_SERVICE } from './jobs.js';
 import { LANE_SERVICE } from './lanes.js';

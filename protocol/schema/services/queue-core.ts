@@ -1,8 +1,8 @@
 /** Declares the operations that add, list, configure and remove a queue's messages. */
 
-import { param, params } from '../primitives/params.js';
 import { either, flag, list, orNull, tuple, u32, u53 } from '../../encoding/fields.js';
 import { clamped, identifier } from '../primitives/bounds.js';
+import { param, params } from '../primitives/params.js';
 import { READ_ALL_ACCESS } from '../primitives/permissions.js';
 import { formatMsFlag, formatMsgpack } from './command-format.js';
 import {
@@ -14,11 +14,11 @@ import {
   formatSettings,
   id,
   limits,
+  MESSAGE_ID,
   maxCount,
   messageState,
   messageStateOrAll,
   NEW_MESSAGES,
-  MESSAGE_ID,
   name,
   QUEUE_SUMMARY_FIELDS,
   reason,

@@ -6,8 +6,10 @@ import { param, params } from '../primitives/params.js';
 import { writeAccess } from '../primitives/permissions.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
 import {
+  BODY,
   batchLimit,
   body,
+  DELAY,
   DELIVERIES,
   delay_ms,
   delivery,
@@ -15,15 +17,13 @@ import {
   JOB_DELIVERIES,
   jobValue,
   legacyState,
-  maxCount,
-  BODY,
-  DELAY,
   MESSAGE_PRIORITY,
-  TARGET_QUEUE,
+  maxCount,
   RECEIPT,
   RETURN_RESULT,
   reason,
   stackTrace,
+  TARGET_QUEUE,
   visibility_ms,
   wait_ms,
 } from './queue-fields.js';

@@ -1,9 +1,9 @@
 /** Declares the operations that set, list and remove schedules. */
 
-import { param, params } from '../primitives/params.js';
 import { flag, list, named, oneOf, text, tuple, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { ranged } from '../primitives/bounds.js';
+import { param, params } from '../primitives/params.js';
 import { name, SCHEDULE, SCHEDULE_ROW } from './queue-fields.js';
 import { QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';

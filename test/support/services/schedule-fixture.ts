@@ -1,11 +1,12 @@
 /** A shard together with a leader that plans its cron schedules, on clocks that the test controls. */
-import { SCHEDULE } from '../../../protocol/schema/services/queue-fields.js';
+
 import { decodeEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
 import { CronPlanner } from '../../../node/leader/cron-planner.js';
 import type { Replica } from '../../../node/replicas/replica.js';
 import { findCronProblem } from '../../../node/requests/cron-check.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
+import { SCHEDULE } from '../../../protocol/schema/services/queue-fields.js';
 import { patch, stub } from '../stub.js';
 import { createQueueShard, PRODUCER } from './queue-shard-fixture.js';
 

@@ -1,9 +1,8 @@
 /** Decides what adding a BullMQ job does: it is added, is a duplicate, replaces a job or becomes a successor. */
 
-import { PARENT } from '../../../../protocol/schema/services/bullmq.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
-import { REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
+import { PARENT, REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
 import { RULES_V7 } from '../../../engine/rules.js';
 import type { Instant, Outcome, Position } from '../../../engine/service.js';

@@ -1,9 +1,9 @@
 /** Handles the queue commands that produce, settle, configure and purge, but not those that consume messages. */
 
-import { NEW_MESSAGE } from '../../../../protocol/schema/services/queue-fields.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, FieldsOf } from '../../../../protocol/schema/operations.js';
 import { FOLLOW_UP } from '../../../../protocol/schema/services/queue-delivery.js';
+import { NEW_MESSAGE } from '../../../../protocol/schema/services/queue-fields.js';
 import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queue-model.js';
 import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';

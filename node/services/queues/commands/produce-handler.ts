@@ -1,8 +1,8 @@
 /** Handles `queue.produce`: skips duplicates, and adds either all of the remaining messages or none. */
 
-import { NEW_MESSAGE } from '../../../../protocol/schema/services/queue-fields.js';
-import type { Decoded } from '../../../../protocol/schema/primitives/params.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
+import type { Decoded } from '../../../../protocol/schema/primitives/params.js';
+import { NEW_MESSAGE } from '../../../../protocol/schema/services/queue-fields.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import type { MessageVolume } from '../../messages/counts.js';

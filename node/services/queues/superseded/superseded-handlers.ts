@@ -1,7 +1,8 @@
 /** Handles the operations that newer ones have replaced. Their results are released, and must not change. */
-import { SCHEDULE } from '../../../../protocol/schema/services/queue-fields.js';
+
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { FieldsOf, ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { ArgumentOf, FieldsOf } from '../../../../protocol/schema/operations.js';
+import { SCHEDULE } from '../../../../protocol/schema/services/queue-fields.js';
 import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queue-model.js';
 import { fromPositional, toPositional } from '../../../../protocol/schema/services/queue-settings.js';
 import type { SUPERSEDED_OPERATIONS } from '../../../../protocol/schema/services/queue-superseded.js';

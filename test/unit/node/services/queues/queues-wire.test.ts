@@ -1,6 +1,5 @@
 /** Tests that the hand-written encoders and decoders of queue operations match the generic codec. */
-import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
-import { decoderOf } from '../../../../../protocol/schema/primitives/params.js';
+
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { readArgument } from '../../../../../node/engine/fast-codec.js';
@@ -14,6 +13,8 @@ import {
 } from '../../../../../node/services/queues/core/wire.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../../protocol/limits.js';
+import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
+import { decoderOf } from '../../../../../protocol/schema/primitives/params.js';
 import {
   arbitraryBody,
   arbitraryInteger,
