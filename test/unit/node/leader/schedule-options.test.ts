@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { readCronSchedule } from '../../../../node/requests/cron-check.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type ResultOf } from '../../../../protocol/schema/operations.js';
+import { SCHEDULE } from '../../../../protocol/schema/services/queue-fields.js';
 import { PRODUCER, WORKER_A } from '../../../support/services/queue-shard-fixture.js';
 import { createShardWithLeader, MIDNIGHT_MS } from '../../../support/services/schedule-fixture.js';
 
@@ -160,6 +161,8 @@ describe('schedule.set', () => {
 
   it('has its cron expression checked by the leader', () => {
     const argument = argumentOf('61 * * * *', { skipsOverlap: true });
-    expect(readCronSchedule(OPERATIONS['schedule.set'].number, encode(argument))).to.deep.equal(argument[0]);
+    expect(readCronSchedule(OPERATIONS['schedule.set'].number, encode(argument))).to.deep.equal(
+      SCHEDULE.toFields(argument[0]),
+    );
   });
 });
