@@ -151,10 +151,11 @@ export class Delivery<Job> implements Message<Job> {
     return this.#settleOrWarn('nack', 'returned', async () => {
       // An error has no enumerable keys, so as the options it would be lost without a warning.
       const nackOptions: NackOptions | undefined = types.isNativeError(rawOptions) ? { error: rawOptions } : rawOptions;
-      const { error, ...options } = checkOptions(QUEUE_OPTION_NAMES.nack.check(nackOptions));
-      const release = options.release === true;
+      const checked = checkOptions(QUEUE_OPTION_NAMES.nack.check(nackOptions));
+      const { error, ...options } = checked;
+      const release = checked.release === true;
       const failure = error === undefined || error === null || release ? undefined : describeError(error);
-      const settlement = settlements.nack(this.#deliveryKey, { ...options, release }, failure);
+      const settlement = settlements.nack(this.#deliveryKey, checked, failure);
       if (!release) this.reportedFailure = error ?? 'the job was nacked';
       return await this.#send(settlement, options, ACK_POLICY, (result) => this.#recordNack(result));
     });

@@ -69,20 +69,21 @@ export function nack(
   options: OptionsOf<typeof NACK_PARAMS>,
   failure?: readonly [reason: string, stack: string],
 ) {
-  if (failure === undefined || options.release)
-    return settlement('queue.nack', encodeNack({ ...options, id, delivery }), RETURN_RESULT.toFields);
+  const release = options.release === true;
+  if (failure === undefined || release)
+    return settlement('queue.nack', encodeNack({ id, delivery, release }, options), RETURN_RESULT.toFields);
   const [reason, stack] = failure;
-  const argument = encodeFail({ ...options, id, delivery, reason: clipReason(reason), stack });
+  const argument = encodeFail({ id, delivery, reason: clipReason(reason), stack }, options);
   return settlement('queue.fail', argument, RETURN_RESULT.toFields);
 }
 
 export function reject([id, delivery]: DeliveryKey, reason: string, options?: OptionsOf<typeof REJECT_PARAMS>) {
-  const argument = encodeReject({ ...options, id, delivery, reason: clipReason(reason) });
+  const argument = encodeReject({ id, delivery, reason: clipReason(reason) }, options);
   return settlement('queue.reject', argument, (state) => ({ state, again_ms: 0 }));
 }
 
 export function extend([id, delivery]: DeliveryKey, options: OptionsOf<typeof EXTEND_PARAMS>) {
-  return settlement('queue.extend', encodeExtend({ ...options, id, delivery }), (visibility_ms) => visibility_ms);
+  return settlement('queue.extend', encodeExtend({ id, delivery }, options), (visibility_ms) => visibility_ms);
 }
 
 export function throttle(key: DeliveryKey, pause_ms: number, isGroupOnly: boolean) {

@@ -1,6 +1,6 @@
 /** Derives the library's option names and their validation from declared parameters. */
 import type { Field } from '../../encoding/fields.js';
-import type { Input, Param, Params } from '../../schema/primitives/params.js';
+import type { Input, Options, Param, Params } from '../../schema/primitives/params.js';
 import { checkDuration, checkFlag, checkInteger, describeValue, throwInvalid } from './arguments.js';
 
 /** The encoder validates the value that an application gives for `key`, and returns its form on the wire. */
@@ -28,13 +28,20 @@ export function createEncoder(key: string, { shape, bound }: Field<unknown>): (v
   }
 }
 
-/** Returns the function that builds an argument. It validates the options; one that is null selects its default. */
-export function encoderOf<T, P extends Param, O extends Param>(declared: Params<T, P, O>): (input: Input<P, O>) => T {
+/**
+ * Returns the function that builds an argument from `fields` and a caller's `options`, which it validates. It reads
+ * each option by name, because an application's object can inherit it. An option that is null selects its default.
+ */
+export function encoderOf<T, P extends Param, O extends Param>(
+  declared: Params<T, P, O>,
+): (fields: Input<P, O>, options?: Options<O>) => T {
   const encoders = declared.options.map((option) => [option.key, createEncoder(option.key, option)] as const);
-  return (input) => {
-    const values: Record<string, unknown> = { ...input };
-    for (const [key, encode] of encoders)
-      values[key] = (values[key] ?? null) === null ? undefined : encode(values[key]);
+  return (fields, options) => {
+    const values: Record<string, unknown> = { ...fields };
+    for (const [key, encode] of encoders) {
+      const given = values[key] ?? (options as Readonly<Record<string, unknown>> | undefined)?.[key] ?? null;
+      values[key] = given === null ? undefined : encode(given);
+    }
     return declared.toTuple(values as never);
   };
 }

@@ -143,6 +143,24 @@ describe('client job queues', () => {
       expect(queuedMessages()[0]).to.include({ state: 'ready', failures: 0 });
     });
 
+    it('truncates the reason of a rejection to 255 characters', async () => {
+      await produce('a');
+      const [message] = await env.result(cluster.queue('jobs').consume());
+      await env.result(Promise.resolve(message?.reject('x'.repeat(300))));
+      expect(argumentsOf('queue.reject')).to.eql([[1, 1, 'x'.repeat(255)]]);
+    });
+
+    it('applies the options of a nack that the options object inherits', async () => {
+      await produce('a', 'b');
+      const [released, failed] = await env.result(cluster.queue('jobs').consume({ n: 2 }));
+      void released?.nack(Object.create({ delay_ms: 7, release: true }));
+      await env.result(Promise.resolve(failed?.nack(Object.create({ delay_ms: 8, error: 'broken' }))));
+      expect([argumentsOf('queue.nack'), argumentsOf('queue.fail')]).to.eql([
+        [[1, 1, 7, true]],
+        [[2, 1, 8, 'broken', '']],
+      ]);
+    });
+
     it('rejects an invalid option before sending anything', async () => {
       const jobs = cluster.queue('jobs');
       expect(await env.failure(jobs.produce(1, { priority: 10 })))
