@@ -1,10 +1,11 @@
 /** Reads how much of their limits the replicas use, and finds the limits that are nearly reached. */
 import type { LimitWarning } from '../../protocol/schema/node-state.js';
+import { EARLY_DROP_METRIC } from '../../protocol/schema/services/queue-metrics.js';
 import type { GroupResourceUsage, ResourceName } from '../engine/service.js';
 import type { Groups } from '../groups/groups.js';
 import type { Replica } from '../replicas/replica.js';
 import { ShardQueueService } from '../services/queues/queues.js';
-import { earlyDropWarningsOf } from './limit-drops.js';
+import { DROP_REMEDIES, EARLY_DROP_WARNING_MS } from '../services/queues/retention/early-drops.js';
 import { LIMIT_REMEDIES } from './limit-remedies.js';
 
 const WARNING_SHARE = 0.8;
@@ -45,6 +46,20 @@ function warningsOf(replica: Replica): LimitWarning[] {
         warnings.push({ metric, group: replica.raft.id, subject, ...level, remedy: remedy + hintFor(metric, replica) });
   }
   return warnings;
+}
+
+/** Reports the queues that lose completed jobs before the end of a retention that the user has set. */
+function earlyDropWarningsOf(replica: Replica): LimitWarning[] {
+  const drops = replica.machine.service(ShardQueueService)?.lifecycle.retention.earlyDrops.list(replica.time) ?? [];
+  return drops.map(({ queue, cause, count }) => ({
+    metric: EARLY_DROP_METRIC,
+    group: replica.raft.id,
+    queue,
+    subject: 'completed jobs',
+    held: count,
+    limit: count,
+    remedy: `${DROP_REMEDIES[cause]}. This warning ends ${EARLY_DROP_WARNING_MS / 60_000} minutes after the last drop`,
+  }));
 }
 
 /** No listing shows which queue has the per-job data of a shard. */
