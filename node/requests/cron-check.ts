@@ -14,10 +14,9 @@ const SCHEDULE_SET = OPERATIONS['schedule.set'].number;
 
 /** Returns the cron schedule that a command sets, or undefined for any other command. */
 export function readCronSchedule(operation: number, body: Buffer): FieldsOf<'queue.schedule'> | undefined {
-  if (operation !== QUEUE_SCHEDULE && operation !== SCHEDULE_SET) return undefined;
   const nested = operation === SCHEDULE_SET ? readArgument('schedule.set', body)?.schedule : undefined;
   const schedule =
-    operation === SCHEDULE_SET ? nested && SCHEDULE.toFields(nested) : readArgument('queue.schedule', body);
+    operation === QUEUE_SCHEDULE ? readArgument('queue.schedule', body) : nested && SCHEDULE.toFields(nested);
   return schedule?.cron ? schedule : undefined;
 }
 

@@ -65,8 +65,8 @@ export function runTransaction(
 }
 
 /** Adds the checked keys to the conflict of a read-only transaction, so that frequent writers cannot starve it. */
-function withSnapshot(conflict: Outcome, arbiter: LineArbiter, { checks, ...changes }: Transaction): Outcome {
-  const hasChanges = Object.values(changes).some(({ length }) => length > 0);
+function withSnapshot(conflict: Outcome, arbiter: LineArbiter, { checks, writes, acks, jobs }: Transaction): Outcome {
+  const hasChanges = writes.length + acks.length + jobs.length > 0;
   if (conflict.form !== 'rejection' || checks.length === 1 || hasChanges) return conflict;
   const snapshot: KeySnapshot = [];
   let bytes = 0;

@@ -211,7 +211,8 @@ export class TransactionService implements GroupService<typeof TRANSACTION_SERVI
     }
     const foreign = this.#foreign.get([session, lane]);
     const transaction = foreign === undefined ? decodeTransaction(body) : TRANSACTION.toFields([[], [], [], []]);
-    const itemCount = Object.values(transaction).reduce((count, items) => count + items.length, 0);
+    const { checks, writes, acks, jobs } = transaction;
+    const itemCount = checks.length + writes.length + acks.length + jobs.length;
     this.#budget.spend(itemCount + Math.ceil(body.length / BYTES_PER_ITEM));
     at.work?.spend(0, body.length);
     this.#remove([session, lane]);

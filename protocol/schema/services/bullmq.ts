@@ -122,7 +122,7 @@ export const PARENT = params(
   param('queue', name, 'the queue of the parent'),
   param('id', jobId, 'the job id of the parent'),
   param('policy', oneOf(...OPEN_CHILD_POLICIES), 'what happens to the parent if the child fails'),
-  param('json', longText, 'the text for the saved state of an existing job'),
+  param('json', longText, 'the JSON text for the saved state of an existing job'),
 );
 const JOB_FIELDS = namedFields({
   ...PLACEMENT,
@@ -270,7 +270,7 @@ export const BULLMQ_SERVICE = {
       ),
       argumentSince: ({ jobs }) => jobsSince(jobs),
       result: list(either(jobId, u32), JOBS_MAX),
-      description: `Adds BullMQ jobs. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. \`parent\` is \`[queue, job id, policy, JSON text for the saved state of an existing job]\`. The fields from \`dedup\` to \`keep_last\` are BullMQ's deduplication options. An imported job has \`history\`, which is \`[saved state, log, Unix times of its creation, last start and end]\`, and starts as failed if it also has a \`failure\`, or as completed if it has a \`result\`. Its custom job id can be a number that \`bullmq.reserve\` has reserved. An item with \`record\`, which is \`[position, standing, whether the parent must fail]\`, adds no job: it appends an imported child to \`parent\`, and its body is that child's result. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
+      description: `Adds BullMQ jobs. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. The fields from \`dedup\` to \`keep_last\` are BullMQ's deduplication options. An imported job has \`history\`, and starts as failed if it also has a \`failure\`, or as completed if it has a \`result\`. Its custom job id can be a number that \`bullmq.reserve\` has reserved. An item with \`record\`, which is \`[position, standing, whether the parent must fail]\`, adds no job: it appends an imported child to \`parent\`, and its body is that child's result. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
       text: ({ jobs }, queue) => `${queuePrefix(queue)}bullmq add ${jobs.length}`,
     }),
     'bullmq.stage': command(42, {

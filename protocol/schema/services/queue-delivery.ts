@@ -15,7 +15,7 @@ import {
   delivery,
   id,
   JOB_DELIVERIES,
-  jobValue,
+  JOB_RESULT,
   legacyState,
   MESSAGE_PRIORITY,
   maxCount,
@@ -46,7 +46,7 @@ const RETRY_DELAY = param(
 const REASON = param('reason', reason, 'why the message has failed');
 const RECEIPTS = param('receipts', list(tuple(id, delivery), batchLimit.value), 'the deliveries');
 
-export const WORK_ACK = params(...RECEIPT, param('result', jobValue, 'the result of the job, or nil'));
+export const WORK_ACK = params(...RECEIPT, JOB_RESULT);
 export const FOLLOW_UP = params(TARGET_QUEUE, BODY, DELAY, MESSAGE_PRIORITY);
 export const NACK_PARAMS = params(
   ...RECEIPT,

@@ -83,6 +83,7 @@ export const messageState: Field<MessageState> = named('state', oneOf(...MESSAGE
 export const messageStateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
 export const MESSAGE_ID = param('id', id, 'the ID of the message');
 export const RECEIPT = [MESSAGE_ID, param('delivery', delivery, 'the delivery number')] as const;
+export const JOB_RESULT = param('result', jobValue, 'the result of the job, or nil');
 export const TARGET_QUEUE = param('queue', name, 'the queue to add to');
 export const RETURN_RESULT = params(
   param('state', legacyState, 'the new state of the message'),

@@ -1,15 +1,15 @@
 /** Declares transactions, which check and write keys, and acknowledge and add jobs, in one log entry. */
 
 import { decode } from '../../encoding/codec.js';
-import { type FieldValue, list, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { type FieldValue, list, text, tuple, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { identifier, opaqueBytes } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { type Decoded, param, params } from '../primitives/params.js';
 import { type AccessRequirement, readAccess, writeAccess } from '../primitives/permissions.js';
 import { EXPIRY, KEY, KEY_CONDITION, KEY_NAMING, VALUE } from './cache.js';
 import { jobOptionsSince } from './job-options.js';
 import { ADD_RESULTS, ADDRESSED_JOBS } from './jobs.js';
+import { JOB_RESULT, RECEIPT } from './queue-fields.js';
 import { DEFAULT_QUEUE } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
 import { command, limit } from './service.js';
@@ -26,18 +26,12 @@ const limits = {
   ),
 };
 
-const { messages_per_command_max, job_value_bytes_max } = QUEUE_SERVICE.limits;
+const { messages_per_command_max } = QUEUE_SERVICE.limits;
 const name = text(LIMITS.name_length_max);
 const KEYS_MAX = limits.transaction_keys_max.value;
-const jobResult = orNull(opaqueBytes('result', job_value_bytes_max.value));
 
 const WRITE = params(KEY, VALUE, EXPIRY);
-const ACK = params(
-  param('queue', name, 'the queue of the message'),
-  param('id', identifier('id', u53), 'the ID of the message'),
-  param('delivery', identifier('delivery', u32), 'the delivery number'),
-  param('result', jobResult, 'the result of the job, or nil'),
-);
+const ACK = params(param('queue', name, 'the queue of the message'), ...RECEIPT, JOB_RESULT);
 
 export const TRANSACTION = params(
   param('checks', list(tuple(name, KEY_CONDITION), KEYS_MAX), '`[key, condition]`, with a condition of `line.write`'),
