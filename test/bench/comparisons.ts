@@ -4,7 +4,7 @@ import { Command, CommanderError, InvalidArgumentError } from 'commander';
 import { createDeferred, onSignals } from '../../tui/platform/control-flow.js';
 import { parsePositiveInteger } from '../support/command-line.js';
 
-/** With a shorter run, a worker could receive its whole backlog at once. */
+/** With a shorter run, a worker could receive its whole backlog in one response. */
 const SECONDS_MIN = 0.05;
 
 /** Returns a command with the options `--runs` and `--seconds`. Parsing throws a CommanderError instead of exiting. */

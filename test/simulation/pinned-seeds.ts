@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { WorkloadName } from './seed-config.js';
 import { runSeed, type SeedResult } from './seed-run.js';
 
-/** Only events that prove the effect. Some faults are counted although they find no leader, or wait in vain. */
+/** Only events that prove the effect. Some faults are counted although they find no leader, or time out. */
 const EVENTS_BY_EFFECT = {
   'crash a node': [
     'kill -9',

@@ -51,7 +51,7 @@ export class SeedTally {
   }
 }
 
-/** True if so many seeds are inconclusive that the run proves too little about their workload. */
+/** True if over a fifth of the seeds are inconclusive. The run then proves too little about their workload. */
 export function hasTooManyInconclusive(totals: Pick<SeedTotals, 'seeds' | 'void'>): boolean {
   return totals.void / totals.seeds > INCONCLUSIVE_SHARE_MAX;
 }
