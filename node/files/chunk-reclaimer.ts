@@ -63,6 +63,7 @@ export class ChunkReclaimer {
       this.#collector.collect(
         (garbageCount) => finish(garbageCount === null ? 'the chunks in use could not be listed: run `repair`' : null),
         mustKeep,
+        { isThorough: true },
       );
     const purge = (upTo: number) =>
       this.#host.purgeFiles(upTo, (count) => {

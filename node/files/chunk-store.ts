@@ -24,6 +24,13 @@ interface ChunkWrite extends ChunkData {
   readonly callbacks: Callback[];
 }
 
+export interface CompactionOptions {
+  /** Removes the chunks that are not needed. */
+  sweep?(done: () => void): void;
+  /** Also rewrites the packs that have little garbage. */
+  readonly isThorough?: boolean;
+}
+
 export class ChunkStore {
   readonly #files: PackFiles;
   readonly #scheduler: Pick<Scheduler, 'after' | 'defer'>;
@@ -39,6 +46,7 @@ export class ChunkStore {
   readonly #packsInFlight = new Set<number>();
   #isFlushScheduled = false;
   #isCompacting = false;
+  readonly #waitingCompactions: (() => void)[] = [];
   #pendingRemovals = 0;
   /** A closed store starts no new work, because its directory may soon belong to another store. */
   #isClosed = false;
@@ -268,18 +276,35 @@ export class ChunkStore {
     return location && { file: `${location.pack.number}`, offset: location.offset, bytes: location.length };
   }
 
-  /** Moves the live chunks out of packs that are mostly garbage, and merges small packs. */
-  compact(): void {
-    const { sparse, mergeable } = this.#index.packs;
-    this.#mergePacks([...new Set([...sparse, ...mergeable])]);
+  /**
+   * Moves the live chunks out of packs that are mostly garbage, and merges small packs. `sweep` runs first, while no
+   * chunk is being moved, because a move would restore a chunk that is removed meanwhile.
+   */
+  compact({ sweep = (done) => done(), isThorough = false }: CompactionOptions = {}): void {
+    if (this.#isCompacting) {
+      this.#waitingCompactions.push(() => this.compact({ sweep, isThorough }));
+      return;
+    }
+    this.#isCompacting = true;
+    sweep(() => {
+      const { packs } = this.#index;
+      this.#compactPacks([...new Set([...(isThorough ? packs.withGarbage : packs.sparse), ...packs.mergeable])]);
+    });
   }
 
-  #mergePacks(packs: readonly Pack[]): void {
-    if (this.#isCompacting || packs.length === 0) return;
-    this.#isCompacting = true;
-    this.#moveChunksOutOf(packs, () => {
+  #mergeSmallPacks(): void {
+    const { mergeable } = this.#index.packs;
+    if (!this.#isCompacting && mergeable.length > 0) this.#compactPacks(mergeable);
+  }
+
+  #compactPacks(packs: readonly Pack[]): void {
+    const finish = () => {
       this.#isCompacting = false;
-    });
+      this.#waitingCompactions.shift()?.();
+    };
+    this.#isCompacting = true;
+    if (packs.length === 0) finish();
+    else this.#moveChunksOutOf(packs, finish);
   }
 
   /** Waits for work in progress, then closes all files. Later requests fail. */
@@ -314,7 +339,7 @@ export class ChunkStore {
           this.#index.adjustChildCount(prefix, -1);
         }
         for (const { callbacks } of writes) for (const callback of callbacks) callback(error);
-        this.#mergePacks(this.#index.packs.mergeable);
+        this.#mergeSmallPacks();
         this.#writePacks();
         this.#closeIfIdle();
       });

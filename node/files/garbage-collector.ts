@@ -8,6 +8,7 @@ import { forEachLimited } from '../environment/callbacks.js';
 import type { FileService } from '../services/files/file-service.js';
 import type { VersionRow } from '../services/files/rows.js';
 import { BloomFilter } from './bloom-filter.js';
+import type { CompactionOptions } from './chunk-store.js';
 import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import type { GracePeriods } from './grace-periods.js';
 import type { LocalChunks } from './local-chunks.js';
@@ -54,11 +55,17 @@ export class GarbageCollector {
   collect(
     done: (garbageCount: number | null) => void,
     mustKeep: ChunkFilter = (chunk, time) => this.#gracePeriods.isInGracePeriod(chunk, time),
+    { isThorough = false }: Pick<CompactionOptions, 'isThorough'> = {},
   ): void {
     const deadline = this.#host.clusterTime() + this.#collection_ms_max;
     this.#mark((marked) => {
-      if (marked === null) done(null);
-      else this.#sweep(marked, mustKeep, deadline, done);
+      if (marked === null) return done(null);
+      const sweep = (startMoves: () => void) =>
+        this.#sweep(marked, mustKeep, deadline, (garbageCount) => {
+          startMoves();
+          done(garbageCount);
+        });
+      this.#local.store.compact({ sweep, isThorough });
     });
   }
 
@@ -128,10 +135,7 @@ export class GarbageCollector {
         }
       }
       if (remaining > 0) this.#host.defer(runBatch);
-      else {
-        store.compact();
-        done(garbageCount);
-      }
+      else done(garbageCount);
     };
     runBatch();
   }

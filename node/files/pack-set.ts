@@ -9,6 +9,8 @@ const PACKS_PER_MERGE_MIN = 32;
 const CHUNK_MOVE_COST = 4096;
 /** For each size class, the exclusive upper bound on a pack's move cost. Costlier packs are not merged. */
 const SIZE_CLASS_LIMITS = [PACKS_PER_MERGE_MIN * CHUNK_MOVE_COST, 1 << 20];
+/** Even a thorough compaction leaves this fraction of a pack unused, instead of copying much to free little. */
+const GARBAGE_FRACTION_MAX = 0.1;
 
 export interface Pack {
   readonly number: number;
@@ -49,6 +51,10 @@ export class PackSet {
       ({ bytes, live_bytes, chunks, liveChunks }) =>
         2 * moveCost(liveChunks, live_bytes) < moveCost(chunks.length, bytes),
     );
+  }
+
+  get withGarbage(): Pack[] {
+    return [...this.#all].filter(({ bytes, live_bytes }) => bytes - live_bytes > GARBAGE_FRACTION_MAX * bytes);
   }
 
   #sizeClassOf({ chunks, bytes }: Pack): Set<Pack> | undefined {

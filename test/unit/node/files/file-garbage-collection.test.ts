@@ -19,7 +19,7 @@ describe('chunk garbage collection', () => {
       chunkCount: chunks.size,
       hashes: () => chunks.keys(),
       remove: (chunk: string) => chunks.delete(chunk),
-      compact() {},
+      compact: (options) => options?.sweep?.(() => {}),
     });
     const names = stub<FileService>({ totalChunks: 0, versionsAfter: () => [].values() });
     const tasks: (() => void)[] = [];
