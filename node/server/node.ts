@@ -23,6 +23,8 @@ import type { IterationScope, MainLoopHandlers } from './main-loop.js';
 import { type NodeStorage, Subsystems } from './subsystems.js';
 
 const LEADERSHIP_TRANSFER_MS_MAX = 2000;
+/** A cache that is still closing after this long may use up the time of the shutdown, so leaderships do not wait. */
+const SLOW_CACHE_CLOSE_MS = 500;
 /**
  * A stopping node rejects cache writes until none has arrived for `CACHE_WRITE_IDLE_MS`, for at most
  * `CACHE_DRAIN_MS_MAX`. If it closed its connections earlier, clients would not learn the outcome of their in-flight
@@ -118,22 +120,36 @@ export class Node {
     if (this.#isClosingCache) return;
     this.#isClosingCache = true;
     this.cache.close(() => this.#drain(done), isRemoved);
+    this.#transferLeadershipsIfCacheIsSlow();
+  }
+
+  /** Waits until the cache has flushed its writes, because a group accepts no command during a transfer. */
+  #transferLeadershipsIfCacheIsSlow(): void {
+    this.#subsystems.env.scheduler.after(SLOW_CACHE_CLOSE_MS, () => {
+      if (this.#isStopping || this.#subsystems.isHalted) return;
+      if (this.cache.host.areWritesSafe) this.#transferLeaderships();
+      else this.#transferLeadershipsIfCacheIsSlow();
+    });
+  }
+
+  /** Returns true if a transfer is in progress. */
+  #transferLeaderships(): boolean {
+    const { network, now, loop } = this.#subsystems;
+    const isStaying = (id: string) => !this.cache.isStopping(id) && !network.members.gossip.isPeerBehind(id);
+    const isTransferring = this.groups.transferLeaderships(now(), isStaying);
+    loop.wake();
+    return isTransferring;
   }
 
   #drain(done: () => void): void {
     this.#isStopping = true;
     const startedAt = this.#subsystems.now();
-    const { gossip } = this.#subsystems.network.members;
-    const isStaying = (id: string) => !this.cache.isStopping(id) && !gossip.isPeerBehind(id);
     const poll = () => {
       const now = this.#subsystems.now();
       if (this.#subsystems.isHalted) return;
       const hasRecentWrites =
         now < Math.min(this.#lastCacheWriteAt + CACHE_WRITE_IDLE_MS, startedAt + CACHE_DRAIN_MS_MAX);
-      const mustWait =
-        (this.groups.transferLeaderships(now, isStaying) && now < startedAt + LEADERSHIP_TRANSFER_MS_MAX) ||
-        hasRecentWrites;
-      this.#subsystems.loop.wake();
+      const mustWait = (this.#transferLeaderships() && now < startedAt + LEADERSHIP_TRANSFER_MS_MAX) || hasRecentWrites;
       if (mustWait) this.#subsystems.env.scheduler.after(5, poll);
       else {
         this.#flushConnections();

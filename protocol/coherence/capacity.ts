@@ -28,6 +28,10 @@ export class CacheCapacity<R> {
     return this.#bytes;
   }
 
+  get lineCount(): number {
+    return this.#policy.size;
+  }
+
   /** Switches the eviction policy, and preserves the eviction order of the cache lines. */
   set policy(name: EvictionPolicyName) {
     this.#policyName = name;
@@ -57,6 +61,14 @@ export class CacheCapacity<R> {
   /** Updates the byte count. Must be called before `value` replaces the cache line's current value. */
   accountForValue(line: CacheLine<R>, value: Buffer | null): void {
     if (line.isInEvictionList) this.#bytes += bytesOf(value) - bytesOf(line.newestRecord.value);
+  }
+
+  /** Returns the cache lines that were used last, or with SIEVE those that were added last. */
+  newestLines(count_max: number): CacheLine<R>[] {
+    const lines: CacheLine<R>[] = [];
+    for (let line = this.#policy.newest; line !== undefined && lines.length < count_max; line = line.older)
+      lines.push(line);
+    return lines;
   }
 
   nextToEvict(): CacheLine<R> | undefined {

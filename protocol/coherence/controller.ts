@@ -85,15 +85,14 @@ export class CacheController<R> {
     return true;
   }
 
-  /** Evicts all dirty cache lines and up to `max` others. Eviction is complete when `heldLineCount` is 0. */
+  /**
+   * Evicts all dirty cache lines and up to `max` others. Eviction is complete when `heldLineCount` is 0. The newest go
+   * first, because a cache that runs out of time blocks its remaining keys until the shards have freed them.
+   */
   evictAll(now_ms: number, max = Number.POSITIVE_INFINITY): void {
     for (const line of [...this.#dirtyLines]) this.#evictLine(line, now_ms);
-    let remaining = max;
-    for (const line of this.#lines.values()) {
-      if (line.state === 'I') continue;
-      if (!line.isEvicting && remaining-- <= 0) break;
-      this.#evictLine(line, now_ms);
-    }
+    const lines = this.#capacity.lineCount > max ? this.#capacity.newestLines(max) : this.#lines.values();
+    for (const line of lines) if (line.state !== 'I') this.#evictLine(line, now_ms);
     this.#relinquishAllEvicted();
   }
 

@@ -3,6 +3,7 @@ import type { CacheLine } from './cache-line.js';
 
 export interface EvictionPolicy<R> {
   readonly size: number;
+  readonly newest: CacheLine<R> | undefined;
   add(line: CacheLine<R>): void;
   /** Records a use of the cache line. This is on the hot path of every cache hit. */
   touch(line: CacheLine<R>): void;

@@ -49,6 +49,18 @@ describe('graceful shutdown of a node', () => {
     }
   });
 
+  it('transfers leadership in time even if it cannot relinquish all of its cache lines', async () => {
+    await setUp({ raft: { election_ms: 60_000, heartbeat_ms: 100 } });
+    const entries = Array.from({ length: 20_000 }, (_, i) => [`key-${i}`, i] as const);
+    await cluster.result(client.cache().setMany(entries, { node: 'n1' }));
+    await cluster.advance(5000);
+    cluster.network.delay_ms = { min: 250, spread: 0 };
+    await stopAndWait('n1');
+    expect([leaderOf(cluster, 'c'), leaderOf(cluster, 's0')], 'both groups have a new leader').to.not.include('');
+    cluster.network.delay_ms = { min: 0.1, spread: 0 };
+    expect(await cluster.result(client.cache().get('key-19999'))).to.equal(19_999);
+  });
+
   it('completes accepted commands, and rejects later ones with a definite error', async () => {
     await setUp();
     const noRedirectClient = await cluster.result(cluster.client('impatient', { follow: false }));

@@ -190,15 +190,16 @@ describe('the cache controller with a single cache line', () => {
     expect(controller.pendingGives).to.deep.equal([]);
   });
 
-  it('relinquishes many cache lines in batches of limited size', () => {
+  it('relinquishes many cache lines in batches of limited size, the most recently used first', () => {
     const controller = controllerInState('S');
     for (const key of ['l', 'm', 'n']) {
       controller.read(key, 'reader', 0);
       controller.onGrant(key, createGrant('S'), 0);
     }
     controller.drainActions();
+    controller.tryHit('l', 0);
     controller.evictAll(0, 2);
-    expect(controller.pendingGives.map(({ key }) => key)).to.deep.equal(['k', 'l']);
+    expect(controller.pendingGives.map(({ key }) => key)).to.deep.equal(['l', 'n']);
     controller.evictAll(0, 2);
     expect([controller.pendingGives.length, controller.heldLineCount]).to.deep.equal([4, 0]);
   });
