@@ -265,20 +265,12 @@ export class LinkPool implements LinkOwner {
     };
   }
 
-  checkWelcome({ cluster, id, incarnation }: MessageOf<'welcome'>): ConcordError | undefined {
+  checkWelcome(welcome: MessageOf<'welcome'>): ConcordError | undefined {
+    const { cluster } = welcome;
     const expected = this.#cluster;
-    if (expected === '' || expected === cluster) return undefined;
     const hasSameName = expected.split('#')[0] === cluster.split('#')[0];
-    if (hasSameName && !isBootstrapped(expected)) {
-      // A node with a new data directory may belong to another cluster with the same name. Nodes that saw this cluster
-      // bootstrap are about to report its full name.
-      const isReplaced = this.#links.some((link) => link.node === id && ![incarnation, ''].includes(link.incarnation));
-      if (!isReplaced || !this.#links.some((link) => link.isUp && link.isHandshakeStale)) return undefined;
-      return new ConcordError(
-        'NOT_FOUNDED',
-        `node ${id} restarted with a different data directory, and may not belong to cluster ${expected}`,
-      );
-    }
+    if (hasSameName && !isBootstrapped(expected)) return this.#checkMembership(welcome);
+    if (expected === '' || expected === cluster) return undefined;
     if (hasSameName && !isBootstrapped(cluster))
       return new ConcordError(
         'NOT_FOUNDED',
@@ -288,6 +280,19 @@ export class LinkPool implements LinkOwner {
       'WRONG_CLUSTER',
       `the node belongs to cluster ${cluster}, but this client uses cluster ${expected}`,
     );
+  }
+
+  /**
+   * A client that connected before the bootstrap learns the full cluster name only from its next handshake, which waits
+   * for an idle link. Until then, it recognises its cluster by the members' ids and data directories.
+   */
+  #checkMembership({ cluster, id, incarnation }: MessageOf<'welcome'>): ConcordError | undefined {
+    const isReplaced = this.#links.some((link) => link.node === id && ![incarnation, ''].includes(link.incarnation));
+    if (this.#mapIndex === 0 || (this.isMember(id) && !isReplaced)) return undefined;
+    const problem = `node ${id} ${isReplaced ? 'restarted with a different data directory' : 'is not a known member'}`;
+    return isBootstrapped(cluster)
+      ? new ConcordError('WRONG_CLUSTER', `${problem}, so cluster ${cluster} is not the one that this client uses`)
+      : new ConcordError('NOT_FOUNDED', `${problem}, and may not belong to cluster ${this.#cluster}`);
   }
 
   onLinkUp(link: Link, welcome: MessageOf<'welcome'>): boolean {

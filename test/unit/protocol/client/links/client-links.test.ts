@@ -105,6 +105,76 @@ describe('client connections to nodes', () => {
     });
   });
 
+  describe('to a cluster that stops right after its bootstrap, before the client has learned its unique name', () => {
+    beforeEach(async () => {
+      env = new FakeEnv(61);
+      fake = new FakeCluster(env);
+      fake.name = 'fake';
+      cluster = await env.result(connect({ nodes: fake.addresses, env }));
+      await env.until(() => connectedIds().length === 3);
+      fake.name = 'fake#1';
+      for (const node of fake.nodes) node.mapVersion = 1;
+      fake.elect('s0', 'n2');
+      await env.result(cluster.queue().enqueue('old'));
+      for (const node of fake.nodes) node.resetConnections();
+    });
+
+    const expectRefusal = async (reason: string, state: string) => {
+      await env.pass(100);
+      const error = await errorOf(cluster.queue().enqueue('late', { timeout_ms: 1000 }));
+      expect(error.details).to.include({ reason });
+      await env.pass(5000);
+      expect(cluster.connection).to.include({ state });
+      expect(queuedValues(fake.groups.s0)).to.deep.equal(['old']);
+    };
+
+    it('reconnects to the same nodes', async () => {
+      expect(await env.result(cluster.queue().enqueue('back'))).to.equal(2);
+    });
+
+    it('rejects a restored cluster with the same node ids', async () => {
+      for (const node of fake.nodes) node.foreignCluster = 'fake#2';
+      await expectRefusal('WRONG_CLUSTER', 'refused');
+    });
+
+    it('rejects a restored cluster with other node ids', async () => {
+      for (const node of fake.nodes) patch(node, { id: `new-${node.id}`, foreignCluster: 'fake#2' });
+      await expectRefusal('WRONG_CLUSTER', 'refused');
+    });
+
+    it('does not connect to a restored cluster that is still bootstrapping', async () => {
+      for (const node of fake.nodes) node.foreignCluster = 'fake';
+      await expectRefusal('NOT_FOUNDED', 'disconnected');
+    });
+  });
+
+  it('accepts a node that got a new data directory before the bootstrap', async () => {
+    env = new FakeEnv(67);
+    fake = new FakeCluster(env, 1);
+    fake.name = 'fake';
+    cluster = await env.result(connect({ nodes: fake.addresses, env }));
+    fake.node('n1').foreignCluster = 'fake#2';
+    fake.node('n1').resetConnections();
+    expect(await env.result(cluster.queue().enqueue('first'))).to.equal(1);
+  });
+
+  it('waits for another node to confirm a member that got a new data directory during the bootstrap', async () => {
+    env = new FakeEnv(71);
+    fake = new FakeCluster(env);
+    fake.name = 'fake';
+    cluster = await env.result(connect({ nodes: fake.addresses, env }));
+    await env.until(() => connectedIds().length === 3);
+    fake.name = 'fake#1';
+    for (const node of fake.nodes) node.mapVersion = 1;
+    fake.elect('s0', 'n2');
+    fake.node('n3').foreignCluster = fake.name;
+    fake.node('n3').resetConnections();
+    await env.pass(300);
+    expect(connectedIds()).to.deep.equal(['n1', 'n2']);
+    const { value } = await env.result(cluster.admin('status', {}, { node: 'n3' }));
+    expect(value).to.include({ node: 'n3' });
+  });
+
   it('restarts a slow connection attempt to a node only once, however often that node is elected leader', async () => {
     env = new FakeEnv(53);
     fake = new FakeCluster(env);
