@@ -1,5 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { expect } from 'chai';
+import { NativeQueue } from '../../../protocol/client/adapters/bullmq/native-queue.js';
 import {
   type Batcher,
   type Order,
@@ -92,9 +93,26 @@ describe('the pipeline of a BullMQ connection', () => {
     void call('exclusive', 'add');
     void call('read', 'count');
     expect(await end([])).to.eql(['clean']);
-    pipeline.endBulkTurn?.();
+    void pipeline.endBulkTurn?.();
     expect(await end([])).to.eql(['clean', 'add']);
     expect(await end(['clean'])).to.eql(['add']);
+  });
+
+  it('continues a bulk call after the calls that have waited for its turn, but not after later ones', async () => {
+    const pages = ['first page', 'second page'];
+    const command = async () => {
+      await start(pages.shift() ?? '');
+      return [1000, pages.length > 0 ? [1] : [], []] as never;
+    };
+    const queue = stub<NativeQueue>({ pipeline, command });
+    void pipeline.run('bulk', () => NativeQueue.prototype.manage.call(queue, 'clean', {}));
+    void call('read', 'count');
+    void call('change', 'add');
+    expect(await end([])).to.eql(['first page']);
+    expect(await end(['first page'])).to.eql(['count']);
+    void call('change', 'later');
+    expect(await end(['count'])).to.eql(['add']);
+    expect(await end(['add'])).to.have.members(['second page', 'later']);
   });
 
   it('keeps a batch behind the calls that wait for a free slot', async () => {

@@ -151,7 +151,7 @@ export class NativeQueue {
       ]);
       jobIds.push(...ids);
       if (next.length === 0) return { count, jobIds };
-      if (count >= BULK_TURN.jobs || commands >= BULK_TURN.commands) endBulkTurn?.();
+      if (count >= BULK_TURN.jobs || commands >= BULK_TURN.commands) await endBulkTurn?.();
       cursor = next;
     }
   }

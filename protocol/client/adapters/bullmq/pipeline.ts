@@ -93,8 +93,11 @@ export class Pipelines {
 }
 
 export class Pipeline {
-  /** Lets later calls start. Only the `bulk` call that has the turn finds a function here. */
-  endBulkTurn: (() => void) | undefined;
+  /**
+   * Lets later calls start, and resolves when those that were waiting have ended: on Redis, they precede the second page.
+   * Only the `bulk` call that has the turn finds a function here.
+   */
+  endBulkTurn: (() => Promise<void>) | undefined;
   readonly #findShard: () => Shard;
   #first: Call | undefined;
   #last: Call | undefined;
@@ -212,7 +215,12 @@ export class Pipeline {
       }
       this.#advance();
     };
-    if (call.order === 'bulk') this.endBulkTurn = endTurn;
+    if (call.order === 'bulk')
+      this.endBulkTurn = async () => {
+        const waiting = hasTurn && this.#first !== undefined && this.run('exclusive', async () => {}).catch(() => {});
+        endTurn();
+        await waiting;
+      };
     const ended = tryAsync(call.start).then(
       (value) => {
         call.resolve?.(value);
