@@ -1,4 +1,5 @@
 /** Checks whether ports are free, and finds free ports for temporary clusters and new nodes. */
+import { createSocket } from 'node:dgram';
 import { ConcordError } from '../../protocol/errors.js';
 import { formatAddress, parseAddress } from '../../protocol/platform/address.js';
 import { probePort } from '../../protocol/platform/probe-port.js';
@@ -38,16 +39,33 @@ export async function findNextAddress(taken: readonly string[]): Promise<string>
   throw new ConcordError('START_FAILED', `cannot find a free port above ${last.port} for the new node`);
 }
 
-/** Returns `count` distinct loopback addresses that are currently free. @throws ConcordError START_FAILED */
+/**
+ * Returns `count` distinct loopback addresses that are currently free. No other call returns them until this process
+ * exits, not even in another process. @throws ConcordError START_FAILED
+ */
 export async function findFreeAddresses(count: number): Promise<readonly string[]> {
   const found = new Set<string>();
   for (let attempts = 0; attempts < PORT_ATTEMPTS_MAX && found.size < count; attempts++) {
     const address = `127.0.0.1:${PORT_RANGE.first + Math.floor(Math.random() * PORT_RANGE.count)}`;
-    if (!found.has(address) && (await probePort(address)) === null) found.add(address);
+    // Reserved first, because a probe of another cluster's port could keep its node from starting.
+    if (!found.has(address) && (await reserve(address)) && (await probePort(address)) === null) found.add(address);
   }
   if (found.size < count)
     throw new ConcordError('START_FAILED', `cannot find ${count} free ports for the temporary cluster`);
   return [...found];
+}
+
+/**
+ * Binds the UDP port of the same number, because the TCP port looks free while its node is starting or down. Resolves
+ * to false if it is already bound. On a system that forbids UDP, the address stays usable without a reservation.
+ */
+function reserve(address: string): Promise<boolean> {
+  const { host, port } = parseAddress(address);
+  return new Promise((resolve) => {
+    const socket = createSocket('udp4').unref();
+    socket.once('error', ({ code }: NodeJS.ErrnoException) => socket.close(() => resolve(code !== 'EADDRINUSE')));
+    socket.bind({ address: host, port, exclusive: true }, () => resolve(true));
+  });
 }
 
 export function httpAddress(address: string, offset: number | null): string | null {

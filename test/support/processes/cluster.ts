@@ -128,11 +128,11 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /** Starts a new node that joins the cluster, with the first node's flags plus `flags`. Resolves when it listens. */
-  async join(id: string, flags: readonly string[] = []): Promise<void> {
+  async join(id: string, flags: readonly string[] = [], seeds = this.addresses): Promise<void> {
     const [first] = this.nodes.values();
     const [listen = ''] = await findFreeAddresses(1);
     if (first === undefined) throw new Error('there is no cluster to join');
-    const overrides = { id, listen, data: join(this.directory, id), peers: this.addresses.join() };
+    const overrides = { id, listen, data: join(this.directory, id), peers: seeds.join() };
     const plan = { ...first.plan, ...overrides, flags: [...first.plan.flags, ...flags] };
     const node = new RealNode(plan);
     this.nodes.set(id, node);
