@@ -61,6 +61,7 @@ services:
     volumes:
       - ./prometheus:/etc/prometheus:ro
       - ./prometheus/nodes-compose.yml:/etc/prometheus/nodes.yml:ro
+      - ./prometheus/gateways-compose.yml:/etc/prometheus/gateways.yml:ro
       - prometheus:/prometheus
     ports: ["127.0.0.1:9090:9090"]
 

@@ -18,7 +18,7 @@ jobs:
       fail-fast: false
       matrix:
         suites:
-          - python models timing drills
+          - python models timing gateway drills
           - versions packages upgrade
           - machines alerts
           - properties differential oracle
@@ -38,7 +38,9 @@ jobs:
           # The seeds that the mutations name were chosen with this version.
           node-version: 20
           cache: npm
-      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends redis-server prometheus
+      - run: >-
+          sudo apt-get update && sudo apt-get install --yes --no-install-recommends
+          redis-server prometheus nginx haproxy python3-requests
       - name: Allow user namespaces for simulated machines and small disks
         run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
       - run: npm ci

@@ -1,6 +1,7 @@
 """A small client of `concord gateway`, with keep-alive connections, retries and failover.
 
-CONCORD_GATEWAY lists the gateways' URLs, separated by commas. On a cluster with users, also set CONCORD_SECRET.
+CONCORD_GATEWAY is a load balancer's URL, or the gateways' URLs separated by commas. On a cluster with users, also set
+CONCORD_SECRET.
 """
 import json
 import logging
@@ -29,9 +30,8 @@ class Problem(Exception):
 class Gateway:
     """Each thread needs its own instance."""
 
-    def __init__(self, urls=URLS):
-        self.urls = urls
-        self.url = random.choice(urls)  # After a successful call, the gateway that responded.
+    def __init__(self):
+        self.url = random.choice(URLS)
         self.sent_at = 0  # The monotonic time at which the last attempt began.
         self._connections = {}
 
@@ -48,7 +48,7 @@ class Gateway:
                 if not problem.is_transient:
                     raise
                 logging.warning("%s %s/v1%s failed: %s", method, self.url, path, problem)
-                self.url = self.urls[(self.urls.index(self.url) + 1) % len(self.urls)]
+                self.url = URLS[(URLS.index(self.url) + 1) % len(URLS)]
                 if time.monotonic() + backoff_s >= deadline:
                     raise
             time.sleep(random.uniform(backoff_s / 2, backoff_s))

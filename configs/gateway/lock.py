@@ -4,6 +4,7 @@ import signal
 import sys
 import threading
 import time
+import uuid
 from urllib.parse import quote
 
 from gateway import Gateway, Problem
@@ -13,20 +14,24 @@ class Lease:
     """Waits for an exclusive lock. A `with` block renews the lease in the background, and releases it at its end."""
 
     def __init__(self, gateway, name, ttl_ms=10_000):
+        self._gateway = gateway
         self._path = f"/locks/{quote(name, safe='')}"
-        grant = self._acquire(gateway, ttl_ms)
+        grant = self._acquire(ttl_ms)
         self.token = grant["token"]
         self.fence = {"Concord-Fence": grant["fence"]}
         # The lease counts from the request, because the response can be delayed.
         self.expires_at = gateway.sent_at + (grant["waited_ms"] + ttl_ms) / 1000
         self._ttl_s = ttl_ms / 1000
         self._body = {"lease": grant["lease"]}
-        self._grantor = Gateway([gateway.url])  # No other gateway can renew or release the lease.
         self._ended = threading.Event()
-        self._renewer = threading.Thread(target=self._renew, daemon=True)
+        self._renewer = threading.Thread(target=self._keep_renewing, daemon=True)
 
     def is_valid(self):
         return not self._ended.is_set() and time.monotonic() < self.expires_at
+
+    def renew(self, gateway):
+        gateway.call("POST", f"{self._path}/renew", self._body, retry_s=self.expires_at - time.monotonic())
+        self.expires_at = gateway.sent_at + self._ttl_s
 
     def __enter__(self):
         self._renewer.start()
@@ -36,24 +41,26 @@ class Lease:
         self._ended.set()
         self._renewer.join()
         try:
-            self._grantor.call("POST", f"{self._path}/release", self._body, retry_s=1)
+            self._gateway.call("POST", f"{self._path}/release", self._body, retry_s=self._ttl_s)
         except Problem as problem:
-            logging.warning("the release failed, so the lease ends by expiry: %s", problem)
+            if problem.code != "LOCK_LOST":
+                logging.warning("the release failed, so the lease ends by expiry: %s", problem)
 
-    def _acquire(self, gateway, ttl_ms):
+    def _acquire(self, ttl_ms):
+        # If a response is lost, a retry with the same key returns the same lease.
+        headers = {"Idempotency-Key": str(uuid.uuid4())}
         while True:
             try:
-                # A retry is harmless: if a response is lost, its lease expires unused.
-                return gateway.call("POST", f"{self._path}/acquire", {"ttl_ms": ttl_ms, "wait_ms": 5000})
+                return self._gateway.call("POST", f"{self._path}/acquire", {"ttl_ms": ttl_ms, "wait_ms": 5000}, headers)
             except Problem as problem:
                 if problem.code != "LOCK_TIMEOUT":
                     raise
 
-    def _renew(self):
+    def _keep_renewing(self):
+        gateway = Gateway()
         while not self._ended.wait(self._ttl_s / 5) and self.is_valid():
             try:
-                self._grantor.call("POST", f"{self._path}/renew", self._body, retry_s=0)
-                self.expires_at = self._grantor.sent_at + self._ttl_s
+                self.renew(gateway)
             except Problem as problem:
                 if problem.code == "LOCK_LOST":
                     self._ended.set()

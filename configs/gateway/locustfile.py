@@ -14,7 +14,6 @@ class GatewayUser(HttpUser):
     wait_time = between(0.05, 0.2)
 
     def __init__(self, environment):
-        # A user stays on one gateway, as its leases require.
         self.host = environment.host or random.choice(URLS)
         super().__init__(environment)
         self.client.headers.update(HEADERS)

@@ -23,7 +23,7 @@ def work(gateway, job):
     with ThreadPoolExecutor(1) as executor:
         handler = executor.submit(send_mail, job["body"])
         while wait([handler], timeout=VISIBILITY_MS / 1000 / 3).not_done:
-            gateway.call("POST", f"{QUEUE}/extend", {**receipt, "visibility_ms": VISIBILITY_MS})
+            gateway.call("POST", f"{QUEUE}/extend", receipt)
     # A receipt identifies one delivery, so a retry is harmless, through any gateway.
     if handler.exception() is None:
         gateway.call("POST", f"{QUEUE}/ack", {**receipt, "result": handler.result()})

@@ -1,8 +1,9 @@
 /** Serves read-only metrics and health checks over HTTP, on a separate port because scrapers have no certificates. */
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { parseAddress } from '../../protocol/platform/address.js';
+import { METRICS_CONTENT_TYPE } from '../../protocol/schema/metric-text.js';
 import type { MetricSeries } from './metrics.js';
-import { CONTENT_TYPE, formatPrometheus } from './prometheus-format.js';
+import { formatPrometheus } from './prometheus-format.js';
 
 /** HTTP connections are limited because they use the same file descriptors as client connections. */
 const CONNECTIONS_MAX = 32;
@@ -43,7 +44,12 @@ function handleRequest(url: string, node: MonitoredNode | null, response: Server
   else if (path === '/readyz/quorum') sendReadiness(response, node === null ? NO_NODE : node.notInQuorumReason());
   else if (path !== '/metrics') sendText(response, 404, 'not found: use /metrics, /healthz, /readyz or /readyz/quorum');
   else if (node === null) sendText(response, 503, `no metrics: ${NO_NODE}`);
-  else streamMetrics(node, response.setHeader('content-type', CONTENT_TYPE), formatPrometheus(node.metrics.series));
+  else
+    streamMetrics(
+      node,
+      response.setHeader('content-type', METRICS_CONTENT_TYPE),
+      formatPrometheus(node.metrics.series),
+    );
 }
 
 /** An exception fails only this request. A started response is aborted, so that it cannot be mistaken for complete. */

@@ -60,6 +60,7 @@ export const LIMIT_REMEDIES: { readonly [N in ResourceName]?: readonly [subject:
   transaction_waiting_bytes: ['waiting transactions', 'run fewer transactions on contended keys'],
   locks: ['locks', 'release locks'],
   lock_holds: ['lock holds', 'release locks'],
+  lock_user_leases: ['leases of one user', 'release leases, or acquire them with a shorter `ttl_ms`'],
   lock_session_holds: ['lock holds of one session', 'find the clients with `sessions`, and release their locks'],
   lock_waiters: ['commands that wait for locks', 'find the contended locks with `locks`, and shorten their holds'],
   lock_news: ['unconfirmed lock events', 'find the clients with `sessions`, and restart those that hang'],

@@ -3,6 +3,7 @@
  * function that reads them on demand. All series are registered at startup, with their labels.
  */
 import { ConcordError } from '../../protocol/errors.js';
+import { histogramRows } from '../../protocol/schema/metric-text.js';
 import {
   METRIC_PREFIX,
   METRICS,
@@ -89,13 +90,7 @@ export class MetricsRegistry {
   }
 
   addHistogram<N extends MetricNameOfKind<'histogram'>>(name: N, labels: MetricLabels<N>, histogram: Histogram): void {
-    const buckets = () => [
-      ...histogram.buckets().map(([bound, count]) => {
-        const le = bound === Number.POSITIVE_INFINITY ? '+Inf' : String(bound);
-        return metricRow(name, '_bucket', { ...labels, le }, count);
-      }),
-      ...sumAndCountRows(name, labels, histogram),
-    ];
+    const buckets = () => histogramRows(METRIC_PREFIX + name, labels, histogram);
     this.#register({ name, labels, rows: () => quantileRows(name, labels, histogram), buckets });
   }
 

@@ -231,7 +231,7 @@ function countQueues(replicas: readonly Replica[]): number {
 function recentLocks(groups: Groups): LockState[] {
   const { time } = groups.coordination;
   const withClientNames = (sessions: readonly number[]) =>
-    sessions.map((session) => ({ session, client: groups.sessions.find(session)?.client ?? '' }));
+    sessions.map((session) => ({ session, client: groups.sessions.clientOf(session) }));
   return groups.locks.recentLocks().map(({ mode, since, holders, queue, ...lock }) => ({
     ...lock,
     mode: lockModeName(mode) ?? null,

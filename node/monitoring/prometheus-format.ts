@@ -1,8 +1,7 @@
-/** Formats metrics in the Prometheus text exposition format, version 0.0.4. */
-import { METRIC_PREFIX, METRICS, type MetricName, type MetricRow } from '../../protocol/schema/metrics.js';
+/** Formats a node's metrics for Prometheus. */
+import { formatMetric } from '../../protocol/schema/metric-text.js';
+import { METRIC_PREFIX, METRICS, type MetricName } from '../../protocol/schema/metrics.js';
 import type { MetricSeries } from './metrics.js';
-
-export const CONTENT_TYPE = 'text/plain; version=0.0.4; charset=utf-8';
 
 /** Lazily yields the text of one metric family at a time. Omits series whose labels contain user-chosen names. */
 export function* formatPrometheus(series: readonly MetricSeries[]): Generator<string> {
@@ -15,34 +14,7 @@ export function* formatPrometheus(series: readonly MetricSeries[]): Generator<st
     else sameName.push(item);
   }
   for (const [name, familySeries] of byName) {
-    const { kind, help } = METRICS[name];
-    const fullName = METRIC_PREFIX + name;
     const rows = familySeries.flatMap((item) => (item.buckets ?? item.rows)());
-    if (kind !== 'limited') yield formatFamily(fullName, kind, help, rows);
-    else {
-      const isValue = ([rowName]: MetricRow) => rowName === fullName;
-      yield formatFamily(fullName, 'gauge', help, rows.filter(isValue));
-      const limits = rows.filter((row) => !isValue(row));
-      yield formatFamily(`${fullName}_limit`, 'gauge', `Limit of ${fullName}.`, limits);
-    }
+    yield formatMetric(METRIC_PREFIX + name, METRICS[name], rows);
   }
-}
-
-function formatFamily(name: string, kind: string, help: string, rows: readonly MetricRow[]): string {
-  let text = `# HELP ${name} ${escapeText(help)}\n# TYPE ${name} ${kind}\n`;
-  for (const [rowName, labels, value] of rows) {
-    const pairs = Object.entries(labels).map(
-      ([label, labelValue]) => `${label}="${escapeText(labelValue).replaceAll('"', '\\"')}"`,
-    );
-    text += `${rowName}${pairs.length === 0 ? '' : `{${pairs.join(',')}}`} ${formatNumber(value)}\n`;
-  }
-  return text;
-}
-
-function escapeText(text: string): string {
-  return text.replaceAll('\\', '\\\\').replaceAll('\n', '\\n');
-}
-
-function formatNumber(value: number): string {
-  return String(value).replace('Infinity', 'Inf');
 }

@@ -57,6 +57,14 @@ export class MemberFeatures {
       .concat(relayed.slice(0, RELAYED_VERSIONS_MAX));
   }
 
+  /** Lists this node's version and those of older peers. A peer that is down could return with any version. */
+  versionsForClients(connectedPeers: readonly string[]): string[] {
+    const older = connectedPeers
+      .filter((id) => !this.supports(id, NEWEST_ENTRY_VERSION))
+      .map((id) => `entries_of_${id}:${this.#announcedVersions.get(id) ?? 1}`);
+    return [`entries:${NEWEST_ENTRY_VERSION}`, ...older.slice(0, RELAYED_VERSIONS_MAX)];
+  }
+
   record(peer: string, features: readonly string[]): void {
     this.#featuresByPeer.set(peer, features);
     // The first release does not send the `entries` feature.

@@ -7,7 +7,7 @@ import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { findClaim } from '../../protocol/wire/client-claims.js';
 import { accept, type Connection } from '../../protocol/wire/connection.js';
-import { type MessageOf, PROTOCOL_VERSION, type WireMessage } from '../../protocol/wire/messages.js';
+import { FEATURE_VERSIONS, type MessageOf, PROTOCOL_VERSION, type WireMessage } from '../../protocol/wire/messages.js';
 import type { Environment } from '../environment/environment.js';
 import { clusterName } from './bootstrap.js';
 import type { Login } from './client.js';
@@ -154,6 +154,7 @@ export class NodeNetwork {
         done(error, listener);
       },
       (remote) => this.peers.isMemberHost(remote),
+      () => this.#versionFeatures(),
     );
   }
 
@@ -296,16 +297,26 @@ export class NodeNetwork {
       address: this.address,
       features: [
         this.#instanceId,
-        ...(hello.role === 'peer' ? this.members.features.featuresFor(hello.id) : this.#clientFeatures()),
+        ...(hello.role === 'peer' ? this.members.features.featuresFor(hello.id) : this.#clientFeatures(hello)),
       ],
       frame_bytes_max: LIMITS.frame_bytes_max,
       recorded: hello.role === 'peer' ? (ownValue(members, hello.id) ?? '') : '',
     };
   }
 
-  #clientFeatures(): string[] {
+  #clientFeatures({ features }: MessageOf<'hello'>): string[] {
     const outdated = this.members.features.findOutdatedMember(OPERATIONS['queue.batch'].since);
-    return [FEATURE_APPENDS, ...(outdated === '' ? [FEATURE_BATCHES] : []), FEATURE_PONGS, FEATURE_SUBSCRIPTIONS];
+    return [
+      FEATURE_APPENDS,
+      ...(outdated === '' ? [FEATURE_BATCHES] : []),
+      FEATURE_PONGS,
+      FEATURE_SUBSCRIPTIONS,
+      ...(features.includes(FEATURE_VERSIONS) ? this.#versionFeatures() : []),
+    ];
+  }
+
+  #versionFeatures(): string[] {
+    return this.members.features.versionsForClients(this.peers.connected());
   }
 
   #proxyToMember(hello: MessageOf<'hello'>, connection: Connection): ConcordError | null {

@@ -53,7 +53,7 @@ const RULES: { readonly [N in OperationName]?: Rule<FieldsOf<N>> } = {
     classifyAcks(acks.map(WORK_ACK.toFields), jobs.length, queue, queues),
   'queue.fail': () => 'essential',
   'queue.reject': () => 'essential',
-  'queue.progress': classifyEvent,
+  'queue.progress': classifyProgress,
   'queue.emit': classifyEvent,
   'queue.update': (fields, queue, queues) => classifyUpdate(fromPairs(fields), queue, queues),
   'bullmq.work': ({ settlements }) => largestOf(['essential', ...settlements.map(classifySettlement)]),
@@ -102,6 +102,17 @@ function classifyAcks(acks: readonly Ack[], jobCount: number, queue: string, que
 /** A shard that has stopped its deliveries discards these events. */
 function classifyEvent(_: unknown, queue: string, { lifecycle }: ShardQueueService): SpaceUse {
   return lifecycle.events.retentionOf(queue) === 0 || lifecycle.pressure.isStopped ? 'none' : 'finishing';
+}
+
+function classifyProgress(
+  [id, delivery]: FieldsOf<'queue.progress'>,
+  queue: string,
+  queues: ShardQueueService,
+): SpaceUse {
+  const { sessionless, pressure } = queues.lifecycle;
+  return sessionless.find(queue, id, delivery) && !pressure.isStopped
+    ? 'finishing'
+    : classifyEvent(null, queue, queues);
 }
 
 function classifyUpdate(update: JobUpdate, queue: string, { lifecycle, records }: ShardQueueService): SpaceUse {

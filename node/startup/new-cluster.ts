@@ -3,8 +3,10 @@
  * clients may still be running, and nothing that they remember must be valid here. All numbers that clients see
  * therefore jump far past any that the old cluster can have issued since the backup.
  */
+
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { LEASE_SESSION } from '../../protocol/schema/services/locks.js';
 import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
 import { ROWS_VERSION } from '../engine/tables/row-store.js';
 import { numberRow, type RowCodec } from '../engine/tables/stored-table.js';
@@ -14,7 +16,7 @@ import { CLUSTER_INFO_ROW } from '../services/cluster/cluster-map.js';
 import { MEMBER_ROW } from '../services/cluster/members.js';
 import { PLACEMENT_ROW } from '../services/cluster/placements.js';
 import { FILE_ROW } from '../services/files/rows.js';
-import { LOCK_ROW } from '../services/locks/row-formats.js';
+import { HOLD_KEY, HOLD_ROW, LOCK_ROW } from '../services/locks/row-formats.js';
 import { SESSION_ROW } from '../services/sessions/sessions.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
 
@@ -100,6 +102,10 @@ export function createRowTransform(
     // `c` derives its lowest valid fencing token from the held locks, and a client that joins a shared lock gets the
     // lock's current token. Neither must depend on how soon the old sessions expire.
     locks: mapRowValue(stringKey, LOCK_ROW, (lock) => ({ ...lock, token: lowestToken })),
+    // A lease has no session whose expiry would end it.
+    'locks.holds': mapRowValue(HOLD_KEY, HOLD_ROW, (hold) =>
+      hold.owner.session === LEASE_SESSION ? { ...hold, expiresAt: 1, revokedAt: 1 } : hold,
+    ),
     'fences.numbers': mapRowValue(stringKey, numberRow, () => lowestToken),
     files: mapRowValue(stringKey, FILE_ROW, ({ versions, deletionNumber, removedAt }) => ({
       versions: versions.map((row) => ({ ...row, number: row.number + RESTORE_COUNTER_OFFSET, nodes: node })),

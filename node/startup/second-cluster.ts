@@ -48,7 +48,7 @@ export function watchForFormerCluster(
   };
   const watchedNetwork: Network = {
     connect: (...args) => network.connect(...args),
-    listen: (address, accept, done, isFirst) =>
+    listen: (address, accept, ...rest) =>
       network.listen(
         address,
         (socket) => {
@@ -56,8 +56,7 @@ export function watchForFormerCluster(
           if (scheduler.now() > deadline) return handlers;
           return onFirstChunk(handlers, (chunk) => socket.certified !== false && inspect(chunk));
         },
-        done,
-        isFirst,
+        ...rest,
       ),
   };
   return { ...env, network: watchedNetwork };

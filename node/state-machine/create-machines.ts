@@ -79,7 +79,7 @@ export function createCoordinationMachine(
 ): CoordinationMachine {
   tables.work.rows_max = limits.work_rows_max ?? WORK_ROWS_MAX;
   const sessions = new SessionService(tables, limits.sessions_max);
-  const clientOf = (session: number) => sessions.find(session)?.client ?? '';
+  const clientOf = (session: number) => sessions.clientOf(session);
   const locks = new ClusterLockService(tables, clientOf, limits.locks, counts.locks);
   const semaphores = new SemaphoreService(tables, clientOf, limits.semaphores);
   semaphores.onPermitsRevoked = (session, owner, name, effects) =>

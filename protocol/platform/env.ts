@@ -109,13 +109,15 @@ export interface Network {
   connect(address: string, handlers: SocketHandlers, options?: TlsConnectOptions): Socket;
   /**
    * `accept` returns the handlers for a new connection. `done` receives the listener, or the error from binding. If
-   * `hasPriority` is true for a remote "host:port", its TLS handshake goes ahead of the others.
+   * `hasPriority` is true for a remote "host:port", its TLS handshake goes ahead of the others. A TLS listener
+   * sends the result of `publicFeatures` in its refusal of a plain TCP connection.
    */
   listen(
     address: string,
     accept: (socket: Socket) => SocketHandlers,
     done: (error: Error | null, listener: Listener | null) => void,
     hasPriority?: (remote: string) => boolean,
+    publicFeatures?: () => readonly string[],
   ): void;
 }
 

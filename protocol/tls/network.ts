@@ -72,7 +72,9 @@ export class TlsNetwork implements Network {
     return connectTls(address, this.#credentials.name, context, handlers);
   }
 
-  listen(...[address, accept, done, hasPriority = () => false]: Parameters<Network['listen']>): void {
+  listen(
+    ...[address, accept, done, hasPriority = () => false, publicFeatures = () => []]: Parameters<Network['listen']>
+  ): void {
     const acceptedByRemote = new Map<string, AcceptedSocket>();
     const queue = new HandshakeQueue();
     const server = tls.createServer(tlsServerOptions(this.#credentials));
@@ -112,7 +114,7 @@ export class TlsNetwork implements Network {
             if (!tcpSocket.destroyed) server.emit('connection', tcpSocket);
           };
           queue.add(startHandshake, hasPriority(remote));
-        } else if (firstBytes[0] === PLAINTEXT_FIRST_BYTE) tcpSocket.end(TLS_NEEDED_FRAME);
+        } else if (firstBytes[0] === PLAINTEXT_FIRST_BYTE) tcpSocket.end(encodeTlsNeeded(publicFeatures()));
         else tcpSocket.destroy();
       });
     };
@@ -191,10 +193,11 @@ export function clarifyTlsError(error: Error | null): Error | null {
   return isUnencrypted ? new Error('the node does not use TLS: it was started without cert, key and ca') : error;
 }
 
-const TLS_NEEDED_FRAME = encodeRefusedFrame(new ConcordError('TLS_NEEDED'));
+const TLS_NEEDED = new ConcordError('TLS_NEEDED');
 
-function encodeRefusedFrame({ code, message }: ConcordError): Buffer {
+function encodeTlsNeeded(features: readonly string[]): Buffer {
+  const { code, message } = TLS_NEEDED;
   const writer = new FrameWriter();
-  addMessage(writer, { kind: 'refused', code, message, details: {} });
+  addMessage(writer, { kind: 'refused', code, message, details: { features } });
   return writer.take() ?? Buffer.alloc(0);
 }

@@ -444,3 +444,6 @@ export function messageFromArray(value: unknown): WireMessage {
   }
   return result as unknown as WireMessage;
 }
+
+/** A feature of `hello` that asks a node to state its log entry version, and those of older members, in `welcome`. */
+export const FEATURE_VERSIONS = 'versions:1';

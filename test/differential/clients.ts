@@ -9,6 +9,8 @@ import {
 } from '../../node/engine/log-entries.js';
 import { RULES_V4 } from '../../node/engine/rules.js';
 import type { Outcome } from '../../node/engine/service.js';
+import { validateArgument } from '../../node/engine/validate.js';
+import { checkArgumentVersion } from '../../node/requests/version-check.js';
 import type { ApplyResult } from '../../node/state-machine/group-machine.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -93,12 +95,12 @@ export class SimulatedClients {
   /**
    * Sends a request, by default with the session's next sequence number. If `confirms` is true, the request confirms
    * all earlier responses. A `lane` of `held` sends an unsequenced command, which the leader holds for the session's next
-   * command. Returns undefined if the request is held, or is too large to send.
+   * command. Returns undefined if the request is held, is too large to send, or does not reach the log.
    */
   send(request: ClientRequest, confirms = true, lane?: number | 'held'): Outcome | undefined {
     const { declared, name, argument, fence = '' } = request;
     const body = encodeArgument(argument);
-    if (body === undefined) return undefined;
+    if (body === undefined || this.isRefusedByLeader(declared, body)) return undefined;
     const describe = () => `${declared.name} ${formatValue(name)} ${formatValue(argument)} ${fence}`;
     if (declared.operation.kind === 'read' && fence === '') {
       const outcome = this.#pair.read(declared, name, body, describe);
@@ -144,6 +146,16 @@ export class SimulatedClients {
     if (isOpen && applied.outcome?.form === 'result') this.#addSession(this.#pair.index);
     this.#dispatchCompletions(applied);
     return applied.outcome;
+  }
+
+  /** True if a leader keeps the command out of the log, because a member does not know one of its options. */
+  isRefusedByLeader({ operation }: DeclaredOperation, body: Buffer): boolean {
+    if (operation.kind === 'read' || operation.argumentSince === undefined) return false;
+    const findOutdatedMember = (version: number) => (version > this.#pair.rulesVersion ? 'n2' : '');
+    return (
+      validateArgument(operation.number, body) === undefined &&
+      checkArgumentVersion({ findOutdatedMember }, operation.number, body) !== undefined
+    );
   }
 
   /** Applies a log entry that comes from the leader instead of a client. */

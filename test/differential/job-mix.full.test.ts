@@ -10,7 +10,7 @@ describe('a replica that is rebuilt while jobs combine several features', () => 
       ...['event progress', 'event completed', 'event failed', 'event dead'],
       ...['queue.rerun', 'queue.clean', 'queue.lookup', 'queue.emit', 'queue.follow'],
       ...['cause paused', 'cause rate', 'cause busy', 'cause delayed', 'cause group', 'cause children'],
-      ...['waiting worker', 'busy worker'],
+      ...['waiting worker', 'busy worker', 'sessionless'],
     ]);
   });
 });

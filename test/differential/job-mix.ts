@@ -4,7 +4,7 @@
  */
 
 import { ENTRY_KINDS, encodeTickEntry, encodeTimestampEntry } from '../../node/engine/log-entries.js';
-import { RULES_V3, RULES_V4, RULES_V5, RULES_V6 } from '../../node/engine/rules.js';
+import { RULES_V3, RULES_V4, RULES_V5, RULES_V6, RULES_V7 } from '../../node/engine/rules.js';
 import { WORK_ROWS_MAX } from '../../node/engine/tables/work-budget.js';
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { QUEUE_LIMITS } from '../../node/services/queues/core/limits.js';
@@ -290,15 +290,28 @@ export class JobMix {
     }
     const request = [random.pick([1, 1, 2, 5]), wait_ms, random.pick([0, 0, 150]), random.chance(0.05)] as const;
     const usesWork = this.#isSwitched && random.chance(0.6);
+    const isSessionless = usesWork && this.#isSessionless(this.#bodyCount);
     const deliveries = usesWork
-      ? this.#send('queue.work', queue, [this.#takeAcks(queue), ...request], session)
+      ? this.#send(
+          'queue.work',
+          queue,
+          isSessionless ? [this.#takeAcks(queue), ...request, true] : [this.#takeAcks(queue), ...request],
+          session,
+        )
       : this.#send('queue.consume', queue, request, session);
     const receipts = (deliveries ?? []).map(([id, , delivery]) => ({ queue, session, id, delivery }));
     this.#receipts.push(...receipts);
+    if (isSessionless)
+      for (const { id, delivery } of receipts.filter((receipt) => receipt.id % 4 > 0))
+        if (this.#send('queue.extend', queue, [id, delivery, 400, true], session)) this.#observed.add('sessionless');
     if (usesWork && receipts.length > 0 && random.chance(0.5))
       this.#send('queue.start', queue, [receipts.map(({ id, delivery }) => [id, delivery] as const), 0], session);
     const lane = this.#workload.clients.findSession(session)?.lastSequence ?? 0;
     if (this.#pair.machine.cachedResponse(session, lane)?.form === 'pending') this.#waits.push([queue, session, lane]);
+  }
+
+  #isSessionless(counter: number): boolean {
+    return this.#pair.rulesVersion >= RULES_V7 && counter % 3 === 0;
   }
 
   /** Receives the deliveries of the commands that have stopped waiting, and confirms most of them. */
@@ -331,7 +344,10 @@ export class JobMix {
       this.#send(operation, queue, argument, session);
     const followUp = (): AddressedJob => [random.pick(QUEUES), this.#nextBody(), this.#pickJobOptions()];
     if (random.chance(0.15)) send('queue.progress', [id, delivery, encode(delivery)]);
-    if (random.chance(0.15)) send('queue.extend', [id, delivery, random.pick([0, 1000])]);
+    if (random.chance(0.15)) {
+      const extension = [id, delivery, random.pick([0, 1000])] as const;
+      send('queue.extend', this.#isSessionless(id) ? [...extension, true] : extension);
+    }
     if (this.#uses('removals', 0.15)) send(this.#isSwitched ? 'queue.discard' : 'queue.remove', [id]);
     if (this.#isSwitched && this.#uses('throttles', 0.25))
       send('queue.throttle', [id, delivery, random.pick([0, 300]), random.chance(0.7)]);

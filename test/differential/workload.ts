@@ -146,11 +146,10 @@ export class DifferentialWorkload {
       const related = this.#pickRelatedExchange(declared);
       return this.#generateRequest(declared, related, this.generatorOptions(related));
     });
-    const commands = requests.map(({ declared, argument }, position) => [
-      position,
-      declared.operation.number,
-      encodeArgument(argument) ?? Buffer.alloc(0),
-    ]);
+    const commands = requests.flatMap(({ declared, argument }, position) => {
+      const body = encodeArgument(argument) ?? Buffer.alloc(0);
+      return this.clients.isRefusedByLeader(declared, body) ? [] : [[position, declared.operation.number, body]];
+    });
     const argument = [requests.map(({ name }) => name), commands];
     this.clients.send({ ...(requests[0] as ClientRequest), declared: declarationOf('queue.batch'), argument });
   }

@@ -18,6 +18,8 @@ import { GatewayProcess, type RequestHeaders } from '../support/processes/gatewa
 import { until } from '../support/until.js';
 
 const ROUTES = Object.values(ROUTES_BY_TAG).flat();
+/** As in the CLI, these listings omit what the user cannot read, and do not fail. */
+const FILTERED_LISTINGS = ['listKeys', 'listQueues'];
 /** An address reserved for documentation, so a gateway with a broken check would fail to bind it. */
 const FOREIGN_LISTEN = ['--listen', '203.0.113.1:7180'];
 const bearer = (secret: string) => ({ authorization: `Bearer ${secret}` });
@@ -54,7 +56,7 @@ describe('access to the HTTP gateway', function () {
   });
 
   function toRequest({ method, path, example, takes, result }: Route, fields = {}, id = 1) {
-    const line = `${method} ${path.replace('{id}', `${id}`).replace(/\{\w+\}/, 'mail')}${result === 'events' ? '?key=mail' : ''}`;
+    const line = `${method} ${path.replace('{id}', `${id}`).replace(/\{\w+\}/g, 'mail')}${result === 'events' ? '?key=mail' : ''}`;
     return [line, takes ? 1 : example && { ...example, ...fields }] as const;
   }
 
@@ -77,8 +79,38 @@ describe('access to the HTTP gateway', function () {
     it(`refuses ${cause} on every route`, async () => {
       const check = async (route: Route) =>
         expect(await http.json(...toRequest(route), headers()), route.id).to.include({ status, code, definite: true });
-      await Promise.all(ROUTES.map(check));
+      const isFiltered = ({ id }: Route) => cause === 'a user without permission' && FILTERED_LISTINGS.includes(id);
+      await Promise.all(ROUTES.filter((route) => !isFiltered(route)).map(check));
     });
+
+  it('lists only the keys and queues that the user can read', async () => {
+    for (const name of ['seen', 'unseen']) {
+      await http.json(`PUT /keys/${name}`, 1, bearer(writer));
+      await http.json(`POST /queues/${name}/jobs`, { body: 1 }, bearer(writer));
+    }
+    const reader = bearer(await certified.createUser('reader', 'read key=seen read queue=seen'));
+    expect(await http.json('GET /keys', undefined, reader)).to.deep.equal({ keys: ['seen'], next: null });
+    const { queues } = await http.json('GET /queues', undefined, reader);
+    expect(queues.map(({ name }: { name: string }) => name)).to.deep.equal(['seen']);
+  });
+
+  it('lets a user of one queue administer it, and a reader of the queue only inspect it', async () => {
+    const reader = bearer(await certified.createUser('inspector', 'read queue=own'));
+    const owner = bearer(await certified.createUser('owner', 'write queue=own'));
+    for (const route of [...ROUTES_BY_TAG.Queues, ...ROUTES_BY_TAG.Schedules]) {
+      const [line, body] = toRequest(route);
+      const statusFor = async (user: RequestHeaders) =>
+        (await http.call(line.replace('mail', 'own'), body, user)).status;
+      expect(await statusFor(reader), route.id).to.equal(route.method === 'GET' ? 200 : 403);
+      expect(await statusFor(owner), route.id).to.equal(route.id === 'retryJob' ? 404 : 200);
+    }
+  });
+
+  it("warns a user who cannot read a BullMQ queue's job schedulers", async () => {
+    const reader = bearer(await certified.createUser('partial', 'read queue=*mail'));
+    const { notes } = await http.json('GET /queues/%7Bbull%7Dmail/schedules', undefined, reader);
+    expect(notes[0]).to.include('permission on the keys {bull}mail:*');
+  });
 
   it("serves every route's example to a permitted user, with exactly the declared fields", async () => {
     const send = (line: string, body?: unknown) => http.json(line, body, bearer(writer));
@@ -91,6 +123,9 @@ describe('access to the HTTP gateway', function () {
       ]);
       const { id, receipt } = (await send('POST /queues/mail/consume', { n: 9 })).jobs.at(-1);
       if (route.id === 'awaitJob') await send('POST /queues/mail/ack', { receipt });
+      if (route.id === 'retryJob') await send('POST /queues/mail/reject', { receipt });
+      if (route.id === 'listSchedules' || route.id === 'deleteSchedule')
+        await send('PUT /queues/mail/schedules/mail', { body: 1, cron: '@yearly' });
       if (route.id === 'consumeJobs') await send('POST /queues/mail/jobs', { body: 1 });
       const lease = route.body?.['lease'] && (await send('POST /locks/mail/acquire')).lease;
       const request = toRequest(route, { lease, receipt: route.body?.['receipt'] && receipt }, id);
@@ -100,6 +135,7 @@ describe('access to the HTTP gateway', function () {
         const result = await send(...request);
         expect(route.result.safeParse(result).data, route.id).to.deep.equal(result);
       }
+      if (route.id === 'pauseQueue') await send('POST /queues/mail/resume');
     }
   });
 
@@ -138,6 +174,20 @@ describe('access to the HTTP gateway', function () {
     expect(await events).to.match(/event: error\ndata: .*"LOGIN_FAILED"/);
   });
 
+  it('leaves the job of a removed user in flight until its visibility timeout', async () => {
+    const worker = bearer(await certified.createUser('dismissed', 'write all'));
+    const consume = (fields: object, headers: RequestHeaders) =>
+      http.json('POST /queues/orphans/consume', fields, headers);
+    await http.json('POST /queues/orphans/jobs', { body: 1 }, worker);
+    const [{ receipt }] = (await consume({ visibility_ms: 3_600_000 }, worker)).jobs;
+    await certified.operator.command('user.remove', ['dismissed']);
+    await until('the node has closed the connection', () => http.stderr.includes('dismissed is disconnected'));
+    expect(await http.json('POST /queues/orphans/ack', { receipt }, worker)).to.include({ status: 401 });
+    expect((await consume({ wait_ms: 3000 }, bearer(writer))).jobs).to.deep.equal([]);
+    await http.json('POST /queues/orphans/extend', { receipt, visibility_ms: 1000 }, bearer(writer));
+    expect((await consume({ wait_ms: 30_000 }, bearer(writer))).jobs[0]).to.include({ body: 1, failures: 1 });
+  });
+
   it('refuses every change with --readonly', async () => {
     const gateway = await start(['--readonly']).ready();
     for (const route of ROUTES.filter(({ method }) => method !== 'GET'))
@@ -146,17 +196,21 @@ describe('access to the HTTP gateway', function () {
     expect((await gateway.call('GET /files', undefined, fenced)).status).to.equal(403);
   });
 
-  it('refuses a further secret while all others hold leases, and then replaces an idle one', async () => {
+  it('refuses a further secret while all others have requests, and then replaces an idle one that has a lease', async () => {
     const gateway = await start([]).ready();
     const acquire = (secret: string) =>
       gateway.json('POST /locks/crowded/acquire', { mode: 'shared', ttl_ms: 3_600_000 }, bearer(secret));
+    const watch = (secret: string) => gateway.open('GET /watch?key=crowded', undefined, bearer(secret));
     const { lease } = await acquire(writer);
+    const watches = [await watch(writer)];
     for (let i = 1; i < GATEWAY_LIMITS.clients_max; i++)
-      expect(await acquire(await certified.createUser(`user${i}`, 'write all'))).to.have.property('lease');
+      watches.push(await watch(await certified.createUser(`user${i}`, 'write all')));
     const late = await certified.createUser('late', 'write all');
     expect(await acquire(late)).to.include({ status: 429, code: 'OVERLOADED' });
-    await gateway.json('POST /locks/crowded/release', { lease }, bearer(writer));
-    expect(await acquire(late)).to.have.property('lease');
+    watches[0]?.destroy();
+    await until('the further secret is served', async () => 'lease' in (await acquire(late)));
+    expect(await gateway.json('POST /locks/crowded/renew', { lease }, bearer(writer))).to.include({ lease });
+    for (const response of watches) response.destroy();
     await gateway.stop();
   });
 
@@ -167,8 +221,8 @@ describe('access to the HTTP gateway', function () {
     while (sockets.length < GATEWAY_LIMITS.connections_max) {
       const socket = connect(Number(new URL(gateway.url).port), '127.0.0.1');
       sockets.push(socket);
-      // The response proves that the gateway has accepted the connection.
-      socket.write('GET /v1/health/live HTTP/1.1\r\nHost: localhost\r\n\r\n');
+      // The response proves that the gateway has accepted the connection. The next request keeps it from being idle.
+      socket.write('GET /v1/health/live HTTP/1.1\r\nHost: localhost\r\n\r\nGET ');
       await once(socket, 'data');
     }
     const wasServed = await isServed();

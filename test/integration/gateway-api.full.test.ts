@@ -18,6 +18,8 @@ import { useSharedCluster } from '../support/processes/cluster.js';
 import { GatewayProcess } from '../support/processes/gateway.js';
 import { until } from '../support/until.js';
 
+const MANUAL_PAGES = ['gateway', 'gateway/jobs', 'gateway/queues', 'gateway/locks'];
+
 describe('HTTP gateway', function () {
   this.timeout(120_000);
   const shared = useSharedCluster({ nodes: 1 });
@@ -35,7 +37,9 @@ describe('HTTP gateway', function () {
     { 'curl with --json': canRun('curl', '--json', '1', '--version'), jq: canRun('jq', '--version') },
     "prints what the manual's curl examples show",
     async () => {
-      const page = readFileSync(join(projectRoot(), 'tui/docs/gateway.md'), 'utf8');
+      const page = MANUAL_PAGES.map((name) => readFileSync(join(projectRoot(), `tui/docs/${name}.md`), 'utf8')).join(
+        '',
+      );
       const script = [...page.matchAll(/^```sh\n(.*?)^```/gms)].map(([, code]) => code).join('');
       const expected = [...script.matchAll(/^# (.*)/gm)].map(([, line]) => line);
       const commands = script
@@ -134,7 +138,7 @@ describe('HTTP gateway', function () {
   });
 
   describe('keys', () => {
-    it('returns any JSON value unchanged, to HTTP and to the library', async () => {
+    it('returns an equal value for any JSON, to HTTP and to the library', async () => {
       const values = fc.sample(fc.json({ maxDepth: 4, stringUnit: 'binary' }), { seed: 1, numRuns: 60 });
       for (const text of [
         ...values.filter((json) => !json.includes('__proto__')),
@@ -161,9 +165,9 @@ describe('HTTP gateway', function () {
       const events = () => [...text.matchAll(/^event: (.*)/gm)].map(([, name]) => name).join();
       const expectEvents = (names: string) => until(`the events are ${names}`, () => events() === names, events);
       await http.call('DELETE /keys/seen');
-      await expectEvents('set,ready,deleted');
+      await expectEvents('reset,set,ready,deleted');
       await http.call('PUT /keys/seen', 2);
-      await expectEvents('set,ready,deleted,set');
+      await expectEvents('reset,set,ready,deleted,set');
       await http.call('PUT /keys/seen?expire_ms=50', 3);
       await until('the key has expired', () => events().endsWith('expired'), events);
       stream.destroy();
@@ -289,6 +293,16 @@ describe('HTTP gateway', function () {
       400,
       '1000',
     ],
+    ['a million items', 'PUT /keys/k', `[${'0,'.repeat(1e6)}0]`, {}, 413, 'items'],
+    [
+      'too many headers',
+      'POST /queues/q/jobs',
+      JSON.stringify({ body: 1, headers: { ...Array(2000).fill(1) } }),
+      {},
+      400,
+      'too many',
+    ],
+    ['a form in upper case', 'PUT /files/f', '1', { 'content-type': 'Multipart/Form-Data; boundary=x' }, 415, 'form'],
     ['an empty fence', 'PUT /keys/k', '1', { 'concord-fence': '' }, 400, 'Concord-Fence'],
     ['a missing body', 'POST /queues/q/jobs', '{}', {}, 400, '`body`'],
     ['a misspelt parameter', 'PUT /keys/k?ttl=5', '1', {}, 400, 'expire_ms'],

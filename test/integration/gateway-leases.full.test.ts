@@ -26,11 +26,7 @@ describe('leases of the HTTP gateway', function () {
   const acquire = (name: string, fields = {}, gateway = http) =>
     gateway.json(`POST /locks/${name}/acquire`, { ttl_ms: HOUR_MS, ...fields });
 
-  async function inspect(name: string) {
-    const { value } = await shared().client.read('lock.find', [name], { timeout_ms: 30_000 });
-    const [, , , , holders = 0, waiters = 0, delay_ms = 0] = (value as ResultOf<'lock.find'>) ?? [];
-    return { holders, waiters, delay_ms };
-  }
+  const inspect = (name: string) => http.json(`GET /locks/${name}`);
 
   it('grants an exclusive lock to one of many callers of one gateway', async () => {
     const results = await Promise.all(Array.from({ length: 20 }, () => acquire('one')));
@@ -70,13 +66,34 @@ describe('leases of the HTTP gateway', function () {
     expect(await http.json('POST /locks/revoked/renew', { lease })).to.include({ code: 'LOCK_LOST' });
   });
 
+  it('returns one lease for an Idempotency-Key, also to retries that wait on different gateways', async () => {
+    const other = await start();
+    const blocker = await acquire('retry', { note: 'blocker' });
+    const send = (gateway: GatewayProcess, key = 'run-7') =>
+      gateway.json('POST /locks/retry/acquire', { ttl_ms: HOUR_MS, wait_ms: 60_000 }, { 'idempotency-key': key });
+    const waits = Promise.all([send(http), send(other)]);
+    await until('both requests wait', async () => (await inspect('retry')).waiter_count === 2);
+    expect(await inspect('retry')).to.nested.include({
+      token: blocker.token,
+      'holders[0].client': 'lease',
+      'holders[0].note': 'blocker',
+      'waiters[1].mode': 'exclusive',
+    });
+    await other.json('POST /locks/retry/release', { lease: blocker.lease });
+    const grants = [...(await waits), await send(http)];
+    expect(new Set(grants.map(({ lease }) => lease)).size).to.equal(1);
+    expect(await other.json('POST /locks/retry/release', { lease: grants[0].lease })).to.deep.equal({ released: true });
+    expect(await inspect('retry')).to.include({ token: null, holder_count: 0 });
+    expect(await send(http, '')).to.include({ status: 400 });
+  });
+
   it('leaves no lock to a caller that has disconnected while waiting', async () => {
     const { lease } = await acquire('gone');
     const caller = new AbortController();
     http.call('POST /locks/gone/acquire', { wait_ms: 300_000 }, {}, caller.signal).catch(() => {});
-    await until('the caller waits', async () => (await inspect('gone')).waiters === 1);
+    await until('the caller waits', async () => (await inspect('gone')).waiter_count === 1);
     caller.abort();
-    await until('the wait has ended', async () => (await inspect('gone')).waiters === 0);
+    await until('the wait has ended', async () => (await inspect('gone')).waiter_count === 0);
     await http.json('POST /locks/gone/release', { lease });
     expect(await acquire('gone')).to.have.property('lease');
   });
@@ -98,15 +115,16 @@ describe('leases of the HTTP gateway', function () {
       const [{ receipt }] = (await gateway.json(`POST /queues/${signal}/consume`, { visibility_ms: 5000 })).jobs;
       await http.json(`POST /queues/${signal}/extend`, { receipt, visibility_ms: HOUR_MS });
       gateway.process.kill(signal);
-      await until(
-        'the session has ended',
-        async () => (await acquire(signal, { wait_ms: 500 })) && (await inspect(signal)).holders === 0,
-      );
-      if (signal === 'SIGSTOP') {
-        gateway.process.kill('SIGCONT');
-        expect(await gateway.json(`POST /locks/${signal}/renew`, { lease })).to.include({ code: 'LOCK_LOST' });
-      }
-      expect((await inspect(signal)).delay_ms).to.be.above(HOUR_MS);
+      await until('the session has ended', async () => {
+        const { value } = await shared().client.read('session.list', [], { timeout_ms: 30_000 });
+        return !(value as ResultOf<'session.list'>).some(([, client]) => client.endsWith(`-${gateway.process.pid}`));
+      });
+      expect(await acquire(signal)).to.include({ code: 'WOULD_BLOCK' });
+      gateway.process.kill('SIGCONT');
+      const renewing = signal === 'SIGSTOP' ? gateway : http;
+      expect(await renewing.json(`POST /locks/${signal}/renew`, { lease })).to.include({ lease });
+      await http.json(`POST /locks/${signal}/release`, { lease });
+      expect(await acquire(signal)).to.have.property('lease');
       expect(await http.json(`POST /queues/${signal}/ack`, { receipt })).to.deep.equal({ late: false });
     };
     await Promise.all([check('SIGKILL'), check('SIGTERM'), check('SIGSTOP')]);
@@ -117,7 +135,7 @@ describe('leases of the HTTP gateway', function () {
     await acquire('busy');
     const watch = await gateway.open('GET /watch?prefix=none');
     const waiting = acquire('busy', { wait_ms: 300_000 }, gateway);
-    await until('the caller waits', async () => (await inspect('busy')).waiters === 1);
+    await until('the caller waits', async () => (await inspect('busy')).waiter_count === 1);
     expect(await gateway.stop('SIGTERM')).to.equal(0);
     expect(await waiting).to.include({ status: 503, code: 'STOPPING', definite: true });
     expect(await text(watch)).to.match(/event: error\ndata: .*"STOPPING"/);
@@ -148,7 +166,7 @@ describe('leases of the HTTP gateway', function () {
       gateway.json('POST /queues/empty/consume?timeout_ms=5000', { wait_ms }),
       gateway.json('POST /locks/outage/acquire?timeout_ms=5000', { wait_ms }),
     ]);
-    await until('the caller waits', async () => (await inspect('outage')).waiters === 1);
+    await until('the caller waits', async () => (await inspect('outage')).waiter_count === 1);
     await gateway.json('GET /queues/outage/counts');
     await shared().cluster.kill();
     for (const { code } of await waits) expect(code).to.be.oneOf(['UNREACHABLE', 'NO_LEADER', 'TIMEOUT']);

@@ -1,4 +1,7 @@
-/** Tests the Python examples, and the guarantees for HTTP callers while real nodes and gateways are killed. */
+/**
+ * Tests the Python examples, and the guarantees for HTTP callers while real nodes and gateways restart. If nginx is
+ * installed, all requests pass through it.
+ */
 import { type ChildProcess, execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -12,18 +15,35 @@ import { projectRoot } from '../mutations/project-files.js';
 import { canRun, describeIf } from '../support/conditional-tests.js';
 import { useSharedCluster } from '../support/processes/cluster.js';
 import { GatewayProcess } from '../support/processes/gateway.js';
+import { BEYOND_SESSION_TTL_MS } from '../support/processes/program.js';
+import { isInstalled, ProxyProcess, readDocumentedConfig } from '../support/processes/reverse-proxy.js';
 import { until } from '../support/until.js';
 
 const SEED = Number(process.env['PROPERTY_SEED'] ?? 1);
-const JOBS_PER_FAULT = 1000;
-const INCREMENTS_PER_FAULT = 20;
+/** The release suite sets this variable, because it runs on an idle machine. */
+const CHECKS_TIMES = process.env['CHECK_TIMES'] === '1';
+const IDLE_S_MAX = 5;
+const JOBS_PER_RESTART = 200;
+const INCREMENTS_PER_RESTART = 8;
 const PROGRESS_TIMEOUT_MS = 120_000;
 
-/** The events of all gateway_load.py processes. Times are seconds of CLOCK_MONOTONIC. A job is its id and its body. */
+/** The time for which a process could rely on a lock or a job, in seconds of CLOCK_MONOTONIC. */
+interface Hold {
+  readonly name: string;
+  /** The fencing token of a lease, or the delivery number of a job. */
+  readonly token: number;
+  readonly start: number;
+  readonly end: number;
+}
+
+/** The events of all gateway_load.py processes. A short job is its id and its body. */
 class LoadLog {
-  readonly lease: { token: number; start: number; end: number }[] = [];
-  readonly holding: { url: string }[] = [];
-  readonly orphaned: { token: number; at: number }[] = [];
+  readonly lease: Hold[] = [];
+  readonly longRun: Hold[] = [];
+  readonly longStart: object[] = [];
+  readonly renewed: object[] = [];
+  /** A renewal failed with LOCK_LOST, or an extension with STALE_RECEIPT. */
+  readonly lost: { name: string; isEarly: boolean }[] = [];
   readonly incremented: { value: number }[] = [];
   readonly indefinite: object[] = [];
   readonly refused: object[] = [];
@@ -31,16 +51,18 @@ class LoadLog {
   readonly worked: { job: string }[] = [];
 }
 
-function checkLeases({ lease, orphaned }: LoadLog): void {
+/** Checks that the holds of one name are exclusive, and returns the longest time between two of them. */
+function checkHolds(holds: readonly Hold[], name: string): number {
   // A grant that arrives after its expiry is never valid.
-  const valid = lease.filter(({ start, end }) => start < end).sort((a, b) => a.start - b.start);
-  for (const [index, later] of valid.entries()) {
-    const earlier = valid[index - 1] ?? { token: 0, end: 0 };
-    expect(later.start, `the start of lease ${later.token}`).to.be.at.least(earlier.end);
+  const valid = holds.filter((hold) => hold.name === name && hold.start < hold.end).sort((a, b) => a.start - b.start);
+  let idle_s = 0;
+  for (const [index, later] of valid.slice(1).entries()) {
+    const earlier = valid[index] as Hold;
+    expect(later.start, `the start of hold ${later.token} of ${name}`).to.be.at.least(earlier.end);
     expect(later.token).to.be.above(earlier.token);
+    idle_s = Math.max(idle_s, later.start - earlier.end);
   }
-  const survivors = valid.filter(({ token, end }) => orphaned.some((kill) => kill.token === token && kill.at < end));
-  expect(survivors, 'the leases that outlived their gateway').to.have.length(1);
+  return idle_s;
 }
 
 // On macOS, processes share `time.monotonic()` only since Python 3.10.
@@ -52,6 +74,7 @@ describeIf(PYTHON, 'Python programs on the HTTP gateway', function () {
   const gatewayByUrl = new Map<string, GatewayProcess>();
   const programs: ChildProcess[] = [];
   const crashes: unknown[] = [];
+  let proxy: ProxyProcess | undefined;
   const firstGateway = () => [...gatewayByUrl.values()][0] as GatewayProcess;
 
   async function startGateway(url: string): Promise<void> {
@@ -65,7 +88,7 @@ describeIf(PYTHON, 'Python programs on the HTTP gateway', function () {
     const env = {
       ...process.env,
       PYTHONPATH: join(projectRoot(), 'configs/gateway'),
-      CONCORD_GATEWAY: [...gatewayByUrl.keys()].join(),
+      CONCORD_GATEWAY: proxy?.url ?? [...gatewayByUrl.keys()].join(),
       CONCORD_SECRET: '',
     };
     const ended = promisify(execFile)('python3', ['-B', path, ...args], {
@@ -87,13 +110,15 @@ describeIf(PYTHON, 'Python programs on the HTTP gateway', function () {
 
   before(async () => {
     await Promise.all((await findFreeAddresses(2)).map((address) => startGateway(`http://${address}`)));
+    if (isInstalled('nginx'))
+      proxy = await ProxyProcess.start('nginx', readDocumentedConfig('nginx'), [...gatewayByUrl.values()]);
   });
   afterEach(async () => {
     for (const child of programs.splice(0)) child.kill('SIGKILL');
     crashes.length = 0;
     await shared().client.cache().delete('counter', { durability: 'quorum' });
   });
-  after(() => Promise.all([...gatewayByUrl.values()].map((gateway) => gateway.stop())));
+  after(() => Promise.all([proxy, ...gatewayByUrl.values()].map((server) => server?.stop())));
 
   it('worker.py reports a failed job, and finishes its current job after SIGTERM', async () => {
     const queue = shared().client.queue('mail');
@@ -111,79 +136,97 @@ describeIf(PYTHON, 'Python programs on the HTTP gateway', function () {
     expect(lines).to.have.members(['counter is 1', 'counter is 2']);
   });
 
-  it('keeps leases exclusive, and loses no increment and no job, while nodes and gateways are killed', async () => {
+  async function restartUnderLoad(signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
     const { cluster, client } = shared();
     const random = new RandomChoices(SEED);
     const log = new LoadLog();
     const loads = ['a', 'b', 'c', 'd'].map((name) =>
-      runPython('test/python/gateway_load.py', [name], (line) => {
+      runPython('test/python/gateway_load.py', [`${signal}-${name}`], (line) => {
         const event = JSON.parse(line);
         log[event.kind as keyof LoadLog].push(event);
       }),
     );
     const addedJobs = () => new Set(log.added.flatMap(({ jobs }) => jobs));
+    const longJobs: string[] = [];
 
     function waitForMore(kind: keyof LoadLog, count: number): Promise<void> {
       const target = log[kind].length + count;
       return waitUntil(`the log has ${target} "${kind}" events`, () => log[kind].length >= target);
     }
-    /** Resolves in the first half of the new jobs, so that the fault interrupts producers and workers. */
-    function startJobs(): Promise<void> {
-      for (const load of loads) load.send(`add ${JOBS_PER_FAULT / loads.length}`);
-      return waitForMore('worked', 100 + random.below(JOBS_PER_FAULT / 2 - 100));
+    async function restart(stop: () => Promise<unknown>, start: () => Promise<void>): Promise<void> {
+      await Promise.all([
+        waitForMore('longStart', loads.length),
+        ...loads.map(async () => longJobs.push(`job ${(await client.queue('long').produce(null)).id}`)),
+      ]);
+      for (const load of loads) load.send(`add ${JOBS_PER_RESTART / loads.length}`);
+      // A stop in the first half of the new jobs interrupts producers and workers.
+      await waitForMore('worked', 1 + random.below(JOBS_PER_RESTART / 2));
+      await stop();
+      await waitForMore('incremented', INCREMENTS_PER_RESTART);
+      await start();
     }
-    async function killNode(select: () => Promise<string> | string): Promise<void> {
-      await startJobs();
-      const id = await select();
-      await cluster.kill(id);
-      await waitForMore('incremented', INCREMENTS_PER_FAULT);
+    async function startNode(id: string): Promise<void> {
       await cluster.start(id);
-    }
-    async function killGateway(url: string, onKilled = () => {}): Promise<void> {
-      await startJobs();
-      await gatewayByUrl.get(url)?.stop('SIGKILL');
-      onKilled();
-      await startGateway(url);
-      await waitForMore('incremented', INCREMENTS_PER_FAULT);
-    }
-    async function killGatewayOfHolder(): Promise<void> {
-      const holder = random.pick(loads);
-      holder.send('hold');
-      await waitForMore('holding', 1);
-      await killGateway(log.holding[0]?.url ?? '', () => holder.send('killed'));
+      for (const group of ['c', 's0']) {
+        const { commit } = await cluster.replica(group, await cluster.leader(group));
+        await waitUntil(`${id} has caught up`, async () => (await cluster.replica(group, id)).commit >= commit);
+      }
     }
 
-    const faults = [
-      () => killNode(() => cluster.leader('c')),
-      () => killNode(() => cluster.leader('s0')),
-      () => killNode(() => random.pick([...cluster.nodes.keys()])),
-      () => killGateway(random.pick([...gatewayByUrl.keys()])),
-      killGatewayOfHolder,
-    ];
-    const jobCount = faults.length * JOBS_PER_FAULT;
-    while (faults.length > 0) await faults.splice(random.below(faults.length), 1)[0]?.();
-    await waitUntil('all jobs are added and the queue is empty', async () => {
+    await waitForMore('incremented', INCREMENTS_PER_RESTART);
+    for (const [url, gateway] of [...gatewayByUrl])
+      await restart(
+        () => gateway.stop(signal),
+        () => startGateway(url),
+      );
+    const sessionsEnded = sleep(BEYOND_SESSION_TTL_MS);
+    for (const id of cluster.nodes.keys())
+      await restart(
+        () => (signal === 'SIGKILL' ? cluster.kill(id) : cluster.stop(id)),
+        () => startNode(id),
+      );
+    // The long jobs and the long lease must outlast the sessions of the gateways that granted them.
+    await sessionsEnded;
+    for (const load of loads) load.send('finish');
+    const jobCount = (gatewayByUrl.size + cluster.nodes.size) * JOBS_PER_RESTART;
+    await waitUntil('all jobs are added and the queues are empty', async () => {
       await sleep(250);
       if (addedJobs().size < jobCount) return false;
-      const { ready, delayed, taken } = await client.queue('load').counts();
-      return ready + delayed + taken === 0;
+      const counts = await Promise.all(['load', 'long'].map((name) => client.queue(name).counts()));
+      return counts.every(({ ready, delayed, taken }) => ready + delayed + taken === 0);
     });
     for (const { child } of loads) child.stdin?.end();
     await Promise.all(loads.map(({ ended }) => ended));
 
+    const idle_s = checkHolds(log.lease, 'counter');
     const counter = await client.cache().get('counter');
     const [acknowledged, indefinite] = [log.incremented.length, log.indefinite.length];
     process.stdout.write(
-      `seed ${SEED}: ${log.lease.length} leases; counter ${counter} after ${acknowledged} acknowledged, ` +
+      `seed ${SEED}, ${signal}, ${proxy ? 'through nginx' : 'without a proxy'}: ${log.lease.length} leases, ` +
+        `${log.renewed.length} renewals, ${log.lost.length} lost leases and jobs; ` +
+        `the lock was idle for at most ${idle_s.toFixed(2)} s; counter ${counter} after ${acknowledged} acknowledged, ` +
         `${indefinite} indefinite and ${log.refused.length} refused increments; ` +
-        `${addedJobs().size} jobs in ${log.worked.length} deliveries\n`,
+        `${addedJobs().size} short jobs in ${log.worked.length} runs, ${longJobs.length} long jobs in ${log.longRun.length} runs\n`,
     );
-    checkLeases(log);
+    checkHolds(log.lease, 'long');
+    for (const job of longJobs) checkHolds(log.longRun, job);
+    // On a busy machine, a lease or a visibility timeout can really expire.
+    expect(log.lost.filter(({ isEarly }) => isEarly || CHECKS_TIMES)).to.deep.equal([]);
+    expect(new Set(log.longRun.map(({ name }) => name))).to.deep.equal(new Set(longJobs));
     expect(counter).to.be.within(acknowledged, acknowledged + indefinite);
     expect(new Set(log.incremented.map(({ value }) => value)).size, 'distinct values').to.equal(acknowledged);
     expect(addedJobs().size, 'distinct jobs').to.equal(jobCount);
     expect(new Set(log.worked.map(({ job }) => job))).to.deep.equal(addedJobs());
-    const staleFence = { 'concord-fence': `counter:${log.orphaned[0]?.token}` };
+    const staleFence = { 'concord-fence': `counter:${log.lease.find(({ name }) => name === 'counter')?.token}` };
     expect(await firstGateway().json('PUT /keys/counter', 0, staleFence)).to.include({ code: 'FENCED' });
-  });
+    if (!CHECKS_TIMES) return;
+    expect(log.longRun, 'the runs of long jobs').to.have.length(longJobs.length);
+    if (signal === 'SIGTERM') expect(idle_s, 'the longest idle time of the lock, in s').to.be.at.most(IDLE_S_MAX);
+  }
+
+  it('keeps leases and extended jobs exclusive, and loses no job, while gateways and nodes restart gracefully', () =>
+    restartUnderLoad('SIGTERM'));
+
+  it('keeps leases and extended jobs exclusive, and loses no job, while gateways and nodes are killed', () =>
+    restartUnderLoad('SIGKILL'));
 });

@@ -125,8 +125,25 @@ async function testGatewayValues(): Promise<void> {
     'the gateway can reach the nodes, and does not count as one',
   );
 
+  const gatewayOnly = `${args},gateway.accessLog=true,podMonitor.enabled=true --set 'networkPolicy.monitoring[0].podSelector.matchLabels.app=scraper' --show-only templates/gateway.yaml`;
+  const service = await renderSpec<object>('Service', gatewayOnly);
+  verify(service !== undefined && !('sessionAffinity' in service), "the gateways' Service has no session affinity");
+  const deployment = JSON.stringify(await renderSpec('Deployment', gatewayOnly));
+  verify(deployment.includes('"maxUnavailable":0'), 'a rollout stops a gateway only after its successor is ready');
+  verify(deployment.includes('--access-log'), 'gateway.accessLog enables the access log');
+  for (const kind of ['PodDisruptionBudget', 'PodMonitor']) {
+    const spec = await renderSpec<{ selector: Selector }>(kind, gatewayOnly);
+    verify(spec !== undefined && selectsGateway(spec.selector), `a ${kind} selects the gateways`);
+  }
+  verify(
+    JSON.stringify(await renderSpec('NetworkPolicy', gatewayOnly)).includes('scraper'),
+    'networkPolicy.monitoring can reach the gateways',
+  );
+
   // `null` deletes a default, as `helm upgrade --reuse-values` from release 0.4.0 does.
-  const withoutDefaults = ['replicaCount', 'insecure', 'allowHosts', 'resources'].map((key) => `gateway.${key}=null`);
+  const withoutDefaults = ['replicaCount', 'insecure', 'allowHosts', 'accessLog', 'resources'].map(
+    (key) => `gateway.${key}=null`,
+  );
   verify(
     (await render('concord --set gateway=null')) === (await render('concord')) &&
       (await render([args, ...withoutDefaults].join())) === (await render(args)),

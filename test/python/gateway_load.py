@@ -2,10 +2,11 @@
 
 Usage: gateway_load.py <name>
 
+Contends for the lock `counter` with short leases, and for the lock `long`. Works the queues `load` and `long`.
+
 Commands on stdin:
-  add <count>  add that many jobs
-  hold         take a long lease, and keep renewing it
-  killed       the gateway of the long lease is dead: use the lease until it expires
+  add <count>  add that many short jobs
+  finish       stop holding the lock `long` and the long jobs
 The process exits at the end of stdin.
 """
 import json
@@ -22,15 +23,12 @@ from lock import Lease, read_counter
 
 NAME = sys.argv[1]
 BATCH_SIZE = 25
-SHORT_TTL_MS = 1000
-# Outlasts the killed gateway's session of 10 s, so that only the lock delay prevents an overlap.
-LONG_TTL_MS = 16_000
+TTL_MS = 5000
+VISIBILITY_MS = 8000
 
 batches = queue.SimpleQueue()
-must_hold, killed, stopping = threading.Event(), threading.Event(), threading.Event()
+finishing, stopping = threading.Event(), threading.Event()
 output_lock = threading.Lock()
-# Concurrent acks share disk writes, which makes the test cheaper.
-executor, ack_gateways = ThreadPoolExecutor(BATCH_SIZE), [Gateway() for _ in range(BATCH_SIZE)]
 
 
 def log(kind, **fields):
@@ -38,49 +36,72 @@ def log(kind, **fields):
         print(json.dumps({"kind": kind, **fields}), flush=True)
 
 
-def increment(gateway, lease):
-    value = None
-    try:
-        value = read_counter(gateway, lease) + 1
-        gateway.call("PUT", "/keys/counter", value, lease.fence, retry_s=0)
-        log("incremented", value=value)
-    except Problem as problem:
-        if problem.code != "FENCED" and not problem.is_transient:
+class RandomGateway(Gateway):
+    """Without a proxy, sends each request to a random gateway."""
+
+    def call(self, *arguments, **options):
+        self.url = random.choice(URLS)
+        return super().call(*arguments, **options)
+
+
+class LoggedLease(Lease):
+    def __init__(self, gateway, name):
+        super().__init__(gateway, name, TTL_MS)
+        self.name, self.start = name, time.monotonic()
+
+    def renew(self, gateway):
+        try:
+            super().renew(gateway)
+            log("renewed")
+        except Problem as problem:
+            if problem.code == "LOCK_LOST":
+                log("lost", name=self.name, isEarly=time.monotonic() < self.expires_at)
             raise
-        log("refused" if value is None or problem.definite else "indefinite")
+
+    def __exit__(self, *_):
+        log("lease", name=self.name, token=self.token, start=self.start, end=min(time.monotonic(), self.expires_at))
+        super().__exit__()
 
 
-def use_lock(gateway):
-    is_long = must_hold.is_set() and not killed.is_set()
-    with Lease(gateway, "counter", LONG_TTL_MS if is_long else SHORT_TTL_MS) as lease:
-        start = time.monotonic()
-        if is_long:
-            first_expiry = lease.expires_at
-            while lease.is_valid() and lease.expires_at == first_expiry:
-                time.sleep(0.05)
-            log("holding", url=gateway.url)
-            killed.wait()
-            log("orphaned", token=lease.token, at=time.monotonic())
-        increment(gateway, lease)
-        if is_long:
-            time.sleep(max(0, lease.expires_at - time.monotonic()))
-        log("lease", token=lease.token, start=start, end=min(time.monotonic(), lease.expires_at))
-    time.sleep(0.05)
+# Concurrent acks share disk writes, which makes the test cheaper.
+executor, ack_gateways = ThreadPoolExecutor(BATCH_SIZE), [RandomGateway() for _ in range(BATCH_SIZE)]
+
+
+def increment_counter(gateway):
+    with LoggedLease(gateway, "counter") as lease:
+        value = None
+        try:
+            lease.renew(gateway)
+            value = read_counter(gateway, lease) + 1
+            gateway.call("PUT", "/keys/counter", value, lease.fence, retry_s=0)
+            log("incremented", value=value)
+        except Problem as problem:
+            if problem.code not in ("FENCED", "LOCK_LOST") and not problem.is_transient:
+                raise
+            # nginx repeats a PUT whose connection breaks, so even a definite error can follow a write.
+            log("refused" if value is None or (problem.definite and len(URLS) > 1) else "indefinite")
+        time.sleep(0.02)
+
+
+def hold_long_lease(gateway):
+    with LoggedLease(gateway, "long") as lease:
+        while lease.is_valid() and not finishing.wait(0.1):
+            pass
+    if finishing.is_set():
+        stopping.wait()
 
 
 def add_jobs(gateway, key):
     bodies = [f"{key}-{index}" for index in range(BATCH_SIZE)]
     request = {"jobs": [{"body": body} for body in bodies]}
-    # A kill rarely loses exactly the response to an add, so repeat each add through every gateway.
-    for url in sorted(URLS, key=lambda url: url == gateway.url):
-        gateway.url = url
+    # A kill rarely loses exactly the response to an add, so repeat each add.
+    for _ in range(2):
         added = gateway.call("POST", "/queues/load/jobs/bulk", request, {"Idempotency-Key": key})["jobs"]
         log("added", jobs=[f"{job['id']} {body}" for job, body in zip(added, bodies)])
 
 
-def work(gateway, url, job):
+def work_short_job(gateway, job):
     log("worked", job=f"{job['id']} {job['body']}")
-    gateway.url = url
     try:
         gateway.call("POST", "/queues/load/ack", {"receipt": job["receipt"]})
     except Problem as problem:
@@ -88,28 +109,53 @@ def work(gateway, url, job):
             raise
 
 
-def use_queue(gateway):
+def work_short_jobs(gateway):
     if not batches.empty():
         add_jobs(gateway, batches.get())
-    request = {"n": BATCH_SIZE, "wait_ms": 100, "visibility_ms": 15_000}
+    request = {"n": BATCH_SIZE, "wait_ms": 100, "visibility_ms": VISIBILITY_MS}
     jobs = gateway.call("POST", "/queues/load/consume", request)["jobs"]
-    list(executor.map(work, ack_gateways, [gateway.url] * len(jobs), jobs))
+    list(executor.map(work_short_job, ack_gateways, jobs))
     if not jobs and batches.empty():
         time.sleep(0.5)
 
 
-def repeat(step):
-    gateway, choices = Gateway(), random.Random(NAME)
+def work_long_job(job, expires_at):
+    gateway, name, receipt = RandomGateway(), f"job {job['id']}", {"receipt": job["receipt"]}
+    start = time.monotonic()
+    log("longStart")
     try:
-        while not stopping.is_set():
-            gateway.url = choices.choice(URLS)
-            step(gateway)
-    except Exception:
-        sys.excepthook(*sys.exc_info())
-        os._exit(1)
+        while not finishing.wait(1):
+            gateway.call("POST", "/queues/long/extend", receipt)
+            expires_at = gateway.sent_at + VISIBILITY_MS / 1000
+        gateway.call("POST", "/queues/long/ack", receipt)
+    except Problem as problem:
+        if problem.code != "STALE_RECEIPT":
+            raise
+        log("lost", name=name, isEarly=time.monotonic() < expires_at)
+    log("longRun", name=name, token=job["deliveries"], start=start, end=min(time.monotonic(), expires_at))
 
 
-threads = [threading.Thread(target=repeat, args=(step,)) for step in (use_lock, use_queue)]
+def take_long_job(gateway):
+    for job in gateway.call("POST", "/queues/long/consume", {"wait_ms": 1000, "visibility_ms": VISIBILITY_MS})["jobs"]:
+        threading.Thread(target=work_long_job, args=(job, gateway.sent_at + VISIBILITY_MS / 1000)).start()
+
+
+def repeat(step):
+    gateway = RandomGateway()
+    while not stopping.is_set():
+        step(gateway)
+
+
+def crash(failure):
+    sys.excepthook(failure.exc_type, failure.exc_value, failure.exc_traceback)
+    os._exit(1)
+
+
+threading.excepthook = crash
+threads = [
+    threading.Thread(target=repeat, args=(step,))
+    for step in (increment_counter, hold_long_lease, work_short_jobs, take_long_job)
+]
 for thread in threads:
     thread.start()
 for number, line in enumerate(sys.stdin):
@@ -118,8 +164,8 @@ for number, line in enumerate(sys.stdin):
         for batch in range(int(arguments[0]) // BATCH_SIZE):
             batches.put(f"{NAME}-{number}-{batch}")
     else:
-        {"hold": must_hold, "killed": killed}[command].set()
+        finishing.set()
 stopping.set()
-killed.set()
+finishing.set()
 for thread in threads:
     thread.join()

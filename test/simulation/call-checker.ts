@@ -9,7 +9,7 @@ import { InvariantViolation } from './invariant-violation.js';
 
 /** Maximum time by which a call may overrun its timeout, as measured by the slowest clock, in ms. */
 const TIMEOUT_OVERRUN_MS_MAX = 60;
-const SLOWEST_CLOCK_RATE = 0.95;
+export const SLOWEST_CLOCK_RATE = 0.95;
 /** Outcomes that are allowed even for a call whose timeout outlasts all faults. */
 const ALWAYS_ALLOWED_OUTCOMES: ReadonlySet<string> = new Set(['ok', 'SESSION_EXPIRED', 'NO_SPACE']);
 /** Describes a client call and the outcomes that are allowed for it. */

@@ -115,6 +115,21 @@ describe('compaction', () => {
       expect(await files.get('kept', 'n2')).to.deep.equal(KEPT);
     });
 
+    it('keeps chunks that another node has purged only if it has restarted gracefully since', async () => {
+      await purge('n1');
+      // Otherwise the node would replay the purge from its log.
+      for (const node of ['n2', 'n3']) await compact(node);
+      cluster.stop('n2');
+      await cluster.until(() => !cluster.isUp('n2'), 5000);
+      cluster.start('n2');
+      await cluster.advance(3000);
+      cluster.kill('n3');
+      cluster.start('n3');
+      await cluster.advance(3000);
+      await purge('n2', 'n3');
+      expect(chunkCounts()).to.deep.equal([3, 6, 3]);
+    });
+
     it('keeps the chunks of an upload in flight, which commits after it is staged again', async () => {
       const data = pseudoRandomBytes(FILE_BYTES, 3);
       const staged = await files.stageChunks(data, 'n1', 'all');

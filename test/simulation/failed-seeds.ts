@@ -209,4 +209,11 @@ export const FAILED_SEEDS: readonly { readonly seed: number; readonly work?: Wor
     work: 'throttles',
     bug: 'simulator bug: syncs of identity.json counted as log writes that reveal a misdirected write',
   },
+  {
+    seed: 7,
+    work: 'leases',
+    bug: 'checker bug: a wait had to time out in the timestamp entry before a revocation, which defers timed work',
+  },
+  { seed: 46470174, work: 'keys', bug: 'checker bug: a quarantined job had to be ready before its delivery' },
+  { seed: 46470176, work: 'keys', bug: 'checker bug: a quarantined job had to be ready before its delivery' },
 ];

@@ -135,6 +135,15 @@ function createBullMQCase<N extends OperationName>(
   };
 }
 
+/** Each lease request needs an owner of its own. The other cases use owner 1. */
+let lastLeaseOwner = 1;
+const awaitLease = ({ userClient, resourceName }: { userClient: Cluster; resourceName: string }) =>
+  userClient.command(
+    'lease.acquire',
+    [resourceName, resourceName, ++lastLeaseOwner, X, 3_600_000, LONG_WAIT_MS, ''],
+    LONG_TIMEOUT_OPTIONS,
+  );
+
 export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
   'queue.dequeue': createMessageCase(({ userClient, resourceName }) =>
     userClient.command('queue.dequeue', [LONG_WAIT_MS], queueOptions(resourceName)),
@@ -154,6 +163,12 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
   'lock.acquire': {
     block: ({ otherClient, resourceName }) => acquire(otherClient, resourceName, X),
     wait: ({ userClient, resourceName }) => acquire(userClient, resourceName, X, LONG_WAIT_MS),
+    unblock: unlock,
+    isStillAvailable: isLockFree,
+  },
+  'lease.acquire': {
+    block: ({ otherClient, resourceName }) => acquire(otherClient, resourceName, X),
+    wait: awaitLease,
     unblock: unlock,
     isStillAvailable: isLockFree,
   },
@@ -249,6 +264,14 @@ export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
     isFree: async ({ otherClient, resourceName }) => (await otherClient.queue(resourceName).consume()).length === 1,
   },
   'lock.acquire': { hold: ({ userClient, resourceName }) => acquire(userClient, resourceName, X), isFree: isLockFree },
+  // Only the hold that ends a wait belongs to the session. A lease lasts until its end, because its holder may be running.
+  'lease.acquire': {
+    hold: ({ otherClient, ...context }) =>
+      otherClient
+        .command('lock.acquire', [1, [[context.resourceName, X]], 0, 200, 0, 0, ''])
+        .then(() => awaitLease(context)),
+    isFree: isLockFree,
+  },
   'lock.convert': {
     hold: ({ userClient, resourceName }) =>
       acquire(userClient, resourceName, S).then(() => userClient.command('lock.convert', [1, resourceName, X, 0, 0])),

@@ -3,6 +3,9 @@
  * from the state machine's tables, and does not depend on the logic that produced them.
  */
 
+import { readArgument } from '../../node/engine/fast-codec.js';
+import { decodeEntry } from '../../node/engine/log-entries.js';
+import { RULES_V7 } from '../../node/engine/rules.js';
 import type { LogPosition, Outcome } from '../../node/engine/service.js';
 import type { Table } from '../../node/engine/tables/table.js';
 import type { Tables } from '../../node/engine/tables/tables.js';
@@ -11,6 +14,8 @@ import type { HoldRecord, LockOwner, LockRecord, LockRequest, RequestItem } from
 import { LockTables } from '../../node/services/locks/state.js';
 import type { SessionService } from '../../node/services/sessions/sessions.js';
 import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
+import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { LEASE_SESSION } from '../../protocol/schema/services/locks.js';
 import { InvariantViolation } from './invariant-violation.js';
 
 /**
@@ -42,7 +47,7 @@ interface DeadlockParticipant {
 
 /** The holders and waiters of all locks after one entry. */
 interface LockSnapshot {
-  readonly holdsByLock: ReadonlyMap<string, ReadonlyMap<LockOwner, HoldSnapshot>>;
+  readonly holdsByLock: ReadonlyMap<string, Map<LockOwner, HoldSnapshot>>;
   readonly requests: readonly LockRequest[];
   /** The `birthIndex` of each lock owner, by owner name. A higher index means a younger owner. */
   readonly birthIndexByOwner: ReadonlyMap<string, number>;
@@ -65,6 +70,8 @@ export class LockChecker {
    * delay.
    */
   readonly #lockDelayEnds = new Map<string, number>();
+  /** The end of each revoked hold's grace period, which also ends its lock delay. */
+  readonly #graceEnds = new WeakMap<HoldRecord, number>();
 
   constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
     this.#machine = machine;
@@ -74,7 +81,8 @@ export class LockChecker {
   }
 
   /** Checks all lock invariants after an entry has been applied. @throws InvariantViolation */
-  onApplied(at: LogPosition, { session, lane, outcome, settled, ended }: ApplyResult): void {
+  onApplied(entry: Buffer, at: LogPosition, { session, lane, outcome, settled, ended }: ApplyResult): void {
+    if (outcome?.form === 'result') this.#recordRevocation(entry, at);
     const locks = [...this.#state.locks.scan()].map(([, lock]) => lock);
     const requests = [...this.#state.requests.scan()].map(([, request]) => request);
     const owners = [...requests, ...locks.flatMap(({ holds }) => [...holds])].map(({ owner }) => owner);
@@ -90,6 +98,7 @@ export class LockChecker {
         for (const item of request.items)
           if (current.holdsByLock.get(item.lock.name)?.has(request.owner)) this.#conversions.add(item);
     for (const lock of locks) {
+      this.#followLease(lock, session, at);
       this.#checkHolders(lock, at);
       this.#checkToken(lock, at);
       this.#checkGrantOrder(lock, requests, at);
@@ -103,13 +112,36 @@ export class LockChecker {
     this.#previousSnapshot = current;
   }
 
-  // Every holder must have an open session, be within its time limit, and be compatible with the other holders.
+  /** A lease that replaces a hold of the commanding session is no new grant, so it counts as that earlier hold. */
+  #followLease({ name, holds }: LockRecord, session: number, { index }: LogPosition): void {
+    const lease = [...holds].find(({ owner }) => owner.session === LEASE_SESSION && owner.number === index);
+    const before = this.#previousSnapshot.holdsByLock.get(name);
+    const replaced = [...(before?.values() ?? [])].find(
+      ({ hold }) => hold.owner.session === session && hold.grantedAt === lease?.grantedAt && ![...holds].includes(hold),
+    );
+    if (lease === undefined || replaced === undefined) return;
+    before?.delete(replaced.hold.owner);
+    before?.set(lease.owner, { ...replaced, hold: lease });
+  }
+
+  #recordRevocation(entry: Buffer, { time }: LogPosition): void {
+    const decoded = decodeEntry(entry);
+    if (decoded?.kind !== 'command' || decoded.envelope.operation !== OPERATIONS['lock.revoke'].number) return;
+    const argument = readArgument('lock.revoke', decoded.envelope.body);
+    if (argument === undefined || this.#machine.rules.version < RULES_V7) return;
+    const { lock, after_ms } = argument;
+    this.#lockDelayEnds.set(lock, Math.min(this.#lockDelayEnds.get(lock) ?? 0, time + after_ms));
+    for (const hold of this.#state.locks.get(lock)?.holds ?? [])
+      this.#graceEnds.set(hold, Math.min(this.#graceEnds.get(hold) ?? Number.POSITIVE_INFINITY, time + after_ms));
+  }
+
+  // Every holder must have an open session or a lease, be within its time limit, and be compatible with the other holders.
   #checkHolders({ name, holds }: LockRecord, { time }: LogPosition): void {
     const before = this.#previousSnapshot.holdsByLock.get(name);
     for (const hold of holds) {
       const { owner, mode, expiresAt } = hold;
       const description = `${name} is held by ${ownerNameOf(owner)}`;
-      if (!this.#sessions.isOpen(owner.session))
+      if (owner.session === LEASE_SESSION ? expiresAt === 0 : !this.#sessions.isOpen(owner.session))
         throw new InvariantViolation(`${description}, whose session has ended`);
       if (expiresAt > 0 && expiresAt <= time)
         throw new InvariantViolation(`${description} ${time - expiresAt} ms past its time limit`);
@@ -278,7 +310,8 @@ export class LockChecker {
       for (const { hold, expiresAt } of holds.values()) {
         const { owner, delay_ms } = hold;
         if (!ended.includes(owner.session) || delay_ms === 0 || (expiresAt > 0 && expiresAt <= time)) continue;
-        this.#lockDelayEnds.set(name, Math.max(this.#lockDelayEnds.get(name) ?? 0, time + delay_ms));
+        const end = Math.min(time + delay_ms, this.#graceEnds.get(hold) ?? Number.POSITIVE_INFINITY);
+        this.#lockDelayEnds.set(name, Math.max(this.#lockDelayEnds.get(name) ?? 0, end));
       }
     }
   }

@@ -2,7 +2,7 @@
  * Replays a Raft group's committed log on a fresh state machine, and checks the service invariants after every entry.
  * The final state must equal that of the real replicas.
  */
-import { decodeEntry } from '../../node/engine/log-entries.js';
+import { decodeEntry, ENTRY_KINDS } from '../../node/engine/log-entries.js';
 import type { CommandPart, LogPosition, Outcome } from '../../node/engine/service.js';
 import { Tables } from '../../node/engine/tables/tables.js';
 import type { WaitQueues } from '../../node/engine/wait-queues.js';
@@ -75,9 +75,13 @@ export function replayLog(
     const locks = new LockChecker(tables, machine, sessions);
     const semaphores = new SemaphoreChecker(tables, machine, sessions);
     const cacheSessions = new CacheSessionChecker(sessions);
-    checkEntry = (entry, at, applied) => {
+    let time = 0;
+    checkEntry = (entry, position, applied) => {
+      // The timestamp before a revocation runs no timed work, so deadlines are due only as of the previous entry.
+      if (entry[0] !== ENTRY_KINDS.deferredDate) time = position.time;
+      const at = { ...position, time };
       cacheSessions.onApplied(at, applied);
-      locks.onApplied(at, applied);
+      locks.onApplied(entry, at, applied);
       semaphores.onApplied(entry, at, applied);
     };
   } else {

@@ -11,11 +11,14 @@ const RESTART_DELAY_MS_MAX = 2000;
 /** Number of successful syncs after a misdirected write until a gap in the log makes it detectable. */
 const MISDIRECT_DETECTION_SYNCS = 2;
 
+const SLOW_INTERVAL_MS = 1500;
+
 export class Nemesis {
   readonly #context: FaultContext;
   #stopped = false;
   readonly #healedNodes = new Set<string>();
   #faultEventCount = 0;
+  #interval_ms_min = 0;
 
   constructor(context: Omit<FaultContext, 'after' | 'sendOperatorRequest' | 'isOperatorBusy' | 'faultEventCount'>) {
     const { cluster } = context;
@@ -33,6 +36,11 @@ export class Nemesis {
 
   start(): void {
     if (this.#context.config.faults.length > 0) this.#scheduleNextFault();
+  }
+
+  /** Lets the cluster recover between further faults. Under the densest faults, it is almost never available. */
+  slowDown(): void {
+    this.#interval_ms_min = SLOW_INTERVAL_MS;
   }
 
   /** Freezes the current faults: none starts or ends after this call. */
@@ -53,7 +61,7 @@ export class Nemesis {
 
   #scheduleNextFault(): void {
     const { dice, config } = this.#context;
-    this.#after(-Math.log(1 - dice.fraction()) * config.faultInterval_ms, () => {
+    this.#after(-Math.log(1 - dice.fraction()) * Math.max(config.faultInterval_ms, this.#interval_ms_min), () => {
       this.#injectFault();
       this.#scheduleNextFault();
     });

@@ -44,6 +44,7 @@ export const FEATURE_NAMES = [
   'keys',
   'partitions',
   'bullmq',
+  'leases',
 ] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 

@@ -27,6 +27,7 @@ import { FlowWorkload } from './features/flow-workload.js';
 import { checkIdleTimers } from './features/idle-check.js';
 import { JobFeatureWorkload } from './features/job-workload.js';
 import { KeyedJobWorkload } from './features/keyed-workload.js';
+import { LeaseWorkload } from './features/lease-workload.js';
 import { PartitionWorkload } from './features/partition-workload.js';
 import { RetryWorkload } from './features/retry-workload.js';
 import { ScheduleWorkload } from './features/schedule-workload.js';
@@ -75,6 +76,8 @@ const FAULT_PHASES = {
   short: { duration_ms_min: 6000, duration_ms_max: 30_000, attempted_min: 200, succeeded_min: 60 },
 } as const;
 type RunLength = keyof typeof FAULT_PHASES;
+/** A seed is behind if it still has too few calls after this multiple of the fault phase's `duration_ms_min`. */
+const CATCH_UP_FACTOR = 2;
 /**
  * Timeout for each step of recovery (election, serving, convergence), in ms. It is long because a node that has missed
  * everything may catch up in small appends.
@@ -131,6 +134,7 @@ const FEATURE_WORKLOADS = {
   throttles: ThrottleWorkload,
   partitions: PartitionWorkload,
   bullmq: BullMQWorkload,
+  leases: LeaseWorkload,
   retries: RetryWorkload,
   unique: UniqueJobWorkload,
   transactions: TransactionWorkload,
@@ -289,12 +293,16 @@ class SeedRun {
     network.splitProbability = this.#config.writeSplitProbability;
     network.frameFaults = this.#config.frameFaults;
     const startedAt = time.now();
-    const { calls } = this.#workload;
+    const { calls, catchUpConcurrency_max } = this.#workload;
     const { duration_ms_min, duration_ms_max, attempted_min, succeeded_min } = FAULT_PHASES[length];
     const isConclusive = () => calls.attempted >= attempted_min && calls.succeeded >= succeeded_min;
     runner.start();
     this.#nemesis.start();
     while (time.now() < startedAt + duration_ms_min || (!isConclusive() && time.now() < startedAt + duration_ms_max)) {
+      if (catchUpConcurrency_max !== undefined && time.now() >= startedAt + CATCH_UP_FACTOR * duration_ms_min) {
+        runner.setConcurrency(catchUpConcurrency_max);
+        this.#nemesis.slowDown();
+      }
       await cluster.advance(POLL_INTERVAL_MS);
       // Reading `inFlightCount` throws any invariant violation that a client has detected.
       void runner.inFlightCount;

@@ -179,6 +179,21 @@ describe('snapshot transfer to a lagging follower', () => {
     expect(await waitForConvergence(cluster)).to.equal(true);
   });
 
+  it('forgets the rows of its first snapshot that the second one lacks', async () => {
+    const queue = client.queue('nightly');
+    await cluster.result(queue.schedule('report', 'body', { every_ms: 3_600_000 }));
+    await killUntilCompacted();
+    cluster.start('n3');
+    await cluster.until(() => installedCount() === 1 && lastIndex('n3') > logStartIndex('n3'), STEP_TIMEOUT_MS);
+    const unblock = blockLinks(cluster, linksBetween('n3', ['n1', 'n2']));
+    for (const id of ['n1', 'n2']) cluster.network.resetMidTransfer('n3', id);
+    await cluster.result(queue.unschedule('report'));
+    await runUntilCompacted(cluster, load, 'n3', lastIndex('n1'));
+    unblock();
+    await cluster.until(() => installedCount() === 2, STEP_TIMEOUT_MS);
+    await expectConverged();
+  });
+
   it('installs a snapshot while the follower is still reading its old log from disk', async () => {
     await load.waitForAcks(50);
     cluster.kill('n3');

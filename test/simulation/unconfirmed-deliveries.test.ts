@@ -5,7 +5,7 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
-import { drainQueue, expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
+import { drainQueue, expectFailure, leaderOf, makeLeader, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
 const SESSION_TTL_MS = 2000;
 
@@ -73,6 +73,19 @@ describe('message delivery before the client confirms receipt', () => {
     await cluster.result(other.queue('jobs').enqueue('job'));
     expect(countUnconfirmed()).to.equal(1);
     expect(await cluster.result(other.queue('jobs').dequeue({ wait_ms: 20_000 }))).to.have.property('body', 'job');
+  });
+
+  it('keeps a sessionless job across the death of its client and a failover, but requeues an unconfirmed one', async () => {
+    const options = { queue: 'jobs' };
+    await cluster.result(other.queue('jobs').produceMany(['kept', 'unconfirmed']));
+    await cluster.result(worker.command('queue.work', [[], 2, 0, 3000, true, true], options));
+    await cluster.result(worker.command('queue.extend', [1, 1, 60_000, true], options));
+    cluster.killClient('worker');
+    await makeLeader(cluster, leaderOf(cluster) === 'n2' ? 'n3' : 'n2', 's0');
+    await cluster.advance(3 * SESSION_TTL_MS);
+    const messages = await cluster.result(other.queue('jobs').consume({ n: 2 }));
+    expect(messages.map(({ body, failures }) => [body, failures])).to.deep.equal([['unconfirmed', 0]]);
+    expect(await cluster.result(other.command('queue.extend', [1, 1, 0, true], options))).to.include({ value: 60_000 });
   });
 
   it('does not redeliver a received message if the client closes immediately', async () => {

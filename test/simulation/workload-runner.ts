@@ -16,6 +16,11 @@ export interface ClientWorkload {
   readonly calls: CallChecker;
   /** Maximum number of concurrent actions per client. */
   readonly concurrency_max: number;
+  /**
+   * Replaces `concurrency_max` once a seed is behind with its calls. During an outage every action waits for its
+   * timeout, so a low maximum leaves few calls for the short periods in which the cluster is available.
+   */
+  readonly catchUpConcurrency_max?: number;
   /** Configures the cluster before fault injection begins. `client` stays connected, and is exempt from faults. */
   prepare?(client: Cluster): Promise<void>;
   /** True if an operator may have ended the client's session by removing its user. */
@@ -72,6 +77,7 @@ export class WorkloadRunner {
   /** The coordination group's applied index when `#checkSessions` last ran. */
   #sessionsCheckedIndex = 0;
   #clientCount = 0;
+  #concurrency_max: number;
   #stopped = false;
   #failure: Error | null = null;
 
@@ -80,6 +86,7 @@ export class WorkloadRunner {
     this.#config = config;
     this.#dice = dice;
     this.#workload = workload;
+    this.#concurrency_max = workload.concurrency_max;
     workload.killClient = (client) => {
       if (this.#inFlightByClient.has(client.clientId)) this.#killClient(client);
     };
@@ -118,6 +125,10 @@ export class WorkloadRunner {
 
   start(): void {
     for (let i = 0; i < this.#config.clients; i++) this.#spawnClient(false);
+  }
+
+  setConcurrency(concurrency_max: number): void {
+    this.#concurrency_max = concurrency_max;
   }
 
   /** Stops the clients from starting new actions. */
@@ -179,12 +190,11 @@ export class WorkloadRunner {
     if (client === null) return;
     this.#connectedClients.set(name, client);
     const process = this.#cluster.processOf(name);
-    const { concurrency_max } = this.#workload;
     if (this.#dice.happens(CLIENT_PAUSE_PROBABILITY)) await this.#pauseDuringFirstCommand(client, ttl_ms);
     while (!this.#stopped && this.#inFlightByClient.has(name)) {
       await this.#sleep(2 * this.#dice.fraction() * ACTION_INTERVAL_MS * clients * actionsPerBurst);
       if (process.paused) continue;
-      for (let i = 0; i < actionsPerBurst && (this.#inFlightByClient.get(name) ?? 0) < concurrency_max; i++)
+      for (let i = 0; i < actionsPerBurst && (this.#inFlightByClient.get(name) ?? 0) < this.#concurrency_max; i++)
         this.#trackAction(name, this.#workload.runRandomAction(client));
       if (this.#dice.happens(LEADER_TRANSFER_PROBABILITY)) this.#requestLeaderTransfer(client);
       if (this.#dice.happens(CLIENT_KILL_PROBABILITY)) this.#killClient(client);

@@ -3,6 +3,7 @@ import { findMissingPrograms } from '../kubernetes/programs.js';
 import { canSimulateMachines, MACHINE_REQUIREMENTS } from '../machines/isolation.js';
 import type { SOAK_SCENARIOS } from '../soak/scenarios.js';
 import { canRun } from '../support/conditional-tests.js';
+import { isInstalled } from '../support/processes/reverse-proxy.js';
 import { CAN_MOUNT_SMALL_DISK } from '../support/processes/small-disk.js';
 import type { Requirement, Suite } from './runner.js';
 
@@ -21,6 +22,9 @@ function requirement(name: string, isMet: () => boolean): Requirement {
 const program = (name: string) => requirement(name, () => canRun(name, '--version'));
 const redis = program('redis-server');
 const python = program('python3');
+const nginx = requirement('nginx', () => isInstalled('nginx'));
+const haproxy = requirement('haproxy', () => isInstalled('haproxy'));
+const requests = requirement("Python's requests", () => canRun('python3', '-c', 'import requests'));
 const linux = requirement('Linux', () => process.platform === 'linux');
 const root = requirement('root', () => process.getuid?.() === 0);
 const registry = requirement('the npm registry', () => canRun('npm', 'view', 'npm', 'version', '--fetch-retries=0'));
@@ -63,6 +67,18 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'timing:batches',
     command: 'echo configs/batches/* | xargs -n1 node dist/tui/main.js run --temp',
+    minutes: 15,
+  },
+  {
+    name: 'gateway:restarts',
+    command: 'CHECK_TIMES=1 npx mocha --no-parallel dist/test/integration/gateway-python.full.test.js',
+    needs: [python, nginx],
+    minutes: 15,
+  },
+  {
+    name: 'gateway:proxies',
+    command: 'npx mocha --no-parallel dist/test/integration/gateway-proxies.full.test.js dist/test/proxies/*.js',
+    needs: [nginx, haproxy, requests, registry],
     minutes: 15,
   },
   { name: 'drills', command: 'node dist/tui/main.js drill --recordings dist configs/drills/*.yaml', minutes: 30 },

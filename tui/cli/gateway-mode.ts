@@ -10,7 +10,9 @@ import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
 import { createDeferred, onSignals } from '../platform/control-flow.js';
 import { escapeHidden } from '../syntax/format-value.js';
+import { AccessLog } from '../tools/gateway/access-log.js';
 import { ClientPool, detectUsers } from '../tools/gateway/client-pool.js';
+import { checkNodeVersions } from '../tools/gateway/node-versions.js';
 import { DEFAULT_LISTEN, type GatewayOptions } from '../tools/gateway/options.js';
 import { startGateway } from '../tools/gateway/server.js';
 import { ServerCertificate } from '../tools/gateway/server-certificate.js';
@@ -54,6 +56,7 @@ export async function runGateway(options: GlobalOptions & GatewayOptions): Promi
     const pool = new ClientPool(target, hasUsers, log);
     const { url, close } = await startGateway({
       listen,
+      accessLog: options.accessLog ? new AccessLog(standardOutput()) : undefined,
       allowedHosts,
       certificate,
       pool,
@@ -77,10 +80,12 @@ export async function runGateway(options: GlobalOptions & GatewayOptions): Promi
 }
 
 /** A gateway often starts before its nodes. Resolves with true if the cluster has users. */
-async function waitForCluster(target: ConnectOptions): Promise<boolean> {
+async function waitForCluster(target: ConnectOptions & { readonly nodes: readonly string[] }): Promise<boolean> {
   for (;;)
     try {
-      return await detectUsers(target);
+      const hasUsers = await detectUsers(target);
+      await checkNodeVersions(target.nodes);
+      return hasUsers;
     } catch (error) {
       if (!isUnavailable(error)) throw error;
       log(`waiting for the cluster: ${error.message}`);

@@ -86,7 +86,7 @@ networkPolicy:
   # NetworkPolicy peers that can connect to the client port and the gateway. Default: all pods of the namespace.
   clients:
     - podSelector: {}
-  # NetworkPolicy peers that can read /metrics, such as your Prometheus.
+  # NetworkPolicy peers that can read /metrics, such as your Prometheus. The gateway has it on the port of its API.
   monitoring: []
 
 # A CronJob that takes a backup, verifies it, and deletes the oldest backups.
@@ -117,6 +117,8 @@ gateway:
   insecure: false
   # Names to accept in the Host header, in addition to those of the Service and the certificate.
   allowHosts: []
+  # If true, each gateway logs one line for each request.
+  accessLog: false
   resources:
     requests: { cpu: 250m, memory: 256Mi }
     limits: { memory: 1Gi }

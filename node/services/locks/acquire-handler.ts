@@ -43,13 +43,19 @@ export class AcquireHandler {
   }
 
   /** Grants all requested locks or none. If they are unavailable and `wait_ms` > 0, the command waits for them. */
-  acquire(command: Command, argument: FieldsOf<'lock.acquire'>, context: ApplyContext): Outcome {
+  acquire(command: Command, argument: FieldsOf<'lock.acquire'>, context: ApplyContext, leaseKey = ''): Outcome {
     const { locks, wait_ms, hold_ms, delay_ms, birth, note } = argument;
     const { index } = context.at;
     const invalidReason = validateLocks(locks);
     if (invalidReason !== undefined) return rejection('INVALID', invalidReason);
     const owner = this.#tables.getOrCreateOwner(command.session, argument.owner, index);
-    const request = createRequest(command, owner, wait_ms, context, { kind: 'acquire', hold_ms, delay_ms, note });
+    const request = createRequest(command, owner, wait_ms, context, {
+      kind: 'acquire',
+      hold_ms,
+      delay_ms,
+      note,
+      leaseKey,
+    });
     for (const [name, mode] of locks) {
       const lock = this.#tables.getOrCreateLock(name, index);
       const hold = findHold(lock, owner);
@@ -221,9 +227,9 @@ function validateLocks(locks: readonly (readonly [string, number])[]): string | 
   return undefined;
 }
 
-type RequestOptions = Pick<LockRequest, 'kind' | 'hold_ms' | 'delay_ms' | 'note'>;
+type RequestOptions = Pick<LockRequest, 'kind' | 'hold_ms' | 'delay_ms' | 'note' | 'leaseKey'>;
 
-const CONVERSION_OPTIONS: RequestOptions = { kind: 'convert', hold_ms: 0, delay_ms: 0, note: '' };
+const CONVERSION_OPTIONS: RequestOptions = { kind: 'convert', hold_ms: 0, delay_ms: 0, note: '', leaseKey: '' };
 
 function createRequest(
   { session, lane }: Command,
@@ -233,9 +239,22 @@ function createRequest(
   options: RequestOptions,
 ): LockRequest {
   const { index: logIndex, time } = at;
-  const { kind, hold_ms, delay_ms, note } = options;
+  const { kind, hold_ms, delay_ms, note, leaseKey } = options;
   const deadline = time + wait_ms;
-  return { session, lane, owner, logIndex, requestedAt: time, deadline, items: [], kind, hold_ms, delay_ms, note };
+  return {
+    session,
+    lane,
+    owner,
+    logIndex,
+    requestedAt: time,
+    deadline,
+    items: [],
+    kind,
+    hold_ms,
+    delay_ms,
+    note,
+    leaseKey,
+  };
 }
 
 function addItem(request: LockRequest, lock: LockRecord, mode: Mode, heldMode: Mode | undefined): void {

@@ -1,4 +1,5 @@
 /** The rules for granting and ending lock holds, and for serving the wait queues afterwards. */
+import { NULL_VALUE } from '../../engine/fast-codec.js';
 import {
   type Effects,
   type Outcome,
@@ -28,6 +29,9 @@ export interface ApplyContext {
   readonly at: Position;
   readonly effects: Effects;
 }
+
+/** The result with which `lease.acquire` asks its client to send the command again. */
+export const REPEAT_LEASE_REQUEST = result(NULL_VALUE);
 
 export class GrantRules {
   readonly state: LockTables;
@@ -61,6 +65,7 @@ export class GrantRules {
   /** Grants all locks of a request, and returns the response to its command. */
   grant(request: LockRequest, { at }: ApplyContext): Outcome {
     for (const item of request.items) this.#grantItem(item, at);
+    if (request.leaseKey !== '') return REPEAT_LEASE_REQUEST;
     const [first] = request.items;
     if (request.kind === 'convert' && first !== undefined) return result(encodeGrant(first.lock, heldModeOf(first)));
     return result(encodeGrants(request.items, heldModeOf));

@@ -1,8 +1,10 @@
 /** Stores events about a session's holds that it did not cause, such as revocations, until it confirms them. */
+
 import { encode } from '../../../protocol/encoding/codec.js';
 import { text, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
+import { LEASE_SESSION } from '../../../protocol/schema/services/locks.js';
 import { withinBudget } from '../../engine/entry-budget.js';
 import {
   type CommandId,
@@ -82,6 +84,7 @@ export class LockEvents {
   }
 
   add({ session, number }: LockOwner, kind: number, lock: string, token: number, hold_ms: number): void {
+    if (session === LEASE_SESSION) return;
     const count = this.#countsBySession.get(session) ?? 0;
     if (count >= this.#limits.session_news_max || this.#events.size >= this.#limits.lock_news_max) {
       if (count === 0) return;

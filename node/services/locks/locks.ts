@@ -21,8 +21,9 @@ import type { Tables } from '../../engine/tables/tables.js';
 import { AcquireHandler } from './acquire-handler.js';
 import { LockCounts } from './counts.js';
 import { type ApplyContext, GrantRules } from './grant-rules.js';
+import { LeaseHandler } from './lease-handler.js';
 import { LockEvents } from './lock-events.js';
-import { findHold, type HoldRecord, LOCK_LIMITS, type LockLimits } from './model.js';
+import { type HoldRecord, LOCK_LIMITS, type LockLimits } from './model.js';
 import { EXCLUSIVE, type Mode } from './modes.js';
 import { LockQueries, type LockView } from './queries.js';
 import { type ClientNameLookup, LockRejections } from './rejections.js';
@@ -38,6 +39,7 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
   readonly #grantRules: GrantRules;
   readonly #acquireHandler: AcquireHandler;
   readonly #releaseHandler: ReleaseHandler;
+  readonly #leaseHandler: LeaseHandler;
   readonly #events: LockEvents;
   readonly #queries: LockQueries;
   readonly readers: ArgumentReaders<typeof LOCK_SERVICE> = {
@@ -55,6 +57,15 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
       this.#acquireHandler.convert(command, argument, context),
     ),
     'lock.revoke': this.#wrapHandler((argument, _command, context) => this.#releaseHandler.revoke(argument, context)),
+    'lease.acquire': this.#wrapHandler((argument, command, context) =>
+      this.#leaseHandler.acquire(command, argument, context),
+    ),
+    'lease.renew': this.#wrapHandler((argument, command, context) =>
+      this.#leaseHandler.renew(command, argument, context),
+    ),
+    'lease.release': this.#wrapHandler((argument, command, context) =>
+      this.#leaseHandler.release(command, argument, context),
+    ),
     'lock.news': this.#wrapHandler((argument, command, context) => this.#events.listen(command, argument, context)),
     'lock.find': (argument, _query, { time }) => this.#queries.find(argument, time),
     'lock.list': (argument, _query, now) => this.#queries.list(argument, now),
@@ -75,6 +86,7 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     this.#grantRules = new GrantRules(this.#tables, this.counts, rejections);
     this.#acquireHandler = new AcquireHandler(this.#grantRules, rejections, this.counts, limits);
     this.#releaseHandler = new ReleaseHandler(this.#grantRules, rejections, this.#events, this.counts);
+    this.#leaseHandler = new LeaseHandler(this.#grantRules, this.#acquireHandler, limits);
     this.#queries = new LockQueries(this.#tables, clientOf);
   }
 
@@ -92,8 +104,7 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
   }
 
   heldModeOf(session: number, owner: number, name: string): Mode | undefined {
-    const lock = this.#tables.locks.get(name);
-    return lock && findHold(lock, this.#tables.getOrCreateOwner(session, owner, 0))?.mode;
+    return this.#tables.holdOf(session, owner, name)?.mode;
   }
 
   exclusiveHoldOf(name: string): HoldRecord | undefined {
@@ -195,6 +206,10 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
       locks: { held: this.#tables.locks.size, limit: locks_max },
       lock_holds: { held: this.#tables.holdCount, limit: lock_holds_max },
       lock_session_holds: { held: this.#tables.highestHoldAndWaitCount(), limit: this.#limits.session_holds_max },
+      lock_user_leases: {
+        held: Math.max(0, ...this.#tables.leaseCountByUser.values()),
+        limit: this.#limits.user_leases_max,
+      },
       lock_waiters: { held: this.#tables.requests.size, limit: lock_waiters_max },
       lock_news: { held: this.#events.size, limit: lock_news_max },
     };

@@ -56,11 +56,23 @@ export interface HoldRecord {
   expiresAt: number;
   /** True if `expiresAt` was set by a revocation, not by the hold's own time limit. */
   revoked: boolean;
+  /** From `RULES_V7` on: the end of a revocation's grace period, which no renewal or lock delay can pass. 0: none. */
+  revokedAt: number;
   /** Lock delay: how long the lock stays unavailable after the holder's session ends. */
   delay_ms: number;
   readonly note: string;
   previousOfOwner: HoldRecord | undefined;
   nextOfOwner: HoldRecord | undefined;
+}
+
+/** The user and TTL of a hold whose owner is `LEASE_SESSION` and `number`. */
+export interface Lease {
+  readonly user: string;
+  readonly id: string;
+  readonly lock: string;
+  /** The log index at which the lease began. It distinguishes the lease from a later one with the same id. */
+  readonly number: number;
+  readonly ttl_ms: number;
 }
 
 export interface RequestItem {
@@ -89,6 +101,8 @@ export interface LockRequest {
   readonly hold_ms: number;
   readonly delay_ms: number;
   readonly note: string;
+  /** The user and id of the lease that the hold is to become, or ''. */
+  readonly leaseKey: string;
 }
 
 /** Added to the sort key of a waiter that does not hold the lock yet, so that conversions go first in a wait queue. */

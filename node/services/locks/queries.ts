@@ -185,7 +185,7 @@ function toLockRow(lock: LockRecord): unknown {
   const { name, token, holds, queue } = lock;
   const sessions: number[] = [];
   while (sessions.length < SESSIONS_PER_ROW_MAX) {
-    const [hold] = holdsFrom(holds, { session: (sessions.at(-1) ?? 0) + 1, number: 0 });
+    const [hold] = holdsFrom(holds, { session: (sessions.at(-1) ?? -1) + 1, number: 0 });
     if (hold === undefined) break;
     sessions.push(hold.owner.session);
   }

@@ -1,14 +1,16 @@
 /** Ends lock holds and requests on release, revocation, timeout or the end of their session. */
+
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../../protocol/schema/services/locks.js';
 import { hasBudget, withinBudget } from '../../engine/entry-budget.js';
+import { RULES_V7 } from '../../engine/rules.js';
 import { type Command, type Outcome, rejection, result } from '../../engine/service.js';
 import type { LockCounts } from './counts.js';
 import type { LockDeadline } from './deadlines.js';
 import type { ApplyContext, GrantRules } from './grant-rules.js';
 import { holdsFrom } from './holds.js';
 import type { LockEvents } from './lock-events.js';
-import { findHold, type HoldRecord } from './model.js';
+import type { HoldRecord, LockRecord } from './model.js';
 import type { LockRejections } from './rejections.js';
 import type { LockRevocation } from './row-formats.js';
 import type { LockTables } from './state.js';
@@ -32,9 +34,9 @@ export class ReleaseHandler {
   /** Lowers the hold count by `times` (0: releases the lock fully). Responds with [mode, remaining count, token]. */
   release({ session }: Command, argument: FieldsOf<'lock.release'>, context: ApplyContext): Outcome {
     const { owner, lock: name, token, times } = argument;
-    const lock = this.#tables.locks.get(name);
-    const hold = lock && findHold(lock, this.#tables.getOrCreateOwner(session, owner, 0));
-    if (lock === undefined || hold === undefined) return this.#rejections.notHolder(name);
+    const hold = this.#tables.holdOf(session, owner, name);
+    if (hold === undefined) return this.#rejections.notHolder(name);
+    const { lock } = hold;
     const { token: currentToken } = lock;
     if (token > 0 && token !== currentToken) return this.#rejections.staleToken(name, currentToken);
     if (times > hold.count)
@@ -56,12 +58,27 @@ export class ReleaseHandler {
     const { token } = lock;
     const holdCount = lock.holds.length;
     const earlierEnd = this.#tables.revocations.get(name)?.endsAt ?? Number.POSITIVE_INFINITY;
-    this.#revokeHolds(
-      name,
-      { endsAt: Math.min(context.at.time + after_ms, earlierEnd), session: 0, number: 0 },
-      context,
-    );
+    const endsAt = Math.min(context.at.time + after_ms, earlierEnd);
+    if (context.at.rulesVersion >= RULES_V7) this.#shortenDelay(lock, endsAt, context);
+    this.#revokeHolds(name, { endsAt, session: 0, number: 0 }, context);
     return result(encodeIntegers([after_ms === 0 && holdCount > 0 ? token : 0, holdCount]));
+  }
+
+  #shortenDelay(lock: LockRecord, endsAt: number, { at }: ApplyContext): void {
+    if (lock.blockedUntil <= endsAt) return;
+    // A lock whose token is from this log entry needs a delay of 1 ms (see `GrantRules.endHold`).
+    if (endsAt > at.time || lock.token === at.index) this.#tables.setDelay(lock, Math.max(endsAt, at.time + 1));
+    else this.#grantRules.endDelay(lock);
+  }
+
+  /** Starts the lock delay of a lost hold. The delay ends with the grace period of a revocation, if there is one. */
+  #startDelay(hold: HoldRecord, { at }: ApplyContext): void {
+    const { lock, delay_ms } = hold;
+    if (delay_ms === 0) return;
+    const revokedAt =
+      at.rulesVersion >= RULES_V7 ? this.#tables.revocationTimeOf(hold) : hold.revokedAt || Number.POSITIVE_INFINITY;
+    const until = Math.min(at.time + delay_ms, revokedAt);
+    this.#tables.setDelay(lock, Math.max(lock.blockedUntil, until, at.time + 1));
   }
 
   continueRevocations(context: ApplyContext): void {
@@ -89,10 +106,10 @@ export class ReleaseHandler {
 
   /** Revokes a hold whose user lost the permission. The lock delay applies because the holder may still be running. */
   revokeUnauthorized(hold: HoldRecord, context: ApplyContext): void {
-    const { lock, owner, delay_ms } = hold;
+    const { lock, owner } = hold;
     this.#events.add(owner, PERMISSION_LOST_EVENT, lock.name, lock.token, 0);
     this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
-    if (delay_ms > 0) this.#tables.setDelay(lock, Math.max(lock.blockedUntil, context.at.time + delay_ms));
+    this.#startDelay(hold, context);
     this.#grantRules.serveWaiters(context);
     this.#tables.flushRows();
     this.#events.deliver(context.effects);
@@ -139,13 +156,13 @@ export class ReleaseHandler {
   #requestRelease(hold: HoldRecord, after_ms: number, { at }: ApplyContext): void {
     const { lock, owner } = hold;
     this.#tables.scheduleRevocation(hold, at.time + after_ms);
+    if (at.rulesVersion >= RULES_V7) this.#tables.lowerRevokedAt(hold, at.time + after_ms);
     this.#events.add(owner, LOCK_EVENT_KINDS.asked, lock.name, lock.token, Math.max(0, hold.expiresAt - at.time));
   }
 
   #endHoldOfEndedSession(hold: HoldRecord, context: ApplyContext): void {
-    const { lock, delay_ms } = hold;
     this.#counts.holdsLostWithSession++;
     this.#grantRules.endHold(hold, context);
-    if (delay_ms > 0) this.#tables.setDelay(lock, Math.max(lock.blockedUntil, context.at.time + delay_ms));
+    this.#startDelay(hold, context);
   }
 }

@@ -1,10 +1,13 @@
 /** The row formats of the lock tables. `LockState` resolves references between rows after all rows are loaded. */
-import { FieldError, flag, list, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+
+import { either, FieldError, flag, list, text, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
+import { tupleKey } from '../../engine/tables/table-keys.js';
 import {
   type HoldRecord,
+  type Lease,
   type LockOwner,
   type LockRecord,
   type LockRequest,
@@ -18,13 +21,16 @@ type SessionRowKey = readonly [number, number];
 
 /** A hold's row key. It sorts by owner first, so that a lock with thousands of shared holders stays fast. */
 export type HoldKey = readonly [session: number, owner: number, lock: string];
+export const HOLD_KEY = tupleKey('number', 'number', 'string');
 
 const NAME_FIELD = text(LIMITS.name_length_max);
 const NOTE_FIELD = text(LOCK_SERVICE.limits.note_length_max.value);
 const LOCK_FIELDS = tuple(u53, u53);
-const HOLD_FIELDS = tuple(u32, u32, u53, u53, flag, u32, NOTE_FIELD);
+const HOLD_ITEMS = [u32, u32, u53, u53, flag, u32, NOTE_FIELD] as const;
+/** The longer forms of a hold and of a request never appear before `RULES_V7`. */
+const HOLD_FIELDS = either(tuple(...HOLD_ITEMS), tuple(...HOLD_ITEMS, u53));
 const ITEM_FIELDS = tuple(NAME_FIELD, u32, u53, flag);
-const REQUEST_FIELDS = tuple(
+const REQUEST_ITEMS = [
   u53,
   u53,
   u53,
@@ -34,7 +40,9 @@ const REQUEST_FIELDS = tuple(
   u32,
   u32,
   NOTE_FIELD,
-);
+] as const;
+const LEASE_KEY_FIELD = text(LIMITS.name_length_max + 1 + LOCK_SERVICE.limits.lease_id_length_max.value);
+const REQUEST_FIELDS = either(tuple(...REQUEST_ITEMS), tuple(...REQUEST_ITEMS, LEASE_KEY_FIELD));
 
 export const LOCK_ROW: RowCodec<string, LockRecord> = {
   pack: ({ token, blockedUntil }) => [token, blockedUntil],
@@ -45,19 +53,14 @@ export const LOCK_ROW: RowCodec<string, LockRecord> = {
 };
 
 export const HOLD_ROW: RowCodec<HoldKey, HoldRecord> = {
-  pack: ({ mode, count, grantedAt, expiresAt, revoked, delay_ms, note }) => [
-    mode,
-    count,
-    grantedAt,
-    expiresAt,
-    revoked,
-    delay_ms,
-    note,
-  ],
+  pack({ mode, count, grantedAt, expiresAt, revoked, delay_ms, note, revokedAt }) {
+    const packed = [mode, count, grantedAt, expiresAt, revoked, delay_ms, note];
+    return revokedAt === 0 ? packed : [...packed, revokedAt];
+  },
   unpack(packed, [session, number, name]) {
-    const [mode, count, grantedAt, expiresAt, revoked, delay_ms, note] = HOLD_FIELDS.check(packed);
+    const [mode, count, grantedAt, expiresAt, revoked, delay_ms, note, revokedAt = 0] = HOLD_FIELDS.check(packed);
     const [lock, owner] = [newLock(name, 0), newOwner(session, number, 0)];
-    const fields = { count, grantedAt, expiresAt, revoked, delay_ms, note };
+    const fields = { count, grantedAt, expiresAt, revoked, revokedAt, delay_ms, note };
     return { lock, owner, mode: parseMode(mode), ...fields, previousOfOwner: undefined, nextOfOwner: undefined };
   },
 };
@@ -68,12 +71,13 @@ export const OWNER_ROW: RowCodec<SessionRowKey, LockOwner> = {
 };
 
 export const REQUEST_ROW: RowCodec<SessionRowKey, LockRequest> = {
-  pack({ owner, logIndex, requestedAt, deadline, kind, items, hold_ms, delay_ms, note }) {
+  pack({ owner, logIndex, requestedAt, deadline, kind, items, hold_ms, delay_ms, note, leaseKey }) {
     const packedItems = items.map(({ lock, mode, order, alreadyHeld }) => [lock.name, mode, order, alreadyHeld]);
-    return [owner.number, logIndex, requestedAt, deadline, kind === 'convert', packedItems, hold_ms, delay_ms, note];
+    const packed = [owner.number, logIndex, requestedAt, deadline, kind === 'convert', packedItems];
+    return [...packed, hold_ms, delay_ms, note, ...(leaseKey === '' ? [] : [leaseKey])];
   },
   unpack(packed, [session, lane]) {
-    const [number, logIndex, requestedAt, deadline, isConversion, packedItems, hold_ms, delay_ms, note] =
+    const [number, logIndex, requestedAt, deadline, isConversion, packedItems, hold_ms, delay_ms, note, leaseKey = ''] =
       REQUEST_FIELDS.check(packed);
     const owner = newOwner(session, number, 0);
     const kind = isConversion ? 'convert' : 'acquire';
@@ -90,11 +94,19 @@ export const REQUEST_ROW: RowCodec<SessionRowKey, LockRequest> = {
       hold_ms,
       delay_ms,
       note,
+      leaseKey,
     } as const;
     for (const [name, mode, order, alreadyHeld] of packedItems)
       items.push({ request, lock: newLock(name, 0), mode: parseMode(mode), order, alreadyHeld });
     return request;
   },
+};
+
+export type LeaseKey = readonly [user: string, id: string];
+
+export const LEASE_ROW: RowCodec<LeaseKey, Lease> = {
+  ...recordRow({ lock: NAME_FIELD, number: u53, ttl_ms: u32 }, ([user, id]: LeaseKey) => ({ user, id })),
+  since: 8,
 };
 
 /** A `lock.revoke` that has not reached all holders. `session` and `number` identify the next owner. */

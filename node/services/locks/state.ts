@@ -1,18 +1,22 @@
 /** The tables of the lock service and their derived indexes. `GrantRules` decides the changes that are made here. */
+import { LEASE_SESSION } from '../../../protocol/schema/services/locks.js';
 import { addCount } from '../../../protocol/util/maps.js';
 import { ChangeFeed } from '../../engine/change-feed.js';
 import { FIRST_CLAIM } from '../../engine/claims.js';
 import { DeferredWaiters } from '../../engine/deferred-waiters.js';
 import { RecentNames } from '../../engine/recent-names.js';
+import { indexBy, totalsBy } from '../../engine/tables/indexes.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
-import type { Table } from '../../engine/tables/table.js';
-import { pairKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
+import type { ReadonlyIndex, Table } from '../../engine/tables/table.js';
+import { numberKey, pairKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import { BadRow, type Tables } from '../../engine/tables/tables.js';
 import type { WorkBudget } from '../../engine/tables/work-budget.js';
 import { LockDeadlines } from './deadlines.js';
 import { deleteHold, withHold } from './holds.js';
 import {
+  findHold,
   type HoldRecord,
+  type Lease,
   type LockOwner,
   type LockRecord,
   type LockRequest,
@@ -22,8 +26,11 @@ import {
 } from './model.js';
 import { EXCLUSIVE, type Mode, SHARED, UPDATE } from './modes.js';
 import {
+  HOLD_KEY,
   HOLD_ROW,
   type HoldKey,
+  LEASE_ROW,
+  type LeaseKey,
   LOCK_ROW,
   type LockRevocation,
   OWNER_ROW,
@@ -53,9 +60,13 @@ export class LockTables {
   readonly revocations: Table<string, LockRevocation>;
   /** Owners in a cycle of waits that unfinished work can still break, by (session, owner number). */
   readonly suspectedDeadlocks: Table<SessionKey, number>;
+  readonly leases: Table<LeaseKey, Lease>;
   readonly #work: WorkBudget;
   /** The lock deadlines. Like all fields below, they are derived from the tables and are not stored. */
   readonly deadlines: LockDeadlines;
+  readonly #leaseByNumber: ReadonlyIndex<number, Lease>;
+  readonly leaseCountByUser: ReadonlyMap<string, number>;
+  readonly leaseWaits: ReadonlyIndex<readonly [leaseKey: string, logIndex: number], LockRequest>;
   readonly #holdCountsByMode: Record<Mode, number> = { 1: 0, 2: 0, 3: 0 };
   #heldLockCount = 0;
   #waitingItemCount = 0;
@@ -68,12 +79,18 @@ export class LockTables {
 
   constructor(tables: Tables) {
     this.locks = tables.open('locks', stringKey, LOCK_ROW);
-    this.#holdRows = tables.open('locks.holds', tupleKey('number', 'number', 'string'), HOLD_ROW);
+    this.#holdRows = tables.open('locks.holds', HOLD_KEY, HOLD_ROW);
     this.#owners = tables.open('locks.owners', pairKey, OWNER_ROW);
     this.requests = tables.open('locks.requests', pairKey, REQUEST_ROW);
     this.deferred = new DeferredWaiters(tables, 'locks.deferred');
     this.revocations = tables.open('locks.revocations', stringKey, REVOCATION_ROW);
     this.suspectedDeadlocks = tables.open('locks.cycles', pairKey, { ...numberRow, since: 7 });
+    this.leases = tables.open('locks.leases', tupleKey('string', 'string'), LEASE_ROW);
+    this.#leaseByNumber = indexBy(this.leases, numberKey, (_, { number }) => number);
+    this.leaseCountByUser = totalsBy(this.leases, ([user]) => user);
+    this.leaseWaits = indexBy(this.requests, tupleKey('string', 'number'), (_, { leaseKey, logIndex }) =>
+      leaseKey === '' ? undefined : [leaseKey, logIndex],
+    );
     this.#work = tables.work;
     this.deadlines = new LockDeadlines(this.requests);
   }
@@ -87,6 +104,8 @@ export class LockTables {
       this.#linkHold(hold);
       this.deadlines.addExpiry(hold);
     }
+    for (const [, { number, lock }] of this.leases.scan())
+      requireRow(this.#holdRows.get([LEASE_SESSION, number, lock]), 'a lease refers to a hold');
     const heldLocks: LockRecord[] = [];
     for (const [, lock] of this.locks.scan()) {
       this.deadlines.addDelay(lock);
@@ -124,7 +143,8 @@ export class LockTables {
 
   highestHoldAndWaitCount(): number {
     let highest = 0;
-    for (const count of this.#holdsAndWaitsBySession.values()) highest = Math.max(highest, count);
+    for (const [session, count] of this.#holdsAndWaitsBySession)
+      if (session !== LEASE_SESSION) highest = Math.max(highest, count);
     return highest;
   }
 
@@ -140,6 +160,17 @@ export class LockTables {
   /** Returns the owner with that number. A new owner gets a table row only once it has a hold or a request. */
   getOrCreateOwner(session: number, number: number, birthIndex: number): LockOwner {
     return this.#owners.get([session, number]) ?? newOwner(session, number, birthIndex);
+  }
+
+  holdOf(session: number, owner: number, name: string): HoldRecord | undefined {
+    const lock = this.locks.get(name);
+    return lock && findHold(lock, this.getOrCreateOwner(session, owner, 0));
+  }
+
+  /** Returns Infinity without a revocation. Includes one that the work budget has not yet let reach the hold. */
+  revocationTimeOf({ revokedAt, lock }: HoldRecord): number {
+    const endsAt = this.revocations.get(lock.name)?.endsAt ?? Number.POSITIVE_INFINITY;
+    return revokedAt > 0 ? Math.min(revokedAt, endsAt) : endsAt;
   }
 
   /** Yields each session's holds by owner number and lock name. The holds can change during the loop. */
@@ -169,6 +200,7 @@ export class LockTables {
       grantedAt: time,
       expiresAt: hold_ms > 0 ? time + hold_ms : 0,
       revoked: false,
+      revokedAt: 0,
       delay_ms,
       note,
       previousOfOwner: undefined,
@@ -184,8 +216,19 @@ export class LockTables {
     this.#markDirty(lock);
   }
 
+  /** Replaces a session's hold by that of a lease. The lock is never free in between, so it keeps its fencing token. */
+  addLease(lease: Lease, granted: HoldRecord): void {
+    const { lock, mode, grantedAt, note } = granted;
+    const owner = newOwner(LEASE_SESSION, lease.number, lease.number);
+    this.leases.put([lease.user, lease.id], lease);
+    this.addHold(lock, owner, mode, { hold_ms: 0, delay_ms: 0, note }, grantedAt, lease.number);
+    this.removeHold(granted);
+  }
+
   removeHold(hold: HoldRecord): void {
     const { lock, owner } = hold;
+    const lease = owner.session === LEASE_SESSION ? this.#leaseByNumber.get(owner.number) : undefined;
+    if (lease !== undefined) this.leases.delete([lease.user, lease.id]);
     this.#holdRows.delete(holdKeyOf(hold));
     deleteHold(lock.holds, hold);
     this.#work.spend(1);
@@ -214,10 +257,19 @@ export class LockTables {
   /** Makes a revoked hold expire at the given cluster time, in ms, unless it already expires earlier. */
   scheduleRevocation(hold: HoldRecord, expiresAt: number): void {
     if (hold.expiresAt > 0 && hold.expiresAt <= expiresAt) return;
+    this.setExpiry(hold, expiresAt);
+    hold.revoked = true;
+  }
+
+  lowerRevokedAt(hold: HoldRecord, revokedAt: number): void {
+    this.#holdRows.touch(holdKeyOf(hold));
+    hold.revokedAt = Math.min(hold.revokedAt || revokedAt, revokedAt);
+  }
+
+  setExpiry(hold: HoldRecord, expiresAt: number): void {
     this.#holdRows.touch(holdKeyOf(hold));
     this.deadlines.removeExpiry(hold);
     hold.expiresAt = expiresAt;
-    hold.revoked = true;
     this.deadlines.addExpiry(hold);
   }
 

@@ -50,6 +50,7 @@ export function createFeatures(tables: Tables, lifecycle: MessageLifecycle, cons
     consumers.endedSessions,
     consumers,
     lifecycle.groupHolds,
+    lifecycle.sessionless,
     lifecycle.rates,
     lifecycle.queueThrottles,
     lifecycle.events,

@@ -59,7 +59,7 @@ import {
 import { QueueUsage } from './commands/queue-usage.js';
 import { queueHoldClaims, queueWaitClaims } from './consumers/claims.js';
 import { Consumers, ENCODED_NO_MESSAGES, openQueueWaiters, SINGLE_MESSAGE_REQUESTS } from './consumers/consumers.js';
-import { confirmDelivery } from './consumers/dispatch.js';
+import { availableConcurrency, confirmDelivery, hasDeliverable } from './consumers/dispatch.js';
 import { repairPriorities } from './consumers/priority-repair.js';
 import { checkReceipt, completeJobs } from './consumers/settlement.js';
 import { QueueCapacity } from './core/capacity.js';
@@ -192,6 +192,11 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
         ? rejection('UNKNOWN_COMMAND')
         : result(encode(peekMessages(this.lifecycle, queue, argument, true, now))),
     ),
+    'queue.deliverable': withQueueName((_, queue) => {
+      // Only a command repairs invalid priorities.
+      const hasJob = hasDeliverable(this.lifecycle, queue) || this.#messages.find(queue)?.hasInvalidPriorities === true;
+      return result(encode(hasJob && availableConcurrency(this.lifecycle, queue) > 0));
+    }),
     'queue.missing': withQueueName(({ ids }, queue) => {
       const messages = this.#messages.find(queue);
       return result(encode(ids.filter((id) => messages?.find(id) === undefined)));
@@ -415,7 +420,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
 
   /** Acknowledges a worker's finished jobs, and delivers its next ones. */
   #work(
-    { acks, most: messages_max, wait_ms, visibility_ms, prefetch }: FieldsOf<'queue.work'>,
+    { acks, most: messages_max, wait_ms, visibility_ms, prefetch, sessionless }: FieldsOf<'queue.work'>,
     command: Command,
     at: Position,
     effects: Effects,
@@ -429,7 +434,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     if (acks.length > 0) this.lifecycle.features.afterCommand(at);
     this.consumers.serveUnblockedSessions(at, effects);
     if (messages_max === 0) return result(ENCODED_NO_MESSAGES);
-    const mode = prefetch ? CONSUME_MODES.prefetch : CONSUME_MODES.work;
+    const mode = sessionless ? CONSUME_MODES.sessionless : prefetch ? CONSUME_MODES.prefetch : CONSUME_MODES.work;
     const outcome = this.consumers.consume(
       this.#prepareQueue(command, at),
       { mode, messages_max, visibility_ms },

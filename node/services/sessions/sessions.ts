@@ -5,6 +5,7 @@ import { text, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { isCacheClient, nodeOfCache } from '../../../protocol/schema/services/cache.js';
+import { LEASE_CLIENT_NAME, LEASE_SESSION } from '../../../protocol/schema/services/locks.js';
 import { CACHE_SESSION_MARKER, SESSION_SERVICE } from '../../../protocol/schema/services/sessions.js';
 import { isPrintable } from '../../../protocol/util/printable.js';
 import { firstItems } from '../../engine/entry-budget.js';
@@ -97,6 +98,11 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
 
   isOpen(id: number): boolean {
     return this.#table.get(id) !== undefined;
+  }
+
+  /** Returns the client name of a holder or waiter, or '' if its session has ended. */
+  clientOf(id: number): string {
+    return id === LEASE_SESSION ? LEASE_CLIENT_NAME : (this.find(id)?.client ?? '');
   }
 
   /** Returns the user who opened the session, or '' if no login was required. */

@@ -9,7 +9,7 @@ import type { JobState } from '../../schema/services/job-admin.js';
 import { missingJobError } from '../queues/job-references.js';
 import { rethrowWithCount } from '../queues/queue-admin.js';
 import { throwInvalid } from '../session/arguments.js';
-import type { CallOptions, Cluster, JobChange, JobChangeOptions, JobInfo, Queue } from '../types.js';
+import type { CallOptions, Cluster, JobChange, JobChangeOptions, JobInfo, Queue, Schedule } from '../types.js';
 import {
   decodeBullMQJob,
   decodeScheduler,
@@ -23,7 +23,7 @@ import {
 import { isBullMQQueue, unlessCode } from './bullmq-detection.js';
 
 /** The methods that a native queue and `BullMQAdmin` have in common. */
-export type AdministeredQueue = Pick<BullMQAdmin, keyof BullMQAdmin>;
+export type AdministeredQueue = Omit<BullMQAdmin, 'schedulersAfter'>;
 type ManageField = ArgumentOf<'bullmq.manage'>[1][number];
 
 const BULLMQ_STATES_BY_STATE: Readonly<Record<JobState, readonly BullMQJobState[]>> = {
@@ -46,7 +46,7 @@ export async function administerQueue(
 }
 
 /** Nodes of 0.4.0 have no `bullmq.*` operations. There, each method uses the native call, or refuses if that is unsafe. */
-class BullMQAdmin {
+export class BullMQAdmin {
   readonly #cluster: Cluster;
   readonly #name: string;
   readonly #native: Queue;
@@ -181,12 +181,16 @@ class BullMQAdmin {
 
   async schedules(options: CallOptions): ReturnType<Queue['schedules']> {
     const schedulers = [];
-    for (const key of (await this.#keysFrom(this.#schedulerKey(), options)) ?? []) {
-      const stored = await this.#cluster.cache().get<StoredScheduler>(key, options);
-      if (stored)
-        schedulers.push(decodeScheduler(stored, await this.#native.get({ key: nextJobIdOf(stored) }, options)));
-    }
+    for await (const [, scheduler] of this.schedulersAfter('', options)) schedulers.push(scheduler);
     return [...(await this.#native.schedules(options)), ...schedulers];
+  }
+
+  /** Yields each job scheduler whose cache key follows `after`, with that key. */
+  async *schedulersAfter(after: string, options: CallOptions): AsyncGenerator<[key: string, scheduler: Schedule]> {
+    for (const key of (await this.#keysFrom(this.#schedulerKey(), options, after)) ?? []) {
+      const stored = await this.#cluster.cache().get<StoredScheduler>(key, options);
+      if (stored) yield [key, decodeScheduler(stored, await this.#native.get({ key: nextJobIdOf(stored) }, options))];
+    }
   }
 
   async unschedule(id: string, options: CallOptions): Promise<boolean> {
@@ -217,13 +221,13 @@ class BullMQAdmin {
   }
 
   /** Returns undefined if the user cannot read the keys, which a listing would omit silently. */
-  async #keysFrom(start: string, options: CallOptions): Promise<string[] | undefined> {
+  async #keysFrom(start: string, options: CallOptions, after = ''): Promise<string[] | undefined> {
     if (!(await unlessCode(this.#cluster.read('line.find', [], { ...options, queue: start }), 'FORBIDDEN'))) {
       this.#onNote(`BullMQ's job schedulers were skipped: they need permission on the keys ${this.#name}:*`);
       return undefined;
     }
     const keys: string[] = [];
-    for await (const key of this.#cluster.cache().keys(start, options)) keys.push(key);
+    for await (const key of this.#cluster.cache().keys(start, { ...options, after })) keys.push(key);
     return keys;
   }
 

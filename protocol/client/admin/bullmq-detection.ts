@@ -1,8 +1,14 @@
 /** Distinguishes BullMQ's queues from native queues, whose names can also start with a tag in braces. */
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
+import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { bullMQKeyOf } from '../../schema/services/bullmq-format.js';
 import type { CallOptions, Cluster } from '../types.js';
+import { readQueuePage } from './queue-pages.js';
+
+/** The search is advisory, so an unavailable shard must not hold up a command for long. */
+const SEARCH_TIMEOUT_MS = 1000;
+const MATCHES_MAX = 100;
 
 /** Resolves with undefined if `request` fails with one of the codes. */
 export async function unlessCode<T>(request: Promise<T>, ...codes: ErrorCode[]): Promise<T | undefined> {
@@ -27,3 +33,34 @@ export async function isBullMQQueue(cluster: Cluster, name: string, callOptions:
   const rows = (await unlessCode(read, 'FORBIDDEN', 'INVALID', 'UNKNOWN_COMMAND'))?.value ?? [];
   return (rows as ResultOf<'line.keys'>).some(([found, hasValue]) => found === key && hasValue !== false);
 }
+
+/**
+ * Finds the BullMQ queues, such as `{bull}mail`, that the name `mail` can mean. Returns no names if the search fails, or
+ * if the native queue exists. If the caller `mayHaveCreated` that queue, it must also have a worker.
+ */
+export async function searchBullMQNames(
+  cluster: Cluster,
+  queue: string,
+  { fence: _fence, trace: _trace, ...callOptions }: CallOptions & { readonly timeout_ms: number },
+  mayHaveCreated = false,
+): Promise<string[]> {
+  const options = { ...callOptions, timeout_ms: Math.min(callOptions.timeout_ms, SEARCH_TIMEOUT_MS) };
+  const list = (group: string, glob: string) =>
+    readQueuePage(cluster, { group, glob, after: '', n: MATCHES_MAX }, options);
+  try {
+    const own = (await list(cluster.groupOf(queue), queue)).find(({ name }) => name === queue);
+    if (own !== undefined && (!mayHaveCreated || own.workers > 0)) return [];
+    const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
+    const pages = await Promise.all(shards.map((group) => list(group, `{*}${queue}`).catch(() => [])));
+    const names: string[] = [];
+    for (const { name } of pages.flat())
+      if (name.endsWith(`}${queue}`) && (await isBullMQQueue(cluster, name, options))) names.push(name);
+    return names.sort();
+  } catch (error) {
+    if (error instanceof ConcordError) return [];
+    throw error;
+  }
+}
+
+export const describeBullMQNames = (queue: string, names: readonly string[]) =>
+  `${queue} names a native queue; for the BullMQ queue, use ${names.map((name) => `'${name}'`).join(' or ')}`;

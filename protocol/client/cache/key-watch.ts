@@ -4,19 +4,44 @@
  */
 import { decodeCacheValue } from '../../coherence/wire.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
+import type { WatchedKeyRow } from '../../schema/services/watches.js';
 import { hashedPart, shardGroupName, shardGroupNames, shardOf } from '../../schema/shards.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { checkName, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { DONE, IteratorStatus } from '../session/iterator-status.js';
 import { CACHE_OPTIONS } from './options.js';
-import { type RawKeyEvent, ShardWatch, type ShardWatchOwner, type WatchTarget } from './shard-watch.js';
+import { ENTRY_BYTES, type RawKeyEvent, ShardWatch, type ShardWatchOwner, type WatchTarget } from './shard-watch.js';
 import type { KeyEvent, KeySetEvent, KeyWatch, WatchOptions } from './watch-types.js';
 
 /** The response that reaches either limit is the last one until the consumer has emptied the buffer. */
 const BUFFER_MAX = { events: 1000, bytes: 1 << 20 };
+/** The buffer of a watch with a quota. It exceeds a response with several rows, so one response does not pause it. */
+const QUOTA_BUFFER_BYTES = 384 << 10;
+
+/** Marks the end of the initial values in the buffer of a watch with a quota. */
+const READY_MARK: RawKeyEvent = { key: '', version: 0, value: null, hasExpired: false };
 
 type NextResult<T> = IteratorResult<KeyEvent<T>, undefined>;
+
+const sizeOf = (key: string, value: Buffer | null) => key.length + (value?.length ?? 0) + ENTRY_BYTES;
+
+/** Memory that several watches share. The methods can run while a frame is being read. */
+export interface WatchQuota {
+  /** True if the watch can buffer this many bytes. */
+  admit(bytes: number): boolean;
+  waitForRoom(resume: () => void): void;
+  /** Reports the memory of the watch's buffered events, and of the keys whose versions it remembers. */
+  report(eventBytes: number, keyBytes: number): void;
+}
+
+/**
+ * A watch with a quota. If its initial values exceed the buffer, `ready` resolves early, and the values follow in no
+ * order, mixed with changes of the keys that it has yielded. The event `ready` always follows the initial values.
+ */
+export interface StreamedWatch extends Pick<KeyWatch, 'ready' | 'close'> {
+  next(): Promise<IteratorResult<KeyEvent | { readonly kind: 'ready' }, undefined>>;
+}
 
 export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   timeout_ms = 0;
@@ -32,6 +57,11 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   #readPosition = 0;
   #initialEnd = 0;
   #bufferedBytes = 0;
+  readonly #quota: WatchQuota | undefined;
+  /** The estimated memory of `#initialValues` and `#buffer`. */
+  #heldBytes = 0;
+  /** True while the watch yields initial values although some shards are still listing their keys. */
+  #isStreaming = false;
   #isPaused = false;
   #isClosed = false;
   readonly #readers: ((result: NextResult<T> | Promise<NextResult<T>>) => void)[] = [];
@@ -46,7 +76,9 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     target: WatchTarget,
     options: WatchOptions | undefined,
     openWatches: Set<ShardWatchOwner>,
+    quota?: WatchQuota,
   ) {
+    this.#quota = quota;
     this.#connection = connection;
     this.#status = new IteratorStatus(connection.longRunningCalls);
     this.#openWatches = openWatches.add(this);
@@ -115,16 +147,28 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     this.close();
   }
 
+  admitPage(rows: readonly WatchedKeyRow[]): boolean {
+    if (this.#quota === undefined) return true;
+    if (this.#quota.admit(rows.reduce((sum, [key, , value]) => sum + sizeOf(key, value), this.#heldBytes))) return true;
+    this.#setPaused(true);
+    this.#startStreaming();
+    this.#quota.waitForRoom(this.#resumeIfEmpty);
+    return false;
+  }
+
   onEvent(event: RawKeyEvent): void {
+    this.#heldBytes += sizeOf(event.key, event.value);
     if (this.#initialValues === undefined) this.#append(event);
     else if (event.value === null) this.#initialValues.delete(event.key);
     else this.#initialValues.set(event.key, event);
   }
 
   onPageEnd(hasListedMore: boolean): void {
-    if (this.#initialValues !== undefined && hasListedMore) this.#finishLoadingIfListed(this.#initialValues);
+    if (hasListedMore && (this.#initialValues !== undefined || this.#isStreaming)) this.#finishLoadingIfListed();
+    if (this.#quota !== undefined && this.#isFull) this.#startStreaming();
     this.#serveReaders();
-    if (this.#buffer.length >= BUFFER_MAX.events || this.#bufferedBytes >= BUFFER_MAX.bytes) this.#setPaused(true);
+    if (this.#isFull) this.#setPaused(true);
+    this.#reportMemory();
   }
 
   onError(error: unknown): void {
@@ -132,17 +176,47 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     this.#end();
   }
 
-  #finishLoadingIfListed(values: ReadonlyMap<string, RawKeyEvent>): void {
-    const { timers } = this.#connection;
+  get #isFull(): boolean {
+    if (this.#quota !== undefined) return this.#heldBytes >= QUOTA_BUFFER_BYTES;
+    return this.#buffer.length >= BUFFER_MAX.events || this.#bufferedBytes >= BUFFER_MAX.bytes;
+  }
+
+  #finishLoadingIfListed(): void {
     if (!this.#shards.every((shard) => shard.hasListed)) {
-      timers.set(this.#loadTimer, this.timeout_ms);
+      if (!this.#isStreaming) this.#connection.timers.set(this.#loadTimer, this.timeout_ms);
       return;
     }
-    timers.clear(this.#loadTimer);
+    this.#releaseInitialValues();
+    this.#isStreaming = false;
+    this.#initialEnd = this.#buffer.length;
+    if (this.#quota !== undefined) this.#append(READY_MARK);
+  }
+
+  #startStreaming(): void {
+    if (this.#initialValues === undefined) return;
+    this.#isStreaming = true;
+    this.#releaseInitialValues();
+    if (this.#buffer.length === 0) this.#clearBuffer();
+  }
+
+  #releaseInitialValues(): void {
+    const values = this.#initialValues;
+    if (values === undefined) return;
+    this.#connection.timers.clear(this.#loadTimer);
     this.#initialValues = undefined;
     for (const event of [...values.values()].sort((a, b) => (a.key < b.key ? -1 : 1))) this.#append(event);
-    this.#initialEnd = this.#buffer.length;
     this.#status.markReady();
+  }
+
+  readonly #resumeIfEmpty = (): void => {
+    if (this.#buffer.length === 0) this.#setPaused(false);
+  };
+
+  #reportMemory(): void {
+    this.#quota?.report(
+      this.#heldBytes,
+      this.#shards.reduce((sum, { keyBytes }) => sum + keyBytes, 0),
+    );
   }
 
   /** A shard that is still registering reports its own timeout, with the cause. */
@@ -166,11 +240,13 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   }
 
   #take(event: RawKeyEvent): KeyEvent<T> {
-    const initial = this.#readPosition++ < this.#initialEnd;
+    const initial = this.#readPosition++ < this.#initialEnd || this.#isStreaming;
     if (this.#readPosition === this.#buffer.length) {
       this.#clearBuffer();
       this.#setPaused(false);
     }
+    this.#reportMemory();
+    if (event === READY_MARK) return { kind: 'ready' } as never;
     const { key, version, value, hasExpired } = event;
     if (value === null) return { kind: hasExpired ? 'expired' : 'deleted', key, value: undefined };
     return { kind: 'set', key, value: decodeCacheValue(value) as T, version, initial };
@@ -182,12 +258,14 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
 
   #clearBuffer(): void {
     this.#buffer = [];
-    this.#readPosition = this.#initialEnd = this.#bufferedBytes = 0;
+    this.#readPosition = this.#initialEnd = this.#bufferedBytes = this.#heldBytes = 0;
   }
 
   #setPaused(isPaused: boolean): void {
     if (isPaused === this.#isPaused) return;
     this.#isPaused = isPaused;
+    // The first shard to respond can fill the buffer again, so the shards take turns.
+    if (isPaused && this.#quota !== undefined) this.#shards.push(...this.#shards.splice(0, 1));
     for (const shard of this.#shards)
       if (isPaused) shard.pause();
       else shard.resume();
@@ -198,6 +276,8 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     this.#connection.timers.clear(this.#loadTimer);
     this.#removeAbortListener();
     for (const shard of this.#shards.splice(0)) shard.close();
+    if (this.#buffer.length === 0) this.#clearBuffer();
+    this.#reportMemory();
     this.#serveReaders();
   }
 }

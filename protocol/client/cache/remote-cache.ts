@@ -33,7 +33,7 @@ import { IncrementBatcher, type IncrementSettings } from './increment-batcher.js
 import { forEachConcurrent, listKeys } from './key-listing.js';
 import { KeyExistenceProbe } from './key-probe.js';
 import { type RegisteredKey, Registration } from './key-registration.js';
-import { BufferedKeyWatch } from './key-watch.js';
+import { BufferedKeyWatch, type StreamedWatch, type WatchQuota } from './key-watch.js';
 import { CACHE_OPTIONS } from './options.js';
 import type { ShardWatchOwner } from './shard-watch.js';
 import type {
@@ -171,6 +171,17 @@ export class RemoteCache<T> implements Cache<T> {
       { id: ++this.#lastWatchId, name: prefix, isPrefix: true },
       options,
       this.#watches,
+    );
+  }
+
+  /** For the HTTP gateway, which must bound the memory of all its watches. */
+  streamWatch(name: string, isPrefix: boolean, options: WatchOptions, quota: WatchQuota): StreamedWatch {
+    return new BufferedKeyWatch(
+      this.#connection,
+      { id: ++this.#lastWatchId, name, isPrefix },
+      options,
+      this.#watches,
+      quota,
     );
   }
 

@@ -2,7 +2,7 @@
 import { ConcordError } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import type { WatchCursor } from '../../schema/services/watches.js';
+import type { WatchCursor, WatchedKeyRow } from '../../schema/services/watches.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { isPermanent, type LongRunningCall } from '../session/long-running-calls.js';
 import { fullResponse } from '../session/results.js';
@@ -29,13 +29,20 @@ export interface ShardWatchOwner {
   /** True once all shards have listed their keys. Until then, every error ends the watch. */
   readonly isReady: boolean;
   readonly timeout_ms: number;
+  /** An owner that refuses a response must pause the shard, which receives the rows again after `resume`. */
+  admitPage(rows: readonly WatchedKeyRow[]): boolean;
   onEvent(event: RawKeyEvent): void;
   /** Called after the events of each response. `hasListedMore` is true if the response has advanced a listing. */
   onPageEnd(hasListedMore: boolean): void;
   onError(error: ConcordError): void;
 }
 
+/** The memory of an entry in a map or a buffer, without its key and value. */
+export const ENTRY_BYTES = 100;
+
 export class ShardWatch {
+  /** The estimated memory of `#versionByKey`. */
+  keyBytes = 0;
   readonly #connection: ClusterConnection;
   readonly #destination: RequestDestination;
   readonly #target: WatchTarget;
@@ -151,6 +158,7 @@ export class ShardWatch {
   }
 
   #onPage([cursor, startsListing, rows]: NonNullable<ResultOf<'watch.changes'>>): void {
+    if (!this.#owner.admitPage(rows)) return;
     const [, , lastListed] = cursor;
     const hasListedMore = lastListed !== this.#cursor?.[2];
     this.#cursor = cursor;
@@ -169,8 +177,10 @@ export class ShardWatch {
 
   #emitIfNew(event: RawKeyEvent): void {
     const { key, version, value } = event;
+    const { size } = this.#versionByKey;
     if (value === null ? !this.#versionByKey.delete(key) : this.#versionByKey.get(key) === version) return;
     if (value !== null) this.#versionByKey.set(key, version);
+    this.keyBytes += (this.#versionByKey.size - size) * (key.length + ENTRY_BYTES);
     this.#owner.onEvent(event);
   }
 }

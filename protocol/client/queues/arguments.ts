@@ -11,7 +11,7 @@ import {
 } from '../session/arguments.js';
 import type { ListingOptions } from './job-types.js';
 
-const DEFAULT_LISTING_COUNT = 20;
+export const DEFAULT_LISTING_COUNT = 20;
 const { messages_per_command_max, visibility_ms_max } = QUEUE_SERVICE.limits;
 
 /** Validates `visibility_ms`. Returns 0 (use the queue's setting) if it is omitted. @throws ConcordError INVALID */

@@ -137,7 +137,7 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
 }
 
 /** With its position, a listing can continue after a job that is no longer retained. */
-function cursorAfter({ id, position }: NonNullable<CompletedOptions['after']>): number[] {
+export function cursorAfter({ id, position }: NonNullable<CompletedOptions['after']>): number[] {
   if (position === undefined || position === null) return [checkMessageId(id)];
   return [checkMessageId(id), checkInteger('`position`', position, 0, Number.MAX_SAFE_INTEGER), position];
 }

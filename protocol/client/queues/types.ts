@@ -741,7 +741,10 @@ export type LifecycleEvent = EventFields & {
          * ended, and no other is ready or in flight. `paused` and `resumed`: the queue's setting `paused` has changed.
          */
         readonly kind: 'added' | 'ready' | 'taken' | 'drained' | 'paused' | 'resumed';
-        /** For `ready` in a queue with the setting `reposition`: the state that the job has left, unless it is new. */
+        /**
+         * For `ready` in a queue with the setting `reposition`: the state that the job has left, unless it is new. It
+         * is `blocked` for a parent that a child fails, even if the parent was delayed.
+         */
         readonly previous?: string;
       }
     | {

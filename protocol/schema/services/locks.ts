@@ -3,7 +3,7 @@
  * fencing token increases whenever it enters or leaves exclusive mode, so that a former holder's requests are rejected.
  */
 
-import { flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { any, flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { clamped, identifier, quantity, ranged } from '../primitives/bounds.js';
 import { counter, gauge, histogram, limitedGauge } from '../primitives/metric.js';
@@ -42,6 +42,10 @@ export const LOCK_EVENT_KINDS = { held_too_long: 1, revoked: 2, asked: 3 } as co
  */
 export const PERMISSION_LOST_EVENT = 4;
 
+/** A lease belongs to no session. Listings show its hold with this session ID and client name. */
+export const LEASE_SESSION = 0;
+export const LEASE_CLIENT_NAME = 'lease';
+
 const limits = {
   locks_per_request_max: limit(64, 'Locks in one `lock.acquire`.'),
   note_length_max: limit(255, "Length of a holder's note on a lock."),
@@ -50,6 +54,10 @@ const limits = {
   locks_max: limit(200_000, 'Locks that are held, waited for, or in their lock delay after the loss of a holder.'),
   lock_holds_max: limit(400_000, 'Lock holds and lock waits of all sessions.'),
   session_holds_max: limit(100_000, 'Lock holds and lock waits of one session.'),
+  user_leases_max: limit(50_000, 'Leases of one user, or of all clients of a cluster without users.'),
+  lease_waits_max: limit(16, 'Commands that wait for a lock with the same lease id.'),
+  lease_id_length_max: limit(64, 'Length of a lease id.'),
+  lease_ms_min: limit(100, 'The shortest TTL of a lease, in ms. The longest is that of a session.'),
   reentrancy_max: limit(1000, 'Reentrant acquisitions of one lock by one owner.'),
   lock_waiters_max: limit(100_000, 'Commands that wait for locks, in total.'),
   lock_queue_max: limit(20_000, 'Commands that wait for one lock.'),
@@ -98,6 +106,19 @@ export const RELEASE_PARAMS = params(
 );
 export const CONVERT_PARAMS = params(OWNER, LOCK, MODE, WAIT, BIRTH);
 
+const LEASE_ID = param('id', text(limits.lease_id_length_max.value), "the client's unique name for the lease");
+export const LEASE_TTL = param(
+  'ttl_ms',
+  ranged('ttl_ms', u32, limits.lease_ms_min.value, LIMITS.ttl_ms_max),
+  'how long the lease lasts after its grant and after each renewal',
+);
+export const LEASE_ACQUIRE_PARAMS = params(LOCK, LEASE_ID, OWNER, MODE, LEASE_TTL, WAIT, NOTE);
+export const LEASE_PARAMS = params(
+  LOCK,
+  LEASE_ID,
+  param('number', identifier('number', u53), 'the number that `lease.acquire` returned'),
+);
+
 const lock = named('lock', name);
 const session = named('session', u53);
 const client = named('client', name);
@@ -108,6 +129,7 @@ const durationField = (label: string) => named(`${label}_ms`, u53);
 const countField = (label: string) => named(label, u32);
 
 const grant = tuple(lock, mode, token);
+const lease = tuple(named('number', u53), token, durationField('ttl'));
 const holderRow = tuple(
   session,
   client,
@@ -177,6 +199,7 @@ export const LOCK_SERVICE = {
       'Locks that are held, waited for, or in their lock delay after the loss of a holder.',
     ),
     lock_holds: limitedGauge('holds', ['group'], 'Current lock holds. A shared lock counts once per holder.'),
+    lock_user_leases: limitedGauge('leases', ['group'], 'Leases of the user that has the most.'),
     lock_waiters: limitedGauge('commands', ['group'], 'Commands that wait for locks.'),
     lock_news: limitedGauge(
       'events',
@@ -200,7 +223,7 @@ export const LOCK_SERVICE = {
     lock_held_too_long_total: counter(
       'holds',
       [],
-      'Lock holds ended because they exceeded their maximum hold time (hold_ms).',
+      'Lock holds ended because they exceeded their maximum hold time (hold_ms), and leases that expired.',
     ),
     lock_holders_lost_total: counter('holds', [], "Lock holds ended because the holder's session ended."),
     lock_held: gauge('holds', ['mode'], 'Current lock holds, by mode: s (shared), u (update), x (exclusive).'),
@@ -267,8 +290,36 @@ export const LOCK_SERVICE = {
       malformedMessage: 'invalid argument for lock.revoke: expected [lock, after_ms]',
       result: tuple(named('token or 0', u53), countField('holders')),
       description:
-        'Takes a lock away from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`.',
+        'Takes a lock away from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`. A lock delay also ends after `after_ms`, once all nodes run release 0.6.0.',
       text: ({ lock, after_ms }) => `revoke ${lock}${formatMsFlag('after', after_ms)}`,
+    }),
+    'lease.acquire': command(58, {
+      lasting: ['wait', 'hold'],
+      since: 7,
+      needs: ({ lock }) => [writeAccess('lock', lock)],
+      argument: LEASE_ACQUIRE_PARAMS,
+      result: orNull(lease),
+      description:
+        'Acquires a lock as a lease: a hold that belongs to the user and to no session. Result: `[number, fencing token, ttl_ms]`. If the user already has a lease with this id, the command renews and returns that lease. Otherwise it fails or waits as `lock.acquire` does. A wait ends with the result nil: the owner then usually holds the lock in its session, and the client must repeat the command to turn that hold into the lease. Use the owner for nothing else.',
+      text: ({ lock, mode, ttl_ms, wait_ms }) =>
+        `lease ${lock} --mode ${modeLetter(mode)}${formatMsFlag('ttl', ttl_ms)}${formatMsFlag('wait', wait_ms)}`,
+    }),
+    'lease.renew': command(59, {
+      since: 7,
+      needs: ({ lock }) => [writeAccess('lock', lock)],
+      argument: LEASE_PARAMS,
+      result: lease,
+      description:
+        'Restarts the TTL of a lease, from any session of its user. Result: that of `lease.acquire`. Fails with `NOT_HOLDER` if the lease has ended, or would outlast the grace period of a revocation.',
+      text: ({ lock, number }) => `renew lease ${number} of ${lock}`,
+    }),
+    'lease.release': command(60, {
+      since: 7,
+      needs: ({ lock }) => [writeAccess('lock', lock)],
+      argument: LEASE_PARAMS,
+      result: named('nil', any),
+      description: 'Ends a lease, from any session of its user. Fails with `NOT_HOLDER` if the lease has ended.',
+      text: ({ lock, number }) => `release lease ${number} of ${lock}`,
     }),
     'lock.news': command(36, {
       lasting: ['wait'],

@@ -31,7 +31,7 @@ import { QUEUE_NAMING, QUEUE_WRITE_ACCESS, queueOrDefault, queuePrefix } from '.
 import { command, read } from './service.js';
 
 const WAIT = param('wait_ms', wait_ms, 'the longest time to wait if no message is ready; 0 does not wait');
-const VISIBILITY = param(
+export const VISIBILITY = param(
   'visibility_ms',
   visibility_ms,
   "the time until an unacknowledged message is redelivered (default: 0, the queue's setting)",
@@ -54,7 +54,14 @@ export const NACK_PARAMS = params(
   param('release', flag, 'requeue the message without counting a failure', { default: false }),
 );
 export const FAIL_PARAMS = params(...RECEIPT, RETRY_DELAY, REASON, param('stack', stackTrace, 'the stack trace'));
-export const EXTEND_PARAMS = params(...RECEIPT, VISIBILITY);
+export const EXTEND_PARAMS = params(
+  ...RECEIPT,
+  VISIBILITY,
+  param('sessionless', flag, 'make the delivery belong to its receipt instead of a session', {
+    default: false,
+    since: 7,
+  }),
+);
 export const REJECT_PARAMS = params(...RECEIPT, REASON);
 
 export const DELIVERY_OPERATIONS = {
@@ -111,10 +118,11 @@ export const DELIVERY_OPERATIONS = {
       WAIT,
       VISIBILITY,
       param('prefetch', flag, 'leave the messages unconfirmed when the worker confirms the result'),
+      param('sessionless', flag, 'prefetch for a worker that has no session of its own', { default: false, since: 7 }),
     ),
     result: JOB_DELIVERIES,
     description:
-      "Acknowledges a worker's finished jobs with their results, and then delivers its next jobs as `queue.consume` does. Result: that of `queue.consume`, except that a job with properties has a fifth value, `[[name, value]...]`. The property `headers` is the job's option `headers`, encoded as bytes. The property `needs_result` marks the child of a flow, whose result the worker must send even if the queue retains no events. A client must ignore properties that it does not know. If any of the finished jobs is no longer in flight with that delivery number, the command fails with `STALE_RECEIPT` and has no effect: send `queue.ack` or `queue.finish` to get the status of each job. A result or a `pending` response means that all the finished jobs are acknowledged, even if the wait later fails or is cancelled. With `prefetch`, the worker must send `queue.start` for each message within `visibility_ms` (at most 30 s), or the message is requeued without a failure.",
+      "Acknowledges a worker's finished jobs with their results, and then delivers its next jobs as `queue.consume` does. Result: that of `queue.consume`, except that a job with properties has a fifth value, `[[name, value]...]`. The property `headers` is the job's option `headers`, encoded as bytes. The property `needs_result` marks the child of a flow, whose result the worker must send even if the queue retains no events. A client must ignore properties that it does not know. If any of the finished jobs is no longer in flight with that delivery number, the command fails with `STALE_RECEIPT` and has no effect: send `queue.ack` or `queue.finish` to get the status of each job. A result or a `pending` response means that all the finished jobs are acknowledged, even if the wait later fails or is cancelled. With `prefetch`, the worker must send `queue.start` for each message within `visibility_ms` (at most 30 s), or the message is requeued without a failure. With `sessionless`, the messages are prefetched and the quarantine treats the worker as idle and isolates no session; confirm each message with a sessionless `queue.extend`.",
     text: ({ acks, most, wait_ms, prefetch }, queue) => {
       const ack = `ack ${formatReceipts(acks)}`;
       const consume = `${prefetch ? 'prefetch' : 'consume'}${most === 1 ? '' : ` --n ${most}`}${formatMsFlag('wait', wait_ms)}`;
@@ -196,9 +204,9 @@ export const DELIVERY_OPERATIONS = {
     argument: EXTEND_PARAMS,
     result: u53,
     description:
-      'Gives a worker more time for a message by restarting its visibility timeout. Result: the new visibility timeout in ms. If the timeout has expired but the message was not redelivered, the worker gets the message back, unless the queue is at its concurrency limit.',
-    text: ({ id, delivery, visibility_ms }, queue) =>
-      `${queuePrefix(queue)}extend ${id}.${delivery}${visibility_ms === 0 ? '' : ` ${formatExactMs(visibility_ms)}`}`,
+      'Gives a worker more time for a message by restarting its visibility timeout. Result: the new visibility timeout in ms. If the timeout has expired but the message was not redelivered, the worker gets the message back, unless the queue is at its concurrency limit. After `sessionless`, only a settlement or the visibility timeout ends the delivery, and a `visibility_ms` of 0 restarts the timeout that was chosen last. With `sessionless`, the command fails with `STALE_RECEIPT` if the worker has nacked or released the message.',
+    text: ({ id, delivery, visibility_ms, sessionless }, queue) =>
+      `${queuePrefix(queue)}extend ${id}.${delivery}${visibility_ms === 0 ? '' : ` ${formatExactMs(visibility_ms)}`}${sessionless ? ' (sessionless)' : ''}`,
   }),
   'queue.reject': command(25, {
     since: 2,
@@ -209,6 +217,17 @@ export const DELIVERY_OPERATIONS = {
     description: 'Moves a delivered message to the dead-letter queue without a retry. Result: the new state, `dead`.',
     text: ({ id, delivery, reason }, queue) =>
       `${queuePrefix(queue)}reject ${id}.${delivery}${reason === '' ? '' : ` ${JSON.stringify(reason)}`}`,
+  }),
+  'queue.deliverable': read(69, {
+    since: 7,
+    nameRule: QUEUE_NAMING,
+    // The read replaces a `queue.work`, so it fails for the same users.
+    needs: QUEUE_WRITE_ACCESS,
+    argument: tuple(),
+    result: flag,
+    description:
+      'Checks whether a request for jobs could succeed, so that polling an idle queue writes no log entry. Argument: `[]`. Result: false if the queue has no job to deliver, is paused, or is at its concurrency limit.',
+    text: (_, queue) => `${queuePrefix(queue)}queue.deliverable`,
   }),
   'queue.missing': read(141, {
     since: 4,

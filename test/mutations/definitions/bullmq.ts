@@ -95,8 +95,8 @@ export const BULLMQ_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'protocol/client/adapters/bullmq/pipeline.ts',
-        before: "if (call.order === 'bulk') this.endBulkTurn = endTurn;",
-        after: '',
+        before: "if (call.order === 'bulk')",
+        after: 'if (false)',
       },
     ],
     caughtBy: LOAD_TEST,

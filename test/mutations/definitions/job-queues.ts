@@ -269,13 +269,29 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/services/queues/consumers/consumers.ts',
-        before: 'if (mode === CONSUME_MODES.prefetch) return;',
-        after: 'if (mode === CONSUME_MODES.prefetch && session < 0) return;',
+        before: 'if (isPrefetch(mode)) return;',
+        after: 'if (isPrefetch(mode) && session < 0) return;',
       },
     ],
     caughtBy: {
       file: 'test/simulation/worker-commands.test.ts',
       title: 'does not start a job that the shard requeued while a handler blocked the event loop',
+    },
+  },
+  {
+    name: 'sessionless-job-ends-with-session',
+    description: "An HTTP worker's job stays with its gateway's session, so it runs twice after that gateway stops.",
+    source: 'a past Concord bug',
+    edits: [
+      {
+        file: LIFECYCLE_FILE,
+        before: 'holder: isSessionless ? NO_SESSION : holder || session,',
+        after: 'holder: holder || session,',
+      },
+    ],
+    caughtBy: {
+      file: 'test/simulation/unconfirmed-deliveries.test.ts',
+      title: 'keeps a sessionless job across the death of its client and a failover, but requeues an unconfirmed one',
     },
   },
   {

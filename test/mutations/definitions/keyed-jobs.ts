@@ -43,7 +43,7 @@ export const KEYED_JOB_MUTATIONS: readonly Mutation[] = [
       {
         file: 'node/services/queues/commands/job-listing.ts',
         before: 'const canSkip = now.rulesVersion >= RULES_V6;',
-        after: 'const canSkip = now.rulesVersion >= RULES_V6 + 1;',
+        after: 'const canSkip = now.rulesVersion >= RULES_V6 * Infinity;',
       },
     ],
     caughtBy: { workload: 'keys', seed: 1 },

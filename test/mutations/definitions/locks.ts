@@ -17,6 +17,19 @@ const SESSION_FILE = 'protocol/client/session/session.ts';
 
 const HOLDER_MUTATIONS: readonly Mutation[] = [
   {
+    name: 'lease-ends-without-clock-margin',
+    description: "A lease ends after exactly its TTL in cluster time, which is early if the holder's clock is slower.",
+    source: 'Gray and Cheriton, "Leases" (1989): a server whose clock is too fast ends a lease early',
+    edits: [
+      {
+        file: 'node/services/locks/lease-handler.ts',
+        before: 'Math.ceil(lease.ttl_ms / discountClockDrift(1)) + 1',
+        after: 'lease.ttl_ms + 0 * discountClockDrift(1)',
+      },
+    ],
+    caughtBy: { workload: 'leases', seed: 154 },
+  },
+  {
     name: 'lock-granted-to-an-expired-waiter',
     description:
       'The requests of an ended session stay in the wait queue, so the lock is granted to a dead session and never released.',
@@ -83,9 +96,9 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RELEASE_HANDLER_FILE,
-        before: 'const hold = lock && findHold(lock, this.#tables.getOrCreateOwner(session, owner, 0));',
+        before: 'const hold = this.#tables.holdOf(session, owner, name);',
         after:
-          'const hold = lock && (findHold(lock, this.#tables.getOrCreateOwner(session, owner, 0)) ?? [...lock.holds][0]);',
+          'const hold = this.#tables.holdOf(session, owner, name) ?? [...(this.#tables.locks.get(name)?.holds ?? [])][0];',
       },
     ],
     caughtBy: {
@@ -100,8 +113,8 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: RELEASE_HANDLER_FILE,
-        before: 'this.#grantRules.endHold(hold, context);\n    if (delay_ms > 0)',
-        after: 'this.#grantRules.endHold(hold, context);\n    if (delay_ms < 0)',
+        before: 'this.#grantRules.endHold(hold, context);\n    this.#startDelay(hold, context);',
+        after: 'this.#grantRules.endHold(hold, context);',
       },
     ],
     caughtBy: {

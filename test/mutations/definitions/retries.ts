@@ -36,6 +36,9 @@ export const RETRY_MUTATIONS: readonly Mutation[] = [
         after: '.get(queue).quarantine && location.id < 0) {',
       },
     ],
-    caughtBy: { workload: 'retries', seed: 193 },
+    caughtBy: {
+      file: 'test/unit/node/services/queues/quarantine-setting.test.ts',
+      title: 'each count a failure, and go to a busy worker at once',
+    },
   },
 ];

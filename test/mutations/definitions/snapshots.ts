@@ -94,7 +94,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     ],
     caughtBy: {
       file: 'test/simulation/snapshots.full.test.ts',
-      title: "keeps the leader's log within twice its budget if the follower dies during the transfer",
+      title: 'forgets the rows of its first snapshot that the second one lacks',
     },
   },
   {

@@ -30,6 +30,7 @@ const BACKEND_ACTION_SHARE = 0.5;
 export class BullMQWorkload implements ClientWorkload {
   readonly calls: CallChecker;
   readonly concurrency_max = 8;
+  readonly catchUpConcurrency_max = 64;
   killClient?: (client: Cluster) => void;
   readonly #context: FeatureContext;
   readonly #backend: BullMQBackendWorkload | undefined;

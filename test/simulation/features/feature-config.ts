@@ -2,6 +2,7 @@
  * Generates a seed's configuration for the feature workloads. It uses a separate random stream, so seeds with other
  * workloads are unaffected.
  */
+import { DEFAULT_RAFT_SETTINGS } from '../../../node/raft/types.js';
 import { CACHE_LINE_LIMITS } from '../../../node/services/cache/limits.js';
 import { QUEUE_LIMITS } from '../../../node/services/queues/core/limits.js';
 import { drawSkew, SKEW_FAULTS } from '../clock-faults.js';
@@ -22,8 +23,8 @@ const SEPARATE_DRAWS: { names: [FeatureName, ...FeatureName[]]; share: number }[
   { names: ['steps'], share: 0.03 },
   { names: ['keys'], share: 0.03 },
   { names: ['partitions'], share: 0.02 },
-  // Runs only with `--work` or `--each-work`, so that no other seed changes its workload.
-  { names: ['bullmq'], share: 0 },
+  // These run only with `--work` or `--each-work`, so that no other seed changes its workload.
+  { names: ['bullmq', 'leases'], share: 0 },
 ];
 const SEPARATELY_DRAWN = SEPARATE_DRAWS.flatMap(({ names }) => names);
 /** A watcher that misses two changes must list the keys again. */
@@ -32,6 +33,8 @@ const LOW_WATCH_LIMITS = { ...CACHE_LINE_LIMITS, prefix_changes_max: 1, watch_ch
 const SKEWED_SEED_SHARE = 0.7;
 /** Ratio of clock skew faults to other faults in a seed with a skewed clock. */
 const SKEW_FAULT_RATIO = 0.15;
+/** The other workloads keep the seeds whose network is too slow for their election timeout, and that have no leader. */
+const WORKLOADS_WITH_FITTED_TIMEOUTS: readonly WorkloadName[] = ['bullmq', 'keys', 'unique'];
 
 export function isFeatureWorkload(workload: WorkloadName): workload is FeatureName {
   return (FEATURE_NAMES as readonly string[]).includes(workload);
@@ -47,11 +50,15 @@ export function pickFeatureWorkload(dice: Dice): FeatureName | undefined {
 
 /** Extends a seed's configuration with what a feature workload needs: several shards, a small queue, a skewed clock. */
 export function drawFeatureConfig(seed: number, dice: Dice, config: SeedConfig): SeedConfig {
-  const { workload, newcomers, astray, faults } = config;
+  const { workload, newcomers, astray, faults, raft, networkDelay_ms } = config;
+  const { election_ms, heartbeat_ms } = DEFAULT_RAFT_SETTINGS;
+  const needsDefaultTimeouts =
+    WORKLOADS_WITH_FITTED_TIMEOUTS.includes(workload) && (raft.election_ms ?? election_ms) <= networkDelay_ms.spread;
   const names = Object.keys(SKEW_FAULTS) as [FaultName];
   const skews = Array.from({ length: Math.ceil(faults.length * SKEW_FAULT_RATIO) }, () => dice.pick(names));
   return {
     ...config,
+    ...(needsDefaultTimeouts && { raft: { ...raft, election_ms, heartbeat_ms } }),
     ...(newcomers === 0 && { shards: dice.pick([1, 1, 2, 3]) }),
     ...(workload === 'batches' && { limits: { queue: { ...QUEUE_LIMITS, messages_max: dice.pick([10, 30]) } } }),
     ...(workload === 'bullmq' && { limits: { work_rows_max: dice.pick([20, 100]) } }),

@@ -98,23 +98,31 @@ export class KeyedJobChecker {
   }
 }
 
+/** A quarantine lasts at least a minute, and no other delay of the workload lasts longer than a few seconds. */
+const QUARANTINE_DELAY_MS_MIN = 30_000;
+
+/** A quarantined job stays delayed while it waits for an idle worker, so it is delivered without becoming ready. */
+function isDeliverableAfter(event: JobEvent | LifecycleEvent | undefined): boolean {
+  return event?.kind === 'ready' || (event?.kind === 'delayed' && event.delay_ms >= QUARANTINE_DELAY_MS_MIN);
+}
+
 /** The listeners resumed from stored numbers, so together they must have each event once. @throws InvariantViolation */
 export function checkEventStream(
   events: readonly (JobEvent | LifecycleEvent)[],
   recordCoverage: (check: string) => void,
 ): void {
-  const lastKindByJob = new Map<number, string>();
+  const lastEventByJob = new Map<number, JobEvent | LifecycleEvent>();
   for (const [i, event] of events.entries()) {
     if (!('id' in event) || event.kind === 'purged') return;
     if (event.number !== i + 1) throw new InvariantViolation(`Keys: event ${i + 1} has the number ${event.number}`);
-    const previous = lastKindByJob.get(event.id);
+    const previous = lastEventByJob.get(event.id);
     const isInOrder =
-      event.kind === 'taken' ? previous === 'ready' : (event.kind === 'added') === (previous === undefined);
+      event.kind === 'taken' ? isDeliverableAfter(previous) : (event.kind === 'added') === (previous === undefined);
     if (event.id > 0 && (!isInOrder || event.key === undefined))
       throw new InvariantViolation(
-        `Keys: job ${event.id} had the event ${event.kind} after ${previous}, with the key ${event.key}`,
+        `Keys: job ${event.id} had the event ${event.kind} after ${previous?.kind}, with the key ${event.key}`,
       );
-    lastKindByJob.set(event.id, event.kind);
+    lastEventByJob.set(event.id, event);
     recordCoverage(`event ${event.kind}`);
   }
 }

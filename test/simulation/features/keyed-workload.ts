@@ -14,6 +14,7 @@ const ALLOWED = { allowed: ['NOT_FOUND', 'WRONG_STATE'] };
 export class KeyedJobWorkload implements ClientWorkload {
   readonly calls: CallChecker;
   readonly concurrency_max = 4;
+  readonly catchUpConcurrency_max = 64;
   readonly #context: FeatureContext;
   /** What the listeners have received. Each starts after the last event of the one before. */
   readonly #events: (JobEvent | LifecycleEvent)[] = [];

@@ -200,6 +200,18 @@ const SEEDS_BY_WORKLOAD: Readonly<
       'event custom',
     ],
   },
+  leases: {
+    seeds: [154],
+    checks: [
+      'later lease of a lock',
+      'lease after a wait',
+      'retry that returned the same lease',
+      'renewed lease',
+      'renewal after the end',
+      'renewal after a revocation',
+      'renewal without permission',
+    ],
+  },
   users: {
     seeds: [207, 248],
     checks: ['permitted request', 'request after a revocation', 'message for a waiting user'],

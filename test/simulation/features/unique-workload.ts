@@ -20,6 +20,7 @@ type Action = (options: { readonly timeout_ms: number }) => Promise<unknown>;
 export class UniqueJobWorkload implements ClientWorkload {
   readonly calls: CallChecker;
   readonly concurrency_max = 8;
+  readonly catchUpConcurrency_max = 64;
   readonly #context: FeatureContext;
   /** The commit index at which work on each delivery ended, keyed by "id.delivery". */
   readonly #workEndIndexByDelivery = new Map<string, number>();

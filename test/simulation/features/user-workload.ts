@@ -212,7 +212,7 @@ export class UserWorkload implements ClientWorkload {
   }
 }
 
-function secretOf(user: string): string {
+export function secretOf(user: string): string {
   return `${user}@sim/${user.padEnd(43, 'x')}`;
 }
 

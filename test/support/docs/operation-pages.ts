@@ -16,7 +16,7 @@ const CONTENTS_BY_PAGE: Readonly<Record<string, readonly (ServiceDeclaration | s
   BullMQ: [BULLMQ_SERVICE],
   'Flows and schedules': [FLOW_SERVICE, SCHEDULE_SERVICE],
   Queues: ['queue'],
-  'Locks and elections': ['lock', 'sem', 'election'],
+  'Locks and elections': ['lock', 'lease', 'sem', 'election'],
   'Keys and transactions': ['line', 'watch', 'transaction'],
   Files: ['file'],
   Administration: ['member', 'shard', 'user', 'backup'],

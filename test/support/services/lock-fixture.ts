@@ -140,6 +140,7 @@ export class CommandHandle {
 export class LockSession {
   readonly session: number;
   lane = 0;
+  principal = '';
   readonly #group: LockGroup;
 
   constructor(group: LockGroup, session: number) {
@@ -149,7 +150,8 @@ export class LockSession {
 
   run<N extends OperationName>(name: N, argument: ArgumentOf<N>): CommandHandle {
     this.lane++;
-    const envelope = commandEnvelope('c', this.session, this.lane, name, argument, { confirmed: this.lane - 1 });
+    const options = { confirmed: this.lane - 1, principal: this.principal };
+    const envelope = commandEnvelope('c', this.session, this.lane, name, argument, options);
     return new CommandHandle(
       this.#group,
       this.#group.recordOutcomes(this.#group.replica.apply(encodeCommandEntry(envelope))),

@@ -6,6 +6,7 @@ import { TIMER_CLOCKS } from '../../../node/services/messages/store-context.js';
 import { listState } from '../../../node/services/queues/bullmq/state-lists.js';
 import type { JobKey } from '../../../node/services/queues/core/job-feature.js';
 import { STATE_MASKS, stateNameAt } from '../../../node/services/queues/core/state-names.js';
+import { NO_SESSION } from '../../../node/services/queues/delivery/sessionless-deliveries.js';
 import type { MessageLifecycle } from '../../../node/services/queues/lifecycle/message-lifecycle.js';
 import { DELAYED_LEVEL, FIRST_POSITION } from '../../../node/services/queues/order/position-index.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
@@ -85,7 +86,8 @@ function bytesOf(jobs: readonly Job[]): number {
 function countBySession(jobs: readonly Job[]): Map<number, number> {
   const counts = new Map<number, number>();
   for (const { page, slot } of jobs)
-    if (page.stateAt(slot) === STATES.taken) addCount(counts, page.recordAt(slot).holder, 1);
+    if (page.stateAt(slot) === STATES.taken && page.recordAt(slot).holder !== NO_SESSION)
+      addCount(counts, page.recordAt(slot).holder, 1);
   return counts;
 }
 
@@ -115,6 +117,7 @@ class QueueCheck {
     this.#checkFinishedLists();
     this.#checkJobTables();
     for (const job of this.jobs) this.#checkWait(job, canHaveEndlessDelays);
+    for (const job of this.#inState('taken')) this.#checkHolder(job);
     this.#checkMessageGroups();
     this.#checkPartitions();
     this.#checkPositions();
@@ -172,6 +175,15 @@ class QueueCheck {
     if (state !== 'delayed' && page.stateAt(slot) !== STATES.taken) return;
     if (messages.nextTimerTime(state === 'delayed' ? TIMER_CLOCKS.wall : TIMER_CLOCKS.cluster) > page.dueAt(slot))
       this.#fail(`job ${id} is ${state} without a timer`);
+  }
+
+  #checkHolder({ id, page, slot }: Job): void {
+    const { sessionless, deliveryNumbers } = this.#lifecycle;
+    const { bits, holder } = page.recordAt(slot);
+    if (page.stateAt(slot) !== STATES.taken) return;
+    const row = sessionless.find(this.#queue, id, deliveryNumbers.lastNumber(this.#queue, id, bits));
+    if ((holder === NO_SESSION) !== (row !== undefined))
+      this.#fail(`job ${id} has the holder ${holder}, and ${row ? 'a' : 'no'} sessionless delivery`);
   }
 
   #checkMessageGroups(): void {

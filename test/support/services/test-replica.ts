@@ -84,6 +84,8 @@ export class TestReplica {
   readonly machine: GroupMachine;
   index = 0;
   time = 0;
+  /** The format version of the entries. By default they have none, and the oldest rules apply. */
+  version: number | undefined;
 
   constructor(machine: GroupMachine) {
     this.machine = machine;
@@ -91,7 +93,8 @@ export class TestReplica {
 
   apply(entry: Buffer): ApplyResult {
     this.index++;
-    return this.machine.applyEntry(entry, { index: this.index, term: 1, time: this.time });
+    const { index, time, version } = this;
+    return this.machine.applyEntry(entry, { index, term: 1, time, ...(version !== undefined && { version }) });
   }
 
   /** Applies a command, encoded as a leader would after confirming that the session is alive. */

@@ -2,7 +2,7 @@
 import { type AdministeredQueue, administerQueue } from '../../../protocol/client/admin/bullmq-admin.js';
 import { decodeJson, invertPriority } from '../../../protocol/client/admin/bullmq-codec.js';
 import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
-import type { JobInfo } from '../../../protocol/client/types.js';
+import type { JobInfo, QueueSettings } from '../../../protocol/client/types.js';
 
 import type { CommandCall } from '../../connection/command-call.js';
 
@@ -13,6 +13,19 @@ const NATIVE_JOB = "a native job runs after all of BullMQ's waiting jobs, unless
 export const PRODUCE_ADVICE = `${NATIVE_JOB}. Prefer \`produce\``;
 export const FLOW_ADVICE = `${NATIVE_JOB}. Prefer BullMQ's FlowProducer`;
 export const SCHEDULER_ADVICE = `${NATIVE_JOB}. Prefer BullMQ's queue.upsertJobScheduler()`;
+export const SETTINGS_ADVICE =
+  "BullMQ's options control its retries, locks and order. Set `attempts` and `backoff` on the jobs, and `lockDuration` on the workers";
+
+/** True if the BullMQ backend would ignore or reset one of the settings. */
+export function conflictsWithBullMQ({
+  max_deliver,
+  quarantine,
+  reposition,
+  ...others
+}: Partial<QueueSettings>): boolean {
+  const hasIgnored = Object.keys(others).some((name) => /^(backoff|jitter|visibility)/.test(name));
+  return hasIgnored || Boolean(max_deliver || quarantine) || reposition === false;
+}
 
 export async function isBullMQ(queue: string, call: CommandCall): Promise<boolean> {
   return await isBullMQQueue(await call.cluster(), queue, call.callOptions(call.node));

@@ -1,18 +1,21 @@
 /** Lists the sessions of a cluster, page by page. */
+
 import { ConcordError } from '../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
+import { LEASE_CLIENT_NAME, LEASE_SESSION } from '../../../protocol/schema/services/locks.js';
 import { SESSION_SERVICE } from '../../../protocol/schema/services/sessions.js';
 import { type CommandCall, type CommandOutcome, outcomeOf } from '../../connection/command-call.js';
 
 /** Client names by session ID; empty without permission. Ignores @node, which is meant for another Raft group. */
 export async function fetchClientNames(call: CommandCall): Promise<ReadonlyMap<number, string>> {
+  const names = new Map([[LEASE_SESSION, LEASE_CLIENT_NAME]]);
   try {
     const { result } = await listSessions(call, undefined);
-    return new Map(result.map(({ id, client }) => [Number(id), String(client)]));
+    for (const { id, client } of result) names.set(Number(id), String(client));
   } catch (error) {
-    if (error instanceof ConcordError && error.code === 'FORBIDDEN') return new Map();
-    throw error;
+    if (!(error instanceof ConcordError && error.code === 'FORBIDDEN')) throw error;
   }
+  return names;
 }
 
 const SESSION_COLUMNS = ['id', 'client', 'user', 'address', 'node', 'ttl', 'age', 'locks', 'inflight'] as const;

@@ -62,7 +62,7 @@ export async function findLock(
 }
 
 /** Decodes one page of `lock.find`. `holderCount` and `waiterCount` are totals of all pages. Modes stay numeric. */
-function decodeLock({ value }: Receipt) {
+export function decodeLock({ value }: Receipt) {
   const [lock, token, holderRows, waiterRows, holderCount, waiterCount, delay_ms] = value as NonNullable<
     ResultOf<'lock.find'>
   >;

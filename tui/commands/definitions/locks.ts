@@ -11,7 +11,15 @@ import { formatValue } from '../../syntax/format-value.js';
 import { formatList } from '../../syntax/names.js';
 import { defineCommand } from './define-command.js';
 import { fetchClientNames } from './list-sessions.js';
-import { decodeLockMode, findLock, type LockListRow, listLocks, listWaits, withModeNames } from './lock-pages.js';
+import {
+  decodeLock,
+  decodeLockMode,
+  findLock,
+  type LockListRow,
+  listLocks,
+  listWaits,
+  withModeNames,
+} from './lock-pages.js';
 import { withWaitPosition } from './lock-wait-progress.js';
 import { drawWaitGraph, type WaitGraphEdge, type WaitGraphOwner } from './wait-graph.js';
 
@@ -204,7 +212,7 @@ export const LOCK_COMMANDS = {
     returns: '{lock, mode, holders, queue, lastToken, delay}',
     help: 'show the holders and waiters of a lock',
     details:
-      "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: the holders of the lock, as {session, client, owner, mode, count, age, left, note}, where `left` is the remaining --hold time.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion}, where `left` is the remaining wait time.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
+      "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: the holders of the lock, as {session, client, owner, mode, count, age, left, note}, where `left` is the remaining time of --hold or of a lease. A lease has the session 0.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion}, where `left` is the remaining wait time.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
     examples: ['lock build'],
     tooManyArgumentsMessage:
       '`lock <name>` only shows a lock. To take it, use `acquire <name>`; to run a program under it, use `concord with-lock <name> -- <program>`',
@@ -271,13 +279,27 @@ export const LOCK_COMMANDS = {
     returns: '{lock, burnt, holders}',
     help: 'forcibly take a lock from its holders',
     details:
-      'The holders are notified immediately. With --after, a lock that is released within the grace period is not revoked.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
+      'The holders are notified immediately, and those of HTTP leases at their next renewal. With --after, a lock that is released within the grace period is not revoked. Leases and a lock delay end too.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
     examples: ['revoke build --yes', 'revoke build --after 10s --yes'],
     format: 'record',
     async run({ arguments: { lock }, flags: { after = 0 } }, call) {
       const cluster = await call.cluster();
       const receipt = await cluster.command('lock.revoke', [lock, after], call.callOptions(call.node));
       const [burnt, holders] = receipt.value as ResultOf<'lock.revoke'>;
+      const { fence: _, ...options } = call.callOptions(call.node);
+      const found = await cluster.read('lock.find', [lock], options).catch(({ code, message }: ConcordError) => {
+        throw new ConcordError(code, `revoked ${lock}, but cannot check that it is free: ${message}`, {
+          definite: false,
+        });
+      });
+      const delay_ms = found.value === null ? 0 : decodeLock(found).delay_ms;
+      // The cluster can itself add a delay of 1 ms.
+      if (delay_ms > after + 1)
+        throw new ConcordError(
+          'WOULD_BLOCK',
+          `the holders of ${lock} are revoked, but it stays unavailable for ${formatDuration(delay_ms)}: revoke ends a lock delay only once all nodes run release 0.6.0`,
+          { definite: holders === 0, details: { lock, delay_left_ms: delay_ms } },
+        );
       return outcomeOf(receipt, { lock, burnt: burnt || null, holders });
     },
     successText({ lock, holders }, { flags: { after } }) {

@@ -19,7 +19,7 @@ import { formatDuration } from '../../format/format.js';
 import { formatRecord } from '../../format/table.js';
 import { DURATION_MS_MAX } from '../../syntax/limits.js';
 import { parseDuration } from '../../syntax/value.js';
-import { openQueue, warnOfBullMQ } from './bullmq-queues.js';
+import { conflictsWithBullMQ, openQueue, SETTINGS_ADVICE, warnOfBullMQ } from './bullmq-queues.js';
 import { ShardListing } from './partial-results.js';
 import { omitUsualColumns } from './screen-columns.js';
 import { expandRateSetting, formatRateLimits, parsePause, readThrottling } from './throttles.js';
@@ -133,12 +133,7 @@ export async function changeQueue(
       break;
     case 'set': {
       const settings = parseSettings(args);
-      if (conflictsWithBullMQ(settings))
-        await warnOfBullMQ(
-          [queue],
-          "BullMQ's options control its retries, locks and order. Set `attempts` and `backoff` on the jobs, and `lockDuration` on the workers",
-          call,
-        );
+      if (conflictsWithBullMQ(settings)) await warnOfBullMQ([queue], SETTINGS_ADVICE, call);
       await handle.settings(settings, options);
       break;
     }
@@ -180,12 +175,6 @@ async function readQueueRow(
     const limits = { ...formatRateLimits(values), ...(await readThrottling(queueHandle, messageGroup, callOptions)) };
     return { queue, ready, delayed, blocked, taken, dead, oldest, workers, group, settings, ...limits, completed };
   });
-}
-
-/** True if the BullMQ backend would ignore or reset one of the settings. */
-function conflictsWithBullMQ({ max_deliver, quarantine, reposition, ...others }: Partial<QueueSettings>): boolean {
-  const hasIgnored = Object.keys(others).some((name) => /^(backoff|jitter|visibility)/.test(name));
-  return hasIgnored || Boolean(max_deliver || quarantine) || reposition === false;
 }
 
 function parseMessageId(args: readonly string[]): number {

@@ -18,6 +18,27 @@ const SCHEDULE_ARGUMENT = {
   help: 'the schedule name, unique within the queue',
 } as const;
 
+export const SCHEDULE_POLICIES = {
+  missed: {
+    name: 'missed',
+    kind: 'choice',
+    help: 'if scheduled runs were missed by more than a minute: `once` runs one to catch up, `skip` drops them (default: once)',
+    choices: {
+      once: { help: 'run once, however many runs were missed', effect: 'none' },
+      skip: { help: 'skip the missed runs', effect: 'none' },
+    },
+  },
+  overlap: {
+    name: 'overlap',
+    kind: 'choice',
+    help: "if the schedule's previous job is unfinished: `allow` adds another job, `skip` drops the run (default: allow)",
+    choices: {
+      allow: { help: 'add a job at every run', effect: 'none' },
+      skip: { help: 'skip a run while the previous job is unfinished', effect: 'none' },
+    },
+  },
+} as const;
+
 export const SCHEDULE_COMMANDS = {
   schedules: defineCommand({
     section: 'queue',
@@ -63,24 +84,8 @@ export const SCHEDULE_COMMANDS = {
         kind: 'span',
         help: 'run the schedule at this fixed interval, instead of at the times of --cron',
       },
-      {
-        name: 'missed',
-        kind: 'choice',
-        help: 'if scheduled runs were missed by more than a minute: `once` runs one to catch up, `skip` drops them (default: once)',
-        choices: {
-          once: { help: 'run once, however many runs were missed', effect: 'none' },
-          skip: { help: 'skip the missed runs', effect: 'none' },
-        },
-      },
-      {
-        name: 'overlap',
-        kind: 'choice',
-        help: "if the schedule's previous job is unfinished: `allow` adds another job, `skip` drops the run (default: allow)",
-        choices: {
-          allow: { help: 'add a job at every run', effect: 'none' },
-          skip: { help: 'skip a run while the previous job is unfinished', effect: 'none' },
-        },
-      },
+      SCHEDULE_POLICIES.missed,
+      SCHEDULE_POLICIES.overlap,
       {
         name: 'start',
         kind: 'time',

@@ -2,6 +2,7 @@
 
 import type { LockClient, LockState } from '../../../protocol/schema/node-state.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
+import { LEASE_SESSION } from '../../../protocol/schema/services/locks.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import { selectGroup } from './group-summaries.js';
 import type { NodeView, ScreenState } from './screen-state.js';
@@ -28,7 +29,7 @@ export const OWN_CLIENT_LABEL = 'you';
 export function selectLocks(state: ScreenState): LockRow[] {
   const { told, locksTold } = findReportingLeader(state) ?? {};
   const clientLabel = ({ session, client }: LockClient) =>
-    session === state.session.id ? OWN_CLIENT_LABEL : client || `session ${session}`;
+    session === state.session.id && session !== LEASE_SESSION ? OWN_CLIENT_LABEL : client || `session ${session}`;
   return (told?.locks ?? [])
     .map((lock) => {
       const [holders, queue] = [lock.holders.map(clientLabel), lock.queue.map(clientLabel)];

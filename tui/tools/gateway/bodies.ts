@@ -1,19 +1,26 @@
 /** Reads request bodies, and converts between JSON and Concord's values. */
-import type { IncomingMessage } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { finished } from 'node:stream/promises';
 import { MIMEType } from 'node:util';
-import { tryOr } from '../../platform/control-flow.js';
+import { tryOr, withTimeout } from '../../platform/control-flow.js';
 import { toJson } from '../../syntax/format-value.js';
-import { readJson } from '../../syntax/json.js';
+import { FIELDS_ITEMS_MAX, scanJson, VALUE_ITEMS_MAX } from './json-scan.js';
 import { GATEWAY_LIMITS } from './limits.js';
+import { essenceOf } from './media-types.js';
 import { badRequest, HttpError, overloaded } from './problems.js';
 
 export const JSON_TYPE = 'application/json';
 export const BYTES_TYPE = 'application/octet-stream';
 /** curl and Python's urllib send this type if the caller names none. */
 export const FORM_TYPE = 'application/x-www-form-urlencoded';
-/** The levels of `{ "jobs": [{ "body": ... }] }`, which do not count towards the depth of a value. */
-const ENVELOPE_DEPTH = 3;
-const { body_bytes_max, buffered_bytes_max, body_ms_max } = GATEWAY_LIMITS;
+/** The memory of a parsed item, which can be as short as `{}` in JSON. */
+const ITEM_BYTES = 64;
+const BRIEF_DISCARD_MS = 1000;
+const { body_bytes_max, buffered_bytes_max, light_bytes_max, body_ms_max, discards_max } = GATEWAY_LIMITS;
+
+/** The memory of the bodies in this process, and the number of bodies that it is discarding. */
+let bufferedBytes = 0;
+let discardCount = 0;
 
 export const bodyTooBig = (bytes_max: number) =>
   new HttpError(
@@ -23,26 +30,63 @@ export const bodyTooBig = (bytes_max: number) =>
     'Split the data, or store it as a file.',
   );
 
-export class BodyReader {
-  #bufferedBytes = 0;
+/** The body of one request. It counts towards `buffered_bytes_max` until `release`, because its value stays in memory. */
+export class RequestBody {
+  readonly #request: IncomingMessage;
+  readonly #contentType: string;
+  #bytes = 0;
 
-  read(request: IncomingMessage): Promise<Buffer> {
+  constructor(request: IncomingMessage) {
+    this.#request = request;
+    this.#contentType = request.headers['content-type'] ?? '';
+  }
+
+  /** Reads the body of a route with named fields. An empty body has no fields. */
+  async readFields(): Promise<unknown> {
+    const bytes = await this.#read();
+    if (bytes.length === 0) return {};
+    if (!isJson(this.#contentType)) throw badRequest(`this route needs the header "Content-Type: ${JSON_TYPE}"`, 415);
+    return this.#parseJson(bytes, FIELDS_ITEMS_MAX);
+  }
+
+  /** Reads a body that is one value: JSON, a string or bytes. */
+  async readValue(): Promise<unknown> {
+    const bytes = await this.#read();
+    if (isJson(this.#contentType)) return fromJson(this.#parseJson(bytes, VALUE_ITEMS_MAX));
+    const type = essenceOf(this.#contentType);
+    if (type.startsWith('text/')) return decodeText(bytes, this.#contentType);
+    if (type !== FORM_TYPE && !type.startsWith('multipart/')) return bytes;
+    throw badRequest(`a form is not a value: set Content-Type to ${JSON_TYPE}, text/plain or ${BYTES_TYPE}`, 415);
+  }
+
+  release(): void {
+    bufferedBytes -= this.#bytes;
+    this.#bytes = 0;
+  }
+
+  /** Returns an error if the bytes do not fit. */
+  #count(bytes: number): HttpError | undefined {
+    this.#bytes += bytes;
+    bufferedBytes += bytes;
+    const fits = this.#bytes <= light_bytes_max || bufferedBytes <= buffered_bytes_max;
+    return fits ? undefined : overloaded(buffered_bytes_max, 'buffered bytes');
+  }
+
+  #read(): Promise<Buffer> {
+    const request = this.#request;
     const chunks: Buffer[] = [];
-    let bytes = 0;
     return new Promise((resolve, reject) => {
       const finish = (error?: Error) => {
         clearTimeout(timer);
         request.off('data', onData).off('end', finish).off('error', finish);
-        this.#bufferedBytes -= bytes;
         if (error) reject(error);
         else resolve(Buffer.concat(chunks.splice(0)));
       };
       const onData = (chunk: Buffer) => {
         chunks.push(chunk);
-        bytes += chunk.length;
-        this.#bufferedBytes += chunk.length;
-        if (bytes > body_bytes_max) finish(bodyTooBig(body_bytes_max));
-        else if (this.#bufferedBytes > buffered_bytes_max) finish(overloaded(buffered_bytes_max, 'buffered bytes'));
+        const error = this.#count(chunk.length);
+        if (this.#bytes > body_bytes_max) finish(bodyTooBig(body_bytes_max));
+        else if (error) finish(error);
       };
       const onTimeout = () =>
         finish(badRequest(`the request body did not arrive within ${body_ms_max} ms`, 408, 'DEADLINE'));
@@ -50,40 +94,65 @@ export class BodyReader {
       request.on('data', onData).on('end', finish).on('error', finish);
     });
   }
+
+  #parseJson(bytes: Buffer, items_max: number): unknown {
+    const text = decodeText(bytes, this.#contentType);
+    try {
+      const error = this.#count(scanJson(text, items_max) * ITEM_BYTES);
+      if (error) throw error;
+      return JSON.parse(text);
+    } catch (error) {
+      if (error instanceof HttpError) throw error;
+      const message = `cannot accept the JSON of the request body: ${(error as Error).message}`;
+      throw error instanceof RangeError ? badRequest(message, 413, 'TOO_BIG') : badRequest(message);
+    }
+  }
 }
 
-/** Parses the body of a route with named fields. An empty body has no fields. */
-export function parseFields(bytes: Buffer, contentType = ''): unknown {
-  if (bytes.length === 0) return {};
-  if (!isJson(contentType)) throw badRequest(`this route needs the header "Content-Type: ${JSON_TYPE}"`, 415);
-  return parseStrictJson(decodeText(bytes, contentType));
+/** Delays `100 Continue` until a route reads the body, so that a caller does not send a body that is refused. */
+export function continueOnRead(request: IncomingMessage, response: ServerResponse): void {
+  const onListener = (event: string) => {
+    if (event !== 'data' && event !== 'readable') return;
+    request.off('newListener', onListener);
+    if (!response.headersSent) response.writeContinue();
+  };
+  request.on('newListener', onListener);
 }
 
-/** Parses a body that is one value: JSON, a string or bytes. */
-export function parseValue(bytes: Buffer, contentType = ''): unknown {
-  if (isJson(contentType)) return fromJson(parseStrictJson(decodeText(bytes, contentType)));
-  if (/^text\//i.test(contentType)) return decodeText(bytes, contentType);
-  if (!contentType.startsWith(FORM_TYPE) && !contentType.startsWith('multipart/')) return bytes;
-  throw badRequest(`a form is not a value: set Content-Type to ${JSON_TYPE}, text/plain or ${BYTES_TYPE}`, 415);
+/** Reads the rest of a refused body without storing it. Closes the connection if that takes too long. */
+export async function discardBody(request: IncomingMessage): Promise<void> {
+  if (request.complete) return;
+  const timeout_ms = ++discardCount > discards_max ? BRIEF_DISCARD_MS : body_ms_max;
+  await withTimeout<unknown>(finished(request.resume()), timeout_ms, () => request.socket.destroy()).catch(() => {});
+  discardCount--;
 }
 
 export const stringify = (value: unknown) => JSON.stringify(toJson(value));
 
-/** Reverses `toJson` for bytes and dates. Any other spelling stays an object, so that it reads back unchanged. */
+/**
+ * Reverses `toJson` for bytes and dates. Any other spelling stays an object. It converts `value` in place, because
+ * copying a million items would block the event loop.
+ */
 export function fromJson(value: unknown): unknown {
-  if (typeof value !== 'object' || value === null) return value;
-  if (Array.isArray(value)) return value.map(fromJson);
-  const entries = Object.entries(value);
-  const [tag, text] = entries[0] ?? [];
-  if (entries.length === 1 && typeof text === 'string') {
+  if (typeof value !== 'object' || value === null || Buffer.isBuffer(value)) return value;
+  if (Array.isArray(value)) {
+    for (let i = 0; i < value.length; i++) value[i] = fromJson(value[i]);
+    return value;
+  }
+  const object = value as Record<string, unknown>;
+  const keys = Object.keys(object);
+  const [tag = ''] = keys;
+  const text = object[tag];
+  if (keys.length === 1 && typeof text === 'string') {
     if (tag === '$date' && new Date(text).toJSON() === text) return new Date(text);
     const bytes = tag === '$bytes' ? Buffer.from(text, 'base64') : undefined;
     if (bytes?.toString('base64') === text) return bytes;
   }
-  return Object.fromEntries(entries.map(([key, item]) => [key, fromJson(item)]));
+  for (const key of keys) if (typeof object[key] === 'object') object[key] = fromJson(object[key]);
+  return object;
 }
 
-const isJson = (contentType: string) => /^application\/([\w.-]+\+)?json\s*(;|$)/i.test(contentType);
+const isJson = (contentType: string) => /^application\/([\w.+-]+\+)?json\s*(;|$)/i.test(contentType);
 
 function decodeText(bytes: Buffer, contentType: string): string {
   const charset =
@@ -94,15 +163,5 @@ function decodeText(bytes: Buffer, contentType: string): string {
     throw badRequest(
       `the request body is not valid ${charset}: convert it to UTF-8, or name its charset in Content-Type`,
     );
-  }
-}
-
-/** `JSON.parse` checks the syntax. The CLI's parser refuses rounded integers, deep nesting and `__proto__`. */
-function parseStrictJson(text: string): unknown {
-  try {
-    JSON.parse(text);
-    return readJson(text.trimStart(), 0, -ENVELOPE_DEPTH).value;
-  } catch (error) {
-    throw badRequest(`cannot accept the JSON of the request body: ${(error as Error).message}`);
   }
 }

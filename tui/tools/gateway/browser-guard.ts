@@ -12,6 +12,12 @@ export const PROTECTIVE_HEADERS = Object.entries({
   'cache-control': 'no-store',
 });
 
+/**
+ * No browser speaks HTTP/1.0. HAProxy's check does, without a host, and so does nginx, with the name of its upstream.
+ * A name with a dot stays checked, because a proxy can also forward the name of a page.
+ */
+const PROXY_HOST = /^[\w-]*(:\d+)?$/;
+
 export function createBrowserGuard(listen: string, isKnownName: (name: string) => boolean) {
   const ownName = parseAddress(listen).host.toLowerCase();
   const isExposed = !isLoopback(listen);
@@ -24,9 +30,10 @@ export function createBrowserGuard(listen: string, isKnownName: (name: string) =
     return name === ownName || isLoopback(`${written}:0`) || (isExposed && isIP(name) !== 0) || isKnownName(name);
   }
 
-  return ({ headers }: IncomingMessage, isApi: boolean): HttpError | undefined => {
+  return ({ headers, httpVersion }: IncomingMessage, isApi: boolean): HttpError | undefined => {
     const host = headers.host?.toLowerCase() ?? '';
-    if (!isAllowedHost(host))
+    const isDefaultProxy = httpVersion === '1.0' && PROXY_HOST.test(host);
+    if (!isDefaultProxy && !isAllowedHost(host))
       return new HttpError(
         403,
         'FORBIDDEN',

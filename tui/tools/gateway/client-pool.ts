@@ -1,12 +1,10 @@
 /** Keeps one client per secret, so that the nodes check each request against the permissions of its own user. */
 import type { Client } from '../../../protocol/client/cluster.js';
 import { type ConnectOptions, connect } from '../../../protocol/client/index.js';
-import { LIMITS } from '../../../protocol/limits.js';
 import { realEnv } from '../../../protocol/platform/real-env.js';
-import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { hashSecret, parseSecretList } from '../../../protocol/secrets/secret.js';
 import { SecretNetwork } from '../../../protocol/tls/secret-network.js';
-import { Lazy } from '../../connection/cluster-handle.js';
+import { JobWaits } from './job-waits.js';
 import { Leases } from './leases.js';
 import { GATEWAY_LIMITS } from './limits.js';
 import { isRefusal, overloaded, unauthorized } from './problems.js';
@@ -23,16 +21,10 @@ export interface PooledClient {
   readonly cluster: Client;
   readonly leases: Leases;
   readonly writes: WriteRounds;
-  /**
-   * Holds the jobs of HTTP workers. Its session has the longest TTL and outlives the gateway, because the workers do too.
-   * The end of a session would redeliver their jobs early, and quarantine them as suspected poison messages.
-   */
-  readonly consumer: Lazy<Client>;
+  readonly jobWaits: JobWaits;
   requestCount: number;
   /** Why the cluster has refused the client, which the pool has therefore closed. */
   refusal?: Error | undefined;
-  /** When `consumer` last took or extended a job. The pool cannot know of its end, which any gateway can serve. */
-  lastJobAt_ms?: number;
 }
 
 export class ClientPool {
@@ -70,16 +62,8 @@ export class ClientPool {
     return this.#probe;
   }
 
-  /** A session with jobs stays open. The ping gives its cancelled waits time to reach the cluster. */
   async shutDown(): Promise<void> {
-    const closing = [...this.#clientByHash.values()].flatMap((client) => {
-      const consumer = client.consumer.value;
-      return [
-        client.cluster.close(),
-        hasJobs(client) ? consumer?.ping({ timeout_ms: PROBE_TIMEOUT_MS }) : consumer?.close(),
-      ];
-    });
-    await Promise.allSettled(closing);
+    await Promise.allSettled([...this.#clientByHash.values()].map(({ cluster }) => cluster.close()));
   }
 
   async #checkCluster(): Promise<unknown> {
@@ -100,7 +84,7 @@ export class ClientPool {
     })) as Client;
     if (this.#clientByHash.size >= clients_max && !this.#evictIdleClient()) {
       void cluster.close();
-      throw overloaded(clients_max, 'secrets with requests, leases or jobs');
+      throw overloaded(clients_max, 'secrets with requests in flight');
     }
     cluster.onConnectionChange(({ state, error }) => {
       const subject = secret ? `the client of user ${secret.split('@')[0]}` : 'the client';
@@ -109,10 +93,9 @@ export class ClientPool {
       client.refusal = error;
       this.#remove(hash);
     });
-    const consumer = new Lazy(() => connect({ ...this.#options, env, ttl_ms: LIMITS.ttl_ms_max }) as Promise<Client>);
     const client: PooledClient = {
       cluster,
-      consumer,
+      jobWaits: new JobWaits(cluster),
       leases: new Leases(cluster),
       writes: new WriteRounds(),
       requestCount: 0,
@@ -122,9 +105,7 @@ export class ClientPool {
   }
 
   #evictIdleClient(): boolean {
-    const idle = [...this.#clientByHash].find(
-      ([, client]) => client.requestCount + client.leases.size === 0 && !hasJobs(client),
-    );
+    const idle = [...this.#clientByHash].find(([, client]) => client.requestCount === 0);
     if (idle !== undefined) this.#remove(idle[0]);
     return idle !== undefined;
   }
@@ -132,7 +113,6 @@ export class ClientPool {
   #remove(hash: string): void {
     const client = this.#clientByHash.get(hash);
     void client?.cluster.close();
-    void client?.consumer.value?.close();
     this.#clientByHash.delete(hash);
   }
 }
@@ -147,9 +127,6 @@ export async function detectUsers(options: ConnectOptions): Promise<boolean> {
     throw error;
   }
 }
-
-const hasJobs = ({ lastJobAt_ms = Number.NEGATIVE_INFINITY }: PooledClient) =>
-  performance.now() - lastJobAt_ms < QUEUE_SERVICE.limits.visibility_ms_max.value;
 
 /** During a change of the CA, the token has both secrets of its user, separated by a space. */
 function parseBearer(authorization: string): string {

@@ -3,8 +3,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import * as z from 'zod';
 import { ConcordError } from '../../../protocol/errors.js';
 import { JSON_TYPE, stringify } from './bodies.js';
-import { badRequest } from './problems.js';
-import { FENCE_HEADER, integer, RawResponse } from './route.js';
+import { FENCE_HEADER, integer, RawResponse, type RouteCall } from './route.js';
 
 export const CONDITION_HEADERS = [...FENCE_HEADER, 'if-match', 'if-none-match'] as const;
 export const VERSIONED = z.object({ version: integer('The version, which in quotes is the `ETag`.') });
@@ -17,7 +16,8 @@ export function withEtag<T extends { version: number }>(result: T): RawResponse 
 
 /** Also accepts a tag without its quotes, which a shell easily drops, or one that a compressing proxy has made weak. */
 function parseTags(header: string): number[] {
-  return header.split(',').map((tag) => Number(/^(?:W\/)?"?([1-9]\d*)"?$/.exec(tag.trim())?.[1]));
+  const tags = header.match(/(?:W\/)?"[^"]*"|[^\s,]+/g) ?? [''];
+  return tags.map((tag) => Number(/^(?:W\/)?"?([1-9]\d*)"?$/.exec(tag)?.[1]));
 }
 
 const hasTag = (header: string, version: number) =>
@@ -30,32 +30,61 @@ function checkIfMatch({ 'if-match': tags }: IncomingHttpHeaders, version: number
 }
 
 /** Returns the response 304 if the caller has this version. @throws ConcordError CONFLICT */
-export function checkReadConditions(headers: IncomingHttpHeaders, version: number): RawResponse | undefined {
+export function checkReadConditions(
+  headers: IncomingHttpHeaders,
+  version: number,
+  vary?: { vary: string },
+): RawResponse | undefined {
   checkIfMatch(headers, version);
-  return hasTag(headers['if-none-match'] ?? '', version) ? new RawResponse(304, { etag: toEtag(version) }) : undefined;
+  return hasTag(headers['if-none-match'] ?? '', version)
+    ? new RawResponse(304, { etag: toEtag(version), ...vary })
+    : undefined;
 }
 
-/** The cluster compares only one version, so `*` and a list of tags need `readCurrent`. */
-export async function toWriteCondition(
-  headers: IncomingHttpHeaders,
-  readCurrent: () => Promise<{ readonly version: number } | undefined>,
-): Promise<{ ifVersion?: number }> {
-  const { 'if-match': tags, 'if-none-match': excluded } = headers;
-  if (excluded === '*' && tags === undefined) return { ifVersion: 0 };
-  if (excluded !== undefined)
-    throw badRequest('in a write, If-None-Match must be * and cannot be combined with If-Match');
-  if (tags === undefined) return {};
+type Condition = { ifVersion?: number };
+type ReadCurrent = () => Promise<{ readonly version: number } | undefined>;
+
+/** Returns undefined if the headers allow several versions, because the cluster compares only one. */
+function toFixedCondition({ 'if-match': tags, 'if-none-match': excluded }: IncomingHttpHeaders): Condition | undefined {
+  if (tags === undefined) return excluded === undefined ? {} : excluded === '*' ? { ifVersion: 0 } : undefined;
   const [ifVersion = 0, ...others] = parseTags(tags);
-  if (Number.isSafeInteger(ifVersion) && others.length === 0) return { ifVersion };
+  return Number.isSafeInteger(ifVersion) && others.length === 0 && excluded === undefined ? { ifVersion } : undefined;
+}
+
+/** @throws ConcordError CONFLICT */
+export async function toWriteCondition(headers: IncomingHttpHeaders, readCurrent: ReadCurrent): Promise<Condition> {
+  const fixed = toFixedCondition(headers);
+  if (fixed !== undefined) return fixed;
   const { version = 0 } = (await readCurrent()) ?? {};
-  checkIfMatch(headers, version);
-  return { ifVersion: version };
+  if (checkReadConditions(headers, version) === undefined) return { ifVersion: version };
+  const message = `If-None-Match failed: the current ETag is ${toEtag(version)}`;
+  throw new ConcordError('CONFLICT', message, { details: { version } });
+}
+
+/** Repeats the write if another one has come between it and `readCurrent`, since the new version may also be allowed. */
+export async function writeConditionally<T>(
+  { request: { headers }, options }: RouteCall<unknown, unknown>,
+  readCurrent: ReadCurrent,
+  write: (condition: Condition) => Promise<T>,
+): Promise<T> {
+  const fixed = toFixedCondition(headers);
+  if (fixed !== undefined) return await write(fixed);
+  const end_ms = performance.now() + options.timeout_ms;
+  for (;;) {
+    const condition = await toWriteCondition(headers, readCurrent);
+    try {
+      return await write(condition);
+    } catch (error) {
+      if (!(error instanceof ConcordError) || error.code !== 'CONFLICT' || performance.now() > end_ms) throw error;
+    }
+  }
 }
 
 /** Returns the inclusive range to send, which is unsatisfiable if `start > end`. A server may ignore other forms. */
 export function selectRange(headers: IncomingHttpHeaders, size: number, version: number) {
   const [, first = '', last = ''] = /^bytes=(\d*)-(\d*)$/i.exec(headers.range ?? '') ?? [];
   if (first + last === '' || (headers['if-range'] ?? toEtag(version)) !== toEtag(version)) return undefined;
+  if (first === '' && size === 0) return undefined;
   if (first === '') return { start: Math.max(0, size - Number(last)), end: size - 1 };
   return { start: Number(first), end: Math.min(Number(last || size), size - 1) };
 }

@@ -1,17 +1,21 @@
 /** Runs a route for a request: authenticates it, enforces the limits, parses its input and sends the response. */
-import type { IncomingMessage } from 'node:http';
+
+import { once } from 'node:events';
+import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { checkName } from '../../../protocol/client/session/arguments.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { BodyReader, JSON_TYPE, parseFields, parseValue, stringify } from './bodies.js';
+import { redactPath } from './access-log.js';
+import { JSON_TYPE, RequestBody, stringify } from './bodies.js';
 import type { ClientPool, PooledClient } from './client-pool.js';
 import { GATEWAY_LIMITS } from './limits.js';
 import { badRequest, HttpError, overloaded, stopping } from './problems.js';
-import { COMMON_QUERY, parametersOf, RawResponse, type Route } from './route.js';
+import { ResponseBuffers } from './response-buffers.js';
+import { COMMON_QUERY, parametersOf, RawResponse, type Route, type RouteCall, type WriteChunk } from './route.js';
 import { checkHeaders, createParser, createQueryParser, parseFenceHeader } from './validation.js';
+import { WaitSlots } from './wait-slots.js';
 
 export interface DispatcherSettings {
   readonly pool: ClientPool;
@@ -20,10 +24,19 @@ export interface DispatcherSettings {
   log(message: string): void;
 }
 
+type Call = RouteCall<Record<string, unknown>, Record<string, unknown>>;
+
+/** Returns the queue, lock, key or prefix on which a request can wait, or undefined if it never waits. */
+function awaitedNameOf({ result }: Route, { name, query, body }: Call): string | undefined {
+  if (result === 'events') return String(query['key'] ?? query['prefix']);
+  return body['wait_ms'] || query['wait_ms'] ? name : undefined;
+}
+
 export class Dispatcher {
   isStopping = false;
   readonly #settings: DispatcherSettings;
-  readonly #bodies = new BodyReader();
+  readonly #buffers = new ResponseBuffers();
+  readonly #waitSlots = new WaitSlots();
   readonly #waitsBySocket = new Map<Socket, AbortController>();
 
   constructor(settings: DispatcherSettings) {
@@ -37,7 +50,7 @@ export class Dispatcher {
   }
 
   createHandler(route: Route): (request: FastifyRequest, reply: FastifyReply) => Promise<void> {
-    const run = this.#createRunner(route);
+    const parse = this.#createParser(route);
     const isTransfer = route.takes === 'file' || route.result === 'file';
     const requests_max = isTransfer ? GATEWAY_LIMITS.transfers_max : GATEWAY_LIMITS.requests_max;
     let requestCount = 0;
@@ -50,29 +63,41 @@ export class Dispatcher {
       if (requestCount >= requests_max) throw overloaded(requests_max, 'concurrent requests on this route');
       requestCount++;
       client.requestCount++;
+      const body = new RequestBody(request.raw);
+      let freeWaitSlot: (() => void) | undefined;
       try {
-        await this.#send(reply, await run(request, client));
+        const call = await parse(request, client, body);
+        const awaitedName = awaitedNameOf(route, call);
+        if (awaitedName !== undefined) {
+          freeWaitSlot = this.#waitSlots.take(`${route.id} ${awaitedName}`);
+          requestCount--;
+        }
+        await this.#send(route, reply, await route.run(call));
       } catch (error) {
         if (!(error instanceof ConcordError)) throw error;
         // The library releases a lock or job that it receives for a cancelled wait, so the wait had no effect.
         if (error.code === 'CANCELLED') throw stopping();
         throw (error.code === 'CLOSED' && error.definite && client.refusal) || error;
       } finally {
-        requestCount--;
+        if (freeWaitSlot) freeWaitSlot();
+        else requestCount--;
+        body.release();
         client.requestCount--;
       }
     };
   }
 
-  #createRunner(route: Route) {
+  #createParser(route: Route) {
     const parseQuery = createQueryParser({ ...route.query, ...COMMON_QUERY });
     const parseBody = createParser('request body', route.body ?? {});
-    const readBody = async (request: IncomingMessage) => {
-      const [bytes, type] = [await this.#bodies.read(request), request.headers['content-type']];
-      return route.takes === 'value' ? { value: parseValue(bytes, type) } : parseBody(parseFields(bytes, type));
-    };
+    const readBody = async (body: RequestBody) =>
+      route.takes === 'value' ? { value: await body.readValue() } : parseBody(await body.readFields());
     const [parameter] = parametersOf(route);
-    return async ({ raw: request, headers, params, query: queryText }: FastifyRequest, client: PooledClient) => {
+    return async (
+      { raw: request, headers, params, query: queryText }: FastifyRequest,
+      client: PooledClient,
+      requestBody: RequestBody,
+    ): Promise<Call> => {
       const { '*': rest = '', [parameter ?? '']: name = rest, id = '1' } = params as Record<string, string>;
       if (parameter === 'name') checkName('the name in the path', name);
       if (!/^[1-9]\d{0,14}$/.test(id)) throw badRequest('the id of a job must be a positive integer');
@@ -82,42 +107,72 @@ export class Dispatcher {
       // The body of a request that has ended during its login would never arrive.
       if (request.socket.destroyed || this.isStopping) throw stopping();
       const signal = this.#signalOf(request.socket);
-      const body = route.takes === 'file' ? {} : await readBody(request);
-      return await route.run({
+      const body = route.takes === 'file' ? {} : await readBody(requestBody);
+      return {
         cluster: client.cluster,
         client,
         request,
         name,
         id: Number(id),
+        schedule: (params as Record<string, string>)['schedule'] ?? '',
         query,
         body,
         options,
         signal,
-      });
+        buffers: this.#buffers,
+      };
     };
   }
 
-  async #send(reply: FastifyReply, result: unknown): Promise<void> {
+  async #send({ method }: Route, reply: FastifyReply, result: unknown): Promise<void> {
     const { status, headers, content } =
       result instanceof RawResponse ? result : new RawResponse(200, { 'content-type': JSON_TYPE }, stringify(result));
-    const { raw: response, request } = reply.hijack();
+    const { raw: response, request } = reply;
     if (typeof content === 'string' || Buffer.isBuffer(content)) {
-      if (status !== 304) response.setHeader('content-length', Buffer.byteLength(content));
-      response.writeHead(status, headers).end(content);
+      const bytes = Buffer.byteLength(content);
+      // Only a read can still be refused. A change has taken effect by now.
+      if (!this.#buffers.admit(bytes) && method === 'GET')
+        throw overloaded(GATEWAY_LIMITS.unsent_bytes_max, 'bytes of responses that callers have not read');
+      reply.hijack();
+      if (status !== 304) response.setHeader('content-length', bytes);
+      response.writeHead(status, headers);
+      if (bytes <= GATEWAY_LIMITS.light_bytes_max) response.end(content);
+      else this.#endWithLargeBody(response, typeof content === 'string' ? Buffer.from(content) : content);
       return;
     }
+    reply.hijack().raw.writeHead(status, headers);
     // A pipelined response that has not begun gets no event when its connection closes.
     const closed = new AbortController();
     const abort = () => closed.abort();
     if (request.socket.once('close', abort).destroyed) abort();
-    await pipeline(Readable.from(content, { objectMode: false }), response.writeHead(status, headers), {
-      signal: closed.signal,
-    }).catch((error) => {
-      if (error instanceof ConcordError)
-        this.#settings.log(`the response to ${request.url} is incomplete: ${error.message}`);
-    });
+    if (typeof content === 'function') {
+      await content(this.#createWriter(response, closed.signal));
+      response.end();
+    } else {
+      await pipeline(content, response, { signal: closed.signal }).catch((error) => {
+        if (error instanceof ConcordError)
+          this.#settings.log(`the response to ${redactPath(request.url)} is incomplete: ${error.message}`);
+      });
+      content.destroy();
+    }
     request.socket.off('close', abort);
-    if (content instanceof Readable) content.destroy();
+  }
+
+  #endWithLargeBody(response: ServerResponse, body: Buffer): void {
+    const report = this.#buffers.open(response.req.socket);
+    report(body.length);
+    response.once('close', report.bind(undefined, 0)).end(body);
+  }
+
+  #createWriter(response: ServerResponse, closed: AbortSignal): WriteChunk {
+    const report = this.#buffers.open(response.req.socket);
+    const drain = async () => {
+      report(response.writableLength);
+      await once(response, 'drain', { signal: closed }).catch(() => {});
+      report(0);
+    };
+    // A connection that cannot send a string in one write retains both the string and its bytes.
+    return (text) => (response.write(Buffer.from(text)) ? undefined : drain());
   }
 
   #signalOf(socket: Socket): AbortSignal {

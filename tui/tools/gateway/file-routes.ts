@@ -13,7 +13,9 @@ import {
   toWriteCondition,
   VERSIONED,
   withEtag,
+  writeConditionally,
 } from './conditions.js';
+import { essenceOf } from './media-types.js';
 import { badRequest, PROBLEM_TYPE, toProblem } from './problems.js';
 import { defineRoute, FENCE_HEADER, integer, RawResponse } from './route.js';
 
@@ -25,7 +27,8 @@ const describeFile = ({ path, version, size, sha256 }: StoredFile) => ({ path, v
 
 /** A stored type can be any text. It must neither break the header nor make a browser run the file. */
 function toSafeType(type: string): string {
-  const isSafe = /^[\w.+-]+\/[\w.+-]+(;[\w =;"-]*)?$/.test(type) && !/html|[/+]x[ms]l|script|multipart/i.test(type);
+  const isSafe =
+    /^[\w.+-]+\/[\w.+-]+( *;[\w =;"+.:-]*)?$/.test(type) && !/html|[/+]x[ms]l|script|multipart/i.test(type);
   return isSafe ? type : BYTES_TYPE;
 }
 
@@ -106,10 +109,11 @@ export const FILE_ROUTES = [
     result: STORED,
     async run({ cluster, name, request, query, options }) {
       const { 'content-type': contentType = BYTES_TYPE } = request.headers;
-      if (contentType.startsWith('multipart/form-data'))
+      const essence = essenceOf(contentType);
+      if (essence === 'multipart/form-data')
         throw badRequest('a form is not a file: send the content as the body, as `curl -T` does', 415);
       // The cluster limits the number of versions with a type, so a generic type is not stored.
-      const type = contentType !== BYTES_TYPE && contentType !== FORM_TYPE && { contentType };
+      const type = essence !== BYTES_TYPE && essence !== FORM_TYPE && { contentType };
       const condition = await toWriteCondition(request.headers, () => cluster.files.stat(name, options));
       return withEtag(
         describeFile(await cluster.files.put(name, request, { ...options, ...query, ...type, ...condition })),
@@ -122,9 +126,10 @@ export const FILE_ROUTES = [
     method: 'DELETE',
     summary: 'Remove a file',
     result: VERSIONED,
-    async run({ cluster, name, request, options }) {
-      const condition = await toWriteCondition(request.headers, () => cluster.files.stat(name, options));
-      return { version: await cluster.files.remove(name, { ...options, ...condition }) };
+    async run(call) {
+      const { cluster, name, options } = call;
+      const remove = (condition: object) => cluster.files.remove(name, { ...options, ...condition });
+      return { version: await writeConditionally(call, () => cluster.files.stat(name, options), remove) };
     },
   }),
 ];

@@ -1,10 +1,12 @@
 /** The routes of producers. On a BullMQ queue, they convert jobs as the CLI does. */
+
 import * as z from 'zod';
 import { administerQueue } from '../../../protocol/client/admin/bullmq-admin.js';
 import { decodeJson, encodeBullMQJob } from '../../../protocol/client/admin/bullmq-codec.js';
 import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
 import type { SingleJobOptions } from '../../../protocol/client/queues/job-options.js';
 import { missingJobError } from '../../../protocol/client/queues/job-references.js';
+import type { JobInfo } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { PUBLIC_JOB_OPTIONS } from '../../../protocol/schema/services/job-options.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
@@ -12,9 +14,8 @@ import { delay } from '../../platform/control-flow.js';
 import { fromJson } from './bodies.js';
 import { badRequest, HttpError } from './problems.js';
 import { defineRoute, FENCE_HEADER, integer, type RouteCall, runWait, toSchema, VALUE, WAIT_MS } from './route.js';
+import { parseIdempotencyKey } from './validation.js';
 
-/** Leaves room in a deduplication id for the position of a job in its request. */
-const IDEMPOTENCY_KEY_LENGTH_MAX = 250;
 const RETENTION_POLL_MS = 500;
 
 const NEW_JOB = {
@@ -47,13 +48,50 @@ export const JOB_FIELDS = {
   failures: integer('The number of failed attempts so far.'),
 };
 const TIME = z.string().nullable().describe('A time in ISO 8601 format, or null if it is not recorded.');
+export const JOB = z.object({
+  ...JOB_FIELDS,
+  state: JOB_STATE,
+  priority: z.int(),
+  group: z.string().nullable().describe("The job's message group."),
+  until_ms: integer("The time until the job's delay or visibility timeout ends."),
+  result: VALUE,
+  progress: VALUE,
+  error: z.string().nullable().describe('Why the last attempt failed, or why the result was not stored.'),
+  stack: z.string().nullable().describe('The stack trace of the last failed attempt.'),
+  created_at: TIME,
+  started_at: TIME,
+  finished_at: TIME,
+});
+export const JOB_COUNTS = z.object({
+  ready: z.int(),
+  delayed: z.int(),
+  blocked: z.int(),
+  taken: integer('The number of jobs in flight.'),
+  dead: z.int(),
+  completed: integer('The number of retained completed jobs.'),
+  oldest_ms: integer('How long the oldest ready job has waited.'),
+  workers: integer(
+    'The clients that have or await jobs. A gateway has one client per secret, and a job in flight makes the count at least 1.',
+  ),
+});
 
 type NewJob = SingleJobOptions & { readonly body: unknown };
 
+export function describeJob(job: JobInfo): z.infer<typeof JOB> {
+  const { id, state, name, key, body = null, result = null, progress = null } = job;
+  const { priority, group, deliveries, failures, until_ms } = job;
+  return {
+    ...{ id, state, name, key, body, result, progress, priority, group, deliveries, failures, until_ms },
+    error: (job.state === 'completed' ? job.resultError : job.error?.reason) ?? null,
+    stack: job.error?.stack || null,
+    created_at: job.created_at?.toISOString() ?? null,
+    started_at: job.started_at?.toISOString() ?? null,
+    finished_at: job.finished_at?.toISOString() ?? null,
+  };
+}
+
 async function encodeJobs(jobs: readonly NewJob[], { cluster, name, request, options }: RouteCall<unknown, unknown>) {
-  const key = request.headers['idempotency-key'] as string | undefined;
-  if (key === '' || (key?.length ?? 0) > IDEMPOTENCY_KEY_LENGTH_MAX)
-    throw badRequest(`Idempotency-Key must have 1 to ${IDEMPOTENCY_KEY_LENGTH_MAX} characters`);
+  const key = parseIdempotencyKey(request.headers);
   if (key && jobs.some(({ dedup, unique }) => dedup || unique))
     throw badRequest('Idempotency-Key cannot be combined with `dedup` or `unique`, which also prevent duplicates');
   const isBullMQ = await isBullMQQueue(cluster, name, options);
@@ -129,40 +167,11 @@ export const JOB_ROUTES = [
     path: '/queues/{name}/jobs/{id}',
     summary: 'Look up a job that is unfinished, dead or retained',
     headers: FENCE_HEADER,
-    result: z.object({
-      ...JOB_FIELDS,
-      state: JOB_STATE,
-      priority: z.int(),
-      until_ms: integer("The time until the job's delay or visibility timeout ends."),
-      result: VALUE,
-      progress: VALUE,
-      error: z.string().nullable().describe('Why the last attempt failed, or why the result was not stored.'),
-      created_at: TIME,
-      started_at: TIME,
-      finished_at: TIME,
-    }),
-    async run({ cluster, name: queue, id, options }) {
-      const job = await (await administerQueue(cluster, queue, options)).get(id, options);
-      if (job === undefined) throw missingJobError(queue, id);
-      const {
-        name,
-        key,
-        body = null,
-        deliveries,
-        failures,
-        state,
-        priority,
-        until_ms,
-        result = null,
-        progress = null,
-      } = job;
-      return {
-        ...{ id, state, name, key, body, result, progress, priority, deliveries, failures, until_ms },
-        error: (job.state === 'completed' ? job.resultError : job.error?.reason) ?? null,
-        created_at: job.created_at?.toISOString() ?? null,
-        started_at: job.started_at?.toISOString() ?? null,
-        finished_at: job.finished_at?.toISOString() ?? null,
-      };
+    result: JOB,
+    async run({ cluster, name, id, options }) {
+      const job = await (await administerQueue(cluster, name, options)).get(id, options);
+      if (job === undefined) throw missingJobError(name, id);
+      return describeJob(job);
     },
   }),
   defineRoute({
@@ -192,16 +201,7 @@ export const JOB_ROUTES = [
     path: '/queues/{name}/counts',
     summary: 'Count the jobs in each state',
     headers: FENCE_HEADER,
-    result: z.object({
-      ready: z.int(),
-      delayed: z.int(),
-      blocked: z.int(),
-      taken: integer('The number of jobs in flight.'),
-      dead: z.int(),
-      completed: integer('The number of retained completed jobs.'),
-      oldest_ms: integer('How long the oldest ready job has waited.'),
-      workers: integer('The clients that have or await jobs. A gateway has one client per secret.'),
-    }),
+    result: JOB_COUNTS,
     run: ({ cluster, name, options }) => cluster.queue(name).counts(options),
   }),
 ];

@@ -1,23 +1,15 @@
-/**
- * Holds locks for HTTP callers, with one lock owner per lease. A timer releases an expired lease. If the session ends
- * first, the lock delay keeps the lock unavailable for a whole lease, because the caller may still be working.
- *
- * The library's lock handles cannot do this: they release their locks as soon as the session is in doubt.
- */
-import { randomUUID } from 'node:crypto';
+/** Acquires, renews and releases leases for HTTP callers. Only the lock service stores them, so any gateway will do. */
+import { createHash } from 'node:crypto';
 import type { Client } from '../../../protocol/client/cluster.js';
 import { ACK_POLICY } from '../../../protocol/client/session/call.js';
-import type { CallOptions } from '../../../protocol/client/types.js';
+import type { CallResponse } from '../../../protocol/client/session/types.js';
+import type { CallOptions, OperationOptions } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { discountClockDrift } from '../../../protocol/platform/clock.js';
 import { formatFence } from '../../../protocol/schema/fence.js';
-import { ACQUIRE_PARAMS, CONVERT_PARAMS, RELEASE_PARAMS } from '../../../protocol/schema/services/locks.js';
-import { GATEWAY_LIMITS } from './limits.js';
-import { HttpError, overloaded } from './problems.js';
-
-/** The clocks of the caller, the gateway and the nodes can differ in rate by 5 %. */
-const CLOCK_MARGIN = 1.05;
-/** A wait below this fraction of the TTL counts towards the lease, which saves a commit. */
-const SHORT_WAIT_FRACTION = 0.1;
+import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { LEASE_ACQUIRE_PARAMS, LEASE_PARAMS, RELEASE_PARAMS } from '../../../protocol/schema/services/locks.js';
+import { HttpError } from './problems.js';
 
 export interface LeaseRequest {
   readonly name: string;
@@ -25,96 +17,88 @@ export interface LeaseRequest {
   readonly ttl_ms: number;
   readonly wait_ms: number;
   readonly note: string;
-}
-
-interface Lease extends LeaseRequest {
-  readonly id: string;
-  readonly owner: number;
-  readonly token: number;
-  readonly timer: NodeJS.Timeout;
+  /** Requests with the same key get the same lease, while that lease lasts. */
+  readonly key: string;
+  /** True if the caller chose `key`, so that its retry may have received the lease through another gateway. */
+  readonly isRetryable: boolean;
 }
 
 export class Leases {
   readonly #client: Client;
-  readonly #leaseById = new Map<string, Lease>();
+  readonly #now: () => number;
   #lastOwner = 0;
-  #acquiringCount = 0;
 
-  constructor(client: Client) {
+  constructor(client: Client, now = () => performance.now()) {
     this.#client = client;
+    this.#now = now;
   }
 
-  get size(): number {
-    return this.#leaseById.size + this.#acquiringCount;
-  }
-
-  async acquire(request: LeaseRequest, options: CallOptions) {
-    if (this.size >= GATEWAY_LIMITS.leases_max) throw overloaded(GATEWAY_LIMITS.leases_max, 'leases per secret');
-    const { name, mode, ttl_ms, wait_ms, note } = request;
-    const [id, owner, started_ms] = [randomUUID(), ++this.#lastOwner, performance.now()];
-    const held_ms = Math.ceil(ttl_ms * CLOCK_MARGIN);
-    // The client resends the release until it runs, even while it closes.
-    const discard = () => void this.#end({ id, owner, name }).catch(() => {});
-    const argument = ACQUIRE_PARAMS.toTuple({ owner, locks: [[name, mode]], wait_ms, delay_ms: held_ms, note });
-    this.#acquiringCount++;
-    const [grant] = await this.#client
-      .request('lock.acquire', argument, options, { onLateResult: discard })
-      .finally(() => this.#acquiringCount--);
-    const waited_ms = Math.floor((performance.now() - started_ms) / CLOCK_MARGIN);
-    const lease = { ...request, id, owner, token: grant?.[2] ?? 0, timer: setTimeout(discard, held_ms).unref() };
-    this.#leaseById.set(id, lease);
-    if (waited_ms < ttl_ms * SHORT_WAIT_FRACTION) return { ...describe(lease), waited_ms: 0 };
-    try {
-      // The grant can be as old as the request, so a lease that counts from now needs proof that the lock is still held.
-      await this.renew(name, id, options);
-    } catch (error) {
-      discard();
-      throw error;
+  async acquire(request: LeaseRequest, options: OperationOptions & { readonly timeout_ms: number }) {
+    const { name: lock, mode, ttl_ms, note, isRetryable } = request;
+    const [secret, owner, started_ms] = [hash(`${lock}\n${request.key}`), ++this.#lastOwner, this.#now()];
+    const releaseGrant = () => {
+      const argument = RELEASE_PARAMS.toTuple({ owner, lock, times: 0 });
+      this.#client.request('lock.release', argument, {}, ACK_POLICY).catch(() => {});
+    };
+    const onLateResult = ({ value }: CallResponse) => {
+      const result = value as ResultOf<'lease.acquire'>;
+      if (result === null) releaseGrant();
+      else if (!isRetryable) this.release(lock, describe(lock, secret, result).lease, {}).catch(() => {});
+    };
+    for (let [isRepeat, elapsed_ms] = [false, 0]; ; [isRepeat, elapsed_ms] = [true, this.#now() - started_ms]) {
+      const remainderOf = (total_ms: number) => total_ms && Math.max(1, Math.ceil(total_ms - elapsed_ms));
+      const fields = { lock, id: hash(secret), owner, mode, ttl_ms, wait_ms: remainderOf(request.wait_ms), note };
+      let isWaiting = false;
+      const onPending = () => {
+        isWaiting = true;
+      };
+      const result = await this.#client
+        .request(
+          'lease.acquire',
+          LEASE_ACQUIRE_PARAMS.toTuple(fields),
+          { ...options, timeout_ms: remainderOf(options.timeout_ms) },
+          { onLateResult, onPending, spansSessions: true },
+        )
+        .catch((error: ConcordError) => {
+          if (isRepeat) releaseGrant();
+          // A wait never ends in a lease, but another cancelled command can have left one for the caller's retry.
+          if (isRetryable && !isWaiting && error.code === 'CANCELLED' && !error.definite)
+            throw new ConcordError('STOPPING', `the gateway stopped while it acquired ${lock}`, { definite: false });
+          return rethrowLoss(error);
+        });
+      if (result !== null)
+        return { ...describe(lock, secret, result), waited_ms: Math.floor(discountClockDrift(elapsed_ms)) };
     }
-    return { ...describe(lease), waited_ms };
   }
 
-  async renew(name: string, id: string, options: CallOptions) {
-    const lease = await this.#find(name, id, options);
-    lease.timer.refresh();
-    // A conversion to the same mode changes nothing, and proves that this owner still holds the lock.
-    const argument = CONVERT_PARAMS.toTuple({ owner: lease.owner, lock: name, mode: lease.mode });
-    await this.#client.request('lock.convert', argument, options).catch(rethrowLoss);
-    return describe(await this.#find(name, id, options));
+  async renew(lock: string, lease: string, options: CallOptions) {
+    const { secret, argument } = parseLease(lock, lease);
+    const renewal = this.#client.request('lease.renew', argument, options, { spansSessions: true });
+    return describe(lock, secret, await renewal.catch(rethrowLoss));
   }
 
-  async release(name: string, id: string, options: CallOptions): Promise<void> {
-    await this.#end(await this.#find(name, id, options), options).catch(rethrowLoss);
-  }
-
-  #end({ id, owner, name }: Pick<Lease, 'id' | 'owner' | 'name'>, options: CallOptions = {}): Promise<unknown> {
-    clearTimeout(this.#leaseById.get(id)?.timer);
-    this.#leaseById.delete(id);
-    const argument = RELEASE_PARAMS.toTuple({ owner, lock: name, times: 0 });
-    return this.#client.request('lock.release', argument, options, ACK_POLICY);
-  }
-
-  async #find(name: string, id: string, options: CallOptions): Promise<Lease> {
-    const lease = this.#leaseById.get(id);
-    if (lease?.name === name) return lease;
-    // A user without permission for the lock must get FORBIDDEN. The lease is lost even if the read fails otherwise.
-    await this.#client.read('lock.fence', [name, 0], options).catch((error) => {
-      if (error.code === 'FORBIDDEN') throw error;
-    });
-    throw leaseLost(
-      `lock ${name} has no such lease: it has expired, was released, or belongs to another gateway or secret`,
-    );
+  async release(lock: string, lease: string, options: CallOptions): Promise<void> {
+    await this.#client
+      .request('lease.release', parseLease(lock, lease).argument, options, ACK_POLICY)
+      .catch(rethrowLoss);
   }
 }
 
-function describe({ id, name, token, ttl_ms }: Lease) {
-  return { lease: id, token, fence: formatFence({ lock: encodeURI(name), token }), ttl_ms };
+/** The cluster gets only the hash of a lease's secret, so that its log and backups contain no lease that a gateway accepts. */
+const hash = (text: string) => createHash('sha256').update(text).digest('base64url');
+
+function describe(lock: string, secret: string, [number, token, ttl_ms]: ResultOf<'lease.renew'>) {
+  return { lease: `${number}.${secret}`, token, fence: formatFence({ lock: encodeURI(lock), token }), ttl_ms };
 }
 
-const leaseLost = (message: string) =>
-  new HttpError(409, 'LOCK_LOST', message, 'Stop the work that the lock protects, and acquire the lock again.');
+/** The cluster also rejects a malformed lease, after it has checked the caller's permission. */
+function parseLease(lock: string, lease: string) {
+  const [, number = '0', secret = ''] = /^(\d{1,15})\.([\w-]{1,64})$/.exec(lease) ?? [];
+  return { secret, argument: LEASE_PARAMS.toTuple({ lock, id: hash(secret), number: Number(number) }) };
+}
 
 function rethrowLoss(error: unknown): never {
-  const isLost = error instanceof ConcordError && (error.code === 'NOT_HOLDER' || error.code === 'SESSION_EXPIRED');
-  throw isLost ? leaseLost("the lease is lost: the lock was revoked, or the gateway's session has ended") : error;
+  if (!(error instanceof ConcordError && error.code === 'NOT_HOLDER')) throw error;
+  const hint = 'Stop the work that the lock protects, and acquire the lock again.';
+  throw new HttpError(409, 'LOCK_LOST', error.message, hint);
 }

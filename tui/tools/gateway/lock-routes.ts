@@ -1,19 +1,23 @@
 /** The routes of locks. */
+import { randomUUID } from 'node:crypto';
 import * as z from 'zod';
-import { LIMITS } from '../../../protocol/limits.js';
-import { LOCK_MODES, NOTE } from '../../../protocol/schema/services/locks.js';
-import { GATEWAY_LIMITS } from './limits.js';
+import { LEASE_TTL, LOCK_MODES, lockModeName, NOTE } from '../../../protocol/schema/services/locks.js';
+import { decodeLock } from '../../commands/definitions/lock-pages.js';
 import { defineRoute, FENCE_HEADER, integer, runWait, schemaOf, WAIT_MS } from './route.js';
+import { parseIdempotencyKey } from './validation.js';
 
+const MODE_NAMES = { s: 'shared', u: 'update', x: 'exclusive' } as const;
+const PARTY = {
+  client: z.string().describe('The name of the client, or `lease` for a lease.'),
+  mode: z.enum(MODE_NAMES),
+  age_ms: integer('The time since the grant, or since the start of the wait.'),
+  left_ms: integer('The time until the hold or the wait expires, or null if it has no limit.').nullable(),
+};
 const LEASE = {
-  lease: z.string().describe('Identifies the lease, on the gateway that granted it and for the same secret.'),
+  lease: z.string().describe('Identifies the lease, on any gateway and for the same user.'),
   token: integer('The fencing token.'),
   fence: z.string().describe("The lock's percent-encoded name and token, for the header `Concord-Fence`."),
-  ttl_ms: integer(
-    'How long the lease lasts after its grant and after each renewal.',
-    GATEWAY_LIMITS.lease_ms_min,
-    LIMITS.ttl_ms_max,
-  ),
+  ...schemaOf([LEASE_TTL]),
 };
 const BY_LEASE = { method: 'POST', body: { lease: LEASE.lease }, example: { lease: 'from acquire' } } as const;
 
@@ -23,7 +27,7 @@ export const LOCK_ROUTES = [
     method: 'POST',
     path: '/locks/{name}/acquire',
     summary: 'Acquire a lock, or fail with 409',
-    headers: FENCE_HEADER,
+    headers: [...FENCE_HEADER, 'idempotency-key'],
     body: {
       mode: z.enum(['exclusive', 'shared']).default('exclusive'),
       ttl_ms: LEASE.ttl_ms.default(30_000),
@@ -38,7 +42,9 @@ export const LOCK_ROUTES = [
     run(call) {
       const { client, name, body } = call;
       const mode = body.mode === 'shared' ? LOCK_MODES.s : LOCK_MODES.x;
-      return runWait(call, body.wait_ms, (options) => client.leases.acquire({ ...body, name, mode }, options));
+      const key = parseIdempotencyKey(call.request.headers);
+      const request = { ...body, name, mode, key: key ?? randomUUID(), isRetryable: key !== undefined };
+      return runWait(call, body.wait_ms, (options) => client.leases.acquire(request, options));
     },
   }),
   defineRoute({
@@ -58,4 +64,44 @@ export const LOCK_ROUTES = [
     run: ({ client, name, body, options }) =>
       client.leases.release(name, body.lease, options).then(() => ({ released: true })),
   }),
+  defineRoute({
+    id: 'getLock',
+    method: 'GET',
+    path: '/locks/{name}',
+    summary: 'Show the holders and waiters of a lock',
+    result: z.object({
+      token: integer('The fencing token, or null if the lock is not held.').nullable(),
+      holders: z.array(z.object({ ...PARTY, note: z.string().nullable() })).describe('The first holders.'),
+      waiters: z.array(z.object(PARTY)).describe('The first waiters, in the order in which they are served.'),
+      holder_count: integer('The number of all holders.'),
+      waiter_count: integer('The number of all waiters.'),
+      delay_ms: integer("How much longer the lock stays unavailable after a library client's session has ended."),
+    }),
+    async run({ cluster, name, options }) {
+      const response = await cluster.read('lock.find', [name], options);
+      const lock = response.value === null ? undefined : decodeLock(response);
+      return {
+        token: lock?.holderCount ? lock.token : null,
+        holders: lock?.holders.map((holder) => ({ ...describeParty(holder), note: holder.note })) ?? [],
+        waiters: lock?.queue.map(describeParty) ?? [],
+        holder_count: lock?.holderCount ?? 0,
+        waiter_count: lock?.waiterCount ?? 0,
+        delay_ms: lock?.delay_ms ?? 0,
+      };
+    },
+  }),
 ];
+
+function describeParty({
+  client,
+  mode,
+  age,
+  left,
+}: {
+  client: string;
+  mode: number;
+  age: number;
+  left: number | null;
+}) {
+  return { client, mode: MODE_NAMES[lockModeName(mode) ?? 'x'], age_ms: age, left_ms: left };
+}

@@ -14,6 +14,7 @@ const PARAMETERS: Readonly<Record<string, z.ZodType>> = {
   id: integer("The job's id.", 1),
   path: z.string().describe('The path of the file.'),
   key: NAME.describe('The key.'),
+  schedule: NAME.describe('The name of the schedule, which is unique within its queue.'),
   name: NAME.describe('The name of the queue or lock.'),
 };
 const BYTES = { [BYTES_TYPE]: { schema: { type: 'string', format: 'binary' } } };

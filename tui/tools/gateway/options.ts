@@ -9,6 +9,7 @@ export interface GatewayOptions {
   readonly key?: string;
   readonly insecure?: boolean;
   readonly allowHost?: readonly string[];
+  readonly accessLog?: boolean;
 }
 
 export const DEFAULT_LISTEN = '127.0.0.1:7180';
@@ -17,6 +18,7 @@ const UNUSED_OPTIONS = ['secret-file', 'plain', 'ascii', 'no-follow', 'stop-on-e
 
 const DETAILS = `
 The API is under /v1, its description at /openapi.json, and Swagger UI at /docs.
+Prometheus metrics are at /metrics.
 The gateway has no secret of its own. On a cluster with users, each request
 carries a user's secret as a bearer token. An address other than loopback needs
 such a cluster, --cert and --key.`;
@@ -29,6 +31,7 @@ export function createGatewayCommand(): Command {
     .option('--key <file>', 'read the private key of --cert from this PEM file')
     .option('--allow-host <name>', 'accept this name in the Host header; can be repeated', addHost)
     .option('--insecure', 'listen beyond loopback even without HTTPS or without users')
+    .option('--access-log', 'print one JSON line for each request to standard output')
     .addHelpText('after', DETAILS);
   for (const option of addGlobalOptions(command).options) option.hideHelp(UNUSED_OPTIONS.includes(option.name()));
   return command;

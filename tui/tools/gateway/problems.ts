@@ -46,7 +46,7 @@ const HINTS: Partial<Record<ErrorCode, string>> = {
   NOT_FOUND: 'Check the queue and the id. A completed job exists only while it is retained.',
   NO_SUCH_FILE: 'Check the path with GET /v1/files.',
   LOCK_TIMEOUT: 'Retry, or set a larger `wait_ms`.',
-  JOB_FAILED: 'Look up the job. After you have fixed the cause, retry dead jobs with `concord redrive`.',
+  JOB_FAILED: 'Look up the job. After you have fixed the cause, retry it with POST /v1/queues/{name}/jobs/{id}/retry.',
 };
 
 /** A definite error of the gateway itself, whose status and hint do not follow from its code. */

@@ -1,6 +1,7 @@
 /** Declares a route. Its validation, its types and its OpenAPI operation all follow from the declaration. */
 
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
+import type { Readable } from 'node:stream';
 import * as z from 'zod';
 import type { Client } from '../../../protocol/client/cluster.js';
 import { onAbort } from '../../../protocol/client/session/abort.js';
@@ -11,14 +12,16 @@ import { LIMITS } from '../../../protocol/limits.js';
 import type { Param } from '../../../protocol/schema/primitives/params.js';
 import type { PooledClient } from './client-pool.js';
 import { GATEWAY_LIMITS } from './limits.js';
+import type { ResponseBuffers } from './response-buffers.js';
 
 export const HEADERS = {
   'concord-fence':
     'The `fence` of a lease. The request fails with `FENCED` if the cluster has seen a higher token of that lock.',
-  'idempotency-key': "Makes a retry add nothing, for the queue's `dedup_window_ms` (default: 5 minutes).",
-  'if-match': 'The `ETag` that the key or file must have, or `*` if it must exist.',
+  'idempotency-key':
+    "A unique text that makes a retry safe. A retry adds no job, for the queue's `dedup_window_ms` (default: 5 minutes), and a retry of an acquire returns the same lease while that lease lasts.",
+  'if-match': 'The `ETag` that the key or file must have, a list of alternatives, or `*` if it must exist.',
   'if-none-match':
-    'In a write, `*` if the key or file must not exist. In a read, an `ETag` for which the response is 304.',
+    'Each `ETag` that the key or file must not have, or `*` if it must not exist. Otherwise a read gets 304, and a write 412.',
   range: 'One range of bytes, such as `bytes=0-1023` or `bytes=-100`.',
   'if-range': 'The `ETag` that the file must have for `Range` to apply.',
 };
@@ -31,18 +34,24 @@ export interface RouteCall<Query, Body> {
   readonly name: string;
   /** The path parameter `id`. */
   readonly id: number;
+  /** The path parameter `schedule`. */
+  readonly schedule: string;
   readonly query: Query;
   readonly body: Body;
   readonly options: CallOptions & { readonly timeout_ms: number };
   /** Aborted if the caller disconnects or the gateway shuts down. */
   readonly signal: AbortSignal;
+  readonly buffers: ResponseBuffers;
 }
+
+/** Resolves when the connection can take more, or has closed. */
+export type WriteChunk = (text: string) => Promise<void> | undefined;
 
 /** A response that needs its own status or headers. */
 export class RawResponse {
   readonly status: number;
   readonly headers: OutgoingHttpHeaders;
-  readonly content: string | Buffer | AsyncIterable<string | Buffer>;
+  readonly content: string | Buffer | Readable | ((write: WriteChunk) => Promise<void>);
 
   constructor(status: number, headers: OutgoingHttpHeaders, content: RawResponse['content'] = '') {
     this.status = status;
@@ -83,13 +92,24 @@ export function defineRoute<Query extends z.ZodRawShape, Body extends z.ZodRawSh
 export const integer = (description: string, min = 0, max = Number.MAX_SAFE_INTEGER) =>
   z.int().min(min).max(max).describe(description);
 
+/** Zod would create an error for each invalid entry. The library reports the exact limit. */
+const ENTRIES_MAX = 1000;
+const TEXT_BY_NAME = z.preprocess(
+  (input, context) => {
+    if (typeof input === 'object' && Object.keys(input ?? {}).length > ENTRIES_MAX)
+      context.addIssue('it has too many entries');
+    return input;
+  },
+  z.record(z.string(), z.string()),
+);
+
 export function toSchema(declared: Field<unknown> & Pick<Param, 'help' | 'default'>): z.ZodType {
   const { help } = declared;
   const { shape, bound } = declared.shape?.kind === 'orNull' ? declared.shape.field : declared;
   if (shape?.kind === 'flag') return z.boolean().describe(help);
   if (shape?.kind === 'oneOf') return z.enum(shape.choices).describe(help);
   if (shape?.kind === 'text') return z.string().max(shape.max).describe(help);
-  if (shape?.kind !== 'integer') return z.record(z.string(), z.string()).describe(help);
+  if (shape?.kind !== 'integer') return TEXT_BY_NAME.describe(help);
   const { min, max } = bound?.kind === 'range' ? bound : shape;
   return integer(help, declared.default === 0 ? 0 : min, max);
 }
@@ -129,7 +149,7 @@ export const parametersOf = ({ path }: Route) => Array.from(path.matchAll(/\{(\w
 export async function runWait<T>(
   { request, options, signal }: RouteCall<unknown, unknown>,
   wait_ms: number,
-  run: (options: OperationOptions) => Promise<T>,
+  run: (options: OperationOptions & { readonly timeout_ms: number }) => Promise<T>,
 ): Promise<T> {
   const timeout_ms = options.timeout_ms + wait_ms;
   request.socket.setTimeout(timeout_ms + GATEWAY_LIMITS.idle_ms_max);

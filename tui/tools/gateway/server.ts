@@ -1,30 +1,32 @@
 /** The HTTP server of `concord gateway`. */
+import type { OutgoingHttpHeaders } from 'node:http';
 import type { AddressInfo, Socket } from 'node:net';
-import { finished } from 'node:stream/promises';
 import { Server as TlsServer } from 'node:tls';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 import { ConcordError } from '../../../protocol/errors.js';
 import { formatAddress, parseAddress } from '../../../protocol/platform/address.js';
 import { withTimeout } from '../../platform/control-flow.js';
-import { stringify } from './bodies.js';
+import { type AccessLog, redactPath } from './access-log.js';
+import { continueOnRead, discardBody, stringify } from './bodies.js';
 import { createBrowserGuard, PROTECTIVE_HEADERS } from './browser-guard.js';
 import { Dispatcher, type DispatcherSettings } from './dispatcher.js';
 import { GATEWAY_LIMITS } from './limits.js';
+import { addMonitoring } from './monitoring.js';
 import { describeProbe, describeRoute, serveOpenApi } from './openapi.js';
 import { badRequest, HttpError, PROBLEM_TYPE, stopping, toProblem } from './problems.js';
 import { ROUTES_BY_TAG } from './routes.js';
 import type { ServerCertificate } from './server-certificate.js';
 
 const { connections_max, idle_ms_max, shutdown_ms_max } = GATEWAY_LIMITS;
-const METHODS = ['GET', 'PUT', 'POST', 'DELETE'] as const;
+const METHODS = ['GET', 'HEAD', 'PUT', 'POST', 'DELETE'] as const;
 /** Node.js limits a request's head to this size. The routes report a shorter limit of their own. */
 const PARAMETER_LENGTH_MAX = 16_384;
-const DRAIN_BODY_MS = 1000;
 const IDLE_SWEEP_INTERVAL_MS = 50;
 const DROP_LOG_INTERVAL_MS = 10_000;
 
 export interface GatewaySettings extends DispatcherSettings {
   readonly listen: string;
+  readonly accessLog: AccessLog | undefined;
   readonly allowedHosts: readonly string[];
   readonly certificate: ServerCertificate | undefined;
 }
@@ -33,6 +35,7 @@ export interface GatewaySettings extends DispatcherSettings {
 export async function startGateway(settings: GatewaySettings): Promise<{ url: string; close(): Promise<void> }> {
   const { listen, allowedHosts, certificate, pool, log } = settings;
   const app = createApp(settings);
+  addMonitoring(app, settings.accessLog);
   const dispatcher = new Dispatcher(settings);
   const checkCaller = createBrowserGuard(
     listen,
@@ -71,16 +74,15 @@ function createApp({ certificate, log }: GatewaySettings): FastifyInstance {
   async function sendProblem(error: unknown, { raw, url }: FastifyRequest, reply: FastifyReply): Promise<void> {
     const problem = toProblem(error);
     if (problem.status === 500 && !raw.socket.destroyed)
-      log(`the request for ${url} failed: ${(error as Error)?.stack}`);
-    // Many clients read a response only after they have sent their whole body.
-    if (!raw.complete) await withTimeout(finished(raw.resume()), DRAIN_BODY_MS, () => {}).catch(() => {});
-    if (!raw.complete) reply.header('connection', 'close');
-    if (problem.status === 401) reply.header('www-authenticate', 'Bearer');
+      log(`the request for ${redactPath(url)} failed: ${(error as Error)?.stack}`);
+    if (problem.status === 401) reply.header('www-authenticate', 'Bearer realm="concord"');
     if (problem.status === 429 || problem.status === 503) reply.header('retry-after', 1);
-    await reply
-      .code(problem.status)
-      .type(PROBLEM_TYPE)
-      .send(Buffer.from(stringify(problem)));
+    const body = stringify(problem);
+    reply.headers({ 'content-type': PROBLEM_TYPE, 'content-length': Buffer.byteLength(body) }).hijack();
+    reply.raw.writeHead(problem.status, reply.getHeaders() as OutgoingHttpHeaders).write(body);
+    // The response is complete, but `end` can close the connection, and many clients read only after they have sent all.
+    await discardBody(raw);
+    reply.raw.end();
   }
   const app = fastify({
     ...(certificate && { https: certificate.pem }),
@@ -96,6 +98,8 @@ function createApp({ certificate, log }: GatewaySettings): FastifyInstance {
   app.setNotFoundHandler(({ method, url }, reply) => {
     const allowed = METHODS.filter((other) => other !== method && app.findRoute({ method: other, url }) !== null);
     if (allowed.length > 0) reply.header('allow', allowed.join(', '));
+    // HAProxy's default health check is `OPTIONS /`.
+    if (method === 'OPTIONS' && allowed.length > 0) return void reply.send();
     const hint =
       allowed.length > 0
         ? `This path accepts ${allowed.join(', ')}. All routes are listed at /docs.`
@@ -110,9 +114,17 @@ function createApp({ certificate, log }: GatewaySettings): FastifyInstance {
   // The dispatcher reads a body only after it has authenticated the caller.
   app.removeAllContentTypeParsers();
   app.addContentTypeParser('*', (_request, _body, done) => done(null));
+  app.server.on('checkContinue', (request, response) => {
+    continueOnRead(request, response);
+    app.server.emit('request', request, response);
+  });
 
   let dropLoggedAt_ms = Number.NEGATIVE_INFINITY;
   app.server.maxConnections = connections_max;
+  // Idle connections must not lock out renewals and probes.
+  app.server.on('connection', () =>
+    app.server.getConnections((_, count) => count >= connections_max && app.server.closeIdleConnections()),
+  );
   app.server.on('drop', () => {
     if (performance.now() - dropLoggedAt_ms < DROP_LOG_INTERVAL_MS) return;
     dropLoggedAt_ms = performance.now();
@@ -129,15 +141,19 @@ function addRoutes(app: FastifyInstance, dispatcher: Dispatcher, { pool }: Gatew
         method: route.method,
         url: url.replace(/:(key|path)$/, '*'),
         exposeHeadRoute: route.result !== 'events',
-        config: { swaggerTransform: () => ({ url, schema: describeRoute(route, tag) }) },
+        config: { id: route.id, swaggerTransform: () => ({ url, schema: describeRoute(route, tag) }) },
         handler: dispatcher.createHandler(route),
       });
     }
   const addProbe = (url: string, id: string, summary: string, check: () => unknown) =>
-    app.get(url, { config: { swaggerTransform: () => ({ url, schema: describeProbe(id, summary) }) } }, async () => {
-      await check();
-      return { ok: true };
-    });
+    app.get(
+      url,
+      { config: { id, swaggerTransform: () => ({ url, schema: describeProbe(id, summary) }) } },
+      async () => {
+        await check();
+        return { ok: true };
+      },
+    );
   addProbe('/v1/health/live', 'checkLiveness', 'Check that the gateway responds', () => {});
   addProbe('/v1/health/ready', 'checkReadiness', 'Check that the cluster is available', () =>
     // The original message names nodes, and the caller is not authenticated.

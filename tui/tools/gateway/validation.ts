@@ -11,11 +11,13 @@ import type { Route } from './route.js';
 const READ_HEADERS = ['concord-fence'];
 const WRITE_HEADERS = [...READ_HEADERS, 'idempotency-key', 'if-match', 'if-none-match', 'content-range'];
 const MESSAGE_LENGTH_MAX = 200;
+/** An error for each of a million items would block the event loop for seconds. Zod's types lack this option. */
+const FIRST_ERROR_ONLY: object = { abortEarly: true };
 
 export function checkHeaders({ method, takes, headers: declared = [] }: Route, headers: IncomingHttpHeaders): void {
   const bytes_max = takes === 'file' ? FILE_SERVICE.limits.file_bytes_max.value : GATEWAY_LIMITS.body_bytes_max;
   if (Number(headers['content-length']) > bytes_max) throw bodyTooBig(bytes_max);
-  if ((headers['content-encoding'] ?? 'identity') !== 'identity')
+  if ((headers['content-encoding'] || 'identity').toLowerCase() !== 'identity')
     throw badRequest('the gateway does not decompress requests: send the body without Content-Encoding', 415);
   for (const name of method === 'GET' ? READ_HEADERS : WRITE_HEADERS)
     if (headers[name] !== undefined && !declared.some((known) => known === name))
@@ -25,12 +27,16 @@ export function checkHeaders({ method, takes, headers: declared = [] }: Route, h
 export function createParser<Shape extends z.ZodRawShape>(subject: string, shape: Shape) {
   const schema = z.strictObject(shape);
   return (input: unknown) => {
-    const { data, error } = schema.safeParse(input);
+    const { data, error } = schema.safeParse(input, FIRST_ERROR_ONLY);
     if (error === undefined) return data;
+    // A misspelt field is the likely cause of a missing one.
+    const isObject = typeof input === 'object' && input !== null && !Array.isArray(input);
+    const unknown = isObject ? Object.keys(input).find((key) => !Object.hasOwn(shape, key)) : undefined;
     const { path = [], message = '' } =
-      error.issues.find(({ code }) => code === 'unrecognized_keys') ?? error.issues[0] ?? {};
+      unknown === undefined ? (error.issues[0] ?? {}) : { message: `Unrecognized key: "${unknown}"` };
     const problem = message.endsWith('received undefined') ? 'it is required' : message.slice(0, MESSAGE_LENGTH_MAX);
-    if (path.length > 0) throw badRequest(`invalid \`${path.join('.')}\` in the ${subject}: ${problem}`);
+    if (path.length > 0)
+      throw badRequest(`invalid \`${path.join('.').slice(0, MESSAGE_LENGTH_MAX)}\` in the ${subject}: ${problem}`);
     throw badRequest(`invalid ${subject}: ${problem}; its fields are: ${Object.keys(shape).join(', ') || 'none'}`);
   };
 }
@@ -57,4 +63,14 @@ export function parseFenceHeader(text: string): string {
   if (!fence)
     throw badRequest('Concord-Fence must be the `fence` of a lease: a percent-encoded lock name, a colon and a token');
   return fence;
+}
+
+/** Leaves room in a deduplication id for the position of a job in its request. */
+const IDEMPOTENCY_KEY_LENGTH_MAX = 250;
+
+export function parseIdempotencyKey(headers: IncomingHttpHeaders): string | undefined {
+  const key = headers['idempotency-key'] as string | undefined;
+  if (key === '' || (key?.length ?? 0) > IDEMPOTENCY_KEY_LENGTH_MAX)
+    throw badRequest(`Idempotency-Key must have 1 to ${IDEMPOTENCY_KEY_LENGTH_MAX} characters`);
+  return key;
 }

@@ -1,31 +1,31 @@
 /** The routes of workers. The gateway keeps no record of a delivery, so any gateway can settle any receipt. */
 
 import * as z from 'zod';
-import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
+import { isBullMQQueue, unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
 import { isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
 import type { DeliveryKey } from '../../../protocol/client/queues/in-flight-messages.js';
 import { decodeHeaders } from '../../../protocol/client/queues/job-headers.js';
 import { ack, extend, nack, reject, type Settlement } from '../../../protocol/client/queues/settlements.js';
+import { cancelledError } from '../../../protocol/client/session/abort.js';
 import { decodeBody } from '../../../protocol/encoding/body-value.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { checkJobValueSize } from '../../../protocol/schema/job-results.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { formatReceipt, parseReceipt } from '../../../protocol/schema/receipt.js';
-import { EXTEND_PARAMS, NACK_PARAMS, REJECT_PARAMS } from '../../../protocol/schema/services/queue-delivery.js';
+import { NACK_PARAMS, REJECT_PARAMS, VISIBILITY } from '../../../protocol/schema/services/queue-delivery.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { fromJson } from './bodies.js';
 import { JOB_FIELDS, JOB_STATE } from './job-routes.js';
+import type { Jobs } from './job-waits.js';
 import { badRequest, HttpError } from './problems.js';
 import { defineRoute, FENCE_HEADER, integer, type RouteCall, runWait, schemaOf, VALUE, WAIT_MS } from './route.js';
 
 const { messages_per_command_max, reason_length_max } = QUEUE_SERVICE.limits;
-/** The wait of a killed gateway still receives jobs, which delays them, so a long poll consists of short waits. */
-const WAIT_STEP_MS = 5000;
 const RECEIPT = z.string().describe('Identifies one delivery of a job.');
 const REASON = z
   .string()
   .default('')
   .describe(`Why the job failed. The queue keeps ${reason_length_max.value} characters.`);
+const EXTEND_HELP = 'the new visibility timeout (default: 0, the timeout of consume or of the last extend)';
 const example = { receipt: 's1.mail.1.1' };
 
 type ReceiptCall = RouteCall<unknown, { receipt: string }>;
@@ -37,21 +37,41 @@ function parseDelivery({ name, body }: ReceiptCall): DeliveryKey {
   return [receipt.id, receipt.delivery];
 }
 
-async function send<T>(call: ReceiptCall, { name, argument, toResult }: Settlement<T>, cluster = call.cluster) {
-  return toResult(await cluster.request(name, argument, { ...call.options, queue: call.name }));
+async function send<T>(call: RouteCall<unknown, unknown>, { name, argument, toResult }: Settlement<T>) {
+  return toResult(await call.cluster.request(name, argument, { ...call.options, queue: call.name }));
 }
 
-async function takeJobs(call: RouteCall<unknown, { n: number; wait_ms: number; visibility_ms: number }>) {
+type ConsumeCall = RouteCall<unknown, { n: number; wait_ms: number; visibility_ms: number }>;
+
+async function takeJobs(call: ConsumeCall): Promise<Jobs> {
   const { client, name: queue, body } = call;
-  const consumer = await client.consumer.get();
-  for (let left_ms = body.wait_ms; ; left_ms -= WAIT_STEP_MS) {
-    const wait_ms = Math.min(left_ms, WAIT_STEP_MS);
-    const argument: ArgumentOf<'queue.work'> = [[], body.n, wait_ms, body.visibility_ms, false];
-    const jobs = await runWait(call, wait_ms, (options) =>
-      consumer.request('queue.work', argument, { ...options, queue }, { confirmsEagerly: true }),
+  const end_ms = performance.now() + body.wait_ms;
+  for (let { wait_ms } = body; ; ) {
+    const fetched = await runWait(call, wait_ms, (options) => client.jobWaits.take(queue, body.n, wait_ms, options));
+    const jobs = await confirmJobs(call, fetched);
+    wait_ms = Math.floor(end_ms - performance.now());
+    if (jobs.length > 0 || fetched.length === 0 || wait_ms <= 0) return jobs;
+  }
+}
+
+/**
+ * Hands the jobs over to their receipts. The response waits for this, so that a worker never gets a job that the end of
+ * the gateway could requeue. Omits the jobs that were removed or redelivered in the meantime.
+ */
+async function confirmJobs(call: ConsumeCall, jobs: Jobs): Promise<Jobs> {
+  if (jobs.length === 0) return jobs;
+  const options = { visibility_ms: call.body.visibility_ms, sessionless: true };
+  try {
+    const timeouts = await Promise.all(
+      jobs.map(([id, , delivery]) =>
+        unlessCode(send(call, extend([id, delivery], options)), 'STALE_RECEIPT', 'NOT_FOUND'),
+      ),
     );
-    if (jobs.length > 0) client.lastJobAt_ms = performance.now();
-    if (jobs.length > 0 || wait_ms === left_ms) return jobs;
+    if (call.signal.aborted) throw cancelledError('the request for jobs was cancelled');
+    return jobs.filter((_, index) => timeouts[index] !== undefined);
+  } catch (error) {
+    call.client.jobWaits.giveBack(call.name, jobs);
+    throw error;
   }
 }
 
@@ -65,7 +85,7 @@ export const WORKER_ROUTES = [
     body: {
       n: integer('The maximum number of jobs.', 1, messages_per_command_max.value).default(1),
       wait_ms: WAIT_MS.default(0),
-      visibility_ms: schemaOf(EXTEND_PARAMS.options).visibility_ms,
+      ...schemaOf([VISIBILITY]),
     },
     example: { n: 1 },
     result: z.object({
@@ -147,13 +167,28 @@ export const WORKER_ROUTES = [
     path: '/queues/{name}/extend',
     summary: "Restart a job's visibility timeout",
     headers: FENCE_HEADER,
-    body: { receipt: RECEIPT, ...schemaOf(EXTEND_PARAMS.options) },
+    body: { receipt: RECEIPT, ...schemaOf([{ ...VISIBILITY, help: EXTEND_HELP }]) },
     example,
     result: z.object({ visibility_ms: integer('The time until the job is redelivered.') }),
     async run(call) {
-      const visibility_ms = await send(call, extend(parseDelivery(call), call.body), await call.client.consumer.get());
-      call.client.lastJobAt_ms = performance.now();
-      return { visibility_ms };
+      return { visibility_ms: await send(call, extend(parseDelivery(call), { ...call.body, sessionless: true })) };
+    },
+  }),
+  defineRoute({
+    id: 'reportProgress',
+    method: 'POST',
+    path: '/queues/{name}/progress',
+    summary: "Report a job's progress, which the lookup of the job returns",
+    headers: FENCE_HEADER,
+    body: { receipt: RECEIPT, progress: VALUE },
+    example: { ...example, progress: 40 },
+    result: z.object({ stored: z.boolean().describe('False if the value was discarded, as on a full disk.') }),
+    async run(call) {
+      const { cluster, name: queue, body, options } = call;
+      const progress = checkJobValueSize('progress', encodeValue(fromJson(body.progress)));
+      return {
+        stored: await cluster.request('queue.progress', [...parseDelivery(call), progress], { ...options, queue }),
+      };
     },
   }),
 ];

@@ -12,6 +12,9 @@ metadata:
     {{- include "concord.gatewayLabels" . | nindent 4 }}
 spec:
   replicas: {{ if .Values.replicaCount }}{{ dig "replicaCount" 2 $gateway }}{{ else }}0{{ end }}
+  # A new gateway exits while a node is too old for it, so each old gateway must serve until its successor is ready.
+  strategy:
+    rollingUpdate: { maxUnavailable: 0, maxSurge: 1 }
   selector:
     matchLabels:
       {{- include "concord.gatewayLabels" . | nindent 6 }}
@@ -40,6 +43,9 @@ spec:
             - --allow-host={{ $name }}.$(POD_NAMESPACE)
             - --allow-host={{ $name }}.$(POD_NAMESPACE).svc
             - --allow-host={{ $name }}.{{ include "concord.domain" . }}
+            {{- if $gateway.accessLog }}
+            - --access-log
+            {{- end }}
             {{- range $gateway.allowHosts }}
             - --allow-host={{ . }}
             {{- end }}
@@ -57,7 +63,7 @@ spec:
             httpGet: { path: /v1/health/live, port: gateway, scheme: {{ $scheme }} }
             timeoutSeconds: 5
             failureThreshold: 6
-          # This must outlast a failover, because a pod that leaves the Service loses its session affinity.
+          # This must outlast a failover, or all gateways would leave the Service at once.
           readinessProbe:
             httpGet: { path: /v1/health/ready, port: gateway, scheme: {{ $scheme }} }
             periodSeconds: 5
@@ -93,13 +99,50 @@ metadata:
   labels:
     {{- include "concord.gatewayLabels" . | nindent 4 }}
 spec:
-  # Only the gateway that granted a lease can renew or release it.
-  sessionAffinity: ClientIP
-  sessionAffinityConfig: { clientIP: { timeoutSeconds: 86400 } }
   selector:
     {{- include "concord.gatewayLabels" . | nindent 4 }}
   ports:
     - { name: {{ lower $scheme }}, port: 7180, targetPort: gateway }
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "concord.gatewayLabels" . | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  # A gateway has no state, so evicting one that is not ready loses nothing.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels:
+      {{- include "concord.gatewayLabels" . | nindent 6 }}
+{{- if .Values.podMonitor.enabled }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}
+  labels:
+    {{- include "concord.gatewayLabels" . | fromYaml | merge (dict) .Values.podMonitor.labels | toYaml | nindent 4 }}
+spec:
+  selector:
+    matchLabels:
+      {{- include "concord.gatewayLabels" . | nindent 6 }}
+  podMetricsEndpoints:
+    - port: gateway
+      path: /metrics
+      scheme: {{ lower $scheme }}
+      {{- if $gateway.tlsSecret }}
+      # The certificate does not name the pod's IP address, and a scrape carries no secret.
+      tlsConfig: { insecureSkipVerify: true }
+      {{- end }}
+      interval: {{ .Values.podMonitor.interval }}
+      # Concord's alerts take every target of the job `concord` for a node.
+      relabelings:
+        - { action: replace, targetLabel: job, replacement: concord-gateway }
+        - { action: replace, targetLabel: cluster, replacement: {{ include "concord.metricsCluster" . }} }
+{{- end }}
 {{- if .Values.networkPolicy.enabled }}
 ---
 # Without this policy, every pod could reach the nodes through the gateway.
@@ -115,7 +158,7 @@ spec:
       {{- include "concord.gatewayLabels" . | nindent 6 }}
   policyTypes: [Ingress]
   {{- /* A rule with an empty `from` would allow every source. */}}
-  {{- with .Values.networkPolicy.clients }}
+  {{- with concat (.Values.networkPolicy.clients | default list) (.Values.networkPolicy.monitoring | default list) }}
   ingress:
     - ports: [{ port: 7180 }]
       from:

@@ -20,7 +20,8 @@ export function reserve(jobs: StoredJobs, pairs: ArgumentOf<'bullmq.reserve'>, {
   // The limit on queues with settings then bounds the windows.
   const full = adoptQueue(lifecycle, queue, at);
   if (full !== undefined) return full;
-  lifecycle.ids.reserve(queue, last_id);
+  // Validation rejects a higher ID, but a committed entry must never push IDs beyond the safe integers.
+  lifecycle.ids.reserve(queue, Math.min(last_id, BULLMQ_SERVICE.limits.bullmq_reserved_id_max.value));
   if (left_ms > 0 && count > queues.windows.get(queue, at)[0]) queues.windows.set(queue, count, left_ms, at);
   return encodeResult(lifecycle.ids.last(queue));
 }

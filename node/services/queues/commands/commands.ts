@@ -13,7 +13,7 @@ import { type Command, type Instant, type Outcome, rejection, result } from '../
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import { NEW_RECORD } from '../../messages/message-page.js';
-import { STATES } from '../../messages/state-bits.js';
+import { isUnconfirmed, STATES } from '../../messages/state-bits.js';
 import { canRegain } from '../consumers/dispatch.js';
 import { checkReceipt, failJob, type ReceiptStatus, rejectJob, releaseJob } from '../consumers/settlement.js';
 import { addVolumes, queueFullError, ZERO_VOLUME } from '../core/capacity.js';
@@ -21,6 +21,7 @@ import { NO_OPTIONS } from '../core/job-feature.js';
 import type { QueueLimits } from '../core/limits.js';
 import { legacyStateName, stateNameAt } from '../core/state-names.js';
 import { encodeAckResults, encodeMessageIds } from '../core/wire.js';
+import { NO_SESSION } from '../delivery/sessionless-deliveries.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { ProduceHandler, volumeOf } from './produce-handler.js';
 
@@ -130,11 +131,12 @@ export class QueueCommands {
   }
 
   reportProgress([id, delivery, value]: ArgumentOf<'queue.progress'>, { queue, at }: QueueCommandContext): Outcome {
-    const { events } = this.#lifecycle;
+    const { events, pressure, sessionless } = this.#lifecycle;
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
     events.record(queue, id, 'progress', value, at);
-    return encodeResult(events.retentionOf(queue) > 0 && !this.#lifecycle.pressure.isStopped);
+    if (pressure.isStopped) return encodeResult(false);
+    return encodeResult(sessionless.setProgress(queue, id, delivery, value) || events.retentionOf(queue) > 0);
   }
 
   configure([changes]: ArgumentOf<'queue.configure'>, context: QueueCommandContext): Outcome {
@@ -164,10 +166,11 @@ export class QueueCommands {
   }
 
   extend(
-    { id, delivery, visibility_ms: requested_ms }: FieldsOf<'queue.extend'>,
+    { id, delivery, visibility_ms: requested_ms, sessionless }: FieldsOf<'queue.extend'>,
     { queue, session, at }: QueueCommandContext,
   ): Outcome {
-    const visibility_ms = requested_ms || this.#lifecycle.settings.get(queue).visibility_ms;
+    const chosen_ms = this.#lifecycle.sessionless.find(queue, id, delivery)?.visibility_ms;
+    let visibility_ms = requested_ms || chosen_ms || this.#lifecycle.settings.get(queue).visibility_ms;
     if (visibility_ms > visibility_ms_max.value) return INVALID_VISIBILITY_TIMEOUT;
     if (this.#lifecycle.groupHolds.has(queue, id, delivery))
       this.#lifecycle.groupHolds.shorten(queue, id, at.time + GROUP_HOLD_GRACE_MS);
@@ -181,7 +184,10 @@ export class QueueCommands {
       });
     // A redriven job that is blocked must not run concurrently with the active job of its message group.
     const isBlocked = at.rulesVersion >= RULES_V4 && stateNameAt(location) === 'blocked';
-    if (receipt.code === ACK_STATUS.late && (isBlocked || !canRegain(this.#lifecycle, queue, id)))
+    const { bits, due } = location.page.recordAt(location.slot);
+    // Unless the job is in flight, such a delivery was settled, or had a session and so cannot prove that it was not.
+    const isUnrecorded = sessionless && chosen_ms === undefined && !isUnconfirmed(bits);
+    if (receipt.code === ACK_STATUS.late && (isBlocked || isUnrecorded || !canRegain(this.#lifecycle, queue, id)))
       return rejection(
         'STALE_RECEIPT',
         `stale receipt: message ${id} of queue ${queue} was requeued, and cannot be in flight again now`,
@@ -191,7 +197,11 @@ export class QueueCommands {
           delivery,
         },
       );
-    this.#lifecycle.extendDelivery(queue, location, session, at.time + visibility_ms);
+    // A delivery to a session does not store the timeout that its worker chose, but that was at least the time left.
+    if (isUnrecorded && requested_ms === 0) visibility_ms = Math.max(visibility_ms, due - at.time);
+    const holder = sessionless || chosen_ms !== undefined ? NO_SESSION : session;
+    if (holder === NO_SESSION) this.#lifecycle.sessionless.setVisibility(queue, id, delivery, visibility_ms);
+    this.#lifecycle.extendDelivery(queue, location, holder, at.time + visibility_ms);
     return result(writeInteger(visibility_ms));
   }
 
@@ -231,6 +241,7 @@ export class QueueCommands {
     this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
+    this.#lifecycle.sessionless.end(queue, id);
     // If the visibility timeout has expired, the message has already been failed and requeued.
     if (receipt.code === ACK_STATUS.done) settle(receipt.location);
     const location = this.#lifecycle.messages.find(queue)?.find(id);

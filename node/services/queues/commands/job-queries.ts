@@ -85,7 +85,9 @@ function toQueuedJobRow(
       timeUntilStateChange(state, due, now),
     ],
     error && isBrief ? [error[0], '', error[2]] : error,
-    isBrief ? null : progressOf(lifecycle, queue, timeline),
+    isBrief
+      ? null
+      : (lifecycle.sessionless.find(queue, id, deliveries)?.progress ?? progressOf(lifecycle, queue, timeline)),
     null,
     // A job that was redriven still has the time at which it became a dead letter.
     toTimes(state === 'dead' ? timeline : { ...timeline, finished: 0 }),

@@ -9,12 +9,12 @@ import { matchesGlob } from '../../../engine/glob.js';
 import { PermittedNames } from '../../../engine/listing-scope.js';
 import { isFencedRead, listInSteps } from '../../../engine/listing-steps.js';
 import { listAllOrReject, ResponsePage } from '../../../engine/paging.js';
-import { RULES_V4 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V7 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, result } from '../../../engine/service.js';
 import { compareStrings } from '../../../engine/tables/table-keys.js';
 import type { WaitQueues } from '../../../engine/wait-queues.js';
 import type { MessageLocation } from '../../messages/backlog.js';
-import { BLOCKED_DUE_TIME, failuresOf } from '../../messages/state-bits.js';
+import { BLOCKED_DUE_TIME, failuresOf, STATES } from '../../messages/state-bits.js';
 import { RESPONSE_BYTES_MAX } from '../core/limits.js';
 import { LEGACY_STATE_MASKS, legacyStateName, STATE_MASKS, stateNameAt } from '../core/state-names.js';
 import { type LastJobEvent, rejectNotRetained } from '../events/events.js';
@@ -232,7 +232,9 @@ export function queueStatsRow(lifecycle: MessageLifecycle, waiters: WaitQueues, 
 
 export function queueActivityOf(lifecycle: MessageLifecycle, waiters: WaitQueues, name: string, now: Instant) {
   const oldest_ms = isFencedRead(now) ? 0 : (lifecycle.messages.find(name)?.readyAge(now.time) ?? 0);
-  return { oldest_ms, workers: workerSessionsOf(lifecycle, waiters, name).length };
+  // Sessionless workers cannot be counted, but a queue with a job in flight must not look abandoned.
+  const inFlight = now.rulesVersion < RULES_V7 ? 0 : (lifecycle.messages.find(name)?.countInState(STATES.taken) ?? 0);
+  return { oldest_ms, workers: Math.max(Math.min(1, inFlight), workerSessionsOf(lifecycle, waiters, name).length) };
 }
 
 /** The blocked count of `queue.list` and `queue.find`. Omitted before `RULES_V4`, as responses can be replicated. */

@@ -30,10 +30,12 @@ import { TIMER_CLOCKS } from '../../messages/store-context.js';
 import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
 import { type QueueLimits, RESPONSE_BYTES_MAX } from '../core/limits.js';
 import type { DeliveryChoice, DeliveryRank } from '../delivery/poison-quarantine.js';
+import { NO_SESSION } from '../delivery/sessionless-deliveries.js';
 import {
   CONSUME_MODES,
   type ConsumeRequest,
   includesProperties,
+  isPrefetch,
   needsAck,
   toReceipts,
   UnconfirmedDeliveries,
@@ -138,7 +140,7 @@ export class Consumers implements JobFeature, Reservations {
     const ownCount = Number(quarantine.phaseOf(queue, job.id) === 'waiting');
     let reserved = 0;
     for (const waiter of this.#waiters.waitersFor(queue)) {
-      const { session } = waiter;
+      const session = quarantineSessionOf(waiter.session, this.#requestOf(waiter));
       const inFlight = this.#messages.inFlight.countOf(session);
       const choice = quarantine.chooseDelivery(queue, session, inFlight, ownCount + reserved, () => job, canDeliver);
       if (choice !== 'later' || !needsAck(this.#requestOf(waiter))) return false;
@@ -313,9 +315,10 @@ export class Consumers implements JobFeature, Reservations {
   }
 
   /** Chooses what a consumer can receive. Only workers are affected by the poison message quarantine. */
-  #chooseDelivery(queue: string, session: number, request: ConsumeRequest, waitersAhead: number): DeliveryChoice {
+  #chooseDelivery(queue: string, requester: number, request: ConsumeRequest, waitersAhead: number): DeliveryChoice {
     const { quarantine, partitions } = this.#lifecycle;
     if (quarantine.isEmpty || !needsAck(request)) return 'next';
+    const session = quarantineSessionOf(requester, request);
     return quarantine.chooseDelivery(
       queue,
       session,
@@ -360,7 +363,8 @@ export class Consumers implements JobFeature, Reservations {
       this.#lifecycle.deliverAndComplete(name, next, at);
       return result(writeMessage(next.id, next.body));
     }
-    if (choice !== 'next') this.#lifecycle.quarantine.startIsolation(name, next.id, session, at.time);
+    if (choice !== 'next')
+      this.#lifecycle.quarantine.startIsolation(name, next.id, quarantineSessionOf(session, request), at.time);
     const worker = needsAck(request) ? { session, visibility_ms: request.visibility_ms } : undefined;
     const deliveries: DeliveryTuple[] = [];
     const messages: number[] = [];
@@ -397,7 +401,7 @@ export class Consumers implements JobFeature, Reservations {
   #confirmArrival(session: number, lane: number, delivery: UnconfirmedDelivery, at: Position): void {
     const { queue, request, messages } = delivery;
     const { mode, visibility_ms } = request;
-    if (mode === CONSUME_MODES.prefetch) return;
+    if (isPrefetch(mode)) return;
     const worker = needsAck(request) ? { session, visibility_ms } : undefined;
     // Runs for every delivered message, so it avoids the generator `toReceipts`.
     for (let i = 0; i < messages.length; i += 2) {
@@ -492,6 +496,11 @@ export class Consumers implements JobFeature, Reservations {
   #requestOf({ session, lane }: CommandId): ConsumeRequest {
     return this.#unconfirmed.get(session, lane)?.request ?? SINGLE_MESSAGE_REQUESTS.dequeue;
   }
+}
+
+/** A sessionless worker counts as idle and is never isolated, because its session also serves other workers. */
+function quarantineSessionOf(session: number, { mode }: ConsumeRequest): number {
+  return mode === CONSUME_MODES.sessionless ? NO_SESSION : session;
 }
 
 function emptyResponse(request: ConsumeRequest): Outcome {

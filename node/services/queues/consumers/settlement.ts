@@ -150,6 +150,7 @@ export function releaseJob(
   { wasStarted = at.rulesVersion < RULES_V5 || !isUnconfirmed(location.page.recordAt(location.slot).bits) } = {},
 ): void {
   lifecycle.quarantine.remove(queue, location.id);
+  lifecycle.sessionless.end(queue, location.id);
   lifecycle.events.recordSinceV4(queue, location.id, 'released', at);
   lifecycle.requeue(queue, location, wasStarted ? 'interrupted' : 'unstarted', delay_ms, at);
 }

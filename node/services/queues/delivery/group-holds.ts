@@ -16,6 +16,7 @@ import type { JobFeature, ServeWaiters } from '../core/job-feature.js';
 import { QUEUE_LIMITS, type QueueLimits } from '../core/limits.js';
 
 export interface GroupHold {
+  /** 0 for a sessionless delivery. */
   readonly session: number;
   readonly delivery: number;
   /** Cluster time at which the delivery times out, in ms. */
@@ -48,7 +49,7 @@ export class GroupHolds implements JobFeature {
     this.#table = tables.open('queues.groups.holds', JOB_KEY, HOLD_ROW);
     this.#byDeadline = indexBy(this.#table, HOLD_INDEX_KEY, (job, { expiresAt }) => [expiresAt, ...job]);
     this.#bySession = indexBy(this.#table, HOLD_INDEX_KEY, (job, { session }) => [session, ...job]);
-    this.countBySession = countBySession(this.#table, (_, { session }) => session);
+    this.countBySession = countBySession(this.#table, (_, { session }) => session || undefined);
     this.#limits = limits;
   }
 

@@ -12,8 +12,18 @@ import type { Tables } from '../../../engine/tables/tables.js';
  * (several): deleted once the session confirms the response. `consume`: several, which the worker must acknowledge.
  * `work`: like `consume`, with the jobs' properties. `prefetch`: like `work`, but the worker confirms each message
  * separately, when it starts the message's handler. `notify`: none; the wait only ends once a message is deliverable.
+ * `sessionless`: like `prefetch`, for a worker that shares the session with others.
  */
-export const CONSUME_MODES = { dequeue: 0, take: 1, takeAll: 2, consume: 3, prefetch: 4, work: 5, notify: 6 } as const;
+export const CONSUME_MODES = {
+  dequeue: 0,
+  take: 1,
+  takeAll: 2,
+  consume: 3,
+  prefetch: 4,
+  work: 5,
+  notify: 6,
+  sessionless: 7,
+} as const;
 
 /** True if the messages of a request stay in flight until the worker acknowledges them. */
 export function needsAck(request: ConsumeRequest): boolean {
@@ -22,7 +32,12 @@ export function needsAck(request: ConsumeRequest): boolean {
 
 /** True if the response has the properties of its jobs, such as headers. Released operations cannot have them. */
 export function includesProperties({ mode }: ConsumeRequest): boolean {
-  return mode === CONSUME_MODES.work || mode === CONSUME_MODES.prefetch || mode === CONSUME_MODES.notify;
+  return mode === CONSUME_MODES.work || mode === CONSUME_MODES.notify || isPrefetch(mode);
+}
+
+/** True if confirming the response leaves its messages unconfirmed. */
+export function isPrefetch(mode: number): boolean {
+  return mode === CONSUME_MODES.prefetch || mode === CONSUME_MODES.sessionless;
 }
 
 export interface ConsumeRequest {

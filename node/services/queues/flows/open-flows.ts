@@ -9,6 +9,7 @@ import type { MessageState } from '../../../../protocol/schema/services/queue-mo
 import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import type { Instant } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
+import { BLOCKED_STATE } from '../../messages/state-bits.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { JobRowCodec, JobTable } from '../core/job-table.js';
 import { stateNameAt } from '../core/state-names.js';
@@ -190,6 +191,8 @@ export class OpenFlows {
       this.#tables.failures.add(parent, `child ${id} of queue ${queue} is dead`, at);
     else if (state === 'delayed' && location?.page.recordAt(location.slot).holder === 0) {
       this.#lifecycle.requeue(parent[0], location, 'unstarted', 0, at);
+      // BullMQ reports every parent that a child releases as coming from `waiting-children`.
+      this.#lifecycle.lifecycleEvents.onWaiting(...parent, BLOCKED_STATE);
       this.#place(parent);
     } else this.#release(parent, at);
   }

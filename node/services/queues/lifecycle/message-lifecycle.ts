@@ -40,6 +40,7 @@ import {
 } from '../core/job-feature.js';
 import { stateNameAt } from '../core/state-names.js';
 import type { FinalFailure } from '../delivery/dead-letter-reasons.js';
+import { NO_SESSION } from '../delivery/sessionless-deliveries.js';
 import { RETAINED_BODY_BYTES_MAX } from '../events/completed-jobs.js';
 import { COMPLETED_STATE } from '../events/lifecycle-events.js';
 import { hasRetentionOptions } from '../retention/retention-options.js';
@@ -124,14 +125,20 @@ export class MessageLifecycle extends QueueStores {
     this.complete(queue, location, null, at, { isAcked: false });
   }
 
-  /** Keeps a delivered message in flight until the cluster time `until`. `session` becomes its holder if it has none. */
+  /**
+   * Keeps a delivered message in flight until the cluster time `until`. `session` becomes its holder if it has none,
+   * unless the delivery is sessionless. `NO_SESSION` takes the message from its holder.
+   */
   extendDelivery(queue: string, location: MessageLocation, session: number, until: number): void {
     const { bits, holder, expiry } = location.page.recordAt(location.slot);
     this.quarantine.cancelIdleSessionWait(queue, location.id);
+    const delivery = this.deliveryNumbers.lastNumber(queue, location.id, bits);
+    const isSessionless = session === NO_SESSION || this.sessionless.find(queue, location.id, delivery) !== undefined;
+    if (isSessionless) this.quarantine.endIsolation(queue, location.id);
     this.#setState(queue, location, {
       bits: withState(bits, STATES.taken),
       due: until,
-      holder: holder || session,
+      holder: isSessionless ? NO_SESSION : holder || session,
       expiry,
     });
   }

@@ -25,6 +25,7 @@ import { InFlightRemovals } from '../delivery/in-flight-removals.js';
 import { MessageGroups } from '../delivery/message-groups.js';
 import { PoisonQuarantine } from '../delivery/poison-quarantine.js';
 import { RetryPolicies } from '../delivery/retry-policies.js';
+import { SessionlessDeliveries } from '../delivery/sessionless-deliveries.js';
 import { JobEvents } from '../events/events.js';
 import { LifecycleEvents } from '../events/lifecycle-events.js';
 import { JobPositions } from '../order/job-positions.js';
@@ -62,6 +63,7 @@ export abstract class QueueStores {
   readonly deliveryNumbers: DeliveryNumbers;
   /** The delivery that completed each job that was retried afterwards. Its receipt is used up. */
   readonly completingDeliveries: JobTable<number>;
+  readonly sessionless: SessionlessDeliveries;
   readonly jobTables: JobTables;
   readonly features: JobFeatures;
   readonly retryPolicies: RetryPolicies;
@@ -110,6 +112,7 @@ export abstract class QueueStores {
     this.jobTables = new JobTables(tables, limits);
     this.features = new JobFeatures(this.jobTables);
     this.completingDeliveries = this.jobTables.open('queues.reruns', JOB_NUMBER_ROW, { since: 6 });
+    this.sessionless = new SessionlessDeliveries(this.jobTables);
     this.retryPolicies = new RetryPolicies(this.jobTables, this.settings);
     this.uniqueJobs = new UniqueJobs(tables, this);
     this.identities = new JobIdentities(tables, this.jobTables);

@@ -139,6 +139,19 @@ export const FLOW_SCENARIOS: readonly Scenario[] = [
     expected: ['child bull:queue:a failed', 0],
   },
   {
+    title: 'reports a delayed parent as released by its children if a child with failParentOnFailure fails',
+    async run(app) {
+      const children = ['a', 'b'].map((id) => app.node(id, { failParentOnFailure: true }));
+      await app.flows().add(app.node('parent', { delay: HOUR_MS }, children));
+      await app.failNext();
+      const before = await app.states(['parent']);
+      const { read } = await app.listen(['waiting']);
+      await app.failNext();
+      return [before, (await read()).map(({ fields }) => fields)];
+    },
+    expected: [['delayed'], [{ jobId: 'parent', prev: 'waiting-children' }]],
+  },
+  {
     title: 'runs a parent after its failed child was retried, with the value of the child that is not retained',
     async run(app) {
       const { job } = await app.flows().add(app.node('parent', {}, [app.node('a', { removeOnComplete: true })]));

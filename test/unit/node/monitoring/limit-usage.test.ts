@@ -26,6 +26,7 @@ const FIGURE_BY_LIMIT: Readonly<Record<string, string>> = {
   job_events_max: 'queue_events',
   job_events_bytes_max: 'queue_event_bytes',
   session_holds_max: 'lock_session_holds',
+  user_leases_max: 'lock_user_leases',
   described_max: 'file_descriptions',
 };
 
@@ -37,11 +38,12 @@ const UNMEASURED_LIMITS = {
     bullmq_jobs_per_command transaction_snapshot_bytes`,
   'the range of one value': `job_key_bytes visibility_ms max_deliver reason_length stack_length job_value_bytes rate
     bullmq_text_length pause_ms job_log_line_length note_length value_bytes key_version file_bytes chunk_bytes path_bytes
-    content_type_length staged_ms user_ttl_ms bullmq_reserved_id`,
+    content_type_length staged_ms user_ttl_ms bullmq_reserved_id lease_id_length lease_ms_min`,
   'the contents of one job, flow, hold, key, watch, file or user': `job_headers job_header_bytes flow_jobs flow_depth
     parent_result_bytes job_state_bytes job_state_entries job_log_lines job_log_bytes reentrancy writers sharers
     watch_prefix_depth prefix_changes versions metadata metadata_length rights secrets`,
-  'requests and responses in flight': 'session_bytes session_news queue_waiters lock_queue key_waiters taking_bytes',
+  'requests and responses in flight': `session_bytes session_news queue_waiters lock_queue lease_waits key_waiters
+    taking_bytes`,
   'history under the rules of release 0.3.0': 'completed_body_bytes completed_bodies_bytes',
 };
 

@@ -288,6 +288,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       await cluster.result(a.lock('short').acquire({ hold_ms: 50 }));
       await cluster.advance(200);
       await cluster.result(b.command('lock.revoke', ['p', 0]));
+      await cluster.result(a.command('lease.acquire', ['leased', 'id', 99, 3, 60_000, 0, '']));
       await cluster.result(a.command('sem.set', ['pool', 1]));
       await cluster.result(a.semaphore('pool').acquire());
       await cluster.result(a.semaphore('pool').acquire(1, { wait_ms: 100 }).catch(ignore));
@@ -298,6 +299,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'locks',
       'lock_holds',
       'lock_session_holds',
+      'lock_user_leases',
       'lock_held',
       'lock_waiters',
       'lock_news',

@@ -15,8 +15,15 @@ import { until } from '../../../support/until.js';
 
 describe('node log output', () => {
   let directory: string;
-  const readLogFile = (name: string) =>
-    fs.existsSync(join(directory, name)) ? fs.readFileSync(join(directory, name), 'utf8') : '';
+  /** A rotation can rename the file at any time, so checking first that it exists would not help. */
+  function readLogFile(name: string): string {
+    try {
+      return fs.readFileSync(join(directory, name), 'utf8');
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'ENOENT') return '';
+      throw error;
+    }
+  }
   const loggedEvents = (name: string) => [...readLogFile(name).matchAll(/"msg":"(.*?)"/g)].map(([, event]) => event);
 
   beforeEach(() => {

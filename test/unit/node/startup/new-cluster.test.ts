@@ -133,6 +133,19 @@ describe('restoring a backup to a new cluster', () => {
     expect(new TestReplica(machine).query('lock.fence', ['held', token])).to.deep.equal([false, RESTORED_LOG_INDEX]);
   });
 
+  it('ends the leases in the backup, which have no session to expire', () => {
+    const before = new Tables();
+    const old = new TestReplica(createCoordinationMachine(before).machine);
+    const session = responseOf(old.run(0, 0, 'session.open', ['gateway', 10_000]).outcome) as number;
+    expect(old.execute(session, 1, 'lease.acquire', ['held', 'id', 1, 3, 3_600_000, 0, ''])).to.have.lengthOf(3);
+    const after = new Tables();
+    const restored = new TestReplica(createCoordinationMachine(after).machine);
+    restoreRows('c', before, after);
+    restored.machine.onRestored(0);
+    restored.advance(1);
+    expect(restored.query('lock.find', ['held'])).to.equal(null);
+  });
+
   it('does not change rows unrelated to membership, sessions or counters', () => {
     const row = [Buffer.from('fences.seen\0lock'), encode(7)] as const;
     expect(createRowTransform(NEW_CLUSTER, RESTORED_LOG_INDEX)(...row)).to.deep.equal(row);

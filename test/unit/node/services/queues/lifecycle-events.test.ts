@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { createKeyedShard } from '../../../../support/services/keyed-shard.js';
-import { WORKER_A } from '../../../../support/services/queue-shard-fixture.js';
+import { WORKER_A, WORKER_B } from '../../../../support/services/queue-shard-fixture.js';
 
 const SETTINGS = { keep_ms: 60_000, lifecycle_events: true };
 
@@ -28,6 +28,17 @@ describe('lifecycle events', () => {
     shard.run(WORKER_A, 'queue.work', [[], 1, 5000, 0, false]);
     shard.send('queue.enqueue', [encode(1)]);
     expect(eventsOf(shard)).to.deep.equal(['added 1', 'ready 1', 'taken 1']);
+  });
+
+  it('report a quarantined job as delayed until an idle worker takes it', () => {
+    const shard = createKeyedShard(SETTINGS);
+    shard.add();
+    shard.add();
+    shard.consume(WORKER_A, 2);
+    shard.end(WORKER_A);
+    shard.replica.advance(5000);
+    shard.consume(WORKER_B);
+    expect(eventsOf(shard, 1).join(', ')).to.equal('added 1, ready 1, taken 1, released 1, delayed 1, taken 1');
   });
 
   it('report a parent as ready only after its child has completed', () => {

@@ -306,7 +306,7 @@ describe('lock inspection commands', () => {
 
 describe('`revoke` command', () => {
   it('needs --yes, revokes immediately or after a delay, and reports the revoked token', async () => {
-    const cluster = new FakeCluster({ 'lock.revoke': [118, 1] });
+    const cluster = new FakeCluster({ 'lock.revoke': [118, 1], 'lock.find': null });
     const context = createCommandContext(cluster);
     expect(await runForErrorCode(context, 'revoke build')).to.equal('CONFIRM');
     expect(cluster.requests).to.deep.equal([]);
@@ -314,10 +314,17 @@ describe('`revoke` command', () => {
     await runForResult(context, 'revoke build --after 10s --yes');
     expect(cluster.requests.map(({ argument }) => argument)).to.deep.equal([
       ['build', 0],
+      ['build'],
       ['build', 10_000],
+      ['build'],
     ]);
-    const free = createCommandContext(new FakeCluster({ 'lock.revoke': [0, 0] }));
+    const free = createCommandContext(new FakeCluster({ 'lock.revoke': [0, 0], 'lock.find': null }));
     expect(await runForResult(free, 'revoke build --yes')).to.deep.equal({ lock: 'build', burnt: null, holders: 0 });
+  });
+
+  it('fails if nodes of an earlier release leave the lock in its lock delay', async () => {
+    const cluster = new FakeCluster({ 'lock.revoke': [0, 0], 'lock.find': ['build', 118, [], [], 0, 0, 60_000] });
+    expect(await runForErrorCode(createCommandContext(cluster), 'revoke build --yes')).to.equal('WOULD_BLOCK');
   });
 });
 

@@ -1,0 +1,35 @@
+/** Tests the entry versions that a node states to clients, from which a gateway decides whether it can start. */
+import { expect } from 'chai';
+import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
+import { dial } from '../../protocol/wire/connection.js';
+import { VERSIONS_HELLO } from '../../tui/tools/gateway/node-versions.js';
+import { SimulatedCluster } from './cluster.js';
+import { makeLeader } from './scenario-helpers.js';
+
+describe('the entry versions in the welcome of a node', () => {
+  it('include that of an older member only while the member is connected', async () => {
+    const cluster = new SimulatedCluster(1);
+    cluster.machine('n3').entriesVersion = 6;
+    cluster.start(...cluster.ids);
+    await makeLeader(cluster, 'n1', 'c');
+    const scheduler = cluster.time.createProcess('gateway');
+    const env = { scheduler, random: cluster.random, network: cluster.network.forProcess(scheduler) };
+    async function askN1(): Promise<string[]> {
+      let versions: string[] = [];
+      dial(env, cluster.address('n1'), VERSIONS_HELLO, {
+        onReady(_, { features }) {
+          versions = features.filter((feature) => feature.startsWith('entries'));
+        },
+        onMessage() {},
+        onClose() {},
+      });
+      await cluster.advance(100);
+      return versions;
+    }
+
+    expect(await askN1()).to.deep.equal([`entries:${NEWEST_ENTRY_VERSION}`, 'entries_of_n3:6']);
+    cluster.kill('n3');
+    await cluster.advance(1000);
+    expect(await askN1()).to.deep.equal([`entries:${NEWEST_ENTRY_VERSION}`]);
+  });
+});

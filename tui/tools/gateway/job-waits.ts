@@ -1,0 +1,164 @@
+/**
+ * Fetches jobs for the HTTP workers of one secret. Long polls with equal requests share a few waits in the cluster, so
+ * an idle queue causes no more log entries with many workers than with a few. The jobs are unconfirmed: the caller
+ * confirms or returns them.
+ */
+import type { Client } from '../../../protocol/client/cluster.js';
+import type { DeliveryFields } from '../../../protocol/client/queues/delivery.js';
+import { cancelledError, onAbort } from '../../../protocol/client/session/abort.js';
+import { ACK_POLICY } from '../../../protocol/client/session/call.js';
+import type { OperationOptions } from '../../../protocol/client/types.js';
+import { ConcordError } from '../../../protocol/errors.js';
+import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { getOrInsert } from '../../../protocol/util/maps.js';
+
+/** A job that a killed gateway's wait receives is requeued after this time, without a failure. */
+const CONFIRMATION_MS = 3000;
+/** The waits that equal long polls share. Each wait can serve one poll per commit. */
+const SHARED_WAITS_MAX = 8;
+const SHARED_WAIT_MS = 300_000;
+/** Lets the cluster end a shared wait before the client does. Each poll has its own timeout. */
+const SHARED_TIMEOUT_MS = 2 * SHARED_WAIT_MS;
+
+export type Jobs = readonly DeliveryFields[];
+
+interface Poll {
+  readonly onError: OperationOptions['onError'];
+  end(outcome: Jobs | Error): void;
+}
+
+export class JobWaits {
+  readonly #cluster: Client;
+  readonly #pollsByRequest = new Map<string, SharedPolls>();
+
+  constructor(cluster: Client) {
+    this.#cluster = cluster;
+  }
+
+  /** Resolves with up to `n` jobs, or with none after `wait_ms`. `timeout_ms` includes the wait. */
+  async take(queue: string, n: number, wait_ms: number, options: OperationOptions) {
+    const { fence } = options;
+    if (wait_ms === 0) {
+      // A fenced read is a log entry too.
+      const isWorthwhile =
+        fence !== undefined || (await this.#cluster.read('queue.deliverable', [], { ...options, queue })).value;
+      return isWorthwhile ? await this.#fetch(n, 0, { ...options, queue }) : [];
+    }
+    const key = JSON.stringify([queue, n, fence]);
+    const shared = { queue, timeout_ms: SHARED_TIMEOUT_MS, ...(fence !== undefined && { fence }) };
+    const host: PollHost = {
+      fetch: (waitOptions, onPending) => this.#fetch(n, SHARED_WAIT_MS, { ...shared, ...waitOptions }, onPending),
+      giveBack: (jobs) => this.giveBack(queue, jobs),
+      onIdle: (polls) => this.#pollsByRequest.get(key) === polls && this.#pollsByRequest.delete(key),
+    };
+    return await getOrInsert(this.#pollsByRequest, key, () => new SharedPolls(host)).add(wait_ms, options);
+  }
+
+  /** Requeues jobs that no worker has received, without a failure. If this fails, their timeout requeues them. */
+  giveBack(queue: string, jobs: Jobs): void {
+    const receipts = jobs.map(([id, , delivery]) => [id, delivery] as const);
+    this.#cluster.request('queue.return', [receipts], { queue }, ACK_POLICY).catch(() => {});
+  }
+
+  #fetch(n: number, wait_ms: number, options: OperationOptions, onPending?: () => void): Promise<Jobs> {
+    const argument: ArgumentOf<'queue.work'> = [[], n, wait_ms, CONFIRMATION_MS, true, true];
+    return this.#cluster.request('queue.work', argument, options, { confirmsEagerly: true, onPending });
+  }
+}
+
+interface PollHost {
+  fetch(options: Pick<OperationOptions, 'signal' | 'onError'>, onPending: () => void): Promise<Jobs>;
+  giveBack(jobs: Jobs): void;
+  onIdle(polls: SharedPolls): void;
+}
+
+/** Long polls with equal requests, which are served in order of arrival. There are never more waits than polls. */
+class SharedPolls {
+  readonly #host: PollHost;
+  readonly #polls = new Set<Poll>();
+  /** The polls whose `wait_ms` has passed. They end once the cluster has reported that it has no job for them. */
+  readonly #duePolls = new Set<Poll>();
+  readonly #waits = new Set<AbortController>();
+  readonly #unansweredWaits = new Set<AbortController>();
+
+  constructor(host: PollHost) {
+    this.#host = host;
+  }
+
+  add(wait_ms: number, { timeout_ms = SHARED_TIMEOUT_MS, signal, onError }: OperationOptions): Promise<Jobs> {
+    return new Promise((resolve, reject) => {
+      const poll: Poll = {
+        onError,
+        end: (outcome) => {
+          this.#polls.delete(poll);
+          this.#duePolls.delete(poll);
+          for (const timer of timers) clearTimeout(timer);
+          unlisten();
+          if (outcome instanceof Error) reject(outcome);
+          else resolve(outcome);
+        },
+      };
+      const fail = (error: Error) => {
+        poll.end(error);
+        this.#update();
+      };
+      const cancel = () => fail(cancelledError('the wait for jobs was cancelled'));
+      const message = `the cluster did not respond to the request for jobs within ${timeout_ms} ms`;
+      const timers = [
+        setTimeout(() => {
+          this.#duePolls.add(poll);
+          this.#update();
+        }, wait_ms),
+        setTimeout(() => fail(new ConcordError('TIMEOUT', message, { definite: true })), timeout_ms),
+      ];
+      const unlisten = onAbort(signal, cancel);
+      this.#polls.add(poll);
+      if (signal?.aborted) cancel();
+      else this.#update();
+    });
+  }
+
+  #update(): void {
+    const isQueueEmpty = this.#waits.size > this.#unansweredWaits.size;
+    if (isQueueEmpty) for (const poll of this.#duePolls) poll.end([]);
+    const count = Math.min(this.#polls.size, SHARED_WAITS_MAX);
+    while (this.#waits.size < count) this.#startWait();
+    // The oldest wait receives the next job, so cancelling the newest is least likely to undo a delivery.
+    for (const wait of [...this.#waits].slice(count)) {
+      this.#forget(wait);
+      wait.abort();
+    }
+    if (count === 0) this.#host.onIdle(this);
+  }
+
+  #startWait(): void {
+    const wait = new AbortController();
+    this.#waits.add(wait);
+    this.#unansweredWaits.add(wait);
+    const onError = (error: ConcordError) => {
+      for (const poll of [...this.#polls]) poll.onError?.(error);
+    };
+    const onPending = () => {
+      this.#unansweredWaits.delete(wait);
+      // The library is still processing the response, so it must not be called yet.
+      queueMicrotask(() => this.#update());
+    };
+    const onEnd = (outcome: Jobs | Error) => {
+      this.#forget(wait);
+      const [poll] = this.#polls;
+      if (outcome instanceof Error) {
+        if (!wait.signal.aborted) poll?.end(outcome);
+      } else if (outcome.length > 0) {
+        if (poll === undefined) this.#host.giveBack(outcome);
+        else poll.end(outcome);
+      }
+      this.#update();
+    };
+    this.#host.fetch({ signal: wait.signal, onError }, onPending).then(onEnd, onEnd);
+  }
+
+  #forget(wait: AbortController): void {
+    this.#waits.delete(wait);
+    this.#unansweredWaits.delete(wait);
+  }
+}
