@@ -22,7 +22,7 @@ async function record(terminal: PseudoTerminal, action: () => Promise<void>) {
   const start = performance.now();
   const timer = setInterval(() => {
     const at_ms = samples.length === 0 ? 0 : performance.now() - start;
-    if (!terminal.isPainting) samples.push({ at_ms, end: terminal.rawOutput.length });
+    samples.push({ at_ms, end: terminal.shownLength });
   }, SAMPLE_INTERVAL_MS);
   await action().finally(() => clearInterval(timer));
   const duration_ms = Math.round(performance.now() - start);

@@ -72,7 +72,7 @@ export class Tour implements AsyncDisposable {
   async #waitFor<T>(description: string, find: (rows: readonly string[]) => T | undefined): Promise<T> {
     let found: T | undefined;
     await this.terminal.until(description, (terminal) => {
-      found = terminal.isPainting ? undefined : find(terminal.rows());
+      found = find(terminal.rows());
       return found !== undefined;
     });
     return found as T;

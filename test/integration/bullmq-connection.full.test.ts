@@ -115,6 +115,8 @@ describe('the connection of the BullMQ backend', () => {
     const [patient, closing, impatient] = [createApp(), createApp(), createApp({ enableOfflineQueue: false })];
     const idle = closing.worker(async () => {});
     await Promise.all([once(idle, 'drained'), closing.listen([]), patient.worker(async () => {}).waitUntilReady()]);
+    // A new Queue writes its metadata, and close() would wait for that call until the outage ends.
+    await closing.queue.getVersion();
     await nodes.kill('n1');
     const late = createApp({}, patient.name);
     const ended: string[] = [];

@@ -41,7 +41,7 @@ describe('the browser in a pseudo-terminal', function () {
   }
 
   function waitFor(expected: RegExp): Promise<void> {
-    return terminal.until(String(expected), () => !terminal.isPainting && expected.test(terminal.text()));
+    return terminal.until(String(expected), () => expected.test(terminal.text()));
   }
 
   async function produceDeadLetter(name: string): Promise<number> {

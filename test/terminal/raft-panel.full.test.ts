@@ -80,7 +80,7 @@ describe('the Raft panel on a real cluster', function () {
     for (let step = 0; step < 20 && !CONFLICT.test(terminal.text()); step++) {
       const frames = terminal.frameCount;
       terminal.sendKeys(UP);
-      await terminal.until('the previous event', () => terminal.frameCount > frames && !terminal.isPainting);
+      await terminal.until('the previous event', () => terminal.frameCount > frames);
     }
     expect(cellAt(terminal, old, index), terminal.text()).to.equal(lost);
     terminal.sendKeys(CONTROL_D);

@@ -143,7 +143,6 @@ describe('the TUI in a pseudo-terminal', () => {
     const terminal = await startFixture({ columns: 120, rows: 40, env: { FIXTURE_BUSY: '1' } });
     for (let sample = 0; sample < 300; sample++) {
       await new Promise((resolve) => setTimeout(resolve, 5));
-      if (terminal.isPainting) continue;
       const [header, , ...rows] = terminal.rows();
       expect(header).to.match(/^ concord {2}demo/);
       for (const row of rows) expect(row).to.match(/^[╭│├╰].{118}[╮│┤╯]$/u);

@@ -15,14 +15,22 @@ export interface PseudoTerminalOptions {
 }
 
 const SCREEN_TIMEOUT_MS = 45_000;
+const FRAME_BEGIN = '\u001b[?2026h';
+const FRAME_END = '\u001b[?2026l';
 
-/** A process in a pseudo-terminal, with a terminal emulator that interprets its output. */
+/**
+ * A process in a pseudo-terminal, with a terminal emulator that interprets its output. Like a real terminal, it shows
+ * a frame of synchronized output atomically, although a large frame takes several reads.
+ */
 export class PseudoTerminal {
   /** Everything that the process has written, including escape sequences. */
   rawOutput = '';
+  /** Resolves with the exit code, after the screen shows the process's last output. */
   readonly exited: Promise<number>;
   readonly #process: pty.IPty;
   readonly #terminal: xterm.Terminal;
+  #forwardedLength = 0;
+  #shownOutput = '';
 
   /** Starts `node file ...args`, or `options.program` with the same arguments. */
   constructor(file: string, args: readonly string[], options: PseudoTerminalOptions = {}) {
@@ -35,10 +43,21 @@ export class PseudoTerminal {
     this.#process = pty.spawn(program, [file, ...args], { name, cols: columns, rows, cwd, env: fullEnv });
     this.#process.onData((data) => {
       this.rawOutput += data;
-      this.#terminal.write(data);
+      this.#forwardWholeFrames();
     });
     this.exited = new Promise((resolve) => {
-      this.#process.onExit(({ exitCode }) => resolve(exitCode));
+      this.#process.onExit(({ exitCode }) => this.#terminal.write('', () => resolve(exitCode)));
+    });
+  }
+
+  #forwardWholeFrames(): void {
+    const lastBegin = this.rawOutput.lastIndexOf(FRAME_BEGIN);
+    const end = lastBegin > this.rawOutput.lastIndexOf(FRAME_END) ? lastBegin : this.rawOutput.length;
+    if (end <= this.#forwardedLength) return;
+    const output = this.rawOutput.slice(this.#forwardedLength, end);
+    this.#forwardedLength = end;
+    this.#terminal.write(output, () => {
+      this.#shownOutput += output;
     });
   }
 
@@ -70,14 +89,14 @@ export class PseudoTerminal {
     this.#terminal.resize(columns, rows);
   }
 
-  /** True during a synchronized update, while a real terminal would still show the previous frame. */
-  get isPainting(): boolean {
-    return this.rawOutput.lastIndexOf('\u001b[?2026h') > this.rawOutput.lastIndexOf('\u001b[?2026l');
+  /** The length of the part of `rawOutput` that the screen shows. */
+  get shownLength(): number {
+    return this.#shownOutput.length;
   }
 
-  /** The number of frames painted so far. */
+  /** The number of frames shown so far. */
   get frameCount(): number {
-    return this.rawOutput.split('\u001b[?2026h').length - 1;
+    return this.#shownOutput.split(FRAME_END).length - 1;
   }
 
   /** Returns the visible rows without trailing spaces. */
