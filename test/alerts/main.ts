@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { projectRoot } from '../mutations/project-files.js';
-import { hasNodeCaughtUp } from '../soak/ready.js';
+import { waitUntilCaughtUp } from '../soak/ready.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { print } from '../support/report.js';
 import { until } from '../support/until.js';
@@ -54,7 +54,7 @@ await using prometheus = await Prometheus.start(directory, scrapeTargets(...INIT
 const sendAdmin = (node: string, request: string, argument: object) => client.admin(request, argument, { node });
 const startNodes = async (...ids: string[]) => {
   await cluster.start(...ids);
-  for (const id of ids) await until(`${id} is ready`, () => hasNodeCaughtUp(client, id), undefined, READY_TIMEOUT_MS);
+  for (const id of ids) await waitUntilCaughtUp(client, id, READY_TIMEOUT_MS);
 };
 const partitionLeader = async (way: 'both' | 'out') => {
   const leader = await cluster.leader('c');

@@ -1,4 +1,5 @@
 /** The accepted differences from Redis. Each has a row under "Quirks of Redis" in protocol/client/docs/bullmq.md. */
+import { defaultRepeatStrategy, type RepeatOptions } from 'bullmq';
 import type { Handles } from './calls.js';
 import type { Call, JobEvent, LabelledOptions, Observation, QueueView, Step, View } from './steps.js';
 
@@ -8,13 +9,27 @@ interface Quirk {
   /** Undoes the difference on Redis after each step. */
   repair?(queue: Handles['queue']): Promise<void>;
   /** True if the call would show the difference, so that a run must not make it. */
-  avoids?(call: Call, view: QueueView, earlier: readonly Call[]): boolean;
+  avoids?(call: Call, view: QueueView, earlier: readonly Call[], otherView: QueueView): boolean;
 }
 
 const isRelease = ({ event, prev }: JobEvent) => event === 'waiting' && prev === 'waiting-children';
 const movesToFront = ({ method, args }: Call) =>
   method === 'moveToWait' || (method === 'changePriority' && 'lifo' in Object(args[0]));
 const hasCall = (step: Step, methods: RegExp) => step.calls.some(({ method }) => methods.test(method));
+
+/** Returns the jobs that a call of `drain()`, or of `clean()` for more than one job, can remove. */
+function listRemovable({ method, args }: Call, { order }: QueueView): string[] {
+  if (method === 'drain') return [...order.waiting, ...order.prioritized, ...(args[0] ? order.delayed : [])];
+  if (method !== 'clean' || args[0] === 1) return [];
+  return order[args[1] === 'wait' ? 'waiting' : (args[1] as keyof typeof order)];
+}
+
+function listWaitingOnlyFor(jobKeys: ReadonlySet<string>, { jobs, order }: QueueView): string[] {
+  return order['waiting-children'].filter((parent) => {
+    const children = Object.keys(Object(jobs[parent]?.['children']).unprocessed ?? {});
+    return children.length > 0 && children.every((key) => jobKeys.has(key));
+  });
+}
 
 export const QUIRKS: Readonly<Record<string, Quirk>> = {
   'Lost priority': {
@@ -55,10 +70,17 @@ export const QUIRKS: Readonly<Record<string, Quirk>> = {
     },
   },
   'Overwriting run': {
-    avoids: ({ method, args: [id, repeat] }, { order }) =>
-      method === 'upsertJobScheduler' &&
-      'pattern' in Object(repeat) &&
-      [...order.active, ...order.completed, ...order.failed].some((label) => label.startsWith(`repeat:${id}:`)),
+    avoids({ method, args: [id, repeat] }, { order, schedulers }) {
+      if (method !== 'upsertJobScheduler' || !('pattern' in Object(repeat))) return false;
+      if ([...order.active, ...order.completed, ...order.failed].some((label) => label.startsWith(`repeat:${id}:`)))
+        return true;
+      // An upsert replaces the scheduler's own next job, but not a promoted job that a removed scheduler has left.
+      const next = defaultRepeatStrategy(Date.now(), repeat as RepeatOptions);
+      return (
+        [...order.waiting, ...order.prioritized].includes(`repeat:${id}:${next}`) &&
+        !schedulers.map(Object).some((scheduler) => scheduler.key === id && scheduler.next === next)
+      );
+    },
   },
   'Own parent': {
     avoids: ({ args }) =>
@@ -68,6 +90,15 @@ export const QUIRKS: Readonly<Record<string, Quirk>> = {
         .some(({ jobId, parent }) => jobId !== undefined && jobId === parent),
   },
   'Silent release': {
+    avoids(call, view, _, otherView) {
+      const removed = new Set(listRemovable(call, view).map((label) => `${call.queue}:${label}`));
+      // A parent in the same queue is removed with its last child.
+      for (let count = 0; count < removed.size; ) {
+        count = removed.size;
+        for (const parent of listWaitingOnlyFor(removed, view)) removed.add(`${call.queue}:${parent}`);
+      }
+      return listWaitingOnlyFor(removed, otherView).length > 1;
+    },
     normalize(view, step) {
       if (hasCall(step, /^(clean|drain)$/)) view.events = view.events.filter((event) => !isRelease(event));
     },
@@ -101,4 +132,6 @@ export async function repairRedis(queue: Handles['queue']): Promise<void> {
 }
 
 export const isAvoided = (call: Call, view: View, earlier: readonly Call[]) =>
-  Object.values(QUIRKS).some((quirk) => quirk.avoids?.(call, view[call.queue], earlier));
+  Object.values(QUIRKS).some((quirk) =>
+    quirk.avoids?.(call, view[call.queue], earlier, view[call.queue === 'p' ? 'q' : 'p']),
+  );

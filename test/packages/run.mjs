@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { startTestCluster } from '../../dist/tui/testing.js';
-import { BULLMQ_CASES, BULLMQ_TOOLS } from './bullmq-cases.js';
+import { BULLMQ_CASES, BULLMQ_TOOLS } from './bullmq-cases.mjs';
 
 const TOOLS = [
   'jest@30.5.2',

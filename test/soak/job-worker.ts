@@ -27,8 +27,9 @@ async function runWorker({ nodes, ttl_ms, clients, seed, journal: path }: Worker
   let isStopped = false;
   process.on('disconnect', () => process.exit(0));
   process.on('message', (message: MessageToWorker) => {
-    if (message.say === 'stop') isStopped = true;
-    else void Promise.all(clusters.map((cluster) => cluster.close())).then(() => process.exit(0));
+    isStopped = true;
+    if (message.say !== 'stop')
+      void Promise.all(clusters.map((cluster) => cluster.close())).then(() => process.exit(0));
   });
   const runClient = async (cluster: Cluster, index: number) => {
     const random = new Dice(seededRandom(seed + index));

@@ -105,8 +105,10 @@ async function runWithFault(
   await cluster.start();
   const control = await cluster.client({ clientId: 'control', timeout_ms: CALL_TIMEOUT_MS });
   await cluster.leader('c');
+  // New nodes and worker processes also need the nodes that have joined, because all the first nodes can leave.
+  const addresses = [...cluster.addresses];
   await using workers = new WorkerProcesses(
-    { nodes: cluster.addresses, ttl_ms: SESSION_TTL_MS, locks: [], seed: seed * 1000 },
+    { nodes: addresses, ttl_ms: SESSION_TTL_MS, locks: [], seed: seed * 1000 },
     cluster.directory,
     CLIENTS_PER_PROCESS,
     (failure) => failures.push(failure),
@@ -130,7 +132,7 @@ async function runWithFault(
     const ids = [...cluster.nodes.keys()];
     const leader = control.leaderOf(routeQueue(random.pick(JOB_QUEUES), SHARD_COUNT).group) || random.pick(ids);
     const nextFault = FAULT_GENERATORS[fault];
-    if (nextFault === null) report(await replaceMember(cluster, control, random));
+    if (nextFault === null) report(await replaceMember(cluster, addresses, control, random));
     else {
       const injectedFault = nextFault({ random, leader, nodes: ids });
       report(`${fault}: ${injectedFault.kind} ${'nodes' in injectedFault ? injectedFault.nodes.join(' ') : ''}`);
@@ -200,10 +202,16 @@ function saveFailureReport(facts: object, { faultLog }: SoakFaultInjector, clust
 }
 
 /** Adds a node to the cluster, then removes a random member and waits until it has left. */
-async function replaceMember(cluster: TestCluster, control: Cluster, random: SoakRandom): Promise<string> {
+async function replaceMember(
+  cluster: TestCluster,
+  addresses: string[],
+  control: Cluster,
+  random: SoakRandom,
+): Promise<string> {
   const members = [...cluster.nodes.keys()];
   const id = `n${members.length + 1}`;
-  await cluster.join(id);
+  await cluster.join(id, [], addresses);
+  addresses.push(cluster.node(id).plan.listen);
   const leaver = random.pick(await listMembers(control));
   await control.command('member.leave', [leaver], { timeout_ms: DRAIN_TIMEOUT_MS });
   const hasLeft = async () => {

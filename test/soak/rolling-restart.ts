@@ -4,10 +4,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, NodeState } from '../../protocol/client/index.js';
 import { LatencyHistogram } from '../../tui/tools/bench/measurement/histogram.js';
 import { TestCluster } from '../support/processes/cluster.js';
-import { until } from '../support/until.js';
 import { formatCount, formatMib, formatSeconds, MIB, runConcurrently } from './measurements.js';
 import { PeakUsage } from './peak-usage.js';
-import { hasNodeCaughtUp } from './ready.js';
+import { waitUntilCaughtUp } from './ready.js';
 import { type ConfigOf, type CriterionResult, integer, mebibytes } from './scenario.js';
 
 export const ROLLING_RESTART_OPTIONS = {
@@ -51,8 +50,9 @@ export async function runRollingRestart(
   const client = await cluster.client({ timeout_ms: 30_000 });
   await fillCluster(client, config, report);
   using memory = PeakUsage.ofMemory(cluster);
+  // `async` turns a call that throws, after a failure has closed the client, into a rejection that does not hide it.
   const loads = Object.entries(LOAD_CALLS).map(
-    ([name, call]) => new RepeatedCall(name, (n) => call(client, n, config)),
+    ([name, call]) => new RepeatedCall(name, async (n) => call(client, n, config)),
   );
   await sleep(RESTART_INTERVAL_MS);
   for (let round = 0; round < config.rounds; round++)
@@ -61,7 +61,7 @@ export async function runRollingRestart(
       await node.stop();
       const stoppedAt = performance.now();
       await node.start();
-      await until(`${node.id} has caught up`, () => hasNodeCaughtUp(client, node.id));
+      await waitUntilCaughtUp(client, node.id);
       const readyAt = performance.now();
       report(
         `${node.id}: stopped in ${formatSeconds(stoppedAt - startedAt)}, ready ${formatSeconds(readyAt - stoppedAt)} later`,

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
-import { hasNodeCaughtUp } from '../soak/ready.js';
+import { waitUntilCaughtUp } from '../soak/ready.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { buildRelease } from '../support/released/build-release.js';
 import { print, verify } from '../support/report.js';
@@ -60,7 +60,7 @@ async function testUpgradeFrom(release: string): Promise<void> {
       await until(`${id} is ready`, async () => (await fetch(`http://${http}/readyz`)).ok, undefined, READY_TIMEOUT_MS);
     } else {
       await cluster.node(id).start({ main });
-      await until(`${id} is ready`, () => hasNodeCaughtUp(newClient, id), undefined, READY_TIMEOUT_MS);
+      await waitUntilCaughtUp(newClient, id, READY_TIMEOUT_MS);
     }
     print(`${id} runs ${isNew ? 'this release' : 'the earlier release'}`);
   };

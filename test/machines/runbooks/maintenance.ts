@@ -13,7 +13,7 @@ async function upgrade(operator: Operator, section: Section): Promise<void> {
   await section.run(m1, 2);
   const commandsPerNode = section.remaining.length;
   for (const machine of [m1, m2, m3]) {
-    appendFileSync(machine.hostPathOf(NODE_CONFIG_FILE), 'http: 127.0.0.1:7180\n');
+    appendFileSync(machine.hostPathOf(NODE_CONFIG_FILE), 'http: 127.0.0.1:7181\n');
     verify(section.remaining.at(-1)?.includes('/readyz/quorum') === true, 'the last step waits for a quorum');
     await section.run(machine);
     if (machine !== m3) section.rewind(commandsPerNode);

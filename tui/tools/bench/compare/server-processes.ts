@@ -24,15 +24,13 @@ export interface RunningServer {
 export class ServerProcesses {
   readonly #directory = mkdtempSync(join(tmpdir(), 'concord-compare-'));
   readonly #children: ChildProcess[] = [];
-  /** Addresses that are assigned to servers, which may not be listening on them yet. */
-  readonly #assignedAddresses = new Set<string>();
   #isStopping = false;
 
   /** Starts a server's dependency, then its nodes, and waits until all listen. @throws ConcordError START_FAILED */
   async start(server: ServerLaunchSpec): Promise<RunningServer> {
     const dependencyAddress =
       server.dependency === undefined ? '' : ((await this.start(server.dependency)).addresses[0] ?? '');
-    const free = await this.#assignAddresses(server.nodes * server.portsPerNode);
+    const free = await findFreeAddresses(server.nodes * server.portsPerNode);
     if (this.#isStopping)
       throw new ConcordError('CANCELLED', `${server.name} was not started because the benchmark is stopping`, {
         definite: true,
@@ -55,15 +53,6 @@ export class ServerProcesses {
     this.#isStopping = true;
     await Promise.all(this.#children.map(terminate));
     rmSync(this.#directory, { recursive: true, force: true });
-  }
-
-  async #assignAddresses(count: number): Promise<readonly string[]> {
-    const found = await findFreeAddresses(this.#assignedAddresses.size + count);
-    // Servers start concurrently, so another server may have been assigned some of these addresses during the await.
-    const free = found.filter((address) => !this.#assignedAddresses.has(address)).slice(0, count);
-    if (free.length < count) return this.#assignAddresses(count);
-    for (const address of free) this.#assignedAddresses.add(address);
-    return free;
   }
 
   #spawn(server: ServerLaunchSpec, layout: Omit<ServerNodePlacement, 'directory'>) {
