@@ -29,7 +29,7 @@ const ESSENTIAL_BYTES_MAX = 1024;
 /** BullMQ saves a changed delay or priority in the state of a waiting job. */
 const WAITING_STATE_BYTES_MAX = 64;
 /** The cache keys that a BullMQ worker must write to start, and to run jobs. They are in the shard of their queue. */
-const WORKER_KEY = /^(\{.+?\}[^:]+):(meta|client|metrics|scheduler):/;
+const WORKER_KEY = /^(\{.+?\}[^:]+):(meta|client|worker|metrics|scheduler):/;
 
 type Rule<A> = (argument: A, name: string, queues: ShardQueueService) => SpaceUse;
 type Ack = { readonly id: number; readonly result?: Buffer | null };

@@ -136,9 +136,10 @@ describe('a shard that lacks disk space', () => {
 
     it('cache keys as new data, except for those that the BullMQ workers of an existing queue write', () => {
       shard.ask(PRODUCER, 'queue.configure', [[['max_deliver', 0]]], '{bull}mail');
-      const keys = ['{bull}mail:meta:', '{bull}mail:client:1', '{bull}other:meta:', 'key'];
+      const keys = ['{bull}mail:meta:', '{bull}mail:client:1', '{bull}mail:worker:1', '{bull}other:meta:', 'key'];
       expect(keys.map((key) => classify('line.update', [encode(1), 0], key))).to.eql([
         'essential',
+        'finishing',
         'finishing',
         'new',
         'new',
