@@ -412,7 +412,7 @@ export class Lane implements BatchingLane {
    */
   #onMessagesReserved(call: Call, response: CallResponse): void {
     if (call.confirmsEagerly) {
-      if (this.#pipeline.canSendNow) this.#deliver(call, response);
+      if (this.#canConfirmNow(call)) this.#deliver(call, response);
       else {
         this.#pipeline.scheduleResend(call);
         // Resending at once would also resend later commands and discard their responses, which may unblock the lane.
@@ -449,6 +449,14 @@ export class Lane implements BatchingLane {
     if (call.confirmsEagerly) this.#confirmNow(call, hasWaited);
     else this.#unconfirmed.addDelivery(call.sequence);
     call.finish();
+  }
+
+  /**
+   * An unsequenced confirmation does not wait for a backoff. Repeating its command instead would log the results in it
+   * again, which can sustain the overload that has caused the backoff.
+   */
+  #canConfirmNow({ operation }: Call): boolean {
+    return WORK_OPERATIONS.includes(operation) ? this.#pipeline.canSendAfterBackoff : this.#pipeline.canSendNow;
   }
 
   #confirmNow({ operation, sequence }: Call, hasWaited: boolean): void {

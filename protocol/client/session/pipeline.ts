@@ -83,9 +83,12 @@ export class CommandPipeline {
   }
 
   get canSendNow(): boolean {
-    const { leader, isBackingOff } = this.route;
+    return !this.route.isBackingOff && this.canSendAfterBackoff;
+  }
+
+  get canSendAfterBackoff(): boolean {
     if (this.#trialBatch?.stage === 'numbered') return false;
-    return this.#leaderProbe === undefined && !isBackingOff && leader?.isUp === true && this.#clientSession.canSend();
+    return this.#leaderProbe === undefined && this.route.leader?.isUp === true && this.#clientSession.canSend();
   }
 
   /** Ignores the response to the call's attempt in flight, if there is one, and marks the call as in doubt. */
