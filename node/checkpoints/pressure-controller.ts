@@ -28,6 +28,8 @@ const IN_FLIGHT_RESERVE_FRACTION = 1 / 4;
 const IN_FLIGHT_JOB_BYTES = 32 << 10;
 /** Commands wait for history to be dropped only if that frees at least this fraction of the reserve. */
 const AWAITED_RESERVE_FRACTION = 1 / 32;
+/** Commands wait this long on an exhausted reserve, because the next checkpoints often free the log's segments. */
+const EXHAUSTION_WAIT_MS = 2000;
 /** The number of queues per shard whose sizes decide how much the shard must drop. */
 const COMPARED_QUEUES = 32;
 
@@ -59,8 +61,10 @@ export class PressureController {
   readonly #host: PressureHost;
   readonly #progressByShard = new Map<Replica, DropProgress>();
   readonly #lastProposals = new Map<Replica, { readonly index: number; readonly at: number }>();
+  /** For each shard whose reserve was exhausted at the last poll, the monotonic time since which it has been. */
+  readonly #exhaustedSince = new Map<Replica, number>();
   readonly #earlyDropLog = new EarlyDropLog((fields) => this.#host.event('dropping job history', fields));
-  #nextPollAt = 0;
+  #polledAt = -POLL_INTERVAL_MS;
   #isActive = false;
   #isFreeingSpace = false;
   /** The node's count of dropped history when it last saw no pressure. */
@@ -82,9 +86,10 @@ export class PressureController {
     };
   }
 
-  /** True if the shard has no space left even for the data of accepted jobs, and dropping history frees none. */
+  /** True if the shard has no space left even for the data of accepted jobs, and waiting frees none. */
   isExhausted(replica: Replica): boolean {
-    return !this.#isFreeingSpace && this.#levelOf(replica) === PRESSURE.exhausted;
+    const hasWaited = this.#polledAt - (this.#exhaustedSince.get(replica) ?? this.#polledAt) >= EXHAUSTION_WAIT_MS;
+    return hasWaited && !this.#isFreeingSpace && this.#levelOf(replica) === PRESSURE.exhausted;
   }
 
   /** Accounts for a command that helps an accepted job to end, unless it must wait for space to be freed. */
@@ -92,13 +97,13 @@ export class PressureController {
     const level = this.#levelOf(replica);
     if (level >= PRESSURE.overdrawn && this.#isFreeingSpace) return 'backlog';
     // Checkpoints can be blocked, and a command that waited for them would hold up the deletions of its session.
-    if (level === PRESSURE.exhausted) return 'admitted';
+    if (level === PRESSURE.exhausted) return this.isExhausted(replica) ? 'admitted' : 'backlog';
     return this.#storage.checkpoints.isWaitingForFollower ? 'backlog' : this.#storage.reserve.admitFinishing(bytes);
   }
 
   poll(now: number): void {
-    if (now < this.#nextPollAt) return;
-    this.#nextPollAt = now + POLL_INTERVAL_MS;
+    if (now < this.#polledAt + POLL_INTERVAL_MS) return;
+    this.#polledAt = now;
     const gossip = this.#host.gossip();
     const shards = this.#shards();
     for (const { replica, queues } of shards)
@@ -114,17 +119,19 @@ export class PressureController {
     this.#hasLoggedDrop = hasDropped;
     if (!this.#isActive) {
       this.#progressByShard.clear();
+      this.#exhaustedSince.clear();
       return;
     }
     for (const shard of shards) {
       this.#trackProgress(shard);
+      this.#trackExhaustion(shard, now);
       if (this.#canPropose(shard.replica, now)) this.#decide(shard, report, now);
     }
   }
 
   /** Returns the monotonic time at which `poll` must be called. */
   deadline(): number {
-    return this.#isActive || this.#isAnyNodeLow ? this.#nextPollAt : Number.POSITIVE_INFINITY;
+    return this.#isActive || this.#isAnyNodeLow ? this.#polledAt + POLL_INTERVAL_MS : Number.POSITIVE_INFINITY;
   }
 
   get #isAnyNodeLow(): boolean {
@@ -180,6 +187,11 @@ export class PressureController {
     if (this.#storage.checkpoints.indexOf(replica.raft.id) < index) return;
     const appliedBytes = queues.lifecycle.pressure.state.droppedBytes;
     this.#progressByShard.set(replica, { index: replica.applied, appliedBytes, storedBytes });
+  }
+
+  #trackExhaustion({ replica }: Shard, now: number): void {
+    if (this.#levelOf(replica) !== PRESSURE.exhausted) this.#exhaustedSince.delete(replica);
+    else if (!this.#exhaustedSince.has(replica)) this.#exhaustedSince.set(replica, now);
   }
 
   #canPropose(replica: Replica, now: number): boolean {

@@ -12,6 +12,8 @@ const VALUE = Buffer.alloc(50_000, 1);
 const JOB_COUNT = 50;
 const [JOBS = '', OTHER = ''] = [0, 1].map((shard) => [...'abcdefgh'].find((name) => shardOf(name, 2) === shard));
 
+type Job = [id: number, body: Buffer, delivery: number];
+
 describe('jobs on full disks', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
@@ -46,7 +48,7 @@ describe('jobs on full disks', () => {
   async function drain(queue: string, finish: (id: number, delivery: number) => Promise<unknown>): Promise<number> {
     for (let count = 0; ; count++) {
       const { value } = await cluster.result(client.command('queue.work', [[], 1, 3000, 0, false], { queue }));
-      const [job] = value as [id: number, body: Buffer, delivery: number][];
+      const [job] = value as Job[];
       if (job === undefined) return count;
       await cluster.result(finish(job[0], job[2]));
       await cluster.advance(20);
@@ -82,6 +84,38 @@ describe('jobs on full disks', () => {
       for (const id of cluster.ids) expect(cluster.disk(id).faults.free_bytes, id).to.be.above(RESERVE_BYTES / 4);
       expect(await waitForConvergence(cluster)).to.equal(true);
     });
+
+  /** Completes the jobs with large results, and fetches up to `count` further jobs in the same command. */
+  async function work(finished: readonly Job[], count: number): Promise<Job[]> {
+    const acks = finished.map(([id, , delivery]) => [id, delivery, VALUE] as const);
+    return (await client.command('queue.work', [acks, count, 0, 0, false], { queue: JOBS })).value as Job[];
+  }
+
+  it('logs each result once if the results of a worker outrun the checkpoints', async () => {
+    await start(DISK_BYTES);
+    const jobs = await cluster.result(work([], 7));
+    await fillOtherQueue();
+    const loggedBytes = () => cluster.replica('n1', 's0')?.appliedBytes ?? 0;
+    const before = loggedBytes();
+    await cluster.result(Promise.all(jobs.map((job) => work([job], 1))));
+    expect(Math.floor((loggedBytes() - before) / VALUE.length)).to.equal(jobs.length);
+  });
+
+  it('delays a result instead of refusing it if the reserve is exhausted only briefly, each time', async () => {
+    await start(DISK_BYTES);
+    await fillOtherQueue();
+    const { faults } = cluster.disk('n1');
+    for (const job of await cluster.result(work([], 2))) {
+      await cluster.advance(5000);
+      const { free_bytes } = faults;
+      faults.setFreeSpace(0);
+      await cluster.until(() => cluster.node('n1').state().pressure?.stopped.includes('s0') === true, 5000);
+      const outcome = work([job], 0).catch(({ code }: ConcordError) => code);
+      await cluster.advance(200);
+      faults.setFreeSpace(free_bytes);
+      expect(await cluster.result(outcome)).to.deep.equal([]);
+    }
+  });
 
   it('drops only as much history of another shard as the dead letters need, and reports it', async () => {
     await start(DISK_BYTES, DISK_BYTES, DISK_BYTES);
