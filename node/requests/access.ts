@@ -7,6 +7,7 @@ import type { Groups } from '../groups/groups.js';
 import type { Login, RequestDescription } from '../network/client.js';
 import type { SessionService } from '../services/sessions/sessions.js';
 import type { User, UserService } from '../services/users/users.js';
+import { listedKindOf } from './scoped-listing.js';
 
 /** The users and sessions of group `c`, as far as this node has applied its log. */
 export interface AccessState {
@@ -78,13 +79,10 @@ export function checkPermissions(
   const missing = findMissingPermission(rights, needs, ownsSession);
   if (missing === undefined) return null;
   const details = { user, operation: description, needs: formatRequirement(missing) };
-  return new ConcordError(
-    'FORBIDDEN',
-    `${description}: user ${user} lacks the permission \`${formatRequirement(missing)}\``,
-    {
-      details,
-    },
-  );
+  const kind = details.needs === 'read all' ? listedKindOf(description) : undefined;
+  const alternative = kind === undefined ? '' : `; \`read ${kind}=PATTERN\` suffices to list the matching names`;
+  const message = `${description}: user ${user} lacks the permission \`${details.needs}\`${alternative}`;
+  return new ConcordError('FORBIDDEN', message, { details });
 }
 
 function userRemovedError(user: string, knownIndex: number): ConcordError {

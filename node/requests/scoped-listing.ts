@@ -1,6 +1,6 @@
 /** Rewrites a listing by a user without `read all` into a listing of only the names that the user can read. */
 import { decode, encode } from '../../protocol/encoding/codec.js';
-import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import type { Permission } from '../../protocol/schema/primitives/permissions.js';
 import type { ListingScope } from '../../protocol/schema/services/scoped.js';
 import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
@@ -15,6 +15,11 @@ const SCOPED_OPERATIONS = new Map(
       scoping === undefined ? [] : [[scoping.replaces, { number, kind: scoping.kind }] as const],
   ),
 );
+
+/** Returns the kind of names that a request lists, if the listing can be limited to a user's names. */
+export function listedKindOf(description: string): ListingScope['kind'] | undefined {
+  return SCOPED_OPERATIONS.get(OPERATIONS[description as OperationName]?.number)?.kind;
+}
 
 /** Limits a listing request to the names that the user can read, or returns undefined. Authorize the result. */
 export function scopeListing(message: WireMessage, rights: readonly Permission[]): WireMessage | undefined {
