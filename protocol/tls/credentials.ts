@@ -79,7 +79,11 @@ export function parseCredentials(files: PemFiles, name = '', now = Date.now()): 
   };
 }
 
-function requirePrivateKey(leaf: X509Certificate, intermediates: readonly X509Certificate[], pem: string): string {
+export function requirePrivateKey(
+  leaf: X509Certificate,
+  intermediates: readonly X509Certificate[],
+  pem: string,
+): string {
   let key: string | undefined;
   try {
     key = findPrivateKey(leaf, pem);
@@ -93,7 +97,7 @@ function requirePrivateKey(leaf: X509Certificate, intermediates: readonly X509Ce
   }
   if (key !== undefined) return key;
   if (intermediates.some((cert) => findPrivateKey(cert, pem) !== undefined))
-    throw new Error("cert has its chain in the wrong order: put the node's certificate first, then its issuers");
+    throw new Error("cert has its chain in the wrong order: put the server's certificate first, then its issuers");
   throw new Error('key does not match cert: install the key with which this certificate was requested');
 }
 

@@ -1,14 +1,14 @@
 /** The gateway's HTTPS certificate, which a tool such as cert-manager can replace while the gateway runs. */
-import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { createSecureContext, type Server } from 'node:tls';
 import { ConcordError } from '../../../protocol/errors.js';
-import { decodeAsciiText } from '../../../protocol/secrets/secret-text.js';
+import { requirePrivateKey } from '../../../protocol/tls/credentials.js';
+import { decodePem, parseCertificates } from '../../../protocol/tls/pem.js';
 
 const RELOAD_INTERVAL_MS = 10_000;
 
 export class ServerCertificate {
-  readonly #paths: readonly string[];
+  readonly #paths: readonly [cert: string, key: string];
   #loaded;
 
   /** @throws ConcordError BAD_CONFIG */
@@ -42,9 +42,11 @@ export class ServerCertificate {
 
   #load() {
     try {
-      const [cert = '', key = ''] = this.#paths.map((path) => decodeAsciiText(readFileSync(path)));
-      const x509 = new X509Certificate(cert);
-      if (!x509.checkPrivateKey(createPrivateKey(key))) throw new Error('the key does not belong to the certificate');
+      const [certPath, keyPath] = this.#paths;
+      const cert = decodePem('cert', readFileSync(certPath));
+      // OpenSSL also serves certificates with these PEM labels.
+      const [x509, ...intermediates] = parseCertificates('cert', cert.replace(/(TRUSTED|X509) (?=CERTIFICATE-)/g, ''));
+      const key = requirePrivateKey(x509, intermediates, decodePem('key', readFileSync(keyPath)));
       createSecureContext({ cert, key });
       return { pem: { cert, key }, x509 };
     } catch (error) {
