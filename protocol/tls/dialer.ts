@@ -12,6 +12,9 @@ import type { X509Certificate as Certificate, createHash as createHashFunction }
 import type tlsModule from 'node:tls';
 import type { TrustSettings } from '../platform/env.js';
 
+/** The errors of `createDialer` for a secret of another CA or cluster. The client retries them until its timeout. */
+export const FOREIGN_SECRET = /the cluster that this secret is for|certificate is not valid for cluster/;
+
 /**
  * Encodes an intermediate as a trust anchor. `allowPartialTrustChain` exists only from Node.js 20.18 and 22.9, but
  * every version reads OpenSSL's format, in which the trusted purposes follow the certificate. The option is still set,

@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
+import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { GATEWAY_LIMITS } from '../../tui/tools/gateway/limits.js';
 import type { Route } from '../../tui/tools/gateway/route.js';
 import { ROUTES_BY_TAG } from '../../tui/tools/gateway/routes.js';
@@ -18,8 +19,6 @@ import { GatewayProcess, type RequestHeaders } from '../support/processes/gatewa
 import { until } from '../support/until.js';
 
 const ROUTES = Object.values(ROUTES_BY_TAG).flat();
-/** As in the CLI, these listings omit what the user cannot read, and do not fail. */
-const FILTERED_LISTINGS = ['listKeys', 'listQueues'];
 /** An address reserved for documentation, so a gateway with a broken check would fail to bind it. */
 const FOREIGN_LISTEN = ['--listen', '203.0.113.1:7180'];
 const bearer = (secret: string) => ({ authorization: `Bearer ${secret}` });
@@ -79,8 +78,7 @@ describe('access to the HTTP gateway', function () {
     it(`refuses ${cause} on every route`, async () => {
       const check = async (route: Route) =>
         expect(await http.json(...toRequest(route), headers()), route.id).to.include({ status, code, definite: true });
-      const isFiltered = ({ id }: Route) => cause === 'a user without permission' && FILTERED_LISTINGS.includes(id);
-      await Promise.all(ROUTES.filter((route) => !isFiltered(route)).map(check));
+      await Promise.all(ROUTES.map(check));
     });
 
   it('lists only the keys and queues that the user can read', async () => {
@@ -92,6 +90,11 @@ describe('access to the HTTP gateway', function () {
     expect(await http.json('GET /keys', undefined, reader)).to.deep.equal({ keys: ['seen'], next: null });
     const { queues } = await http.json('GET /queues', undefined, reader);
     expect(queues.map(({ name }: { name: string }) => name)).to.deep.equal(['seen']);
+  });
+
+  it('names the narrow permission that suffices for a refused listing', async () => {
+    for (const kind of ['key', 'queue', 'file'])
+      expect((await http.json(`GET /${kind}s`, undefined, bearer(stranger))).detail).to.include(`read ${kind}=`);
   });
 
   it('lets a user of one queue administer it, and a reader of the queue only inspect it', async () => {
@@ -161,6 +164,35 @@ describe('access to the HTTP gateway', function () {
       expect(await http.json('GET /status', undefined, bearer(secret))).to.include({ status: 401 });
     const other = bearer(await certified.createUser('other', 'write all'));
     expect(await http.json('POST /locks/mine/release', { lease }, other)).to.include({ code: 'LOCK_LOST' });
+  });
+
+  it('refuses a secret for another CA with 401 while a node is down', async () => {
+    const gateway = await start([], [...(await findFreeAddresses(1)), ...certified.cluster.addresses]).ready();
+    const foreign = bearer(writer.replace(/\/.{8}/, '/AAAAAAAA'));
+    expect(await gateway.json('GET /keys', undefined, foreign)).to.include({ status: 401 });
+  });
+
+  it('names the carriage return of a secret from a file with Windows line endings', async () => {
+    const socket = connect(Number(new URL(http.url).port), '127.0.0.1');
+    socket.write(`GET /v1/keys HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer ${writer}\r\r\n\r\n`);
+    expect(await text(socket)).to.include('carriage return');
+  });
+
+  it('stays ready if its only user is removed', async () => {
+    const gateway = await start([]).ready();
+    await gateway.json('GET /keys', undefined, bearer(await certified.createUser('only', 'read all')));
+    await certified.operator.command('user.remove', ['only']);
+    expect(await gateway.json('GET /health/ready')).to.deep.equal({ ok: true });
+  });
+
+  it('ends a long poll with 401 if its secret is invalidated', async () => {
+    const headers = bearer(await certified.createUser('rotated', 'write all'));
+    const poll = http.json('POST /queues/rotation/consume', { wait_ms: 60_000 }, headers);
+    const countWorkers = async () =>
+      (await http.json('GET /queues?match=rotation', undefined, bearer(writer))).queues[0]?.workers;
+    await until('the poll waits in the cluster', async () => (await countWorkers()) === 1);
+    await certified.createUser('rotated', 'write all');
+    expect(await poll).to.include({ status: 401, code: 'LOGIN_FAILED' });
   });
 
   it('refuses a user who was removed after logging in', async () => {
@@ -247,6 +279,14 @@ describe('access to the HTTP gateway', function () {
     const second = writeCertificate();
     await until('the gateway has reloaded the files', () => gateway.stderr.includes('new certificate'));
     expect(await probe(second.ca)).to.equal(200);
+  });
+
+  it('names the file that has the wrong content for HTTPS', async () => {
+    const [, cert = '', , key = ''] = writeCertificate().flags;
+    const [withoutCert, withoutKey] = [start(['--cert', key, '--key', cert]), start(['--cert', cert, '--key', cert])];
+    await Promise.all([withoutCert.ended, withoutKey.ended]);
+    expect(withoutCert.stderr).to.include('cert has no certificate');
+    expect(withoutKey.stderr).to.include('key cannot be read');
   });
 
   it('refuses to listen beyond loopback without HTTPS, or without users', async () => {

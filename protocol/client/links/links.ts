@@ -4,6 +4,7 @@ import { ConcordError, type ErrorCode, type ErrorDetails } from '../../errors.js
 import { LIMITS } from '../../limits.js';
 import type { ClientIdentity, Env } from '../../platform/env.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
+import { FOREIGN_SECRET } from '../../tls/dialer.js';
 import { withClaim } from '../../wire/client-claims.js';
 import type { CloseReason } from '../../wire/connection.js';
 import { type MessageOf, PROTOCOL_VERSION } from '../../wire/messages.js';
@@ -180,7 +181,8 @@ export class LinkPool implements LinkOwner {
     const failures = this.#links.flatMap(({ address, lastFailure }) =>
       lastFailure === undefined ? [] : [{ address, ...lastFailure }],
     );
-    const [first, ...others] = failures.sort((a, b) => Number(b.by === 'them') - Number(a.by === 'them'));
+    const rankOf = ({ by, message }: CloseReason) => (by === 'them' ? 2 : Number(FOREIGN_SECRET.test(message)));
+    const [first, ...others] = failures.sort((a, b) => rankOf(b) - rankOf(a));
     if (first === undefined) return { text: '', details: {} };
     const { address, error, message } = first;
     const suffix = others.length === 0 ? '' : `, and ${others.length} more`;

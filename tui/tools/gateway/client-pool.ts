@@ -3,6 +3,7 @@ import type { Client } from '../../../protocol/client/cluster.js';
 import { type ConnectOptions, connect } from '../../../protocol/client/index.js';
 import { realEnv } from '../../../protocol/platform/real-env.js';
 import { hashSecret, parseSecretList } from '../../../protocol/secrets/secret.js';
+import { FOREIGN_SECRET } from '../../../protocol/tls/dialer.js';
 import { SecretNetwork } from '../../../protocol/tls/secret-network.js';
 import { JobWaits } from './job-waits.js';
 import { Leases } from './leases.js';
@@ -11,8 +12,6 @@ import { isRefusal, overloaded, unauthorized } from './problems.js';
 import { WriteRounds } from './write-rounds.js';
 
 const { clients_max, logins_max } = GATEWAY_LIMITS;
-/** The errors of `createDialer` for a secret that names another CA or cluster. The client retries them until its timeout. */
-const FOREIGN_SECRET = /the cluster that this secret is for|certificate is not valid for cluster/;
 const LOGIN_TIMEOUT_MS = 5000;
 const PROBE_TIMEOUT_MS = 2000;
 const PROBE_CACHE_MS = 1000;
@@ -71,15 +70,19 @@ export class ClientPool {
     const client = this.hasUsers
       ? [...this.#clientByHash.values()].find(({ cluster }) => cluster.connection.state === 'connected')
       : await this.authenticate();
-    // Without a secret, the gateway can only check that a node responds.
-    return await (client?.cluster.ping(options) ?? detectUsers({ ...this.#options, ...options }));
+    try {
+      if (client !== undefined) return await client.cluster.ping(options);
+    } catch (error) {
+      if (!isRefusal(error, 'LOGIN_FAILED') && !isRefusal(error, 'CLOSED')) throw error;
+    }
+    // Without a valid secret, the gateway can only check that a node responds.
+    return await detectUsers({ ...this.#options, ...options });
   }
 
   async #logIn(secret: string, hash: string): Promise<PooledClient> {
     // With `env`, the client starts no keepalive thread, which would cost megabytes per secret.
     const env = { ...realEnv(), ...(secret && { network: new SecretNetwork(secret) }) };
-    const timeout_ms = Math.min(this.#options.timeout_ms ?? LOGIN_TIMEOUT_MS, LOGIN_TIMEOUT_MS);
-    const cluster = (await connect({ ...this.#options, env, timeout_ms }).catch((error: Error) => {
+    const cluster = (await connect({ ...withLoginTimeout(this.#options), env }).catch((error: Error) => {
       throw FOREIGN_SECRET.test(error.message) ? unauthorized('the secret is not valid for this cluster') : error;
     })) as Client;
     if (this.#clientByHash.size >= clients_max && !this.#evictIdleClient()) {
@@ -117,10 +120,15 @@ export class ClientPool {
   }
 }
 
+/** While a node is down, the library reports the refusal of the other nodes only at its timeout. */
+function withLoginTimeout(options: ConnectOptions): ConnectOptions {
+  return { ...options, timeout_ms: Math.min(options.timeout_ms ?? LOGIN_TIMEOUT_MS, LOGIN_TIMEOUT_MS) };
+}
+
 /** Resolves with true if the cluster requires a login. @throws ConcordError UNREACHABLE or WRONG_CLUSTER */
 export async function detectUsers(options: ConnectOptions): Promise<boolean> {
   try {
-    await (await connect(options)).close();
+    await (await connect(withLoginTimeout(options))).close();
     return false;
   } catch (error) {
     if (isRefusal(error, 'TLS_NEEDED')) return true;

@@ -19,6 +19,7 @@ export const PROBLEM = z.object({
 /** Any other code means that the cluster is unavailable. */
 const CODES_BY_STATUS: Readonly<Record<number, readonly ErrorCode[]>> = {
   400: ['INVALID', 'BAD_PATH', 'BAD_MESSAGE'],
+  401: ['LOGIN_FAILED'],
   403: ['FORBIDDEN'],
   404: ['NOT_FOUND', 'NO_SUCH_FILE'],
   409: [
@@ -41,8 +42,11 @@ const CODES_BY_STATUS: Readonly<Record<number, readonly ErrorCode[]>> = {
   507: ['NO_SPACE', 'KEY_LIMIT', 'FILE_LIMIT', 'QUEUE_LIMIT'],
 };
 
+const LOGIN_HINT = 'Send a secret from `concord user` as "Authorization: Bearer <secret>".';
+
 /** Replaces the hints that name methods or options of the library. */
 const HINTS: Partial<Record<ErrorCode, string>> = {
+  LOGIN_FAILED: LOGIN_HINT,
   NOT_FOUND: 'Check the queue and the id. A completed job exists only while it is retained.',
   NO_SUCH_FILE: 'Check the path with GET /v1/files.',
   LOCK_TIMEOUT: 'Retry, or set a larger `wait_ms`.',
@@ -68,8 +72,7 @@ export class HttpError extends ConcordError {
 export const badRequest = (message: string, status = 400, code: ErrorCode = 'INVALID') =>
   new HttpError(status, code, message, 'Correct the request. The API is described at /docs.');
 
-export const unauthorized = (message: string) =>
-  new HttpError(401, 'LOGIN_FAILED', message, 'Send a secret from `concord user` as "Authorization: Bearer <secret>".');
+export const unauthorized = (message: string) => new HttpError(401, 'LOGIN_FAILED', message, LOGIN_HINT);
 
 export const overloaded = (limit: number, unit: string) =>
   new HttpError(

@@ -165,7 +165,8 @@ function addRoutes(app: FastifyInstance, dispatcher: Dispatcher, { pool }: Gatew
 
 function refuseMalformedRequest({ code, message }: NodeJS.ErrnoException, socket: Socket): void {
   const status = code === 'HPE_HEADER_OVERFLOW' ? 431 : code === 'ERR_HTTP_REQUEST_TIMEOUT' ? 408 : 400;
-  const problem = toProblem(badRequest(`cannot read the HTTP request: ${message}`, status));
+  const advice = code === 'HPE_LF_EXPECTED' ? '; remove any carriage return from the secret and other headers' : '';
+  const problem = toProblem(badRequest(`cannot read the HTTP request: ${message}${advice}`, status));
   const body = stringify(problem);
   const head = `HTTP/1.1 ${status} ${problem.title}\r\nContent-Type: ${PROBLEM_TYPE}\r\nContent-Length: ${Buffer.byteLength(body)}`;
   // If an earlier request is in flight, the caller would take this for its response.
