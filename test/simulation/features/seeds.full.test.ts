@@ -59,7 +59,7 @@ const SEEDS_BY_WORKLOAD: Readonly<
     checks: ['batch of enqueues', 'batch at a nearly full queue', 'headers of a retried job'],
   },
   throttles: {
-    seeds: [239],
+    seeds: [242],
     checks: [
       'delivery at the rate limit of a period',
       'delivery at the rate limit of a message group',
