@@ -34,7 +34,7 @@ const SKEWED_SEED_SHARE = 0.7;
 /** Ratio of clock skew faults to other faults in a seed with a skewed clock. */
 const SKEW_FAULT_RATIO = 0.15;
 /** The other workloads keep the seeds whose network is too slow for their election timeout, and that have no leader. */
-const WORKLOADS_WITH_FITTED_TIMEOUTS: readonly WorkloadName[] = ['bullmq', 'keys', 'unique'];
+const WORKLOADS_WITH_FITTED_TIMEOUTS: readonly WorkloadName[] = ['bullmq', 'keys', 'partitions', 'unique'];
 
 export function isFeatureWorkload(workload: WorkloadName): workload is FeatureName {
   return (FEATURE_NAMES as readonly string[]).includes(workload);

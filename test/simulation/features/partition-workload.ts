@@ -22,6 +22,7 @@ const ALLOW_INVALID = { allowed: ['INVALID'] };
 export class PartitionWorkload implements ClientWorkload {
   readonly calls: CallChecker;
   readonly concurrency_max = 8;
+  readonly catchUpConcurrency_max = 64;
   readonly #context: FeatureContext;
 
   constructor(context: FeatureContext) {
