@@ -168,7 +168,7 @@ describe('access to the HTTP gateway', function () {
 
   it('refuses a secret for another CA with 401 while a node is down', async () => {
     const gateway = await start([], [...(await findFreeAddresses(1)), ...certified.cluster.addresses]).ready();
-    const foreign = bearer(writer.replace(/\/.{8}/, '/AAAAAAAA'));
+    const foreign = bearer(writer.replace(/.{8}$/, 'AAAAAAAA'));
     expect(await gateway.json('GET /keys', undefined, foreign)).to.include({ status: 401 });
   });
 
