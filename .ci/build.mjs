@@ -1,10 +1,12 @@
-// Builds dist/: removes the output of deleted sources, compiles, and bundles each program. Both `npm ci` and `npm test`
-// run this script, so it does nothing if no input has changed since the last build.
+// Builds dist/ without the tests: removes the output of deleted sources, compiles, and bundles each program. Both
+// `npm ci` and `npm test` run this script, so it does nothing if no input has changed since the last build. Checking the
+// types takes several times as long as compiling, and is left to `npm run lint`.
 import { spawnSync } from 'node:child_process';
 import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-const SOURCE_DIRECTORIES = ['node', 'protocol', 'test', 'tui'];
+const SOURCE_DIRECTORIES = ['node', 'protocol', 'tui'];
+const PROJECT = '.ci/tsconfig.build.json';
 const BUILD_INFO = 'dist/.tsbuildinfo';
 const BUILT = 'dist/.built';
 /** The Node.js that ran the last build. The V8 code cache is valid only for that binary (node/runtime/code-cache.ts). */
@@ -23,7 +25,7 @@ const listFiles = (directory, pattern) =>
 function prune(directory) {
   const sources = listFiles(directory, SOURCE);
   const names = new Set(sources.map((path) => path.replace(SOURCE, '')));
-  // Otherwise mocha would run deleted tests.
+  // Otherwise the package would contain deleted modules.
   const stale = listFiles(join('dist', directory), COMPILED)
     .filter((path) => !names.has(path.replace(COMPILED, '')))
     .map((path) => join('dist', directory, path))
@@ -44,6 +46,7 @@ const sources = [
   ...scripts,
   'package-lock.json',
   'tsconfig.json',
+  PROJECT,
 ];
 const runtime = `${process.version} ${process.platform} ${process.arch} ${statSync(process.execPath).size}`;
 const isSameRuntime = existsSync(BUILT_WITH) && readFileSync(BUILT_WITH, 'utf8') === runtime;
@@ -55,7 +58,9 @@ if (scripts.some((path) => modifiedAt(path) >= builtAt)) {
   for (const path of [...bundled, BUILD_INFO]) rmSync(path, { force: true });
   bundled.clear();
 }
-const { status } = spawnSync(process.execPath, ['node_modules/typescript/bin/tsc', '-p', '.'], { stdio: 'inherit' });
+const { status } = spawnSync(process.execPath, ['node_modules/typescript/bin/tsc', '-p', PROJECT], {
+  stdio: 'inherit',
+});
 if (status !== 0) process.exit(status ?? 1);
 // The keepalive thread is started from source text. An application's bundler would transform the functions that the
 // text is derived from, so the compiled module contains it as a literal.
@@ -65,7 +70,8 @@ writeFileSync(
   'dist/protocol/client/keepalive/thread-source.js',
   `export const THREAD_SOURCE = ${programLines}.join('\\n');\n`,
 );
-const { outputs } = await import('./bundle.mjs');
+const { bundlePrograms } = await import('./bundle.mjs');
+const outputs = await bundlePrograms();
 await import('./commonjs.mjs');
 for (const path of bundled) if (!outputs.includes(path)) rmSync(path, { force: true });
 for (const program of ['tui', 'node']) chmodSync(`dist/${program}/main.js`, 0o755);

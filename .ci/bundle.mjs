@@ -20,10 +20,6 @@ const PROGRAMS = [
   'tui/tools/with-lock/watchdog-main.ts',
   'node/storage/store-worker.ts',
   'node/storage/store-probe.ts',
-  // Tests start this program many times.
-  'test/support/tui/fixture-screen.ts',
-  // Tests must draw with the bundled chart, which STRICT_DRAWILLE changes.
-  'test/support/tui/fixture-dashboard.ts',
 ];
 
 const TESTING = 'tui/testing.ts';
@@ -106,24 +102,27 @@ const { build } = await import('esbuild').catch((error) => {
 /** The paths of all modules that were bundled. */
 const inputs = [];
 
-/** The paths of all files written, including the chunks that programs share. */
-export const outputs = (await Promise.all([...PROGRAMS.map(bundleProgram), bundleNode(), bundleTesting()])).flat();
-if (!inputs.includes(`${THREAD_SOURCE}.ts`))
-  throw new Error(`no program imports ${THREAD_SOURCE}.ts: update its path here and in .ci/build.mjs`);
-await writeFile('dist/THIRD-PARTY-NOTICES.txt', formatNotices(inputs));
-await cp('node_modules/@fastify/swagger-ui/static', 'dist/tui/tools/gateway/swagger-ui', {
-  recursive: true,
-  filter: (path) => /(static|\.css|\.png|-(bundle|preset)\.js)$/.test(path),
-});
+/** Returns the paths of all files written, including the chunks that programs share. */
+export async function bundlePrograms() {
+  const outputs = (await Promise.all([...PROGRAMS.map(bundleProgram), bundleNode(), bundleTesting()])).flat();
+  if (!inputs.includes(`${THREAD_SOURCE}.ts`))
+    throw new Error(`no program imports ${THREAD_SOURCE}.ts: update its path here and in .ci/build.mjs`);
+  await writeFile('dist/THIRD-PARTY-NOTICES.txt', formatNotices(inputs));
+  await cp('node_modules/@fastify/swagger-ui/static', 'dist/tui/tools/gateway/swagger-ui', {
+    recursive: true,
+    filter: (path) => /(static|\.css|\.png|-(bundle|preset)\.js)$/.test(path),
+  });
 
-// A failure does not stop the build: without a complete code cache, a node only starts more slowly.
-const warmUp = spawnSync(process.execPath, [...NODE.options, '.ci/keep-compiled.mjs', resolve(NODE.bundle)], {
-  stdio: ['ignore', 'ignore', 'pipe'],
-});
-if (warmUp.status !== 0)
-  process.stderr.write(`.ci/keep-compiled.mjs failed, so nodes start more slowly.\n${warmUp.stderr ?? ''}`);
+  // A failure does not stop the build: without a complete code cache, a node only starts more slowly.
+  const warmUp = spawnSync(process.execPath, [...NODE.options, '.ci/keep-compiled.mjs', resolve(NODE.bundle)], {
+    stdio: ['ignore', 'ignore', 'pipe'],
+  });
+  if (warmUp.status !== 0)
+    process.stderr.write(`.ci/keep-compiled.mjs failed, so nodes start more slowly.\n${warmUp.stderr ?? ''}`);
+  return outputs;
+}
 
-async function bundleProgram(program) {
+export async function bundleProgram(program) {
   return bundle(program, {
     outdir: join('dist', dirname(program)),
     splitting: true,

@@ -5,7 +5,7 @@ COPY . .
 # `npm ci` also builds. Pruning needs --include=prod, because `include` in .npmrc would otherwise override --omit=dev.
 RUN npm ci --no-audit --no-fund \
  && npm prune --omit=dev --include=prod --ignore-scripts --no-audit --no-fund \
- && rm -rf dist/test dist/.tsbuildinfo
+ && rm dist/.tsbuildinfo
 
 FROM node:22-bookworm-slim
 COPY --from=build /opt/concord/package.json /opt/concord/package.json
