@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { createRequire } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import keyvTestSuite, { keyvIteratorTests } from '@keyv/test-suite';
 import { expect } from 'chai';
 import type { SessionData } from 'express-session';
 import { Keyv } from 'keyv';
@@ -12,7 +11,6 @@ import { ConcordSessionStore, type SessionStoreOptions } from '../../protocol/cl
 import { ConcordKeyvStore } from '../../protocol/client/adapters/keyv.js';
 import { type Cache, type Cluster, ConcordError, connect } from '../../protocol/client/index.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
-import { defineKeyvTests } from '../support/client/keyv-suite.js';
 import { captureWarnings } from '../support/client/warnings.js';
 import { ChildProgram } from '../support/processes/program.js';
 import { until } from '../support/until.js';
@@ -94,12 +92,51 @@ describe('adapters', () => {
   });
   const hoursLeft = async (key: string) => Math.round(((await cache.ttl(key)) ?? Number.NaN) / HOUR_MS);
 
-  describe("Keyv's compliance suite", () => defineKeyvTests(keyvTestSuite, () => new ConcordKeyvStore(cluster)));
-  describe("Keyv's iterator suite", () => defineKeyvTests(keyvIteratorTests, () => new ConcordKeyvStore(cluster)));
-
   describe('ConcordKeyvStore', () => {
     const createKeyv = (namespace: string, client = cluster) =>
       new Keyv(new ConcordKeyvStore(client), { namespace, throwOnErrors: true });
+
+    it('returns each kind of value unchanged', async () => {
+      const keyv = createKeyv('values');
+      for (const value of [false, null, undefined, 0, '', `'"`, Buffer.from([0, 255]), { list: [Buffer.from('a')] }])
+        expect([await keyv.set('key', value), await keyv.get('key')]).to.deep.equal([true, value]);
+    });
+
+    it('reports a missing key, alone and among existing keys', async () => {
+      const keyv = createKeyv('missing');
+      await keyv.set('a', 1);
+      expect([await keyv.get('b'), await keyv.has('b'), await keyv.delete('b')]).to.deep.equal([
+        undefined,
+        false,
+        false,
+      ]);
+      expect(await keyv.getMany(['b', 'a'])).to.deep.equal([undefined, 1]);
+      expect(await keyv.hasMany(['b', 'a'])).to.deep.equal([false, true]);
+    });
+
+    it('deletes several keys, and returns true only if all of them existed', async () => {
+      const keyv = createKeyv('several');
+      const keys = ['a', 'b', 'c', 'd'];
+      await keyv.setMany(keys.map((key) => ({ key, value: 1 })));
+      expect([await keyv.deleteMany(['a', 'b', 'a']), await keyv.deleteMany(['b', 'c'])]).to.deep.equal([true, false]);
+      expect(await keyv.hasMany(keys)).to.deep.equal([false, false, false, true]);
+    });
+
+    it('neither returns nor lists an expired entry', async () => {
+      const store = new ConcordKeyvStore(cluster, { prefix: 'expiry:' });
+      await store.setMany([1, HOUR_MS].map((ttl, value) => ({ key: `k${value}`, value, ttl })));
+      await until('the entry expires', async () => !(await store.has('k0')));
+      expect(await store.getMany(['k0', 'k1'])).to.deep.equal([undefined, 1]);
+      expect(await collect(store.iterator())).to.deep.equal([['k1', 1]]);
+    });
+
+    it('writes, lists and deletes a key only in its own namespace', async () => {
+      const [first, second] = [createKeyv('first'), createKeyv('second')];
+      await first.set('key', 1);
+      await second.set('key', 2);
+      expect(await collect(first.iterator?.(undefined))).to.deep.equal([['key', 1]]);
+      expect([await first.delete('key'), await second.get('key')]).to.deep.equal([true, 2]);
+    });
 
     it('stores, lists and clears keys that are too long or contain reserved characters', async () => {
       const keyv = createKeyv(`{\n${LONG_ID}`);

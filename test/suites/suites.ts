@@ -83,6 +83,7 @@ export const SUITES: readonly Suite[] = [
   },
   { name: 'drills', command: 'node dist/tui/main.js drill --recordings dist configs/drills/*.yaml', minutes: 30 },
   { name: 'versions', command: 'node .ci/versions.mjs', needs: [registry], minutes: 30 },
+  { name: 'packages:keyv', command: 'node dist/test/packages/keyv-compliance.js', needs: [registry], minutes: 10 },
   { name: 'packages:use', command: 'node test/packages/run.mjs', needs: [registry], minutes: 45 },
   { name: 'packages:install', command: 'node dist/test/packages/install.js', needs: [registry, history], minutes: 60 },
   {
