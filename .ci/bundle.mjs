@@ -8,9 +8,9 @@
  * that only the bundles contain is therefore in `devDependencies`, and users do not install it.
  */
 import { spawnSync } from 'node:child_process';
-import { cp, readFile, writeFile } from 'node:fs/promises';
+import { cp, readFile } from 'node:fs/promises';
 import { dirname, join, relative, resolve } from 'node:path';
-import { formatNotices } from './notices.mjs';
+import { writeNoticesAndSbom } from './notices.mjs';
 
 const PROGRAMS = [
   'tui/main.ts',
@@ -107,7 +107,7 @@ export async function bundlePrograms() {
   const outputs = (await Promise.all([...PROGRAMS.map(bundleProgram), bundleNode(), bundleTesting()])).flat();
   if (!inputs.includes(`${THREAD_SOURCE}.ts`))
     throw new Error(`no program imports ${THREAD_SOURCE}.ts: update its path here and in .ci/build.mjs`);
-  await writeFile('dist/THIRD-PARTY-NOTICES.txt', formatNotices(inputs));
+  writeNoticesAndSbom(inputs);
   await cp('node_modules/@fastify/swagger-ui/static', 'dist/tui/tools/gateway/swagger-ui', {
     recursive: true,
     filter: (path) => /(static|\.css|\.png|-(bundle|preset)\.js)$/.test(path),

@@ -25,8 +25,7 @@ const UNREACHABLE_IMPORTS = [
   /\.chunk\.js -> \.\/devtools\.js$/,
 ];
 
-/** This override holds back a version instead of excluding a vulnerable one, and the bundles never load the package. */
-const PINNED = 'msgpackr-extract';
+const readJson = (...path: string[]) => JSON.parse(readFileSync(join(...path), 'utf8'));
 
 const listFiles = (root: string, directory: string, extension = '') =>
   readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' })
@@ -62,13 +61,15 @@ describe('the installed concord package', function () {
   }
 
   /** Reads the checkout's source maps, which do not depend on the code that writes the licence notices. */
-  function listBundledPackages(): string[] {
+  function listBundledDirectories(): string[] {
     const sources = listFiles(installed, 'dist', '.js')
       .map((file) => join(ROOT, `${file}.map`))
       .filter((map) => existsSync(map))
-      .flatMap((map): string[] => JSON.parse(readFileSync(map, 'utf8')).sources);
-    return [...new Set(sources.filter((path) => path.includes('node_modules/')).map(packageOf))];
+      .flatMap((map): string[] => readJson(map).sources.map((path: string) => join(dirname(map), path)));
+    return [...new Set(sources.flatMap((path) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(path) ?? []))];
   }
+
+  const listBundledPackages = () => listBundledDirectories().map(packageOf);
 
   it('takes less than 56 MB of disk space with its dependencies', () => {
     const blocks = listFiles(project, 'node_modules').map((path) =>
@@ -110,7 +111,7 @@ describe('the installed concord package', function () {
     const delivered = [...DEPENDENCY_PATHS.map(packageOf), ...listBundledPackages()];
     expect(delivered).to.include.members(Object.keys(MANIFEST.dependencies));
     const overridden = Object.keys(MANIFEST.overrides).map((key) => key.replace(/(?!^)@.*/, ''));
-    expect(delivered.filter((name) => overridden.includes(name) && name !== PINNED)).to.deep.equal([]);
+    expect(delivered.filter((name) => overridden.includes(name))).to.deep.equal([]);
   });
 
   it('has a licence notice for each bundled package', () => {
@@ -118,6 +119,27 @@ describe('the installed concord package', function () {
     const bundled = listBundledPackages();
     expect(bundled).to.include.members(['ink', 'react', 'blessed-contrib']);
     expect(bundled.filter((name) => !notices.includes(`--\n${name} `))).to.deep.equal([]);
+  });
+
+  it('has an SBOM of exactly the bundled packages and Swagger UI, with nothing that varies between builds', () => {
+    const script = readFileSync(join(installed, 'dist/tui/tools/gateway/swagger-ui/swagger-ui-bundle.js'), 'utf8');
+    const bundled = [
+      ...listBundledDirectories().map((directory) => readJson(directory, 'package.json')),
+      { name: 'swagger-ui-dist', version: /PACKAGE_VERSION:"(.+?)"/.exec(script)?.[1], license: 'Apache-2.0' },
+    ].map(({ name, version, license }) => [name, version, license].join('\t'));
+    const components = [...new Set(bundled)].sort().map((row) => {
+      const [name, version, expression] = row.split('\t');
+      const purl = `pkg:npm/${name}@${version}`.replace('/@', '/%40');
+      return { 'bom-ref': purl, type: 'library', name, version, licenses: [{ expression }], purl };
+    });
+    const { name, version } = readJson(installed, 'package.json');
+    expect(readJson(installed, 'dist', 'sbom.cdx.json')).to.deep.equal({
+      bomFormat: 'CycloneDX',
+      specVersion: '1.5',
+      version: 1,
+      metadata: { component: { type: 'application', name, version, licenses: [{ expression: 'MIT' }] } },
+      components,
+    });
   });
 
   describe('with a cluster from its concord/testing', () => {
