@@ -1,34 +1,11 @@
 /** Measures, truncates and wraps text by its width in terminal cells. The text must be sanitized. */
+import { eastAsianWidth } from 'get-east-asian-width';
 
 const segmenter = new Intl.Segmenter(undefined, { granularity: 'grapheme' });
 /** Matches text of one-cell characters that never combine: ASCII, Latin, punctuation, box drawing and blocks. */
 const SINGLE_WIDTH_TEXT = /^[\x20-\x7e\xa1-\xac\xae-\u02ff\u2010-\u2027\u2030-\u205e\u2500-\u25fc]*$/;
 const EMOJI = /^\p{Emoji_Presentation}$/u;
 const ZERO_WIDTH = /^[\p{Mn}\p{Me}]$/u;
-
-/** Code point ranges of double-width characters, except emoji. The ranges can include unassigned gaps. */
-const WIDE_RANGES: readonly (readonly [number, number])[] = [
-  [0x1100, 0x115f],
-  [0x2329, 0x232a],
-  [0x2630, 0x2637],
-  [0x268a, 0x268f],
-  [0x2e80, 0x303e],
-  [0x3041, 0x3247],
-  [0x3250, 0xa4cf],
-  [0xa960, 0xa97c],
-  [0xac00, 0xd7a3],
-  [0xf900, 0xfaff],
-  [0xfe10, 0xfe19],
-  [0xfe30, 0xfe6b],
-  [0xff01, 0xff60],
-  [0xffe0, 0xffe6],
-  [0x16fe0, 0x18dff],
-  [0x1aff0, 0x1b2fb],
-  [0x1d300, 0x1d356],
-  [0x1d360, 0x1d376],
-  [0x1f200, 0x1f265],
-  [0x20000, 0x3fffd],
-];
 
 export interface Grapheme {
   readonly text: string;
@@ -139,9 +116,5 @@ function characterWidth(character: string): number {
   if (code < 0x300) return 1;
   if (ZERO_WIDTH.test(character)) return 0;
   if (EMOJI.test(character)) return 2;
-  return isWide(code) ? 2 : 1;
-}
-
-function isWide(code: number): boolean {
-  return WIDE_RANGES.some(([first, last]) => code >= first && code <= last);
+  return eastAsianWidth(code);
 }
