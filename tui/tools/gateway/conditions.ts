@@ -80,7 +80,10 @@ export async function writeConditionally<T>(
   }
 }
 
-/** Returns the inclusive range to send, which is unsatisfiable if `start > end`. A server may ignore other forms. */
+/**
+ * Returns the inclusive range to send, which is unsatisfiable if `start > end`. A server may ignore other forms.
+ * `range-parser` 1.3 rejects a suffix that is longer than the file, and version 2 requires Node.js 22.
+ */
 export function selectRange(headers: IncomingHttpHeaders, size: number, version: number) {
   const [, first = '', last = ''] = /^bytes=(\d*)-(\d*)$/i.exec(headers.range ?? '') ?? [];
   if (first + last === '' || (headers['if-range'] ?? toEtag(version)) !== toEtag(version)) return undefined;

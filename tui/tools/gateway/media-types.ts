@@ -5,7 +5,10 @@ const QUOTED = /"(?:[^"\\]|\\.)*"/g;
 /** Returns the type and subtype in lower case, without parameters. */
 export const essenceOf = (mediaType: string) => (mediaType.split(';', 1)[0] ?? '').trim().toLowerCase();
 
-/** True if `accept` gives `type` a higher weight than `fallback`. */
+/**
+ * True if `accept` gives `type` a higher weight than `fallback`. The package `negotiator` breaks ties by specificity
+ * and order, so with the default header of Axios it would select JSON for a binary value.
+ */
 export function prefers(accept: string | undefined, type: string, fallback: string): boolean {
   if (accept === undefined || accept === '*/*') return false;
   const ranges = accept.replace(QUOTED, '').split(',');

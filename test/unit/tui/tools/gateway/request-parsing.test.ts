@@ -8,7 +8,7 @@ import { tryOr } from '../../../../../tui/platform/control-flow.js';
 import { parseJson } from '../../../../../tui/syntax/json.js';
 import { RequestBody } from '../../../../../tui/tools/gateway/bodies.js';
 import { createBrowserGuard } from '../../../../../tui/tools/gateway/browser-guard.js';
-import { checkReadConditions, writeConditionally } from '../../../../../tui/tools/gateway/conditions.js';
+import { checkReadConditions, selectRange, writeConditionally } from '../../../../../tui/tools/gateway/conditions.js';
 import { scanJson } from '../../../../../tui/tools/gateway/json-scan.js';
 import { GATEWAY_LIMITS } from '../../../../../tui/tools/gateway/limits.js';
 import { prefers } from '../../../../../tui/tools/gateway/media-types.js';
@@ -75,6 +75,21 @@ describe("the gateway's headers", () => {
   ] as const)
     it(`selects ${isText ? 'text' : 'JSON'} for Accept: ${accept}`, () =>
       expect(prefers(accept, 'text/plain', 'application/json')).to.equal(isText));
+
+  it('selects bytes if Accept lists JSON first with the same weight, as Axios does', () => {
+    expect(prefers('application/json, text/plain, */*', 'application/json', 'application/octet-stream')).to.equal(
+      false,
+    );
+  });
+
+  it('selects the whole file for a suffix range that is longer than the file', () => {
+    expect(selectRange({ range: 'bytes=-500' }, 100, 1)).to.deep.equal({ start: 0, end: 99 });
+  });
+
+  it('ignores several ranges, an unknown unit, and a suffix range of an empty file', () => {
+    for (const range of ['bytes=0-1,5-6', 'items=5-', 'bytes=-1'])
+      expect(selectRange({ range }, 0, 1), range).to.equal(undefined);
+  });
 
   it('finds a weak tag in a list, but not a version inside another tag', () => {
     const statusFor = (tags: string) => checkReadConditions({ 'if-none-match': tags }, 5)?.status;
