@@ -1,4 +1,4 @@
-/** A sample of the differential test. `differential.full.test.ts` covers every operation, boundaries and bulk data. */
+/** A sample of the differential test. `differential.ci.test.ts` covers every operation, boundaries and bulk data. */
 import { omitStackTraces } from '../support/stack-traces.js';
 import { FOCUS_COMMANDS, runSequence, withTrace } from './run.js';
 

@@ -1,6 +1,6 @@
 /**
  * Tests that the data directories of the latest release still load and serve their contents. The other fixtures in
- * `test/released` are in `release-compatibility.full.test.ts`.
+ * `test/released` are in `release-compatibility.ci.test.ts`.
  */
 import { useArchivedCluster } from '../support/released/clusters.js';
 import { testContentsOfRelease050 } from '../support/released/contents-0.5.0.js';

@@ -1,11 +1,8 @@
 /** `npm run test:release`: runs the deep suites, prints a summary, and exits with 1 if a suite failed. */
 import { Command } from 'commander';
-import { onSignals } from '../../tui/platform/control-flow.js';
 import { formatMarkdownTable, print } from '../support/report.js';
-import { formatCommand, formatSummary, runSuites, type Suite, selectSuites } from './runner.js';
+import { createRunOptions, formatCommand, formatSummary, runSuites, type Suite, selectSuites } from './runner.js';
 import { SUITES } from './suites.js';
-
-const CLEANUP_GRACE_MS = 20_000;
 
 const separator = process.argv.includes('--') ? process.argv.indexOf('--') : process.argv.length;
 const program: Command = new Command('npm run test:release --')
@@ -27,10 +24,8 @@ if (list) {
   const rows = suites.map((suite) => [suite.name, `${suite.minutes}`, formatCommand(suite)]);
   print(formatMarkdownTable(['Suite', 'Limit in minutes', 'Command'], rows));
 } else {
-  const interruption = new AbortController();
-  const { signal } = interruption;
-  onSignals(['SIGINT', 'SIGTERM', 'SIGHUP'], () => interruption.abort());
-  const results = await runSuites(suites, { isStrict: strict, signal, grace_ms: CLEANUP_GRACE_MS, print });
+  const options = createRunOptions(strict);
+  const results = await runSuites(suites, options);
   print(`\n${formatSummary(results)}`);
-  if (signal.aborted || results.some(({ outcome }) => outcome === 'failed')) process.exitCode = 1;
+  if (options.signal.aborted || results.some(({ outcome }) => outcome === 'failed')) process.exitCode = 1;
 }

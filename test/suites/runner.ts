@@ -1,9 +1,9 @@
 /** Selects and runs deep suites, each within its time limit. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { pollUntil, tryOr } from '../../tui/platform/control-flow.js';
+import { onSignals, pollUntil, tryOr } from '../../tui/platform/control-flow.js';
 import { projectRoot } from '../mutations/project-files.js';
-import { formatMarkdownTable } from '../support/report.js';
+import { formatMarkdownTable, print } from '../support/report.js';
 
 /** Returns the names of the programs or capabilities that this machine lacks. */
 export type Requirement = () => readonly string[];
@@ -39,6 +39,14 @@ export interface RunOptions {
 }
 
 const POLL_INTERVAL_MS = 20;
+const CLEANUP_GRACE_MS = 20_000;
+
+/** Returns the options for a run that prints to standard output, and stops when this process receives a signal. */
+export function createRunOptions(isStrict: boolean): RunOptions {
+  const interruption = new AbortController();
+  onSignals(['SIGINT', 'SIGTERM', 'SIGHUP'], () => interruption.abort());
+  return { isStrict, signal: interruption.signal, grace_ms: CLEANUP_GRACE_MS, print };
+}
 
 /**
  * Returns the suites with these names or group names, or all suites if there is no name. `args` replace the arguments
@@ -62,12 +70,14 @@ export function formatCommand({ command, args = [] }: Suite): string {
 /** Runs one suite at a time, because many of them assert latencies. */
 export async function runSuites(suites: readonly Suite[], options: RunOptions): Promise<SuiteResult[]> {
   const results: SuiteResult[] = [];
-  for (const suite of suites) {
-    const startedAt = performance.now();
-    const [outcome, reason] = await runIfPossible(suite, options);
-    results.push({ name: suite.name, outcome, reason, seconds: (performance.now() - startedAt) / 1000 });
-  }
+  for (const suite of suites) results.push(await runSuite(suite, options));
   return results;
+}
+
+export async function runSuite(suite: Suite, options: RunOptions): Promise<SuiteResult> {
+  const startedAt = performance.now();
+  const [outcome, reason] = await runIfPossible(suite, options);
+  return { name: suite.name, outcome, reason, seconds: (performance.now() - startedAt) / 1000 };
 }
 
 async function runIfPossible(suite: Suite, options: RunOptions): Promise<[SuiteResult['outcome'], string]> {

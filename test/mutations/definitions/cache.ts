@@ -7,7 +7,7 @@ const CACHE_HOST_FILE = 'protocol/client/cache/host.ts';
 const REPLICATION_FILE = 'node/cache/backup-replication.ts';
 const COHERENCE_FILE = 'node/services/cache/coherence-service.ts';
 
-const directedTest = (title: string): DirectedTest => ({ file: 'test/simulation/cache-coherence.full.test.ts', title });
+const directedTest = (title: string): DirectedTest => ({ file: 'test/simulation/cache-coherence.ci.test.ts', title });
 
 export const CACHE_MUTATIONS: readonly Mutation[] = [
   {
@@ -17,7 +17,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [{ file: 'node/cache/node-cache.ts', before: '() => !replication.canStop()', after: '() => false' }],
     caughtBy: {
-      file: 'test/simulation/cache-coherence.full.test.ts',
+      file: 'test/simulation/cache-coherence.ci.test.ts',
       title: 'nodes stop gracefully at about the same time',
     },
   },
@@ -171,7 +171,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/protocol/coherence/cache-linearizability.full.test.ts',
+      file: 'test/unit/protocol/coherence/cache-linearizability.ci.test.ts',
       title: 'holds for three caches with messages arriving in any order',
     },
   },
@@ -192,7 +192,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/recall-and-revocation.test.ts',
+      file: 'test/simulation/recall-and-revocation.ci.test.ts',
       title: 'never lets a near cache that cannot receive recalls serve an overwritten value',
     },
   },
@@ -234,7 +234,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/protocol/coherence/cache-linearizability.full.test.ts',
+      file: 'test/unit/protocol/coherence/cache-linearizability.ci.test.ts',
       title: 'holds when caches crash, pause and lose their sessions',
     },
   },

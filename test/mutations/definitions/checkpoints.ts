@@ -28,7 +28,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/checkpoints.full.test.ts',
+      file: 'test/simulation/checkpoints.ci.test.ts',
       title: 'applies only the entries after the checkpoint on restart',
     },
   },
@@ -102,7 +102,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a checkpoint contains the rows as they were when it began",
     edits: [{ file: MESSAGE_PAGE_FILE, before: '      this.#pendingChanges?.captureStates();\n', after: '' }],
     caughtBy: {
-      file: 'test/unit/node/services/messages/message-store-model.test.ts',
+      file: 'test/unit/node/services/messages/message-store-model.ci.test.ts',
       title: "matches a list model, and writes each checkpoint's state to the state store",
     },
   },
@@ -118,7 +118,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/engine/tables/stored-table.test.ts',
+      file: 'test/unit/node/engine/tables/stored-table.ci.test.ts',
       title: 'includes a deletion only if the state store has the row',
     },
   },
@@ -191,7 +191,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: derived state must be rebuilt after a restore",
     edits: [{ file: GROUP_MACHINE_FILE, before: '    this.#lanes.onRestored();\n', after: '' }],
     caughtBy: {
-      file: 'test/unit/node/state-machine/checkpoint-restore.full.test.ts',
+      file: 'test/unit/node/state-machine/checkpoint-restore.ci.test.ts',
       title: 'behaves like the original for sessions, locks, semaphores, fences and lock events',
     },
   },
@@ -208,7 +208,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/state-machine/checkpoint-restore.full.test.ts',
+      file: 'test/unit/node/state-machine/checkpoint-restore.ci.test.ts',
       title: 'behaves like the original for queues, waiters, cached responses, fences and session sweeps',
     },
   },

@@ -1,7 +1,7 @@
 /** Mutations that make replicas diverge, crash every replica, or write rows that cannot be loaded. */
 import type { DirectedTest, Mutation } from '../mutation.js';
 
-const DIFFERENTIAL_TEST_FILE = 'test/differential/differential.full.test.ts';
+const DIFFERENTIAL_TEST_FILE = 'test/differential/differential.ci.test.ts';
 const SEQUENCE_TEST: DirectedTest = {
   file: DIFFERENTIAL_TEST_FILE,
   title: 'matches a replica that only replays the log, for random sequences in which every operation succeeds',
@@ -113,7 +113,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/replay/replay.full.test.ts',
+      file: 'test/replay/replay.ci.test.ts',
       title: 'returns the recorded responses and stores the recorded rows',
     },
   },

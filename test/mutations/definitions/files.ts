@@ -16,7 +16,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: garbage collection keeps every chunk that an upload needs",
     edits: [{ file: COLLECTOR_FILE, before: 'if (mustKeep(chunk, time)) continue;', after: '' }],
     caughtBy: {
-      file: 'test/simulation/files.full.test.ts',
+      file: 'test/simulation/files.ci.test.ts',
       title: 'keeps referenced chunks and deletes unreferenced ones after the grace period',
     },
   },
@@ -27,7 +27,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
     edits: [{ file: COLLECTOR_FILE, before: 'if (hasIndex(version.size)) multiChunk.push(version);', after: '' }],
     caughtBy: {
-      file: 'test/simulation/files.full.test.ts',
+      file: 'test/simulation/files.ci.test.ts',
       title: 'keeps referenced chunks and deletes unreferenced ones after the grace period',
     },
   },
@@ -44,7 +44,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/files.full.test.ts',
+      file: 'test/simulation/files.ci.test.ts',
       title: 'makes a restarted node fetch only the chunks that it lacks',
     },
   },
@@ -60,7 +60,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/files/file-metadata.test.ts',
+      file: 'test/unit/node/services/files/file-metadata.ci.test.ts',
       title: 'moves a file atomically, and keeps its earlier versions at the old path',
     },
   },
@@ -90,7 +90,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/files/file-metadata.test.ts',
+      file: 'test/unit/node/services/files/file-metadata.ci.test.ts',
       title: 'puts, finds, lists and removes files, and assigns a new version number to each change',
     },
   },
@@ -106,7 +106,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/files/file-metadata.test.ts',
+      file: 'test/unit/node/services/files/file-metadata.ci.test.ts',
       title: 'lists the most recently stored files with the nodes that lack them',
     },
   },
@@ -123,7 +123,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/files.full.test.ts',
+      file: 'test/simulation/files.ci.test.ts',
       title: 'makes a restarted node fetch only the chunks that it lacks',
     },
   },
@@ -133,7 +133,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: acknowledged data survives a power failure",
     edits: [{ file: PACKS_FILE, before: 'else file.sync(next);', after: 'else next(null);' }],
     caughtBy: {
-      file: 'test/unit/node/files/chunk-store.full.test.ts',
+      file: 'test/unit/node/files/chunk-store.ci.test.ts',
       title: 'keeps every acknowledged chunk after a power failure at any moment, and never returns a partial chunk',
     },
   },
@@ -150,7 +150,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/files.full.test.ts',
+      file: 'test/simulation/files.ci.test.ts',
       title: 'applies concurrent appends from several clients without a conflict error',
     },
   },
@@ -166,7 +166,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/files/chunk-store.full.test.ts',
+      file: 'test/unit/node/files/chunk-store.ci.test.ts',
       title: 'keeps every acknowledged chunk after a power failure at any moment, and never returns a partial chunk',
     },
   },
@@ -184,7 +184,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       { file: SERVICE_FILE, before: '!this.quorumOf(memberIds).isMetBy(staged)', after: 'staged.length < 1' },
     ],
     caughtBy: {
-      file: 'test/simulation/files.full.test.ts',
+      file: 'test/simulation/files.ci.test.ts',
       title: 'does not count a node as a replica of a chunk that it has lost and not yet refetched',
     },
   },

@@ -1,7 +1,7 @@
 /** Mutations of the checks that decide whether a node makes durable progress and counts toward a quorum. */
 import type { Mutation } from '../mutation.js';
 
-const STALLED_DISK_TEST = 'test/simulation/stalled-disk.full.test.ts';
+const STALLED_DISK_TEST = 'test/simulation/stalled-disk.ci.test.ts';
 
 export const HEALTH_MUTATIONS: readonly Mutation[] = [
   {
@@ -35,6 +35,6 @@ export const HEALTH_MUTATIONS: readonly Mutation[] = [
         after: "if (error !== null && replica.raft.leader !== '') return;",
       },
     ],
-    caughtBy: { file: 'test/simulation/quorum-readiness.full.test.ts', title: 'that is cut off (direction: ' },
+    caughtBy: { file: 'test/simulation/quorum-readiness.ci.test.ts', title: 'that is cut off (direction: ' },
   },
 ];

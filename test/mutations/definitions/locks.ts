@@ -84,7 +84,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     source: 'VMS distributed lock manager: protected write excludes itself',
     edits: [{ file: MODES_FILE, before: '[LOCK_MODES.u]: [UPDATE, EXCLUSIVE]', after: '[LOCK_MODES.u]: [EXCLUSIVE]' }],
     caughtBy: {
-      file: 'test/unit/node/services/locks/locks-deadlock.full.test.ts',
+      file: 'test/unit/node/services/locks/locks-deadlock.ci.test.ts',
       title:
         'fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests',
     },
@@ -256,7 +256,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/locks/locks-deadlock.full.test.ts',
+      file: 'test/unit/node/services/locks/locks-deadlock.ci.test.ts',
       title: 'immediately fails the second of two shared holders that both request an upgrade',
     },
   },
@@ -273,7 +273,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/locks/locks-deadlock.full.test.ts',
+      file: 'test/unit/node/services/locks/locks-deadlock.ci.test.ts',
       title:
         'fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests',
     },
@@ -291,7 +291,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/locks/locks-deadlock.full.test.ts',
+      file: 'test/unit/node/services/locks/locks-deadlock.ci.test.ts',
       title:
         'fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests',
     },
@@ -309,7 +309,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/locks/locks-deadlock.full.test.ts',
+      file: 'test/unit/node/services/locks/locks-deadlock.ci.test.ts',
       title:
         'fails exactly one request in any cycle of 2 to 6 owners through holds, wait queues, conversions or multi-lock requests',
     },
@@ -327,7 +327,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       { file: SEMAPHORES_FILE, before: '([session]), 1).length > 0;', after: '([session]), 1).length > 1;' },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/semaphores/semaphores.test.ts',
+      file: 'test/unit/node/services/semaphores/semaphores.ci.test.ts',
       title: 'releases the permits of an expired session in the same log entry',
     },
   },
@@ -344,7 +344,7 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/services/semaphores/semaphores.test.ts',
+      file: 'test/unit/node/services/semaphores/semaphores.ci.test.ts',
       title: 'does not let a small request overtake an earlier, larger request',
     },
   },
@@ -411,7 +411,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/engine/fences.test.ts',
+      file: 'test/unit/node/engine/fences.ci.test.ts',
       title: 'rejects a token below the highest seen for its lock, and accepts equal or higher tokens',
     },
   },
@@ -432,7 +432,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/engine/fences-locks.full.test.ts',
+      file: 'test/unit/node/engine/fences-locks.ci.test.ts',
       title: "accepts the current holder's token, and rejects a previous holder's token",
     },
   },
@@ -449,7 +449,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/engine/fences.test.ts',
+      file: 'test/unit/node/engine/fences.ci.test.ts',
       title: 'restores seen tokens, the low-water mark and fenced waiters from stored rows',
     },
   },
@@ -483,7 +483,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/engine/fences-locks.full.test.ts',
+      file: 'test/unit/node/engine/fences-locks.ci.test.ts',
       title: 'rejects all waiters with a stale token together, so that removing one does not grant the lock to another',
     },
   },

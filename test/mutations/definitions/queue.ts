@@ -73,7 +73,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/state-machine/exactly-once.test.ts',
+      file: 'test/unit/node/state-machine/exactly-once.ci.test.ts',
       title:
         'runs each command at most once and in order, repeats its response, and neither loses nor duplicates a message',
     },
@@ -227,7 +227,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/unconfirmed-deliveries.test.ts',
+      file: 'test/simulation/unconfirmed-deliveries.ci.test.ts',
       title: 'requeues a message that arrives for an aborted waiting dequeue, even if the cancellation is lost',
     },
   },

@@ -88,7 +88,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/requests/commands.test.ts',
+      file: 'test/unit/node/requests/commands.ci.test.ts',
       title: 'rejects a command of an expired session with an indefinite SESSION_EXPIRED error',
     },
   },
@@ -105,7 +105,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/requests/commands.test.ts',
+      file: 'test/unit/node/requests/commands.ci.test.ts',
       title: 'holds (parks) commands until the session is known, then runs them in sequence order',
     },
   },
@@ -116,7 +116,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     source: 'Raft thesis 6.3; Jepsen: etcd locks held by ended sessions',
     edits: [{ file: COMMANDS_FILE, before: 'if (this.#groups.sessions.isOpen(session))', after: 'if (session > 0)' }],
     caughtBy: {
-      file: 'test/unit/node/requests/commands.test.ts',
+      file: 'test/unit/node/requests/commands.ci.test.ts',
       title: 'rejects a command of an expired session with an indefinite SESSION_EXPIRED error',
     },
   },
@@ -187,7 +187,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/requests/commands.test.ts',
+      file: 'test/unit/node/requests/commands.ci.test.ts',
       title: 'fails in-flight commands immediately with an indefinite error when the node loses leadership',
     },
   },
@@ -204,7 +204,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/requests/commands.test.ts',
+      file: 'test/unit/node/requests/commands.ci.test.ts',
       title: 'fails in-flight commands immediately with an indefinite error when the node loses leadership',
     },
   },
@@ -264,7 +264,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/sessions.test.ts',
+      file: 'test/simulation/sessions.ci.test.ts',
       title:
         'transfers shard leadership away from a node that cannot reach the coordination leader, so that closed sessions are cleaned up',
     },

@@ -7,7 +7,7 @@ const LOG_RECOVERY_FILE = 'node/storage/log-recovery.ts';
 const LOG_REPLAY_FILE = 'node/storage/log-replay.ts';
 const SEGMENT_SCAN_FILE = 'node/storage/segment-scan.ts';
 const RESERVE_FILE = 'node/storage/disk-reserve.ts';
-const RESERVE_TEST_FILE = 'test/simulation/disk-reserve.full.test.ts';
+const RESERVE_TEST_FILE = 'test/simulation/disk-reserve.ci.test.ts';
 const SEGMENT_FILE = 'node/storage/segment.ts';
 
 export const STORAGE_MUTATIONS: readonly Mutation[] = [
@@ -63,7 +63,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     description:
       'The remains of a torn write batch are not zeroed, so they follow the next, shorter batch and are mistaken for corruption.',
     caughtBy: {
-      file: 'test/unit/node/storage/log-recovery.full.test.ts',
+      file: 'test/unit/node/storage/log-recovery.ci.test.ts',
       title: 'keeps exactly the earlier write batches, for any truncation point',
     },
     source: 'etcd: the tail of the log is zeroed before new writes',
@@ -92,7 +92,7 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/storage/log-recovery.full.test.ts',
+      file: 'test/unit/node/storage/log-recovery.ci.test.ts',
       title: 'keeps exactly the earlier write batches, for any set of missing sectors',
     },
   },

@@ -1,41 +1,70 @@
-/** Tests that CI runs every test file, and that the workflows call only scripts that exist. */
-import { readdirSync, readFileSync } from 'node:fs';
+/** Tests that every test file has one place, and that each push runs all tiers. */
+import { spawnSync } from 'node:child_process';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { join, relative } from 'node:path';
+import { tmpdir } from 'node:os';
+import { delimiter, join } from 'node:path';
 import { expect } from 'chai';
-import { compiledPathOf, projectRoot } from '../../mutations/project-files.js';
+import { projectRoot } from '../../mutations/project-files.js';
+import { listStages, TIER_SCRIPTS, type Tier } from '../../tiers/stages.js';
 
-const { lookupFiles } = createRequire(import.meta.url)('mocha/lib/cli/lookup-files.js') as {
-  lookupFiles(pattern: string, extensions: string[], recursive: boolean): string[];
-};
 const root = projectRoot();
 const read = (path: string) => readFileSync(join(root, path), 'utf8');
 const { scripts } = JSON.parse(read('package.json')) as { readonly scripts: Readonly<Record<string, string>> };
 
-/** Returns the files that mocha finds for the quoted patterns of an npm script. */
-function filesOf(script: string): string[] {
-  const [included = [], ignored = []] = (scripts[script] ?? '')
-    .split('--ignore')
-    .map((part) =>
-      [...part.matchAll(/'(.+?)'/g)].flatMap(([, glob = '']) => lookupFiles(join(root, glob), ['js'], false)),
-    );
-  return included.filter((path) => !ignored.includes(path)).map((path) => relative(root, path));
-}
-
 describe('the test tiers', () => {
-  const testFiles = readdirSync(join(root, 'test'), { encoding: 'utf8', recursive: true })
-    .filter((path) => /\.test\.tsx?$/.test(path))
-    .map((path) => compiledPathOf(join('test', path)));
-  const isFull = (path: string) => path.endsWith('.full.test.js');
+  const tiers = Object.keys(TIER_SCRIPTS) as Tier[];
 
-  it('run each .full.test file once in `npm run test:full`', () => {
-    const stages = scripts['test:full']?.match(/test:full:\w+/g) ?? [];
-    expect(stages.flatMap(filesOf).sort()).to.deep.equal(testFiles.filter(isFull).sort());
+  it('run each compiled test file once', () => {
+    const compiled = readdirSync(join(root, 'dist/test'), { encoding: 'utf8', recursive: true })
+      .filter((path) => path.endsWith('.test.js'))
+      .map((path) => join('dist/test', path));
+    const listed = tiers.flatMap((tier) => listStages(tier, 2)).flatMap(({ files = [] }) => files);
+    expect(listed.sort()).to.deep.equal(compiled.sort());
   });
 
-  it('run each other test file once in `npm test`', () => {
-    expect(filesOf('test').sort()).to.deep.equal(testFiles.filter((path) => !isFull(path)).sort());
+  it('have one npm script each', () => {
+    for (const tier of tiers) expect(scripts[TIER_SCRIPTS[tier]]).to.include(`tiers/main.js ${tier}`);
   });
+
+  it('use every core in process, and give each real cluster two cores in CI', () => {
+    const jobsOf = (tier: Tier, cores: number) =>
+      listStages(tier, cores).flatMap(({ command }) => /--jobs (\d+)/.exec(command)?.[1] ?? []);
+    for (const tier of ['fast', 'ci'] as const)
+      expect([1, 2, 8].map((cores) => jobsOf(tier, cores).join())).to.deep.equal(['1,1', '2,1', '8,4']);
+  });
+});
+
+describe('a clone without compiled tests', () => {
+  let clone = '';
+
+  beforeEach(() => {
+    clone = mkdtempSync(join(tmpdir(), 'concord-clone-'));
+    for (const path of ['.ci/run', '.mocharc.cjs']) cpSync(join(root, path), join(clone, path));
+  });
+
+  afterEach(() => rmSync(clone, { recursive: true }));
+
+  it("does not make mocha load the tests' setup, which a built clone does", () => {
+    const requiredIn = (directory: string) => createRequire(import.meta.url)(join(directory, '.mocharc.cjs')).require;
+    expect([clone, root].map(requiredIn)).to.deep.equal([[], [join(root, 'dist/test/setup.js')]]);
+  });
+
+  for (const [failing, code] of [
+    ['none', 0],
+    ['test', 1],
+    ['run test:ci', 1],
+  ] as const)
+    it(`runs all steps of .ci/run, and exits with ${code} (failing npm command: ${failing})`, () => {
+      for (const program of ['npm', 'node'])
+        writeFileSync(join(clone, program), `#!/bin/sh\necho "${program} $*"\n[ "$*" != '${failing}' ]\n`, {
+          mode: 0o755,
+        });
+      const env = { PATH: `${clone}${delimiter}${process.env['PATH']}` };
+      const { status, stdout } = spawnSync(join(clone, '.ci/run'), { env, encoding: 'utf8' });
+      expect(stdout).to.match(/^npm ci\nnpm test\nnpm run test:ci\n.*--summary fast ci\n$/s);
+      expect(status).to.equal(code);
+    });
 });
 
 describe('the GitHub workflows', () => {
@@ -45,7 +74,7 @@ describe('the GitHub workflows', () => {
       ...readdirSync(join(root, '.github/workflows')).map((name) => `.github/workflows/${name}`),
     ];
     const called = files.flatMap((path) => [...read(path).matchAll(/npm run ([\w:]+)/g)].map(([, name]) => name));
-    expect(called).to.include.members(['test:full', 'test:release']);
+    expect(called).to.include.members(['test:ci', 'test:full', 'test:release']);
     expect(Object.keys(scripts)).to.include.members(called);
   });
 });

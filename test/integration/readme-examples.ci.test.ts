@@ -1,4 +1,4 @@
-/** Runs the README's files and shell commands as printed. test/terminal/readme.full.test.ts types its TUI commands. */
+/** Runs the README's files and shell commands as printed. test/terminal/readme.test.ts types its TUI commands. */
 import { execFile } from 'node:child_process';
 import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
