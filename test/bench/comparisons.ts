@@ -50,6 +50,17 @@ export async function measureInTurns<Id extends string, T>(
   return results;
 }
 
+/** Formats a rate or a latency with two significant digits, because further digits are noise. */
+export function formatMeasurement(value: number): string {
+  return value.toLocaleString('en-US', { maximumSignificantDigits: 2 });
+}
+
+/** Formats a ratio with one decimal. A ratio below 0.1 keeps one significant digit, and one from 10 on keeps two. */
+export function formatRatio(ratio: number): string {
+  if (ratio < 0.1) return ratio.toPrecision(1);
+  return ratio < 10 ? ratio.toFixed(1) : formatMeasurement(ratio);
+}
+
 /** Resolves with the first signal or background error. Later errors are only the effect of stopping the servers. */
 export function watchForInterruption() {
   const interruption = createDeferred<NodeJS.Signals | Error>();

@@ -88,7 +88,7 @@ describe('comparison with BullMQ', () => {
       }
       for (const { title } of ARRIVAL_LOADS)
         expect(output.stdout).to.match(
-          new RegExp(`^\\| ${title}( \\| [\\d.]+ / [\\d.]+){${SYSTEM_IDS.length}} \\|$`, 'm'),
+          new RegExp(`^\\| ${title}( \\| [\\d,.]+ / [\\d,.]+){${SYSTEM_IDS.length}} \\|$`, 'm'),
         );
       await expectNoServersOrData();
     });

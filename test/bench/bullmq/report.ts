@@ -1,6 +1,7 @@
 /** Formats the medians of the runs as the Markdown tables of the benchmark page. */
 import { median } from '../../../tui/tools/bench/measurement/results.js';
 import { formatMarkdownTable } from '../../support/report.js';
+import { formatMeasurement, formatRatio } from '../comparisons.js';
 import type { Latency } from './arrival-loads.js';
 import { SYSTEM_TITLES, type SystemId } from './systems.js';
 
@@ -24,17 +25,15 @@ export function formatThroughputTable(systems: readonly SystemId[], loads: reado
     ['Jobs per second', ...systems.map((system) => SYSTEM_TITLES[system]), ...ratios.map(({ title }) => title)],
     loads.map(({ title, runs }) => [
       title,
-      ...systems.map((system) =>
-        runs[system] ? median(runs[system]).toLocaleString('en-US', { maximumSignificantDigits: 3 }) : '-',
-      ),
-      ...ratios.map(({ of, to }) => (runs[of] && runs[to] ? (median(runs[of]) / median(runs[to])).toFixed(2) : '-')),
+      ...systems.map((system) => (runs[system] ? formatMeasurement(median(runs[system])) : '-')),
+      ...ratios.map(({ of, to }) => (runs[of] && runs[to] ? formatRatio(median(runs[of]) / median(runs[to])) : '-')),
     ]),
   );
 }
 
 export function formatLatencyTable(systems: readonly SystemId[], loads: readonly LoadResults<Latency>[]): string {
   const formatCell = (runs: readonly Latency[]) =>
-    (['p50_ms', 'p99_ms'] as const).map((key) => median(runs.map((run) => run[key])).toFixed(1)).join(' / ');
+    (['p50_ms', 'p99_ms'] as const).map((key) => formatMeasurement(median(runs.map((run) => run[key])))).join(' / ');
   return formatMarkdownTable(
     ['Arrival to handler, p50 / p99 in ms', ...systems.map((system) => SYSTEM_TITLES[system])],
     loads.map(({ title, runs }) => [title, ...systems.map((system) => formatCell(runs[system] ?? []))]),

@@ -4,7 +4,7 @@ import { findEtcdLeader } from '../../../tui/tools/bench/drivers/etcd.js';
 import { median } from '../../../tui/tools/bench/measurement/results.js';
 import { GatewayProcess } from '../../support/processes/gateway.js';
 import { formatMarkdownTable } from '../../support/report.js';
-import { measureInTurns } from '../comparisons.js';
+import { formatMeasurement, formatRatio, measureInTurns } from '../comparisons.js';
 import { connectClient, SYSTEMS, type Target } from './clients.js';
 import { CandidateProcesses } from './elections.js';
 import { CONNECTIONS, measureHttpPuts, putInConcord, putInEtcd } from './http-puts.js';
@@ -66,7 +66,7 @@ export class Comparison {
     await gateway.stop();
     return formatMarkdownTable(
       [LOADS['http-puts'].title, 'Puts/s'],
-      SYSTEMS.map((system) => [system, formatNumber(median(runs[system]))]),
+      SYSTEMS.map((system) => [system, formatMeasurement(median(runs[system]))]),
     );
   }
 
@@ -87,7 +87,7 @@ export class Comparison {
       [LOADS.increments.title, 'Increments/s', 'Ratio to ioredis'],
       systems.map((system) => {
         const perSecond = median(runs[system]);
-        return [system, formatNumber(perSecond), (perSecond / median(runs.ioredis)).toFixed(2)];
+        return [system, formatMeasurement(perSecond), formatRatio(perSecond / median(runs.ioredis))];
       }),
     );
   }
@@ -113,8 +113,8 @@ export class Comparison {
     const samples = SYSTEMS.map((system) => runs[system].flat().sort((a, b) => a - b));
     return [
       LOADS[load].title,
-      ...samples.map((sorted) => formatNumber(median(sorted))),
-      ...samples.map((sorted) => formatNumber(sorted[Math.ceil(sorted.length * 0.99) - 1] ?? 0)),
+      ...samples.map((sorted) => formatMeasurement(median(sorted))),
+      ...samples.map((sorted) => formatMeasurement(sorted[Math.ceil(sorted.length * 0.99) - 1] ?? 0)),
       samples.map(({ length }) => length.toLocaleString('en-US')).join(' / '),
     ];
   }
@@ -134,8 +134,4 @@ export class Comparison {
     await measureInTurns(systems, warmUpRuns, measureOnce);
     return await measureInTurns(systems, this.#options.runs, measureOnce);
   }
-}
-
-function formatNumber(value: number): string {
-  return value.toLocaleString('en-US', { maximumSignificantDigits: 3 });
 }

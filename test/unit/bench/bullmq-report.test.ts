@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { parseOptions } from '../../bench/bullmq/options.js';
 import { formatLatencyTable, formatThroughputTable } from '../../bench/bullmq/report.js';
 import { SYSTEM_IDS } from '../../bench/bullmq/systems.js';
-import { measureInTurns } from '../../bench/comparisons.js';
+import { formatRatio, measureInTurns } from '../../bench/comparisons.js';
 
 describe('options of the BullMQ comparison', () => {
   it('selects loads of both kinds by a pattern, ignoring case', () => {
@@ -53,7 +53,7 @@ describe('interleaved runs of the BullMQ comparison', () => {
 });
 
 describe('tables of the BullMQ comparison', () => {
-  it('shows median throughputs with three significant digits, and the ratios of those medians', () => {
+  it('shows median throughputs with two significant digits, and the ratios of those medians', () => {
     const runs = {
       concord: [99_999, 1, 12_345],
       'concord-single': [30_000, 20_000, 1],
@@ -64,8 +64,12 @@ describe('tables of the BullMQ comparison', () => {
       'bullmq-redis-memory': [1, 99_999, 50_000],
     };
     expect(formatThroughputTable(SYSTEM_IDS, [{ title: 'Add', runs }]).split('\n')[2]).to.equal(
-      '| Add | 12,300 | 20,000 | 9,000 | 3,000 | 10,000 | 6,000 | 50,000 | 1.23 | 2.00 | 0.25 | 3.00 | 0.90 | 1.50 |',
+      '| Add | 12,000 | 20,000 | 9,000 | 3,000 | 10,000 | 6,000 | 50,000 | 1.2 | 2.0 | 0.2 | 3.0 | 0.9 | 1.5 |',
     );
+  });
+
+  it('keeps one digit of a very small ratio, and two of a large ratio', () => {
+    expect([0.034, 0.97, 14.27].map(formatRatio)).to.deep.equal(['0.03', '1.0', '14']);
   });
 
   it('shows only the measured systems and the ratios between them', () => {
@@ -74,7 +78,7 @@ describe('tables of the BullMQ comparison', () => {
     expect(table.split('\n')).to.deep.equal([
       '| Jobs per second | BullMQ on Concord | BullMQ on PostgreSQL | On Concord ÷ on PostgreSQL |',
       '|---|---|---|---|',
-      '| Add | 9,000 | 3,000 | 3.00 |',
+      '| Add | 9,000 | 3,000 | 3.0 |',
     ]);
   });
 
@@ -87,7 +91,7 @@ describe('tables of the BullMQ comparison', () => {
     const steady = [{ p50_ms: 0.44, p99_ms: 5 }];
     const runs = { concord: varying, 'bullmq-redis': steady };
     expect(formatLatencyTable(['concord', 'bullmq-redis'], [{ title: 'Arrivals', runs }]).split('\n')[2]).to.equal(
-      '| Arrivals | 2.0 / 20.0 | 0.4 / 5.0 |',
+      '| Arrivals | 2 / 20 | 0.44 / 5 |',
     );
   });
 });
