@@ -16,7 +16,7 @@ export const CLIENT_CHURN_OPTIONS = {
 };
 type ClientChurnConfig = ConfigOf<typeof CLIENT_CHURN_OPTIONS>;
 
-/** The memory that a node can use in addition to its budget, as documented in configs/README.md. */
+/** Pass criterion: the memory that a node can use in addition to its budget under this load. */
 const MEMORY_OVERHEAD_BYTES = 100 * MIB;
 /**
  * Pass criterion: the maximum growth factor of memory, disk use and latency from the second third of the run to the

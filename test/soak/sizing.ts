@@ -1,4 +1,4 @@
-/** Measures the figures of node/docs/sizing.md: a node's memory and disk while a backlog grows and after a restart. */
+/** Measures the basis of node/docs/sizing.md: a node's memory and disk while a backlog grows and after a restart. */
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Queue } from 'bullmq';

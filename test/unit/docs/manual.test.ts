@@ -1,15 +1,20 @@
 /** Tests the links, npm scripts, limits and defaults in all pages of the manual. UPDATE=1 rewrites the numbers. */
+import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { projectRoot } from '../../mutations/project-files.js';
+import { itIf } from '../../support/conditional-tests.js';
 import { withDeclaredValues } from '../../support/docs/declared-values.js';
 
 const PROJECT_ROOT = projectRoot();
 const readProjectFile = (path: string) => readFileSync(join(PROJECT_ROOT, path), 'utf8');
 const withoutCodeBlocks = (text: string) => text.replace(/^ *```[\s\S]*?^ *```/gm, '');
+const runGit = (...args: string[]) => spawnSync('git', args, { cwd: PROJECT_ROOT, encoding: 'utf8' });
 
+const BENCHMARK_PAGE = 'test/bench/README.md';
+const CITED_COMMIT = /(?<=\bcommits?\s+`?)[0-9a-f]{7,40}\b/gi;
 const PAGE_PATHS = [
   'README.md',
   ...['.github', 'configs', 'node', 'protocol', 'test', 'tui'].flatMap((directory) =>
@@ -42,6 +47,19 @@ function anchorsOf(page: string): string[] {
   });
 }
 
+/** Returns the rows of the table whose first column has the title `firstColumn`, with their cells by column title. */
+function readTable(page: string, firstColumn: string): Record<string, string>[] {
+  const blocks = readProjectFile(page).split('\n\n');
+  const table = blocks.find((block) => block.startsWith(`| ${firstColumn} |`)) ?? '';
+  const [titles = [], _rule, ...rows] = table.split('\n').map((line) => line.slice(2, -2).split(' | '));
+  return rows.map((cells) => Object.fromEntries(cells.map((cell, index) => [titles[index], cell])));
+}
+
+/** False without Git, in a shallow clone, and in a copy of the sources inside another repository. */
+function hasCompleteHistory(): boolean {
+  return existsSync(join(PROJECT_ROOT, '.git')) && runGit('rev-parse', '--is-shallow-repository').stdout === 'false\n';
+}
+
 describe('manual', () => {
   const { scripts, engines } = JSON.parse(readProjectFile('package.json'));
 
@@ -70,11 +88,35 @@ describe('manual', () => {
     expect(versions?.map(Number)).to.deep.equal([NEWEST_ENTRY_VERSION, NEWEST_ENTRY_VERSION + 1]);
   });
 
-  it('quotes only ratios of the benchmarks in the README', () => {
-    const rows = [...readProjectFile('README.md').matchAll(/\| ([\d.]+) \| ([\d.]+) \| ([\d.]+) \|$/gm)];
-    expect(rows).to.not.be.empty;
-    for (const [, replicated, single, native] of rows)
-      expect(readProjectFile('test/bench/README.md')).to.include(`| ${native} | ${single} | ${replicated} |`);
+  it("quotes the benchmark page's ratios for each load in the README", () => {
+    const measured = readTable(BENCHMARK_PAGE, 'Jobs per second');
+    const quoted = readTable('README.md', 'Load');
+    expect(quoted).to.not.be.empty;
+    for (const row of quoted) {
+      const source = measured.find((other) => other['Jobs per second'] === row['Load']) ?? {};
+      expect(row).to.deep.equal({
+        Load: source['Jobs per second'],
+        'BullMQ on Concord ÷ three Redis servers': source['On Concord ÷ 2 replicas'],
+        'BullMQ on Concord ÷ one Redis': source['On Concord ÷ synced'],
+        'Native API ÷ one Redis': source['3 nodes ÷ synced'],
+      });
+    }
+  });
+
+  it('gives a command and a commit for each table of benchmark results', () => {
+    const sections = readProjectFile(BENCHMARK_PAGE).split(/^#+ /m);
+    const results = sections.filter((section) => /^\|.*\| \d/m.test(section));
+    expect(results).to.not.be.empty;
+    for (const section of results) expect(section).to.match(/```\n\nMeasured on .*commit `[0-9a-f]+`/);
+  });
+
+  itIf({ 'the Git history': hasCompleteHistory() }, 'cites only commits that are released or in the history', () => {
+    const releases = readProjectFile('test/released/README.md');
+    const cited = PAGE_PATHS.flatMap((page) => readProjectFile(page).match(CITED_COMMIT) ?? []);
+    const isKnown = (commit: string) =>
+      releases.includes(`| \`${commit}\` |`) || runGit('merge-base', '--is-ancestor', commit, 'HEAD').status === 0;
+    expect(cited).to.not.be.empty;
+    expect([...new Set(cited)].filter((commit) => !isKnown(commit))).to.deep.equal([]);
   });
 
   it('makes every page reachable from the README', () => {

@@ -39,6 +39,15 @@ describe('sizing figures in the manual', () => {
     for (const [name, cell] of Object.entries(rows)) expect(page).to.include(row(name, ...columns.map(cell)));
   });
 
+  it('allow each backlog the memory of a busy node plus its index', () => {
+    const busyNode = memoryNeededFor(fitMemorySettings({ memory_budget: null, cache_bytes: null }, Infinity));
+    const bytesPerJob = Number(/about (\d+) bytes per message/.exec(page)?.[1]);
+    const rows = [...page.matchAll(/\| ([\d,]+) jobs of (?:[^|]+\| ){3}([\d,]+) MiB/g)];
+    expect(rows).to.not.be.empty;
+    for (const [, jobs = '', memory] of rows)
+      expect(memory).to.equal(count(Math.ceil((busyNode + Number(jobs.replaceAll(',', '')) * bytesPerJob) / MIB)));
+  });
+
   it('give the default settings under each memory limit', () => {
     const defaultsUnder = (limit: number) => fitMemorySettings({ memory_budget: null, cache_bytes: null }, limit);
     for (const limit of [300 * MIB, 400 * MIB, 512 * MIB, memoryNeededFor(defaultsUnder(Infinity))]) {
