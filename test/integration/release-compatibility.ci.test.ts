@@ -17,6 +17,7 @@ import { testContentsOfRelease020 } from '../support/released/contents-0.2.0.js'
 import { testContentsOfRelease030 } from '../support/released/contents-0.3.0.js';
 import { testContentsOfRelease040 } from '../support/released/contents-0.4.0.js';
 import { testContentsOfRelease050 } from '../support/released/contents-0.5.0.js';
+import { testBackupOfRelease060 } from '../support/released/contents-0.6.0.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
 const [LEFT_ARROW, CTRL_D] = ['\u001b[D', '\u0004'];
@@ -110,11 +111,16 @@ describe('the data directories of release 0.4.0', () => {
   testContentsOfRelease040(useArchivedCluster('ba19ee70', ['n1', 'n2', 'n3']));
 });
 
+describe('the data directories of release 0.5.0', () => {
+  testContentsOfRelease050(useArchivedCluster('5c185bb0'));
+});
+
 for (const { version, commit, testContents } of [
   { version: '0.2.0', commit: '1c86feaa', testContents: testContentsOfRelease020 },
   { version: '0.3.0', commit: '9ab543ee', testContents: testContentsOfRelease030 },
   { version: '0.4.0', commit: 'ba19ee70', testContents: testContentsOfRelease040 },
   { version: '0.5.0', commit: '5c185bb0', testContents: testContentsOfRelease050 },
+  { version: '0.6.0', commit: '49d5bfd0', testContents: testBackupOfRelease060 },
 ]) {
   describe(`the backup of release ${version}`, () => {
     testContents(useRestoredCluster(commit));
@@ -141,6 +147,12 @@ describe('the recording of release 0.3.0', () => {
 describe('the recording of release 0.5.0', () => {
   it('replays a failover with its nodes and command output, and rewinds', async () => {
     await replayRecording('5c185bb0', ['n1 ●', 'n2 ✖', 'n3 ★', 'term 2', 'dequeue'], '› size');
+  });
+});
+
+describe('the recording of release 0.6.0', () => {
+  it('replays a failover with its nodes and command output, and rewinds', async () => {
+    await replayRecording('49d5bfd0', ['n1 ★', 'n2 ✖', 'n3 ●', 'term 2', 'dequeue'], '› size');
   });
 });
 

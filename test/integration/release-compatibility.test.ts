@@ -3,8 +3,8 @@
  * `test/released` are in `release-compatibility.ci.test.ts`.
  */
 import { useArchivedCluster } from '../support/released/clusters.js';
-import { testContentsOfRelease050 } from '../support/released/contents-0.5.0.js';
+import { testArchiveOfRelease060 } from '../support/released/contents-0.6.0.js';
 
-describe('the data directories of release 0.5.0', () => {
-  testContentsOfRelease050(useArchivedCluster('5c185bb0'));
+describe('the data directories of release 0.6.0', () => {
+  testArchiveOfRelease060(useArchivedCluster('49d5bfd0'));
 });

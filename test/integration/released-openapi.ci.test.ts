@@ -7,15 +7,25 @@ import { fixturePath } from '../support/released/clusters.js';
 import { findBreakingChanges } from '../support/released/openapi-changes.js';
 
 describe("the gateway's OpenAPI document", () => {
-  it('keeps the operations, parameters, fields and statuses of release 0.5.0, and requires no new input', async () => {
-    const released = JSON.parse(readFileSync(fixturePath('5c185bb0.openapi.json'), 'utf8'));
+  let current: Parameters<typeof findBreakingChanges>[1];
+
+  before(async () => {
     await using cluster = await startTestCluster({ nodes: 1 });
     const gateway = new GatewayProcess(cluster.addresses);
     try {
       await gateway.ready();
-      expect(findBreakingChanges(released, await gateway.json('GET /../openapi.json'))).to.deep.equal([]);
+      current = await gateway.json('GET /../openapi.json');
     } finally {
       await gateway.stop();
     }
   });
+
+  for (const { version, commit } of [
+    { version: '0.5.0', commit: '5c185bb0' },
+    { version: '0.6.0', commit: '49d5bfd0' },
+  ])
+    it(`keeps the operations, parameters, fields and statuses of release ${version}, and requires no new input`, () => {
+      const released = JSON.parse(readFileSync(fixturePath(`${commit}.openapi.json`), 'utf8'));
+      expect(findBreakingChanges(released, current)).to.deep.equal([]);
+    });
 });

@@ -28,10 +28,10 @@ const CURRENT_FORMATS = {
 type FormatName = keyof typeof CURRENT_FORMATS;
 
 /** Update both constants at a release, and at no other time. */
-const LATEST_RELEASE = '0.5.0';
+const LATEST_RELEASE = '0.6.0';
 const RELEASED_FORMATS: Record<FormatName, number> = {
-  entries: 6,
-  rows: 7,
+  entries: 7,
+  rows: 8,
   identity: 4,
   segments: 2,
   store: 1,
