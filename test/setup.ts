@@ -2,6 +2,7 @@
 import { config } from 'chai';
 import fc from 'fast-check';
 import { printOmissions } from './support/omitted-tests.js';
+import { chooseTempRoot } from './support/temp-root.js';
 
 const collectedErrors = new Set<unknown>();
 
@@ -13,6 +14,7 @@ config.useProxy = false;
 fc.configureGlobal({ seed: Number(process.env['PROPERTY_SEED'] ?? 1) });
 
 process.setSourceMapsEnabled(true);
+process.env['TMPDIR'] = chooseTempRoot();
 // Keep the tests from connecting to the developer's own cluster.
 delete process.env['CONCORD_CONNECT'];
 // With this variable, each process that the tests start would spend 0.2 s on parsing certificates.

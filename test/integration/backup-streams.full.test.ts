@@ -80,7 +80,8 @@ describe('a backup through a pipe', function () {
   it('leaves the data directory empty if the archive is truncated, so that the restore can be repeated', async () => {
     const node = 'concord-node --id m1 --listen 127.0.0.1:1 --peers m1=127.0.0.1:1 --data cut';
     await runShell('concord CONNECT backup whole');
-    for (const line of [`head -c -1 whole | ${node} --from -`, `${node} --from <(head -c -1 whole)`]) {
+    const truncate = `head -c ${readFileSync(pathOf('whole')).length - 1} whole`;
+    for (const line of [`${truncate} | ${node} --from -`, `${node} --from <(${truncate})`]) {
       const { code, err } = await runShell(line);
       expect(code, line).to.be.above(0);
       expect(err).to.include('its end is missing');

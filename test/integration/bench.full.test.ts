@@ -1,13 +1,14 @@
 /** Tests `concord bench` as a process, with short loads. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
-import { describeIf, itIf, LINUX } from '../support/conditional-tests.js';
+import { describeIf, LINUX } from '../support/conditional-tests.js';
 import { until } from '../support/processes/local-cluster.js';
+import { findProcesses, inspectProcess } from '../support/processes/process-table.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
@@ -52,25 +53,11 @@ function parseResults(out: string): Record<string, unknown>[] {
 
 /** Returns the process IDs of the load generators that a benchmark process has started. */
 function findLoadProcesses(parent: number): number[] {
-  return readdirSync('/proc')
-    .filter((name) => /^\d+$/.test(name))
-    .map(Number)
-    .filter((pid) => {
-      try {
-        const [, ppid] = /\) \S+ (\d+)/.exec(readFileSync(`/proc/${pid}/stat`, 'utf8')) ?? [];
-        return Number(ppid) === parent && readFileSync(`/proc/${pid}/cmdline`, 'utf8').includes('load-main.js');
-      } catch {
-        return false;
-      }
-    });
+  return findProcesses('load-main.js').flatMap((info) => (info.parent === parent ? [info.pid] : []));
 }
 
 function isAlive(pid: number): boolean {
-  try {
-    return !/\) [ZX] /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'));
-  } catch {
-    return false;
-  }
+  return inspectProcess(pid) !== undefined;
 }
 
 /** A `redis-server` that acknowledges every command. Each command of the benchmark contains one asterisk. */
@@ -286,7 +273,7 @@ describe('concord bench', function () {
       expect(await cluster.queue().size()).to.equal(0);
     });
 
-    itIf(LINUX, 'generates load in a child process that exits when the benchmark is killed', async () => {
+    it('generates load in a child process that exits when the benchmark is killed', async () => {
       let loads: number[] = [];
       await new Promise((resolve) => {
         void runBench(withConnect('read', '--seconds', '60'), {

@@ -1,5 +1,6 @@
 /** Tests `concord-node recover` on the data directories of real nodes that were killed. */
-import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { existsSync, lstatSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { expect } from 'chai';
@@ -70,12 +71,13 @@ describe('recovery from a lost majority', function () {
     const later = await client.lock('leader').acquire();
     await cluster.kill();
 
-    const checksum = 'find n3 -printf "%p %T@\\n" -type f -exec sha256sum {} \\; | sort';
-    const before = await runBash(directory, `chmod -R a-w n3; ${checksum}`);
+    await runBash(directory, 'chmod -R a-w n3');
+    const before = fingerprintTree(join(directory, 'n3'));
     const { code, out, err } = await runBash(directory, 'concord-node recover --output - n3 | cat > r.backup');
     expect([code, out], err).to.deep.equal([0, '']);
     expect(err).to.match(/from n3 .*: c s0 s1\n.*may be missing.*may appear.*setup --from/s);
-    expect((await runBash(directory, `${checksum}; chmod -R u+w n3`)).out).to.equal(before.out);
+    await runBash(directory, 'chmod -R u+w n3');
+    expect(fingerprintTree(join(directory, 'n3'))).to.deep.equal(before);
     await withRestoredNode(directory, 'r.backup', async (restored) => {
       expect(await peekBodies(restored, 'jobs')).to.deep.equal(['kept']);
       expect(await restored.cache().get('key')).to.equal('value');
@@ -273,3 +275,12 @@ describe('recovery from a lost majority', function () {
     expect(readdirSync(clusters[0].directory)).to.deep.equal(['n1', 'notes']);
   });
 });
+
+/** Returns the modification time of `root` and of each entry below it, and the hash of each file. */
+function fingerprintTree(root: string): string[] {
+  return ['.', ...readdirSync(root, { encoding: 'utf8', recursive: true })].sort().map((name) => {
+    const stats = lstatSync(join(root, name), { bigint: true });
+    const content = stats.isFile() ? readFileSync(join(root, name)) : '';
+    return `${name} ${stats.mtimeNs} ${createHash('sha256').update(content).digest('hex')}`;
+  });
+}

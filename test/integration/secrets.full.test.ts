@@ -9,9 +9,9 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import { expect } from 'chai';
-import { readProcFile } from '../../tui/platform/procfs.js';
 import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 import { expectRejection } from '../support/processes/local-cluster.js';
+import { inspectProcess } from '../support/processes/process-table.js';
 import { until } from '../support/until.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
@@ -110,10 +110,10 @@ describe('secrets with a real node', () => {
       await until('the program runs', () => holder.out.endsWith('\n'));
       holder.child.kill(signal);
       const lock = await tlsCluster.operator.lock(signal).acquire();
-      const stat = readProcFile(`${Number(holder.out)}/stat`);
+      const program = inspectProcess(Number(holder.out));
       holder.child.kill('SIGCONT');
       await Promise.all([holder.ended, lock.release()]);
-      expect(stat).to.not.match(/\) [^ZX]/);
+      expect(program).to.equal(undefined);
       if (signal === 'SIGSTOP') expect(holder.err).to.contain('LOCK_LOST').and.to.contain('was suspended');
     });
 });

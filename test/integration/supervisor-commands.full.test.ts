@@ -5,13 +5,13 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import {
   expectRejection,
-  kernelState,
   type LocalCluster,
   nodeOf,
   until,
   useLocalCluster,
   waitForStates,
 } from '../support/processes/local-cluster.js';
+import { kernelState } from '../support/processes/process-table.js';
 
 describe('local cluster supervisor', () => {
   let cluster: LocalCluster;

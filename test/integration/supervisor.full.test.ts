@@ -105,11 +105,7 @@ describe('local cluster supervisor', () => {
     it('runs in its own process session, so that terminal signals do not reach it or the nodes', async () => {
       await cluster.startCli();
       await until('the nodes run', () => cluster.nodes.length === 3);
-      for (const { pid } of cluster.processes) {
-        const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]?.split(' ') ?? [];
-        expect(fields[3], 'session').to.equal(String(pid));
-        expect(fields[4], 'controlling terminal').to.equal('0');
-      }
+      for (const info of cluster.processes) expect(info).to.include({ isSessionLeader: true, hasTerminal: false });
     });
 
     it('keeps only one supervisor running if several clients start at the same time', async () => {

@@ -10,6 +10,7 @@ import { METRIC_PREFIX } from '../../protocol/schema/metrics.js';
 import { SecretNetwork } from '../../protocol/tls/secret-network.js';
 import { dial } from '../../protocol/wire/connection.js';
 import { type MessageOf, PROTOCOL_VERSION } from '../../protocol/wire/messages.js';
+import { itIf, LINUX } from '../support/conditional-tests.js';
 import { LOGIN_METRICS } from '../support/node/process-metrics.js';
 import { CertifiedCluster } from '../support/processes/certified-cluster.js';
 import type { TestCluster } from '../support/processes/cluster.js';
@@ -152,7 +153,8 @@ describe('user authentication and permissions', () => {
     recordingProxy.close();
   });
 
-  it('keeps admitting users during a flood of idle connections', async () => {
+  // On macOS, 127.0.0.1 is the only IPv4 loopback address.
+  itIf(LINUX, 'keeps admitting users during a flood of idle connections', async () => {
     const client = await cluster.client({ secret: await createUser('late', 'write all') });
     const address = cluster.addresses[0] ?? '';
     // Connect from an address that no member uses, because member addresses are exempt from the connection limit.

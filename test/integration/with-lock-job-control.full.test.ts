@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import pty from '@lydell/node-pty';
 import { expect } from 'chai';
-import { kernelState } from '../support/processes/local-cluster.js';
+import { kernelState } from '../support/processes/process-table.js';
 import { until } from '../support/until.js';
 
 const WITH_LOCK_STUB = fileURLToPath(new URL('../support/processes/stub-with-lock.js', import.meta.url));

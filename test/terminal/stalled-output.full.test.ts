@@ -1,6 +1,9 @@
 /**
  * Tests the CLI on a real cluster while nothing reads its output. A process that handles a signal and releases its lock
  * during the stall has a running event loop, so the tests need not wait for a session's TTL.
+ *
+ * A test needs Linux if the terminal's session leader exits during the stall, because macOS delays that exit until the
+ * output has drained.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -12,6 +15,7 @@ import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { pollUntil } from '../../tui/platform/control-flow.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { itIf, LINUX } from '../support/conditional-tests.js';
 import { PseudoTerminal, type PseudoTerminalOptions } from '../support/tui/pseudo-terminal.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
@@ -66,7 +70,7 @@ describe('the CLI on a terminal or pipe', function () {
     await terminal.until('the main screen', (screen) => !screen.isAlternateScreen);
   });
 
-  it('ends line mode on SIGTERM during a stall', async () => {
+  itIf(LINUX, 'ends line mode on SIGTERM during a stall', async () => {
     const terminal = openCli(['--plain']);
     terminal.sendKeys('acquire plain\r');
     await terminal.until('the next prompt', (screen) => /token[\s\S]*concord>/.test(screen.text()));
@@ -76,7 +80,7 @@ describe('the CLI on a terminal or pipe', function () {
     expect(await terminal.exited).to.equal(130);
   });
 
-  it('ends line mode on SIGTERM while a command is following a key', async () => {
+  itIf(LINUX, 'ends line mode on SIGTERM while a command is following a key', async () => {
     const terminal = openCli(['--plain']);
     await other.cache().set('followed', 1);
     terminal.sendKeys('watch followed\r');
@@ -109,7 +113,7 @@ describe('the CLI on a terminal or pipe', function () {
     expect(await once(child, 'exit')).to.deep.equal([130, null]);
   });
 
-  it('keeps with-lock running during a stall, and gives its program blocking descriptors', async () => {
+  itIf(LINUX, 'keeps with-lock running during a stall, and gives its program blocking descriptors', async () => {
     const terminal = openCli(['with-lock', 'tty', '--', 'sh', '-c', 'cat /proc/$$/fdinfo/[12]; exec sleep 100']);
     const flags = () => [...terminal.text().matchAll(/^flags:\s*(\d+)\n/gm)].map(([, octal]) => Number(`0o${octal}`));
     await terminal.until('the flags', () => flags().length === 2);

@@ -1,6 +1,6 @@
 /** Helpers for supervisor tests: a cluster of stub nodes in its own directory, its CLI clients, and its processes. */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -10,6 +10,7 @@ import { ConcordError, type ErrorCode } from '../../../protocol/errors.js';
 import { type AttachOptions, attachOrStartSupervisor, stopLocalCluster } from '../../../tui/supervisor/attach.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 import type { LocalNode, ProcessState, Supervisor } from '../../../tui/supervisor/types.js';
+import { findProcesses, type ProcessInfo } from './process-table.js';
 
 const STUB_NODE_PATH = fileURLToPath(new URL('./stub-node.js', import.meta.url));
 const STUB_CLI_PATH = fileURLToPath(new URL('./stub-terminal.js', import.meta.url));
@@ -19,12 +20,6 @@ const WAIT_TIMEOUT_MS = 30_000;
 
 /** The node states of a healthy three-node cluster. */
 export const ALL_RUNNING = { n1: 'running', n2: 'running', n3: 'running' } as const;
-
-/** A running process and its command line. */
-export interface ProcessInfo {
-  readonly pid: number;
-  readonly command: string;
-}
 
 /** Owns every process and file that a supervisor test creates, and cleans them up. */
 export class LocalCluster implements AsyncDisposable {
@@ -106,9 +101,7 @@ export class LocalCluster implements AsyncDisposable {
 
   /** The supervisor and node processes that are running for this test. */
   get processes(): ProcessInfo[] {
-    return listProcesses().filter(
-      ({ command }) => command.includes(`${this.home}/`) && !command.includes(STUB_CLI_PATH),
-    );
+    return findProcesses(`${this.home}/`).filter(({ command }) => !command.includes(STUB_CLI_PATH));
   }
 
   get supervisors(): ProcessInfo[] {
@@ -177,23 +170,6 @@ export async function until(description: string | (() => string), condition: () 
       throw new Error(`timed out waiting until: ${typeof description === 'string' ? description : description()}`);
     await sleep(5);
   }
-}
-
-/** Returns the kernel's state letter for a process, such as R, S or T (stopped). */
-export function kernelState(pid: number): string {
-  const text = readFileSync(`/proc/${pid}/stat`, 'utf8');
-  return text.slice(text.lastIndexOf(')') + 2)[0] ?? '';
-}
-
-function listProcesses(): ProcessInfo[] {
-  const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
-  return pids.flatMap((pid) => {
-    try {
-      return [{ pid: Number(pid), command: readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ') }];
-    } catch {
-      return [];
-    }
-  });
 }
 
 /** Creates a `LocalCluster` for each test of a suite, and cleans it up afterwards. */

@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import type { NodeEvent } from '../../../node/stats/node-event.js';
 import { heapFlags, nodeEnvironment } from '../../../tui/supervisor/node-process.js';
 import { until } from '../until.js';
+import { readResidentBytes } from './process-table.js';
 
 const NODE_PROGRAM = fileURLToPath(new URL('../../../node/main.js', import.meta.url));
 const LOG_TAIL_LINES = 40;
@@ -150,10 +151,9 @@ export class RealNode {
     this.#child?.kill('SIGCONT');
   }
 
-  /** The process's anonymous resident memory in bytes, which excludes mapped files. */
+  /** The process's resident memory in bytes. On Linux, it excludes mapped files. */
   get memory_bytes(): number {
-    const status = readFileSync(`/proc/${this.pid}/status`, 'utf8');
-    return Number(/^RssAnon:\s+(\d+) kB/m.exec(status)?.[1]) * 1024;
+    return readResidentBytes(this.pid);
   }
 
   /** Reads the complete lines of the node's log, across all its restarts. */

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import pty from '@lydell/node-pty';
 import { type Cluster, connect } from '../../../protocol/client/index.js';
 import { until } from '../until.js';
-import { kernelState } from './local-cluster.js';
+import { kernelState } from './process-table.js';
 import type { NodeLogLine } from './real-node.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));

@@ -1,8 +1,8 @@
 /** Runs a program in a pseudo-terminal, sends it keys, and reads the screen as a user would see it. */
 import { execFileSync } from 'node:child_process';
-import { readFileSync } from 'node:fs';
 import pty from '@lydell/node-pty';
 import xterm from '@xterm/headless';
+import { kernelState } from '../processes/process-table.js';
 
 export interface PseudoTerminalOptions {
   readonly columns?: number;
@@ -72,7 +72,8 @@ export class PseudoTerminal {
 
   /** Makes the terminal accept no output until `resumeOutput`. It uses Ctrl-S, which it enables even in raw mode. */
   stallOutput(): void {
-    execFileSync('stty', ['-F', `/proc/${this.pid}/fd/0`, 'ixon', '-ixany']);
+    const { ptsName } = this.#process as pty.IPty & { ptsName: string };
+    execFileSync('stty', [process.platform === 'linux' ? '-F' : '-f', ptsName, 'ixon', '-ixany']);
     this.sendKeys('\u0013');
   }
 
@@ -150,8 +151,7 @@ export class PseudoTerminal {
 
   /** True once a signal has suspended the process. A test must not send SIGCONT earlier. */
   get isStopped(): boolean {
-    const stat = readFileSync(`/proc/${this.#process.pid}/stat`, 'latin1');
-    return stat.slice(stat.lastIndexOf(')') + 2).startsWith('T');
+    return kernelState(this.pid) === 'T';
   }
 
   /** Kills the process and disposes of the emulator. */

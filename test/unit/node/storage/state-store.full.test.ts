@@ -14,6 +14,8 @@ import type { StateStore, StateStoreProvider } from '../../../../node/environmen
 import { openLmdb } from '../../../../node/storage/lmdb.js';
 import { createLmdbStores } from '../../../../node/storage/lmdb-store.js';
 import { addChecksum, FORMAT_KEY, metadataKey, rowKey } from '../../../../node/storage/store-format.js';
+import { itIf, LINUX } from '../../../support/conditional-tests.js';
+import { readResidentBytes } from '../../../support/processes/process-table.js';
 import { errorCodeOf, toPromise } from '../../../support/storage/files-compliance.js';
 import { describeStoreContract, packRows, type StoreFixture } from '../../../support/storage/store-contract.js';
 
@@ -30,11 +32,6 @@ function newDirectory(): string {
 }
 
 const realStoreProvider = createLmdbStores(realFileSystem);
-
-/** The process's resident memory that is not backed by a file. */
-function anonymousMemoryBytes(): number {
-  return Number(/RssAnon:\s+(\d+) kB/.exec(readFileSync('/proc/self/status', 'utf8'))?.[1]) * 1024;
-}
 
 /** Modifies a closed state store directly through LMDB, bypassing the store's checks. */
 async function tamperWithStore(
@@ -235,7 +232,8 @@ describe('a state store on a real disk', () => {
     ]);
   });
 
-  it('frees the memory of rows after writing them', async () => {
+  // On other systems, the resident memory includes the store's mapped file.
+  itIf(LINUX, 'frees the memory of rows after writing them', async () => {
     const store = (await open()) as StateStore;
     // All rows share one value, because the test's own garbage would also be measured.
     const value = Buffer.alloc(128 << 10, 1);
@@ -250,12 +248,12 @@ describe('a state store on a real disk', () => {
     setFlagsFromString('--expose-gc');
     const collectGarbage = runInNewContext('gc') as () => void;
     collectGarbage();
-    const before = anonymousMemoryBytes();
+    const before = readResidentBytes(process.pid);
     const growth: number[] = [];
     for (let i = 0; i < 15; i++) {
       await commit();
       collectGarbage();
-      growth.push(anonymousMemoryBytes() - before);
+      growth.push(readResidentBytes(process.pid) - before);
     }
     await close(store);
     expect(growth.sort((a, b) => a - b)[7], 'median growth, with 16 MB per commit').to.be.at.most(24 << 20);

@@ -10,6 +10,8 @@ import { isDirectoryLocked, lockDirectory } from '../../../../protocol/platform/
 import { canRun, itIf } from '../../../support/conditional-tests.js';
 
 const LOCKER_PATH = fileURLToPath(new URL('../../../support/processes/directory-locker.js', import.meta.url));
+/** On Linux, the guard lock is an abstract socket, which has no file. */
+const GUARD_FILES = process.platform === 'linux' ? [] : ['node.guard.lock'];
 
 describe('directory lock', () => {
   let tempRoot: string;
@@ -61,7 +63,7 @@ describe('directory lock', () => {
     await killAll();
     expect(await isDirectoryLocked(directory, 'node')).to.equal(false);
     expect(await tryLock(directory)).to.equal(true);
-    expect(readdirSync(directory), 'old lock files are removed').to.deep.equal(['node.2.lock']);
+    expect(readdirSync(directory).sort(), 'old lock files are removed').to.deep.equal(['node.2.lock', ...GUARD_FILES]);
   });
 
   it('stays held while the holder is paused, even through a symlink or after a rename', async () => {
@@ -89,7 +91,7 @@ describe('directory lock', () => {
     const copy = join(tempRoot, 'copy');
     cpSync(directory, copy, { recursive: true });
     expect([tryLock(directory), tryLock(copy)]).to.deep.equal(['true\n', 'true\n']);
-    expect(readdirSync(copy), 'the lock number keeps increasing').to.deep.equal(['node.2.lock']);
+    expect(readdirSync(copy).sort(), 'the lock number keeps increasing').to.deep.equal(['node.2.lock', ...GUARD_FILES]);
   });
 
   it('works on macOS for directory paths of any length', async () => {

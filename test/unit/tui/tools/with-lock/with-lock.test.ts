@@ -2,13 +2,14 @@
  * Tests a program run by `with-lock`: its environment, its exit, and its termination on lock loss. Uses real processes
  * and a fake lock.
  */
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { parsePs, selectProcessTree } from '../../../../../tui/tools/with-lock/process-tree.js';
 import { type GuardOptions, runGuarded } from '../../../../../tui/tools/with-lock/run-guarded.js';
+import { findProcesses } from '../../../../support/processes/process-table.js';
 import { GrantedLock, GrantedLocks } from '../../../../support/tui/granted-locks.js';
 
 /** A shell loop that runs much longer than a test, but not forever. */
@@ -112,13 +113,13 @@ describe('program run by `with-lock`', () => {
 
   it('is terminated with all its descendants, including background processes, when the lock is lost', async () => {
     const script = `(${LONG_SHELL_LOOP}) & (echo $$ >> "$OUT"; ${LONG_SHELL_LOOP} &); echo ready >> "$OUT"; ${LONG_SHELL_LOOP}`;
-    const running = run(script);
+    // Each subshell inherits the comment in its command line, and the separate shell gets the path as an argument.
+    const running = run(`sh -c '${LONG_SHELL_LOOP}' "$OUT" & ${script} # ${outputPath()}`);
     await waitForOutput('ready');
-    const findProcesses = () => findPidsByOutputFile(outputPath());
-    expect(findProcesses()).to.have.length.above(2);
+    expect(findProcesses(outputPath())).to.have.length.above(3);
     lock.lose();
     expect((await running).code).to.equal(143);
-    expect(findProcesses()).to.deep.equal([]);
+    expect(findProcesses(outputPath())).to.deep.equal([]);
   });
 
   it('keeps its background processes running after a normal exit', async () => {
@@ -126,18 +127,6 @@ describe('program run by `with-lock`', () => {
     expect(process.kill(Number(readOutput()), 'SIGKILL')).to.equal(true);
   });
 });
-
-/** Returns the IDs of the processes whose `OUT` variable names `file`. */
-function findPidsByOutputFile(file: string): number[] {
-  const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
-  return pids.map(Number).filter((pid) => {
-    try {
-      return readFileSync(`/proc/${pid}/environ`, 'utf8').includes(`OUT=${file}`);
-    } catch {
-      return false;
-    }
-  });
-}
 
 describe("detection of a program's descendant processes", () => {
   const row = (pid: number, parent: number, hasEnvMarker = false) => ({ pid, parent, hasEnvMarker, start: '7' });
