@@ -14,7 +14,7 @@ const program = new Command('npm run oracle --')
   .option('--first <n>', 'start with this seed', parsePositiveInteger, 1)
   .option('--seeds <n>', 'compare this many seeds', parsePositiveInteger, 100)
   .option('--load', 'compare running workers, bursts and bulk calls instead of single steps', false)
-  .option('--record', 'record the answers of Redis for `npm test` instead', false)
+  .option('--record', 'record the answers of Redis for `npm run test:ci` instead', false)
   .parse();
 
 async function main({ first, seeds, load, record }: Options): Promise<void> {

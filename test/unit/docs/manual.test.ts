@@ -1,17 +1,18 @@
 /** Tests the links, npm scripts, limits and defaults in all pages of the manual. UPDATE=1 rewrites the numbers. */
-import { spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
 import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { projectRoot } from '../../mutations/project-files.js';
-import { itIf } from '../../support/conditional-tests.js';
+import { canRun, itIf } from '../../support/conditional-tests.js';
 import { withDeclaredValues } from '../../support/docs/declared-values.js';
 
 const PROJECT_ROOT = projectRoot();
 const readProjectFile = (path: string) => readFileSync(join(PROJECT_ROOT, path), 'utf8');
 const withoutCodeBlocks = (text: string) => text.replace(/^ *```[\s\S]*?^ *```/gm, '');
-const runGit = (...args: string[]) => spawnSync('git', args, { cwd: PROJECT_ROOT, encoding: 'utf8' });
+const isInHistory = (commit: string) =>
+  canRun('git', '-C', PROJECT_ROOT, 'merge-base', '--is-ancestor', commit, 'HEAD');
+const FIRST_RELEASE_COMMIT = 'b0681a1';
 
 const BENCHMARK_PAGE = 'test/bench/README.md';
 const CITED_COMMIT = /(?<=\bcommits?\s+`?)[0-9a-f]{7,40}\b/gi;
@@ -57,7 +58,7 @@ function readTable(page: string, firstColumn: string): Record<string, string>[] 
 
 /** False without Git, in a shallow clone, and in a copy of the sources inside another repository. */
 function hasCompleteHistory(): boolean {
-  return existsSync(join(PROJECT_ROOT, '.git')) && runGit('rev-parse', '--is-shallow-repository').stdout === 'false\n';
+  return isInHistory(FIRST_RELEASE_COMMIT);
 }
 
 describe('manual', () => {
@@ -113,8 +114,7 @@ describe('manual', () => {
   itIf({ 'the Git history': hasCompleteHistory() }, 'cites only commits that are released or in the history', () => {
     const releases = readProjectFile('test/released/README.md');
     const cited = PAGE_PATHS.flatMap((page) => readProjectFile(page).match(CITED_COMMIT) ?? []);
-    const isKnown = (commit: string) =>
-      releases.includes(`| \`${commit}\` |`) || runGit('merge-base', '--is-ancestor', commit, 'HEAD').status === 0;
+    const isKnown = (commit: string) => releases.includes(`| \`${commit}\` |`) || isInHistory(commit);
     expect(cited).to.not.be.empty;
     expect([...new Set(cited)].filter((commit) => !isKnown(commit))).to.deep.equal([]);
   });

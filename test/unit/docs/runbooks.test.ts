@@ -1,4 +1,4 @@
-/** Tests that no code block of the operating guides escapes test/integration/runbooks.full.test.ts. */
+/** Tests that no code block of the operating guides escapes the runbook tests in test/integration. */
 import { expect } from 'chai';
 import { readCodeBlocks } from '../../machines/runbooks/code-blocks.js';
 import { listBlocksToRun, RUNBOOKS } from '../../machines/runbooks/runbooks.js';

@@ -49,8 +49,9 @@ describe('list of mutations (injected bugs)', () => {
 
 describe('checkMutations', () => {
   const root = projectRoot();
-  const file = 'test/mutations/mutation.ts';
-  const before = '.length - 1';
+  // The file must import no test code, for which dist/ has no declarations.
+  const file = 'test/support/report.ts';
+  const before = ".join('\\n')";
   const mutation = (name: string, fields: Partial<Mutation>) => ({
     name,
     description: '',
@@ -62,11 +63,11 @@ describe('checkMutations', () => {
 
   it('reports a mutation that does not compile, and not a valid mutation of the same file', () => {
     const problems = checkMutations(root, [
-      mutation('valid', { edits: [{ file, before, after: '.length' }] }),
+      mutation('valid', { edits: [{ file, before, after: '.join()' }] }),
       mutation('wrong-type', { edits: [{ file, before, after: '.length > 1' }] }),
     ]);
     expect(problems).to.deep.equal([
-      `wrong-type: does not compile: ${file}: error TS2322: Type 'boolean' is not assignable to type 'number'.`,
+      `wrong-type: does not compile: ${file}: error TS2322: Type 'boolean' is not assignable to type 'string'.`,
     ]);
   });
 
