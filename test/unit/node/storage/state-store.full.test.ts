@@ -31,7 +31,8 @@ function newDirectory(): string {
   return join(directory, 'some', 'base');
 }
 
-const realStoreProvider = createLmdbStores(realFileSystem);
+/** Ignores the type of the file system, because a store reports no unused space on a copy-on-write one, as on macOS. */
+const realStoreProvider = createLmdbStores(realFileSystem, () => false);
 
 /** Modifies a closed state store directly through LMDB, bypassing the store's checks. */
 async function tamperWithStore(
