@@ -23,6 +23,7 @@ class FakeWorkload implements Workload {
   drainCount = 0;
   callCount = 0;
   shouldFail = false;
+  isInstant = false;
   #scheduledCallNumber = Number.POSITIVE_INFINITY;
   #scheduledAction = () => {};
 
@@ -31,12 +32,12 @@ class FakeWorkload implements Workload {
       () => {
         if (++this.callCount === this.#scheduledCallNumber) this.#scheduledAction();
         if (this.shouldFail) return Promise.reject(new ConcordError('TIMEOUT'));
-        return new Promise((resolve) => setTimeout(resolve, 1));
+        return this.isInstant ? Promise.resolve() : new Promise((resolve) => setTimeout(resolve, 1));
       },
     ];
   }
 
-  setRecording(): void {}
+  setRecording(_isRecording: boolean): void {}
 
   /** Runs `action` during the nth call from now, where n is `calls`. */
   runAfterCalls(calls: number, action: () => void): void {
@@ -81,6 +82,10 @@ describe('benchmark measurement', () => {
   it('drains the workload at its call limit, and resumes until the full duration has been measured', async () => {
     const workload = new FakeWorkload();
     workload.calls_max = 500;
+    // The first interval must reach the limit at any speed of the machine.
+    workload.setRecording = (isRecording) => {
+      workload.isInstant = isRecording && workload.drainCount === 1;
+    };
     const { latencies, usage } = await measureWorkload(FAKE_CLUSTER, workload, MEASURE_OPTIONS, NEVER_ABORTED);
     expect(usage.ms).to.be.at.least(MEASURE_OPTIONS.seconds * 1000 - 1);
     expect(workload.drainCount).to.be.greaterThan(1);
