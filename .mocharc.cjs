@@ -10,7 +10,7 @@ module.exports = {
   'forbid-pending': true,
   'check-leaks': true,
   global: ['__zod_globalConfig', '__zod_globalRegistry'],
-  parallel: true,
+  parallel: availableParallelism() > 1,
   jobs: availableParallelism(),
   'node-option': ['max-semi-space-size=64', 'max-inlined-bytecode-size-cumulative=300'],
 };

@@ -15,7 +15,7 @@ const files = [
   'dist/test/unit/node/runtime/v8-flags.test.js',
   'dist/test/unit/node/environment/packed-rows.test.js',
   'dist/test/unit/node/storage/state-store.full.test.js',
-  'dist/test/unit/node/engine/tables/table.test.js',
+  'dist/test/unit/node/engine/tables/table.ci.test.js',
   'dist/test/unit/protocol/platform/real-env.test.js',
   'dist/test/integration/supervisor-commands.full.test.js',
   'dist/test/integration/line-mode.full.test.js',

@@ -14,13 +14,15 @@ export interface Stage {
   readonly files?: readonly string[];
 }
 
-const MOCHA = 'node node_modules/mocha/bin/mocha.js --exit';
 const REAL_PROCESSES = /^dist\/test\/(integration|packages|terminal)\//;
 /** An in-process test does a fixed amount of work, so its timeout only detects a hang, and must suit any machine. */
 const IN_PROCESS_TIMEOUT_MS = 600_000;
 /** Three nodes and their clients keep about two cores busy. */
 const CORES_PER_CLUSTER = 2;
 
+/** With `--parallel` and one job, mocha cannot load a file that imports a module with a top-level await. */
+const mochaWith = (jobs: number) =>
+  `node node_modules/mocha/bin/mocha.js --exit --jobs ${jobs}${jobs === 1 ? ' --no-parallel' : ''}`;
 const tierOf = (path: string) => /\.(ci|full)\.test\.js$/.exec(path)?.[1] ?? 'fast';
 
 /** Returns the stages of a tier. They run one at a time, so that simulations never starve real nodes of CPU time. */
@@ -36,12 +38,12 @@ export function listStages(tier: Tier, cores: number): Stage[] {
     ...(tier === 'ci' ? [{ name: 'lint', command: 'npm run -s lint' }] : []),
     {
       name: `${tier}:in-process`,
-      command: `${MOCHA} --jobs ${cores} --timeout ${IN_PROCESS_TIMEOUT_MS}`,
+      command: `${mochaWith(cores)} --timeout ${IN_PROCESS_TIMEOUT_MS}`,
       files: files.filter((path) => !REAL_PROCESSES.test(path)),
     },
     {
       name: `${tier}:processes`,
-      command: `${MOCHA} --jobs ${clusters}`,
+      command: mochaWith(clusters),
       files: files.filter((path) => REAL_PROCESSES.test(path)),
     },
   ];

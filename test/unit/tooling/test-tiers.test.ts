@@ -33,6 +33,10 @@ describe('the test tiers', () => {
     for (const tier of ['fast', 'ci'] as const)
       expect([1, 2, 8].map((cores) => jobsOf(tier, cores).join())).to.deep.equal(['1,1', '2,1', '8,4']);
   });
+
+  it('turn off parallel mode for one job, in which mocha could not load Ink', () => {
+    expect(listStages('fast', 2).map(({ command }) => command.includes('--no-parallel'))).to.deep.equal([false, true]);
+  });
 });
 
 describe('a clone without compiled tests', () => {

@@ -1,11 +1,11 @@
 /** Tests what the TUI shows at each size, with golden files and invariants of every frame. */
-import '../../tui/screen/env.js';
+import '../../../../tui/screen/env.js';
 import { expect } from 'chai';
 import fc from 'fast-check';
-import type { CacheLine } from '../../protocol/schema/node-state.js';
-import type { PanelName } from '../../tui/screen/state/screen-state.js';
-import { cursorPosition } from '../../tui/screen/view/console-rows.js';
-import { createTheme } from '../../tui/screen/view/theme.js';
+import type { CacheLine } from '../../../../protocol/schema/node-state.js';
+import type { PanelName } from '../../../../tui/screen/state/screen-state.js';
+import { cursorPosition } from '../../../../tui/screen/view/console-rows.js';
+import { createTheme } from '../../../../tui/screen/view/theme.js';
 import {
   downEvent,
   errorReply,
@@ -16,8 +16,8 @@ import {
   okReply,
   statusEvent,
   upEvent,
-} from '../support/tui/fake-cluster.js';
-import { expectGolden, RenderedScreen, type RenderedScreenOptions } from '../support/tui/rendered-screen.js';
+} from '../../../support/tui/fake-cluster.js';
+import { expectGolden, RenderedScreen, type RenderedScreenOptions } from '../../../support/tui/rendered-screen.js';
 import {
   cacheScene,
   ESC,
@@ -31,7 +31,7 @@ import {
   SCREEN_SIZES,
   sessionScene,
   traceScene,
-} from '../support/tui/scenes.js';
+} from '../../../support/tui/scenes.js';
 
 describe('TUI rendering', () => {
   let open: RenderedScreen[] = [];

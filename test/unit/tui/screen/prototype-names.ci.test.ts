@@ -2,20 +2,20 @@
  * Tests that names such as `constructor` and `__proto__` work like any other in node status, the TUI and recordings.
  */
 import { expect } from 'chai';
-import { buildMetricTable } from '../../tui/commands/definitions/metric-table.js';
-import { MergedLogView } from '../../tui/health/log-view.js';
-import type { Recording } from '../../tui/screen/recording/recording.js';
-import { decodeRecording, encodeRecording } from '../../tui/screen/recording/recording-file.js';
-import { selectQueues } from '../../tui/screen/state/queue-rows.js';
-import { tableRows } from '../../tui/screen/view/table.js';
-import { createTheme } from '../../tui/screen/view/theme.js';
-import { getReplyField } from '../../tui/tools/batch/reply-fields.js';
-import { buildFrame } from '../../tui/tools/dashboard/dashboard.js';
-import { SimulatedCluster } from '../simulation/cluster.js';
-import { waitForLeader } from '../simulation/scenario-helpers.js';
-import { TuiRecorder } from '../simulation/tui-recorder.js';
-import { okReply } from '../support/tui/fake-cluster.js';
-import { RenderedScreen } from '../support/tui/rendered-screen.js';
+import { buildMetricTable } from '../../../../tui/commands/definitions/metric-table.js';
+import { MergedLogView } from '../../../../tui/health/log-view.js';
+import type { Recording } from '../../../../tui/screen/recording/recording.js';
+import { decodeRecording, encodeRecording } from '../../../../tui/screen/recording/recording-file.js';
+import { selectQueues } from '../../../../tui/screen/state/queue-rows.js';
+import { tableRows } from '../../../../tui/screen/view/table.js';
+import { createTheme } from '../../../../tui/screen/view/theme.js';
+import { getReplyField } from '../../../../tui/tools/batch/reply-fields.js';
+import { buildFrame } from '../../../../tui/tools/dashboard/dashboard.js';
+import { SimulatedCluster } from '../../../simulation/cluster.js';
+import { waitForLeader } from '../../../simulation/scenario-helpers.js';
+import { TuiRecorder } from '../../../simulation/tui-recorder.js';
+import { okReply } from '../../../support/tui/fake-cluster.js';
+import { RenderedScreen } from '../../../support/tui/rendered-screen.js';
 
 const PROTOTYPE_NAMES = ['__proto__', 'constructor', 'hasOwnProperty', 'toString', 'valueOf'];
 const PROTOTYPE_NODE_IDS = ['constructor', 'toString', 'valueOf'];
