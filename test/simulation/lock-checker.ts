@@ -4,7 +4,6 @@
  */
 
 import { readArgument } from '../../node/engine/fast-codec.js';
-import { decodeEntry } from '../../node/engine/log-entries.js';
 import { RULES_V7 } from '../../node/engine/rules.js';
 import type { LogPosition, Outcome } from '../../node/engine/service.js';
 import type { Table } from '../../node/engine/tables/table.js';
@@ -17,6 +16,7 @@ import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-m
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { LEASE_SESSION } from '../../protocol/schema/services/locks.js';
 import { InvariantViolation } from './invariant-violation.js';
+import type { LaneCommand } from './lane-model.js';
 
 /**
  * Added to the log index of a lock request that is not a conversion, so that it sorts after all conversions in the wait
@@ -81,8 +81,12 @@ export class LockChecker {
   }
 
   /** Checks all lock invariants after an entry has been applied. @throws InvariantViolation */
-  onApplied(entry: Buffer, at: LogPosition, { session, lane, outcome, settled, ended }: ApplyResult): void {
-    if (outcome?.form === 'result') this.#recordRevocation(entry, at);
+  onApplied(
+    commands: readonly LaneCommand[],
+    at: LogPosition,
+    { session, lane, outcome, settled, ended }: ApplyResult,
+  ): void {
+    for (const command of commands) this.#recordRevocation(command, at);
     const locks = [...this.#state.locks.scan()].map(([, lock]) => lock);
     const requests = [...this.#state.requests.scan()].map(([, request]) => request);
     const owners = [...requests, ...locks.flatMap(({ holds }) => [...holds])].map(({ owner }) => owner);
@@ -124,10 +128,9 @@ export class LockChecker {
     before?.set(lease.owner, { ...replaced, hold: lease });
   }
 
-  #recordRevocation(entry: Buffer, { time }: LogPosition): void {
-    const decoded = decodeEntry(entry);
-    if (decoded?.kind !== 'command' || decoded.envelope.operation !== OPERATIONS['lock.revoke'].number) return;
-    const argument = readArgument('lock.revoke', decoded.envelope.body);
+  #recordRevocation({ operation, body, hasSucceeded }: LaneCommand, { time }: LogPosition): void {
+    if (operation !== OPERATIONS['lock.revoke'].number || !hasSucceeded) return;
+    const argument = readArgument('lock.revoke', body);
     if (argument === undefined || this.#machine.rules.version < RULES_V7) return;
     const { lock, after_ms } = argument;
     this.#lockDelayEnds.set(lock, Math.min(this.#lockDelayEnds.get(lock) ?? 0, time + after_ms));

@@ -23,6 +23,7 @@ import { findExcessWork } from '../support/services/work-check.js';
 import { CacheSessionChecker } from './cache-session-checker.js';
 import { FenceChecker } from './fence-checker.js';
 import { InvariantViolation } from './invariant-violation.js';
+import { type LaneCommand, LaneModel } from './lane-model.js';
 import { LockChecker } from './lock-checker.js';
 import { RebuildChecker } from './rebuild-checker.js';
 import { SemaphoreChecker } from './semaphore-checker.js';
@@ -37,7 +38,7 @@ export interface CommittedEntry {
   readonly createdAt: number | undefined;
 }
 
-type EntryCheck = (entry: Buffer, at: LogPosition, applied: ApplyResult) => void;
+type EntryCheck = (entry: Buffer, at: LogPosition, applied: ApplyResult, commands: readonly LaneCommand[]) => void;
 
 /** Log entries with a lower kind byte belong to the Raft core, not to the state machine. */
 const FIRST_APPLICATION_KIND = 16;
@@ -76,13 +77,13 @@ export function replayLog(
     const semaphores = new SemaphoreChecker(tables, machine, sessions);
     const cacheSessions = new CacheSessionChecker(sessions);
     let time = 0;
-    checkEntry = (entry, position, applied) => {
+    checkEntry = (entry, position, applied, commands) => {
       // The timestamp before a revocation runs no timed work, so deadlines are due only as of the previous entry.
       if (entry[0] !== ENTRY_KINDS.deferredDate) time = position.time;
       const at = { ...position, time };
       cacheSessions.onApplied(at, applied);
-      locks.onApplied(entry, at, applied);
-      semaphores.onApplied(entry, at, applied);
+      locks.onApplied(commands, at, applied);
+      semaphores.onApplied(commands, at);
     };
   } else {
     machine = createShardMachine(group, tables, limits);
@@ -95,13 +96,14 @@ export function replayLog(
       ? createCoordinationMachine(undefined, limits).machine
       : createShardMachine(group, undefined, limits);
   });
+  const lanes = new LaneModel(machine);
   for (const { entry, at, createdAt } of entries) {
     if ((entry[0] ?? 0) < FIRST_APPLICATION_KIND) continue;
     const applied = machine.applyEntry(entry, at);
     try {
       const excess = findExcessWork(machine, entry, applied);
       if (excess !== undefined) throw new InvariantViolation(excess);
-      checkEntry(entry, at, applied);
+      checkEntry(entry, at, applied, lanes.onApplied(entry, applied));
       queues.onApplied(machine);
       fences.onApplied(entry, applied);
       wallTimes.onApplied(decodeEntry(entry), machine.timeline.dateAt(at.time), createdAt);
@@ -159,11 +161,12 @@ class MessageChecker {
     entry: Buffer,
     _at: LogPosition,
     { session, lane, outcome, settled, ended }: ApplyResult,
+    commands: readonly LaneCommand[],
   ): void => {
     const command = decodeCommand(entry);
     const { operation, name } = command;
     const isVoid = operation === VOID_OP && outcome?.form === 'rejection' && outcome.code === 'VOID';
-    this.#recordConfirmations(command);
+    for (const admitted of commands) this.#recordConfirmations(admitted);
     this.#requeueUnconfirmed(
       (item) => ended.includes(item.session) || (isVoid && item.session === session && item.lane === lane),
     );
@@ -171,7 +174,9 @@ class MessageChecker {
       this.#recordEnqueue(name, Number(decode(outcome.bytes)));
     if (outcome?.form === 'result' && outcome.batch !== undefined) this.#recordBatch(command, outcome.batch.parts);
     if (PURGE_OPS.includes(operation) && outcome?.form === 'result') this.#purgedQueues.add(name);
-    if (operation === TAKE_OP) this.#recordDelivery(outcome, { session, lane, waited: false, confirmed: false });
+    // A retry can arrive in the entry that settles the waiting original.
+    const waited = settled.some((item) => item.session === session && item.lane === lane);
+    if (operation === TAKE_OP) this.#recordDelivery(outcome, { session, lane, waited, confirmed: false });
     for (const item of settled)
       this.#recordDelivery(item.outcome, { session: item.session, lane: item.lane, waited: true, confirmed: false });
     if (ended.length === 0) return;
@@ -212,8 +217,8 @@ class MessageChecker {
     this.#enqueuedIdsByQueue.set(queue, ids.add(id));
   }
 
-  #recordConfirmations({ session, confirmed, operation, body }: CommandFields): void {
-    const named = operation === CONFIRM_OP ? (decode(body) as [number[]])[0] : [];
+  #recordConfirmations({ session, confirmed, operation, body, hasSucceeded }: LaneCommand): void {
+    const named = operation === CONFIRM_OP && hasSucceeded ? (decode(body) as [number[]])[0] : [];
     for (const item of this.#recipientByMessage.values())
       if (item.session === session && (named.includes(item.lane) || (!item.waited && item.lane <= confirmed)))
         item.confirmed = true;
@@ -240,9 +245,9 @@ class MessageChecker {
   }
 }
 
-type CommandFields = Pick<Envelope, 'session' | 'confirmed' | 'operation' | 'body' | 'name'>;
+type CommandFields = Pick<Envelope, 'operation' | 'body' | 'name'>;
 
-const NO_COMMAND: CommandFields = { session: 0, confirmed: 0, operation: 0, body: Buffer.alloc(0), name: '' };
+const NO_COMMAND: CommandFields = { operation: 0, body: Buffer.alloc(0), name: '' };
 
 function decodeCommand(entry: Buffer): CommandFields {
   const decoded = decodeEntry(entry);

@@ -1,17 +1,17 @@
 /** Checks the permit counts and waiters of all semaphores after each committed entry of the coordination group. */
 
 import { readArgument } from '../../node/engine/fast-codec.js';
-import { decodeEntry } from '../../node/engine/log-entries.js';
 import type { LogPosition } from '../../node/engine/service.js';
 import type { Table } from '../../node/engine/tables/table.js';
 import type { Tables } from '../../node/engine/tables/tables.js';
 import { openPermits, openPermitWaiters, openSemaphores } from '../../node/services/semaphores/semaphores.js';
 import type { SessionService } from '../../node/services/sessions/sessions.js';
-import type { ApplyResult, GroupMachine } from '../../node/state-machine/group-machine.js';
+import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { responseOf } from '../support/services/test-replica.js';
 import { InvariantViolation } from './invariant-violation.js';
+import type { LaneCommand } from './lane-model.js';
 
 type PermitKey = readonly [session: number, owner: number, name: string];
 
@@ -25,8 +25,6 @@ export class SemaphoreChecker {
   readonly #semaphores: Table<string, number>;
   readonly #permits: Table<PermitKey, number>;
   readonly #waitQueues: ReturnType<typeof openPermitWaiters>;
-  /** Commands that have completed. A retry returns the cached response, even if other requests are waiting by then. */
-  readonly #completedCommands = new Set<string>();
 
   constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
     this.#machine = machine;
@@ -37,7 +35,7 @@ export class SemaphoreChecker {
   }
 
   /** Checks all semaphore invariants after an entry has been applied. @throws InvariantViolation */
-  onApplied(entry: Buffer, { time }: LogPosition, applied: ApplyResult): void {
+  onApplied(commands: readonly LaneCommand[], { time }: LogPosition): void {
     const heldBySemaphore = new Map<string, number>();
     for (const [[session, , name], permits] of this.#permits.scan()) {
       if (!this.#sessions.isOpen(session))
@@ -53,7 +51,7 @@ export class SemaphoreChecker {
         throw new InvariantViolation(`${name} counts ${free} of ${limit} permits as free, but its owners hold ${held}`);
       this.#checkWaiters(name, free, time);
     }
-    this.#checkGrant(entry, applied, heldBySemaphore);
+    for (const command of commands) this.#checkGrant(command, heldBySemaphore);
   }
 
   #checkWaiters(name: string, free: number, time: number): void {
@@ -71,19 +69,11 @@ export class SemaphoreChecker {
 
   // A new request must not be granted immediately while other requests are waiting.
   #checkGrant(
-    entry: Buffer,
-    { session, lane, outcome, settled }: ApplyResult,
+    { session, operation, body, hasSucceeded }: LaneCommand,
     heldBySemaphore: ReadonlyMap<string, number>,
   ): void {
-    const key = `${session}/${lane}`;
-    for (const result of settled) this.#completedCommands.add(`${result.session}/${result.lane}`);
-    // A retry can arrive in the same entry in which the original request is granted.
-    const isNew = !this.#completedCommands.has(key);
-    if (outcome !== undefined && outcome.form !== 'pending') this.#completedCommands.add(key);
-    const decoded = decodeEntry(entry);
-    if (decoded === undefined || !('envelope' in decoded) || decoded.envelope.operation !== ACQUIRE_OPERATION) return;
-    if (outcome?.form !== 'result' || !isNew) return;
-    const { name = '' } = readArgument('sem.acquire', decoded.envelope.body) ?? {};
+    if (operation !== ACQUIRE_OPERATION || !hasSucceeded) return;
+    const { name = '' } = readArgument('sem.acquire', body) ?? {};
     if (!heldBySemaphore.has(name))
       throw new InvariantViolation(`session ${session} was granted permits of ${name}, but none are recorded as held`);
     if (this.#waitQueues.first(name) !== undefined)
