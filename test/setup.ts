@@ -4,6 +4,9 @@ import fc from 'fast-check';
 import { printOmissions } from './support/omitted-tests.js';
 import { chooseTempRoot } from './support/temp-root.js';
 
+/** A simulation is limited by its number of events. This timeout only ends a test that hangs outside a simulation. */
+const SIMULATION_HANG_MS = 1_800_000;
+
 const collectedErrors = new Set<unknown>();
 
 // The compiler already rejects misspelled assertions. Chai's proxies, which do the same, cost 10 % of the unit test
@@ -41,6 +44,9 @@ export const mochaGlobalTeardown = printOmissions;
 export const mochaHooks = {
   beforeAll(): void {
     process.on('unhandledRejection', (reason) => collectedErrors.add(reason));
+  },
+  beforeEach(this: Mocha.Context): void {
+    if (this.currentTest?.file?.includes('/test/simulation/')) this.currentTest.timeout(SIMULATION_HANG_MS);
   },
   async afterEach(): Promise<void> {
     await nextLoopIteration();

@@ -22,7 +22,7 @@ jobs:
           - versions packages upgrade
           - machines alerts
           - properties differential oracle
-          - simulator:failed simulator:fixed
+          - simulator:draws simulator:fixed
           - simulator:new
           - mutations
           - soak:million soak:capacity soak:backlog soak:sizing soak:disk soak:guests

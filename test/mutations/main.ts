@@ -1,5 +1,5 @@
 /**
- * `npm run mutations`: injects each known bug, and runs the one seed or test that must catch it. A mutation that
+ * `npm run mutations`: injects each known bug, and runs the seeds or the test that must catch it. A mutation that
  * survives is a bug that could be introduced unnoticed.
  */
 import { createHash } from 'node:crypto';
@@ -17,13 +17,13 @@ interface MutationOptions {
   readonly only?: readonly string[];
   readonly sample?: number;
   readonly sampleSeed: number;
-  readonly search: boolean;
+  readonly save: boolean;
   readonly seedsMax: number;
   readonly jobs: number;
   readonly json: boolean;
 }
 
-const detectorByName = new Map(MUTATIONS.map(({ name, caughtBy }) => [name, caughtBy]));
+const DETECTORS = MUTATIONS.map(({ caughtBy }) => caughtBy);
 /** The verdict of each detector on the unchanged source. Many mutations name the same seed, which runs only once. */
 const baselineByDetector = new Map<string, Promise<Verdict>>();
 
@@ -33,14 +33,13 @@ function parseOptions(argv: readonly string[]): MutationOptions {
     .option('--only <name...>', 'run only these mutations')
     .option('--sample <n>', 'run a random sample of n mutations', parsePositiveInteger)
     .option('--sample-seed <n>', 'choose the sample with this seed', parsePositiveInteger, 1)
-    .option('--search', 'if a seed no longer catches its mutation, find one that does and save it', false)
-    .option('--seeds-max <n>', 'with --search: number of seeds to try for each mutation', parsePositiveInteger, 400)
+    .option('--save', 'if a further seed catches a mutation, write it into the definition', false)
+    .option('--seeds-max <n>', 'number of seeds to try for each mutation', parsePositiveInteger, 50)
     .option('--jobs <n>', 'number of mutations to run in parallel', parsePositiveInteger, availableParallelism())
     .option('--json', 'print only the results, as one JSON array', false)
     .parse(argv);
   const options = program.opts<MutationOptions>();
   const isGiven = (name: keyof MutationOptions) => program.getOptionValueSource(name) === 'cli';
-  if (isGiven('seedsMax') && !options.search) program.error('error: --seeds-max needs --search');
   if (isGiven('sampleSeed') && !isGiven('sample')) program.error('error: --sample-seed needs --sample');
   return options;
 }
@@ -69,7 +68,7 @@ function runBaseline(detector: Detector): Promise<Verdict> {
   return verdict;
 }
 
-async function runMutation(mutation: Mutation, { search, seedsMax }: MutationOptions): Promise<MutationResult> {
+async function runMutation(mutation: Mutation, { save, seedsMax }: MutationOptions): Promise<MutationResult> {
   const { name, edits } = mutation;
   const startedAt = performance.now();
   let detector = mutation.caughtBy;
@@ -83,9 +82,9 @@ async function runMutation(mutation: Mutation, { search, seedsMax }: MutationOpt
     return toResult(false, `the mutation does not apply: ${(error as Error).message}`);
   }
   let verdict = await runDetector(detector, edits);
-  if (verdict.kind !== 'failed' && search && isSeed(detector)) {
+  if (verdict.kind !== 'failed' && isSeed(detector)) {
     const { workload, seed: oldSeed } = detector;
-    const candidates = listCandidateSeeds(workload, [...detectorByName.values()], seedsMax);
+    const candidates = listCandidateSeeds(workload, DETECTORS, seedsMax);
     const found = await findCatchingSeed(
       mutation,
       workload,
@@ -96,18 +95,11 @@ async function runMutation(mutation: Mutation, { search, seedsMax }: MutationOpt
     detector = found.detector;
     verdict = { kind: 'failed', reason: found.reason };
   }
-  if (verdict.kind === 'passed')
-    return toResult(
-      false,
-      `it passes; ${isSeed(detector) ? 'look for another seed with --search' : 'extend the test, or name another one'}`,
-    );
+  if (verdict.kind === 'passed') return toResult(false, 'it passes; extend the test, or name another one');
   if (verdict.kind === 'aborted') return toResult(false, verdict.reason);
   const baseline = await runBaseline(detector);
   if (baseline.kind !== 'passed') return toResult(false, `it also fails without the mutation: ${baseline.reason}`);
-  if (detector !== mutation.caughtBy && isSeed(detector)) {
-    detectorByName.set(name, detector);
-    saveSeed(projectRoot(), name, detector.seed);
-  }
+  if (save && detector !== mutation.caughtBy && isSeed(detector)) saveSeed(projectRoot(), name, detector.seed);
   return toResult(true, verdict.reason);
 }
 

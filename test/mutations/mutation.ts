@@ -33,7 +33,7 @@ export interface Mutation {
 
 /** A simulator run that catches a mutation. */
 export interface DetectingSeed {
-  /** `npm run mutations -- --search` rewrites this number if the seed no longer catches the mutation. */
+  /** The seed to try first. If a further seed catches the mutation, `npm run mutations -- --save` writes it here. */
   readonly seed: number;
   readonly workload: WorkloadName;
 }

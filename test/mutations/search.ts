@@ -2,15 +2,16 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { WorkloadName } from '../simulation/seed-config.js';
+import { findSeeds } from '../simulation/seed-search.js';
 import { type DetectingSeed, type Detector, isSeed, type Mutation } from './mutation.js';
 import { runSeeds } from './runner.js';
 
 /**
  * Returns `count` seeds to try. The seeds that catch the most mutations of the workload come first, because their
- * faults reach the most code.
+ * faults reach the most code. Cheap seeds follow.
  */
 export function listCandidateSeeds(workload: WorkloadName, detectors: readonly Detector[], count: number): number[] {
-  const catchesBySeed = new Map(Array.from({ length: count }, (_, i) => [i + 1, 0]));
+  const catchesBySeed = new Map([...findSeeds(workload, count)].map((seed) => [seed, 0]));
   for (const detector of detectors)
     if (isSeed(detector) && detector.workload === workload)
       catchesBySeed.set(detector.seed, (catchesBySeed.get(detector.seed) ?? 0) + 1);

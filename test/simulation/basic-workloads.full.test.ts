@@ -1,33 +1,22 @@
 /** Runs one full-length seed of each basic workload. The other workloads have their own tests. */
 import { expect } from 'chai';
 import { omitStackTraces } from '../support/stack-traces.js';
-import { runPinnedSeeds } from './pinned-seeds.js';
-import type { FeatureName, WorkloadName } from './seed-config.js';
-import { generateSeedConfig, runSeed } from './seed-run.js';
+import { isFeatureWorkload } from './features/feature-config.js';
+import { WORKLOAD_NAMES, type WorkloadName } from './seed-config.js';
+import { runSeed } from './seed-run.js';
+import { runUntilReached } from './seed-search.js';
 
-/** Timeout for two runs of a seed on a busy machine, in ms. */
-const TEST_TIMEOUT_MS = 600_000;
-
-/** A fast seed of each workload, on 3 or 4 nodes. */
-const SEED_BY_WORKLOAD: Readonly<Record<Exclude<WorkloadName, FeatureName | 'small-disks'>, number>> = {
-  queue: 12,
-  locks: 4,
-  caches: 16,
-  workers: 14,
-  files: 21,
-};
+const BASIC_WORKLOADS = WORKLOAD_NAMES.filter((name) => !isFeatureWorkload(name) && name !== 'small-disks');
 const DETERMINISM_WORKLOADS: readonly WorkloadName[] = ['queue', 'locks'];
 
-describe('a full-length simulator seed', function () {
-  this.timeout(TEST_TIMEOUT_MS);
+describe('a full-length simulator seed', () => {
   omitStackTraces();
 
-  for (const [work, seed] of Object.entries(SEED_BY_WORKLOAD) as [WorkloadName, number][]) {
+  for (const work of BASIC_WORKLOADS) {
     const checksDeterminism = DETERMINISM_WORKLOADS.includes(work);
     it(`holds all invariants${checksDeterminism ? ' and is deterministic' : ''} with the ${work} workload`, async () => {
-      expect(generateSeedConfig(seed).workload).to.equal(work);
-      const { runs } = await runPinnedSeeds(work, [seed]);
-      if (checksDeterminism) expect([await runSeed(seed)]).to.deep.equal(runs);
+      const run = await runUntilReached(work);
+      if (checksDeterminism) expect(await runSeed(run.seed, work)).to.deep.equal(run);
     });
   }
 });

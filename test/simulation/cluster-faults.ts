@@ -1,6 +1,4 @@
-/**
- * The registry of all faults of a simulated cluster. Their names are stored in the run history, and so must not change.
- */
+/** The registry of all faults of a simulated cluster. */
 
 import { CACHE_FAULTS } from './cache-faults.js';
 import { CLIENT_FAULTS } from './client-faults.js';

@@ -25,7 +25,7 @@ export class SimulatedCluster extends SimulatedNodes {
 
   /** Starts a client process with a keepalive thread. If `identity` is given, the client logs in as that user. */
   async client(name: string, options: Partial<ConnectOptions> = {}, identity?: ClientIdentity): Promise<Cluster> {
-    const process = this.time.createProcess(name, true, this.options.clock?.());
+    const process = this.time.createProcess(name, true, this.options.clock?.(this.streams.get(`clock ${name}`)));
     this.#clientProcesses.set(name, process);
     const client = await connect({
       nodes: [...this.machines.values()].map(({ address }) => address),
@@ -33,7 +33,7 @@ export class SimulatedCluster extends SimulatedNodes {
       env: {
         scheduler: process,
         network: this.#networkOf(process, identity),
-        random: this.random,
+        random: this.streams.get(`client ${name}`),
         deputy: () => {
           const thread = process.addThread();
           const sendCommand = createRenewer({ scheduler: thread, network: this.#networkOf(thread, identity) });

@@ -125,9 +125,7 @@ export class DiskFaults {
       if (!matchesCall(failure, call) || failure.times === 0) continue;
       if (failure.skip-- > 0) continue;
       failure.times--;
-      // ledger.jsonl counts failed directory syncs under the name `syncFolder`.
-      const recordedName = failure.operation === 'syncDirectory' ? 'syncFolder' : failure.operation;
-      this.onFault(`${failure.code} on ${recordedName}`);
+      this.onFault(`${failure.code} on ${failure.operation}`);
       return new SimulatedFileError(failure.code, call.path);
     }
     return null;

@@ -5,16 +5,22 @@
 import type { Random } from '../../protocol/platform/env.js';
 import { InvariantViolation } from './invariant-violation.js';
 import { SimulatedNetwork } from './network.js';
-import { SimulatedTime, seededRandom } from './time.js';
+import { RandomStreams } from './random-streams.js';
+import { SimulatedTime } from './time.js';
 
 /** Maximum simulated time that a test waits for a call, in ms. */
 const CALL_WAIT_MS_MAX = 150_000;
+/** Ends a simulation that makes no progress, at the same point on every machine. */
+const EVENTS_MAX = 20_000_000;
 
 export class SimulatedEnvironment {
   readonly time = new SimulatedTime();
   /** The simulated process in which the test's own timers run. */
   readonly testProcess = this.time.createProcess('tester', true);
+  readonly streams: RandomStreams;
+  /** The stream for a test's own choices. Each simulated component has another one in `streams`. */
   readonly random: Random;
+  events_max = EVENTS_MAX;
   readonly network: SimulatedNetwork;
   /** The trace of the run, with one line per important event. */
   readonly trace: string[] = [];
@@ -25,8 +31,9 @@ export class SimulatedEnvironment {
   onEvent: () => void = () => {};
 
   constructor(seed: number) {
-    this.random = seededRandom(seed);
-    this.network = new SimulatedNetwork(this.time, this.random);
+    this.streams = new RandomStreams(seed);
+    this.random = this.streams.get('test');
+    this.network = new SimulatedNetwork(this.time, this.streams.get('network'));
     this.network.onFault = (fault) => this.count(fault);
   }
 
@@ -73,6 +80,8 @@ export class SimulatedEnvironment {
     await flushPromises();
     while (!condition()) {
       if (!this.time.step(end)) return false;
+      if (this.time.eventCount > this.events_max)
+        throw new InvariantViolation(`the simulation did not end within ${this.events_max} events`);
       this.check();
       this.onEvent();
       if (!this.time.hasPendingPromises) continue;

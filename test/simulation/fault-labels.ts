@@ -4,7 +4,7 @@
  */
 export const FAULT_LABELS: Readonly<Record<string, string>> = {
   'ENOSPC on commit': 'ENOSPC on a state store commit',
-  'EIO on syncFolder': 'EIO on directory sync',
+  'EIO on syncDirectory': 'EIO on directory sync',
   'a leader leaves': 'leader removed from the cluster',
   'a member is lost for good': 'member permanently lost and removed',
   'a member leaves': 'member removed from the cluster',

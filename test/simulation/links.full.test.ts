@@ -2,9 +2,7 @@
 import { expect } from 'chai';
 import { forEachPair, RECOVERY_MS_MAX, startWithClient } from './link-fixture.js';
 
-describe('network links', function () {
-  this.timeout(600_000);
-
+describe('network links', () => {
   it('accepts an enqueue within 3 s after a partition of any length heals', async () => {
     for (let duration_ms = 1500; duration_ms < 30_000; duration_ms += 730) {
       const { cluster, timeToEnqueue } = await startWithClient();

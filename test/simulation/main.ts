@@ -5,11 +5,10 @@
 import { availableParallelism } from 'node:os';
 import { Command, Option } from 'commander';
 import { parsePositiveInteger } from '../support/command-line.js';
-import { FAILED_SEEDS } from './failed-seeds.js';
-import { readRecordedTotals, recordRun } from './run-history.js';
+import type { FaultName } from './cluster-faults.js';
 import { WORKLOAD_NAMES, type WorkloadName } from './seed-config.js';
 import { runSeeds } from './seed-pool.js';
-import { runSeed, SeedFailure } from './seed-run.js';
+import { generateSeedConfig, runSeed, SeedFailure } from './seed-run.js';
 import { formatTotals, hasTooManyInconclusive, SeedTally, sumTotals } from './tally.js';
 import { recordSeed } from './tui-recorder.js';
 
@@ -20,14 +19,12 @@ interface SimulateOptions {
   readonly seed?: number;
   readonly work?: WorkloadName;
   readonly eachWork?: true;
-  readonly failed?: true;
+  readonly schedule?: readonly FaultName[];
   readonly short?: true;
   readonly trace?: true;
   readonly screen?: true;
   readonly stop?: true;
   readonly json?: true;
-  readonly ledger?: true;
-  readonly total?: true;
 }
 
 /** Number of seeds between two progress lines. */
@@ -41,7 +38,7 @@ const program = new Command('simulate')
   .addOption(
     new Option('--seed <seed>', 'run only this seed')
       .argParser(parsePositiveInteger)
-      .conflicts(['first', 'seeds', 'total', 'ledger', 'json']),
+      .conflicts(['first', 'seeds', 'json']),
   )
   .addOption(new Option('--work <workload>', 'use this workload in every seed').choices(WORKLOAD_NAMES))
   .addOption(
@@ -50,28 +47,28 @@ const program = new Command('simulate')
       'seed',
     ]),
   )
-  .addOption(
-    new Option('--failed', 'run the seeds that have ever failed').conflicts(['work', 'eachWork', 'seed', 'ledger']),
-  )
+  .addOption(new Option('--schedule <fault...>', 'with --seed: also inject these faults, in order').conflicts('screen'))
   .addOption(new Option('--short', 'with --seed: shorten the run as `npm test` does').conflicts('screen'))
   .option('--trace', 'with --seed: print the trace of the run')
   .option('--screen', 'with --seed: open the run in the TUI, to step forward and backward')
   .option('--stop', 'stop at the first failing seed')
-  .option('--json', 'print the totals as JSON in the last line')
-  .option('--ledger', 'append the totals to test/simulation/ledger.jsonl')
-  .option('--total', 'print the totals of the recorded runs of the current release, without running any seed');
+  .option('--json', 'print the totals as JSON in the last line');
 
 const options = program.parse().opts<SimulateOptions>();
-for (const flag of ['short', 'trace', 'screen'] as const)
+for (const flag of ['schedule', 'short', 'trace', 'screen'] as const)
   if (options[flag] && options.seed === undefined) program.error(`error: --${flag} needs --seed`);
-if (options.total) for (const line of formatTotals(readRecordedTotals())) console.log(line);
-else if (options.seed !== undefined && options.screen) await showSeedInTui(options.seed);
+if (options.seed !== undefined && options.screen) await showSeedInTui(options.seed);
 else if (options.seed !== undefined) await runSingleSeed(options.seed);
 else await runSeedRange();
 
 async function runSingleSeed(seed: number): Promise<void> {
+  const { schedule = [] } = options;
+  const faults = new Set(generateSeedConfig(seed, options.work).faults);
+  for (const name of schedule)
+    if (!faults.has(name))
+      program.error(`error: seed ${seed} cannot inject '${name}'; its faults are '${[...faults].join("' '")}'`);
   try {
-    const run = await runSeed(seed, options.work, { length: options.short ? 'short' : 'normal' });
+    const run = await runSeed(seed, options.work, { length: options.short ? 'short' : 'normal', schedule });
     if (options.trace) for (const line of run.trace) console.log(line);
     console.log(`seed ${seed} passed${run.isInconclusive ? ', but is inconclusive: too few commands succeeded' : ''}`);
   } catch (error) {
@@ -96,9 +93,9 @@ async function runSeedRange(): Promise<void> {
   const tallyByWorkload = new Map(workloads.map((work) => [work, new SeedTally()]));
   // A seed also decides the cluster and its faults, so each workload gets its own range of seeds.
   const firstOf = (work: WorkloadName | undefined) => first + workloads.indexOf(work) * options.seeds;
-  const seeds = options.failed
-    ? FAILED_SEEDS
-    : workloads.flatMap((work) => Array.from({ length: options.seeds }, (_, i) => ({ seed: firstOf(work) + i, work })));
+  const seeds = workloads.flatMap((work) =>
+    Array.from({ length: options.seeds }, (_, i) => ({ seed: firstOf(work) + i, work })),
+  );
   const cpuAtStart = process.cpuUsage();
   let completed = 0;
   await runSeeds({
@@ -106,21 +103,16 @@ async function runSeedRange(): Promise<void> {
     jobs,
     stop: options.stop ?? false,
     onOutcome: (outcome) => {
-      const { seed, work, broken } = outcome;
-      tallyByWorkload.get(options.failed ? undefined : work)?.add(outcome);
-      if (broken !== null) {
-        console.log(broken.story);
-        console.log(`to reproduce: npm run simulate -- --seed ${seed}${work ? ` --work ${work}` : ''} --trace\n`);
-      }
+      const { work, broken } = outcome;
+      tallyByWorkload.get(work)?.add(outcome);
+      if (broken !== null) console.log(`${broken.story}\n`);
       if (++completed % PROGRESS_INTERVAL_SEEDS === 0 && !options.json)
         console.log(`${completed} of ${seeds.length} seeds`);
     },
   });
   for (const [work, { totals }] of tallyByWorkload) {
     if (options.eachWork) console.log(`${work}: ${formatTotals(totals)[0]}`);
-    if (options.ledger) recordRun(firstOf(work), totals, work);
-    // A seed that has failed stays useful however few of its calls succeed.
-    if (options.failed || !hasTooManyInconclusive(totals)) continue;
+    if (!hasTooManyInconclusive(totals)) continue;
     const subject = `${totals.void} of ${totals.seeds} seeds${work ? ` of ${work}` : ''}`;
     console.error(`error: ${subject} are inconclusive (maximum: a fifth); make the workload complete more calls`);
     process.exitCode = 1;

@@ -1,7 +1,8 @@
 /** Starts and ends a seed's faults at random times, and restarts nodes that exit unless they cannot safely return. */
-import { CLUSTER_FAULTS } from './cluster-faults.js';
+import { CLUSTER_FAULTS, type FaultName } from './cluster-faults.js';
 import { type FaultContext, noCleanup } from './fault-context.js';
 import { Operator } from './operator.js';
+import { Dice } from './seed-config.js';
 
 /** Range of the duration of a fault, in ms. Most faults are short. */
 const FAULT_DURATION_MS_MIN = 20;
@@ -12,15 +13,18 @@ const RESTART_DELAY_MS_MAX = 2000;
 const MISDIRECT_DETECTION_SYNCS = 2;
 
 const SLOW_INTERVAL_MS = 1500;
+/** Each scheduled fault follows a gap for client calls, and then lasts long enough for an election. */
+const SCHEDULED_GAP_MS = 1000;
+const SCHEDULED_DURATION_MS = 1500;
 
 export class Nemesis {
-  readonly #context: FaultContext;
+  readonly #context: Omit<FaultContext, 'dice'>;
   #stopped = false;
   readonly #healedNodes = new Set<string>();
   #faultEventCount = 0;
   #interval_ms_min = 0;
 
-  constructor(context: Omit<FaultContext, 'after' | 'sendOperatorRequest' | 'isOperatorBusy' | 'faultEventCount'>) {
+  constructor(context: Pick<FaultContext, 'cluster' | 'config' | 'clients'>) {
     const { cluster } = context;
     const operator = new Operator(cluster);
     this.#context = {
@@ -34,7 +38,16 @@ export class Nemesis {
     cluster.onNodeExit = (id, error) => this.#onNodeExit(id, error);
   }
 
+  /** The time from `start` to the end of the last scheduled fault. */
+  get schedule_ms(): number {
+    return this.#context.config.scheduledFaults.length * (SCHEDULED_GAP_MS + SCHEDULED_DURATION_MS);
+  }
+
   start(): void {
+    for (const [i, name] of this.#context.config.scheduledFaults.entries())
+      this.#after((i + 1) * SCHEDULED_GAP_MS + i * SCHEDULED_DURATION_MS, () =>
+        this.#injectFault(name, SCHEDULED_DURATION_MS),
+      );
     if (this.#context.config.faults.length > 0) this.#scheduleNextFault();
   }
 
@@ -59,23 +72,28 @@ export class Nemesis {
     cluster.start(id);
   }
 
+  #diceOf(stream: string): Dice {
+    return new Dice(this.#context.cluster.streams.get(stream));
+  }
+
+  // No fault draws from this stream, so the times and kinds of the faults do not depend on the state of the cluster.
   #scheduleNextFault(): void {
-    const { dice, config } = this.#context;
+    const { config } = this.#context;
+    const dice = this.#diceOf('nemesis');
     this.#after(-Math.log(1 - dice.fraction()) * Math.max(config.faultInterval_ms, this.#interval_ms_min), () => {
-      this.#injectFault();
+      const name = config.faults[dice.below(config.faults.length)];
+      if (name !== undefined) this.#injectFault(name, dice.between(FAULT_DURATION_MS_MIN, FAULT_DURATION_MS_MAX));
       this.#scheduleNextFault();
     });
   }
 
-  #injectFault(): void {
-    const { cluster, dice, config } = this.#context;
-    const name = config.faults[dice.below(config.faults.length)];
-    if (name === undefined) return;
+  #injectFault(name: FaultName, duration_ms: number): void {
+    const { cluster } = this.#context;
     cluster.note(`fault: ${name}`);
     cluster.count(name);
     this.#faultEventCount++;
-    const undo = CLUSTER_FAULTS[name](this.#context);
-    this.#after(dice.between(FAULT_DURATION_MS_MIN, FAULT_DURATION_MS_MAX), () => {
+    const undo = CLUSTER_FAULTS[name]({ ...this.#context, dice: this.#diceOf(`fault ${name}`) });
+    this.#after(duration_ms, () => {
       if (undo !== noCleanup) this.#faultEventCount++;
       undo();
     });
@@ -85,7 +103,8 @@ export class Nemesis {
   // file is lost, or if a misdirected write is still undetectable, because its disk has then silently lost acknowledged
   // data.
   #onNodeExit(id: string, error: Error | null): void {
-    const { cluster, dice } = this.#context;
+    const { cluster } = this.#context;
+    const dice = this.#diceOf(`restarts ${id}`);
     const { path = '', code = '' } = (error as { path?: string; code?: string } | null) ?? {};
     // Do not restart a node that was removed from the cluster, or that uses another member's name.
     if (code === 'REMOVED' || code === 'NAME_TAKEN') return;

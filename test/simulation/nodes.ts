@@ -17,7 +17,7 @@ import { type JoinOptions, join } from '../../node/startup/join.js';
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import type { NodeEvent } from '../../node/stats/node-event.js';
 import { decodeStoredMetadata } from '../../node/storage/checkpoint-metadata.js';
-import type { Scheduler } from '../../protocol/platform/env.js';
+import type { Random, Scheduler } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { shardGroupNames } from '../../protocol/schema/shards.js';
 import { decodeMessage } from '../../protocol/wire/message-codec.js';
@@ -65,9 +65,9 @@ export interface SimulationOptions {
   /** Lower limits for the state machines. Default: those of a real node. */
   readonly limits?: MachineLimits;
   /** Returns the clock for each new node or client process. Default: true time. */
-  readonly clock?: () => ProcessClock;
+  readonly clock?: (random: Random) => ProcessClock;
   /** Returns the wall-clock error for each new machine, in ms. Default: no error. */
-  readonly wrong_ms?: () => number;
+  readonly wrong_ms?: (random: Random) => number;
 }
 
 /** Called when a node sends a snapshot chunk. */
@@ -313,12 +313,12 @@ export class SimulatedNodes extends SimulatedEnvironment {
   #startProcess(machine: SimulatedMachine, members: readonly string[]): void {
     const { id } = machine;
     if (machine.process !== null || (this.#retiredNodes.has(id) && !machine.isImpostor)) return;
-    const process = this.time.createProcess(id, false, this.options.clock?.());
+    const process = this.time.createProcess(id, false, this.options.clock?.(this.streams.get(`clock ${id}`)));
     machine.process = process;
     machine.exitError = null;
     this.note(`${id} starts`);
     this.network.onPowerOn(id);
-    const env = machine.createEnvironment(process, this.network, this.random);
+    const env = machine.createEnvironment(process, this.network, this.streams.get(`node ${id}`));
     const options = {
       id,
       cluster: CLUSTER_NAME,
@@ -371,7 +371,8 @@ export class SimulatedNodes extends SimulatedEnvironment {
   ): void {
     const others = [...this.machines.values()].filter((other) => other !== machine).map(({ address }) => address);
     process.usesPromises = true;
-    join(machine.createEnvironment(process, this.network, this.random), { ...options, join: others }).then(() => {
+    const env = machine.createEnvironment(process, this.network, this.streams.get(`node ${machine.id}`));
+    join(env, { ...options, join: others }).then(() => {
       process.usesPromises = false;
       if (!process.alive) return;
       this.note(`${machine.id} has joined`);
@@ -382,7 +383,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
   #createMachine(id: string, isJoiner: boolean): SimulatedMachine {
     const address = `127.0.0.1:${7101 + this.machines.size}`;
     const machine = new SimulatedMachine(id, address, isJoiner, this.#createStorage(id), () => this.wallTime);
-    machine.clockError_ms = this.options.wrong_ms?.() ?? 0;
+    machine.clockError_ms = this.options.wrong_ms?.(this.streams.get(`wall clock ${id}`)) ?? 0;
     this.network.members.add(id);
     this.machines.set(id, machine);
     return machine;
@@ -444,7 +445,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     this.note(`${id} ${description}`);
     process.kill();
     if (isPowerFailure) {
-      machine.cutPower(this.random);
+      machine.cutPower(this.streams.get(`power failures ${id}`));
       this.network.onPowerLoss(process);
     } else {
       machine.kill();
@@ -457,10 +458,11 @@ export class SimulatedNodes extends SimulatedEnvironment {
 
   #createStorage(id: string): MachineStorage {
     const { disk_ms = DISK_LATENCY_MS } = this.options;
+    const latencies = this.streams.get(`disk ${id}`);
     const scheduler: Scheduler = {
       now: () => this.time.now(),
       after: (ms, task) => this.time.schedule(ms, task, null),
-      defer: (task) => void this.time.schedule(disk_ms * (0.5 + this.network.randomFraction()), task, null),
+      defer: (task) => void this.time.schedule(disk_ms * (0.5 + latencies.uint32() / 2 ** 32), task, null),
     };
     const disk = new SimulatedDisk(scheduler);
     const capacity_bytes = this.options.diskBytesOf?.(id);
@@ -476,7 +478,12 @@ export class SimulatedNodes extends SimulatedEnvironment {
     };
     return {
       disk,
-      stores: new SimulatedStateStores({ scheduler, random: this.random, faults: disk.faults, onCheckpointWritten }),
+      stores: new SimulatedStateStores({
+        scheduler,
+        random: this.streams.get(`state store ${id}`),
+        faults: disk.faults,
+        onCheckpointWritten,
+      }),
     };
   }
 }

@@ -182,7 +182,11 @@ export class RawClient {
 
   constructor(cluster: SimulatedCluster, node: string, helloFields: Partial<MessageOf<'hello'>> = {}) {
     const process = cluster.time.createProcess(`raw client of ${node}`);
-    const env = { scheduler: process, network: cluster.network.forProcess(process), random: cluster.random };
+    const env = {
+      scheduler: process,
+      network: cluster.network.forProcess(process),
+      random: cluster.streams.get(`client ${process.name}`),
+    };
     this.#cluster = cluster;
     this.#connection = dial(env, cluster.address(node), hello({ id: 'stranger', ...helloFields }), {
       onReady() {},

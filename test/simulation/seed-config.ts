@@ -71,7 +71,7 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly disk_ms: number;
   /** Returns the capacity of a node's disk, in bytes. Default: unlimited. */
   readonly diskBytesOf?: (id: string) => number | undefined;
-  readonly clock: () => ProcessClock;
+  readonly clock: (random: Random) => ProcessClock;
   readonly networkDelay_ms: { readonly min: number; readonly spread: number };
   readonly writeSplitProbability: number;
   readonly frameFaults: FrameFaults | null;
@@ -80,6 +80,8 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
    * faults.
    */
   readonly faults: readonly FaultName[];
+  /** The faults with which the run begins, in order, in addition to the random ones. */
+  readonly scheduledFaults: readonly FaultName[];
   /** Mean time between two faults, in ms. */
   readonly faultInterval_ms: number;
   /**
@@ -116,7 +118,7 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
 /** The wall-clock settings of a seed. */
 export interface WallClockConfig {
   /** Returns a random error for a healthy machine's wall clock, in ms. */
-  readonly wrong_ms: () => number;
+  readonly wrong_ms: (random: Random) => number;
   /** The only node whose wall clock can be arbitrarily wrong, or '' for none. */
   readonly astray: string;
 }
@@ -189,8 +191,8 @@ export class Dice {
 }
 
 /**
- * Generates the basic configuration of a seed. Each kind of fault is absent from half of the seeds, because a fault
- * that is always present would hide bugs that appear only without it.
+ * Generates the basic configuration of a seed. Each kind of random fault is absent from half of the seeds, because a
+ * fault that is always present would hide bugs that appear only without it.
  */
 export function drawBaseConfig(
   dice: Dice,
@@ -212,15 +214,12 @@ export function drawBaseConfig(
     raft: { ...drawRaftTimeouts(dice), ...(networkDelay_ms.spread < SLOW_NETWORK_SPREAD_MS && drawRaftLimits(dice)) },
     segment_bytes: dice.pick([16, 32, 64, 256]) << 10,
     disk_ms: dice.pick([0.2, 0.2, 2, 10]),
-    clock: () => ({
-      // Half of the clocks drift by the maximum that is allowed.
-      rate: 1 + dice.pick([-1, 1, 2 * dice.fraction() - 1, 2 * dice.fraction() - 1]) * CLOCK_DRIFT_MAX,
-      offset: dice.below(1_000_000),
-    }),
+    clock: (random: Random) => drawProcessClock(new Dice(random)),
     networkDelay_ms,
     writeSplitProbability: dice.happens(0.5) ? 0 : dice.fraction() * 0.1,
     frameFaults: dice.happens(0.5) ? null : drawFrameFaults(dice),
     faults: drawBaseFaults(dice, corruptibleNode),
+    scheduledFaults: ['kill -9', 'isolation'] as const,
     faultInterval_ms: dice.pick([300, 700, 1500, 3000]),
     corruptibleNode,
     clients: 2 + dice.below(3),
@@ -238,6 +237,14 @@ export function drawBaseConfig(
   config.raft.thrift_ms = (config.raft.election_ms ?? DEFAULT_RAFT_SETTINGS.election_ms) / 10;
   const budgets = drawBudgets(dice, config.segment_bytes);
   return { ...config, budgets, faults: [...config.faults, ...drawAddedFaults(dice, config)] };
+}
+
+function drawProcessClock(dice: Dice): ProcessClock {
+  return {
+    // Half of the clocks drift by the maximum that is allowed.
+    rate: 1 + dice.pick([-1, 1, 2 * dice.fraction() - 1, 2 * dice.fraction() - 1]) * CLOCK_DRIFT_MAX,
+    offset: dice.below(1_000_000),
+  };
 }
 
 // Most budgets are so small that checkpoints and snapshots are frequent, and message bodies are evicted from memory.
@@ -323,8 +330,8 @@ export function drawWallClocks(dice: Dice, config: Omit<SeedConfig, keyof WallCl
     astray: wrongClockNode,
     // Disable drift if one clock can be wrong. A node extrapolates an absent member's clock with its own, so a drift of
     // 5 % would soon make two clocks wrong.
-    clock: wrongClockNode === '' ? config.clock : () => ({ ...config.clock(), rate: 1 }),
-    wrong_ms: () => (dice.fraction() - 0.5) * HEALTHY_CLOCK_SPREAD_MS,
+    clock: wrongClockNode === '' ? config.clock : (random) => ({ ...config.clock(random), rate: 1 }),
+    wrong_ms: (random) => (new Dice(random).fraction() - 0.5) * HEALTHY_CLOCK_SPREAD_MS,
     faults: new Set(faults).size < 2 || !dice.happens(CLOCK_FAULT_SEED_SHARE) ? faults : [...faults, ...extraFaults],
   };
 }

@@ -1,8 +1,9 @@
 /** Runs many seeds on a pool of worker threads. Each thread takes the next seed when it has finished one. */
 import { Worker } from 'node:worker_threads';
 import type { WorkloadName } from './seed-config.js';
+import type { SeedOptions } from './seed-run.js';
 
-export interface SeedRequest {
+export interface SeedRequest extends Pick<SeedOptions, 'schedule'> {
   readonly seed: number;
   /** The workload. Default: the seed chooses its own. */
   readonly work?: WorkloadName | undefined;

@@ -17,6 +17,7 @@ import { encodeEnvelope } from '../../protocol/wire/envelope.js';
 import { CacheWorkload } from './cache-workload.js';
 import { CheckpointChecker } from './checkpoint-checker.js';
 import { SimulatedCluster } from './cluster.js';
+import type { FaultName } from './cluster-faults.js';
 import { BackupWorkload } from './features/backup-workload.js';
 import { BatchWorkload } from './features/batch-workload.js';
 import { BullMQWorkload } from './features/bullmq-workload.js';
@@ -47,6 +48,7 @@ import { Nemesis } from './nemesis.js';
 import { Operator } from './operator.js';
 import { findPlacementProblem, hasQuorumInAllGroups } from './placement-checks.js';
 import { QueueWorkload } from './queue-workload.js';
+import { createStream, UNUSED_DRAWS } from './random-streams.js';
 import { RawClient, waitForLeader } from './scenario-helpers.js';
 import {
   addCacheFaults,
@@ -61,7 +63,6 @@ import {
   type WorkloadName,
 } from './seed-config.js';
 import { addSmallDisks, SmallDiskWorkload } from './small-disk-workload.js';
-import { seededRandom } from './time.js';
 import { WorkerWorkload } from './worker-workload.js';
 import { type ClientWorkload, WorkloadRunner } from './workload-runner.js';
 import { drawZones } from './zone-faults.js';
@@ -175,7 +176,7 @@ export class SeedFailure extends Error {
 
 /** Generates the configuration of a seed. If `work` is given, it overrides the seed's own choice of workload. */
 export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfig {
-  const dice = (salt: number) => new Dice(seededRandom(seed ^ salt));
+  const dice = (salt: number) => new Dice(createStream(seed ^ salt));
   const drawn = drawBaseConfig(dice(CONFIG_SALT));
   const config = { ...drawn, queues: drawQueues(dice(QUEUES_SALT)), ...drawCacheConfig(dice(CACHES_SALT)) };
   const workload = work ?? pickFeatureWorkload(dice(FEATURE_SALT)) ?? drawWorkload(dice(WORKLOAD_SALT), drawn.workload);
@@ -191,24 +192,45 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
   const withFeatures = isFeatureWorkload(workload)
     ? drawFeatureConfig(seed, dice(FEATURE_CONFIG_SALT), withClocks)
     : withClocks;
-  const withZones = drawZones(seed, dice(ZONES_SALT), withFeatures);
+  const withZones = drawZones(dice(ZONES_SALT), withFeatures);
   return workload === 'small-disks' ? addSmallDisks(withZones) : withZones;
 }
 
-interface SeedOptions {
+export interface SeedOptions {
+  /** Faults to inject in order after the workload's scheduled faults. The seed's configuration must contain them. */
+  readonly schedule?: readonly FaultName[];
   /** The length of the fault phase. Default: 'normal'. */
   readonly length?: RunLength;
   /** Receives the cluster before any node has started. */
   readonly onCreated?: (cluster: SimulatedCluster) => void;
 }
 
+/** Returns the shell command that repeats a run and prints its trace. */
+export function formatSeedCommand(
+  seed: number,
+  work: WorkloadName | undefined,
+  { length, schedule = [] }: SeedOptions,
+): string {
+  return [
+    UNUSED_DRAWS > 0 && `SIMULATOR_UNUSED_DRAWS=${UNUSED_DRAWS}`,
+    `npm run simulate -- --seed ${seed}`,
+    work && `--work ${work}`,
+    length === 'short' && '--short',
+    schedule.length > 0 && `--schedule '${schedule.join("' '")}'`,
+    '--trace',
+  ]
+    .filter(Boolean)
+    .join(' ');
+}
+
 /** Runs a seed to its end. @throws SeedFailure */
 export async function runSeed(
   seed: number,
   work?: WorkloadName,
-  { length = 'normal', onCreated }: SeedOptions = {},
+  { length = 'normal', schedule = [], onCreated }: SeedOptions = {},
 ): Promise<SeedResult> {
-  const config = generateSeedConfig(seed, work);
+  const drawn = generateSeedConfig(seed, work);
+  const config = { ...drawn, scheduledFaults: [...drawn.scheduledFaults, ...schedule] };
   const cluster = new SimulatedCluster(seed, config);
   if (config.wrongClockError_ms !== undefined) cluster.machine(config.astray).clockError_ms = config.wrongClockError_ms;
   onCreated?.(cluster);
@@ -239,13 +261,13 @@ class SeedRun {
     this.#seed = seed;
     this.#cluster = cluster;
     this.#config = config;
-    this.#dice = new Dice(cluster.random);
-    const dice = this.#dice;
+    this.#dice = new Dice(cluster.streams.get('liveness'));
+    const dice = new Dice(cluster.streams.get('workload'));
     const { workload } = config;
     this.#workload = isFeatureWorkload(workload)
       ? new FEATURE_WORKLOADS[workload](new FeatureContext(cluster, config, dice), config)
       : new WORKLOADS[workload](cluster, config, dice);
-    this.#runner = new WorkloadRunner(cluster, config, dice, this.#workload);
+    this.#runner = new WorkloadRunner(cluster, config, this.#workload);
     this.#limits = { ...fileLimitsFor(config.files ?? FILE_SETTINGS), ...config.limits };
     const entries = (...args: Parameters<typeof cluster.raftChecker.entries>) => cluster.raftChecker.entries(...args);
     const checkpoints = new CheckpointChecker(cluster.groups, entries, this.#limits);
@@ -253,7 +275,7 @@ class SeedRun {
       cluster.count('checkpoint written');
       checkpoints.onCheckpointWritten(id, metadata, state);
     };
-    this.#nemesis = new Nemesis({ cluster, config, dice, clients: () => this.#runner.clients });
+    this.#nemesis = new Nemesis({ cluster, config, clients: () => this.#runner.clients });
   }
 
   async run(length: RunLength): Promise<SeedResult> {
@@ -298,7 +320,8 @@ class SeedRun {
     const isConclusive = () => calls.attempted >= attempted_min && calls.succeeded >= succeeded_min;
     runner.start();
     this.#nemesis.start();
-    while (time.now() < startedAt + duration_ms_min || (!isConclusive() && time.now() < startedAt + duration_ms_max)) {
+    const earliestEnd = startedAt + Math.max(duration_ms_min, this.#nemesis.schedule_ms);
+    while (time.now() < earliestEnd || (!isConclusive() && time.now() < startedAt + duration_ms_max)) {
       if (catchUpConcurrency_max !== undefined && time.now() >= startedAt + CATCH_UP_FACTOR * duration_ms_min) {
         runner.setConcurrency(catchUpConcurrency_max);
         this.#nemesis.slowDown();

@@ -1,57 +1,50 @@
 /** Runs simulator seeds: real nodes and real clients under all the faults that they must survive. */
 import { expect } from 'chai';
-import { CLUSTER_FAULTS } from './cluster-faults.js';
-import { FAILED_SEEDS } from './failed-seeds.js';
+import { CLUSTER_FAULTS, type FaultName } from './cluster-faults.js';
 import { runSeeds, type SeedOutcome, type SeedRequest } from './seed-pool.js';
 import { generateSeedConfig } from './seed-run.js';
+import { isResponsive } from './seed-search.js';
 import { DISCARD_FAULTS } from './storage-faults.js';
 
-/** Timeout for all seeds on a busy machine, in ms. */
-const TEST_TIMEOUT_MS = 3_600_000;
-
-/** Seeds with many of the faults that `FAILED_SEEDS` rarely or never inject: zone faults, corruption and clock skew. */
-const RARE_FAULT_SEEDS = [30, 99, 187].map((seed) => ({ seed }));
+const CANDIDATE_SEEDS = 3000;
+const RUNS_MAX = 30;
+const SCHEDULED_FAULTS_MAX = 12;
 
 /** `small-disks.full.test.ts` covers the faults that only its workload has. */
-const FAULT_NAMES = Object.keys(CLUSTER_FAULTS).filter((name) => !(name in DISCARD_FAULTS));
+const FAULT_NAMES = Object.keys(CLUSTER_FAULTS).filter((name) => !(name in DISCARD_FAULTS)) as FaultName[];
 
 const findMissingFaults = (outcomes: readonly SeedOutcome[]) =>
   FAULT_NAMES.filter((name) => !outcomes.some((outcome) => !outcome.void && outcome.faults.has(name)));
 
-/** Yields the seed that injects the missing faults most often, until `outcomes` lacks no kind of fault. */
+/** Schedules missing faults in the seed whose configuration permits the most of them, until `outcomes` lacks none. */
 function* coverAllFaults(outcomes: readonly SeedOutcome[]): Generator<SeedRequest> {
-  const candidates: SeedRequest[] = [...RARE_FAULT_SEEDS, ...FAILED_SEEDS];
-  for (;;) {
+  const candidates = Array.from({ length: CANDIDATE_SEEDS }, (_, i) => ({
+    seed: i + 1,
+    ...generateSeedConfig(i + 1),
+  })).filter((config) => isResponsive(config) && config.nodeIds.length >= 3);
+  while (outcomes.length < RUNS_MAX && outcomes.every(({ broken }) => broken === null)) {
     const missing = findMissingFaults(outcomes);
-    const rates = candidates.map(({ seed, work }) => {
-      const { faults, faultInterval_ms } = generateSeedConfig(seed, work);
-      return faults.filter((name) => missing.includes(name)).length / (faults.length || 1) / faultInterval_ms;
-    });
-    const best = Math.max(0, ...rates);
-    if (best === 0) return;
-    yield* candidates.splice(rates.indexOf(best), 1);
+    const [best] = candidates
+      .filter(({ seed }) => outcomes.every((outcome) => outcome.seed !== seed))
+      .map(({ seed, faults }) => ({ seed, permitted: missing.filter((name) => faults.includes(name)) }))
+      .sort((a, b) => b.permitted.length - a.permitted.length);
+    if (best === undefined || best.permitted.length === 0) return;
+    // The last faults of the registry need the rarest configurations.
+    yield { seed: best.seed, schedule: best.permitted.slice(-SCHEDULED_FAULTS_MAX) };
   }
 }
 
-describe('simulator seeds', function () {
-  this.timeout(TEST_TIMEOUT_MS);
-  const outcomes: SeedOutcome[] = [];
-
-  // With several threads, the choice of seeds would depend on which thread finishes first.
-  before(() =>
-    runSeeds({
+describe('simulator seeds', () => {
+  it('hold all invariants under every kind of fault, in runs with enough client calls', async () => {
+    const outcomes: SeedOutcome[] = [];
+    // With several threads, the choice of seeds would depend on which thread finishes first.
+    await runSeeds({
       seeds: coverAllFaults(outcomes),
       jobs: 1,
       isBackground: true,
       onOutcome: (outcome) => outcomes.push(outcome),
-    }),
-  );
-
-  it('hold all invariants', () => {
-    expect(outcomes.flatMap(({ broken }) => broken?.story ?? [])).to.deep.equal([]);
-  });
-
-  it('inject every kind of fault in a run with enough client calls', () => {
-    expect(findMissingFaults(outcomes), 'add a seed with these faults to RARE_FAULT_SEEDS').to.deep.equal([]);
+    });
+    for (const { broken } of outcomes) if (broken !== null) expect.fail(broken.story);
+    expect(findMissingFaults(outcomes), 'faults that no conclusive run injected').to.deep.equal([]);
   });
 });

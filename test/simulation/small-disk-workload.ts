@@ -37,6 +37,7 @@ export function addSmallDisks(config: SeedConfig): SeedConfig {
     segment_bytes: SEGMENT_BYTES,
     budgets: { ...budgets, log_budget: LOG_BUDGET_BYTES },
     body_bytes: BODY_BYTES_MAX,
+    scheduledFaults: [...config.scheduledFaults, ...DISCARD_FAULT_NAMES],
     faults: [...faults, ...DISCARD_FAULT_NAMES.flatMap((name) => Array.from({ length: weight }, () => name))],
   };
 }

@@ -33,8 +33,7 @@ function programs(depth: number): fc.Arbitrary<Program> {
   return fc.record({ kind, parts: fc.array(fc.oneof(leaf, programs(depth - 1)), { minLength: 2, maxLength: 3 }) });
 }
 
-describe('generated handlers with durable steps', function () {
-  this.timeout(300_000);
+describe('generated handlers with durable steps', () => {
   let cluster: SimulatedCluster;
   let client: Cluster;
   let queueCount = 0;

@@ -156,9 +156,9 @@ export const STORAGE_FAULTS = {
     return () => faults.clearDelays();
   },
 
-  'rot of a row': ({ cluster, config: { corruptibleNode } }) => {
+  'rot of a row': ({ cluster, dice, config: { corruptibleNode } }) => {
     cluster.machine(corruptibleNode).recordCorruption();
-    if (cluster.machine(corruptibleNode).corruptRow(cluster.random))
+    if (cluster.machine(corruptibleNode).corruptRow(dice.random))
       cluster.note(`${corruptibleNode} has a corrupt row in its state store`);
     return noCleanup;
   },

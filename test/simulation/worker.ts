@@ -2,7 +2,7 @@
 import { constants, setPriority } from 'node:os';
 import { parentPort, workerData } from 'node:worker_threads';
 import type { SeedOutcome, SeedRequest } from './seed-pool.js';
-import { runSeed, SeedFailure } from './seed-run.js';
+import { formatSeedCommand, runSeed, SeedFailure } from './seed-run.js';
 
 // Disable stack traces, because a run creates thousands of expected errors. To see them, rerun a failed seed alone.
 Error.stackTraceLimit = 0;
@@ -15,14 +15,15 @@ parentPort?.on('message', async (request: SeedRequest) => {
   parentPort?.postMessage(await runToOutcome(request));
 });
 
-async function runToOutcome({ seed, work }: SeedRequest): Promise<SeedOutcome> {
+async function runToOutcome({ seed, work, ...options }: SeedRequest): Promise<SeedOutcome> {
   try {
-    const { commands, succeeded, simulated_ms, faults, ...run } = await runSeed(seed, work);
+    const { commands, succeeded, simulated_ms, faults, ...run } = await runSeed(seed, work, options);
     return { seed, work, void: run.isInconclusive, commands, succeeded, simulated_ms, faults, broken: null };
   } catch (error) {
     if (!(error instanceof SeedFailure)) throw error;
     const { violation, message } = error;
+    const story = `${message}\nto reproduce: ${formatSeedCommand(seed, work, options)}`;
     const emptyCounts = { commands: 0, succeeded: 0, simulated_ms: 0, faults: new Map() };
-    return { seed, work, void: false, ...emptyCounts, broken: { promise: violation, story: message } };
+    return { seed, work, void: false, ...emptyCounts, broken: { promise: violation, story } };
   }
 }

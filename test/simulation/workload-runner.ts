@@ -9,7 +9,7 @@ import type { ClientIdentity } from '../../protocol/platform/env.js';
 import type { CallChecker } from './call-checker.js';
 import type { SimulatedCluster } from './cluster.js';
 import { InvariantViolation } from './invariant-violation.js';
-import type { Dice, SeedConfig } from './seed-config.js';
+import { Dice, type SeedConfig } from './seed-config.js';
 
 /** The actions that simulated clients perform, and the checks of their results. */
 export interface ClientWorkload {
@@ -69,7 +69,6 @@ const SESSION_CLEANUP_MS = 12_000;
 export class WorkloadRunner {
   readonly #cluster: SimulatedCluster;
   readonly #config: SeedConfig;
-  readonly #dice: Dice;
   readonly #workload: ClientWorkload;
   /** Number of actions in flight for each live client. A killed client's entry is removed. */
   readonly #inFlightByClient = new Map<string, number>();
@@ -81,10 +80,9 @@ export class WorkloadRunner {
   #stopped = false;
   #failure: Error | null = null;
 
-  constructor(cluster: SimulatedCluster, config: SeedConfig, dice: Dice, workload: ClientWorkload) {
+  constructor(cluster: SimulatedCluster, config: SeedConfig, workload: ClientWorkload) {
     this.#cluster = cluster;
     this.#config = config;
-    this.#dice = dice;
     this.#workload = workload;
     this.#concurrency_max = workload.concurrency_max;
     workload.killClient = (client) => {
@@ -170,6 +168,10 @@ export class WorkloadRunner {
     await client.close();
   }
 
+  #diceOf({ clientId }: Cluster): Dice {
+    return new Dice(this.#cluster.streams.get(`pace ${clientId}`));
+  }
+
   #nextClientName(): string {
     return `w${this.#clientCount++}`;
   }
@@ -190,21 +192,22 @@ export class WorkloadRunner {
     if (client === null) return;
     this.#connectedClients.set(name, client);
     const process = this.#cluster.processOf(name);
-    if (this.#dice.happens(CLIENT_PAUSE_PROBABILITY)) await this.#pauseDuringFirstCommand(client, ttl_ms);
+    const dice = this.#diceOf(client);
+    if (dice.happens(CLIENT_PAUSE_PROBABILITY)) await this.#pauseDuringFirstCommand(client, ttl_ms);
     while (!this.#stopped && this.#inFlightByClient.has(name)) {
-      await this.#sleep(2 * this.#dice.fraction() * ACTION_INTERVAL_MS * clients * actionsPerBurst);
+      await this.#sleep(2 * dice.fraction() * ACTION_INTERVAL_MS * clients * actionsPerBurst);
       if (process.paused) continue;
       for (let i = 0; i < actionsPerBurst && (this.#inFlightByClient.get(name) ?? 0) < this.#concurrency_max; i++)
         this.#trackAction(name, this.#workload.runRandomAction(client));
-      if (this.#dice.happens(LEADER_TRANSFER_PROBABILITY)) this.#requestLeaderTransfer(client);
-      if (this.#dice.happens(CLIENT_KILL_PROBABILITY)) this.#killClient(client);
+      if (dice.happens(LEADER_TRANSFER_PROBABILITY)) this.#requestLeaderTransfer(client);
+      if (dice.happens(CLIENT_KILL_PROBABILITY)) this.#killClient(client);
     }
   }
 
   // Pauses a client during its first command, so that its session can expire before any shard knows of it. A retry of
   // the command must not revive the session.
   async #pauseDuringFirstCommand(client: Cluster, ttl_ms: number): Promise<void> {
-    const dice = this.#dice;
+    const dice = this.#diceOf(client);
     const { network, time } = this.#cluster;
     const name = client.clientId;
     const process = this.#cluster.processOf(name);
@@ -231,7 +234,7 @@ export class WorkloadRunner {
   }
 
   #requestLeaderTransfer(client: Cluster): void {
-    const dice = this.#dice;
+    const dice = this.#diceOf(client);
     const [group, to] = [dice.pick(this.#cluster.groups), dice.pick(['', ...this.#cluster.ids])];
     this.#cluster.note(`${client.clientId} requests a leadership transfer of ${group} to ${to || 'any node'}`);
     this.#cluster.count('hand-over asked for');

@@ -27,13 +27,6 @@ const ZONE_LAYOUTS: readonly [string[], ...string[][]] = [
 /** Maximum number of nodes in any seed. */
 const NODES_MAX = 9;
 
-/**
- * Seeds in `FAILED_SEEDS` that found their bug before zones were added. With zones they would no longer reproduce it.
- */
-const SEEDS_BEFORE_ZONES: ReadonlySet<number> = new Set([
-  1101, 1661, 3121, 3785, 17_562, 60_018, 401_307, 402_543, 403_116, 910_069,
-]);
-
 export const ZONE_FAULTS = {
   'a zone loses power': (context) => {
     const ids = pickNodesOfOneZone(context);
@@ -69,8 +62,7 @@ export const ZONE_FAULTS = {
  * Randomly adds zones and zone faults to a seed. Skips seeds in which a node's disk can be corrupted, because those
  * faults must know which Raft groups depend on that node.
  */
-export function drawZones(seed: number, dice: Dice, config: SeedConfig): SeedConfig {
-  if (SEEDS_BEFORE_ZONES.has(seed)) return config;
+export function drawZones(dice: Dice, config: SeedConfig): SeedConfig {
   if (config.newcomers === 0 || config.corruptibleNode !== '' || !dice.happens(ZONE_SEED_SHARE)) return config;
   const layout = dice.pick(ZONE_LAYOUTS);
   const zones = Array.from({ length: NODES_MAX }, (_, i) => [`n${i + 1}`, layout[i % layout.length] ?? '']);

@@ -2,10 +2,12 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { SimulatedCluster } from './cluster.js';
+import type { FaultName } from './cluster-faults.js';
 import type { SimulationOptions } from './nodes.js';
 import { findPlacementProblem } from './placement-checks.js';
 import { drainQueue, EnqueueLoad, expectFailure, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
-import { generateSeedConfig, runSeed } from './seed-run.js';
+import { isResponsive, runUntilReached } from './seed-search.js';
+import { ZONE_FAULTS } from './zone-faults.js';
 
 const FIVE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5'];
 /** Zone assignment in which one zone has a majority of the members. */
@@ -108,12 +110,12 @@ describe('availability zones', () => {
     expect(FIVE_NODES.map((id) => cluster.map?.zoneOf(id))).to.deep.equal(['', 'a', 'a', 'a', 'c']);
   });
 
-  it('holds all invariants under random faults', async function () {
-    this.timeout(300_000);
-    const seeds = Array.from({ length: 200 }, (_, i) => i + 1).filter(
-      (seed) => generateSeedConfig(seed).zones !== undefined,
-    );
-    expect(seeds).to.have.length.above(3);
-    for (const seed of seeds.slice(0, 1)) await runSeed(seed);
+  it('holds all invariants under random faults', async () => {
+    const schedule = Object.keys(ZONE_FAULTS) as FaultName[];
+    await runUntilReached('queue', {
+      schedule,
+      accepts: (config) =>
+        isResponsive(config) && config.nodeIds.length >= 3 && schedule.every((name) => config.faults.includes(name)),
+    });
   });
 });

@@ -56,6 +56,8 @@ const SOAK_MINUTES: Readonly<Record<keyof typeof SOAK_SCENARIOS, number>> = {
 };
 
 const SIMULATE = 'node dist/test/simulation/main.js';
+const SIMULATOR_TESTS =
+  '--recursive --extension .test.js dist/test/simulation dist/test/unit/node/monitoring dist/test/unit/node/state-machine';
 const ORACLE = 'node dist/test/oracle/main.js';
 
 /** Short suites come first, so that a broken build fails early. */
@@ -122,7 +124,12 @@ export const SUITES: readonly Suite[] = [
     needs: [redis],
     minutes: 60,
   },
-  { name: 'simulator:failed', command: `${SIMULATE} --failed`, minutes: 60 },
+  {
+    name: 'simulator:draws',
+    command: `sh -c 'for n; do SIMULATOR_UNUSED_DRAWS=$n npx mocha ${SIMULATOR_TESTS} || exit; done' sh`,
+    args: ['1', '2', '3'],
+    minutes: 90,
+  },
   { name: 'simulator:fixed', command: SIMULATE, args: ['--first', '1', '--seeds', '198'], minutes: 90 },
   {
     name: 'simulator:new',

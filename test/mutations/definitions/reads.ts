@@ -173,7 +173,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     name: 'lost-forwarded-read-not-resent',
     description:
       'A forwarded read that was lost in the network is not resent, so it gets no response until the leader changes.',
-    source: "Concord's simulator, seed 245",
+    source: "Concord's simulator",
     edits: [{ file: HEARTBEAT_FILE, before: '  resendForwardedReads(s);\n', after: '' }],
     caughtBy: {
       file: 'test/unit/node/raft/raft-reads.test.ts',

@@ -81,14 +81,15 @@ export function loadBackend(
         resolve(value);
       });
     });
+  const random = cluster.streams.get(`backend ${client.clientId}`);
   const modules: Record<string, unknown> = {
     'errors.js': errors,
     'index.js': {},
     'node:perf_hooks': { performance },
     'node:timers/promises': { setTimeout: sleep },
     'node:crypto': {
-      randomInt: (limit: number) => cluster.randomBelow(limit),
-      randomUUID: () => String(cluster.random.uint32()).padStart(36, '0'),
+      randomInt: (limit: number) => random.uint32() % limit,
+      randomUUID: () => String(random.uint32()).padStart(36, '0'),
     },
   };
   const module = { exports: {} as { createFactory: typeof createFactory } };

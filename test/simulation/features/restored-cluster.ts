@@ -49,7 +49,10 @@ export class RestoredCluster extends SimulatedCluster {
     const markSettled = () => {
       isSettled = true;
     };
-    const restored = restoreBackup(machine.createEnvironment(process, this.network, this.random), options);
+    const restored = restoreBackup(
+      machine.createEnvironment(process, this.network, this.streams.get(`node ${machine.id}`)),
+      options,
+    );
     restored.then(markSettled, markSettled);
     // Simulated time must not advance while the real file is read, or the seed would not be reproducible.
     while (!isSettled) {

@@ -7,6 +7,7 @@ import { checkMutations } from '../../mutations/check.js';
 import { isSeed, type Mutation } from '../../mutations/mutation.js';
 import { projectRoot, simulatorFiles } from '../../mutations/project-files.js';
 import { listCandidateSeeds, replaceSeed } from '../../mutations/search.js';
+import { findSeeds } from '../../simulation/seed-search.js';
 
 describe('list of mutations (injected bugs)', () => {
   const root = projectRoot();
@@ -98,7 +99,7 @@ describe('the search for a seed that catches a mutation', () => {
       ...[900, 2, 900].map((seed) => ({ workload: 'locks', seed }) as const),
       { workload: 'queue', seed: 3 } as const,
     ];
-    expect(listCandidateSeeds('locks', detectors, 4)).to.deep.equal([900, 2, 1, 3]);
+    expect(listCandidateSeeds('locks', detectors, 4)).to.deep.equal([900, 2, ...findSeeds('locks', 2)]);
   });
 
   it('can rewrite the seed of each mutation in its definition, and changes no other line', () => {

@@ -1,4 +1,5 @@
 /** Ties the stored formats to the package's version, so that no build writes new formats under a released version. */
+import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { ROWS_VERSION } from '../../../node/engine/tables/row-store.js';
 import { FORMAT_VERSION as GRACE_PERIODS_VERSION } from '../../../node/files/grace-periods-file.js';
@@ -11,7 +12,6 @@ import { STORE_FORMAT_VERSION } from '../../../node/storage/store-format.js';
 import { FORMAT_VERSION as BACKUP_VERSION } from '../../../protocol/backup/backup-format.js';
 import { FORMAT_VERSION as RECORDING_VERSION } from '../../../tui/screen/recording/recording-file.js';
 import { listRecordedReleases } from '../../replay/fixture.js';
-import { currentRelease } from '../../simulation/run-history.js';
 
 const CURRENT_FORMATS = {
   entries: NEWEST_ENTRY_VERSION,
@@ -43,6 +43,7 @@ const RELEASED_FORMATS: Record<FormatName, number> = {
 };
 
 const compareVersions = (a: string, b: string) => a.localeCompare(b, 'en', { numeric: true });
+const currentRelease = (): string => JSON.parse(readFileSync('package.json', 'utf8')).version;
 const withoutPatch = (version: string) => version.split('.', 2).join('.');
 
 describe('the stored formats', () => {

@@ -6,7 +6,7 @@ import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { SimulatedDisk } from '../../../simulation/disk.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
-import { stub } from '../../../support/stub.js';
+import { patch, stub } from '../../../support/stub.js';
 
 /** Starts a join at a cluster whose map has no members during the first `earlyAttempts` attempts. */
 function startJoin(earlyAttempts: number, id = 'n2') {
@@ -24,7 +24,7 @@ function startJoin(earlyAttempts: number, id = 'n2') {
   const files = new SimulatedDisk(scheduler).mount((task) => task());
   const options = { id, cluster: 'fake', data: '/data', listen: '127.0.0.1:7102', join: cluster.addresses };
   const joined = join({ scheduler, network, random, files, wall: () => 0, stores: stub() }, options);
-  return { env, files, joined, countAttempts: () => attempts };
+  return { env, files, machine, joined, countAttempts: () => attempts };
 }
 
 describe('joining a cluster', () => {
@@ -34,6 +34,15 @@ describe('joining a cluster', () => {
     expect(countAttempts()).to.equal(4);
     const identity = await env.result(fromCallback<Identity | null>((done) => readIdentity(files, '/data', done)));
     expect(identity).to.deep.include({ cluster: 'fake#1', members: { n1: 'x' } });
+  });
+
+  it('dates the member list by the index in the result, because a cached response has a later one', async () => {
+    const { env, files, machine, joined } = startJoin(0);
+    const applyEntry = machine.applyEntry.bind(machine);
+    patch(machine, { applyEntry: (entry, at) => applyEntry(entry, { ...at, index: at.index + 1000 }) });
+    await env.result(joined);
+    const identity = await env.result(fromCallback<Identity | null>((done) => readIdentity(files, '/data', done)));
+    expect(identity?.asOf).to.be.above(1000);
   });
 
   it('fails with NOT_FOUNDED if the cluster is never bootstrapped', async () => {

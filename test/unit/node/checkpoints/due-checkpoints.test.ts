@@ -1,0 +1,74 @@
+/** Tests what `Checkpoints.checkDue` does for a Raft group that applies no further entries. */
+import { expect } from 'chai';
+import { Checkpoints, type CheckpointsHost } from '../../../../node/checkpoints/checkpoints.js';
+import type { StateStore } from '../../../../node/environment/state-store.js';
+import type { Replica } from '../../../../node/replicas/replica.js';
+import { createCoordinationMachine } from '../../../../node/state-machine/create-machines.js';
+import type { SegmentPin, WriteAheadLog } from '../../../../node/storage/write-ahead-log.js';
+import { stub } from '../../../support/stub.js';
+
+const BUDGET_BYTES = 1 << 20;
+
+function createCheckpoints(replicas: readonly Replica[], pin: SegmentPin | null): Checkpoints {
+  const store = stub<StateStore>({
+    spaces: () => [],
+    begin: () => ({ add() {}, commit: (_, done) => done(null), abort() {} }),
+  });
+  const logLimits = stub<CheckpointsHost['reserve']['logLimits']>({ budgetBytes: BUDGET_BYTES, canRetain: true });
+  const host = stub<CheckpointsHost>({
+    reserve: { canStore: () => true, isRefusing: false, hasBacklog: false, logLimits },
+    now: () => 0,
+    replicas: () => replicas,
+    replica: (group) => replicas.find(({ raft }) => raft.id === group),
+    entriesNeededAfter: () => 0,
+    observe: () => undefined,
+    onProgress() {},
+  });
+  const log = stub<WriteAheadLog>({ usedBytes: () => BUDGET_BYTES, findSegmentPin: () => pin });
+  return new Checkpoints(store, new Map(), log, { memory_budget: BUDGET_BYTES, log_budget: BUDGET_BYTES }, host);
+}
+
+function createReplica(applied: number, raft: Partial<Replica['raft']>): Replica {
+  return stub<Replica>({
+    applied,
+    appliedBytes: applied,
+    suspended: false,
+    machine: createCoordinationMachine().machine,
+    findOutdatedMember: () => '',
+    raft: stub({
+      term: 1,
+      durableTerm: 1,
+      log: stub({ termAt: () => 1, batchCount: 0 }),
+      configurationAt: () => ({ voters: ['n1'], outgoing: [], learners: [] }),
+      ...raft,
+    }),
+  });
+}
+
+describe('a Raft group that applies no further entries', () => {
+  it('gets its overdue checkpoint after that of another group', () => {
+    const replicas = ['s0', 's1'].map((id) => createReplica(5, { id }));
+    for (const { machine } of replicas) Object.defineProperty(machine, 'dirtyBytes', { value: BUDGET_BYTES });
+    const checkpoints = createCheckpoints(replicas, null);
+    for (const _ of replicas) {
+      checkpoints.checkDue();
+      while (checkpoints.writeSlice());
+    }
+    expect([checkpoints.indexOf('s0'), checkpoints.indexOf('s1')]).to.deep.equal([5, 5]);
+  });
+
+  function findRewriteLimits(isMember: boolean): number[] {
+    const limits: number[] = [];
+    const replica = createReplica(0, { id: 's0', isMember, rewriteUnapplied: (bytes) => void limits.push(bytes) });
+    createCheckpoints([replica], stub({ group: 's0', index: 9, pinnedBytes: BUDGET_BYTES })).checkDue();
+    return limits;
+  }
+
+  it('rewrites only an uncommitted tail that is too short to fill the log again', () => {
+    expect(findRewriteLimits(true)).to.deep.equal([BUDGET_BYTES / 8]);
+  });
+
+  it('rewrites a longer uncommitted tail if the node has left the group', () => {
+    expect(findRewriteLimits(false)).to.deep.equal([BUDGET_BYTES / 4]);
+  });
+});
