@@ -7,8 +7,8 @@ import type { WorkloadName } from '../simulation/seed-config.js';
 import { type Detector, type DirectedTest, isSeed, type SourceEdit } from './mutation.js';
 import { compiledPathOf, projectRoot } from './project-files.js';
 
-/** Default timeout of one seed or test, in ms. It is many times the duration of the slowest, on a busy machine. */
-const TIMEOUT_MS = 180_000;
+/** Default timeout of one seed or test, in ms. It only ends a hang, because a simulation is limited by its events. */
+const TIMEOUT_MS = 900_000;
 /** A mutation can leak memory. The heap limit makes the child fail before it exhausts the machine's memory. */
 const CHILD_HEAP_MB = 1024;
 /** Maximum number of characters to keep from the end of a child's error output. */

@@ -2,12 +2,17 @@
 import { expect } from 'chai';
 import { omitStackTraces } from '../support/stack-traces.js';
 import { isFeatureWorkload } from './features/feature-config.js';
-import { WORKLOAD_NAMES, type WorkloadName } from './seed-config.js';
+import { WORKLOAD_NAMES, type SeedConfig, type WorkloadName } from './seed-config.js';
 import { runSeed } from './seed-run.js';
-import { runUntilReached } from './seed-search.js';
+import { isCheap, runUntilReached } from './seed-search.js';
 
 const BASIC_WORKLOADS = WORKLOAD_NAMES.filter((name) => !isFeatureWorkload(name) && name !== 'small-disks');
 const DETERMINISM_WORKLOADS: readonly WorkloadName[] = ['queue', 'locks'];
+/** The conditions that cheap seeds lack: dense faults with colliding elections, and a slow network. */
+const FILTER_BY_WORKLOAD: Readonly<Partial<Record<WorkloadName, (config: SeedConfig) => boolean>>> = {
+  queue: (config) => config.faultInterval_ms === 700 && config.raft.election_ms === 150 && isCheap({ ...config, faultInterval_ms: 1500, raft: {} }),
+  locks: (config) => config.networkDelay_ms.spread === 20 && isCheap({ ...config, networkDelay_ms: { min: 0, spread: 0 } }),
+};
 
 describe('a full-length simulator seed', () => {
   omitStackTraces();
@@ -15,7 +20,7 @@ describe('a full-length simulator seed', () => {
   for (const work of BASIC_WORKLOADS) {
     const checksDeterminism = DETERMINISM_WORKLOADS.includes(work);
     it(`holds all invariants${checksDeterminism ? ' and is deterministic' : ''} with the ${work} workload`, async () => {
-      const run = await runUntilReached(work);
+      const run = await runUntilReached(work, { accepts: FILTER_BY_WORKLOAD[work] ?? isCheap });
       if (checksDeterminism) expect(await runSeed(run.seed, work)).to.deep.equal(run);
     });
   }

@@ -11,7 +11,7 @@ import { SimulatedTime } from './time.js';
 /** Maximum simulated time that a test waits for a call, in ms. */
 const CALL_WAIT_MS_MAX = 150_000;
 /** Ends a simulation that makes no progress, at the same point on every machine. */
-const EVENTS_MAX = 20_000_000;
+const EVENTS_MAX = 5_000_000;
 
 export class SimulatedEnvironment {
   readonly time = new SimulatedTime();

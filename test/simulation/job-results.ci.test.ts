@@ -87,6 +87,8 @@ describe('job results and events', () => {
     const fillDisks = async () => {
       for (const id of cluster.ids) cluster.disk(id).faults.setFreeSpace(0);
       while (await filler.enqueue(Buffer.alloc(8000)).catch(() => 0));
+      // The leader admits results until the followers, too, have measured and reported their full disks.
+      await sleep(2000);
       return 'x'.repeat(5000);
     };
     const { report } = await runOneJob(fillDisks, { onFailure() {} });

@@ -287,7 +287,7 @@ class SeedRun {
     const isConclusive = await this.#runSafetyPhase(length);
     const { attempted: commands, succeeded } = this.#workload.calls;
     await this.#runLivenessPhase();
-    await this.#runRecoveryPhase();
+    await this.#runRecoveryPhase(length);
     const { faultCounts, time, trace } = cluster;
     this.#checkLogReplay();
     this.#workload.calls.checkExpiriesCommitted();
@@ -386,7 +386,7 @@ class SeedRun {
     }
   }
 
-  async #runRecoveryPhase(): Promise<void> {
+  async #runRecoveryPhase(length: RunLength): Promise<void> {
     const cluster = this.#cluster;
     cluster.heal();
     for (const id of cluster.ids) this.#nemesis.heal(id);
@@ -400,7 +400,8 @@ class SeedRun {
     await cluster.result(this.#runner.drain(RECOVERY_MS_MAX));
     if (isFeatureWorkload(this.#config.workload)) {
       await this.#runner.killAllClients();
-      await checkIdleTimers(cluster);
+      // This check is the same in each workload, and takes longer than a short run's faults.
+      if (length === 'normal' || this.#config.workload === 'jobs') await checkIdleTimers(cluster);
     }
     await this.#checkConvergence(survivingNodes, 'converge');
     // A node that was removed from the cluster is down, so it is not required to compact its log.

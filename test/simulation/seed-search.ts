@@ -18,13 +18,14 @@ type ConfigFilter = (config: SeedConfig) => boolean;
 
 /** True if the clients are likely to complete their calls soon: the network is fast, and faults are not too dense. */
 export function isResponsive({ networkDelay_ms, faultInterval_ms, raft }: SeedConfig): boolean {
-  return networkDelay_ms.spread <= 3 && faultInterval_ms >= 1500 && (raft.election_ms ?? Infinity) >= 400;
+  return networkDelay_ms.spread <= 3 && faultInterval_ms >= 1500 && (raft.election_ms ?? Number.POSITIVE_INFINITY) >= 400;
 }
 
-/** True for three fixed nodes with several kinds of fault, which take few events to simulate. */
+/** True for three fixed nodes with default timeouts and several kinds of fault, which take few events to simulate. */
 export function isCheap(config: SeedConfig): boolean {
-  const { nodeIds, newcomers, shards, faults } = config;
-  return isResponsive(config) && nodeIds.length === 3 && newcomers === 0 && shards <= 2 && new Set(faults).size > 3;
+  const { nodeIds, newcomers, shards, faults, raft } = config;
+  const isSmall = nodeIds.length === 3 && newcomers === 0 && shards <= 2;
+  return isResponsive(config) && isSmall && raft.heartbeat_ms === undefined && new Set(faults).size > 3;
 }
 
 /** Yields up to `count` seeds whose configuration passes the filter. */

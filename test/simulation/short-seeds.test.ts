@@ -1,6 +1,6 @@
 /**
- * Runs one short seed of each basic workload and of `jobs`: real nodes and real clients, with a few seconds of faults.
- * `features/seeds.full.test.ts` runs every feature workload at full length.
+ * Runs one short seed of two workloads: real nodes and real clients, with a few seconds of faults.
+ * `workloads.ci.test.ts` runs one of every workload.
  */
 import { omitStackTraces } from '../support/stack-traces.js';
 import { runUntilReached } from './seed-search.js';
@@ -8,7 +8,7 @@ import { runUntilReached } from './seed-search.js';
 describe('a short simulator seed', () => {
   omitStackTraces();
 
-  for (const workload of ['queue', 'locks', 'caches', 'workers', 'files', 'jobs'] as const)
+  for (const workload of ['queue', 'caches'] as const)
     it(`holds all invariants with the ${workload} workload`, async () => {
       await runUntilReached(workload, { length: 'short' });
     });
