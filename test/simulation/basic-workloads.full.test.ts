@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { omitStackTraces } from '../support/stack-traces.js';
 import { isFeatureWorkload } from './features/feature-config.js';
-import { WORKLOAD_NAMES, type SeedConfig, type WorkloadName } from './seed-config.js';
+import { type SeedConfig, WORKLOAD_NAMES, type WorkloadName } from './seed-config.js';
 import { runSeed } from './seed-run.js';
 import { isCheap, runUntilReached } from './seed-search.js';
 
@@ -10,8 +10,12 @@ const BASIC_WORKLOADS = WORKLOAD_NAMES.filter((name) => !isFeatureWorkload(name)
 const DETERMINISM_WORKLOADS: readonly WorkloadName[] = ['queue', 'locks'];
 /** The conditions that cheap seeds lack: dense faults with colliding elections, and a slow network. */
 const FILTER_BY_WORKLOAD: Readonly<Partial<Record<WorkloadName, (config: SeedConfig) => boolean>>> = {
-  queue: (config) => config.faultInterval_ms === 700 && config.raft.election_ms === 150 && isCheap({ ...config, faultInterval_ms: 1500, raft: {} }),
-  locks: (config) => config.networkDelay_ms.spread === 20 && isCheap({ ...config, networkDelay_ms: { min: 0, spread: 0 } }),
+  queue: (config) =>
+    config.faultInterval_ms === 700 &&
+    config.raft.election_ms === 150 &&
+    isCheap({ ...config, faultInterval_ms: 1500, raft: {} }),
+  locks: (config) =>
+    config.networkDelay_ms.spread === 20 && isCheap({ ...config, networkDelay_ms: { min: 0, spread: 0 } }),
 };
 
 describe('a full-length simulator seed', () => {

@@ -18,7 +18,9 @@ type ConfigFilter = (config: SeedConfig) => boolean;
 
 /** True if the clients are likely to complete their calls soon: the network is fast, and faults are not too dense. */
 export function isResponsive({ networkDelay_ms, faultInterval_ms, raft }: SeedConfig): boolean {
-  return networkDelay_ms.spread <= 3 && faultInterval_ms >= 1500 && (raft.election_ms ?? Number.POSITIVE_INFINITY) >= 400;
+  return (
+    networkDelay_ms.spread <= 3 && faultInterval_ms >= 1500 && (raft.election_ms ?? Number.POSITIVE_INFINITY) >= 400
+  );
 }
 
 /** True for three fixed nodes with default timeouts and several kinds of fault, which take few events to simulate. */

@@ -10,7 +10,10 @@ describe("a node's state store", () => {
     const cluster = await startCluster();
     await waitForConvergence(cluster);
     // A simulated store has no file on the disk, and a start counts as an attempt only if that file exists.
-    cluster.disk('n3').mount().open('/n3/base/data.mdb', { create: true }, () => {});
+    cluster
+      .disk('n3')
+      .mount()
+      .open('/n3/base/data.mdb', { create: true }, () => {});
     await cluster.advance(10);
     for (let attempt = 1; attempt <= OPEN_ATTEMPTS_MAX; attempt++) {
       cluster.kill('n3');

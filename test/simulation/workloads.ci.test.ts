@@ -8,6 +8,10 @@ describe('a simulator seed that kills a node and cuts a link', () => {
 
   for (const workload of WORKLOAD_NAMES)
     it(`holds all invariants with the ${workload} workload`, async () => {
-      await runUntilReached(workload, { accepts: (config) => isCheap(config) && config.shards === 1 && config.body_bytes < 3000, length: 'short', events: ['kill -9', 'isolation'] });
+      await runUntilReached(workload, {
+        accepts: (config) => isCheap(config) && config.shards === 1 && config.body_bytes < 3000,
+        length: 'short',
+        events: ['kill -9', 'isolation'],
+      });
     });
 });

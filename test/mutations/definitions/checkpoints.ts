@@ -260,13 +260,73 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
- name: 'overdue-checkpoint-not-rechecked', description: 'A Raft group that stops applying entries while it waits for a checkpoint is never checked again.', source: "Concord's simulator", edits: [{ file: CHECKPOINTS_FILE, before: "    this.#byteCountsByGroup.clear();\n", after: "" }], caughtBy: { file: 'test/unit/node/checkpoints/due-checkpoints.test.ts', title: 'gets its overdue checkpoint after that of another group' } },
+    name: 'overdue-checkpoint-not-rechecked',
+    description: 'A Raft group that stops applying entries while it waits for a checkpoint is never checked again.',
+    source: "Concord's simulator",
+    edits: [{ file: CHECKPOINTS_FILE, before: '    this.#byteCountsByGroup.clear();\n', after: '' }],
+    caughtBy: {
+      file: 'test/unit/node/checkpoints/due-checkpoints.test.ts',
+      title: 'gets its overdue checkpoint after that of another group',
+    },
+  },
   {
- name: 'long-tail-rewritten-endlessly', description: 'An uncommitted tail of any length is rewritten, so its copies fill the log.', source: "Concord's simulator", edits: [{ file: CHECKPOINTS_FILE, before: "log_budget * RETAINED_LOG_FRACTION * fraction", after: "Number.POSITIVE_INFINITY" }], caughtBy: { file: 'test/unit/node/checkpoints/due-checkpoints.test.ts', title: 'rewrites only an uncommitted tail that is too short to fill the log again' } },
+    name: 'long-tail-rewritten-endlessly',
+    description: 'An uncommitted tail of any length is rewritten, so its copies fill the log.',
+    source: "Concord's simulator",
+    edits: [
+      {
+        file: CHECKPOINTS_FILE,
+        before: 'log_budget * RETAINED_LOG_FRACTION * fraction',
+        after: 'Number.POSITIVE_INFINITY',
+      },
+    ],
+    caughtBy: {
+      file: 'test/unit/node/checkpoints/due-checkpoints.test.ts',
+      title: 'rewrites only an uncommitted tail that is too short to fill the log again',
+    },
+  },
   {
- name: 'tail-of-left-shard-pins-log', description: 'The long uncommitted tail of a shard that the node has left is never rewritten, so the log is never compacted.', source: "Concord's simulator", edits: [{ file: CHECKPOINTS_FILE, before: ": NON_MEMBER_REWRITE_FRACTION", after: ": LOG_REWRITE_FRACTION" }], caughtBy: { file: 'test/unit/node/checkpoints/due-checkpoints.test.ts', title: 'rewrites a longer uncommitted tail if the node has left the group' } },
+    name: 'tail-of-left-shard-pins-log',
+    description:
+      'The long uncommitted tail of a shard that the node has left is never rewritten, so the log is never compacted.',
+    source: "Concord's simulator",
+    edits: [{ file: CHECKPOINTS_FILE, before: ': NON_MEMBER_REWRITE_FRACTION', after: ': LOG_REWRITE_FRACTION' }],
+    caughtBy: {
+      file: 'test/unit/node/checkpoints/due-checkpoints.test.ts',
+      title: 'rewrites a longer uncommitted tail if the node has left the group',
+    },
+  },
   {
- name: 'interrupted-starts-blame-state-store', description: 'Starts that kills have interrupted count as crashes of the state store, so an intact store is quarantined.', source: "Concord's simulator", edits: [{ file: 'node/startup/open-data.ts', before: "if (isIntact) return this.#openStore(directory, openAttempt);", after: "" }], caughtBy: { file: 'test/simulation/state-store-damage.test.ts', title: 'is kept if kills have interrupted several starts in a row' } },
+    name: 'interrupted-starts-blame-state-store',
+    description:
+      'Starts that kills have interrupted count as crashes of the state store, so an intact store is quarantined.',
+    source: "Concord's simulator",
+    edits: [
+      {
+        file: 'node/startup/open-data.ts',
+        before: 'if (isIntact) return this.#openStore(directory, openAttempt);',
+        after: '',
+      },
+    ],
+    caughtBy: {
+      file: 'test/simulation/state-store-damage.test.ts',
+      title: 'is kept if kills have interrupted several starts in a row',
+    },
+  },
   {
- name: 'corrupt-row-error-not-caught', description: 'A corrupt row that an entry reads causes an uncaught exception instead of a repair.', source: "Concord's simulator", edits: [{ file: 'node/server/node.ts', before: "if (!(error instanceof StorageError)) throw error;\n      this.#subsystems.fatal(error);", after: "throw error;" }], caughtBy: { file: 'test/simulation/state-store-damage.test.ts', title: 'stops the node with a fatal error if applying an entry reads a corrupt row' } },
+    name: 'corrupt-row-error-not-caught',
+    description: 'A corrupt row that an entry reads causes an uncaught exception instead of a repair.',
+    source: "Concord's simulator",
+    edits: [
+      {
+        file: 'node/server/node.ts',
+        before: 'if (!(error instanceof StorageError)) throw error;\n      this.#subsystems.fatal(error);',
+        after: 'throw error;',
+      },
+    ],
+    caughtBy: {
+      file: 'test/simulation/state-store-damage.test.ts',
+      title: 'stops the node with a fatal error if applying an entry reads a corrupt row',
+    },
+  },
 ];

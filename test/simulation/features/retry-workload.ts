@@ -10,10 +10,13 @@ const QUEUE_NAME = 'retried';
 const ALLOW_STALE_RECEIPT = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
 /** Outlasts the session of a killed client. */
 const EXTENSION_MS = 60_000;
+/** Probability that a client dies after it has extended a delivery. */
+const KILL_PROBABILITY = 0.2;
 
 export class RetryWorkload implements ClientWorkload {
   readonly calls: CallChecker;
   readonly concurrency_max = 8;
+  killClient?: (client: Cluster) => void;
   readonly #context: FeatureContext;
   readonly #settings: RetryPolicy;
   readonly #hasQuarantine: boolean;
@@ -109,7 +112,7 @@ export class RetryWorkload implements ClientWorkload {
     else if (roll < 0.65) await call('delay', (options) => message.nack({ ...options, error, delay_ms: 150 }));
     else if (roll < 0.7) await call('ack and follow', (options) => message.ack({ ...options, produce }));
     else if (roll < 0.92) await call('ack', (options) => message.ack(options));
-    else if (roll < 0.96)
+    else if (roll < 0.96) {
       await context.call(
         client,
         `extend and abandon ${message.id}`,
@@ -120,5 +123,7 @@ export class RetryWorkload implements ClientWorkload {
           }),
         { allowed: [...ALLOW_STALE_RECEIPT.allowed, 'WRONG_STATE'] },
       );
+      if (dice.happens(KILL_PROBABILITY)) this.killClient?.(client);
+    }
   }
 }
