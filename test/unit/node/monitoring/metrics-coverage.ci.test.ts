@@ -653,6 +653,9 @@ describe('node metrics', () => {
         if (position > 0) {
           cluster.start(...cluster.ids);
           await makeLeader(cluster, 'n1', 'c', 's0');
+          // A node's own read would raise the baseline of the read gauges.
+          const hasReads = (id: string) => cluster.replica(id, 's0')?.raft.queueDepths().pendingReads;
+          await cluster.until(() => !cluster.ids.some(hasReads), STEP_TIMEOUT_MS);
         }
         cluster.watchMetrics(increasedMetrics);
         await run(cluster);
