@@ -12,6 +12,8 @@ import { EPHEMERAL_PREFIX, replayKeyStates } from './watch-log.js';
 const PLAIN_KEYS = ['a/1', 'a/2', 'a/3', 'a/4', 'b/{t}1', 'b/{t}2', 'b/{t}3'] as const;
 /** Ephemeral keys that all clients take over from each other. Each client also registers a key of its own. */
 const SHARED_EPHEMERAL_KEYS = [`${EPHEMERAL_PREFIX}1`, `${EPHEMERAL_PREFIX}2`] as const;
+/** Every run ends the session that created this key, after another session has taken the key over. */
+const TAKEN_OVER_KEY = `${EPHEMERAL_PREFIX}3`;
 const PREFIXES = ['', 'a/', 'a/', 'b/{t}', EPHEMERAL_PREFIX, EPHEMERAL_PREFIX] as const;
 const WATCH_LIFETIME_MS_MAX = 30_000;
 const FINAL_BURSTS = 5;
@@ -281,6 +283,8 @@ export class WatchWorkload implements ClientWorkload {
   async #checkRegistrations(client: Cluster, timeout_ms: number): Promise<void> {
     const leaving = await this.#context.cluster.client('leaving', { timeout_ms });
     await this.#changeRegistration(leaving);
+    this.#keys.add(TAKEN_OVER_KEY);
+    for (const writer of [leaving, client]) await this.#write(writer, TAKEN_OVER_KEY, { ephemeral: true }, timeout_ms);
     await this.#waitUntil(timeout_ms, () => this.#findWrongRegistration(client));
     await leaving.close();
     this.onClientKilled(leaving);

@@ -4,7 +4,8 @@ import { Checkpoints, type CheckpointsHost } from '../../../../node/checkpoints/
 import type { StateStore } from '../../../../node/environment/state-store.js';
 import type { Replica } from '../../../../node/replicas/replica.js';
 import { createCoordinationMachine } from '../../../../node/state-machine/create-machines.js';
-import type { SegmentPin, WriteAheadLog } from '../../../../node/storage/write-ahead-log.js';
+import type { SegmentPin } from '../../../../node/storage/segment-inventory.js';
+import type { WriteAheadLog } from '../../../../node/storage/write-ahead-log.js';
 import { stub } from '../../../support/stub.js';
 
 const BUDGET_BYTES = 1 << 20;
