@@ -30,8 +30,6 @@ export interface SeedPoolOptions {
   readonly jobs: number;
   /** If true, no more seeds are started after one has failed. */
   readonly stop?: boolean;
-  /** If true, the threads get the lowest CPU priority on Linux, so that they do not delay tests of real processes. */
-  readonly isBackground?: boolean;
   readonly onOutcome: (outcome: SeedOutcome) => void;
 }
 
@@ -42,19 +40,12 @@ export interface SeedPoolOptions {
 const YOUNG_GENERATION_MB = 64;
 
 /** Runs the seeds, or with `stop` only until the first failure. Rejects if a worker thread crashes. */
-export async function runSeeds({
-  seeds,
-  jobs,
-  stop = false,
-  isBackground = false,
-  onOutcome,
-}: SeedPoolOptions): Promise<void> {
+export async function runSeeds({ seeds, jobs, stop = false, onOutcome }: SeedPoolOptions): Promise<void> {
   const remaining = seeds[Symbol.iterator]();
   let isStopped = false;
   const runThread = (): Promise<void> =>
     new Promise((resolve, reject) => {
       const worker = new Worker(new URL('./worker.js', import.meta.url), {
-        workerData: { isBackground },
         resourceLimits: { maxYoungGenerationSizeMb: YOUNG_GENERATION_MB },
       });
       const sendNextSeed = () => {

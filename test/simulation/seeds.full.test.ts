@@ -41,7 +41,6 @@ describe('simulator seeds', () => {
     await runSeeds({
       seeds: coverAllFaults(outcomes),
       jobs: 1,
-      isBackground: true,
       onOutcome: (outcome) => outcomes.push(outcome),
     });
     for (const { broken } of outcomes) if (broken !== null) expect.fail(broken.story);

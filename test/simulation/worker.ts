@@ -1,6 +1,5 @@
 /** A worker thread of the seed pool, which runs the seeds that it receives one at a time. */
-import { constants, setPriority } from 'node:os';
-import { parentPort, workerData } from 'node:worker_threads';
+import { parentPort } from 'node:worker_threads';
 import type { SeedOutcome, SeedRequest } from './seed-pool.js';
 import { formatSeedCommand, runSeed, SeedFailure } from './seed-run.js';
 
@@ -8,8 +7,6 @@ import { formatSeedCommand, runSeed, SeedFailure } from './seed-run.js';
 Error.stackTraceLimit = 0;
 // Clients warn of the outages that a seed injects. Printing the warnings would bury the report of a failed seed.
 process.removeAllListeners('warning');
-// Only Linux sets the priority per thread. Other systems would lower it for the tests that share this process.
-if (workerData.isBackground && process.platform === 'linux') setPriority(constants.priority.PRIORITY_LOW);
 
 parentPort?.on('message', async (request: SeedRequest) => {
   parentPort?.postMessage(await runToOutcome(request));
