@@ -1,6 +1,6 @@
 // Builds dist/ without the tests: removes the output of deleted sources, compiles, and bundles each program. Both
-// `npm ci` and `npm test` run this script, so it does nothing if no input has changed since the last build. Checking the
-// types takes several times as long as compiling, and is left to `npm run lint`.
+// `npm ci` and `npm test` run this script, so it does nothing if no input has changed since the last build. Checking
+// the types takes several times as long as compiling, and is left to `npm run lint`.
 import { spawnSync } from 'node:child_process';
 import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
