@@ -8,7 +8,7 @@
  * that only the bundles contain is therefore in `devDependencies`, and users do not install it.
  */
 import { spawnSync } from 'node:child_process';
-import { cp, readFile } from 'node:fs/promises';
+import { cp, readdir, readFile } from 'node:fs/promises';
 import { dirname, join, relative, resolve } from 'node:path';
 import { writeNoticesAndSbom } from './notices.mjs';
 
@@ -23,6 +23,7 @@ const PROGRAMS = [
 ];
 
 const TESTING = 'tui/testing.ts';
+const SWAGGER_UI = 'dist/tui/tools/gateway/swagger-ui';
 
 const NODE = {
   program: 'node/program.ts',
@@ -108,7 +109,7 @@ export async function bundlePrograms() {
   if (!inputs.includes(`${THREAD_SOURCE}.ts`))
     throw new Error(`no program imports ${THREAD_SOURCE}.ts: update its path here and in .ci/build.mjs`);
   writeNoticesAndSbom(inputs);
-  await cp('node_modules/@fastify/swagger-ui/static', 'dist/tui/tools/gateway/swagger-ui', {
+  await cp('node_modules/@fastify/swagger-ui/static', SWAGGER_UI, {
     recursive: true,
     filter: (path) => /(static|\.css|\.png|-(bundle|preset)\.js)$/.test(path),
   });
@@ -119,7 +120,7 @@ export async function bundlePrograms() {
   });
   if (warmUp.status !== 0)
     process.stderr.write(`.ci/keep-compiled.mjs failed, so nodes start more slowly.\n${warmUp.stderr ?? ''}`);
-  return outputs;
+  return [...outputs, ...(await readdir(SWAGGER_UI)).map((name) => join(SWAGGER_UI, name))];
 }
 
 export async function bundleProgram(program) {
