@@ -2,9 +2,11 @@ const { existsSync } = require('node:fs');
 const { availableParallelism } = require('node:os');
 const { join } = require('node:path');
 
+const SETUP = join(__dirname, 'dist/test/setup.js');
+
 module.exports = {
   // `npm ci` does not build the tests, and the README's own mocha test must run without them.
-  require: [join(__dirname, 'dist/test/setup.js')].filter(existsSync),
+  ...(existsSync(SETUP) && { require: SETUP }),
   timeout: 60_000,
   'forbid-only': true,
   'forbid-pending': true,

@@ -23,6 +23,12 @@ describe('the test tiers', () => {
     expect(listed.sort()).to.deep.equal(compiled.sort());
   });
 
+  it("load the tests' setup", () => {
+    expect(createRequire(import.meta.url)(join(root, '.mocharc.cjs')).require).to.equal(
+      join(root, 'dist/test/setup.js'),
+    );
+  });
+
   it('have one npm script each', () => {
     for (const tier of tiers) expect(scripts[TIER_SCRIPTS[tier]]).to.include(`tiers/main.js ${tier}`);
   });
@@ -49,9 +55,11 @@ describe('a clone without compiled tests', () => {
 
   afterEach(() => rmSync(clone, { recursive: true }));
 
-  it("does not make mocha load the tests' setup, which a built clone does", () => {
-    const requiredIn = (directory: string) => createRequire(import.meta.url)(join(directory, '.mocharc.cjs')).require;
-    expect([clone, root].map(requiredIn)).to.deep.equal([[], [join(root, 'dist/test/setup.js')]]);
+  it("runs a user's own mocha test", () => {
+    writeFileSync(join(clone, 'own.mjs'), "it('works', () => {});");
+    const args = [join(root, 'node_modules/mocha/bin/mocha.js'), 'own.mjs'];
+    const { stdout, stderr } = spawnSync(process.execPath, args, { cwd: clone, encoding: 'utf8' });
+    expect(stdout, stderr).to.include('1 passing');
   });
 
   for (const [failing, code] of [
