@@ -1,7 +1,7 @@
 /** Reconstructs each node's log of the displayed Raft group from its status, and finds where the logs conflict. Pure. */
 import type { ReplicaHistory } from '../../../protocol/schema/node-state.js';
 import type { NodeView, ReplicaView, ScreenState } from './screen-state.js';
-import { focusedGroup, sortedNodes } from './selectors.js';
+import { focusedGroup, isLive, sortedNodes } from './selectors.js';
 
 export interface NodeLog {
   readonly node: NodeView;
@@ -20,8 +20,9 @@ export function selectNodeLogs(state: ScreenState, group = focusedGroup(state)):
     const replica = node.groups[group];
     return replica === undefined ? [] : [{ node, replica, history: node.told.histories?.[group] }];
   });
-  const logs = reported.map((log) => (log.replica.role === 'leader' ? withFollowersProgress(log, reported) : log));
-  const leader = findNewestLeader(logs);
+  const raised = reported.map((log) => (log.replica.role === 'leader' ? withFollowersProgress(log, reported) : log));
+  const leader = findNewestLeader(raised);
+  const logs = raised.map((log) => (leader && isLive(state, log.node) ? withAcknowledgedEntries(log, leader) : log));
   return logs.map((log) => ({ ...log, conflict: leader === undefined ? null : findConflict(log, leader) }));
 }
 
@@ -35,6 +36,14 @@ function withFollowersProgress(leader: ReportedLog, logs: readonly ReportedLog[]
   const highest = (index: 'last' | 'commit') =>
     Math.max(...[leader, ...followers].map(({ replica }) => replica[index]));
   return { ...leader, replica: { ...leader.replica, last: highest('last'), commit: highest('commit') } };
+}
+
+/** If the leader has reported later, its commit index could appear to lack a majority. It knows what its followers have. */
+function withAcknowledgedEntries(log: ReportedLog, leader: ReportedLog): ReportedLog {
+  const { replica } = log;
+  const last = leader.replica.match[log.node.id] ?? 0;
+  const followsLeader = replica.term === leader.replica.term && termAt(log, replica.last) === replica.term;
+  return followsLeader && !replica.repairing && last > replica.last ? { ...log, replica: { ...replica, last } } : log;
 }
 
 /** Returns the log of the leader with the highest term. A cut-off leader of an earlier term can coexist with it. */

@@ -77,6 +77,7 @@ function liveNodeRows(node: NodeDisplay, peakRate: number, width: number, isNarr
   const status = node.condition === 'no-replica' ? dim(node.description) : syncStatusSpan(node);
   const warning = node.warning === '' ? '' : span(`${theme.glyphs.flag} ${node.warning}`).text;
   const warningRow = (text: string): ScreenRow => [span(text, { tone: 'warn' })];
+  if (node.olderPart === 'role') return [indexRow(node, width), [status], ...(isNarrow ? [[]] : []), cacheRow];
   if (!isNarrow)
     return [justify(indexRow(node, width), [status], width), warning === '' ? loadRow : warningRow(warning), cacheRow];
   const [first, second] = warning === '' ? [loadRow] : wrapText(warning, width, 2).map(warningRow);

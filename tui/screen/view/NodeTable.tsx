@@ -52,6 +52,7 @@ function nodeRow(node: NodeDisplay, widths: ColumnWidths, width: number, theme: 
   ];
   if (isStale)
     return [...prefix, ...indexes, span('  '), ...remedyRow(node), dim(node.failoverTexts.at(-1) ?? node.description)];
+  if (node.olderPart === 'role') return [...prefix, ...indexes, span('  '), syncStatusSpan(node)];
   const rateRow: ScreenRow = [span(`${formatRate(rates.at(-1) ?? 0).padStart(6)}`), dim('/s  ')];
   const cacheRow: ScreenRow = cache === null ? [dim('-')] : [span(cache.lines, { bold: true })];
   if (warning !== '') {

@@ -36,7 +36,10 @@ export function ledGroupsRow({ ledGroups, isStale, condition }: NodeDisplay, wid
   return [];
 }
 
-export function syncStatusSpan({ missingEntries, uncommitted, condition }: NodeDisplay): TextSpan {
+export const OLDER_REPORT_TEXT = 'older report';
+
+export function syncStatusSpan({ missingEntries, uncommitted, condition, olderPart }: NodeDisplay): TextSpan {
+  if (olderPart === 'role') return span(OLDER_REPORT_TEXT, { tone: 'warn' });
   if (uncommitted > 0) return span(`${formatCount(uncommitted)} uncommitted`, { tone: 'warn' });
   if (missingEntries > 0) return span(`${formatCount(missingEntries)} behind`, { tone: 'warn' });
   return dim(condition === 'cut-off' ? '' : 'in sync');

@@ -11,6 +11,8 @@ import { compareNames, formatList, formatNames } from '../../syntax/names.js';
 import { selectSafety } from '../state/cluster-safety.js';
 import { isIsolated, selectGroup } from '../state/group-summaries.js';
 import { remedyFor } from '../state/health-summary.js';
+import { findOlderPart, type OlderPart } from '../state/older-reports.js';
+import { selectNodeLogs } from '../state/raft-logs.js';
 import { countMissingEntries } from '../state/rate-samples.js';
 import type { NodeView, ReplicaView, ScreenState } from '../state/screen-state.js';
 import {
@@ -68,6 +70,8 @@ export interface NodeDisplay {
   readonly absenceText: string;
   /** True if the values are the last known ones of a node that is not live. */
   readonly isStale: boolean;
+  /** The part of a live node's report that another node's report shows to be out of date; null if there is none. */
+  readonly olderPart: OlderPart | null;
   readonly term: number | null;
   readonly commit: number | null;
   readonly applied: number | null;
@@ -100,7 +104,9 @@ export interface NodeDisplay {
 export function describeNode(state: ScreenState, node: NodeView, theme: Theme): NodeDisplay {
   const condition = isIsolated(state, node) ? 'cut-off' : conditionOf(state, node);
   const group = focusedGroup(state);
-  const focusedReplica = node.groups[group];
+  const logs = selectNodeLogs(state, group);
+  const log = logs.find((other) => other.node.id === node.id);
+  const focusedReplica = log?.replica;
   // A node without a replica of the focused group shows its role in the coordination group instead.
   const replica = focusedReplica ?? node.groups[COORDINATION_GROUP];
   const showsCoordination = condition === 'no-replica' && replica !== undefined;
@@ -123,6 +129,7 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
         ? ''
         : `${formatAge(stale_ms)}${ENDED_CONDITIONS.has(condition) ? ' ago' : ''}`,
     isStale: stale_ms !== null,
+    olderPart: log === undefined ? null : findOlderPart(state, log, logs),
     term: replica?.term ?? null,
     commit: replica?.commit ?? null,
     applied: replica?.applied ?? null,

@@ -3,6 +3,7 @@ import { formatCount } from '../../format/format.js';
 import { fitToWidth } from '../../terminal/cells.js';
 import { type NodeLog, termAt } from '../state/raft-logs.js';
 import type { ScreenState } from '../state/screen-state.js';
+import { OLDER_REPORT_TEXT } from './group-row.js';
 import { describeNode } from './node-display.js';
 import { dim, fadeRow, fitRow, rowWidth, type ScreenRow, span, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
@@ -11,37 +12,45 @@ import type { Theme } from './theme.js';
 const GAP_WIDTH = 2;
 /** The votes are omitted if they would leave room for fewer log entries. */
 const COLUMNS_BESIDE_VOTES_MIN = 8;
+/** Room for the note is always reserved, so that the columns do not shift when it appears. */
+const SHORT_NOTE = 'older';
 
 export function raftGridRows(state: ScreenState, logs: readonly NodeLog[], width: number, theme: Theme): ScreenRow[] {
   const highest = (figureOf: (log: NodeLog) => number) => Math.max(0, ...logs.map(figureOf));
   const newestTerm = highest(({ replica }) => replica.term);
-  const [ids, roles, terms, commits, votes] = alignColumns(
-    logs.map((log) => describeLog(state, log, newestTerm, theme)),
+  const [ids, roles, terms, commits] = alignColumns(
+    logs.map((log) => describeLog(state, log, theme)),
     theme,
   );
   const labelWidth = rowWidth([ids, roles, terms].flatMap((column) => column?.[0] ?? []));
+  // Without it, the node's own term would look like its first entry.
+  const divider = dim(theme.glyphs.box.vertical);
   const termWidth = String(newestTerm).length + 2;
   const cellWidth = Math.max(termWidth, String(highest(({ replica }) => replica.last)).length + 1);
-  const freeWidth = width - labelWidth - rowWidth(commits?.[0] ?? []) - 1;
-  const widthBesideVotes = freeWidth - rowWidth(votes?.[0] ?? []);
+  const freeWidth = width - labelWidth - rowWidth([divider]) - rowWidth(commits?.[0] ?? []) - 1;
+  const votes = logs.map((log) => describeVote(log, newestTerm));
+  const widthBesideVotes = freeWidth - Math.max(OLDER_REPORT_TEXT.length + 1, ...votes.map(rowWidth));
   const showsVotes = widthBesideVotes >= COLUMNS_BESIDE_VOTES_MIN * cellWidth;
-  const indexes = chooseIndexes(logs, cellWidth, showsVotes ? widthBesideVotes : freeWidth);
+  const indexes = chooseIndexes(logs, cellWidth, showsVotes ? widthBesideVotes : freeWidth - SHORT_NOTE.length);
   const cells = (cellAt: (index: number) => TextSpan, last: number): ScreenRow =>
     indexes.flatMap((index, column) => {
       const cell = cellAt(index);
       const gap = dim(fitToWidth(index <= last ? theme.glyphs.more : '', GAP_WIDTH));
-      return [...(hasGapBefore(indexes, column) ? [gap] : []), { ...cell, text: cell.text.padStart(cellWidth) }];
+      return [...(hasGapBefore(indexes, column) ? [gap] : []), span(' '.repeat(cellWidth - cell.text.length)), cell];
     });
   const header = [
     dim(fitToWidth('log index', labelWidth)),
+    divider,
     ...cells((index) => dim(`${index} `), Number.POSITIVE_INFINITY),
   ];
   const rows = logs.map((log, row): ScreenRow => {
     const label = [ids, roles, terms].flatMap((column) => column?.[row] ?? []);
     const entries = cells((index) => entryCell(log, index, theme), log.replica.last);
-    const rest = [span(' '), ...(commits?.[row] ?? []), ...((showsVotes && votes?.[row]) || [])];
-    const { isStale } = describeNode(state, log.node, theme);
-    return [...label, ...(isStale ? fadeRow([...entries, ...rest]) : [...entries, ...rest])];
+    const { isStale, olderPart } = describeNode(state, log.node, theme);
+    const figures = [...entries, span(' '), ...(commits?.[row] ?? [])];
+    if (isStale) return [...label, divider, ...fadeRow(figures), ...(showsVotes ? [dim(' last known')] : [])];
+    const olderNote = span(showsVotes ? ` ${OLDER_REPORT_TEXT}` : SHORT_NOTE, { tone: 'warn' });
+    return [...label, divider, ...figures, ...(olderPart === null ? (showsVotes && votes[row]) || [] : [olderNote])];
   });
   return [header, ...rows];
 }
@@ -55,34 +64,32 @@ function alignColumns(table: readonly (readonly ScreenRow[])[], theme: Theme): S
   });
 }
 
-/** Returns a node's name, role, term, commit index and vote. */
-function describeLog(
-  state: ScreenState,
-  { node, replica, history }: NodeLog,
-  newestTerm: number,
-  theme: Theme,
-): ScreenRow[] {
+/** Returns a node's name, role, term and commit index. */
+function describeLog(state: ScreenState, { node, replica }: NodeLog, theme: Theme): ScreenRow[] {
   const { glyph, label, tone } = describeNode(state, node, theme);
-  // A vote of an earlier term could be mistaken for one in the election that the panel tells.
-  const vote = replica.term === newestTerm ? (history?.vote ?? '') : '';
   return [
     [span(node.id, { bold: true })],
     [span(`${glyph} ${label}`, { tone })],
-    [dim(' term '), span(formatCount(replica.term))],
+    [dim(' term '), span(formatCount(replica.term), { term: replica.term, bold: true })],
     [dim(' commit '), span(formatCount(replica.commit))],
-    vote === '' ? [] : [dim(` voted for ${vote === node.id ? 'itself' : vote}`)],
   ];
+}
+
+function describeVote({ node, replica, history }: NodeLog, newestTerm: number): ScreenRow {
+  // A vote of an earlier term could be mistaken for one in the election that the panel tells.
+  const vote = replica.term === newestTerm ? (history?.vote ?? '') : '';
+  return vote === '' ? [] : [dim(` voted for ${vote === node.id ? 'itself' : vote}`)];
 }
 
 function entryCell(log: NodeLog, index: number, { glyphs }: Theme): TextSpan {
   const { replica, history, conflict } = log;
   if (index > replica.last) return span('');
-  const term = termAt(log, index) ?? glyphs.dot;
-  if (index > replica.commit)
-    return span(`[${term}]`, { tone: conflict !== null && index >= conflict ? 'bad' : 'warn' });
+  const term = termAt(log, index);
+  const [text, colour] = term === undefined ? [glyphs.dot, {}] : [term, { term }];
+  if (index > replica.commit) return span(`[${text}]`, { ...colour, inverse: conflict !== null && index >= conflict });
   const discarded = history?.discarded;
   const wasReplaced = discarded?.term === replica.term && index >= discarded.first && index <= discarded.last;
-  return span(`${term} `, wasReplaced ? { tone: 'good', bold: true } : {});
+  return span(`${text} `, { ...colour, bold: wasReplaced });
 }
 
 function hasGapBefore(indexes: readonly number[], column: number): boolean {

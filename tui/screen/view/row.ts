@@ -3,11 +3,13 @@
 import type { Tone } from '../../format/tone.js';
 import { displayWidth, splitGraphemes, truncateEnd } from '../../terminal/cells.js';
 import { sanitize } from '../../terminal/sanitize.js';
-import { type Theme, TONE_CODES } from './theme.js';
+import { TERM_CODES, type Theme, TONE_CODES } from './theme.js';
 
 export interface TextSpan {
   readonly text: string;
   readonly tone?: Tone;
+  /** A Raft term, whose colour replaces that of `tone`. */
+  readonly term?: number;
   readonly bold?: boolean;
   readonly dim?: boolean;
   readonly inverse?: boolean;
@@ -106,8 +108,9 @@ export function rowText(row: ScreenRow, theme: Theme): string {
 
 const RESET_STYLE = '\u001b[0m';
 
-function ansiCodeOf({ bold, dim, inverse, tone = 'plain' }: TextSpan, theme: Theme): string {
-  const colour = theme.colour ? TONE_CODES[tone] : null;
+function ansiCodeOf({ bold, dim, inverse, tone = 'plain', term }: TextSpan, theme: Theme): string {
+  const code = term === undefined ? TONE_CODES[tone] : TERM_CODES[term % TERM_CODES.length];
+  const colour = theme.colour ? (code ?? null) : null;
   const codes = [bold ? 1 : null, dim ? 2 : null, inverse ? 7 : null, colour].filter((code) => code !== null);
   return codes.length === 0 ? '' : `\u001b[${codes.join(';')}m`;
 }

@@ -81,3 +81,6 @@ export const TONE_CODES: Readonly<Record<Tone, number | null>> = {
   bad: 31,
   command: 36,
 };
+
+/** The ANSI foreground codes that Raft terms take in turn. Red is left to failures. */
+export const TERM_CODES: readonly number[] = [34, 36, 35, 32, 33];

@@ -1,74 +1,19 @@
 /** Tests the Raft panel on the states that the replicas of a simulated Raft group go through. */
 import { expect } from 'chai';
 import { displayedState } from '../../../../../tui/screen/rewind.js';
-import type { ScreenState } from '../../../../../tui/screen/state/screen-state.js';
 import { scrollRange } from '../../../../../tui/screen/view/console-rows.js';
 import { RAFT_PANEL } from '../../../../../tui/screen/view/raft-panel.js';
-import { rowText } from '../../../../../tui/screen/view/row.js';
+import { paintRow } from '../../../../../tui/screen/view/row.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';
-import { RaftCluster } from '../../../../support/raft/raft-cluster.js';
 import { groupState, healthyEvents, statusEvent, upEvent } from '../../../../support/tui/fake-cluster.js';
 import { HeadlessScreen, healthyScreen } from '../../../../support/tui/headless-screen.js';
+import { panelLines, WatchedGroup, WIDTH } from '../../../../support/tui/watched-group.js';
 
 const THEME = createTheme({ ascii: false, colour: false });
-/** The inner width of the panel in a terminal of 80 columns. */
-const WIDTH = 76;
-
-function panelLines(state: ScreenState, width = WIDTH, offset = 0, rows = 1000): string[] {
-  return RAFT_PANEL.renderTable(state, { width, offset, rows }, THEME).map((row) => rowText(row, THEME));
-}
-
-/** A simulated Raft group whose replicas report to a screen as the shard s0. */
-class WatchedGroup {
-  readonly cluster: RaftCluster;
-  readonly screen = new HeadlessScreen();
-  readonly first: string;
-
-  constructor(seed = 1) {
-    this.cluster = new RaftCluster({ seed }).start();
-    this.cluster.until(() => this.cluster.hasConverged());
-    this.first = this.cluster.leader();
-    this.screen.observe(...this.cluster.ids.map(upEvent));
-  }
-
-  propose(id: string, count: number): void {
-    for (let entry = 0; entry < count; entry++) this.cluster.propose(id, 'x');
-    this.cluster.advance(200);
-  }
-
-  /** Commits entries, cuts off the leader, and appends entries on both sides. Returns the new leader. */
-  diverge(committed: number, lost: number, later: number): string {
-    const { cluster, first } = this;
-    this.propose(first, committed);
-    cluster.isolate(first);
-    this.propose(first, lost);
-    cluster.until(() => ![first, ''].includes(cluster.leader()));
-    this.propose(cluster.leader(), later);
-    cluster.advance(3000);
-    return cluster.leader();
-  }
-
-  heal(): void {
-    this.cluster.heal();
-    this.cluster.until(() => this.cluster.hasConverged());
-  }
-
-  /** Reports the state of the running replicas, and returns the panel's text. */
-  look(width = WIDTH, ids = this.cluster.runningIds): string {
-    this.screen.advance(100);
-    for (const id of ids) {
-      const raft = this.cluster.group(id);
-      const { role, term, leader, commit, last } = raft.view();
-      const s0 = groupState({ role, term, leader, commit, last });
-      this.screen.observe(statusEvent(id, { s0 }, { histories: { s0: raft.history() } }));
-    }
-    return panelLines(this.screen.state, width).join('\n');
-  }
-}
 
 /** Returns the cells of a node's row, separated by single spaces. */
 function cellsOf(text: string, id: string): string {
-  const [, cells = ''] = new RegExp(`^${id} .* term \\d+ (.*?) commit`, 'm').exec(text) ?? [];
+  const [, cells = ''] = new RegExp(`^${id} .* term \\d+ +│(.*?) commit`, 'm').exec(text) ?? [];
   return cells.match(/\[.+?]|[^\s[]+/g)?.join(' ') ?? '';
 }
 
@@ -103,7 +48,7 @@ describe('the Raft panel', () => {
     const group = new WatchedGroup();
     const next = group.diverge(150, 40, 900);
     const text = group.look();
-    expect(text).to.match(/^log index +… +151 +152 .*191 .*1052$/m);
+    expect(text).to.match(/^log index +│… +151 +152 .*191 .*1052$/m);
     expect(cellsOf(text, group.first)).to.match(/^… 1 \[1] … \[1]$/);
     expect(cellsOf(text, next)).to.match(/^… 1 2 … 2 …( 2)+$/);
   });
@@ -118,6 +63,17 @@ describe('the Raft panel', () => {
     group.look();
     group.propose(group.first, 2);
     expect(cellsOf(group.look(WIDTH, group.cluster.followers()), group.first)).to.equal('1 1 1');
+  });
+
+  it('gives the entries of each term one colour, which differs from that of the next term', () => {
+    const group = new WatchedGroup();
+    group.diverge(2, 2, 2);
+    group.look();
+    const theme = createTheme({ ascii: false, colour: true });
+    const rows = RAFT_PANEL.renderTable(group.screen.state, { width: WIDTH, offset: 1, rows: 3 }, theme);
+    const cells = rows.flatMap((row) => [...(paintRow(row, theme).split('│')[1] ?? '').matchAll(/(3\d)m\[?(\d)/g)]);
+    const coloursOf = (term: string) => [...new Set(cells.flatMap((cell) => (cell[2] === term ? [cell[1]] : [])))];
+    expect([coloursOf('1'), coloursOf('2')]).to.deep.equal([['36'], ['35']]);
   });
 
   it('names the voters that refuse, with their reason', () => {
