@@ -67,7 +67,9 @@ export class ClusterView {
       group: () => focusedGroup(this.getDisplayed()),
       follow: (followed) => store.dispatch({ kind: 'follow', followed }),
     };
-    const viewCommands = new ViewCommands(context, store, (name) => this.input.onKeys([{ kind: 'key', name }]));
+    const viewCommands = new ViewCommands(context, store, this.getDisplayed, (name) =>
+      this.input.onKeys([{ kind: 'key', name }]),
+    );
     this.#runner = new CommandRunner(context, store, host.quit, (id) => this.#showFromStart(id), {
       viewCommands,
       taskFor: (line) => this.#taskFor(line),
@@ -109,11 +111,11 @@ export class ClusterView {
     return stopped;
   }
 
-  /** Scrolls a text reply, such as `help`, to its start. */
+  /** Scrolls a text reply, such as `help`, to its start, unless the user has scrolled since entering the command. */
   #showFromStart(id: number): void {
     const { store } = this;
     const { theme } = this.#host;
-    if (textScrollOffset(store.get(), id, theme) === 0) return;
+    if (store.get().scroll > 0 || textScrollOffset(store.get(), id, theme) === 0) return;
     // Close the open panel, so that a long text gets all available rows.
     if (store.get().open !== null) store.dispatch({ kind: 'open', panel: null });
     store.dispatch({ kind: 'scroll', to: textScrollOffset(store.get(), id, theme) });
@@ -151,12 +153,12 @@ export class ClusterView {
 
   /** Displays another cluster while `job` runs. This view keeps following its own cluster, and gets the job's output. */
   async #showCluster(context: ScreenContext, line: string, job: BatchJob, own: BatchConsole): Promise<CommandOutcome> {
-    const { size, editor, open } = this.store.get();
+    const { size, editor, open, logs } = this.store.get();
     const quit = () => {
       this.#runner.cancel();
       this.#runner.requestQuit();
     };
-    const inherited = { size, editor, open: open === 'logs' ? null : open };
+    const inherited = { size, editor, open, logs: { ...logs, node: null } };
     const other = new ClusterView(context, { ...this.#host, quit }, inherited);
     const outcome = createDeferred<CommandOutcome>();
     // The caller gets a rejection only after the user has left the other view.

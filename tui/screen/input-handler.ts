@@ -312,11 +312,12 @@ export class InputHandler {
     this.#rewindTo(direction === 1 && at >= now ? null : at);
   }
 
-  /** Scrolls the view. Offsets count from the top of help and panels, but from the end of the output. */
+  /** Scrolls the view. Offsets count from the top of help and panels, but from the end of the output and of `tail`. */
   #scroll(pages: 1 | -1, name: string): void {
     const { page, max } = this.#deps.scrollRange(this.#state);
     const rows = name.startsWith('page') ? page : 1;
-    const direction = this.#state.help || this.#state.open !== null ? -pages : pages;
+    const { help, open } = this.#state;
+    const direction = help || (open !== null && open !== 'logs') ? -pages : pages;
     const to = Math.min(max, Math.max(0, Math.min(max, this.#state.scroll) + direction * rows));
     this.#deps.store.dispatch({ kind: 'scroll', to });
   }
@@ -422,6 +423,8 @@ export class InputHandler {
 
   #showNote(text: string, tone: 'plain' | 'warn'): void {
     this.#deps.store.dispatch({ kind: 'output', change: { do: 'note', text, tone } });
+    // The note responds to a key, so it must be visible.
+    if (this.#state.open === null) this.#deps.store.dispatch({ kind: 'scroll', to: 0 });
   }
 }
 

@@ -14,6 +14,8 @@ export function displayedState(state: ScreenState, recording: Recording, isRepla
   const displayed = { ...pastState, ...pickUiState(state), output: [...pastState.output, ...newEntries] };
   // The recorded entries can include some that a leader has since overwritten, so they are kept.
   if (past.log !== null) displayed.log = [...displayed.log, ...past.log];
+  if (state.scrolledFrom !== null)
+    displayed.scrolledFrom = displayedState({ ...state.scrolledFrom, past }, recording, isReplay);
   return isReplay ? displayed : { ...displayed, past: { ...past, liveState: state } };
 }
 

@@ -1,9 +1,11 @@
 /** Runs the typed commands that change what the TUI displays. Like keys, they print nothing unless they fail. */
+import { ownValue } from '../../protocol/util/records.js';
 import { PANEL_CHOICES } from '../commands/definitions/screen.js';
-import type { TailResult } from '../commands/definitions/tail.js';
 import { type CommandName, type ParsedCommand, tryParseCommand } from '../commands/parser/index.js';
 import { errorReply } from '../commands/runtime/execute.js';
 import type { Reply } from '../commands/runtime/reply.js';
+import { requireNode } from '../connection/command-call.js';
+import { LEADER_ALIAS } from '../connection/selection.js';
 import { followNodeLogs, type NodeWatcher } from '../health/node-logs.js';
 import { findClosestName } from '../syntax/closest-name.js';
 import { quoteTruncated, usageError } from '../syntax/usage-error.js';
@@ -11,7 +13,8 @@ import type { ScreenContext } from './screen-context.js';
 import { BROWSER_KEY } from './state/browser-keys.js';
 import { REWIND_KEY } from './state/key-bindings.js';
 import type { ScreenAction } from './state/reducer.js';
-import type { PanelName, ScreenState } from './state/screen-state.js';
+import type { PanelName, ScreenState, TailOptions } from './state/screen-state.js';
+import { focusedGroup, sortedNodes } from './state/selectors.js';
 import type { ReducerStore } from './state/store.js';
 
 const VIEW_COMMANDS: readonly CommandName[] = ['panel', 'rewind', 'browse', 'clear', 'tail'];
@@ -19,6 +22,7 @@ const VIEW_COMMANDS: readonly CommandName[] = ['panel', 'rewind', 'browse', 'cle
 export class ViewCommands {
   readonly #context: ScreenContext;
   readonly #store: ReducerStore<ScreenState, ScreenAction>;
+  readonly #getDisplayed: () => ScreenState;
   readonly #pressKey: (name: string) => void;
 
   /** Aborting it ends the latest `tail`. */
@@ -27,11 +31,15 @@ export class ViewCommands {
   constructor(
     context: ScreenContext,
     store: ReducerStore<ScreenState, ScreenAction>,
+    getDisplayed: () => ScreenState,
     pressKey: (name: string) => void,
   ) {
     this.#context = context;
     this.#store = store;
+    this.#getDisplayed = getDisplayed;
     this.#pressKey = pressKey;
+    // The view of a drill inherits the open panes.
+    if (store.get().open === 'logs') this.#showPanes(store.get().logs);
   }
 
   /** Returns null unless `line` is a valid view command. */
@@ -43,7 +51,7 @@ export class ViewCommands {
   /** Resolves with the reply if the command fails, and otherwise with null. */
   async run(command: ParsedCommand): Promise<Reply | null> {
     if (command.word === 'panel') return this.#openPanel(command.line, command.arguments.name);
-    if (command.word === 'tail') return this.#tail(command.line);
+    if (command.word === 'tail') return this.#tail(command);
     if (command.word === 'clear') this.#store.dispatch({ kind: 'clear' });
     else this.#pressKey(command.word === 'rewind' ? REWIND_KEY : BROWSER_KEY);
     return null;
@@ -53,23 +61,42 @@ export class ViewCommands {
     this.#tailing.abort();
   }
 
-  /** The command itself resolves the node, and checks that its log is available. */
-  async #tail(line: string): Promise<Reply | null> {
-    const reply = await this.#context.execute(line, new AbortController().signal, () => {});
-    if (!reply.ok) return reply;
-    this.#tailing.abort();
-    this.#tailing = new AbortController();
-    void this.#showLogs((reply.result as TailResult).node, this.#tailing);
-    return null;
+  async #tail({ line, arguments: { node }, flags }: ParsedCommand & { word: 'tail' }): Promise<Reply | null> {
+    // Without log files, the command itself says where they are.
+    if (flags.raw && this.#context.watchProcesses === undefined)
+      return this.#context.execute(line, new AbortController().signal, () => {});
+    try {
+      const content = flags.raw ? 'raw' : flags.all ? 'all' : 'group';
+      this.#showPanes({ node: node === undefined ? null : this.#resolveNode(node), content });
+      return null;
+    } catch (error) {
+      return errorReply(line, error, null);
+    }
   }
 
-  /** Follows the logs for as long as their panel is open. */
-  async #showLogs(node: string | null, tailing: AbortController): Promise<void> {
-    this.#store.dispatch({ kind: 'tail', node });
+  /** Uses only what the screen displays, so that it never waits, and works in a rewind. @throws ConcordError */
+  #resolveNode(name: string): string {
+    const state = this.#getDisplayed();
+    const isAlias = name === LEADER_ALIAS && ownValue(state.nodes, name) === undefined;
+    const id = isAlias ? (ownValue(state.leaders, focusedGroup(state)) ?? name) : name;
+    requireNode(id, sortedNodes(state));
+    return id;
+  }
+
+  /** Opens the node panes, and follows the log files of local nodes for as long as the panes are open. */
+  #showPanes(options: TailOptions): void {
+    this.#tailing.abort();
+    const tailing = new AbortController();
+    this.#tailing = tailing;
+    this.#store.dispatch({ kind: 'tail', options });
+    const { watchProcesses } = this.#context;
+    if (watchProcesses !== undefined) void this.#followLogs(watchProcesses, options.node, tailing);
+  }
+
+  async #followLogs(watchNodes: NodeWatcher, node: string | null, tailing: AbortController): Promise<void> {
     const unsubscribe = this.#store.subscribe(() => {
       if (this.#store.get().open !== 'logs') tailing.abort();
     });
-    const watchNodes: NodeWatcher = (listener) => this.#context.watchProcesses?.(listener) ?? (() => {});
     for await (const lines of followNodeLogs(watchNodes, node, tailing.signal))
       this.#store.dispatch({ kind: 'log-lines', lines }, 'soon');
     unsubscribe();

@@ -14,6 +14,7 @@ import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queue-settings
 import { toLimitValues } from '../../../protocol/schema/services/service.js';
 import { mergeDeclarations } from '../../../protocol/schema/services/services.js';
 import { SHARDS_DEFAULT } from '../../../protocol/schema/shards.js';
+import { SCREEN_LIMITS } from '../../../tui/screen/state/screen-state.js';
 import { BATCH_LIMITS } from '../../../tui/tools/batch/limits.js';
 import { GATEWAY_LIMITS } from '../../../tui/tools/gateway/limits.js';
 import { projectRoot } from '../../mutations/project-files.js';
@@ -31,6 +32,7 @@ const DECLARED = createContext({
   ...QUEUE_DEFAULTS,
   batch: BATCH_LIMITS,
   gateway: GATEWAY_LIMITS,
+  screen: SCREEN_LIMITS,
 });
 
 const CONSTANTS = ['node', 'protocol', 'tui']

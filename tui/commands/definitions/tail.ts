@@ -7,7 +7,7 @@ import type { NodeWatcher } from '../../health/node-logs.js';
 import { escapeHidden } from '../../syntax/format-value.js';
 import { defineCommand } from './define-command.js';
 
-export interface TailResult {
+interface TailResult {
   /** null for all nodes. */
   readonly node: string | null;
   readonly lines: readonly LogLine[];
@@ -19,18 +19,22 @@ export const TAIL_COMMANDS = {
     arguments: [
       { name: 'node', kind: 'node', help: 'the node whose log to show (default: all nodes)', optional: true },
     ],
+    flags: [
+      { name: 'all', kind: 'switch', help: 'in the TUI, show all Raft groups instead of the displayed one' },
+      { name: 'raw', kind: 'switch', help: "in the TUI, show the lines of the nodes' log files instead of sentences" },
+    ],
     effect: 'reads',
     returns: '{node, lines: [{node, level, time, text}]}',
-    help: 'follow the logs of the local nodes',
+    help: 'follow what happens on each node',
     details:
-      'The TUI opens a panel with the newest line first, and Esc or `panel` closes it. A shell prints the latest lines, and then each new line until Ctrl-C. With `--json` and in a batch file, the command returns the latest lines and ends. For the entries of a Raft log, use `log`.\n`level`: 30 for information, 40 for a warning, 50 or more for an error.',
-    examples: ['tail', 'tail n2'],
+      'The TUI opens a pane for each node, with its elections, connections and faults, and Esc or `panel` closes the panes. A shell prints the latest lines of the log files of the local nodes, and then each new line until Ctrl-C. With `--json` and in a batch file, the command returns the latest lines and ends. For the entries of a Raft log, use `log`.\n`level`: 30 for information, 40 for a warning, 50 or more for an error.',
+    examples: ['tail', 'tail n2', 'tail --all'],
     async run({ arguments: { node = null } }, call) {
       const supervisor = await call.supervisor();
       if (supervisor === null)
         throw new ConcordError(
           'USAGE',
-          "`tail` reads the log files of the local cluster, but this cluster was reached by its address: on a node's machine, read node.log in its data directory, or the output of its service or container",
+          "this cluster was reached by its address, so its log files are not available: on a node's machine, read node.log in its data directory, or the output of its service or container. The node panes of the TUI need no log files",
         );
       if (node !== null) requireNode(node, supervisor.nodes);
       // Imported lazily, so that other commands do not load the line splitter.

@@ -35,7 +35,8 @@ export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[
   ];
 }
 
-function nodeEvents(old: NodeView | undefined, node: NodeView): NewEvent[] {
+/** Returns the events that concern one node alone. Its pane shows them too. */
+export function nodeEvents(old: NodeView | undefined, node: NodeView): NewEvent[] {
   if (old === node) return [];
   return [
     ...startFailureEvents(old, node),

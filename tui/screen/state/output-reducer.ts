@@ -12,19 +12,19 @@ export type OutputAction =
   | { readonly do: 'replied'; readonly id: number; readonly reply: Reply }
   | { readonly do: 'taken-back'; readonly id: number }
   | { readonly do: 'dropped'; readonly ids: readonly number[] }
-  /** `isStep` marks output of a running drill or batch, which goes above the pending commands and does not scroll. */
+  /** `isStep` marks output of a running drill or batch, which goes above the pending commands. */
   | { readonly do: 'note'; readonly text: string; readonly tone: 'plain' | 'good' | 'warn'; readonly isStep?: true };
 
-/** Applies a change to the output. A new entry scrolls the output to its end. */
+/** Applies a change to the output. A new command line scrolls the output to its end. */
 export function reduceOutput(state: ScreenState, change: OutputAction, at: number): ScreenState {
   switch (change.do) {
     case 'queued':
-      return addEntry(state, { form: 'queued', id: change.id, line: change.line, asked: false });
+      return { ...addEntry(state, { form: 'queued', id: change.id, line: change.line, asked: false }), scroll: 0 };
     case 'note': {
       const added = addEntry(state, { form: 'note', id: state.nextId, text: change.text, tone: change.tone });
       if (change.isStep === undefined) return added;
       const output = [...added.output.filter((entry) => !isPending(entry)), ...added.output.filter(isPending)];
-      return { ...added, output, scroll: state.scroll };
+      return { ...added, output };
     }
     case 'asked':
       return updateEntry(state, change.id, (entry) => (entry.form === 'queued' ? { ...entry, asked: true } : entry));
@@ -69,7 +69,7 @@ function dropLines(state: ScreenState, ids: readonly number[]): ScreenState {
 
 function addEntry(state: ScreenState, entry: OutputEntry): ScreenState {
   const output = trimToEntryLimit([...state.output, entry]);
-  return { ...state, output, scroll: 0, nextId: Math.max(state.nextId, entry.id) + 1 };
+  return { ...state, output, nextId: Math.max(state.nextId, entry.id) + 1 };
 }
 
 export function isPending({ form }: OutputEntry): boolean {

@@ -21,7 +21,7 @@ const CAUSE_TEXTS: Readonly<Record<Campaign['cause'], (previousLeader: string) =
   start: () => 'it found no leader after its start',
 };
 
-const REFUSAL_TEXTS: Readonly<Record<NonNullable<Ballot['refusal']>, string>> = {
+export const REFUSAL_TEXTS: Readonly<Record<NonNullable<Ballot['refusal']>, string>> = {
   leader: 'still has a leader',
   term: 'is in a later term',
   voted: 'voted for another',
@@ -42,7 +42,7 @@ export function tellRaftStory(state: ScreenState, logs: readonly NodeLog[]): Sen
   ];
 }
 
-function formatEntries(first: number, last: number): string {
+export function formatEntries(first: number, last: number): string {
   return first === last ? `entry ${formatCount(first)}` : `entries ${formatCount(first)}-${formatCount(last)}`;
 }
 

@@ -8,6 +8,7 @@ import { type EditorCommand, reduceEditor } from '../editor/editor.js';
 import { type BrowserAction, reduceBrowser } from './browser-reducer.js';
 import { appendEvent, deriveEvents, describeAllFaults } from './event-log.js';
 import { selectGroups } from './group-summaries.js';
+import { updateNodeLines } from './node-lines.js';
 import { applyObservation, applyProcessList } from './node-views.js';
 import { updateOutages } from './outages.js';
 import { isPending, type OutputAction, reduceOutput } from './output-reducer.js';
@@ -19,6 +20,7 @@ import {
   type PendingConfirmation,
   SCREEN_LIMITS,
   type ScreenState,
+  type TailOptions,
 } from './screen-state.js';
 import type { ActionTime } from './store.js';
 
@@ -54,8 +56,8 @@ export type UiAction =
   | { readonly kind: 'help'; readonly open: boolean }
   /** Opens a panel at full size; null closes it. */
   | { readonly kind: 'open'; readonly panel: PanelName | null }
-  /** Opens an empty panel for the log of a node, or of all nodes. */
-  | { readonly kind: 'tail'; readonly node: string | null }
+  /** Opens the node panes, and drops the lines that were read from log files. */
+  | { readonly kind: 'tail'; readonly options: TailOptions }
   | { readonly kind: 'log-lines'; readonly lines: readonly LogLine[] }
   | { readonly kind: 'browser'; readonly action: BrowserAction }
   /** Rewinds the display to the time `at`; null returns to the live view. */
@@ -91,7 +93,12 @@ export function reduceScreen(state: ScreenState, action: ScreenAction, stamp: Ac
   const applied = { ...applyAction(state, action, stamp), now: stamp.at, wall: stamp.wall };
   if (applied.nodes === state.nodes && action.kind !== 'tick') return applied;
   if (action.kind === 'observation' && isRoutineUpdate(state, action.news)) return applied;
-  const next = { ...applied, outages: updateOutages(state, applied), leaders: updateLeaders(applied) };
+  const next = {
+    ...applied,
+    outages: updateOutages(state, applied),
+    leaders: updateLeaders(applied),
+    nodeLines: updateNodeLines(state, applied),
+  };
   const events = deriveEvents(state, next);
   if (events.length === 0) return next;
   const feed = events.reduce((log, event, index) => appendEvent(log, event, next.nextId + index, stamp), next.feed);
@@ -155,6 +162,15 @@ function addLogLines(state: ScreenState, added: readonly LogLine[]): ScreenState
   return { ...state, logs: { ...state.logs, lines: lines.slice(-log_lines_max) } };
 }
 
+function scrollTo(state: ScreenState, to: number): ScreenState {
+  if (to <= 0) return { ...state, scroll: 0, scrolledFrom: null };
+  return {
+    ...state,
+    scroll: to,
+    scrolledFrom: state.scroll > 0 ? state.scrolledFrom : { ...state, scrolledFrom: null },
+  };
+}
+
 function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime): ScreenState {
   switch (action.kind) {
     case 'observation':
@@ -166,6 +182,7 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
         ...state,
         view: { use: action.use, focus: action.focus },
         past: state.past && { ...state.past, log: null },
+        scroll: state.open === null ? state.scroll : 0,
       };
     case 'session':
       return { ...state, session: action.session, heldLocks: action.heldLocks };
@@ -186,7 +203,7 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
     case 'clear':
       return { ...state, output: state.output.filter(isPending), scroll: 0 };
     case 'scroll':
-      return { ...state, scroll: Math.max(0, action.to) };
+      return scrollTo(state, action.to);
     case 'edit':
       return { ...state, editor: reduceEditor(state.editor, action.command) };
     case 'question':
@@ -198,7 +215,7 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
       if (action.panel === 'messages' && state.messages.length === 0) return state;
       return { ...state, open: action.panel, scroll: 0 };
     case 'tail':
-      return { ...state, open: 'logs', logs: { node: action.node, lines: [] }, scroll: 0 };
+      return { ...state, open: 'logs', logs: { ...action.options, lines: [] }, scroll: 0 };
     case 'log-lines':
       return addLogLines(state, action.lines);
     case 'browser':
@@ -215,6 +232,7 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
     case 'stand':
       return {
         ...state,
+        scroll: (state.past === null) === (action.at === null) ? state.scroll : 0,
         past: action.at === null ? null : { since: state.nextId, log: null, ...state.past, at: action.at },
       };
     case 'earlier':

@@ -3,6 +3,7 @@ import type { SessionInfo } from '../../../protocol/client/types.js';
 import type { GroupState, NodeStateDelta, QueueState } from '../../../protocol/schema/node-state.js';
 import type { Reply } from '../../commands/runtime/reply.js';
 import type { CommandGroup } from '../../connection/selection.js';
+import type { Tone } from '../../format/tone.js';
 import type { LogLine } from '../../health/log-tail.js';
 import type { ProcessState } from '../../supervisor/types.js';
 import { type EditorState, emptyEditor } from '../editor/editor.js';
@@ -18,6 +19,8 @@ export const SCREEN_LIMITS = {
   /** Maximum number of command lines that wait to run. Further lines are rejected. */
   queued_lines_max: 1000,
   messages_max: 40,
+  /** Maximum number of lines in all node panes together. Each Raft group has an equal share. */
+  node_lines_max: 1200,
   log_lines_max: 500,
   /** Maximum length of a node's log line, in characters. The rest is dropped. */
   log_line_length_max: 1000,
@@ -84,6 +87,29 @@ export interface LoggedEvent extends NewEvent {
   readonly id: number;
   readonly at: number;
   readonly wall: number;
+}
+
+/** A sentence about a node, which omits the node as its subject: `voted for n3 in term 2`. */
+export interface NodeSentence {
+  /** The Raft group that the sentence is about; '' for the whole node. */
+  readonly group: string;
+  readonly text: string;
+  readonly tone: Tone;
+  /** Among the sentences of one `group`, a cause has a lower rank than its effects. null if no order is known. */
+  readonly rank: number | null;
+}
+
+export interface NodeLine extends NodeSentence {
+  readonly node: string;
+  readonly wall: number;
+}
+
+/** What `tail` shows. */
+export interface TailOptions {
+  /** null for all nodes. */
+  readonly node: string | null;
+  /** `group`: sentences about the displayed Raft group. `all`: about every group. `raw`: the lines of the log files. */
+  readonly content: 'group' | 'all' | 'raw';
 }
 
 export type OutputEntry =
@@ -176,15 +202,19 @@ export interface ScreenState {
   readonly followed: CommandGroup | null;
   readonly queues: Readonly<Record<string, QueueSample>>;
   readonly feed: readonly LoggedEvent[];
+  /** The lines of the node panes, oldest first. */
+  readonly nodeLines: readonly NodeLine[];
   readonly output: readonly OutputEntry[];
-  /** The scroll offset in rows: from the end of the output, or from the top of the help or an open panel. */
+  /** The scroll offset in rows: from the end of the output or the node panes, or from the top of the help or a panel. */
   readonly scroll: number;
+  /** The state in which the user began to scroll. While `scroll` is above 0, the scrolled view shows this state. */
+  readonly scrolledFrom: ScreenState | null;
   readonly editor: EditorState;
   readonly question: PendingConfirmation | null;
   readonly help: boolean;
   readonly open: PanelName | null;
-  /** The log lines that `tail` shows, oldest first. `node` is null for all nodes. */
-  readonly logs: { readonly node: string | null; readonly lines: readonly LogLine[] };
+  /** The options of `tail`, and the lines that it has read from the nodes' log files, oldest first. */
+  readonly logs: TailOptions & { readonly lines: readonly LogLine[] };
   readonly browser: BrowserState;
   /** The latest Raft log entries of the focused group, while the Raft panel is open. */
   readonly log: readonly Readonly<Record<string, unknown>>[];
@@ -202,6 +232,7 @@ const UI_FIELDS = [
   'view',
   'readonly',
   'scroll',
+  'scrolledFrom',
   'editor',
   'question',
   'help',
@@ -242,13 +273,15 @@ export function initialScreenState(title: string, readonly: boolean, now: number
     followed: null,
     queues: {},
     feed: [],
+    nodeLines: [],
     output: [],
     scroll: 0,
+    scrolledFrom: null,
     editor: emptyEditor(),
     question: null,
     help: false,
     open: null,
-    logs: { node: null, lines: [] },
+    logs: { node: null, content: 'group', lines: [] },
     browser: initialBrowserState(),
     log: [],
     messages: [],

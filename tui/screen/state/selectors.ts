@@ -24,6 +24,12 @@ export function sortedNodes(state: ScreenState): NodeView[] {
   return Object.values(state.nodes).sort((a, b) => compareNames(a.id, b.id));
 }
 
+/** Returns the state from which the open panel, or else the output, is drawn. It does not change while it is scrolled. */
+export function scrolledState(state: ScreenState): ScreenState {
+  const { scroll, scrolledFrom } = state;
+  return scroll === 0 || scrolledFrom === null ? state : { ...scrolledFrom, scroll };
+}
+
 /** Returns the cluster's name or, until a node has reported it, the connection target. */
 export function clusterTitle({ nodes, title }: ScreenState): string {
   return Object.values(nodes).find(({ told }) => told.cluster)?.told.cluster ?? title;

@@ -3,7 +3,7 @@ import { BROWSER_KEY } from '../state/browser-keys.js';
 import { formatKey, PANEL_KEYS, REWIND_KEY } from '../state/key-bindings.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { drawBox, drawDivider } from './box.js';
-import { consoleRows } from './console-rows.js';
+import { type ConsoleRows, consoleRows } from './console-rows.js';
 import { Lines } from './Lines.js';
 import type { ScreenLayout } from './layout.js';
 import { PANELS } from './panel-registry.js';
@@ -22,7 +22,7 @@ export function Console(props: { state: ScreenState; layout: ScreenLayout; hint:
   const borderStyle = { dim: true };
   const framed = drawBox([...content, rows.prompt.row], columns, theme, {
     title: [dim(state.outputTitle)],
-    topRightText: scrollIndicator(rows.hiddenRowsAbove, rows.hiddenRowsBelow),
+    topRightText: scrollIndicator(rows),
     footer: footerRow(state, columns),
     borderStyle,
   });
@@ -30,8 +30,8 @@ export function Console(props: { state: ScreenState; layout: ScreenLayout; hint:
   return <Lines rows={all} width={columns} theme={theme} />;
 }
 
-function scrollIndicator(above: number, below: number): ScreenRow {
-  if (below > 0) return [span(`${below} below, PgDn`, { tone: 'warn' })];
+function scrollIndicator({ hiddenRowsAbove: above, hiddenRowsBelow: below, hasNewOutput }: ConsoleRows): ScreenRow {
+  if (below > 0) return [span(`${below} below${hasNewOutput ? ', and new output' : ''}, PgDn`, { tone: 'warn' })];
   return above > 0 ? [dim(`${above} above, PgUp`)] : [];
 }
 

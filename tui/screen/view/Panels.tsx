@@ -2,9 +2,10 @@
 import { Box } from 'ink';
 import { formatKey, PANEL_COLLECTIONS, PANEL_KEYS } from '../state/key-bindings.js';
 import type { ScreenState } from '../state/screen-state.js';
+import { scrolledState } from '../state/selectors.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { Lines } from './Lines.js';
-import type { PanelBand, ScreenLayout } from './layout.js';
+import { type PanelBand, type ScreenLayout, widthAt } from './layout.js';
 import { type LivePanel, moreText, REPORTED_ENTRIES_MAX } from './live-panel.js';
 import { hasWrappedEntries, PANELS } from './panel-registry.js';
 import { dim, rowWidth, type ScreenRow, span } from './row.js';
@@ -14,8 +15,9 @@ export function Panels({ state, layout, theme }: { state: ScreenState; layout: S
   return layout.bands.map((band) => (
     <Box key={band.panels.map(({ name }) => name).join()}>
       {band.panels.map((panel, index) => {
-        const rows = panelRows(state, panel, band, layout, panelWidth(band, index, layout.columns), theme);
-        return <Lines key={panel.name} rows={rows} width={panelWidth(band, index, layout.columns)} theme={theme} />;
+        const width = widthAt(index, band.panels.length, layout.columns);
+        const rows = panelRows(state.open === null ? state : scrolledState(state), panel, band, layout, width, theme);
+        return <Lines key={panel.name} rows={rows} width={width} theme={theme} />;
       })}
     </Box>
   ));
@@ -30,11 +32,6 @@ export function SidePanel({ state, layout, theme }: { state: ScreenState; layout
       theme={theme}
     />
   );
-}
-
-/** Divides the width evenly among side-by-side panels. The first panels get the remainder. */
-function panelWidth({ panels }: PanelBand, index: number, columns: number): number {
-  return Math.floor(columns / panels.length) + (index < columns % panels.length ? 1 : 0);
 }
 
 function panelRows(
@@ -76,7 +73,7 @@ function panelRows(
     : Math.min(height - 3, panel.count(state) - offset);
   const footer = hiddenText(state, panel, shown);
   return drawBox(rows, width, theme, {
-    title: [title],
+    title: offset > 0 ? [title, span('  paused, PgUp resumes', { tone: 'warn' })] : [title],
     topRightText: cornerText(panel, width, isOpen),
     footer: footer === '' ? [] : [dim(footer)],
     borderStyle,

@@ -9,10 +9,11 @@ import { groupRow } from './group-row.js';
 import { Header } from './Header.js';
 import { Help } from './Help.js';
 import { Lines } from './Lines.js';
-import { computeLayout, type ScreenLayout, WIDE_CARD_WIDTH_MIN } from './layout.js';
+import { computeLayout, type ScreenLayout, WIDE_CARD_WIDTH_MIN, widthAt } from './layout.js';
 import { NodeCard } from './NodeCard.js';
 import { NodeTable } from './NodeTable.js';
 import { describeNode } from './node-display.js';
+import { nodePaneRows } from './node-panes.js';
 import { Panels, SidePanel } from './Panels.js';
 import { span } from './row.js';
 import type { Theme } from './theme.js';
@@ -43,6 +44,7 @@ export function Screen({ state, theme, hint, commands }: ScreenProps) {
       <Header state={state} theme={theme} />
       {layout.nodeRows > 0 ? <Lines rows={[groupRow(state, columns, theme)]} width={columns} theme={theme} /> : null}
       <Nodes state={state} layout={layout} theme={theme} />
+      {layout.paneRows > 0 ? <Lines rows={nodePaneRows(state, layout, theme)} width={columns} theme={theme} /> : null}
       <Panels state={state} layout={layout} theme={theme} />
       <Box>
         <Console state={state} layout={layout} hint={hint} theme={theme} />
@@ -59,8 +61,7 @@ function Nodes({ state, layout, theme }: { state: ScreenState; layout: ScreenLay
   if (layout.mode === 'lines') {
     return <NodeTable nodes={nodes} hidden={all.length - nodes.length} width={layout.columns} theme={theme} />;
   }
-  const width = Math.floor(layout.columns / nodes.length);
-  const remainder = layout.columns - width * nodes.length;
+  const isNarrow = layout.columns < nodes.length * WIDE_CARD_WIDTH_MIN;
   const peakRate = Math.max(...nodes.flatMap(({ rates }) => rates));
   return (
     <Box>
@@ -69,8 +70,8 @@ function Nodes({ state, layout, theme }: { state: ScreenState; layout: ScreenLay
           key={node.id}
           node={node}
           peakRate={peakRate}
-          width={index < remainder ? width + 1 : width}
-          isNarrow={width < WIDE_CARD_WIDTH_MIN}
+          width={widthAt(index, nodes.length, layout.columns)}
+          isNarrow={isNarrow}
           theme={theme}
         />
       ))}

@@ -3,9 +3,11 @@
 import type { CursorPosition } from '../../terminal/frame-writer.js';
 import { formatKeys, REWIND_BINDINGS } from '../state/key-bindings.js';
 import type { ScreenState } from '../state/screen-state.js';
+import { scrolledState } from '../state/selectors.js';
 import { BOX_FRAME_WIDTH } from './box.js';
 import { browserCursor, isBrowserVisible } from './browser-rows.js';
 import { computeLayout, type ScreenLayout } from './layout.js';
+import { nodePaneScrollRange } from './node-panes.js';
 import { isTextReply, outputRows } from './output-rows.js';
 import { hasWrappedEntries, PANELS } from './panel-registry.js';
 import { completionRows, confirmationRows } from './popup.js';
@@ -19,15 +21,17 @@ export interface ConsoleRows {
   readonly prompt: PromptRow;
   readonly hiddenRowsAbove: number;
   readonly hiddenRowsBelow: number;
+  /** True if the output has changed since the user began to scroll it. */
+  readonly hasNewOutput: boolean;
 }
 
 export function consoleRows(state: ScreenState, layout: ScreenLayout, hint: string, theme: Theme): ConsoleRows {
   const { outputWidth } = layout;
   const popup = popupRows(state, layout, theme);
   const height = Math.max(0, layout.outputHeight - popup.length);
-  const all = outputRows(state.output, outputWidth, theme, state.now);
   // While a panel is open, the scroll offset applies to the panel rather than the output.
-  const scroll = state.open === null ? state.scroll : 0;
+  const { output, scroll } = state.open === null ? scrolledState(state) : { output: state.output, scroll: 0 };
+  const all = outputRows(output, outputWidth, theme, state.now);
   const hiddenRowsBelow = Math.min(scroll, Math.max(0, all.length - height));
   const end = all.length - hiddenRowsBelow;
   const start = Math.max(0, end - height);
@@ -36,7 +40,10 @@ export function consoleRows(state: ScreenState, layout: ScreenLayout, hint: stri
   const prompt = state.question
     ? confirmationPromptRow(outputWidth, theme)
     : promptRow(state.editor, state.view.use, hint, outputWidth, theme);
-  return { output: [...visible, ...blank], popup, prompt, hiddenRowsAbove: start, hiddenRowsBelow };
+  const hasNewOutput =
+    output.length !== state.output.length ||
+    output.some(({ id, form }, i) => id !== state.output[i]?.id || form !== state.output[i]?.form);
+  return { output: [...visible, ...blank], popup, prompt, hiddenRowsAbove: start, hiddenRowsBelow, hasNewOutput };
 }
 
 function popupRows(state: ScreenState, layout: ScreenLayout, theme: Theme): ScreenRow[] {
@@ -58,13 +65,14 @@ function welcomeExamples({ nodes, readonly }: ScreenState): (readonly [string, s
     ...(nodes['n1']?.process
       ? [['kill leader', 'start leader', 'watch an election, then restart the node'] as const]
       : []),
+    ['tail', 'panel raft', 'follow each node, compare the Raft logs'],
   ];
 }
 
 function welcomeRows(state: ScreenState, height: number, isRewound: boolean): ScreenRow[] {
   if (isRewound) return height < REWIND_BINDINGS.length ? [] : rewindHelpRows();
-  const examples = welcomeExamples(state);
-  if (height < examples.length + 1) return [];
+  const examples = welcomeExamples(state).slice(0, Math.max(0, height - 1));
+  if (examples.length === 0) return [];
   const commandSpan = (text: string, width: number) => span(text.padEnd(width), { tone: 'command' });
   return [
     [span('Try these commands, or type '), span('help', { tone: 'command' }), span(' to list all:')],
@@ -89,8 +97,10 @@ function rewindHelpRows(): ScreenRow[] {
 }
 
 /** Returns the page size and maximum scroll offset of the open panel, or else of the output. */
-export function scrollRange(state: ScreenState, theme: Theme): { readonly page: number; readonly max: number } {
-  const layout = computeLayout(state);
+export function scrollRange(current: ScreenState, theme: Theme): { readonly page: number; readonly max: number } {
+  const layout = computeLayout(current);
+  const state = scrolledState(current);
+  if (state.open === 'logs') return nodePaneScrollRange(state, layout);
   if (state.open !== null) {
     const visible = (layout.bands[0]?.height ?? 0) - PANEL_FRAME_ROWS;
     const panel = PANELS[state.open];
@@ -101,7 +111,7 @@ export function scrollRange(state: ScreenState, theme: Theme): { readonly page: 
     // A page is the entries that are displayed, so that paging skips none.
     return { page: Math.max(1, shown - 1), max: Math.max(0, panel.count(state) - shown) };
   }
-  const height = Math.max(1, layout.outputHeight - popupRows(state, layout, theme).length);
+  const height = Math.max(1, layout.outputHeight - popupRows(current, layout, theme).length);
   const all = outputRows(state.output, layout.outputWidth, theme, state.now).length;
   return { page: Math.max(1, height - 1), max: Math.max(0, all - height) };
 }

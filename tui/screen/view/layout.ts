@@ -1,6 +1,6 @@
 /** Divides the terminal's rows and columns among the parts of the screen. */
 
-import type { ScreenState } from '../state/screen-state.js';
+import type { PanelName, ScreenState } from '../state/screen-state.js';
 import { sortedNodes } from '../state/selectors.js';
 import type { LivePanel } from './live-panel.js';
 import { LIVE_PANELS, PANELS } from './panel-registry.js';
@@ -28,6 +28,8 @@ export interface ScreenLayout {
   readonly rows: number;
   readonly nodeCount: number;
   readonly nodeRows: number;
+  /** The height of the node panes, including their frames, while `tail` is open. */
+  readonly paneRows: number;
   readonly bands: readonly PanelBand[];
   readonly sideWidth: number;
   /** The height of the console (output and prompt), including its frame. */
@@ -72,9 +74,11 @@ export function computeLayout(state: ScreenState): ScreenLayout {
   const nodeRows = count === 0 ? 0 : GROUP_ROWS + (asCards ? cardRows : tableRows);
   const sideWidth =
     asCards && state.open !== 'events' && columns >= SIDE_PANEL_COLUMNS_MIN ? Math.floor(columns / 3) : 0;
-  const all = state.open === null ? computeBands(state, mode) : [fullSizeBand(state.open, mode, rows - 1 - nodeRows)];
+  const fullHeight = rows - 1 - nodeRows - CONSOLE_ROWS_MIN[mode];
+  const paneRows = state.open === 'logs' ? fullHeight : 0;
+  const all = state.open === null ? computeBands(state, mode) : fullSizeBands(state.open, fullHeight);
   const bands = sideWidth === 0 ? all : all.filter(({ panels: [panel] }) => panel !== PANELS.events);
-  const consoleHeight = rows - 1 - nodeRows - bands.reduce((sum, { height }) => sum + height, 0);
+  const consoleHeight = rows - 1 - nodeRows - paneRows - bands.reduce((sum, { height }) => sum + height, 0);
   const consoleWidth = columns - sideWidth;
   const sizes = {
     consoleHeight,
@@ -82,11 +86,16 @@ export function computeLayout(state: ScreenState): ScreenLayout {
     outputHeight: consoleHeight - CONSOLE_FRAME_ROWS,
     outputWidth: consoleWidth - CONSOLE_FRAME_WIDTH,
   };
-  return { mode, columns, rows, nodeCount, nodeRows, bands, sideWidth, ...sizes };
+  return { mode, columns, rows, nodeCount, nodeRows, paneRows, bands, sideWidth, ...sizes };
 }
 
-function fullSizeBand(name: NonNullable<ScreenState['open']>, mode: 'cards' | 'lines', rows: number): PanelBand {
-  return { panels: [PANELS[name]], height: rows - CONSOLE_ROWS_MIN[mode] };
+function fullSizeBands(name: PanelName, height: number): PanelBand[] {
+  return name === 'logs' ? [] : [{ panels: [PANELS[name]], height }];
+}
+
+/** Divides the width evenly among `count` cards, panes or panels. The first ones get the remainder. */
+export function widthAt(index: number, count: number, columns: number): number {
+  return Math.floor(columns / count) + (index < columns % count ? 1 : 0);
 }
 
 function computeBands(state: ScreenState, mode: 'cards' | 'lines'): PanelBand[] {
@@ -123,6 +132,14 @@ function splitIntoBands(panels: readonly LivePanel[], perBandMax: number): LiveP
 }
 
 function bareLayout(columns: number, rows: number): ScreenLayout {
-  const rest = { nodeCount: 0, nodeRows: 0, bands: [], sideWidth: 0, consoleHeight: rows - 1, outputHeight: rows - 2 };
+  const rest = {
+    nodeCount: 0,
+    nodeRows: 0,
+    paneRows: 0,
+    bands: [],
+    sideWidth: 0,
+    consoleHeight: rows - 1,
+    outputHeight: rows - 2,
+  };
   return { mode: 'bare', columns, rows, ...rest, consoleWidth: columns, outputWidth: columns };
 }

@@ -6,9 +6,6 @@ import { ClusterView } from '../../../../tui/screen/cluster-view.js';
 import { createReplayContext } from '../../../../tui/screen/replay-context.js';
 import type { ScreenContext } from '../../../../tui/screen/screen-context.js';
 import { KEY_BINDINGS } from '../../../../tui/screen/state/key-bindings.js';
-import { SCREEN_LIMITS } from '../../../../tui/screen/state/screen-state.js';
-import { LOG_PANEL } from '../../../../tui/screen/view/log-panel.js';
-import { rowText } from '../../../../tui/screen/view/row.js';
 import { createTheme } from '../../../../tui/screen/view/theme.js';
 import { checkCommand } from '../../../../tui/tools/batch/plain-batch.js';
 import { createCommandContext, FakeCluster } from '../../../support/tui/command-fakes.js';
@@ -82,10 +79,15 @@ describe('view commands', () => {
     for (const name of ['raft', 'events']) expect(await openView().errorOf(name)).to.include(`\`panel ${name}\``);
   });
 
-  it('opens panels in a replay, and explains why logs and drills are unavailable', async () => {
+  it('opens panels and node panes in a replay, and explains why log files and drills are unavailable', async () => {
     const { type, errorOf } = openView(true);
     expect((await type('panel events')).open).to.equal('events');
-    expect(await errorOf('tail')).to.include('needs a cluster');
+    expect(await type('tail leader --all')).to.deep.include({
+      open: 'logs',
+      logs: { node: 'n1', content: 'all', lines: [] },
+    });
+    expect(await errorOf('tail n7')).to.include('unknown node n7; the nodes are n1, n2, n3');
+    expect(await errorOf('tail --raw')).to.include('needs a cluster');
     expect(await errorOf('drill leader-killed')).to.include('does not work in a replay');
   });
 
@@ -113,30 +115,5 @@ describe('output of a running batch', () => {
     store.dispatch({ kind: 'scroll', to: 3 });
     store.dispatch({ kind: 'output', change: { do: 'note', text: 'step', tone: 'good', isStep: true } });
     expect([store.get().scroll, ...store.get().output.map(({ form }) => form)]).to.deep.equal([3, 'note', 'running']);
-  });
-});
-
-describe('log panel', () => {
-  const lineAt = (second: number, text: string) => ({
-    node: 'n1',
-    level: 30,
-    time: new Date(second * 1000).toISOString(),
-    text,
-  });
-
-  it('keeps a limited number of lines of limited length', () => {
-    const { store } = openView();
-    store.dispatch({ kind: 'log-lines', lines: Array.from({ length: 900 }, (_, i) => lineAt(i, 'x'.repeat(5000))) });
-    const { lines } = store.get().logs;
-    expect(lines).to.have.lengthOf(SCREEN_LIMITS.log_lines_max);
-    expect(lines.at(-1)).to.deep.equal(lineAt(899, 'x'.repeat(SCREEN_LIMITS.log_line_length_max)));
-  });
-
-  it('removes escape sequences, and hides the lines after a rewound time', () => {
-    const { store } = openView();
-    store.dispatch({ kind: 'log-lines', lines: [lineAt(1, 'a\u001b[31mb'), lineAt(3, 'later')] });
-    const state = { ...store.get(), wall: 2000, past: { at: 0, since: 0, log: null } };
-    const rows = LOG_PANEL.renderTable(state, { width: 60, offset: 0, rows: 5 }, theme);
-    expect(rows.map((row) => rowText(row, theme).slice(10))).to.deep.equal(['n1  ab']);
   });
 });
