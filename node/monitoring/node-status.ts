@@ -28,6 +28,7 @@ import type { NodeNetwork } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';
 import type { Redirects } from '../requests/redirects.js';
 import type { SessionAddresses } from '../requests/session-addresses.js';
+import type { LockParty } from '../services/locks/queries.js';
 import type { QueueView } from '../services/queues/commands/queries.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import type { SessionService } from '../services/sessions/sessions.js';
@@ -230,8 +231,12 @@ function countQueues(replicas: readonly Replica[]): number {
 
 function recentLocks(groups: Groups): LockState[] {
   const { time } = groups.coordination;
-  const withClientNames = (sessions: readonly number[]) =>
-    sessions.map((session) => ({ session, client: groups.sessions.clientOf(session) }));
+  const withClientNames = (parties: readonly LockParty[]) =>
+    parties.map(({ session, mode }) => ({
+      session,
+      client: groups.sessions.clientOf(session),
+      mode: lockModeName(mode),
+    }));
   return groups.locks.recentLocks().map(({ mode, since, holders, queue, ...lock }) => ({
     ...lock,
     mode: lockModeName(mode) ?? null,

@@ -22,7 +22,7 @@ import type {
 } from './session/types.js';
 import type { Transaction, TransactionResult, TransactionSpec } from './transactions/types.js';
 
-export type { LockMode } from '../schema/services/locks.js';
+export type { LockMode, LockModeWord } from '../schema/services/locks.js';
 export type * from './cache/types.js';
 export type * from './cache/watch-types.js';
 export type * from './files/types.js';

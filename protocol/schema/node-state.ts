@@ -357,6 +357,8 @@ export interface LockClient {
   readonly session: number;
   /** The client's name (its `clientId`). */
   readonly client: string;
+  /** The mode in which the client holds the lock, or waits for it. Absent up to 0.6.0. */
+  readonly mode?: LockMode;
 }
 
 /** The state of a lock, as the leader of the coordination group `c` reports it. */

@@ -1,16 +1,16 @@
 /** Parses lock names and lock modes on a command line. Invalid input throws a USAGE error with its position. */
-import type { LockMode } from '../../protocol/client/types.js';
+import type { LockMode, LockModeWord } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
+import { findLockMode, LOCK_MODE_RULE, LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
 import type { Token } from './lexer.js';
 import { quoteTruncated, usageError } from './usage-error.js';
 
 const LOCKS_MAX = LOCK_SERVICE.limits.locks_per_request_max.value;
 
-export const LOCK_MODE_HELP: Readonly<Record<LockMode, string>> = {
-  x: 'exclusive: allows no other holder',
-  u: 'update: allows shared holders, and can be converted to x',
-  s: 'shared: allows other shared holders and one update holder',
+export const LOCK_MODE_HELP: Readonly<Record<LockModeWord, string>> = {
+  exclusive: 'allows no other holder',
+  update: 'allows shared holders, and can be converted to exclusive',
+  shared: 'allows other shared holders and one update holder',
 };
 
 export function readLockNames(tokens: readonly Token[]): readonly string[] {
@@ -37,8 +37,7 @@ export function readLockModes(token: Token): readonly LockMode[] {
 }
 
 function parseLockMode(text: string, token: Token): LockMode {
-  const modes = Object.keys(LOCK_MODE_HELP) as LockMode[];
-  const mode = modes.find((item) => item === text);
+  const mode = findLockMode(text);
   if (mode !== undefined) return mode;
-  throw usageError(`the lock mode must be s, u or x, got ${quoteTruncated(token.text)}`, token.start);
+  throw usageError(`${LOCK_MODE_RULE}, got ${quoteTruncated(token.text)}`, token.start);
 }

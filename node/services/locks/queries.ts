@@ -40,12 +40,18 @@ export interface LockView {
   readonly mode: Mode | 0;
   /** Cluster time at which the earliest listed holder acquired the lock, in ms. 0 if the lock is free. */
   readonly since: number;
-  /** Number of holds of the lock. `holders` has the sessions of the first few. */
+  /** Number of holds of the lock. `holders` has the first few. */
   readonly held: number;
-  readonly holders: readonly number[];
-  /** Number of requests that wait for the lock. `queue` has the sessions of the first few. */
+  readonly holders: readonly LockParty[];
+  /** Number of requests that wait for the lock. `queue` has the first few. */
   readonly waiting: number;
-  readonly queue: readonly number[];
+  readonly queue: readonly LockParty[];
+}
+
+/** A session that holds a lock in `mode`, or waits for it in `mode`. */
+export interface LockParty {
+  readonly session: number;
+  readonly mode: Mode;
 }
 
 export class LockQueries {
@@ -175,9 +181,10 @@ function toLockView(lock: LockRecord): LockView {
     mode: strongestModeOf(lock),
     since: listedHolds.length === 0 ? 0 : Math.min(...listedHolds.map(({ grantedAt }) => grantedAt)),
     held: holds.length,
-    holders: listedHolds.map(({ owner }) => owner.session),
+    holders: listedHolds.map(({ owner, mode }) => ({ session: owner.session, mode })),
     waiting: queue?.size ?? 0,
-    queue: queue?.firstItems(SESSIONS_PER_VIEW_MAX).map(({ request }) => request.session) ?? [],
+    queue:
+      queue?.firstItems(SESSIONS_PER_VIEW_MAX).map(({ request, mode }) => ({ session: request.session, mode })) ?? [],
   };
 }
 

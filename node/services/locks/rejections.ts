@@ -1,7 +1,7 @@
 /** Builds the error responses to lock requests, with a message and details about the blocking owners. */
 import { clipText } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { LEASE_SESSION, lockModeName } from '../../../protocol/schema/services/locks.js';
+import { LEASE_SESSION, lockModeName, lockModeWord } from '../../../protocol/schema/services/locks.js';
 import { type Outcome, rejection } from '../../engine/service.js';
 import type { DeadlockCycle, WaitForEdge } from './deadlock.js';
 import { conflictingHolds, type LockOwner, type LockRequest, type RequestItem } from './model.js';
@@ -89,8 +89,8 @@ export class LockRejections {
     const [holder] = conflictingHolds(lock, mode, request.owner, 1);
     if (holder !== undefined) {
       const { session } = holder.owner;
-      if (session === LEASE_SESSION) return `is held by a lease in mode ${lockModeName(holder.mode)}`;
-      return `is held by ${this.#clientOf(session) || 'another client'} (session ${session}) in mode ${lockModeName(holder.mode)}`;
+      if (session === LEASE_SESSION) return `is held by a lease in ${lockModeWord(holder.mode)} mode`;
+      return `is held by ${this.#clientOf(session) || 'another client'} (session ${session}) in ${lockModeWord(holder.mode)} mode`;
     }
     if (lock.blockedUntil > 0) {
       return `is unavailable for another ${Math.max(0, lock.blockedUntil - time)} ms (lock delay), because its holder's session ended`;

@@ -1,6 +1,6 @@
 /** Implements `Lock`, the application's handle to an acquired lock. */
 import { formatFence } from '../../schema/fence.js';
-import type { LockMode } from '../../schema/services/locks.js';
+import type { LockMode, LockModeWord } from '../../schema/services/locks.js';
 import { checkOptions, tryAsync } from '../session/arguments.js';
 import type { CallOptions } from '../session/types.js';
 import { HoldState } from './hold-state.js';
@@ -22,7 +22,11 @@ export interface LockHandleOwner {
   register(handle: LockHandle): void;
   unregister(handle: LockHandle): void;
   release(handle: LockHandle, options: CallOptions | undefined): Promise<void>;
-  convert(handle: LockHandle, mode: LockMode, options: CallOptions & { readonly wait_ms?: number }): Promise<void>;
+  convert(
+    handle: LockHandle,
+    mode: LockMode | LockModeWord,
+    options: CallOptions & { readonly wait_ms?: number },
+  ): Promise<void>;
   sendRelease(handle: LockHandle): void;
 }
 
@@ -76,7 +80,7 @@ export class LockHandle implements Lock, HoldHandle {
     return this.#releasePromise;
   }
 
-  convert(mode: LockMode, options?: CallOptions & { readonly wait_ms?: number }): Promise<void> {
+  convert(mode: LockMode | LockModeWord, options?: CallOptions & { readonly wait_ms?: number }): Promise<void> {
     return tryAsync(() => this.#owner.convert(this, mode, checkOptions(LOCK_OPTIONS.convert.check(options))));
   }
 

@@ -5,8 +5,11 @@ import { LIMITS } from '../../limits.js';
 import {
   ACQUIRE_PARAMS,
   CONVERT_PARAMS,
+  findLockMode,
+  LOCK_MODE_RULE,
   LOCK_MODES,
   type LockMode,
+  type LockModeWord,
   lockModeName,
   RELEASE_PARAMS,
 } from '../../schema/services/locks.js';
@@ -29,6 +32,8 @@ import type { AcquireOptions, Lock, LockContext } from './types.js';
 const DURATION_MS_MAX = 2 ** 32 - 1;
 
 const OWNER_REQUESTS_MAX = LIMITS.window_max;
+
+type LockList = Parameters<LockContext['acquire']>[0];
 
 interface LockGrant {
   readonly name: string;
@@ -61,10 +66,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     return [...this.#handles];
   }
 
-  async acquire(
-    names: string | readonly (string | readonly [string, LockMode])[],
-    rawOptions?: AcquireOptions,
-  ): Promise<Lock[]> {
+  async acquire(names: LockList, rawOptions?: AcquireOptions): Promise<Lock[]> {
     const options = checkOptions(LOCK_OPTIONS.acquire.check(rawOptions));
     const locks = parseLockList(names, options.mode ?? 'x');
     const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
@@ -93,16 +95,17 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
 
   async convert(
     handle: LockHandle,
-    mode: LockMode,
+    modeName: LockMode | LockModeWord,
     options: CallOptions & { readonly wait_ms?: number },
   ): Promise<void> {
     handle.holdState.assertHeld();
+    const mode = checkMode(modeName);
     const { hold } = handle;
     const previousMode = hold.mode;
     const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
     const request = { owner: this.owner, lock: hold.name, wait_ms };
     const buildArgument = () =>
-      CONVERT_PARAMS.toTuple({ ...request, mode: encodeMode(mode), birth: this.#deadlockBirthIndex });
+      CONVERT_PARAMS.toTuple({ ...request, mode: LOCK_MODES[mode], birth: this.#deadlockBirthIndex });
     const onConverted = (response: CallResponse) => updateHold(hold, decodeGrant(response.value));
     try {
       if (LOCK_MODES[mode] <= LOCK_MODES[hold.mode]) {
@@ -275,22 +278,16 @@ function updateHold(hold: LockHold, { mode, token }: LockGrant): void {
   hold.token = token;
 }
 
-function parseLockList(
-  locks: string | readonly (string | readonly [string, LockMode])[],
-  mode: LockMode,
-): [string, number][] {
+function parseLockList(locks: LockList, mode: LockMode | LockModeWord): [string, number][] {
   const list = Array.isArray(locks) ? (locks as readonly (string | readonly [string, LockMode])[]) : [locks as string];
   return list.map((item) => {
     const [name, itemMode] = Array.isArray(item) ? (item as [string, LockMode]) : [item as string, mode];
-    return [checkName('the lock name', name), encodeMode(itemMode)];
+    return [checkName('the lock name', name), LOCK_MODES[checkMode(itemMode)]];
   });
 }
 
-function encodeMode(mode: LockMode): number {
-  if (typeof mode === 'string' && Object.hasOwn(LOCK_MODES, mode)) return LOCK_MODES[mode];
-  return throwInvalid(
-    `the lock mode must be "s" (shared), "u" (update) or "x" (exclusive), got ${describeValue(mode)}`,
-  );
+function checkMode(name: unknown): LockMode {
+  return findLockMode(name) ?? throwInvalid(`${LOCK_MODE_RULE}, got ${describeValue(name)}`);
 }
 
 function decodeGrants({ value }: CallResponse): LockGrant[] {

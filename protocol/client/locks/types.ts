@@ -1,14 +1,14 @@
 /** The public types of locks and semaphores. */
-import type { LockMode } from '../../schema/services/locks.js';
+import type { LockMode, LockModeWord } from '../../schema/services/locks.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
 
 /** Options for acquiring a lock. */
 export interface AcquireOptions extends CallOptions, LongRunningOptions {
   /**
-   * The lock mode: `s` (shared), `u` (update) or `x` (exclusive). In a list of locks, it applies to those that have no
-   * mode of their own. Default: `x`.
+   * The lock mode: `shared` (`s`), `update` (`u`) or `exclusive` (`x`). In a list of locks, it applies to those that
+   * have no mode of their own. Default: `exclusive`.
    */
-  readonly mode?: LockMode;
+  readonly mode?: LockMode | LockModeWord;
   /**
    * How long to wait for other holders, in milliseconds, in addition to `timeout_ms`. The call then fails with
    * LOCK_TIMEOUT. With 0, it fails immediately with WOULD_BLOCK. Default: 30,000.
@@ -71,7 +71,7 @@ export interface Lock extends Hold {
    * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK or LOCK_LOST
    */
   convert(
-    mode: LockMode,
+    mode: LockMode | LockModeWord,
     options?: CallOptions &
       LongRunningOptions & {
         /** How long to wait for other holders, in milliseconds, in addition to `timeout_ms`. Default: 30,000. */
@@ -93,7 +93,10 @@ export interface LockContext {
    * age, so that it does not starve.
    * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK or LOCK_LOST
    */
-  acquire(locks: string | readonly (string | readonly [string, LockMode])[], options?: AcquireOptions): Promise<Lock[]>;
+  acquire(
+    locks: string | readonly (string | readonly [string, LockMode | LockModeWord])[],
+    options?: AcquireOptions,
+  ): Promise<Lock[]>;
   /** The locks that the owner holds, in the order in which it acquired them. */
   readonly held: readonly Lock[];
 }

@@ -22,6 +22,15 @@ export const LOCK_MODES = { s: 1, u: 2, x: 3 } as const;
  */
 export type LockMode = keyof typeof LOCK_MODES;
 
+/** The name of a lock mode as a word, which is accepted wherever its letter is. Results contain the letter. */
+export type LockModeWord = 'shared' | 'update' | 'exclusive';
+
+export const LOCK_MODE_WORDS = {
+  s: 'shared',
+  u: 'update',
+  x: 'exclusive',
+} as const satisfies Record<LockMode, LockModeWord>;
+
 export type LockModeNumber = (typeof LOCK_MODES)[LockMode];
 
 const MODE_NAMES = Object.keys(LOCK_MODES) as LockMode[];
@@ -32,6 +41,19 @@ export function lockModeName(number: unknown): LockMode | undefined;
 export function lockModeName(number: unknown): LockMode | undefined {
   return MODE_NAMES.find((name) => LOCK_MODES[name] === number);
 }
+
+/** Returns the word for a lock mode, or undefined if the number is not a mode, such as 0. */
+export function lockModeWord(number: number): LockModeWord | undefined {
+  const mode = lockModeName(number);
+  return mode && LOCK_MODE_WORDS[mode];
+}
+
+/** Returns the lock mode that has this letter or word, or undefined if there is none. */
+export function findLockMode(name: unknown): LockMode | undefined {
+  return MODE_NAMES.find((mode) => mode === name || LOCK_MODE_WORDS[mode] === name);
+}
+
+export const LOCK_MODE_RULE = 'the lock mode must be shared (s), update (u) or exclusive (x)';
 
 /** The kinds of `lock.news` events: the hold time expired, the lock was revoked, or its release was requested. */
 export const LOCK_EVENT_KINDS = { held_too_long: 1, revoked: 2, asked: 3 } as const;

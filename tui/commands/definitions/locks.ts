@@ -3,7 +3,12 @@ import { type Cluster, type Lock, type LockMode, WAIT_MS } from '../../../protoc
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
-import { CONVERT_PARAMS, LOCK_MODES, RELEASE_PARAMS } from '../../../protocol/schema/services/locks.js';
+import {
+  CONVERT_PARAMS,
+  LOCK_MODE_WORDS,
+  LOCK_MODES,
+  RELEASE_PARAMS,
+} from '../../../protocol/schema/services/locks.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, runAsOutcome } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
 import { formatRecord, formatTable, type TableRow } from '../../format/table.js';
@@ -35,7 +40,7 @@ const ACQUIRE_FLAGS = [
   {
     name: 'mode',
     kind: 'modes',
-    help: 'the lock mode: x (exclusive), u (update) or s (shared), or one mode per lock, as in s,x (default: x)',
+    help: 'the lock mode: exclusive (x), update (u) or shared (s), or one mode per lock, as in shared,exclusive (default: exclusive)',
   },
   { name: 'hold', kind: 'duration', help: 'release the lock automatically after this time (default: no limit)' },
   {
@@ -60,11 +65,11 @@ export const LOCK_COMMANDS = {
     returns: HELD_LOCK_SHAPE,
     help: 'acquire one or more locks, waiting if necessary',
     details:
-      'Mode x (exclusive) excludes all other holders. Mode s (shared) is compatible with s and u. Mode u (update) is for a reader that may later `convert` to x. Waiters are served in order. The time of --wait is added to the --timeout of the command.\nLocks are reentrant: this session can acquire a lock again without waiting, and must release it as many times.\nThe fencing token increases whenever the lock enters or leaves mode x. Pass --fence lock:token to the commands that the lock protects, so that commands of an earlier holder are rejected.\nA lock is released when its session ends, so `concord acquire k` in a shell releases k as soon as it exits. To hold a lock while a program runs, use `concord with-lock k -- program`.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
+      'Exclusive mode excludes all other holders. Shared mode is compatible with shared and update mode. Update mode is for a reader that may later `convert` to exclusive. JSON and the output in a shell name the modes x, s and u. Waiters are served in order. The time of --wait is added to the --timeout of the command.\nLocks are reentrant: this session can acquire a lock again without waiting, and must release it as many times.\nThe fencing token increases whenever the lock enters or leaves exclusive mode. Pass --fence lock:token to the commands that the lock protects, so that commands of an earlier holder are rejected.\nA lock is released when its session ends, so `concord acquire k` in a shell releases k as soon as it exits. To hold a lock while a program runs, use `concord with-lock k -- program`.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
     examples: [
       'acquire build',
       'acquire build --wait 5s --note "nightly build"',
-      'acquire(a, b) --mode s,x',
+      'acquire(a, b) --mode shared,exclusive',
       'acquire k --hold 1m',
     ],
     format: 'record',
@@ -83,7 +88,7 @@ export const LOCK_COMMANDS = {
     help: 'acquire one or more locks without waiting',
     details:
       'Equivalent to `acquire --wait 0`. Fails with WOULD_BLOCK if a lock cannot be granted immediately.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
-    examples: ['try build', 'try(a, b) --mode s'],
+    examples: ['try build', 'try(a, b) --mode shared'],
     format: 'record',
     run: ({ arguments: { locks }, flags }, call) => acquireLocks(locks, flags, 0, call),
     successText: describeAcquired,
@@ -128,8 +133,8 @@ export const LOCK_COMMANDS = {
       {
         name: 'mode',
         kind: 'mode',
-        placeholder: 's|u|x',
-        help: 'the new lock mode: s (shared), u (update) or x (exclusive)',
+        placeholder: 'shared|update|exclusive',
+        help: 'the new lock mode: shared (s), update (u) or exclusive (x)',
       },
     ],
     flags: [{ name: 'wait', kind: 'wait', help: 'how long to wait for the lock to be upgraded (default: 30s)' }],
@@ -138,8 +143,8 @@ export const LOCK_COMMANDS = {
     returns: '{lock, mode, token, session}',
     help: 'upgrade or downgrade the mode of a held lock',
     details:
-      'A downgrade is immediate. An upgrade waits for the other holders, ahead of all waiters that do not hold the lock yet. If two holders in mode s both upgrade, the second fails immediately with DEADLOCK. To avoid that, acquire mode u if you may need to upgrade.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
-    examples: ['convert build x', 'convert(build, s)', 'convert build x --wait 5s'],
+      'A downgrade is immediate. An upgrade waits for the other holders, ahead of all waiters that do not hold the lock yet. If two shared holders both upgrade, the second fails immediately with DEADLOCK. To avoid that, acquire the lock in update mode if you may need to upgrade.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
+    examples: ['convert build exclusive', 'convert(build, shared)', 'convert build x --wait 5s'],
     format: 'record',
     async run({ arguments: { lock, mode }, flags: { wait: wait_ms = WAIT_MS } }, call) {
       const cluster = await call.cluster();
@@ -178,6 +183,7 @@ export const LOCK_COMMANDS = {
       const { receipt, value } = await listLocks(cluster, '*', id, call.callOptions(call.node));
       return outcomeOf(receipt, value.map(toLockRow));
     },
+    screenResult: (rows) => rows.map(withModeWord),
   }),
   locks: defineCommand({
     section: 'locks',
@@ -202,7 +208,7 @@ export const LOCK_COMMANDS = {
       return outcomeOf(receipt, rows);
     },
     // On the screen, show client names instead of session IDs.
-    screenResult: (rows) => rows.map(({ sessions: _, ...row }) => row),
+    screenResult: (rows) => rows.map(({ sessions: _, ...row }) => withModeWord(row)),
   }),
   lock: defineCommand({
     section: 'locks',
@@ -226,11 +232,12 @@ export const LOCK_COMMANDS = {
       const parties = { holders: holders.map(withModeLetter), queue: queue.map(withModeLetter) };
       return outcomeOf(receipt, { lock, mode, ...parties, lastToken, delay: delay_ms || null });
     },
-    successText({ lock, holders, queue, lastToken }) {
-      if (holders.length === 0) return `lock ${lock} is not held: \`acquire ${formatValue(lock)}\` takes it`;
+    successText({ lock, mode, queue, lastToken }) {
+      if (mode === null) return `lock ${lock} is not held: \`acquire ${formatValue(lock)}\` takes it`;
       const wait = queue.length === 0 ? '' : `, and has ${pluralize(queue.length, 'waiter')}`;
-      return `${lock} is held with token ${lastToken}${wait}`;
+      return `${lock} is held in ${LOCK_MODE_WORDS[mode]} mode with token ${lastToken}${wait}`;
     },
+    screenResult: (lock) => ({ ...lock, holders: lock.holders.map(withModeWord), queue: lock.queue.map(withModeWord) }),
     showsResultRows: true,
   }),
   waits: defineCommand({
@@ -387,15 +394,23 @@ function describeAcquired(
 ): string {
   const [first = ''] = locks;
   const [summary, release] = Array.isArray(held)
-    ? [`you hold ${formatList(locks)}`, 'you release them']
+    ? [describeHolds(held), 'you release them']
     : [describeHold(first, held.mode), `\`release ${formatValue(first)}\``];
   if (flags.hold) return `${summary} for ${formatDuration(flags.hold)}, or until ${release}`;
   return `${summary} until ${release} or exit`;
 }
 
 function describeHold(lock: string, mode: LockMode | null): string {
-  if (mode === 's') return `you hold ${lock} in shared mode`;
-  return mode === 'u' ? `you hold ${lock} in update mode` : `you hold ${lock} exclusively`;
+  return `you hold ${lock} ${mode === null || mode === 'x' ? 'exclusively' : `in ${LOCK_MODE_WORDS[mode]} mode`}`;
+}
+
+function describeHolds(held: readonly HeldLockRow[]): string {
+  return `you hold ${formatList(held.map(({ lock, mode }) => `${lock} (${LOCK_MODE_WORDS[mode]})`))}`;
+}
+
+/** For the screen only: scripts read the letter, both in JSON and in the columns of the output in a shell. */
+function withModeWord<T extends { readonly mode: LockMode | null }>(row: T) {
+  return { ...row, mode: row.mode && LOCK_MODE_WORDS[row.mode] };
 }
 
 function toLockRow([lock, token, mode, holders, queue, sessions]: LockListRow) {

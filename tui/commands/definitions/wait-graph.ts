@@ -1,4 +1,5 @@
 /** Draws the wait-for graph of locks as a tree, with each waiter indented below the owner that blocks it. */
+import { LOCK_MODE_WORDS, type LockMode } from '../../../protocol/schema/services/locks.js';
 import { escapeHidden } from '../../syntax/format-value.js';
 
 /** A lock owner and the lock mode that it holds or requests; null if it blocks only by being queued first. */
@@ -7,7 +8,7 @@ export interface WaitGraphOwner {
   /** The client's name, or null if its session has already ended. */
   readonly client: string | null;
   readonly owner: number;
-  readonly mode: string | null;
+  readonly mode: LockMode | null;
 }
 
 export interface WaitGraphEdge {
@@ -73,6 +74,6 @@ function createOwnerNamer(edges: readonly WaitGraphEdge[]): (party: WaitGraphOwn
   };
 }
 
-function modeSuffix(mode: string | null): string {
-  return mode === null ? '' : ` (${mode})`;
+function modeSuffix(mode: LockMode | null): string {
+  return mode === null ? '' : ` (${LOCK_MODE_WORDS[mode]})`;
 }

@@ -1,13 +1,11 @@
 /** The browser's list of locks, and the holders and waiters of each. */
-import { lockModeName } from '../../../protocol/schema/services/locks.js';
+import { lockModeWord } from '../../../protocol/schema/services/locks.js';
 import { findLock, type LockListRow, tryNextPage } from '../../commands/definitions/lock-pages.js';
 import { formatAge, formatCount } from '../../format/format.js';
 import { formatTableOrNone } from '../../format/table.js';
 import type { Collection, ListItem, ListRequest } from './collection.js';
 import { matchingPages } from './paged-rows.js';
 import { textBlock } from './value-text.js';
-
-const MODE_LABELS = { s: 'shared', u: 'update', x: 'exclusive' } as const;
 
 export const LOCK_COLLECTION: Collection = {
   noun: 'lock',
@@ -69,6 +67,5 @@ function toItem([lock, token, mode, holders, waiters]: LockListRow): ListItem {
 }
 
 function modeLabel(mode: number): string {
-  const name = lockModeName(mode);
-  return name === undefined ? 'not held' : MODE_LABELS[name];
+  return lockModeWord(mode) ?? 'not held';
 }

@@ -6,7 +6,7 @@ import { describeFaults, describeRepair } from '../../health/fault-text.js';
 import { describeStopReason } from '../../health/integrity-problems.js';
 import { compareNames, formatList } from '../../syntax/names.js';
 import { selectGroups } from './group-summaries.js';
-import { OWN_CLIENT_LABEL, selectLocks } from './lock-rows.js';
+import { hasOwnClient, selectLocks } from './lock-rows.js';
 import { outageEvents } from './outage-events.js';
 import { deadLetterEvents } from './queue-rows.js';
 import { selectNodeLogs } from './raft-logs.js';
@@ -118,14 +118,15 @@ function lockWaiterEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.nodes === after.nodes || !selectLocks(after).some(({ waiting }) => waiting > 0)) return [];
   const known = new Map(selectLocks(before).map((lock) => [lock.name, lock]));
   return selectLocks(after)
-    .filter(
-      ({ name, waiting, holders }) => waiting > (known.get(name)?.waiting ?? 0) && holders.includes(OWN_CLIENT_LABEL),
-    )
+    .filter(({ name, waiting, holders }) => waiting > (known.get(name)?.waiting ?? 0) && hasOwnClient(holders))
     .map(({ name, queue, waiting }) => {
       const more = waiting > queue.length ? [`${waiting - queue.length} more`] : [];
       const verb = waiting === 1 ? 'is waiting' : 'are waiting';
       return {
-        ...createEvent('warn', `${formatList([...queue, ...more])} ${verb} for the lock ${name}, which you hold`),
+        ...createEvent(
+          'warn',
+          `${formatList([...queue.map(({ label }) => label), ...more])} ${verb} for the lock ${name}, which you hold`,
+        ),
         cause: `wait ${name}`,
       };
     });

@@ -1,7 +1,7 @@
-/** The locks panel: contended and recently acquired locks, with their holders, hold time and waiters. */
+/** The locks panel: contended and recently acquired locks, with their mode, holders, hold time and waiters. */
 
 import { formatAge } from '../../format/format.js';
-import { type LockRow, OWN_CLIENT_LABEL, selectLocks } from '../state/lock-rows.js';
+import { describeParty, hasOwnClient, type LockRow, selectLocks } from '../state/lock-rows.js';
 import { figureColumn, fittedColumn, type LivePanel, listPanel, type PanelColumn } from './live-panel.js';
 import { maskSessionIds } from './masked-names.js';
 import { dim, type ScreenRow, span, type TextSpan } from './row.js';
@@ -11,7 +11,7 @@ export const LOCK_PANEL: LivePanel = {
   example: 'acquire deploy',
   ...listPanel(selectLocks, lockColumns, (lock) => [
     span(` ${maskSessionIds(lock.name)}`, { bold: true }),
-    ...(lock.held === 0 ? [dim(' not held')] : [dim(' held by '), holdersSpan(lock)]),
+    ...(lock.mode === null ? [dim(' not held')] : [span(` ${lock.mode}`), dim(' by '), holdersSpan(lock)]),
     ...(lock.waiting > 0 ? [span(` ${lock.waiting} waiting`, { tone: 'warn' })] : []),
     span(' '),
   ]),
@@ -20,8 +20,9 @@ export const LOCK_PANEL: LivePanel = {
 function lockColumns(width: number): PanelColumn<LockRow>[] {
   return [
     fittedColumn('LOCK', width < 50 ? 10 : 28, (lock) => span(maskSessionIds(lock.name))),
+    figureColumn('MODE', 4, ({ mode }) => (mode === null ? dim('-') : span(mode))),
     fittedColumn('HELD BY', width < 50 ? 9 : 20, holdersSpan),
-    figureColumn('FOR', 6, ({ heldFor_ms, held }) => (held === 0 ? dim('-') : span(formatAge(heldFor_ms)))),
+    { ...figureColumn('FOR', 6, holdTimeSpan), panelWidthMin: 50 },
     { header: width < 50 ? 'NEXT' : 'WAIT QUEUE', width: 0, cell: waitersRow },
   ];
 }
@@ -31,12 +32,29 @@ function countedNames(names: readonly string[], count: number, separator: string
   return `${count > 1 ? `${count}: ` : ''}${names.join(separator)}`;
 }
 
-function holdersSpan({ holders, held }: LockRow): TextSpan {
-  const text = countedNames(holders, held, ' ');
-  return span(text === '' ? '-' : text, { bold: holders.includes(OWN_CLIENT_LABEL) });
+function holdTimeSpan({ heldFor_ms, held }: LockRow): TextSpan {
+  return held === 0 ? dim('-') : span(formatAge(heldFor_ms));
+}
+
+function holdersSpan({ mode, holders, held }: LockRow): TextSpan {
+  const text = countedNames(
+    holders.map((holder) => describeParty(holder, mode)),
+    held,
+    ' ',
+  );
+  return span(text === '' ? '-' : text, { bold: hasOwnClient(holders) });
 }
 
 function waitersRow({ queue, waiting }: LockRow): ScreenRow {
   if (waiting === 0) return [dim('-')];
-  return [span(countedNames(queue, waiting, '  '), { tone: 'warn' })];
+  return [
+    span(
+      countedNames(
+        queue.map((waiter) => describeParty(waiter)),
+        waiting,
+        '  ',
+      ),
+      { tone: 'warn' },
+    ),
+  ];
 }

@@ -1,15 +1,14 @@
 /** The routes of locks. */
 import { randomUUID } from 'node:crypto';
 import * as z from 'zod';
-import { LEASE_TTL, LOCK_MODES, lockModeName, NOTE } from '../../../protocol/schema/services/locks.js';
+import { LEASE_TTL, LOCK_MODE_WORDS, LOCK_MODES, lockModeWord, NOTE } from '../../../protocol/schema/services/locks.js';
 import { decodeLock } from '../../commands/definitions/lock-pages.js';
 import { defineRoute, FENCE_HEADER, integer, runWait, schemaOf, WAIT_MS } from './route.js';
 import { parseIdempotencyKey } from './validation.js';
 
-const MODE_NAMES = { s: 'shared', u: 'update', x: 'exclusive' } as const;
 const PARTY = {
   client: z.string().describe('The name of the client, or `lease` for a lease.'),
-  mode: z.enum(MODE_NAMES),
+  mode: z.enum(LOCK_MODE_WORDS),
   age_ms: integer('The time since the grant, or since the start of the wait.'),
   left_ms: integer('The time until the hold or the wait expires, or null if it has no limit.').nullable(),
 };
@@ -103,5 +102,5 @@ function describeParty({
   age: number;
   left: number | null;
 }) {
-  return { client, mode: MODE_NAMES[lockModeName(mode) ?? 'x'], age_ms: age, left_ms: left };
+  return { client, mode: lockModeWord(mode) ?? LOCK_MODE_WORDS.x, age_ms: age, left_ms: left };
 }

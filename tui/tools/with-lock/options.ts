@@ -1,7 +1,7 @@
 /** The subcommand `concord with-lock` and its options. */
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { type LockMode, WAIT_MS } from '../../../protocol/client/index.js';
-import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
+import { findLockMode, LOCK_MODE_RULE, LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { addGlobalOptions } from '../../config/global-options.js';
 import { DURATION_MS_MAX } from '../../syntax/limits.js';
 import { LOCK_MODE_HELP } from '../../syntax/locks.js';
@@ -33,13 +33,14 @@ export const WITH_LOCK_DEFAULTS: WithLockOptions = {
 };
 
 export function createWithLockCommand(): Command {
-  const mode = new Option('--mode <mode>', 'lock mode: x exclusive, u update or s shared (default: x)');
+  const mode = new Option('--mode <mode>', 'the lock mode, or its letter x, u or s (default: exclusive)');
   const command = new Command('with-lock')
     .description('run a program while holding a lock')
     .usage('[options] <lock> -- <program...>')
     .argument('<lock>', 'the name of the lock')
     .argument('<program...>', 'the program to run and its arguments, after --')
-    .addOption(mode.choices(Object.keys(LOCK_MODE_HELP)))
+    // The choices are what help and shell completion offer. The parser also accepts their letters.
+    .addOption(mode.choices(Object.keys(LOCK_MODE_HELP)).argParser(parseMode))
     .option(
       '--wait <time>',
       'how long to wait for the lock; 0 fails immediately if it is held (default: 30s)',
@@ -85,6 +86,12 @@ function checkDuration(ms: number | undefined): number {
   if (ms === undefined || ms > DURATION_MS_MAX)
     throw new InvalidArgumentError('Expected a duration such as 200ms, 5s or 2m.');
   return ms;
+}
+
+function parseMode(text: string): LockMode {
+  const mode = findLockMode(text);
+  if (mode === undefined) throw new InvalidArgumentError(`${LOCK_MODE_RULE.replace(/^t/, 'T')}.`);
+  return mode;
 }
 
 function parseNote(text: string): string {
