@@ -75,6 +75,8 @@ export interface NewEvent {
   readonly cause: string;
   /** If true, events with the same cause are merged however late they occur. */
   readonly lasting?: boolean;
+  /** Set for an event that a workload can cause constantly: how many it stands for. `text` describes the latest. */
+  readonly occurrences?: number;
   /** For a leader change, maps each affected Raft group to its new leader. */
   readonly leads?: Readonly<Record<string, string>>;
 }
@@ -87,6 +89,8 @@ export interface LoggedEvent extends NewEvent {
   readonly id: number;
   readonly at: number;
   readonly wall: number;
+  /** When further occurrences were last merged into the event. */
+  readonly updatedAt?: number;
 }
 
 /** A sentence about a node, which omits the node as its subject: `voted for n3 in term 2`. */

@@ -2,6 +2,7 @@
 
 import type { PanelName, ScreenState } from '../state/screen-state.js';
 import { sortedNodes } from '../state/selectors.js';
+import { eventRowsMin } from './event-panel.js';
 import type { LivePanel } from './live-panel.js';
 import { LIVE_PANELS, PANELS } from './panel-registry.js';
 
@@ -117,7 +118,11 @@ function computeBands(state: ScreenState, mode: 'cards' | 'lines'): PanelBand[] 
   // A further row counts the hidden entries.
   const frameRows = tables.some((panel) => panel !== PANELS.queues && panel.count(state) > entriesMax) ? 2 : 1;
   const top = tables.length === 0 ? [] : [sizeBand(state, tables, entriesMax, frameRows)];
-  return [...top, ...others.map(summaryBand), { panels: [PANELS.events], height: rows < 34 ? 1 : eventRows }];
+  return [
+    ...top,
+    ...others.map(summaryBand),
+    { panels: [PANELS.events], height: Math.max(rows < 34 ? 1 : eventRows, eventRowsMin(state, columns - 2)) },
+  ];
 }
 
 /** Sizes a strip of panels for its fullest panel: at most `entriesMax` rows, plus `frameRows`. */
