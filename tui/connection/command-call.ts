@@ -77,6 +77,8 @@ export interface CommandOutcome<R = unknown> {
   readonly unwell?: true;
   readonly unavailable?: UnavailableParts;
   readonly notes?: readonly string[];
+  /** Replaces the command's `successText` with facts that its result does not contain. */
+  readonly summary?: string;
 }
 
 export function outcomeOf<R>(receipt: Receipt, result: R): CommandOutcome<R> {

@@ -43,14 +43,15 @@ export function renderRawText(values: readonly unknown[]): string {
   return values.map((value) => (typeof value === 'string' ? escapeMultiline(value) : formatValue(value))).join('\n');
 }
 
-/** Renders the node, Raft group, term, log index and latency of a reply. Returns '' if none is known. */
-export function renderMetadata({ node, group, term, index, ms }: Reply): string {
+/** Renders the node, Raft group, term, log index, latency and summary of a reply. Returns '' if none is known. */
+export function renderMetadata({ node, group, term, index, ms, summary }: Reply): string {
   const parts = [
     node,
     group,
     term === null ? null : `term ${term}`,
     index === null ? null : `index ${index}`,
     ms === null ? null : `${ms.toFixed(1)} ms`,
+    summary === undefined ? null : escapeHidden(summary),
   ];
   return parts.filter((part) => part !== null).join('  ');
 }

@@ -20,6 +20,7 @@ import { escapeHidden } from '../../syntax/format-value.js';
 import { LISTED_ROWS_MAX } from '../../syntax/limits.js';
 import { defineCommand } from './define-command.js';
 import { listSessions } from './list-sessions.js';
+import { LOG_ROWS_FORMAT, type LogRow, toDisplayedLogRow } from './log-rows.js';
 import { addNode, removeNode } from './members.js';
 import { buildMetricTable, fetchMetrics } from './metric-table.js';
 import { omitEmptyZones, type StatusSummaryInput, summarizeStatus } from './status-summary.js';
@@ -197,20 +198,21 @@ export const CLUSTER_COMMANDS = {
       GROUP_FLAG,
     ],
     effect: 'reads',
-    returns: '[{index, term, kind, session, command, bytes, on}]',
+    returns: '[{index, term, kind, session, command, bytes, on, summary, deduplicated}]',
     help: 'show entries of the Raft log',
     details:
-      "Reads the log of the group's leader, or of the node given as @node.\n`on`: the members that are known to have the entry on disk.\n`bytes`: the size of the log entry.",
+      "Reads the log of the group's leader, or of the node given as @node.\n`on`: the members that are known to have the entry on disk.\n`bytes`: the size of the log entry.\n`summary`: the entry in words. Text output shows it in place of `command`, which is stable for scripts.\n`deduplicated`: true for a retry that had no second effect, if the node has applied it since it started.",
     examples: ['log', 'log 5', 'log(50) --from 100 @n2'],
-    format: 'rows',
+    format: LOG_ROWS_FORMAT,
     async run({ arguments: { n }, flags }, call) {
       const group = await resolveGroupOrFocus(flags.group, call);
       const cluster = await call.cluster();
       const leader = cluster.leaderOf(group);
       const node = call.node ?? (leader === '' ? undefined : leader);
       const receipt = await cluster.admin('log', { group, count: n, from: flags.from ?? null }, call.callOptions(node));
-      return { ...outcomeOf(receipt, receipt.value), group };
+      return { ...outcomeOf(receipt, receipt.value as LogRow[]), group };
     },
+    screenResult: (rows) => rows.map(toDisplayedLogRow),
   }),
   metrics: defineCommand({
     section: 'cluster',

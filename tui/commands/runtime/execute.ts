@@ -126,7 +126,7 @@ function describeChange({ word, arguments: args }: ParsedCommand): string {
 }
 
 export function successReply(line: string, outcome: CommandOutcome, elapsed_ms: number | null): Reply {
-  const { result, node, group, term, index, ms, found, unwell, unavailable, notes } = outcome;
+  const { result, node, group, term, index, ms, found, unwell, unavailable, notes, summary } = outcome;
   const reply: Reply = {
     command: line,
     ok: true,
@@ -144,6 +144,7 @@ export function successReply(line: string, outcome: CommandOutcome, elapsed_ms: 
     ...(unwell === undefined ? {} : { unwell }),
     ...(unavailable === undefined ? {} : { unavailable }),
     ...(notes === undefined ? {} : { notes }),
+    ...(summary === undefined ? {} : { summary }),
   };
 }
 

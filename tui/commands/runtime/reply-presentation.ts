@@ -11,7 +11,7 @@ export function summarizeReply(reply: Reply): string {
   if (parsed === undefined) return '';
   const definition = getCommandDefinition(parsed.word);
   if (found === false) return definition.notFoundText?.(parsed) ?? 'not found';
-  return result == null ? '' : (definition.successText?.(result, parsed, node) ?? '');
+  return result == null ? '' : (reply.summary ?? definition.successText?.(result, parsed, node) ?? '');
 }
 
 export function displayedResult(reply: Reply): unknown {

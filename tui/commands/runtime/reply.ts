@@ -33,6 +33,8 @@ export interface Reply {
   /** The Raft groups and nodes that are missing from a partial result. Absent if the result is complete. */
   readonly unavailable?: UnavailableParts;
   readonly trace?: TraceReport;
+  /** The success message, if the command has supplied one. Omitted from JSON. */
+  readonly summary?: string;
   /** Human-readable remarks. The CLI prints them to standard error. */
   readonly notes?: readonly string[];
 }
