@@ -135,7 +135,8 @@ function successRows(original: Reply, width: number, theme: Theme): ScreenRow[] 
   );
   const origin: ScreenRow = [dim(formatNodeAndLatency(reply))];
   const summary = sentence === '' ? headlineRow(reply) : sentenceRow(sentence);
-  const first: ScreenRow = [mark, ...(isLong ? [span(formatValueSize(reply.result))] : summary)];
+  const remark = isStoredValue(reply) && reply.summary !== undefined ? [dim(`   ${reply.summary}`)] : [];
+  const first: ScreenRow = [mark, ...(isLong ? [span(formatValueSize(reply.result))] : summary), ...remark];
   const top = withNodeAndLatency(first, origin, width, theme);
   return [...top, ...details.map(indentRow)];
 }
