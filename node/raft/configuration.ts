@@ -13,7 +13,8 @@ export function readConfiguration(batch: EntryBatch): Configuration | null {
   return entry[0] === CONFIGURATION_ENTRY ? decodeConfiguration(entry.subarray(1)) : null;
 }
 
-function decodeConfiguration(payload: Buffer): Configuration {
+/** @throws EntryBatchError if the payload is malformed */
+export function decodeConfiguration(payload: Buffer): Configuration {
   let value: Partial<Record<keyof Configuration, unknown>>;
   try {
     value = Object(JSON.parse(payload.toString('utf8')));

@@ -589,8 +589,12 @@ export class Replica {
     const waits = longestWaits(self, { arrivedAt, respondedAt: now }, this.raft.entryTimes(index), (id) =>
       this.#host.roundTripTime(id),
     );
-    const { command } = explainEntry(entry);
-    slowestCommands.add(now - arrivedAt, { command, group, index, session, at: now, ms: now - arrivedAt, waits }, now);
+    const { command, summary } = explainEntry(entry);
+    slowestCommands.add(
+      now - arrivedAt,
+      { command, summary, group, index, session, at: now, ms: now - arrivedAt, waits },
+      now,
+    );
   }
 
   #registerCache(client: Requester, body: Buffer): void {

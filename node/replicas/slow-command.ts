@@ -8,6 +8,7 @@ import type { EntryTimes } from '../raft/view.js';
 export interface SlowCommandRecord {
   /** The description of the slow command, in the format of the `log` command's output. */
   readonly command: string;
+  readonly summary: string;
   readonly group: string;
   readonly index: number;
   readonly session: number;

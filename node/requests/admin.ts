@@ -12,8 +12,9 @@ import { isCacheAdminRequest } from '../cache/admin-requests.js';
 import { type FaultCommand, type FaultInjection, isFaultCommand } from '../faults/injection.js';
 import { isFileAdminRequest } from '../files/file-admin.js';
 import { type Requester, RequestTrace, sendFailure } from '../network/client.js';
+import { decodeConfiguration } from '../raft/configuration.js';
 import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/entry-batch.js';
-import { CONFIGURATION_ENTRY, NOOP_ENTRY } from '../raft/types.js';
+import { CONFIGURATION_ENTRY, type Configuration, NOOP_ENTRY } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import { explainEntry } from '../state-machine/explain.js';
 import type { SkippedEntry } from '../storage/identity.js';
@@ -99,6 +100,9 @@ interface LogEntryRow {
   readonly command: string;
   readonly bytes: number;
   readonly on: string[];
+  readonly summary: string;
+  /** True for a retry of a command that had already run, which therefore had no second effect. */
+  readonly deduplicated: boolean;
 }
 
 const idField = text(LIMITS.id_length_max);
@@ -250,9 +254,18 @@ export class AdminHandler {
       }
       const read = (bytes: Buffer | null) => {
         if (bytes !== null)
-          forEachEntry(bytes, index, Math.min(to, lastIndexOf(batch)), (entryIndex, entry) =>
-            rows.push({ index: entryIndex, term: batch.term, ...describeEntry(entry), on: holders(entryIndex) }),
-          );
+          forEachEntry(bytes, index, Math.min(to, lastIndexOf(batch)), (entryIndex, entry) => {
+            const { summary, ...released } = describeEntry(entry);
+            const deduplicated = replica.machine.deduplicatedIndexes.has(entryIndex);
+            rows.push({
+              index: entryIndex,
+              term: batch.term,
+              ...released,
+              on: holders(entryIndex),
+              summary,
+              deduplicated,
+            });
+          });
         next(Math.max(lastIndexOf(batch) + 1, log.first));
       };
       if (batch.bytes === null) this.#host.loadBatch(batch, read);
@@ -265,7 +278,18 @@ export class AdminHandler {
     const { start } = raft.log;
     const checkpoint = this.#host.checkpointIndex(raft.id);
     const command = `entries up to ${start.index} were compacted; the checkpoint at ${checkpoint} replaces them`;
-    return { index: start.index, term: start.term, kind: 'released', session: null, command, bytes: 0, on: [] };
+    const { index, term } = start;
+    return {
+      index,
+      term,
+      kind: 'released',
+      session: null,
+      command,
+      bytes: 0,
+      on: [],
+      summary: command,
+      deduplicated: false,
+    };
   }
 
   /**
@@ -307,13 +331,23 @@ export function requireLeader(source: ReplicaSource, group: string): Replica {
   return replica;
 }
 
-function describeEntry(entry: Buffer): { kind: string; session: number | null; command: string; bytes: number } {
-  if (entry[0] === NOOP_ENTRY)
-    return { kind: 'noop', session: null, command: 'a new leader begins its term', bytes: 0 };
-  if (entry[0] === CONFIGURATION_ENTRY)
-    return { kind: 'configuration', session: null, command: entry.toString('utf8', 1), bytes: entry.length - 1 };
-  const { kind, session, command, bytes } = explainEntry(entry);
-  return { kind, session: session === 0 ? null : session, command, bytes };
+function describeEntry(entry: Buffer): Pick<LogEntryRow, 'kind' | 'session' | 'command' | 'bytes' | 'summary'> {
+  if (entry[0] === NOOP_ENTRY) {
+    const command = 'a new leader begins its term';
+    return { kind: 'noop', session: null, command, bytes: 0, summary: command };
+  }
+  if (entry[0] === CONFIGURATION_ENTRY) {
+    const command = entry.toString('utf8', 1);
+    const summary = summarizeConfiguration(decodeConfiguration(entry.subarray(1)));
+    return { kind: 'configuration', session: null, command, bytes: entry.length - 1, summary };
+  }
+  const { kind, session, command, bytes, summary } = explainEntry(entry);
+  return { kind, session: session === 0 ? null : session, command, bytes, summary };
+}
+
+function summarizeConfiguration({ voters, outgoing, learners }: Configuration): string {
+  const joint = outgoing.length === 0 ? '' : ` (jointly with ${outgoing.join(' ')})`;
+  return `membership: voters ${voters.join(' ')}${joint}${learners.length === 0 ? '' : `, learners ${learners.join(' ')}`}`;
 }
 
 function asRecord(value: unknown): AdminRequestArgument {

@@ -10,6 +10,8 @@ export interface EntryDescription {
   readonly session: number;
   /** For example `enqueue(5)` or `open session cli-1 10s`. At most 80 characters, without control characters. */
   readonly command: string;
+  /** The entry in the manual's words, with the same limits as `command`. It can change between releases. */
+  readonly summary: string;
   readonly bytes: number;
 }
 
@@ -18,21 +20,33 @@ const COMMAND_TEXT_LENGTH_MAX = 80;
 /** Describes any log entry, even a malformed one. */
 export function explainEntry(bytes: Buffer): EntryDescription {
   const entry = decodeEntry(bytes);
-  const explain = (kind: EntryDescription['kind'], session: number, text: string): EntryDescription => ({
+  const explain = (
+    kind: EntryDescription['kind'],
+    session: number,
+    text: string,
+    summary = text,
+  ): EntryDescription => ({
     kind,
     session,
     command: toPrintable(text),
+    summary: toPrintable(summary),
     bytes: bytes.length,
   });
   switch (entry?.kind) {
-    case 'command': {
-      const confirms = entry.preceding === undefined ? '' : ' (with confirmation)';
-      return explain('command', entry.envelope.session, `${formatCommand(entry.envelope)}${confirms}`);
+    case 'command':
+    case 'firstCommand': {
+      const { envelope } = entry;
+      const confirms = entry.kind === 'command' && entry.preceding !== undefined ? ' (with confirmation)' : '';
+      const text = `${formatCommand(envelope, 'explain')}${confirms}`;
+      return explain('command', envelope.session, text, formatCommand(envelope, 'summarize'));
     }
-    case 'firstCommand':
-      return explain('command', entry.envelope.session, formatCommand(entry.envelope));
     case 'sweep':
-      return explain('sweep', 0, `sweep ${formatSessionCount(entry.sessions.length)} ended by ${entry.horizon}`);
+      return explain(
+        'sweep',
+        0,
+        `sweep ${formatSessionCount(entry.sessions.length)} ended by ${entry.horizon}`,
+        `clean up after ${formatSessionCount(entry.sessions.length)} that ended`,
+      );
     case 'expire':
       return explain(
         'expire',
@@ -48,7 +62,7 @@ export function explainEntry(bytes: Buffer): EntryDescription {
       );
     }
     case 'tick':
-      return explain('tick', 0, 'tick');
+      return explain('tick', 0, 'tick', 'advance the cluster time, for timeouts');
     case 'digest':
       return explain('digest', 0, 'compare replicas');
     case 'fences':
@@ -57,8 +71,10 @@ export function explainEntry(bytes: Buffer): EntryDescription {
       const limit = entry.jobs_max === null ? 'no job limit' : `${entry.jobs_max} jobs per queue`;
       return explain('pressure', 0, `disk pressure: ${limit}${entry.dropTarget > 0 ? ', drop history' : ''}`);
     }
-    case 'date':
-      return explain('date', 0, `date ${entry.wall === 0 ? 'unknown' : formatTime(entry.wall)}`);
+    case 'date': {
+      const time = entry.wall === 0 ? 'unknown' : formatTime(entry.wall);
+      return explain('date', 0, `date ${time}`, `the wall-clock time is ${time}`);
+    }
     case 'wallPlan': {
       const plans = entry.plans.map(([, name, , , next]) => `${name} ${next === 0 ? 'never' : formatTime(next)}`);
       return explain('plan', 0, `next runs: ${plans.join(', ')}`);
@@ -74,9 +90,19 @@ export function explainEntry(bytes: Buffer): EntryDescription {
     case 'place':
       return explain('place', 0, `place ${entry.moves.map(formatMove).join(', ')}`);
     case 'settled':
-      return explain('settled', 0, `settled ${joinIds(entry.shards)}`);
+      return explain(
+        'settled',
+        0,
+        `settled ${joinIds(entry.shards)}`,
+        `replicas have finished moving: ${joinIds(entry.shards)}`,
+      );
     case 'gone':
-      return explain('gone', 0, `removed ${joinIds(entry.members)}`);
+      return explain(
+        'gone',
+        0,
+        `removed ${joinIds(entry.members)}`,
+        `removed ${joinIds(entry.members)} from the cluster`,
+      );
     case undefined:
       return explain('unknown', 0, `unknown entry of kind ${bytes[0] ?? 'none'}`);
   }
@@ -89,19 +115,22 @@ export function operationNameOf(bytes: Buffer): string {
   return findOperation(entry.envelope.operation)?.name ?? 'unknown';
 }
 
-function formatCommand(envelope: Envelope): string {
+type Wording = 'explain' | 'summarize';
+
+function formatCommand(envelope: Envelope, wording: Wording): string {
   const fence = envelope.fence === '' ? '' : ` --fence ${envelope.fence}`;
   const declared = findOperation(envelope.operation);
   if (declared === undefined) return `operation ${envelope.operation}${fence}`;
-  return `${formatOperation(declared, envelope)}${fence}`;
+  return `${formatOperation(declared, envelope, wording)}${fence}`;
 }
 
 function formatOperation(
   { name: operationName, operation }: DeclaredOperation,
   { name, lane, body }: Envelope,
+  wording: Wording,
 ): string {
   try {
-    return operation.explain(decode(body), name, lane);
+    return operation[wording](decode(body), name, lane);
   } catch {
     const prefix = name === '' || name === DEFAULT_QUEUE ? '' : `${name}: `;
     return `${prefix}${operationName} (malformed)`;

@@ -3,6 +3,7 @@
 import { FENCE_RULE, type Fence, parseFence } from '../../protocol/schema/fence.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { LANE_SERVICE } from '../../protocol/schema/services/lanes.js';
+import { deleteOldest } from '../../protocol/util/maps.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import type { ClaimSource } from '../engine/claims.js';
 import { hasBudget } from '../engine/entry-budget.js';
@@ -68,6 +69,8 @@ const LANE_CONFIRM_OPERATION = OPERATIONS['lane.confirm'].number;
 const SESSION_OPEN_OPERATION = OPERATIONS['session.open'].number;
 const SESSION_CLOSE_OPERATION = OPERATIONS['session.close'].number;
 
+const DEDUPLICATED_INDEXES_MAX = 1000;
+
 const SESSION_EXPIRED = rejection('SESSION_EXPIRED');
 const SKIPPED_ENTRY_REJECTION = rejection(
   'INTERNAL',
@@ -79,6 +82,8 @@ export class GroupMachine {
   readonly group: string;
   /** Number of unknown or malformed entries that were ignored since this process started. */
   ignoredEntries = 0;
+  /** The latest entries that this process applied as retries of a command that had run. Only for display. */
+  readonly deduplicatedIndexes = new Set<number>();
   /** Fault injection hook. It is called after each operation's handler has run, and can throw. */
   afterOperation: ((operation: number) => void) | undefined;
   readonly fences: FencingTokens;
@@ -480,8 +485,12 @@ export class GroupMachine {
       operation === SESSION_CLOSE_OPERATION;
     const cached = this.#lanes.admit(lane, sequence, envelope.confirmed, freesSpace);
     this.#reservations?.confirmUpTo(session, lane.responses.confirmed, at);
-    if (cached !== undefined)
-      return this.#respondToRetry(session, sequence, operation === LANE_VOID_OPERATION, cached, at);
+    if (cached !== undefined) {
+      const isVoid = operation === LANE_VOID_OPERATION;
+      if (!isVoid && sequence <= lane.responses.last) this.deduplicatedIndexes.add(at.index);
+      if (this.deduplicatedIndexes.size > DEDUPLICATED_INDEXES_MAX) deleteOldest(this.deduplicatedIndexes);
+      return this.#respondToRetry(session, sequence, isVoid, cached, at);
+    }
     const outcome = this.#runFenced(envelope, at);
     // A session that has just closed itself no longer has a lane to cache the response in.
     if (!this.#endedSessions.includes(session)) this.#lanes.cacheResponse(lane, outcome);

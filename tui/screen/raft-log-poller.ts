@@ -1,5 +1,6 @@
 /** Polls the displayed group's latest Raft log entries while the Raft panel is open, up to the displayed time. */
 import type { Timer } from '../../protocol/platform/env.js';
+import { toDisplayedLogRow } from '../commands/definitions/log-rows.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import type { ScreenStore } from './command-runner.js';
 import type { ScreenContext } from './screen-context.js';
@@ -71,7 +72,7 @@ async function readEntries(state: ScreenState, execute: (line: string) => Promis
 
 /** Returns the entries in a reply of `log`, each with its Raft group. */
 export function entriesOf({ ok, result, group }: Reply): ScreenState['log'] {
-  return ok && Array.isArray(result) ? result.map((row) => ({ ...row, group })) : [];
+  return ok && Array.isArray(result) ? result.map((row) => ({ ...toDisplayedLogRow(row), group })) : [];
 }
 
 /** Reads the leader's log, or else the longest, and each log that has entries which conflict with the leader's. */

@@ -21,6 +21,7 @@ import { param, params } from '../primitives/params.js';
 import type { AccessRequirement } from '../primitives/permissions.js';
 import { writeAccess } from '../primitives/permissions.js';
 import { type BullMQKeyKind, bullMQKeyOf } from './bullmq-format.js';
+import { formatCounted } from './command-format.js';
 import { CHILD_STANDINGS, OPEN_CHILD_POLICIES } from './flows.js';
 import { LOG_LINES } from './job-updates.js';
 import {
@@ -272,6 +273,7 @@ export const BULLMQ_SERVICE = {
       result: list(either(jobId, u32), JOBS_MAX),
       description: `Adds BullMQ jobs. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. The fields from \`dedup\` to \`keep_last\` are BullMQ's deduplication options. An imported job has \`history\`, and starts as failed if it also has a \`failure\`, or as completed if it has a \`result\`. Its custom job id can be a number that \`bullmq.reserve\` has reserved. An item with \`record\`, which is \`[position, standing, whether the parent must fail]\`, adds no job: it appends an imported child to \`parent\`, and its body is that child's result. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
       text: ({ jobs }, queue) => `${queuePrefix(queue)}bullmq add ${jobs.length}`,
+      summary: ({ jobs }, queue) => `${queuePrefix(queue)}add ${formatCounted(jobs.length, 'BullMQ job')}`,
     }),
     'bullmq.stage': command(42, {
       ...WRITE,
@@ -286,6 +288,8 @@ export const BULLMQ_SERVICE = {
       description:
         'Stores a part of a flow that is too large for one `bullmq.add`. The end of the session, or nil in place of the jobs, discards an upload that was not committed. Result: the number of its jobs that have not been added yet.',
       text: ({ jobs }, queue) => `${queuePrefix(queue)}bullmq stage ${jobs?.length ?? 0}`,
+      summary: ({ jobs }, queue) =>
+        `${queuePrefix(queue)}${jobs === null ? 'discard an unfinished upload' : `upload ${formatCounted(jobs.length, 'job')}`} of a BullMQ flow`,
     }),
     'bullmq.work': command(43, {
       ...WRITE,
@@ -299,6 +303,8 @@ export const BULLMQ_SERVICE = {
       description: `Ends the attempts of BullMQ jobs, all or none, and then delivers up to \`most\` jobs as \`queue.work\` does. A job's lock is a \`delivery\` or the \`token\` of its fetch or of an extension. Without such a token, \`<worker id>:<number>\` is valid if the job's holder has the ephemeral key \`<queue>:worker:<worker id>\`. \`keep\`, \`keep_ms\` and \`keep_limit\` trim the finished jobs. \`limiter\` is \`[jobs, period in ms]\`. The action \`return\` undoes the delivery of a job that has not started, and ignores a stale lock. With a token or a rate limit, a wait ends without a job, and each ready job ends one such wait. Result: the jobs; or, at the rate limit or without \`most\`, the ms until the limiter's window ends. ${REFUSED} `,
       text: ({ settlements, fetch }, queue) =>
         `${queuePrefix(queue)}bullmq settle ${settlements.length}, fetch ${fromPairs(fetch).most ?? 0}`,
+      summary: ({ settlements, fetch }, queue) =>
+        `${queuePrefix(queue)}BullMQ worker ends ${formatCounted(settlements.length, 'attempt')}, and fetches up to ${formatCounted(fromPairs(fetch).most ?? 0, 'job')}`,
     }),
     'bullmq.change': command(44, {
       ...WRITE,
@@ -366,6 +372,7 @@ export const BULLMQ_SERVICE = {
       description:
         "Takes over what another system has used up in a BullMQ queue. New jobs get IDs above `last_id`. `window` is `[jobs in the limiter's window, ms until it ends]`, and applies unless the queue's own window has at least as many jobs. Result: the highest ID that is issued or reserved.",
       text: (_, queue) => `${queuePrefix(queue)}bullmq reserve`,
+      summary: (_, queue) => `${queuePrefix(queue)}reserve the job IDs and rate limit of an imported BullMQ queue`,
     }),
     'bullmq.inventory': read(63, {
       ...READ,

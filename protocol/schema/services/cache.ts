@@ -10,7 +10,7 @@ import { clamped, identifier, opaqueBytes, quantity, ranged } from '../primitive
 import { counter, gauge, limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
-import { formatMsFlag, formatMsgpack } from './command-format.js';
+import { formatCounted, formatMsFlag, formatMsgpack } from './command-format.js';
 import { scopedListing } from './scoped.js';
 import { command, limit, type NamingRule, read, scaledLimit } from './service.js';
 
@@ -247,6 +247,8 @@ export const CACHE_SERVICE = {
       description:
         "Acquires a cache line: the right of the sending cache to keep a copy of a key. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. `grant` is 0 in every mode if the session's TTL is above 2,500 ms, and in mode 3 if the key is watched or bound to a session. The cache must then send its writes through the log. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
       text: ({ mode }, name) => `take ${name} ${stateLetterOf(TAKE_MODE, mode)}`,
+      summary: ({ mode }, name) =>
+        `cache requests ${name} ${mode === TAKE_MODE.X ? 'to write it (exclusive)' : 'to read it'}`,
     }),
     'line.peek': command(90, {
       lasting: ['wait'],
@@ -258,6 +260,7 @@ export const CACHE_SERVICE = {
       description:
         'Reads a cache key like `line.take` in mode 1, but grants no cache line. The leader logs it in place of a `line.take` whose session has a TTL above 2,500 ms. Argument: `[]`. Result: `[0, 1, record, 0]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: (_, name) => `peek ${name}`,
+      summary: (_, name) => `read ${name} without caching it`,
     }),
     'line.give': command(81, {
       since: 2,
@@ -279,6 +282,7 @@ export const CACHE_SERVICE = {
           ? `give ${line.key}, keep ${stateLetterOf(HELD_LINE_STATE, line.keep)}`
           : `give ${lines.length} lines`;
       },
+      summary: (lines) => summarizeGive(lines.map(GIVEN_LINE.toFields)),
     }),
     'line.recover': command(82, {
       since: 2,
@@ -289,6 +293,8 @@ export const CACHE_SERVICE = {
       description:
         "Stores the unflushed writes of a cache whose session has ended. The sender is that cache's backup replica, which has copies of those writes. Result: the number of records that were newer than the stored ones. If `last` is true, the shard also frees the ended cache's lines for which the sender is the backup replica.",
       text: ({ owner, records }) => `recover ${records.length} lines of ${owner}`,
+      summary: ({ owner, records }) =>
+        `backup replica writes back ${formatCounted(records.length, 'key')} of ended cache session ${owner}`,
     }),
     'line.save': command(88, {
       since: 3,
@@ -299,6 +305,8 @@ export const CACHE_SERVICE = {
       description:
         "Stores the unflushed writes of a cache that has become unreachable. That cache's backup replica, which has copies of the writes, sends them in case it fails too. Result: the number of records that were newer than the stored ones. The unreachable cache keeps its cache lines, but from then on the shard accepts its records only if they are newer.",
       text: ({ owner, records }) => `save ${records.length} lines of ${owner}`,
+      summary: ({ owner, records }) =>
+        `backup replica writes back ${formatCounted(records.length, 'key')} of unreachable cache session ${owner}`,
     }),
     'line.reclaim': command(154, {
       since: 4,
@@ -308,6 +316,8 @@ export const CACHE_SERVICE = {
       description:
         'Takes up to 1,000 cache lines (copies of keys) away from a session, starting with those that it was asked to relinquish. A cache that still serves those lines then returns stale values, so only the leaders of releases 0.3.0 to 0.5.0 send this form. Argument: `[session, as backup]`. Result: the number of cache lines. If `as backup` is true, the command instead frees the lines whose owner has ended and whose backup replica is that session. The leader of a shard sends that form if the backup replica is a client.',
       text: ([sessionId, asBackup]) => `reclaim lines ${asBackup ? 'with backup' : 'of'} ${sessionId}`,
+      summary: ([sessionId, asBackup]) =>
+        `free the cached keys ${asBackup ? 'whose backup replica is' : 'of'} session ${sessionId}`,
     }),
     'line.write': command(83, {
       lasting: ['wait'],
@@ -340,6 +350,8 @@ export const CACHE_SERVICE = {
       description:
         'Replaces the value of a cache key if the key has the expected version, and keeps its expiry. Result: `[new version]`. For any other version, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: ({ value, version }, name) => `update ${name} ${formatMsgpack(value)} --if-version ${version}`,
+      summary: ({ value, version }, name) =>
+        `write ${name} ${formatMsgpack(value)} --if-version ${version}, keeping its expiry`,
     }),
     'line.read': command(84, {
       lasting: ['wait'],
@@ -390,6 +402,22 @@ const NIL_TAG = 0xc0;
 /** True if the encoded argument of a `line.write` sets a value, and false if it deletes the key. */
 function writesValue(argument: Buffer): boolean {
   return argument[1] !== NIL_TAG;
+}
+
+function summarizeGive(lines: readonly { key: string; keep: number; record: unknown }[]): string {
+  const [line] = lines;
+  if (line === undefined || lines.length > 1) {
+    const modified = lines.filter(({ record }) => record !== null).length;
+    const dropped = lines.filter(({ keep }) => keep === HELD_LINE_STATE.I).length;
+    return `cache writes back ${modified} and drops ${dropped} of ${lines.length} keys`;
+  }
+  const { key, keep, record } = line;
+  const copy =
+    keep === HELD_LINE_STATE.I ? 'drops its copy' : `keeps it ${keep === HELD_LINE_STATE.S ? 'shared' : 'exclusive'}`;
+  if (record !== null) return `cache writes back ${key} and ${copy}`;
+  return keep === HELD_LINE_STATE.I
+    ? `cache drops its clean copy of ${key}`
+    : `cache has ${key} unmodified and ${copy}`;
 }
 
 function stateLetterOf(letters: Readonly<Record<string, number>>, number: number): string {

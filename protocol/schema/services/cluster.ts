@@ -54,6 +54,7 @@ export const CLUSTER_SERVICE = {
       description:
         "Adds a node to the cluster. Argument: `[node ID, address, incarnation]`, where the incarnation is the random ID of the node's data directory. Result: `[full cluster name, shard count, initial members, current members, index]`. The log of every Raft group starts with the initial members. `index` is the log entry as of which the member list is current. The command is idempotent. For an existing member, it records a changed address and cancels a removal in progress. A node ID belongs to one incarnation permanently: joining with another fails with `NAME_TAKEN`.",
       text: ([nodeId, nodeAddress]) => `join ${nodeId} at ${nodeAddress}`,
+      summary: ([nodeId, nodeAddress]) => `${nodeId} joins the cluster at ${nodeAddress}`,
     }),
     'member.move': command(176, {
       since: 4,
@@ -64,6 +65,7 @@ export const CLUSTER_SERVICE = {
       description:
         'Records the new address of a cluster member. A node sends it when its address has changed. Argument: `[node ID, address, incarnation]`. Result: whether the node is a member. Unlike `member.join`, it never admits a node and never cancels a removal.',
       text: ([nodeId, nodeAddress]) => `move ${nodeId} to ${nodeAddress}`,
+      summary: ([nodeId, nodeAddress]) => `${nodeId} has the new address ${nodeAddress}`,
     }),
     'member.leave': command(65, {
       since: 1,
@@ -74,6 +76,7 @@ export const CLUSTER_SERVICE = {
       description:
         'Starts to remove a member from the cluster. The member gets no new replicas, and is removed when all its data has moved. Argument: `[node ID]`. Result: `"leaving"`, or `"removed"` once the removal is complete. Fails with `LAST_MEMBER` if no other member would remain.',
       text: ([nodeId]) => `leave ${nodeId}`,
+      summary: ([nodeId]) => `start to remove ${nodeId} from the cluster`,
     }),
     'member.list': read(66, {
       since: 1,

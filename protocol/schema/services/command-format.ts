@@ -30,6 +30,11 @@ export function formatMsFlag(name: string, ms: number): string {
   return ms === 0 ? '' : ` --${name} ${formatExactMs(ms)}`;
 }
 
+/** Formats a count with its noun, which must have a regular plural: `1 key`, `2 keys`. */
+export function formatCounted(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}
+
 export function formatOwner(owner: number): string {
   return ` (owner ${owner})`;
 }

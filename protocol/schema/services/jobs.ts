@@ -6,7 +6,7 @@ import { quantity, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
 import { writeAccess } from '../primitives/permissions.js';
-import { formatMsgpack } from './command-format.js';
+import { formatCounted, formatMsgpack } from './command-format.js';
 import { HEADER_LIMITS } from './job-headers.js';
 import { describeJobOptions, formatJobOptions, JOB_OPTION_LIST, jobOptionsSince } from './job-options.js';
 import { WORK_ACK } from './queue-delivery.js';
@@ -77,6 +77,8 @@ export const JOB_SERVICE = {
       description:
         'Adds children to a job in flight, and blocks that job until they have ended, all or nothing. In the option `parent`, the job in flight has the position 0, and the new jobs count from 1. Each name is stored as a sleep, and as a step whose result is the `[first, end]` position of its children. Result: nil.',
       text: ({ id, jobs }, queue) => `${queuePrefix(queue)}spawn ${jobs.length} under ${id}`,
+      summary: ({ id, jobs }, queue) =>
+        `${queuePrefix(queue)}add ${formatCounted(jobs.length, 'child job')} to job ${id}`,
     }),
     'queue.commit': command(199, {
       since: 4,
@@ -90,6 +92,8 @@ export const JOB_SERVICE = {
         'Acknowledges messages of a queue and adds jobs to any queues of the same shard, all or nothing. Result: `[[status of each ack, as in queue.ack...], [[id, status] of each job...]]`. Fails with `STALE_RECEIPT` if a message was redelivered, with `NOT_FOUND` if it is gone, and with `INVALID` if a queue is in another shard.',
       text: ({ acks, jobs }, queue) =>
         `${queuePrefix(queue)}${acks.length === 0 ? '' : `ack ${acks.length}, `}produce ${jobs.length} messages`,
+      summary: ({ acks, jobs }, queue) =>
+        `${queuePrefix(queue)}${acks.length === 0 ? '' : `ack ${formatCounted(acks.length, 'message')} and `}produce ${formatCounted(jobs.length, 'message')} atomically`,
     }),
   },
 } as const;

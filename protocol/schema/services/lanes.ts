@@ -5,6 +5,7 @@ import { LIMITS } from '../../limits.js';
 import { identifier } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { NO_PERMISSION } from '../primitives/permissions.js';
+import { formatCounted } from './command-format.js';
 import { command, limit } from './service.js';
 
 const SHOWN_SEQUENCE_NUMBERS_MAX = 16;
@@ -43,6 +44,7 @@ export const LANE_SERVICE = {
       description:
         'Cancels an earlier command of the session. Send it with the sequence number of the command to cancel. Argument: `[]`. If that command was already executed, the result is its cached reply. Otherwise `lane.void` fails with `VOID`.',
       text: (_argument, _name, lane) => `void command ${lane}`,
+      summary: (_argument, _name, lane) => `cancel the session's command ${lane}, unless it has finished`,
     }),
     'lane.confirm': command(4, {
       since: 1,
@@ -54,6 +56,7 @@ export const LANE_SERVICE = {
       description:
         'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take`, `queue.consume` or `queue.work`. Argument: `[[sequence number of a command...]]`. Result: nil. Once all members run 0.3.0, it can be sent as an unsequenced command.',
       text: ([numbers]) => `confirm ${numbers.slice(0, SHOWN_SEQUENCE_NUMBERS_MAX).join(' ')}`,
+      summary: ([numbers]) => `client confirms ${formatCounted(numbers.length, 'response')}`,
     }),
   },
 } as const;

@@ -7,7 +7,7 @@ import { any, flag, list, named, orNull, text, tuple, u32, u53 } from '../../enc
 import { LIMITS } from '../../limits.js';
 import { clamped, identifier, quantity, ranged } from '../primitives/bounds.js';
 import { counter, gauge, histogram, limitedGauge } from '../primitives/metric.js';
-import { param, params } from '../primitives/params.js';
+import { type Decoded, param, params } from '../primitives/params.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { formatMsFlag, formatOwner } from './command-format.js';
 import { scopedListing } from './scoped.js';
@@ -271,14 +271,8 @@ export const LOCK_SERVICE = {
       result: list(grant, limits.locks_per_request_max.value),
       description:
         'Acquires one or more locks atomically. Result: `[lock, mode, fencing token]` for each lock, in request order. If the owner already holds a lock in that mode or a stronger one, its hold count increases. If a lock is unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`.',
-      text: ({ owner, locks, wait_ms, hold_ms, delay_ms, note }) => {
-        const names = locks.map(([lock]) => lock).join(' ');
-        const modes = locks.map((item) => modeLetter(REQUESTED_LOCK.toFields(item).mode));
-        const modeText = modes.every((mode) => mode === modes[0]) ? (modes[0] ?? 'x') : modes.join(',');
-        const verb = wait_ms === 0 ? 'try' : 'acquire';
-        const flags = `${formatMsFlag('wait', wait_ms)}${formatMsFlag('hold', hold_ms)}${formatMsFlag('delay', delay_ms)}`;
-        return `${verb} ${names} --mode ${modeText}${flags}${note === '' ? '' : ` --note ${note}`}${formatOwner(owner)}`;
-      },
+      text: (request) => formatAcquire(request, modeLetter),
+      summary: (request) => formatAcquire(request, modeWord),
     }),
     'lock.release': command(33, {
       since: 1,
@@ -291,6 +285,8 @@ export const LOCK_SERVICE = {
         "Releases a reentrant lock. Fails with `STALE_TOKEN` if the token is neither 0 nor the lock's current token.",
       text: ({ owner, lock, token, times }) =>
         `release ${lock}${token === 0 ? '' : ` --token ${token}`}${times === 0 ? '' : ` x${times}`}${formatOwner(owner)}`,
+      summary: ({ owner, lock, token, times }) =>
+        `release ${lock}${token === 0 ? '' : ` --token ${token}`}${times > 1 ? ` ${times} times` : ''}${formatOwner(owner)}`,
     }),
     'lock.convert': command(34, {
       lasting: ['wait', 'hold'],
@@ -304,6 +300,8 @@ export const LOCK_SERVICE = {
         'Changes the mode in which an owner holds a lock. A downgrade is immediate. An upgrade waits for the other holders, but goes ahead of all waiters.',
       text: ({ owner, lock, mode, wait_ms }) =>
         `convert ${lock} ${modeLetter(mode)}${formatMsFlag('wait', wait_ms)}${formatOwner(owner)}`,
+      summary: ({ owner, lock, mode, wait_ms }) =>
+        `convert ${lock} ${modeWord(mode)}${formatMsFlag('wait', wait_ms)}${formatOwner(owner)}`,
     }),
     'lock.revoke': command(35, {
       since: 1,
@@ -325,6 +323,8 @@ export const LOCK_SERVICE = {
         'Acquires a lock as a lease: a hold that belongs to the user and to no session. Result: `[number, fencing token, ttl_ms]`. If the user already has a lease with this id, the command renews and returns that lease. Otherwise it fails or waits as `lock.acquire` does. A wait ends with the result nil: the owner then usually holds the lock in its session, and the client must repeat the command to turn that hold into the lease. Use the owner for nothing else.',
       text: ({ lock, mode, ttl_ms, wait_ms }) =>
         `lease ${lock} --mode ${modeLetter(mode)}${formatMsFlag('ttl', ttl_ms)}${formatMsFlag('wait', wait_ms)}`,
+      summary: ({ lock, mode, ttl_ms, wait_ms }) =>
+        `acquire ${lock} as a lease --mode ${modeWord(mode)}${formatMsFlag('ttl', ttl_ms)}${formatMsFlag('wait', wait_ms)}`,
     }),
     'lease.renew': command(59, {
       since: 7,
@@ -356,6 +356,7 @@ export const LOCK_SERVICE = {
       description:
         "Returns the events that affect a session's locks, and can wait for the next one. The command confirms the events up to the number `seq`, and returns the later ones. Event kind 1: the lock was held longer than its `hold_ms`. Kind 2: the lock was revoked. Kind 3: the holder is asked to release the lock within the event's `ms`. Kind 4: the user has lost the permission for this lock (kind 2 follows) or semaphore (the token is 0). If there are no events, the leader responds with `pending` and sends the result later: an empty list if `wait_ms` passes first. A second `lock.news` of the session ends the wait of the first.",
       text: ({ seq, wait_ms }) => `lock events after ${seq}${formatMsFlag('wait', wait_ms)}`,
+      summary: () => 'client listens for the loss or revocation of its locks',
     }),
     'lock.find': read(37, {
       since: 1,
@@ -395,4 +396,20 @@ export const LOCK_SERVICE = {
 
 function modeLetter(mode: number): string {
   return lockModeName(mode) ?? '?';
+}
+
+function modeWord(mode: number): string {
+  return lockModeWord(mode) ?? '?';
+}
+
+function formatAcquire(
+  { owner, locks, wait_ms, hold_ms, delay_ms, note }: Decoded<typeof ACQUIRE_PARAMS>,
+  formatMode: (mode: number) => string,
+): string {
+  const names = locks.map(([lock]) => lock).join(' ');
+  const modes = locks.map((item) => formatMode(REQUESTED_LOCK.toFields(item).mode));
+  const modeText = modes.every((mode) => mode === modes[0]) ? (modes[0] ?? formatMode(LOCK_MODES.x)) : modes.join(',');
+  const verb = wait_ms === 0 ? 'try' : 'acquire';
+  const flags = `${formatMsFlag('wait', wait_ms)}${formatMsFlag('hold', hold_ms)}${formatMsFlag('delay', delay_ms)}`;
+  return `${verb} ${names} --mode ${modeText}${flags}${note === '' ? '' : ` --note ${note}`}${formatOwner(owner)}`;
 }

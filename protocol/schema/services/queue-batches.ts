@@ -104,7 +104,8 @@ const BATCH_OPERATION = command(195, {
   argument: BATCH_ARGUMENT,
   result: tuple(list(named('result', any), batch_commands_max.value), list(BATCH_FAILURE, batch_commands_max.value)),
   description: `Runs several commands for the queues of one shard, in order. Each command succeeds or fails as if it had been sent alone, also if it is invalid or forbidden, or needs disk space. Waiting consumers are served after the last command. Argument: \`[[queue...], [command...]]\`. The operations are ${BATCHABLE_NAMES.map((name) => `\`${name}\``).join(', ')}; an ack must have no follow-up messages. \`lane.void\` with the argument \`[]\` is a placeholder that fails with \`VOID\`. Any other command fails with \`UNKNOWN_COMMAND\`. Result: \`[[result of each command, or nil if it failed...], [[position of a failed command, code, message, details]...]]\`. Every such error is definite. Its message can be empty, for example in the response to a retry.`,
-  text: formatBatch,
+  text: (batch) => formatBatch(batch, (verb = 'void') => verb),
+  summary: (batch) => formatBatch(batch, (verb = 'cancelled') => CLI_VERBS[verb] ?? verb),
 });
 
 export const QUEUE_BATCH_SERVICE = {
@@ -175,13 +176,23 @@ export function encodeBatchResult(results: readonly Buffer[], failures: readonly
 }
 
 /** Counts the commands of each queue by operation, such as `batch jobs: 12 produce, 3 ack; mail: 1 produce`. */
-function formatBatch([queues, commands]: BatchArgument): string {
+/** The CLI's verbs for the batchable operations that have another name. */
+const CLI_VERBS: Readonly<Record<string, string>> = {
+  enqueue_many: 'enqueue',
+  add: 'produce',
+  line: 'produce',
+  finish: 'ack',
+  fail: 'nack',
+};
+
+/** `labelOf` receives the name of an operation without its service, or undefined for a cancelled command. */
+function formatBatch([queues, commands]: BatchArgument, labelOf: (verb?: string) => string): string {
   const countsByQueue = new Map<string, Map<string, number>>();
   for (const [position, operation] of commands) {
     const verb = BATCHABLE_BY_NUMBER.get(operation)?.name.slice('queue.'.length);
     const prefix = verb === undefined ? '' : `${queues[position] || DEFAULT_QUEUE}: `;
     const counts = countsByQueue.get(prefix) ?? new Map<string, number>();
-    countsByQueue.set(prefix, counts.set(verb ?? 'void', (counts.get(verb ?? 'void') ?? 0) + 1));
+    countsByQueue.set(prefix, counts.set(labelOf(verb), (counts.get(labelOf(verb)) ?? 0) + 1));
   }
   const parts = [...countsByQueue].map(
     ([prefix, counts]) => prefix + [...counts].map(([verb, count]) => `${count} ${verb}`).join(', '),

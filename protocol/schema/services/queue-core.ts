@@ -4,7 +4,7 @@ import { either, flag, list, orNull, tuple, u32, u53 } from '../../encoding/fiel
 import { clamped, identifier } from '../primitives/bounds.js';
 import { param, params } from '../primitives/params.js';
 import { READ_ALL_ACCESS } from '../primitives/permissions.js';
-import { formatMsFlag, formatMsgpack } from './command-format.js';
+import { formatCounted, formatMsFlag, formatMsgpack } from './command-format.js';
 import {
   BLOCKED_COUNT_NOTE,
   batchLimit,
@@ -112,6 +112,8 @@ export const CORE_OPERATIONS = {
     description:
       'Adds messages to a message group, which delivers one message at a time, in the order added. Each message waits until the previous one is acknowledged or is a dead letter. The delay of each message must be 0. Result: `[id, whether it is a duplicate]` for each message. Waiting messages count as `delayed`, except in operations that report the state `blocked`.',
     text: ({ group, messages }, queue) => `${queuePrefix(queue)}produce ${messages.length} --group ${group}`,
+    summary: ({ group, messages }, queue) =>
+      `${queuePrefix(queue)}produce ${formatCounted(messages.length, 'message')} --group ${group}`,
   }),
   'queue.size': read(18, {
     since: 1,

@@ -139,6 +139,7 @@ export const DELIVERY_OPERATIONS = {
     description:
       'Confirms that a worker is starting the handlers of messages that `queue.work` has prefetched, which starts their visibility timeout. Result: nil. Messages that are already confirmed, redelivered or gone are ignored. It can be sent as an unsequenced command.',
     text: ({ receipts }, queue) => `${queuePrefix(queue)}start ${formatReceipts(receipts)}`,
+    summary: ({ receipts }, queue) => `${queuePrefix(queue)}worker starts ${formatReceipts(receipts)} (prefetched)`,
   }),
   'queue.ack': command(22, {
     since: 2,
@@ -185,6 +186,7 @@ export const DELIVERY_OPERATIONS = {
     description:
       'Requeues delivered jobs that no handler has started. It counts no failure, and unlike after a release by `queue.nack`, the jobs can still expire. Result: nil. A delivery that is no longer in flight is ignored.',
     text: ({ receipts }, queue) => `${queuePrefix(queue)}return ${formatReceipts(receipts)}`,
+    summary: ({ receipts }, queue) => `${queuePrefix(queue)}requeue ${formatReceipts(receipts)} (not started)`,
   }),
   'queue.fail': command(96, {
     since: 3,

@@ -75,6 +75,7 @@ export const EVENT_OPERATIONS = {
     description:
       'Records a `custom` event. Argument: `value`: its value. Result: `number`: its event number. Fails with `INVALID` if the queue records no lifecycle events.',
     text: (_, queue) => `${queuePrefix(queue)}emit`,
+    summary: (_, queue) => `${queuePrefix(queue)}emit a custom event`,
   }),
   'queue.result': read(191, {
     since: 4,

@@ -85,16 +85,21 @@ export interface Operation<A, R, F extends OperationKind = OperationKind, L exte
   readonly description: string;
   /** Formats a request for the log view, given its envelope's name and sequence number. @throws FieldError */
   explain(argument: unknown, name: string, lane: number): string;
+  /** Like `explain`, but in the manual's words. The text can change between releases. @throws FieldError */
+  summarize(argument: unknown, name: string, lane: number): string;
 }
 
 /** The functions of a declaration receive the argument as its handler does: as named fields, if it has `params()`. */
 export interface OperationSpec<L extends Field<unknown>, R>
-  extends Omit<Operation<Decoded<L>, R>, 'number' | 'kind' | 'argument' | 'needs' | 'grows' | 'explain'> {
+  extends Omit<Operation<Decoded<L>, R>, 'number' | 'kind' | 'argument' | 'needs' | 'grows' | 'explain' | 'summarize'> {
   readonly argument: L;
   /** Whether the operation adds data, and so needs free disk space. Default: false. */
   readonly grows?: boolean | ((argument: Buffer) => boolean);
   readonly needs: AccessRule<Decoded<L>>;
+  /** The `command` of a log entry. Scripts match on it, so it must not change after its release. */
   readonly text: (argument: Decoded<L>, name: string, lane: number) => string;
+  /** The text that users read, if `text` is neither a CLI command nor in the manual's words. Default: `text`. */
+  readonly summary?: (argument: Decoded<L>, name: string, lane: number) => string;
 }
 
 type Declared<L extends Field<unknown>, R, F extends OperationKind> = Operation<
@@ -116,7 +121,7 @@ function createOperation<L extends Field<unknown>, R>(
   kind: OperationKind,
   spec: OperationSpec<L, R>,
 ): Operation<unknown, R> {
-  const { text, grows = false, needs, staged, subscription, argumentSince, ...rest } = spec;
+  const { text, summary = text, grows = false, needs, staged, subscription, argumentSince, ...rest } = spec;
   const { argument } = spec;
   const toFields = decoderOf(argument);
   const toWire = (fields: unknown) => (fields && hasParams(argument) ? argument.toTuple(fields as never) : fields);
@@ -142,6 +147,7 @@ function createOperation<L extends Field<unknown>, R>(
       },
     }),
     explain: (value, name, lane) => text(toFields(argument.check(value)), name, lane),
+    summarize: (value, name, lane) => summary(toFields(argument.check(value)), name, lane),
   };
 }
 

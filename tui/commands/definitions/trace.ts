@@ -11,6 +11,7 @@ import { adminQuery, queryMembers } from '../../health/cluster-status.js';
 import { describeWaits, takeSlowest } from '../../health/slowest.js';
 import { formatList } from '../../syntax/names.js';
 import { defineCommand } from './define-command.js';
+import { LOG_ROWS_FORMAT, toDisplayedLogRow } from './log-rows.js';
 import { toOtlp } from './otlp.js';
 
 export const TRACE_COMMANDS = {
@@ -51,12 +52,12 @@ export const TRACE_COMMANDS = {
     section: 'cluster',
     synonyms: ['slowlog', 'latency'],
     effect: 'reads',
-    returns: '[{ms, command, client, waits, node, group, index, age}]',
+    returns: '[{ms, command, client, waits, node, group, index, age, summary}]',
     help: 'list the slowest commands of the last hour',
     details:
-      'Each node keeps the 20 slowest commands that it handled as leader, measured from arrival to reply. Time spent waiting for a lock or a message is not counted. To analyze a single command, use `trace`.\n`ms`: the latency of the command, in milliseconds.\n`client`: the name of the client that sent the command.\n`waits`: what the command spent its time on, such as a disk or a network link.\n`node`: the leader that handled the command.\n`group`, `index`: the Raft group and the log index of the command.\n`age`: milliseconds since the reply.',
+      'Each node keeps the 20 slowest commands that it handled as leader, measured from arrival to reply. Time spent waiting for a lock or a message is not counted. To analyze a single command, use `trace`.\n`ms`: the latency of the command, in milliseconds.\n`client`: the name of the client that sent the command.\n`waits`: what the command spent its time on, such as a disk or a network link.\n`node`: the leader that handled the command.\n`group`, `index`: the Raft group and the log index of the command.\n`age`: milliseconds since the reply.\n`summary`: the command in words. Text output shows it in place of `command`, which is stable for scripts.',
     examples: ['slowest', 'slowest @n2'],
-    format: 'rows',
+    format: LOG_ROWS_FORMAT,
     showsResultRows: true,
     async run(_, call) {
       const { namedNode } = call;
@@ -72,14 +73,15 @@ export const TRACE_COMMANDS = {
       }
       return {
         result: takeSlowest(rows).map((slow) => {
-          const { ms, command, client, node, group, index, since_ms: age } = slow;
-          return { ms, command, client, waits: describeWaits(slow), node, group, index, age };
+          const { ms, command, client, node, group, index, since_ms: age, summary = command } = slow;
+          return { ms, command, client, waits: describeWaits(slow), node, group, index, age, summary };
         }),
         ...(missingNodes.length === 0
           ? {}
           : { notes: [`no data from ${formatList(missingNodes)}: unreachable, or running an earlier release`] }),
       };
     },
+    screenResult: (rows) => rows.map(toDisplayedLogRow),
     successText: (rows) =>
       rows.length === 0
         ? 'no commands in the last hour'

@@ -15,11 +15,14 @@ export const SLOWEST_PANEL: LivePanel = {
     selectSlowest,
     (width) => [
       { ...figureColumn('TIME', 6, ({ ms }: SlowState) => span(formatLatency(ms), { bold: true })), align: 'right' },
-      fittedColumn('COMMAND', width < 80 ? 20 : 36, (slow) => span(maskSessionIds(slow.command))),
+      fittedColumn('COMMAND', width < 80 ? 20 : 36, (slow) => span(maskSessionIds(slow.summary ?? slow.command))),
       { ...fittedColumn('CLIENT', 18, (slow: SlowState) => span(slow.client || '-')), panelWidthMin: 80 },
       { header: 'WAITED FOR', width: 0, cell: (slow) => span(describeWaits(slow)) },
     ],
-    (slow) => [span(` ${maskSessionIds(slow.command)}`, { bold: true }), dim(` ${formatLatency(slow.ms)} `)],
+    (slow) => [
+      span(` ${maskSessionIds(slow.summary ?? slow.command)}`, { bold: true }),
+      dim(` ${formatLatency(slow.ms)} `),
+    ],
   ),
 };
 

@@ -15,6 +15,7 @@ interface ListedLogEntry {
   readonly command: string;
   readonly bytes: number;
   readonly on: string[];
+  readonly deduplicated: boolean;
 }
 
 describe('admin requests', () => {
@@ -153,6 +154,24 @@ describe('admin requests', () => {
     const listIndexes = (count: number, from?: number) =>
       readLog(from === undefined ? { count } : { count, from: noopIndex + from }).map(({ index }) => index - noopIndex);
 
+    it('marks a retry of a command that has run, but not one whose first attempt was rejected for a gap', () => {
+      appendEntries();
+      for (const lane of [5, 7, 6, 7]) {
+        const envelope = commandEnvelope('s0', session, lane, 'queue.enqueue', [encode(lane)]);
+        fixture.replica('n1', 's0').propose(toProposal(encodeFirstCommandEntry(session, envelope)), null);
+        fixture.runUntilIdle();
+      }
+      fixture.advance(200);
+      for (const node of ['n1', 'n2'])
+        expect(readLog({ count: 5 }, node).map((row) => row.deduplicated)).to.deep.equal([
+          false,
+          true,
+          false,
+          false,
+          false,
+        ]);
+    });
+
     it('lists the last log entries, or the entries from a given index', () => {
       appendEntries();
       expect(listIndexes(6)).to.deep.equal([0, 1, 2, 3, 4, 5]);
@@ -209,14 +228,17 @@ describe('admin requests', () => {
       checkpoint = noopIndex + 3;
       raft.compact(noopIndex + 2, checkpoint);
       const [compactedRow, ...remainingRows] = readLog({ count: 1000 });
+      const command = `entries up to ${noopIndex + 2} were compacted; the checkpoint at ${noopIndex + 3} replaces them`;
       expect(compactedRow).to.deep.equal({
         index: noopIndex + 2,
         term: raft.term,
         kind: 'released',
         session: null,
-        command: `entries up to ${noopIndex + 2} were compacted; the checkpoint at ${noopIndex + 3} replaces them`,
+        command,
         bytes: 0,
         on: [],
+        summary: command,
+        deduplicated: false,
       });
       expect(remainingRows.map(({ index }) => index - noopIndex)).to.deep.equal([3, 4, 5]);
       // A request for a few entries inside the compacted range returns the first entries that still exist.

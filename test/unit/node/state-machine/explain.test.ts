@@ -34,6 +34,21 @@ describe('log entry descriptions', () => {
   const describeEnqueue = (value: unknown): string =>
     describeEntry(encodeCommandEntry(commandEnvelope('s0', SESSION_A, 1, 'queue.enqueue', [encode(value)])))[2];
 
+  const record = [encode(1), 2, 0, []];
+  for (const [operation, argument, command, summary] of [
+    ['line.take', [3, 0], 'take k X', 'cache requests k to write it (exclusive)'],
+    ['line.take', [2, 0], 'take k E', 'cache requests k to read it'],
+    ['line.give', [['k', 1, 0, 0, null]], 'give k, keep I', 'cache drops its clean copy of k'],
+    ['line.give', [['k', 1, 0, 0, record]], 'give k, keep I', 'cache writes back k and drops its copy'],
+    ['line.give', [['k', 1, 1, 0, record]], 'give k, keep S', 'cache writes back k and keeps it shared'],
+    ['lane.void', [], 'void command 20', "cancel the session's command 20, unless it has finished"],
+    ['lock.convert', [1, 'k', 1, 0, 0], 'convert k s (owner 1)', 'convert k shared (owner 1)'],
+  ] as const)
+    it(`summarizes \`${command}\` as \`${summary}\`, and keeps the released text`, () => {
+      const envelope = commandEnvelope('s0', SESSION_A, 20, operation, argument as never, { name: 'k' });
+      expect(explainEntry(encodeCommandEntry(envelope))).to.include({ command, summary });
+    });
+
   it('describes basic queue, session and lane commands', () => {
     expect(
       describeEntry(encodeCommandEntry(commandEnvelope('s0', SESSION_A, 1, 'queue.enqueue', [encodedValue(5)]))),
