@@ -41,7 +41,7 @@ export function parseCacheAdminRequest<R>(
   command: string,
   argument: Readonly<Record<string, unknown>>,
 ): CacheAdminRequest<R> {
-  if (command === 'evict') return createEvictRequest(keyField.check(argument['key']));
+  if (command === 'evict') return createEvictRequest(keyField.check(argument['key']), argument['previous'] === true);
   if (command === 'lines') return createLinesRequest(argument);
   const { flush, capacity } = argument;
   const newPolicy =
@@ -64,11 +64,18 @@ export function parseCacheAdminRequest<R>(
   };
 }
 
-function createEvictRequest<R>(key: string): CacheAdminRequest<R> {
+function createEvictRequest<R>(key: string, reportsPrevious: boolean): CacheAdminRequest<R> {
+  let previous: LineState = 'I';
   return {
-    run: (controller, now_ms) => controller.evict(key, now_ms),
+    run(controller, now_ms) {
+      previous = controller.stateOf(key) ?? 'I';
+      controller.evict(key, now_ms);
+    },
     isDone: (controller) => (controller.stateOf(key) ?? 'I') === 'I',
-    response: (controller) => controller.stateOf(key) ?? 'I',
+    response(controller) {
+      const state = controller.stateOf(key) ?? 'I';
+      return reportsPrevious ? { state, previous } : state;
+    },
   };
 }
 

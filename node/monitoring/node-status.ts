@@ -3,6 +3,7 @@
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import { diagnose } from '../../protocol/schema/diagnosis.js';
 import type {
+  Deadlock,
   GroupState,
   LockState,
   MemberState,
@@ -153,9 +154,11 @@ export function buildNodeState(sources: StatusSources): NodeState {
     bytes: { log: log.usedBytes(), base: stateStorage.store.bytes() },
     repair: stateStorage.repair,
     cache: cache.state,
+    evictions: cache.host.controller.history.latestEvictions,
     queues,
     unlisted_queues: Math.max(0, countQueues(ledReplicas) - queues.length),
     locks: leadsCoordination ? recentLocks(groups) : [],
+    deadlocks: leadsCoordination ? deadlocksOfTerm(groups) : [],
     files: leadsCoordination ? groups.files.recentFiles() : [],
     served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
     clocks: network.members.clocks.findWrongClocks(network.members.allIds()),
@@ -244,6 +247,12 @@ function recentLocks(groups: Groups): LockState[] {
     holders: withClientNames(holders),
     queue: withClientNames(queue),
   }));
+}
+
+/** Every replica records each deadlock, also when it replays its log, but only one leader must report it. */
+function deadlocksOfTerm({ coordination, locks }: Groups): Deadlock[] {
+  const termStart = coordination.raft.history().terms.at(-1)?.index ?? 0;
+  return locks.counts.recentDeadlocks.filter(({ index }) => index >= termStart);
 }
 
 /** Returns one page of the sessions whose ID is greater than `after`, in ID order. */

@@ -1,4 +1,5 @@
 /** A cache line: one cache's copy of one key, with its MESI state and its waiting requests. */
+import type { CacheEviction } from '../schema/node-state.js';
 import type { LineState } from '../schema/services/cache.js';
 import type { CacheWrite } from './cache-write.js';
 
@@ -52,6 +53,8 @@ export class CacheLine<R = unknown> {
   recalledTo: 'S' | 'I' = 'S';
   /** True if the cache line will be evicted as soon as the shard or the backup replica has all its writes. */
   isEvicting = false;
+  /** Why the cache line is being evicted. Undefined if it is dropped for an expiry or a shutdown, which is routine. */
+  evictionReason: CacheEviction['reason'] | undefined;
   reads: R[] = [];
   writes: { readonly change: CacheWrite; readonly request: R }[] = [];
   unconfirmedWrites: UnconfirmedWrite<R>[] = [];

@@ -81,6 +81,7 @@ export class CacheController<R> {
     const line = this.#lines.get(key);
     if (line === undefined || line.state === 'I') return false;
     this.history.counts.evictions++;
+    line.evictionReason = 'request';
     this.#evictLine(line, now_ms);
     return true;
   }
@@ -165,6 +166,7 @@ export class CacheController<R> {
     line.backupSession = backup;
     line.flushingVersion = 0;
     line.isEvicting = false;
+    line.evictionReason = undefined;
     this.#transition(line, state, cause, now_ms);
     this.#trackLine(line);
     // Reads that were waiting when the key was requested get this value, even if it is about to expire.
@@ -610,6 +612,7 @@ export class CacheController<R> {
   #evictExcess(now_ms: number): void {
     for (let line = this.#capacity.nextToEvict(); line !== undefined; line = this.#capacity.nextToEvict()) {
       this.history.counts.evictions++;
+      line.evictionReason = 'capacity';
       this.#evictLine(line, now_ms);
     }
   }

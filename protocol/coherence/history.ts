@@ -1,5 +1,6 @@
 /** Statistics and recent state changes of a cache's lines, for status output and metrics. */
 
+import type { CacheEviction } from '../schema/node-state.js';
 import type { LineChangeCause, LineEvent, LineState } from '../schema/services/cache.js';
 import { deleteOldest } from '../util/maps.js';
 import type { CacheLine } from './cache-line.js';
@@ -23,6 +24,7 @@ export const STATE_CHANGES: readonly (readonly [from: LineState, to: LineState, 
 export interface LineChange {
   readonly key: string;
   readonly state: LineState;
+  readonly previous: LineState;
   readonly version: number;
   readonly cause: LineChangeCause;
   /** The monotonic time of the state change. */
@@ -46,10 +48,12 @@ export class CacheHistory {
   readonly transitions = new Map<string, number>();
   /** Keys that another cache's write has invalidated, oldest first. */
   readonly invalidatedKeys = new Set<string>();
+  /** The latest eviction with a write-back and the latest without, oldest first. */
+  latestEvictions: readonly CacheEviction[] = [];
   readonly #recentChanges = new Map<string, LineChange>();
 
   recordTransition(
-    { key, state, newestRecord: { version } }: CacheLine,
+    { key, state, evictionReason, newestRecord: { version } }: CacheLine,
     from: LineState,
     cause: LineChangeCause,
     at_ms: number,
@@ -63,8 +67,15 @@ export class CacheHistory {
     if (cause === 'invalidate') this.invalidatedKeys.add(key);
     if (this.invalidatedKeys.size > INVALIDATED_KEYS_MAX) deleteOldest(this.invalidatedKeys);
     this.#recentChanges.delete(key);
-    this.#recentChanges.set(key, { key, state, version, cause, at_ms });
+    this.#recentChanges.set(key, { key, state, previous: from, version, cause, at_ms });
     if (this.#recentChanges.size > RECENT_CHANGES_MAX) deleteOldest(this.#recentChanges);
+    if (cause === 'evict' && evictionReason !== undefined) this.#recordEviction(key, from, evictionReason);
+  }
+
+  #recordEviction(key: string, state: LineState, reason: CacheEviction['reason']): void {
+    const replaced = this.latestEvictions.find((other) => (other.state === 'M') === (state === 'M'));
+    const others = this.latestEvictions.filter((other) => other !== replaced);
+    this.latestEvictions = [...others, { key, state, reason, count: (replaced?.count ?? 0) + 1 }];
   }
 
   /** The latest state changes, at most one per key, newest first. */

@@ -293,6 +293,8 @@ export interface CacheLine {
   readonly key: string;
   /** The new state: `M` (modified), `E` (exclusive), `S` (shared) or `I` (invalid). */
   readonly state: LineState;
+  /** The state before the change. Leaving `M` writes the value back, except at `end`. Absent up to 0.6.0. */
+  readonly previous?: LineState;
   /** The key's version in this cache. */
   readonly version: number;
   /**
@@ -303,6 +305,18 @@ export interface CacheLine {
   readonly cause: LineChangeCause;
   /** The time since the change, in milliseconds. */
   readonly since_ms: number;
+}
+
+/** The eviction of a key from a node's cache. */
+export interface CacheEviction {
+  /** The cache key. */
+  readonly key: string;
+  /** The state of the evicted cache line. Only the value of an `M` (modified) cache line is written back. */
+  readonly state: LineState;
+  /** `capacity`: the cache was full. `request`: a client sent the admin request `evict`. */
+  readonly reason: 'capacity' | 'request';
+  /** The number of evictions since the node started that, like this one, had a write-back or had none. */
+  readonly count: number;
 }
 
 /** Statistics of one node's cache. */
@@ -377,6 +391,28 @@ export interface LockState {
   readonly waiting: number;
   /** The first three clients in the lock's wait queue. */
   readonly queue: readonly LockClient[];
+}
+
+/** One lock owner of a deadlock cycle. It waits for the next owner of the cycle, and the last waits for the first. */
+export interface DeadlockWait extends Required<LockClient> {
+  /** The owner's id within its session. */
+  readonly owner: number;
+  /** The lock that the owner requested in `mode`. */
+  readonly lock: string;
+  /** True if the next owner holds the lock, and false if it is ahead in the lock's wait queue. */
+  readonly held: boolean;
+}
+
+/** A deadlock, which the cluster resolved by rejecting the request of one lock owner: the victim. */
+export interface Deadlock {
+  /** The number of deadlocks that the node has resolved since it started, including this one. */
+  readonly count: number;
+  /** The log index in the coordination group `c` at which the deadlock was resolved. */
+  readonly index: number;
+  /** The first 8 owners of the cycle, starting with the victim. */
+  readonly cycle: readonly DeadlockWait[];
+  /** The number of owners in the whole cycle. */
+  readonly length: number;
 }
 
 /** A file version and the nodes that store it. */
@@ -466,12 +502,16 @@ export interface NodeState {
   readonly repair: RepairState | null;
   /** Statistics of the node's cache. Absent if the node has no cache. */
   readonly cache?: CacheState;
+  /** The cache's latest eviction with a write-back and its latest without, oldest first. Absent up to 0.6.0. */
+  readonly evictions?: readonly CacheEviction[];
   /** Up to 8 most recently used queues of the shards that the node leads. Absent in releases without work queues. */
   readonly queues?: readonly QueueState[];
   /** The number of queues with messages or workers that `queues` omits. Absent before release 0.4.0. */
   readonly unlisted_queues?: number;
   /** On the coordination group's leader: up to 8 contended or recently acquired locks. Absent in older releases. */
   readonly locks?: readonly LockState[];
+  /** On the coordination group's leader: the last 4 deadlocks of its term, oldest first. Absent up to 0.6.0. */
+  readonly deadlocks?: readonly Deadlock[];
   /** On the leader of the coordination group `c`: up to 8 most recently written files. Absent in older releases. */
   readonly files?: readonly RecentFile[];
   /** The number of commands and reads, including cached ones, served since node start. Absent in older releases. */
@@ -492,8 +532,10 @@ export interface NodeState {
 
 /** A slow command, timed from its arrival at the leader to its response, excluding time in a wait queue. */
 export interface SlowCommand {
-  /** The command as text, as `concord log` prints it. */
+  /** The command as text, as in the `command` of `concord log --json`. */
   readonly command: string;
+  /** The command in the manual's words, as `concord log` prints it. Absent up to 0.6.0. */
+  readonly summary?: string;
   /** The name of the client that sent the command, or `''` if its session has ended. */
   readonly client: string;
   /** The Raft group that ran the command. */

@@ -2,6 +2,7 @@
  * Notes about arguments that are valid but probably not what the user meant, such as the key in `write city, Oslo`.
  * They are not errors, because scripts can rely on such arguments. Quoting an argument states that it is intended.
  */
+import { LOCK_MODE_WORDS, type LockMode } from '../../protocol/schema/services/locks.js';
 import type { ArgumentKind, ArgumentSpec, FlagSpec } from './command-spec.js';
 import { TYPOGRAPHIC_QUOTE } from './json.js';
 import { lexArgument, type Token, textOf } from './lexer.js';
@@ -58,14 +59,14 @@ function describeSingleQuotes({ token, parameter }: TokenUse): string | undefine
   return 'the JSON in single quotes is stored as a string: to store the value that it describes, omit the single quotes';
 }
 
-const MODE_BY_WORD: readonly (readonly [RegExp, string])[] = [
+const MODE_BY_WORD: readonly (readonly [RegExp, LockMode])[] = [
   [/^(?:shared?|sh|read(?:er|-?only)?|ro)$/i, 's'],
   [/^(?:exclusive(?:ly)?|excl?|writer?|read-?write|rw)$/i, 'x'],
   [/^(?:update|upgrade?able)$/i, 'u'],
 ];
-const MODE_BY_LETTER: Readonly<Record<string, string>> = { s: 's', r: 's', x: 'x', w: 'x', u: 'u' };
+const MODE_BY_LETTER: Readonly<Record<string, LockMode>> = { s: 's', r: 's', x: 'x', w: 'x', u: 'u' };
 const FLAG_WITHOUT_DASHES =
-  /^(?:mode|wait|hold|delay|note|timeout|ttl)(?:$|=|:(?:$|\d+[a-z]+$|[sux]$))|^\d+(?:ms|[smhd])?$/i;
+  /^(?:mode|wait|hold|delay|note|timeout|ttl)(?:$|=|:(?:$|\d+[a-z]+$|(?:[sux]|shared|update|exclusive)$))|^\d+(?:ms|[smhd])?$/i;
 const FILLER = /^(?:locks?|and|as|for|in|on|with|[#@].*|[^\p{L}\p{N}]+)$/iu;
 
 /** Every argument of `acquire` is a lock, so a word that is meant as something else takes one more lock. */
@@ -74,8 +75,9 @@ function describeExtraLock({ form, text }: Token, index: number): string | undef
   const letter = index > 0 && text.length === 1 ? MODE_BY_LETTER[text.toLowerCase()] : undefined;
   const mode = letter ?? MODE_BY_WORD.find(([pattern]) => pattern.test(text))?.[1];
   const subject = `${quoteTruncated(text)} is taken as the name of a separate lock`;
-  if (mode !== undefined) return `${subject}: to choose the lock mode, use --mode ${mode}`;
-  if (index > 0 && FLAG_WITHOUT_DASHES.test(text)) return `${subject}: options are flags, as in --mode s --wait 5s`;
+  if (mode !== undefined) return `${subject}: to choose the lock mode, use --mode ${LOCK_MODE_WORDS[mode]}`;
+  if (index > 0 && FLAG_WITHOUT_DASHES.test(text))
+    return `${subject}: options are flags, as in --mode shared --wait 5s`;
   return FILLER.test(text) ? `${subject}: list only lock names, and quote this one if it is intended` : undefined;
 }
 

@@ -128,8 +128,10 @@ export class AcquireHandler {
       return outcome;
     }
     const conflictingUpgrade = findUpgradeConflict(request);
-    if (conflictingUpgrade !== undefined && !this.#hasStaleEdges(context))
-      return this.#reject(request, this.#rejections.upgradeDeadlock(...conflictingUpgrade), 'deadlock');
+    if (conflictingUpgrade !== undefined && !this.#hasStaleEdges(context)) {
+      this.#counts.recordDeadlock(context.at.index, this.#rejections.summarize(conflictingUpgrade));
+      return this.#reject(request, this.#rejections.upgradeDeadlock(conflictingUpgrade), 'deadlock');
+    }
     const { time } = context.at;
     if (wait_ms === 0) return this.#reject(request, this.#rejections.wouldBlock(request, time), 'would_block');
     const waitError = this.#checkWaitLimits(request, context);
@@ -156,10 +158,9 @@ export class AcquireHandler {
       // Every new deadlock cycle includes this owner, so failing all its requests breaks them without more searches.
       const shouldFailAll = brokenCount === DEADLOCK_VICTIMS_MAX && context.at.rulesVersion >= RULES_V4;
       const victims = shouldFailAll ? [...owner.requests] : [cycle.victim];
-      const outcome = this.#rejections.deadlock({
-        edges: cycle.edges,
-        victim: shouldFailAll ? findRequestInCycle(cycle, owner) : cycle.victim,
-      });
+      const broken = shouldFailAll ? { ...cycle, victim: findRequestInCycle(cycle, owner) } : cycle;
+      const outcome = this.#rejections.deadlock(broken);
+      this.#counts.recordDeadlock(context.at.index, this.#rejections.summarize(broken));
       for (const victim of victims) {
         this.#counts.deadlocks++;
         this.#counts.recordAcquire(victim, 'deadlock');
@@ -266,14 +267,20 @@ function isLockUnused({ holds, queue, blockedUntil }: LockRecord): boolean {
   return holds.length === 0 && queue === undefined && blockedUntil === 0;
 }
 
-/** Finds two shared holders that both want exclusive mode, a certain deadlock. Returns [new item, waiting item]. */
-function findUpgradeConflict({ owner, items }: LockRequest): [RequestItem, RequestItem] | undefined {
+/** Finds two shared holders that both want exclusive mode, a certain deadlock. The new request is its victim. */
+function findUpgradeConflict(request: LockRequest): DeadlockCycle | undefined {
+  const { owner, items } = request;
   for (const item of items) {
     const { lock, mode } = item;
     if (mode !== EXCLUSIVE || !isUpgrade(item)) continue;
     const waiting = lock.queue?.itemsAhead(EXCLUSIVE, queueOrderOf(0, false)) ?? [];
     const other = waiting.find((candidate) => candidate.request.owner !== owner && isUpgrade(candidate));
-    if (other !== undefined) return [item, other];
+    if (other === undefined) continue;
+    const edges = [
+      { item, blocker: other.request.owner, heldMode: SHARED },
+      { item: other, blocker: owner, heldMode: SHARED },
+    ];
+    return { edges, victim: request };
   }
   return undefined;
 }

@@ -1,4 +1,6 @@
 /** Lock metrics since this process started. The state machine's behaviour never depends on them. */
+import type { DeadlockSummary } from '../../../protocol/schema/deadlock-text.js';
+import type { Deadlock } from '../../../protocol/schema/node-state.js';
 import { Histogram } from '../../../protocol/util/histogram.js';
 import { ContentionTracker } from './contention.js';
 import type { HoldRecord, LockRequest } from './model.js';
@@ -16,6 +18,8 @@ export const ACQUIRE_RESULTS: readonly AcquireResult[] = [
   'refused',
 ];
 
+const RECENT_DEADLOCKS_MAX = 4;
+
 export class LockCounts {
   deadlocks = 0;
   timeouts = 0;
@@ -28,6 +32,8 @@ export class LockCounts {
   readonly waitTimes = new Histogram(1000);
   readonly holdTimes = new Histogram(1000);
   readonly contention = new ContentionTracker();
+  /** The latest deadlocks, oldest first, for the node's status. */
+  readonly recentDeadlocks: Deadlock[] = [];
   readonly #acquiresByResult = new Map<AcquireResult, Record<Mode, number>>(
     ACQUIRE_RESULTS.map((result) => [result, { 1: 0, 2: 0, 3: 0 }]),
   );
@@ -40,6 +46,11 @@ export class LockCounts {
   recordAcquire({ items }: LockRequest, result: AcquireResult): void {
     const byMode = this.#acquiresByResult.get(result);
     if (byMode !== undefined) for (const { mode } of items) byMode[mode]++;
+  }
+
+  recordDeadlock(index: number, summary: DeadlockSummary): void {
+    const count = (this.recentDeadlocks.at(-1)?.count ?? 0) + 1;
+    if (this.recentDeadlocks.push({ count, index, ...summary }) > RECENT_DEADLOCKS_MAX) this.recentDeadlocks.shift();
   }
 
   recordWait({ items, requestedAt }: LockRequest, time: number): void {

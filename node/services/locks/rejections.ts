@@ -1,6 +1,8 @@
 /** Builds the error responses to lock requests, with a message and details about the blocking owners. */
 import { clipText } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
+import { type DeadlockSummary, describeCycle } from '../../../protocol/schema/deadlock-text.js';
+import type { DeadlockWait } from '../../../protocol/schema/node-state.js';
 import { LEASE_SESSION, lockModeName, lockModeWord } from '../../../protocol/schema/services/locks.js';
 import { type Outcome, rejection } from '../../engine/service.js';
 import type { DeadlockCycle, WaitForEdge } from './deadlock.js';
@@ -9,7 +11,7 @@ import { conflictingHolds, type LockOwner, type LockRequest, type RequestItem } 
 const HOLDERS_IN_DETAILS_MAX = 8;
 /** Maximum number of owners of a deadlock cycle in the error details. The detail `length` has the full count. */
 const CYCLE_OWNERS_IN_DETAILS_MAX = 100;
-const CYCLE_OWNERS_IN_MESSAGE_MAX = 8;
+const CYCLE_OWNERS_IN_SUMMARY_MAX = 8;
 
 export type ClientNameLookup = (session: number) => string;
 
@@ -41,24 +43,31 @@ export class LockRejections {
     });
   }
 
-  /** The deadlock error for two shared holders that both wait to upgrade the same lock to exclusive mode. */
-  upgradeDeadlock(item: RequestItem, other: RequestItem): Outcome {
-    const edges = [item, other].map((waiter, i): WaitForEdge => {
-      const next = i === 0 ? other : item;
-      return { item: waiter, blocker: next.request.owner, heldMode: 1 };
-    });
-    const message = `cannot upgrade lock ${item.lock.name}: another shared holder is already waiting to upgrade it to exclusive`;
-    return rejection('DEADLOCK', message, { reason: 'upgrade', ...cycleDetails(edges, item.request.owner) });
+  /** `cycle` consists of two shared holders that both wait to upgrade the same lock to exclusive mode. */
+  upgradeDeadlock(cycle: DeadlockCycle): Outcome {
+    return this.#deadlockError(cycle, 'upgrade', 'deadlock of two shared holders that both upgrade');
   }
 
-  deadlock({ edges, victim }: DeadlockCycle): Outcome {
-    const ordered = rotateToVictim(edges, victim);
-    const descriptions = ordered.slice(0, CYCLE_OWNERS_IN_MESSAGE_MAX).map(({ item, blocker }) => {
-      return `${this.#formatOwner(item.request.owner)} waits for ${item.lock.name} (${lockModeName(item.mode)}) blocked by ${this.#formatOwner(blocker)}`;
-    });
-    const suffix = ordered.length > descriptions.length ? `, and so on (${ordered.length} waits in total)` : '';
-    const message = clipText(`deadlock cycle: ${descriptions.join(', ')}${suffix}`, LIMITS.message_length_max);
-    return rejection('DEADLOCK', message, { reason: 'cycle', ...cycleDetails(ordered, victim.owner) });
+  deadlock(cycle: DeadlockCycle): Outcome {
+    return this.#deadlockError(cycle, 'cycle', 'deadlock');
+  }
+
+  /** Lists the first owners of a deadlock cycle, starting with the victim. */
+  summarize(cycle: DeadlockCycle): DeadlockSummary {
+    const waits = rotateToVictim(cycle)
+      .slice(0, CYCLE_OWNERS_IN_SUMMARY_MAX)
+      .map(({ item: { request, lock, mode }, heldMode }) => {
+        const { session, number: owner } = request.owner;
+        const client = this.#clientOf(session);
+        return { session, client, owner, lock: lock.name, mode: lockModeName(mode), held: heldMode !== 0 };
+      });
+    return { cycle: waits, length: cycle.edges.length };
+  }
+
+  #deadlockError(cycle: DeadlockCycle, reason: 'cycle' | 'upgrade', subject: string): Outcome {
+    const message = `this request is the victim of a ${subject}: ${describeCycle(this.summarize(cycle), formatOwner)}`;
+    const details = { reason, ...cycleDetails(rotateToVictim(cycle), cycle.victim.owner) };
+    return rejection('DEADLOCK', clipText(message, LIMITS.message_length_max), details);
   }
 
   /** Describes the first unavailable lock of a request, and what blocks it. */
@@ -97,11 +106,11 @@ export class LockRejections {
     }
     return 'has earlier requests waiting for it';
   }
+}
 
-  /** Formats a lock owner with its session and owner number, because one client can have several owners. */
-  #formatOwner({ session, number }: LockOwner): string {
-    return `${this.#clientOf(session) || 'somebody'} (${session}/${number})`;
-  }
+/** Formats a lock owner with its session and owner number, because one client can have several owners. */
+function formatOwner({ client, session, owner }: DeadlockWait): string {
+  return `${client || 'a client'} (${session}/${owner})`;
 }
 
 /** Builds deadlock error details. `holds` is the mode in which an owner holds the previous lock (0: only queued). */
@@ -114,7 +123,7 @@ function cycleDetails(edges: readonly WaitForEdge[], victim: LockOwner): Record<
   return { birth: victim.birthIndex, cycle, length: edges.length };
 }
 
-function rotateToVictim(edges: readonly WaitForEdge[], victim: LockRequest): readonly WaitForEdge[] {
+function rotateToVictim({ edges, victim }: DeadlockCycle): readonly WaitForEdge[] {
   const start = edges.findIndex(({ item }) => item.request === victim);
   return [...edges.slice(start), ...edges.slice(0, start)];
 }

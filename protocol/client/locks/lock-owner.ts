@@ -254,7 +254,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const grant = { name: hold.name, mode: this.#requestsInFlight === 0 ? hold.mode : mode, token };
     updateHold(hold, grant);
     if (grant.mode === mode) return;
-    const argument = CONVERT_PARAMS.toTuple({ owner: this.owner, lock: hold.name, mode: encodeMode(grant.mode) });
+    const argument = CONVERT_PARAMS.toTuple({ owner: this.owner, lock: hold.name, mode: LOCK_MODES[grant.mode] });
     this.#sessionHolds.sendInBackground('lock.convert', argument, (response) =>
       updateHold(hold, decodeGrant(response.value)),
     );

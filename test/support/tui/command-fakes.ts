@@ -26,6 +26,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../../protocol/schema/node-state.js';
 import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
+import { findLockMode } from '../../../protocol/schema/services/locks.js';
 import { executeLine } from '../../../tui/commands/runtime/execute.js';
 import type { Reply } from '../../../tui/commands/runtime/reply.js';
 import type { CommandContext } from '../../../tui/connection/command-call.js';
@@ -138,7 +139,7 @@ export class FakeCluster implements Cluster {
   lock(name: string): NamedLock {
     return {
       acquire: async (options) => {
-        const [lock] = await this.locks.acquire([[name, options?.mode ?? 'x']], options);
+        const [lock] = await this.locks.acquire([[name, findLockMode(options?.mode) ?? 'x']], options);
         if (lock === undefined) throw new Error('no lock was granted');
         return lock;
       },

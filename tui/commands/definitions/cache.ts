@@ -2,10 +2,11 @@
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { routeOperation } from '../../../protocol/schema/routing.js';
-import { nodeOfCache } from '../../../protocol/schema/services/cache.js';
+import { type LineState, nodeOfCache } from '../../../protocol/schema/services/cache.js';
 import { outcomeOf, runWithReceipt } from '../../connection/command-call.js';
 import { adminQuery, type MemberResponse, queryMembers } from '../../health/cluster-status.js';
 import { formatList } from '../../syntax/names.js';
+import { describeEviction, describeRead, withInvalidatedCopies } from './cache-summaries.js';
 import { defineCommand } from './define-command.js';
 import { DURABILITY_FLAG, KEY_ARGUMENT, VALUE_ARGUMENT } from './key-parameters.js';
 import { fetchClientNames } from './list-sessions.js';
@@ -59,7 +60,8 @@ export const CACHE_COMMANDS = {
       );
       if (entry === undefined) return { ...toOutcome(null), found: false };
       const { value, version, state, source } = entry;
-      return toOutcome(flags.full ? { value, version, state, source } : value);
+      const summary = describeRead(entry, (await call.groups()).groupOf(key));
+      return { ...toOutcome(flags.full ? { value, version, state, source } : value), summary };
     },
     rawValues: (result, { full }) => [full ? (result as { readonly value: unknown }).value : result],
     notFoundText: ({ arguments: { key } }) => `key ${key} does not exist`,
@@ -94,16 +96,20 @@ export const CACHE_COMMANDS = {
       '`write` takes one key and one value. Quote a string that contains spaces. To set an expiry, add --expire 60s',
     format: 'record',
     async run({ arguments: { key, value }, flags }, call) {
-      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-        cluster.cache().set(key, value, {
-          ...options,
-          ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
-          ...(flags.durability === undefined ? {} : { durability: flags.durability }),
-          ...(flags.expire === undefined ? {} : { expire_ms: flags.expire }),
-          ...(flags.ephemeral && { ephemeral: true }),
-        }),
-      );
-      const outcome = toOutcome({ key, ...entry });
+      const write = async () => {
+        const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+          cluster.cache().set(key, value, {
+            ...options,
+            ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
+            ...(flags.durability === undefined ? {} : { durability: flags.durability }),
+            ...(flags.expire === undefined ? {} : { expire_ms: flags.expire }),
+            ...(flags.ephemeral && { ephemeral: true }),
+          }),
+        );
+        return toOutcome({ key, ...entry });
+      };
+      // An ephemeral key is written through the Raft log, and has a summary of its own.
+      const outcome = await (flags.ephemeral ? write() : withInvalidatedCopies(key, call, write));
       const isInShell = call.printLine !== undefined;
       const note = `key ${key} is deleted when this process exits: to keep it until Ctrl-C, use \`register\``;
       return flags.ephemeral && isInShell ? { ...outcome, notes: [note] } : outcome;
@@ -132,12 +138,13 @@ export const CACHE_COMMANDS = {
       'If the key has a different value, nothing is written, and the command fails with CONFLICT and reports the current value.\n`version`: the new version of the key.',
     examples: ['cas seat null 11', 'cas seat 11 12'],
     format: 'record',
-    async run({ arguments: { key, old, new: next } }, call) {
-      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-        cluster.cache().cas(key, old ?? undefined, next, options),
-      );
-      return toOutcome({ key, version: entry.version });
-    },
+    run: ({ arguments: { key, old, new: next } }, call) =>
+      withInvalidatedCopies(key, call, async () => {
+        const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+          cluster.cache().cas(key, old ?? undefined, next, options),
+        );
+        return toOutcome({ key, version: entry.version });
+      }),
     successText: describeWrite,
   }),
   del: defineCommand({
@@ -182,8 +189,11 @@ export const CACHE_COMMANDS = {
     format: 'record',
     async run({ arguments: { key } }, call) {
       const cluster = await call.cluster();
-      const receipt = await cluster.admin('evict', { key }, call.callOptions(call.node));
-      return outcomeOf(receipt, { key, state: receipt.value });
+      const receipt = await cluster.admin('evict', { key, previous: true }, call.callOptions(call.node));
+      // A node of release 0.6.0 or earlier ignores `previous`, and responds with the new state only.
+      if (typeof receipt.value === 'string') return outcomeOf(receipt, { key, state: receipt.value });
+      const { state, previous } = receipt.value as Record<'state' | 'previous', LineState>;
+      return { ...outcomeOf(receipt, { key, state }), summary: describeEviction(key, receipt.node, previous) };
     },
     successText: ({ key }, _, node) => `evicted ${key} from the cache of ${node}`,
   }),

@@ -41,19 +41,26 @@ function isShownAsCopy({ state, cause }: CacheLineChange): boolean {
   return state !== 'I' || cause === 'invalidate';
 }
 
-/** Describes which node last read or wrote the key, and which copies that invalidated. */
+/** Describes which node last read or wrote the key, which copies that invalidated, and any write-back. */
 function describeLastAccess(changes: readonly CacheLineChange[]): string {
   const newest = changes.toSorted((a, b) => b.version - a.version || b.changedAt - a.changedAt);
   const invalidated = changes.filter((change) => change.state === 'I' && isShownAsCopy(change)).map(({ node }) => node);
   const writer = newest.find(({ state }) => state === 'M' || state === 'E');
   if (writer !== undefined) {
-    // State M, or E after a flush, means that the node wrote the key. Any other E means a read or a rejected write.
-    const hasWritten = writer.state === 'M' || writer.cause === 'flush';
-    const description = `${hasWritten ? 'written' : 'read'} by ${writer.node}`;
+    // State E without a flush means a read or a rejected write.
+    const access = writer.state === 'M' ? 'written' : writer.cause === 'flush' ? 'written back' : 'read';
+    const description = `${access} by ${writer.node}`;
     return invalidated.length === 0 ? description : `${description}, invalid on ${invalidated.join(' ')}`;
   }
+  const [latest] = newest;
+  if (latest?.cause === 'evict' && latest.previous !== undefined)
+    return latest.previous === 'M'
+      ? `written back and evicted by ${latest.node}`
+      : `evicted by ${latest.node}, no write-back`;
   const reader = newest.find(({ cause }) => cause === 'read');
-  if (reader !== undefined) return `read by ${reader.node}`;
+  const formerOwner = newest.find(({ cause, previous }) => cause === 'share' && previous === 'M');
+  if (reader !== undefined)
+    return `read by ${reader.node}${formerOwner === undefined ? '' : `, written back by ${formerOwner.node}`}`;
   const holder = newest.find(({ state }) => state === 'S');
   return holder === undefined ? 'no longer cached' : `cached on ${holder.node}`;
 }

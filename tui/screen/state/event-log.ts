@@ -5,6 +5,8 @@ import { formatDuration, formatSize, pluralize } from '../../format/format.js';
 import { describeFaults, describeRepair } from '../../health/fault-text.js';
 import { describeStopReason } from '../../health/integrity-problems.js';
 import { compareNames, formatList } from '../../syntax/names.js';
+import { deadlockEvents } from './deadlock-events.js';
+import { deriveEvictions } from './eviction-events.js';
 import { selectGroups } from './group-summaries.js';
 import { hasOwnClient, selectLocks } from './lock-rows.js';
 import { outageEvents } from './outage-events.js';
@@ -24,6 +26,7 @@ import type { ActionTime } from './store.js';
 export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   return [
     ...sortedNodes(after).flatMap((node) => nodeEvents(ownValue(before.nodes, node.id), node)),
+    ...sortedNodes(after).flatMap((node) => workloadEvents(after, ownValue(before.nodes, node.id), node)),
     ...joinEvents(before, after),
     ...conflictEvents(before, after),
     ...departureEvents(before, after),
@@ -45,6 +48,15 @@ export function nodeEvents(old: NodeView | undefined, node: NodeView): NewEvent[
     ...repairEvents(old, node),
     ...snapshotEvents(old, node),
     ...replicaStopEvents(old, node),
+  ];
+}
+
+/** A workload can cause these events constantly, so they would displace the elections from a node's pane. */
+function workloadEvents(state: ScreenState, old: NodeView | undefined, node: NodeView): NewEvent[] {
+  if (old === node) return [];
+  return [
+    ...deadlockEvents(state, old, node),
+    ...deriveEvictions(old?.told ?? {}, node.told).map((event) => ({ ...event, text: `${node.id} ${event.text}` })),
   ];
 }
 
@@ -235,6 +247,8 @@ export function appendEvent(
   id: number,
   stamp: ActionTime,
 ): readonly LoggedEvent[] {
+  if (event.occurrences !== undefined)
+    return appendRecurringEvent(events, { ...event, id, at: stamp.at, wall: stamp.wall });
   const { cause, leads, lasting = false } = event;
   const existing =
     cause === ''
@@ -253,6 +267,28 @@ export function appendEvent(
     wall: existing.wall,
   };
   return events.map((other) => (other === existing ? next : other));
+}
+
+/** A recurring event belongs to a burst if the previous one with its cause occurred within this time. */
+const BURST_GAP_MS = 5000;
+const SEPARATE_EVENTS_PER_BURST = 3;
+const RECURRING_EVENTS_PER_CAUSE_MAX = 10;
+
+/**
+ * Keeps a workload that evicts or deadlocks all the time from displacing other events. The end of a burst is one event,
+ * which keeps its position and shows the latest occurrence. Only the newest events of each cause are kept.
+ */
+function appendRecurringEvent(events: readonly LoggedEvent[], event: LoggedEvent): readonly LoggedEvent[] {
+  const similar = events.filter(({ cause }) => cause === event.cause);
+  const isRecent = ({ at, updatedAt = at }: LoggedEvent) => event.at - updatedAt < BURST_GAP_MS;
+  const recent = similar.filter(isRecent);
+  const last = recent.at(-1);
+  if (last !== undefined && (last.updatedAt !== undefined || recent.length >= SEPARATE_EVENTS_PER_BURST)) {
+    const occurrences = (last.occurrences ?? 1) + (event.occurrences ?? 1);
+    return events.with(events.indexOf(last), { ...last, text: event.text, occurrences, updatedAt: event.at });
+  }
+  const dropped = similar.at(-RECURRING_EVENTS_PER_CAUSE_MAX);
+  return [...events.filter((other) => other !== dropped), event].slice(-SCREEN_LIMITS.feed_events_max);
 }
 
 /** Describes leader changes: `n2 took over s31`, `n1 took over 11 groups, n2 took over 3 groups`. */

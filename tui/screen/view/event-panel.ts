@@ -1,9 +1,10 @@
 /** The events panel, which lists cluster events, newest first. */
 
-import { formatTime } from '../../format/format.js';
+import { formatCount, formatTime } from '../../format/format.js';
 import type { Tone } from '../../format/tone.js';
 import { wrapText } from '../../terminal/cells.js';
-import type { EventKind, LoggedEvent } from '../state/screen-state.js';
+import { DEADLOCK_CAUSE } from '../state/deadlock-events.js';
+import type { EventKind, LoggedEvent, NewEvent, ScreenState } from '../state/screen-state.js';
 import type { LivePanel } from './live-panel.js';
 import { maskSessionIds } from './masked-names.js';
 import { dim, type ScreenRow, span } from './row.js';
@@ -38,9 +39,24 @@ const EVENT_ROWS_MAX = 3;
 function eventRows(event: LoggedEvent, width: number, theme: Theme): ScreenRow[] {
   const { glyph, tone } = EVENT_STYLES[event.kind];
   const prefix: ScreenRow = [dim(`${formatTime(event.wall)}  `), span(`${theme.glyphs[glyph]} `, { tone })];
-  const masked = event.text.replace(/(?<=the lock )[^\s,]+/, maskSessionIds);
-  const [first = '', ...more] = wrapText(span(masked).text, Math.max(1, width - PREFIX_WIDTH), EVENT_ROWS_MAX);
+  const [first = '', ...more] = wrapEvent(event, width);
   return [[...prefix, span(first)], ...more.map((text): ScreenRow => [span(' '.repeat(PREFIX_WIDTH)), span(text)])];
+}
+
+function wrapEvent(event: LoggedEvent, width: number): string[] {
+  return wrapText(span(eventText(event)).text, Math.max(1, width - PREFIX_WIDTH), EVENT_ROWS_MAX);
+}
+
+/** Returns an event's text with masked names, and with the number of further occurrences that it stands for. */
+export function eventText({ text, occurrences }: NewEvent): string {
+  if (occurrences === undefined) return text.replace(/(?<=the lock )[^\s,]+/, maskSessionIds);
+  return `${maskSessionIds(text)}${occurrences > 1 ? ` (and ${formatCount(occurrences - 1)} more)` : ''}`;
+}
+
+/** Returns the rows that a small terminal gives to events: one, unless that would cut off a deadlock's cycle. */
+export function eventRowsMin({ feed }: ScreenState, width: number): number {
+  const newest = feed.at(-1);
+  return newest?.cause === DEADLOCK_CAUSE ? wrapEvent(newest, width).length : 1;
 }
 
 /** The width of an event's prefix, such as `12:04:31  ✖ `. */

@@ -39,6 +39,35 @@ describe('the cache controller with a single cache line', () => {
     return controller;
   }
 
+  it('reports an eviction without a write-back if the cache line is clean', () => {
+    const controller = controllerInState('S');
+    controller.evict('k', 0);
+    expect(controller.history.latestEvictions).to.deep.equal([{ key: 'k', state: 'S', reason: 'request', count: 1 }]);
+  });
+
+  it('reports only the latest eviction with a write-back and the latest without, each with its count', () => {
+    const controller = controllerInState('I');
+    controller.resize(1, 0);
+    for (let i = 1; i <= 100; i++) {
+      controller.read(`k${i}`, 'reader', 0);
+      controller.onGrant(`k${i}`, { ...createGrant('E'), backup: 9 }, 0);
+      controller.setBackupReplica(9, 0);
+      if (i % 10 === 0) controller.write(`k${i}`, change, 'writer', 0);
+      if (i % 10 === 0) controller.onBackupAck(`k${i}`, 9, 8, 0);
+    }
+    expect(controller.history.latestEvictions).to.deep.equal([
+      { key: 'k90', state: 'M', reason: 'capacity', count: 9 },
+      { key: 'k99', state: 'E', reason: 'capacity', count: 90 },
+    ]);
+    expect(controller.history.counts.write_backs).to.equal(9);
+  });
+
+  it('reports no eviction for the cache lines that it drops to shut down', () => {
+    const controller = controllerInState('E');
+    controller.evictAll(0);
+    expect(controller.history.latestEvictions).to.deep.equal([]);
+  });
+
   it('requests the cache line again if the shard does not respond in time, while readers keep waiting', () => {
     const controller = new CacheController<string>(CONTROLLER_SETTINGS);
     controller.onLeaseValid(0);

@@ -40,7 +40,7 @@ describe('lock leases', () => {
     const granted = lease(a);
     group.expire(a);
     expect(holders()).to.deep.equal([`0/${numberOf(granted)} x`]);
-    expect(c.acquire('k').message).to.equal('k is held by a lease in mode x');
+    expect(c.acquire('k').message).to.equal('k is held by a lease in exclusive mode');
     expect(renew(b, granted).status).to.deep.equal(granted.status);
     expect(release(c, granted).status).to.equal(null);
     expect(group.resourceUsage()).to.deep.equal({});

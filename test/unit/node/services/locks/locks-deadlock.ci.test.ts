@@ -150,7 +150,7 @@ describe('deadlock detection', () => {
       const closing = b.acquire('red:u', { wait: 1000 });
       expect(closing.status).to.equal('DEADLOCK');
       expect(closing.message).to.equal(
-        `deadlock cycle: bert (${b.session}/1) waits for red (u) blocked by anna (${a.session}/1), anna (${a.session}/1) waits for blue (s) blocked by bert (${b.session}/1)`,
+        `this request is the victim of a deadlock: bert (${b.session}/1) waits for red (update) held by anna (${a.session}/1); anna (${a.session}/1) waits for blue (shared) held by bert (${b.session}/1)`,
       );
       expect(closing.details).to.deep.equal({
         reason: 'cycle',

@@ -39,7 +39,8 @@ describe('lock queries', () => {
     b.acquire('old', { wait: 1000 });
     const recent = group.locks.recentLocks();
     expect(recent.map(({ name }) => name)).to.deep.equal(['old', 'k7', 'k6', 'k5', 'k4', 'k3', 'k2', 'k1']);
-    const expected = { mode: EXCLUSIVE, held: 1, holders: [a.session], waiting: 1, queue: [b.session] };
+    const [holder, waiter] = [a, b].map(({ session }) => ({ session, mode: EXCLUSIVE }));
+    const expected = { mode: EXCLUSIVE, held: 1, holders: [holder], waiting: 1, queue: [waiter] };
     expect(recent[0]).to.deep.equal({ name: 'old', ...expected, since });
   });
 

@@ -80,7 +80,7 @@ describe('lock service', () => {
       b.acquire('k:s', { owner: 7 });
       const rejected = c.acquire('k');
       expect(rejected.status).to.equal('WOULD_BLOCK');
-      expect(rejected.message).to.equal(`k is held by anna (session ${a.session}) in mode s`);
+      expect(rejected.message).to.equal(`k is held by anna (session ${a.session}) in shared mode`);
       expect(rejected.details).to.deep.equal({
         lock: 'k',
         holders: [
@@ -99,7 +99,7 @@ describe('lock service', () => {
       expect(late.status).to.equal('PENDING');
       group.wait(1);
       expect(late.status).to.equal('LOCK_TIMEOUT');
-      expect(late.message).to.match(/^k is held by anna \(session \d+\) in mode x; timed out after 500 ms$/);
+      expect(late.message).to.match(/^k is held by anna \(session \d+\) in exclusive mode; timed out after 500 ms$/);
       expect(late.details).to.deep.include({ lock: 'k', position: 2 });
     });
 

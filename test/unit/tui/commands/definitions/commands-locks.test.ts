@@ -80,7 +80,7 @@ describe('`acquire` command', () => {
       cluster.locks.grantGate = new Promise(() => {});
       void runLine({ ...createCommandContext(cluster), onProgress }, 'acquire docs build');
     });
-    expect(progressText).to.equal('ci-7 holds build, and you are waiter 2 of 2');
+    expect(progressText).to.equal('ci-7 holds build (exclusive), and you are waiter 2 of 2');
   });
 
   it("fails with the cluster's error, with lock modes as letters in the details", async () => {
@@ -283,7 +283,7 @@ describe('lock inspection commands', () => {
         },
       ],
     });
-    const lines = ['ci holds build (x)', '  cli-2 waits for build (s), held by ci (x)'];
+    const lines = ['ci holds build (exclusive)', '  cli-2 waits for build (shared), held by ci (exclusive)'];
     expect(renderText(response, 'waits')).to.equal(lines.join('\n'));
     expect(renderOnScreen(response)).to.contain(lines[0]).and.contain(lines[1]);
     const none = await runLine(createCommandContext(new FakeCluster({ 'lock.waits': [] })), 'waits');
@@ -371,7 +371,12 @@ describe('text output of `lock`', () => {
       '     17  cli-2       1  s     1s   29s   false',
     ]);
     const screen = renderOnScreen(await runLine(context, 'lock build'));
-    for (const text of ['build is held with token 118, and has 1 waiter', 'SESSION  CLIENT', 'nightly', 'cli-2'])
+    for (const text of [
+      'build is held in exclusive mode with token 118, and has 1 waiter',
+      'SESSION  CLIENT',
+      'nightly',
+      'cli-2',
+    ])
       expect(screen).to.contain(text);
   });
 });

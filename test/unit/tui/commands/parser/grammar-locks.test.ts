@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { LIMITS } from '../../../../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../../../../protocol/schema/services/locks.js';
 import { complete, parseCommand, usageForLine } from '../../../../../tui/commands/parser/index.js';
+import { createWithLockCommand } from '../../../../../tui/tools/with-lock/options.js';
 import { failureOf } from '../../../../support/failure.js';
 
 const completionNames = { nodes: ['n1'], groups: ['c'], heldLocks: ['build', 'deploy'] };
@@ -102,11 +103,19 @@ describe('parsing of other lock and semaphore commands', () => {
     expect(parseErrorOf('sem p take')).to.deep.equal(['USAGE', 6]);
   });
 
+  it('accepts a lock mode as a word', () => {
+    expect(parseCommand('acquire a b c --mode shared,u,exclusive').flags).to.deep.equal({ mode: ['s', 'u', 'x'] });
+    expect(parseCommand('convert a update').arguments).to.deep.equal({ lock: 'a', mode: 'u' });
+    expect(createWithLockCommand().parse(['k', '--mode', 'shared', 'true'], { from: 'user' }).opts()['mode']).to.equal(
+      's',
+    );
+  });
+
   it('completes the names of held locks, lock modes and semaphore actions', () => {
     expect(completionsFor('release ')).to.deep.equal(['build', 'deploy']);
     expect(completionsFor('convert b')).to.deep.equal(['build']);
-    expect(completionsFor('convert build ')).to.deep.equal(['x', 'u', 's']);
-    expect(completionsFor('acquire k --mode ')).to.deep.equal(['x', 'u', 's']);
+    expect(completionsFor('convert build ')).to.deep.equal(['exclusive', 'update', 'shared']);
+    expect(completionsFor('acquire k --mode ')).to.deep.equal(['exclusive', 'update', 'shared']);
     expect(completionsFor('sem p ')).to.deep.equal(['set', 'acquire', 'release']);
     expect(completionsFor('acquire ')).to.deep.equal([]);
     expect(completionsFor('acquire k --f')).to.deep.equal(['--fence']);
@@ -117,7 +126,7 @@ describe('parsing of other lock and semaphore commands', () => {
     expect(usageForLine('acquire')).to.equal(
       'acquire lock... [--wait duration] [--mode mode] [--hold duration] [--delay duration] [--note text]',
     );
-    expect(usageForLine('convert(')).to.equal('convert(lock, s|u|x) [--wait duration]');
+    expect(usageForLine('convert(')).to.equal('convert(lock, shared|update|exclusive) [--wait duration]');
     expect(usageForLine('sem')).to.equal('sem name [set|acquire|release] [n] [--wait duration]');
     expect(usageForLine('fence')).to.equal('fence lock:token');
   });

@@ -24,7 +24,14 @@ describe('success message of a command', () => {
       { queue: 'a queue' },
       'paused queue a queue: no messages are delivered until `queue "a queue" resume`',
     ],
-    ['acquire a b', [acquireResult, acquireResult], 'you hold a and b until you release them or exit'],
+    [
+      'acquire a b',
+      [
+        { ...acquireResult, lock: 'a', mode: 's' },
+        { ...acquireResult, lock: 'b' },
+      ],
+      'you hold a (shared) and b (exclusive) until you release them or exit',
+    ],
     ['release deploy', { lock: 'deploy', held: 0 }, 'released deploy'],
     ['release deploy', { lock: 'deploy', held: 1 }, 'you still hold deploy: release it 1 more time'],
     ['write city Oslo', { key: 'city', version: 2 }, 'written on n1; other cached copies are invalidated'],

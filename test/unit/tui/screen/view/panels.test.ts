@@ -24,14 +24,14 @@ async function render(columns: number, rows: number): Promise<string> {
 }
 
 describe('the panels of the home screen', () => {
-  for (const [columns, rows] of [
-    [80, 24],
-    [120, 40],
+  for (const [columns, rows, lockRow] of [
+    [80, 24, /shared +17: .* 123:/],
+    [120, 40, /shared +17: .* 12m 34s +123:/],
   ] as const)
     it(`show whole figures, the number of hidden rows and no session ID at ${columns}x${rows}`, async () => {
       const text = await render(columns, rows);
       expect(text)
-        .to.match(/17: .* 12m 34s +123:/)
+        .to.match(lockRow)
         .and.match(/3 more: F4.*2 more: F5/);
       expect(text).to.contain('a:Xk3f***').and.not.contain('Xk3fQ');
     });
