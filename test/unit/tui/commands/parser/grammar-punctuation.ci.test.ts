@@ -55,8 +55,8 @@ describe('punctuation in a command', () => {
     });
 
   for (const [note, ...lines] of [
-    ['--mode s', 'acquire report shared', 'try report READ', 'acquire(report, s)', 'acquire shared report'],
-    ['--mode x', 'acquire report exclusive', 'acquire report write'],
+    ['--mode shared', 'acquire report shared', 'try report READ', 'acquire(report, s)', 'acquire shared report'],
+    ['--mode exclusive', 'acquire report exclusive', 'acquire report write'],
     ['options are flags', 'acquire a 5s', 'acquire(a, mode=s)', 'acquire a wait'],
     ['list only lock names', 'acquire lock a', 'acquire a and b', 'acquire a # why', 'acquire a @n2 b'],
     ['the comma', 'write city, Oslo', 'enqueue 5,', 'acquire a,b', 'ack s1.q.1.1 --produce done, 5'],
