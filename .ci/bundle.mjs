@@ -146,11 +146,12 @@ function bundleNode() {
 }
 
 /** `concord/testing` runs in the application's process, so it is not minified, like the library. */
-function bundleTesting() {
+async function bundleTesting() {
+  const { dependencies } = JSON.parse(await readFile('package.json', 'utf8'));
   return bundle(TESTING, {
     outdir: join('dist', dirname(TESTING)),
     format: 'esm',
-    packages: 'external',
+    external: Object.keys(dependencies),
     minifyWhitespace: false,
     minifySyntax: false,
     lineLimit: 0,

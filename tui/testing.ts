@@ -1,23 +1,70 @@
 /** Starts clusters for application tests, with any test runner. */
 import { dirname } from 'node:path';
 import { type Cluster, type ConnectOptions, connect } from '../protocol/client/index.js';
+import {
+  checkFlag,
+  checkInteger,
+  checkName,
+  checkTimeout,
+  describeValue,
+  throwInvalid,
+} from '../protocol/client/session/arguments.js';
 import { type KeysOf, OptionNames } from '../protocol/client/session/option-names.js';
+import { NUMERIC_SETTINGS, type NumericSettingName } from '../protocol/config/numeric-settings.js';
 import { ConcordError } from '../protocol/errors.js';
+import { COORDINATION_GROUP } from '../protocol/schema/routing.js';
+import { FAULT_COMMANDS } from './commands/definitions/faults.js';
+import { addNode, removeNode } from './commands/definitions/members.js';
+import { CommandCall, requireNode } from './connection/command-call.js';
+import { OwnLocks } from './connection/own-locks.js';
+import { TargetSelection } from './connection/selection.js';
+import { isStoppedOrPaused } from './health/cluster-status.js';
+import { awaitConfirmedLeader } from './health/confirmed-leader.js';
 import { watchMochaTimeout } from './platform/mocha-timeout.js';
 import { attachTempCluster } from './supervisor/attach.js';
-import { LOCAL_NODES_MAX, type NodeAction } from './supervisor/types.js';
+import { type FaultMode, LOCAL_NODES_MAX, type NodeAction, type Supervisor } from './supervisor/types.js';
+import { findClosestName } from './syntax/closest-name.js';
 
 /** Options of `startTestCluster()`. */
 export interface TestClusterOptions {
   /** The number of nodes, from 1 to 9. Their ids are `n1`, `n2` and so on. Default: 3. */
   readonly nodes?: number;
-  /** Enables fault injection, which `concord partition` and `concord drill` need. Default: false. */
-  readonly faults?: boolean;
+  /**
+   * Enables fault injection, which `partition()`, `slow()`, `lose()`, `fill()`, `heal()` and `concord drill` need. With
+   * `'hold-writes'`, `kill()` also loses the node's unsynced writes, as a power failure does. Default: false.
+   */
+  readonly faults?: boolean | 'hold-writes';
+  /**
+   * Numeric node settings for every node, such as `{ cache_lines: 4, election_ms: 500 }`. Durations are in
+   * milliseconds, and sizes in bytes. Default: those of a node, except that `cache_flush_ms` is 5,000.
+   */
+  readonly settings?: { readonly [Name in NumericSettingName]?: number };
+}
+
+/** Options of a test cluster's `leaderOfQueue()` and `leaderOfLock()`. */
+export interface TestLeaderOptions {
+  /** How long to wait for a leader, in milliseconds. Default: 30,000. */
+  readonly timeout_ms?: number;
+}
+
+/** Options of a test cluster's `partition()`. */
+export interface TestPartitionOptions {
+  /** The second side of the partition: a node id, or a list of them. Default: all other nodes. */
+  readonly from?: string | readonly string[];
+  /** If true, drops only the messages that the first side sends. Default: false. */
+  readonly oneWay?: boolean;
+}
+
+/** Options of a test cluster's `slow()`. */
+export interface TestSlowOptions {
+  /** If true, delays each fsync of the node instead of its messages. Default: false. */
+  readonly disk?: boolean;
 }
 
 /**
- * A running test cluster, returned by `startTestCluster()`. Each method resolves when its action is complete.
- * `await using` closes the cluster.
+ * A running test cluster, returned by `startTestCluster()`. Each method resolves when its action is complete. A method
+ * fails with UNKNOWN_NODE for an id that is not in `nodes`, and with CLOSED after `close()`. `await using` closes the
+ * cluster.
  */
 export interface TestCluster extends AsyncDisposable {
   /** The cluster's temporary data directory. Pass it to the CLI as `--data` to inspect it or run a drill. */
@@ -34,10 +81,53 @@ export interface TestCluster extends AsyncDisposable {
   stop(node: string): Promise<void>;
   /** Restarts a killed or stopped node with its existing data. */
   start(node: string): Promise<void>;
+  /** Shuts a node down gracefully if it is running, and starts it with its existing data. */
+  restart(node: string): Promise<void>;
   /** Suspends a node's process: its connections stay open, but it does not respond. */
   pause(node: string): Promise<void>;
   /** Resumes a node that `pause()` has suspended. */
   resume(node: string): Promise<void>;
+  /** Starts a new node, and returns its id once the node is a member. */
+  add(): Promise<string>;
+  /** Removes a node from the cluster permanently, and moves its replicas to other nodes. The node can be down. */
+  remove(node: string): Promise<void>;
+  /**
+   * Returns the id of the node that leads the queue's shard, and waits for an election if necessary. A majority
+   * confirms the leader during the call, so it is never a former leader that is down or cut off.
+   * @throws ConcordError NO_LEADER after `timeout_ms`
+   */
+  leaderOfQueue(queue: string, options?: TestLeaderOptions): Promise<string>;
+  /**
+   * Returns the id of the node that leads the Raft group of the lock, and waits for an election if necessary. A
+   * majority confirms the leader during the call, so it is never a former leader that is down or cut off.
+   * @throws ConcordError NO_LEADER after `timeout_ms`
+   */
+  leaderOfLock(lock: string, options?: TestLeaderOptions): Promise<string>;
+  /**
+   * Drops all messages between the nodes of `side` and the other nodes, until `heal()`. Clients still reach every node.
+   * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if a named node is down
+   */
+  partition(side: string | readonly string[], options?: TestPartitionOptions): Promise<void>;
+  /**
+   * Delays each message that a node sends to other nodes by `delay_ms`, until `heal()`.
+   * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if the node is down
+   */
+  slow(node: string, delay_ms: number, options?: TestSlowOptions): Promise<void>;
+  /**
+   * Drops `percent` (0 to 100) of the messages that a node sends to other nodes, until `heal()`.
+   * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if the node is down
+   */
+  lose(node: string, percent: number): Promise<void>;
+  /**
+   * Simulates a full disk on a node, until `heal()`.
+   * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if the node is down
+   */
+  fill(node: string): Promise<void>;
+  /**
+   * Removes the injected faults of a node and of the links to it (default: of all nodes). Starts and resumes no node.
+   * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if a paused node keeps its faults
+   */
+  heal(node?: string): Promise<void>;
   /** Closes the clients that `connect()` has returned, and stops the nodes. */
   close(): Promise<void>;
 }
@@ -45,45 +135,41 @@ export interface TestCluster extends AsyncDisposable {
 const OPTION_NAMES = new OptionNames('startTestCluster', {
   nodes: true,
   faults: true,
+  settings: true,
 } satisfies KeysOf<TestClusterOptions>);
+const LEADER_OPTION_NAMES = new OptionNames('a leader lookup', {
+  timeout_ms: true,
+} satisfies KeysOf<TestLeaderOptions>);
+const PARTITION_OPTION_NAMES = new OptionNames('partition', {
+  from: true,
+  oneWay: true,
+} satisfies KeysOf<TestPartitionOptions>);
+const SLOW_OPTION_NAMES = new OptionNames('slow', { disk: true } satisfies KeysOf<TestSlowOptions>);
+
+/** The time for a test cluster to elect its leaders. It is long because a machine that runs tests is busy. */
+const BOOTSTRAP_TIMEOUT_MS = 60_000;
+const ACTION_TIMEOUT_MS = 30_000;
 
 /**
  * Starts a cluster of real node processes, in a temporary directory and on free ports. Resolves when the cluster serves
  * requests. The nodes stop when the calling process exits, even if it is killed.
- * @throws ConcordError START_FAILED if a node does not start; RangeError if `nodes` is out of range
+ * @throws ConcordError START_FAILED if a node does not start, or INVALID for an unknown or invalid setting; RangeError
+ * if `nodes` is out of range
  */
 export async function startTestCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
-  const { nodes = 3, faults = false } = OPTION_NAMES.check(options);
+  const { nodes = 3, faults = false, settings } = OPTION_NAMES.check(options);
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > LOCAL_NODES_MAX)
     throw new RangeError(`\`nodes\` must be an integer from 1 to ${LOCAL_NODES_MAX}, got ${nodes}`);
   const hasCallerTimedOut = watchMochaTimeout();
-  const supervisor = await attachTempCluster({ config: null, temp: true, nodes, faults: faults ? 'on' : 'off' });
-  // Includes the clients that are still connecting, which would otherwise outlive `close()` and keep the process alive.
-  const clients: Promise<Cluster | null>[] = [];
-  const nodeAction = (verb: NodeAction) => async (node: string) => {
-    await supervisor.control(verb, node);
-  };
-  const addresses = supervisor.nodes.map(({ address }) => address);
-  const cluster: TestCluster = {
-    folder: dirname(supervisor.nodes[0]?.data ?? ''),
-    nodes: supervisor.nodes.map(({ id }) => id),
-    addresses,
-    async connect(connectOptions = {}) {
-      const client = connect({ ...connectOptions, nodes: addresses });
-      clients.push(client.catch(() => null));
-      return client;
-    },
-    kill: nodeAction('kill'),
-    stop: nodeAction('stop'),
-    start: nodeAction('start'),
-    pause: nodeAction('pause'),
-    resume: nodeAction('resume'),
-    async close() {
-      await Promise.all(clients.splice(0).map(async (client) => (await client)?.close()));
-      await supervisor.detach();
-    },
-    [Symbol.asyncDispose]: () => cluster.close(),
-  };
+  const faultMode = faults === 'hold-writes' ? faults : faults ? 'on' : 'off';
+  const supervisor = await attachTempCluster({
+    config: null,
+    temp: true,
+    nodes,
+    faults: faultMode,
+    settings: checkSettings(settings ?? {}),
+  });
+  const cluster = createTestCluster(supervisor, faultMode);
   try {
     await Promise.all(cluster.nodes.map((node) => supervisor.control('start', node)));
     // The first request returns only after the nodes have connected and elected a leader.
@@ -103,5 +189,159 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
   return cluster;
 }
 
-/** The time for a test cluster to elect its leaders. It is long because a machine that runs tests is busy. */
-const BOOTSTRAP_TIMEOUT_MS = 60_000;
+/** Returns an object without `this`, so that a test can pass a method on, as in `after(testCluster.close)`. */
+function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCluster {
+  // Includes the clients that are still connecting, which would otherwise outlive `close()` and keep the process alive.
+  const clients = new Set<Promise<Cluster | null>>();
+  const closing = new AbortController();
+
+  function requireOpen(): void {
+    if (closing.signal.aborted)
+      throw new ConcordError('CLOSED', 'the test cluster is closed: start a new one with `startTestCluster()`');
+  }
+
+  function checkNode(node: unknown): string {
+    requireOpen();
+    if (typeof node !== 'string') {
+      const advice = typeof node === 'object' && node !== null && 'then' in node ? ': await it first' : '';
+      throwInvalid(`a node id must be a string such as "n1", got ${describeValue(node)}${advice}`);
+    }
+    requireNode(node, supervisor.nodes);
+    return node;
+  }
+
+  /** Runs code of the CLI on a new client. An older client could still be backing off from a restarted node. */
+  async function runCommand<T>(
+    run: (call: CommandCall, client: Cluster) => Promise<T>,
+    timeout_ms = ACTION_TIMEOUT_MS,
+  ): Promise<T> {
+    requireOpen();
+    if (supervisor.nodes.every(isStoppedOrPaused))
+      throw new ConcordError('UNREACHABLE', 'no node of the test cluster is running: call `start()` or `resume()`');
+    const connecting = connect({ nodes: cluster.addresses, timeout_ms: ACTION_TIMEOUT_MS });
+    const tracked = connecting.catch(() => null);
+    clients.add(tracked);
+    const context = {
+      cluster: () => connecting,
+      supervisor: async () => supervisor,
+      view: new TargetSelection(),
+      locks: new OwnLocks(),
+      options: { timeout_ms, readonly: false },
+    };
+    try {
+      const call = new CommandCall({ node: null, line: '', flags: {} }, context, closing.signal, () => ({}));
+      return await run(call, await connecting);
+    } catch (error) {
+      requireOpen();
+      throw error;
+    } finally {
+      await (await tracked)?.close();
+      clients.delete(tracked);
+    }
+  }
+
+  async function runFaultCommand(run: (call: CommandCall) => Promise<unknown>): Promise<void> {
+    requireOpen();
+    if (faultMode === 'off')
+      throw new ConcordError('FAULTS_OFF', 'fault injection is off: use `startTestCluster({ faults: true })`');
+    await runCommand(run);
+  }
+
+  const nodeAction = (verb: NodeAction) => async (node: string) => {
+    await supervisor.control(verb, checkNode(node));
+  };
+  const cluster: TestCluster = {
+    folder: dirname(supervisor.nodes[0]?.data ?? ''),
+    get nodes() {
+      return supervisor.nodes.map(({ id }) => id);
+    },
+    get addresses() {
+      return supervisor.nodes.map(({ address }) => address);
+    },
+    async connect(connectOptions = {}) {
+      requireOpen();
+      const client = connect({ ...connectOptions, nodes: cluster.addresses });
+      clients.add(client.catch(() => null));
+      return client;
+    },
+    kill: nodeAction('kill'),
+    stop: nodeAction('stop'),
+    start: nodeAction('start'),
+    restart: nodeAction('restart'),
+    pause: nodeAction('pause'),
+    resume: nodeAction('resume'),
+    add: async () => (await runCommand((call) => addNode('', call))).result.node,
+    async remove(node) {
+      checkNode(node);
+      const isDown = isStoppedOrPaused(supervisor.nodes.find(({ id }) => id === node));
+      await runCommand((call) => removeNode(node, isDown, call));
+    },
+    leaderOfQueue: async (queue, options) =>
+      runCommand((call, client) => {
+        const handle = client.queue(queue);
+        return awaitConfirmedLeader(client.groupOf(queue), (read) => handle.size(read), call);
+      }, checkLeaderTimeout(options)),
+    async leaderOfLock(lock, options) {
+      checkName('the lock name', lock);
+      return runCommand(
+        (call, client) => awaitConfirmedLeader(COORDINATION_GROUP, (read) => client.read('shard.map', [], read), call),
+        checkLeaderTimeout(options),
+      );
+    },
+    async partition(side, options) {
+      if (typeof options === 'string' || Array.isArray(options))
+        throwInvalid('pass the second side of a partition as an option, as in partition("n1", { from: ["n2"] })');
+      const { from, oneWay } = PARTITION_OPTION_NAMES.checkExact(options ?? {});
+      const sides = { left: [side].flat().map(checkNode), right: [from ?? []].flat().map(checkNode) };
+      if (sides.left.length === 0 || (from != null && sides.right.length === 0))
+        throwInvalid('each side of a partition must have at least one node');
+      const flags = checkFlag('oneWay', oneWay) ? ({ 'one-way': true } as const) : {};
+      await runFaultCommand((call) => FAULT_COMMANDS.partition.run({ arguments: { sides }, flags }, call));
+    },
+    async slow(node, delay_ms, options) {
+      const flags = checkFlag('disk', SLOW_OPTION_NAMES.checkExact(options ?? {}).disk) ? { disk: true as const } : {};
+      const input = { arguments: { node: checkNode(node), time: delay_ms }, flags };
+      await runFaultCommand((call) => FAULT_COMMANDS.slow.run(input, call));
+    },
+    async lose(node, percent) {
+      const input = { arguments: { node: checkNode(node), part: percent }, flags: {} };
+      await runFaultCommand((call) => FAULT_COMMANDS.lose.run(input, call));
+    },
+    async fill(node) {
+      const input = { arguments: { node: checkNode(node) }, flags: {} };
+      await runFaultCommand((call) => FAULT_COMMANDS.fill.run(input, call));
+    },
+    async heal(node) {
+      const input = { arguments: node === undefined ? {} : { node: checkNode(node) }, flags: {} };
+      await runFaultCommand((call) => FAULT_COMMANDS.heal.run(input, call));
+    },
+    async close() {
+      closing.abort();
+      await Promise.all(Array.from(clients, async (client) => (await client)?.close()));
+      await supervisor.detach();
+    },
+    [Symbol.asyncDispose]: () => cluster.close(),
+  };
+  return cluster;
+}
+
+function checkLeaderTimeout(options: TestLeaderOptions | undefined): number {
+  return checkTimeout(LEADER_OPTION_NAMES.check(options)?.timeout_ms, ACTION_TIMEOUT_MS);
+}
+
+/** A node checks its settings against each other when it starts. @throws ConcordError INVALID */
+function checkSettings(settings: NonNullable<TestClusterOptions['settings']>): Record<string, number> {
+  if (typeof settings !== 'object')
+    throwInvalid(`\`settings\` must be an object such as { cache_lines: 4 }, got ${describeValue(settings)}`);
+  const given = Object.entries(settings).filter(([, value]) => value != null);
+  for (const [name, value] of given) {
+    const range = NUMERIC_SETTINGS.get(name);
+    if (range === undefined) {
+      const names = [...NUMERIC_SETTINGS.keys()];
+      const intended = findClosestName(name, names) ?? `one of ${names.join(', ')}`;
+      throwInvalid(`a test cluster has no setting ${describeValue(name)}: use ${intended}`);
+    }
+    checkInteger(`the setting ${name}`, value, range.min ?? 0, range.max ?? Number.MAX_SAFE_INTEGER);
+  }
+  return Object.fromEntries(given);
+}

@@ -37,12 +37,14 @@ describe('startTestCluster under mocha', function () {
     return { ...result, clusters: readdirSync(temp).filter((name) => name.startsWith('concord-temp-')) };
   }
 
-  it("passes the manual's example with mocha's default options", async () => {
-    const page = readFileSync(join(projectRoot(), 'protocol/client/docs/testing.md'), 'utf8');
-    const { code, output, clusters } = await runMocha(/^```javascript\n(.*?)^```/ms.exec(page)?.[1] ?? '');
-    expect(output).to.include('1 passing');
-    expect({ code, clusters }, output).to.deep.equal({ code: 0, clusters: [] });
-  });
+  for (const file of ['failover.test.mjs', 'partition.test.mjs'])
+    it(`passes the manual's ${file} with mocha's default options`, async () => {
+      const page = readFileSync(join(projectRoot(), 'protocol/client/docs/testing.md'), 'utf8');
+      const example = /^```javascript\n(.*?)^```/ms.exec(page.slice(page.indexOf(file)))?.[1] ?? '';
+      const { code, output, clusters } = await runMocha(example);
+      expect(output).to.include('1 passing');
+      expect({ code, clusters }, output).to.deep.equal({ code: 0, clusters: [] });
+    });
 
   it('exits and leaves no cluster if the hook that starts it times out, and lets other suites pass', async () => {
     const { code, output, clusters } = await runMocha(`

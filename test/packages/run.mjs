@@ -25,7 +25,7 @@ const TIMEOUT_MS = 180_000;
 /** Exercises a job, a lock, a key and a file, and checks each result. It is valid JavaScript and TypeScript. */
 const USE = `
 async function use() {
-  const nodes = await startTestCluster({ nodes: 1 });
+  const nodes = await startTestCluster({ nodes: 1, faults: true, settings: { cache_lines: 4 } });
   const cluster = await connect({ nodes: nodes.addresses, timeout_ms: 30000 });
   try {
     const jobs = cluster.queue('jobs');
@@ -40,6 +40,9 @@ async function use() {
     await cluster.withLock('deploy', () => cluster.cache().set('key', body));
     assert.deepStrictEqual(await cluster.cache().get('key'), body);
     assert.strictEqual((await cluster.files.put('a.txt', Buffer.from('text'))).size, 4);
+    await nodes.slow(await nodes.leaderOfQueue('jobs'), 1, { disk: true });
+    await nodes.heal();
+    await assert.rejects(nodes.partition('n1'), (error) => error instanceof ConcordError);
     for (const client of [cluster, await nodes.connect()])
       await assert.rejects(client.files.remove('missing.txt'), (error) => error instanceof ConcordError);
   } finally {

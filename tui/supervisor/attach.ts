@@ -5,6 +5,7 @@ import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import type { NumericSettingName } from '../../protocol/config/numeric-settings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { createDirectory } from '../../protocol/platform/durable-directory.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
@@ -38,6 +39,8 @@ export interface AttachOptions {
   readonly nodes?: number;
   /** Number of shards of a temporary cluster. Default: that of the node setting `shards`. */
   readonly shards?: number | undefined;
+  /** Settings of a temporary cluster's nodes. They take precedence over those of the configuration file. */
+  readonly settings?: Partial<Record<NumericSettingName, number>>;
   /** If true, the nodes keep running after the last CLI process detaches, until `stopLocalCluster`. */
   readonly stay?: boolean;
   readonly data?: string | null;
@@ -160,7 +163,7 @@ function startSupervisor(directory: string, config: string | null, options: Atta
   if (config !== null) args.push('--config', config);
   if (options.temp) args.push('--temp');
   if (options.nodes !== undefined) args.push('--nodes', `${options.nodes}`);
-  if (options.shards !== undefined) args.push('--shards', `${options.shards}`);
+  if (options.temp) args.push('--settings', JSON.stringify({ shards: options.shards, ...options.settings }));
   if (options.stay) args.push('--stay');
   if (options.faults !== undefined && options.faults !== 'off') args.push('--faults', options.faults);
   const child = spawn(process.execPath, [SUPERVISOR_PROGRAM, ...args], {

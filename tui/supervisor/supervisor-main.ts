@@ -8,6 +8,7 @@ import { parseArgs } from 'node:util';
 import { fitLocalMemorySettings } from '../../protocol/config/memory-settings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
+import type { LocalNodeSettings } from './config.js';
 import { serializeError } from './ipc.js';
 import { findFreeAddresses } from './ports.js';
 import { chooseSocketPath } from './socket-path.js';
@@ -31,7 +32,7 @@ const { values } = parseArgs({
     program: { type: 'string', default: '' },
     temp: { type: 'boolean', default: false },
     nodes: { type: 'string', default: '3' },
-    shards: { type: 'string' },
+    settings: { type: 'string', default: '{}' },
     stay: { type: 'boolean', default: false },
     faults: { type: 'string', default: 'off' },
   },
@@ -48,11 +49,11 @@ try {
     process.exit(0);
   }
   const options = await loadOptions(directory, socket);
-  const shards = values.shards === undefined ? undefined : Number(values.shards);
+  const settings = { ...options.settings, ...(JSON.parse(values.settings) as Partial<LocalNodeSettings>) };
   // Left to its defaults, each node would take the whole limit for itself.
   const limit = readMemoryLimit();
-  const memory = Number.isFinite(limit) ? fitLocalMemorySettings(options.settings, limit, options.nodes.length) : {};
-  const supervisor = new NodeSupervisor({ ...options, settings: { ...options.settings, ...memory, shards } }, log);
+  const memory = Number.isFinite(limit) ? fitLocalMemorySettings(settings, limit, options.nodes.length) : {};
+  const supervisor = new NodeSupervisor({ ...options, settings: { ...settings, ...memory } }, log);
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGQUIT'] as const)
     process.on(signal, () => supervisor.shutDown(`received ${signal}`));
   await Promise.race([supervisor.open(), supervisor.stopped]);
