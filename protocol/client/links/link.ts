@@ -101,6 +101,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   instanceId = '';
   /** True if the node has reported that it is shutting down, so new requests may be lost with the connection. */
   isStopping = false;
+  /** True from the start of a connection attempt until it succeeds, fails or is overdue. */
+  isConnecting = false;
   #features: readonly string[] = [];
   /** Why the last connection failed or closed, or undefined after a successful handshake. */
   lastFailure: CloseReason | undefined;
@@ -183,6 +185,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   connect(): void {
     if (this.#isClosed || this.#connection !== undefined || this.#secretRefresh !== undefined) return;
     this.#timers.clear(this.#redialTimer);
+    this.isConnecting = true;
     const source = this.#env.network.identity?.source;
     if (source === undefined) {
       this.#dial();
@@ -192,6 +195,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     const wait = source.refresh((error) => {
       isDone = true;
       this.#secretRefresh = undefined;
+      this.isConnecting = error === null;
       if (error === null) this.#dial();
       else this.#timers.set(this.#redialTimer, this.#backoff.nextDelayMs());
     });
@@ -415,6 +419,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.instanceId = welcome.features.find((feature) => feature.startsWith('life:')) ?? '';
     this.lastFailure = undefined;
     this.isStopping = false;
+    this.isConnecting = false;
     this.#isUp = true;
     this.#wasRelayed = this.isRelayed;
     this.#upSince_ms = this.#timers.now();
@@ -428,6 +433,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   onWelcomeLate(connection: Connection, reason: CloseReason): void {
     if (connection !== this.#connection) return;
+    this.isConnecting = false;
     this.lastFailure = this.#directFailure ?? reason;
     this.#owner.onLinkDown(this, false, this.lastFailure);
   }
@@ -473,6 +479,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#timers.clear(this.#directTimeoutTimer);
     this.#stopHedging();
     if (!wasUp && this.#tryRelay(reason)) return;
+    this.isConnecting = false;
     this.#isUp = false;
     this.lastFailure = wasUp ? reason : (this.#directFailure ?? reason);
     this.#timers.clear(this.#idleTimer);

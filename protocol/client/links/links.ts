@@ -131,6 +131,11 @@ export class LinkPool implements LinkOwner {
     return this.#links.find((link) => link.isUp && link.node === node);
   }
 
+  /** True if an attempt to connect to the node is in progress, so that the node cannot be called unreachable yet. */
+  isConnectingTo(node: string): boolean {
+    return node !== '' && this.#links.some((link) => link.isConnecting && link.node === node);
+  }
+
   leaderLink(group: string): Link | undefined {
     const node = this.#leaders.leaderOf(group);
     return node === '' ? undefined : this.connectedLink(node);

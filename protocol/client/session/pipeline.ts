@@ -77,6 +77,10 @@ export class CommandPipeline {
         this.route.backOff();
         return;
       }
+      if (this.#clientSession.queries.links.isConnectingTo(call.node)) {
+        this.route.backOff();
+        return;
+      }
       const node = call.node || 'any node';
       this.#rejectCall(call, new ConcordError('UNREACHABLE', `no connection to ${node}`));
     }

@@ -266,7 +266,7 @@ export class Query implements HeapTimer, LinkRequest {
     }
     if (link === undefined) {
       this.#triedLinks.clear();
-      const blocker = this.#spec.followsRedirects ? undefined : this.#routingError();
+      const blocker = this.#spec.followsRedirects || this.#awaitsConnection() ? undefined : this.#routingError();
       if (blocker !== undefined) {
         this.#fail(blocker);
         return;
@@ -320,7 +320,15 @@ export class Query implements HeapTimer, LinkRequest {
       return preferred ?? links.firstAvailable(this.#triedLinks);
     }
     const leader = links.leaderLink(group);
-    return leader === undefined && this.#canProbeForLeader ? links.nextAfter(this.#lastLink) : ifUntried(leader);
+    const canProbe = this.#canProbeForLeader && this.#spec.followsRedirects;
+    return leader === undefined && canProbe ? links.nextAfter(this.#lastLink) : ifUntried(leader);
+  }
+
+  /** True if the client is still connecting to the only node that can serve the query. */
+  #awaitsConnection(): boolean {
+    const { links } = this.#queries;
+    const { node, group, needsLeader } = this.#spec;
+    return links.isConnectingTo(needsLeader ? links.leaderOf(group) : node);
   }
 
   /** Returns the error that explains why no eligible node is reachable, or undefined if one is. */

@@ -285,6 +285,43 @@ describe('client errors', () => {
       expect(env.scheduler.now()).to.equal(before);
     });
 
+    /** Connects through a follower, and returns before the client has connected to the other nodes. */
+    async function connectToFollower(): Promise<void> {
+      cluster = await env.result(connect({ nodes: [fake.node('n2').address], env, follow: false }));
+      expect(cluster.members.filter(({ connected }) => connected).map(({ id }) => id)).to.deep.equal(['n2']);
+    }
+
+    it('returns NOT_LEADER instead of UNREACHABLE while it is still connecting to the leader', async () => {
+      await connectToFollower();
+      const rejection = await errorOf(enqueue(1));
+      expect(rejection).to.include({ code: 'NOT_LEADER', definite: true });
+      expect(rejection.details).to.deep.equal({ leader: 'n1', address: fake.node('n1').address });
+    });
+
+    it('sends a read to a named node to which it is still connecting', async () => {
+      await connectToFollower();
+      expect(await env.result(cluster.queue().size({ node: 'n1' }))).to.equal(0);
+    });
+
+    it('sends a command to a named node to which it is still reconnecting', async () => {
+      await connectClient({ follow: false });
+      await env.result(enqueue(0));
+      fake.node('n2').kill();
+      await env.pass(5000);
+      fake.node('n2').listen();
+      fake.elect('s0', 'n2');
+      await env.until(() => cluster.leaderOf('s0') === 'n2');
+      expect(await env.result(cluster.queue().enqueue(1, { node: 'n2' }))).to.equal(2);
+    });
+
+    it('fails with UNREACHABLE before its timeout once the attempt to connect to the leader has failed', async () => {
+      fake.node('n1').kill();
+      await connectToFollower();
+      const before = env.scheduler.now();
+      expect(await errorOf(enqueue(1, 60_000))).to.include({ code: 'UNREACHABLE', definite: true });
+      expect(env.scheduler.now() - before).to.be.below(1000);
+    });
+
     it('fails with NO_LEADER if no session can be opened', async () => {
       fake.elect('c', '');
       await connectClient({ follow: false });
