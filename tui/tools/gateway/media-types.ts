@@ -1,6 +1,14 @@
 /** Interprets the headers Content-Type and Accept (RFC 9110, sections 8.3 and 12.5.1). */
 
 const QUOTED = /"(?:[^"\\]|\\.)*"/g;
+/** The only parameter that a response of the gateway has, or implies. */
+const OWN_PARAMETER = 'charset=utf-8';
+
+interface MediaRange {
+  readonly essence: string;
+  readonly parameters: readonly string[];
+  readonly weight: number;
+}
 
 /** Returns the type and subtype in lower case, without parameters. */
 export const essenceOf = (mediaType: string) => (mediaType.split(';', 1)[0] ?? '').trim().toLowerCase();
@@ -11,15 +19,30 @@ export const essenceOf = (mediaType: string) => (mediaType.split(';', 1)[0] ?? '
  */
 export function prefers(accept: string | undefined, type: string, fallback: string): boolean {
   if (accept === undefined || accept === '*/*') return false;
-  const ranges = accept.replace(QUOTED, '').split(',');
-  return weightOf(ranges, type) > weightOf(ranges, fallback);
+  const ranges = accept
+    .toLowerCase()
+    .replace(QUOTED, (text) => text.replace(/[",;]/g, ''))
+    .split(',')
+    .map(parseRange);
+  return weightOf(ranges, patternsOf(type)) > weightOf(ranges, patternsOf(fallback));
 }
 
-/** The most specific range that matches determines the weight. */
-function weightOf(ranges: readonly string[], type: string): number {
-  for (const pattern of [type, type.replace(/\/.*/, '/*'), '*/*']) {
-    const range = ranges.find((candidate) => essenceOf(candidate) === pattern);
-    if (range !== undefined) return Number(/;\s*q=([\d.]+)/i.exec(range)?.[1] ?? 1);
-  }
-  return 0;
+/** An invalid weight counts as 1, the default. */
+function parseRange(range: string): MediaRange {
+  const [essence = '', ...rest] = range.split(';').map((part) => part.trim());
+  const weight = Number.parseFloat(rest.find((part) => part.startsWith('q='))?.slice(2) ?? '');
+  const parameters = rest.filter((part) => part !== '' && !part.startsWith('q='));
+  return { essence, parameters, weight: weight >= 0 && weight < 1 ? weight : 1 };
 }
+
+/** The most specific range that matches the first of `patterns` determines the weight, or else the later patterns do. */
+function weightOf(ranges: readonly MediaRange[], [pattern, ...wider]: readonly string[]): number {
+  if (pattern === undefined) return 0;
+  const candidates = ranges.filter(({ essence }) => essence === pattern);
+  const matching = candidates.filter(({ parameters }) => parameters.every((text) => text === OWN_PARAMETER));
+  const best = matching.find(({ parameters }) => parameters.length > 0) ?? matching[0];
+  // A range with a foreign parameter, such as `version=2`, still asks for its type, but cannot exclude it.
+  return best?.weight ?? Math.max(candidates[0]?.weight ?? 0, weightOf(ranges, wider));
+}
+
+const patternsOf = (type: string) => [type, type.replace(/\/.*/, '/*'), '*/*'];

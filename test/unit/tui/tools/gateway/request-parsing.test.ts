@@ -71,6 +71,12 @@ describe("the gateway's headers", () => {
     ['application/json; Q=0, */*', true],
     ['application/json, text/plain, */*', false],
     ['text/plain;q=0, text/*', false],
+    ['text/plain;q=0.1, text/plain;charset="UTF-8", application/json;q=0.5', true],
+    ['text/plain;format=flowed, text/plain;q=0.1, application/json;q=0.5', false],
+    ['text/plain;format=fixed;q=0, text/*, application/json;q=0.5', true],
+    ['text/plain;format=flowed, */*;q=0.5', true],
+    ['text/plain;note=";q=0", application/json;q=.2', true],
+    ['application/json;q=1.2.3, text/plain;q=7,,', false],
     ['image/png;note="a,text/plain;"', false],
   ] as const)
     it(`selects ${isText ? 'text' : 'JSON'} for Accept: ${accept}`, () =>
