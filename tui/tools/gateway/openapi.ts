@@ -5,6 +5,7 @@ import swaggerUi from '@fastify/swagger-ui';
 import type { FastifyInstance, FastifySchema } from 'fastify';
 import * as z from 'zod';
 import { BYTES_TYPE, JSON_TYPE } from './bodies.js';
+import { withNullableFields } from './null-fields.js';
 import { PROBLEM, PROBLEM_TYPE } from './problems.js';
 import { COMMON_QUERY, HEADERS, integer, NAME, parametersOf, type Route, VALUE } from './route.js';
 
@@ -27,7 +28,7 @@ const CONTENTS = {
 const FAILURE = { description: 'The request failed.', content: { [PROBLEM_TYPE]: { schema: { $ref: 'Problem#' } } } };
 const ETAG = { ETag: { type: 'string', description: 'The version, for `If-Match` and `If-None-Match`.' } };
 
-function toJsonSchema(schema: z.ZodType): object {
+function toJsonSchema(schema: z.ZodType): z.core.JSONSchema.JSONSchema {
   return z.toJSONSchema(schema, {
     target: 'openapi-3.0',
     io: 'input',
@@ -55,7 +56,7 @@ export function describeRoute(route: Route, tag: string): FastifySchema {
     params: describeObject(parametersOf(route).map((name) => [name, PARAMETERS[name] ?? NAME])),
     querystring: toJsonSchema(z.object({ ...query, ...COMMON_QUERY })),
     headers: describeObject(headers.map((name) => [name, z.string().describe(HEADERS[name]).optional()])),
-    ...(body && { body: { ...toJsonSchema(z.strictObject(body)), example } }),
+    ...(body && { body: { ...withNullableFields(toJsonSchema(z.strictObject(body))), example } }),
     ...(takes && { body: { content: CONTENTS[takes] } }),
     response: {
       200: success,

@@ -5,6 +5,7 @@ import { FILE_SERVICE } from '../../../protocol/schema/services/files.js';
 import { tryOr } from '../../platform/control-flow.js';
 import { bodyTooBig } from './bodies.js';
 import { GATEWAY_LIMITS } from './limits.js';
+import { deleteNullFields } from './null-fields.js';
 import { badRequest } from './problems.js';
 import type { Route } from './route.js';
 
@@ -24,9 +25,12 @@ export function checkHeaders({ method, takes, headers: declared = [] }: Route, h
       throw badRequest(`this route does not support the header ${name}`);
 }
 
+/** The returned function can change its input, from which it deletes the optional fields that are null. */
 export function createParser<Shape extends z.ZodRawShape>(subject: string, shape: Shape) {
   const schema = z.strictObject(shape);
+  const jsonSchema = z.toJSONSchema(schema, { target: 'openapi-3.0', io: 'input' });
   return (input: unknown) => {
+    deleteNullFields(jsonSchema, input);
     const { data, error } = schema.safeParse(input, FIRST_ERROR_ONLY);
     if (error === undefined) return data;
     // A misspelt field is the likely cause of a missing one.
