@@ -5,12 +5,15 @@ import { logCacheBytesFor, memoryNeededFor } from '../protocol/config/memory-set
 import { ConcordError } from '../protocol/errors.js';
 import { lockDirectory } from '../protocol/platform/directory-lock.js';
 import { probePort } from '../protocol/platform/probe-port.js';
+import { realEnv } from '../protocol/platform/real-env.js';
+import type { NodeState } from '../protocol/schema/node-state.js';
 import type { Credentials } from '../protocol/tls/credentials.js';
 import { DEFAULT_CACHE_SETTINGS } from './cache/node-cache.js';
 import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig } from './config/config.js';
 import { createFaultyEnvironment } from './faults/injection.js';
 import { type NodeLog, openNodeLog } from './monitoring/log.js';
 import { validateLogDestination } from './monitoring/log-destination.js';
+import { attachTerminal } from './monitoring/terminal-report.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
 import { transferDummyBuffer } from './runtime/buffer-transfer.js';
 import { watchHeap } from './runtime/heap.js';
@@ -75,6 +78,9 @@ async function main(args: readonly string[]): Promise<void> {
   process.on('SIGHUP', () => log.reopen());
   const supervisor = config.supervisor_fd === null ? null : new SupervisorPipe(config.supervisor_fd);
   let node: NodeRunner | null = null;
+  const terminal = attachTerminal(log, realEnv().scheduler, () => readState(node));
+  log = terminal ?? log;
+  const printError = terminal?.printError ?? ((line: string) => process.stderr.write(`${line}\n`));
 
   const fail = (cause: Error): void => {
     // The supervisor of a local cluster has its own procedure for a node that lost its data.
@@ -83,7 +89,8 @@ async function main(args: readonly string[]): Promise<void> {
     if (error instanceof ConcordError && error.code === 'REMOVED') log.event('removed', { reason: error.message });
     else log.error(error, 'fatal error');
     log.flush();
-    process.stderr.write(`concord-node ${config.id}: ${error.message}\n`);
+    printError(`concord-node ${config.id}: ${error.message}`);
+    terminal?.flush();
     supervisor?.send({
       error: { code: error instanceof ConcordError ? error.code : errorCodeOf(error), message: error.message },
     });
@@ -162,9 +169,7 @@ async function main(args: readonly string[]): Promise<void> {
       const { serveHttp } = await import('./monitoring/http.js');
       serveHttp(config.http, () => (isStopping ? null : (node?.node ?? null))).on('error', (error) => {
         log.event('http server failed', { address: config.http, error: error.message });
-        process.stderr.write(
-          `concord-node ${config.id}: cannot serve /metrics, /healthz and /readyz: ${error.message}\n`,
-        );
+        printError(`concord-node ${config.id}: cannot serve /metrics, /healthz and /readyz: ${error.message}`);
       });
     }
     const tls = credentials && (await setUpTls(credentials));
@@ -216,10 +221,10 @@ async function main(args: readonly string[]): Promise<void> {
         { from },
       );
       const outcome = restored === null ? explainIgnoredBackup(config) : describeRestore(restored);
-      if (outcome !== undefined) process.stderr.write(`concord-node ${id}: ${outcome}\n`);
+      if (outcome !== undefined) printError(`concord-node ${id}: ${outcome}`);
       if (!recordRestore(config)) {
         const risk = `otherwise, if ${data} is lost, ${from} will be restored again as a second cluster`;
-        process.stderr.write(`concord-node ${id}: replace the setting \`from\` with \`join\` now: ${risk}\n`);
+        printError(`concord-node ${id}: replace the setting \`from\` with \`join\` now: ${risk}`);
       }
       start();
     } else if (config.join.length === 0) start();
@@ -228,11 +233,21 @@ async function main(args: readonly string[]): Promise<void> {
       const listenError = await probePort(config.listen);
       if (listenError !== null) throw portError(config.listen, listenError);
       const { join } = await import('./startup/join.js');
-      await join(env, config);
+      await join(env, config, () => terminal?.print(`waiting to join the cluster through ${config.join.join(', ')}`));
       start();
     }
   };
   lockDirectory(config.data, 'node').then(onLockResult).catch(fail);
+}
+
+/** A failure to build the state only costs the terminal a report, so it must not stop the node. */
+function readState(runner: NodeRunner | null): NodeState | undefined {
+  try {
+    return runner?.node?.state();
+  } catch (error) {
+    runner?.node?.reportException('the report to the terminal', error);
+    return undefined;
+  }
 }
 
 function describeCertificate(credentials: Credentials): string {

@@ -1,6 +1,7 @@
 /** Chooses and opens the destination of a node's log: a file or standard output. */
 import { constants, fstatSync, openSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { isatty } from 'node:tty';
 import { LOG_TO_STDOUT } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
@@ -8,6 +9,8 @@ import { LOG_FILE_MODE, LOG_OPEN_FLAGS, LogFile } from './log-file.js';
 
 /** After these errors the node starts anyway, and opens its log once space has been freed. */
 const DISK_FULL_CODES: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT']);
+
+const NON_BLOCKING_FLAGS = constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY;
 
 /** `path` is the `log_file` setting. @throws ConcordError BAD_CONFIG if the file cannot be opened */
 export function openLogDestination(path: string, dataDirectory: string, bytes_max: number): LogFile {
@@ -60,10 +63,23 @@ function openStandardOutput(): number {
   if (stats.isFile()) return 1;
   try {
     // Open a separate descriptor, so that other processes on the pipe or terminal cannot change its blocking mode.
-    return openSync('/proc/self/fd/1', constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
+    return openSync('/proc/self/fd/1', NON_BLOCKING_FLAGS);
   } catch {
     // A socket cannot be reopened. Node.js makes it non-blocking when it creates `process.stdout`.
     process.stdout.on('error', () => {});
     return 1;
   }
+}
+
+/** Returns a non-blocking descriptor of standard output if that is a terminal that can be reopened, otherwise null. */
+export function openTerminal(): number | null {
+  if (!isatty(1)) return null;
+  // The first path is missing on macOS, and is forbidden after `su`, because the terminal belongs to another user.
+  for (const path of ['/proc/self/fd/1', '/dev/tty'])
+    try {
+      return openSync(path, NON_BLOCKING_FLAGS);
+    } catch {
+      // A node does not need its terminal.
+    }
+  return null;
 }

@@ -3,6 +3,7 @@
  * lines wait in a bounded buffer. The caller never sees an error from the destination.
  */
 import fs from 'node:fs';
+import { isatty } from 'node:tty';
 import { promisify } from 'node:util';
 
 /** If more log output than this is buffered, further lines are dropped and counted. */
@@ -47,6 +48,11 @@ export class LogFile {
     this.#fd = fd;
     this.#rotation = rotation;
     this.#mustReopen = fd === null;
+  }
+
+  /** The path of the file, or null for a descriptor without a path and for a terminal. */
+  get path(): string | null {
+    return this.#fd !== null && isatty(this.#fd) ? null : (this.#rotation?.path ?? null);
   }
 
   write(line: string): void {

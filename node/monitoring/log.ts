@@ -10,6 +10,8 @@ import type { NodeEvent } from '../stats/node-event.js';
 import { openLogDestination } from './log-destination.js';
 
 export interface NodeLog {
+  /** The path of the log file, or null if the log goes to standard output or to a terminal. */
+  readonly path: string | null;
   event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   error(error: Error, message: string): void;
   /** Reopens the log file after a tool such as logrotate has moved it. */
@@ -65,6 +67,7 @@ export function openNodeLog(directory: string, node: string, settings: LogSettin
   const audit = logger.child({}, { level: 'info' });
   const droppedField = () => (file.droppedLines === 0 ? {} : { dropped: file.droppedLines });
   return {
+    path: file.path,
     event: (event, fields) =>
       (event === 'audit' ? audit : logger)[levelOf(event)]({ ...fields, ...droppedField() }, event),
     error: (error, message) => logger.error({ err: error, ...droppedField() }, message),
@@ -74,7 +77,7 @@ export function openNodeLog(directory: string, node: string, settings: LogSettin
   };
 }
 
-function levelOf(event: NodeEvent): 'error' | 'warn' | 'info' {
+export function levelOf(event: NodeEvent): 'error' | 'warn' | 'info' {
   if (ERROR_EVENTS.has(event)) return 'error';
   return WARNING_EVENTS.has(event) ? 'warn' : 'info';
 }
