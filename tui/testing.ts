@@ -312,7 +312,7 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
       await runFaultCommand((call) => FAULT_COMMANDS.fill.run(input, call));
     },
     async heal(node) {
-      const input = { arguments: node === undefined ? {} : { node: checkNode(node) }, flags: {} };
+      const input = { arguments: { node: node === undefined ? node : checkNode(node) }, flags: {} };
       await runFaultCommand((call) => FAULT_COMMANDS.heal.run(input, call));
     },
     async close() {

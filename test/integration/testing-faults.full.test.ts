@@ -1,11 +1,12 @@
 /** Tests the faults, leader lookups and settings of `startTestCluster` on real nodes. */
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/index.js';
+import type { ErrorCode } from '../../protocol/errors.js';
 import type { NodeState } from '../../protocol/schema/node-state.js';
 import { startTestCluster, type TestCluster, type TestClusterOptions } from '../../tui/testing.js';
 import { expectRejection } from '../support/processes/local-cluster.js';
 
-async function expectError(call: Promise<unknown>, code: string, text: string): Promise<void> {
+async function expectError(call: Promise<unknown>, code: ErrorCode, text: string): Promise<void> {
   expect((await expectRejection(call, code)).message).to.include(text);
 }
 
