@@ -80,7 +80,7 @@ export class ClusterHandle {
 
   constructor(options: ClusterHandleOptions) {
     this.#options = options;
-    const { timeout_ms, explicit_timeout_ms, readonly, connect, login = { by: 'variable' } } = options;
+    const { timeout_ms, explicit_timeout_ms, readonly, follow, connect, login = { by: 'variable' } } = options;
     // Local nodes need no authentication.
     this.loginEnv = connect.length > 0 ? createLoginEnv(login) : { env: realEnv(), secretTemplate: null };
     this.context = {
@@ -89,7 +89,7 @@ export class ClusterHandle {
       supervisor: () => this.#supervisor.get(),
       view: new TargetSelection(),
       locks: new OwnLocks(),
-      options: { timeout_ms, readonly, ...(explicit_timeout_ms === undefined ? {} : { explicit_timeout_ms }) },
+      options: { timeout_ms, readonly, follow, ...(explicit_timeout_ms === undefined ? {} : { explicit_timeout_ms }) },
     };
   }
 

@@ -44,6 +44,8 @@ export interface CommandContext {
     /** An explicit `--timeout`, which also limits commands that would otherwise wait longer. */
     readonly explicit_timeout_ms?: number;
     readonly readonly: boolean;
+    /** False with `--no-follow`. Default: true. */
+    readonly follow?: boolean;
   };
 }
 
@@ -165,6 +167,10 @@ export class CommandCall {
 
   get timeout_ms(): number {
     return this.explicit_timeout_ms ?? this.#context.options.timeout_ms;
+  }
+
+  get followsRedirects(): boolean {
+    return this.#context.options.follow ?? true;
   }
 
   /** The node that was selected with `@` or by `use`, if any. */
