@@ -15,6 +15,7 @@ export class ShardListing {
   readonly options: CallOptions;
   readonly #cluster: Cluster;
   readonly #shardCount: number;
+  readonly #followsRedirects: boolean;
   readonly #errorByShard = new Map<string, ConcordError>();
 
   constructor(cluster: Cluster, call: CommandCall) {
@@ -24,14 +25,20 @@ export class ShardListing {
     this.options = { ...call.callOptions(call.node), ...timeout };
     this.#cluster = cluster;
     this.#shardCount = shards.length;
+    this.#followsRedirects = call.followsRedirects;
   }
 
   readonly onUnavailable = (shard: string, error: ConcordError): void => {
     this.#errorByShard.set(shard, error);
   };
 
-  /** Marks the result as partial if a shard was unavailable. @throws ConcordError if every shard failed */
+  /**
+   * Marks the result as partial if a shard was unavailable.
+   * @throws ConcordError if every shard failed; MOVED with `--no-follow`, because that shard is not unavailable
+   */
   finish<R>(outcome: CommandOutcome<R[]>): CommandOutcome<R[]> {
+    const redirect = [...this.#errorByShard.values()].find(({ code }) => code === 'MOVED');
+    if (redirect !== undefined && !this.#followsRedirects) throw redirect;
     const [error] = this.#errorByShard.values();
     if (error !== undefined && this.#errorByShard.size === this.#shardCount && outcome.result.length === 0)
       throw this.#refineError(error);
