@@ -30,7 +30,9 @@ import {
   hasPassed,
   listFailures,
 } from '../tools/drill/report.js';
-import { type DrillEnvironment, runDrill } from '../tools/drill/run-drill.js';
+import { runDrill } from '../tools/drill/run-drill.js';
+import { describeReply } from '../tools/drill/step-text.js';
+import type { DrillEnvironment } from '../tools/drill/timeline.js';
 import {
   createSessions,
   detectReportStyle,
@@ -149,7 +151,7 @@ export async function recordDrill(
       onStepsStart: recorder.markStepsStart,
       report: (stepResult, at_ms) => {
         if (stepResult.step.kind === 'sleep' && stepResult.outcome === 'held') return;
-        recorder.recordStep(stepResult.reply.command, stepResult.outcome === 'missed');
+        recorder.recordStep(stepResult.reply.resolvedLine ?? stepResult.reply.command, stepResult.outcome === 'missed');
         env.report(stepResult, at_ms);
       },
     });
@@ -161,7 +163,10 @@ export async function recordDrill(
 
 export function formatDrillStep(stepResult: StepResult, at_ms: number, batch: Batch, style: ReportStyle): string {
   const time = `${(at_ms / 1000).toFixed(1)} s`.padStart(TIME_COLUMN_WIDTH);
-  return `${time} ${formatStep(stepResult, batch, { ...style, columns: style.columns - TIME_COLUMN_WIDTH - 1 })}`;
+  const columns = style.columns - TIME_COLUMN_WIDTH - 1;
+  const text = formatStep(stepResult, batch, { ...style, columns }, describeReply(stepResult.reply));
+  // The details of a failed step have their own indentation, and need the full width.
+  return `${time} ${stepResult.outcome === 'missed' ? text : text.replaceAll('\n', `\n${' '.repeat(time.length + 1)}`)}`;
 }
 
 /** Returns the file's path. Returns an error instead of throwing it, because a drill can pass without a recording. */

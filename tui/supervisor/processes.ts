@@ -33,6 +33,15 @@ export function isRunningWithArgs(pid: number, args: readonly string[]): boolean
   return command?.some((_, start) => expected.every((arg, i) => command[start + i] === arg)) ?? false;
 }
 
+/** True if a signal such as SIGSTOP has suspended the process. */
+export function isSuspended(pid: number): boolean {
+  const readState = () =>
+    process.platform === 'linux'
+      ? parseProcStat(readFileSync(`/proc/${pid}/stat`, 'utf8')).state
+      : execFileSync('ps', ['-p', String(pid), '-o', 'stat='], { encoding: 'utf8' }).trim();
+  return tryOr(readState, '').startsWith('T');
+}
+
 /** Sends SIGTERM and SIGCONT, then SIGKILL after `grace_ms`, if the pid still has `args`. Waits for the exit. */
 export async function stopProcess(pid: number, args: readonly string[], grace_ms: number): Promise<void> {
   // The process can exit between the check and the signal.

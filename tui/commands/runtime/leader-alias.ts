@@ -13,7 +13,7 @@ import { findCommandGroup } from './command-group.js';
 const POLL_INTERVAL_MS = 50;
 
 /** Another node leads soon after these commands, so `leader` in the command that undoes them means the former leader. */
-const UNDO_COMMANDS: Partial<Record<CommandName, CommandName>> = {
+export const UNDO_COMMANDS: Partial<Record<CommandName, CommandName>> = {
   kill: 'start',
   stop: 'start',
   pause: 'resume',
@@ -26,12 +26,16 @@ const UNDO_COMMANDS: Partial<Record<CommandName, CommandName>> = {
 const FORMER_LEADERS_MAX = 64;
 
 export function namesLeader(command: ParsedCommand): boolean {
-  let isNamed = false;
+  return listNamedNodes(command).includes(LEADER_ALIAS);
+}
+
+export function listNamedNodes(command: ParsedCommand): string[] {
+  const named: string[] = [];
   mapNodes(command, (node) => {
-    isNamed ||= node === LEADER_ALIAS;
+    named.push(node);
     return node;
   });
-  return isNamed;
+  return named;
 }
 
 /** Returns the command with the leader's ID and a note on it. `call` must have no `@node`. @throws ConcordError */
@@ -72,7 +76,7 @@ async function takeFormerLeader({ word }: ParsedCommand, call: CommandCall): Pro
 }
 
 /** Waits until exactly one node claims to lead the group. @throws ConcordError NO_LEADER after the command's timeout */
-async function awaitLeader(command: ParsedCommand, call: CommandCall): Promise<NamedLeader> {
+export async function awaitLeader(command: ParsedCommand, call: CommandCall): Promise<NamedLeader> {
   await call.awaitBootstrap();
   const own = findCommandGroup(command, await call.cluster());
   if (own !== undefined) call.view.display?.follow(own);
@@ -92,7 +96,7 @@ async function awaitLeader(command: ParsedCommand, call: CommandCall): Promise<N
   }
 }
 
-function mapNodes(command: ParsedCommand, map: (node: string) => string): ParsedCommand {
+export function mapNodes(command: ParsedCommand, map: (node: string) => string): ParsedCommand {
   const mapValues = (values: object, parameters: readonly (ArgumentSpec | FlagSpec)[]) =>
     Object.fromEntries(
       Object.entries(values).map(([name, value]) => {

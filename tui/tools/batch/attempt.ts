@@ -2,11 +2,11 @@
 
 import type { ParsedCommand } from '../../commands/parser/command-lookup.js';
 import { parseCommand } from '../../commands/parser/parse.js';
-import { errorReply, executeCommand } from '../../commands/runtime/execute.js';
-import type { Reply } from '../../commands/runtime/reply.js';
+import { errorReply } from '../../commands/runtime/execute.js';
 import type { CommandContext } from '../../connection/command-call.js';
 import type { RunStep } from './batch.js';
 import { type Expectation, findDifference, interpolateExpectation, type ReplyDifference } from './expectation.js';
+import type { StepReply } from './step-result.js';
 import { fillCommand, type VariableLookup } from './template.js';
 
 export interface BatchClock {
@@ -15,8 +15,11 @@ export interface BatchClock {
   sleep(ms: number, signal: AbortSignal): Promise<void>;
 }
 
+/** Runs the command of a step. Never rejects: errors are in the reply. */
+export type StepExecutor = (command: ParsedCommand, context: CommandContext, signal: AbortSignal) => Promise<StepReply>;
+
 export interface AttemptResult {
-  readonly reply: Reply;
+  readonly reply: StepReply;
   readonly expected: Expectation | null;
   readonly difference: ReplyDifference | null;
   /** Why the step failed although its reply matches the expectation, or null. */
@@ -31,7 +34,7 @@ export async function runWithRetries(
   step: RunStep,
   lookup: VariableLookup,
   context: CommandContext,
-  clock: BatchClock,
+  { clock, execute }: { readonly clock: BatchClock; readonly execute: StepExecutor },
   signal: AbortSignal,
 ): Promise<AttemptResult> {
   const { within_ms } = step;
@@ -41,7 +44,7 @@ export async function runWithRetries(
   const remaining_ms = () => (within_ms === null ? Number.POSITIVE_INFINITY : started + within_ms - clock.now());
   let reported: Pick<AttemptResult, 'reply' | 'difference'> | undefined;
   for (let tries = 1; ; tries++) {
-    const { reply, isWrite } = await runOnce(line, withTimeoutCap(context, remaining_ms()), signal);
+    const { reply, isWrite } = await runOnce(line, withTimeoutCap(context, remaining_ms()), execute, signal);
     const difference = findDifference(expected, reply);
     // The last attempt may have too little time to get a reply, so report the previous attempt's reply instead.
     const isTimeout = difference !== null && reply.error?.code === 'DEADLINE';
@@ -52,6 +55,7 @@ export async function runWithRetries(
       failureReason,
       tries,
     });
+    if (reply.contradiction !== undefined) return finish(reply.contradiction);
     if (difference === null)
       return finish(
         remaining_ms() >= 0
@@ -73,8 +77,9 @@ export function formatElapsed(ms: number): string {
 async function runOnce(
   line: string,
   context: CommandContext,
+  execute: StepExecutor,
   signal: AbortSignal,
-): Promise<{ reply: Reply; isWrite: boolean }> {
+): Promise<{ reply: StepReply; isWrite: boolean }> {
   let command: ParsedCommand;
   try {
     command = parseCommand(line);
@@ -82,7 +87,7 @@ async function runOnce(
     return { reply: errorReply(line, error, null), isWrite: false };
   }
   const isWrite = command.effect === 'changes' || command.effect === 'destroys';
-  return { reply: await executeCommand(command, context, signal), isWrite };
+  return { reply: await execute(command, context, signal), isWrite };
 }
 
 /** Returns the context with its command timeout capped at the remaining time. */

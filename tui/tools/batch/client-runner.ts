@@ -3,7 +3,7 @@
 import type { Reply } from '../../commands/runtime/reply.js';
 import type { CommandContext } from '../../connection/command-call.js';
 import { estimateBytes } from '../../screen/state/output-reducer.js';
-import { type AttemptResult, type BatchClock, runWithRetries } from './attempt.js';
+import { type AttemptResult, type BatchClock, runWithRetries, type StepExecutor } from './attempt.js';
 import type { Barriers } from './barriers.js';
 import type { BatchClient, BatchStep, LeafStep, Repetition, RunStep } from './batch.js';
 import { BATCH_LIMITS } from './limits.js';
@@ -16,6 +16,7 @@ export interface ClientEnvironment {
   vanish(client: string): void;
   onStepStart?(line: string): void;
   report(stepResult: StepResult): void;
+  readonly execute: StepExecutor;
   readonly clock: BatchClock;
   readonly barriers: Barriers;
   readonly continueOnFailure: boolean;
@@ -100,7 +101,7 @@ export class ClientRunner {
     try {
       const commandContext = context(step.asClient ?? this.#client.name);
       this.#announce(step, () => fillCommand(step.command, lookup).text);
-      attempted = await runWithRetries(step, lookup, commandContext, clock, iteration.signal);
+      attempted = await runWithRetries(step, lookup, commandContext, this.#env, iteration.signal);
     } catch (error) {
       // The step that captures the variable was skipped. Only `finally` steps can get this error.
       if (error instanceof MissingVariableError) return true;

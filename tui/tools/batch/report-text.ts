@@ -6,6 +6,7 @@ import { isReplyOnlyCopy } from '../../commands/runtime/reply-presentation.js';
 import { truncate } from '../../format/format.js';
 import { renderText } from '../../line-mode/render.js';
 import { escapeHidden, formatValue } from '../../syntax/format-value.js';
+import { wrapText } from '../../terminal/cells.js';
 import { formatElapsed } from './attempt.js';
 import type { Batch } from './batch.js';
 import { DIFF_LINE_LENGTH_MAX, formatDiff } from './diff.js';
@@ -31,7 +32,8 @@ export function formatBatchHeader(batch: Batch, target: string): string {
   return `${batch.name}: ${batch.file} on ${target}`;
 }
 
-export function formatStep(stepResult: StepResult, batch: Batch, style: ReportStyle): string {
+/** A `sentence` replaces the reply of a step that has passed. It is wrapped, whereas a reply is truncated. */
+export function formatStep(stepResult: StepResult, batch: Batch, style: ReportStyle, sentence = ''): string {
   const { outcome, client, step, reply, runs, ms } = stepResult;
   const { glyph, label, tone } = OUTCOME_MARKS[outcome];
   const width = Math.max(...batch.clients.map(({ name }) => name.length));
@@ -46,12 +48,18 @@ export function formatStep(stepResult: StepResult, batch: Batch, style: ReportSt
     style.columns - mark.length - TIME_COLUMN_WIDTH - 3 - clientLabel.length - times.length,
   );
   const fullText = redactSecrets(replyText === '' || isRepeated ? command : `${command}  → ${replyText}`);
-  const line = formatDequeuedValue(reply) === null ? truncate(fullText, available) : fullText;
+  const indent = ' '.repeat(mark.length + TIME_COLUMN_WIDTH + 3 + clientLabel.length);
+  const wrapSentence = () =>
+    wrapText(redactSecrets(`${command}: ${escapeHidden(sentence)}`), available, SENTENCE_LINES_MAX).join(`\n${indent}`);
+  const hasSentence = sentence !== '' && outcome === 'held' && !isRepeated;
+  const line =
+    formatDequeuedValue(reply) !== null ? fullText : hasSentence ? wrapSentence() : truncate(fullText, available);
   const first = `${colourize(mark, tone, style)} ${colourize(formatElapsed(ms).padStart(TIME_COLUMN_WIDTH), 'dim', style)}  ${clientLabel}${line}${times}`;
   return outcome === 'missed' ? [first, ...formatFailure(stepResult, batch, style)].join('\n') : first;
 }
 
 const TIME_COLUMN_WIDTH = 8;
+const SENTENCE_LINES_MAX = 3;
 
 export function formatStepNotes({ reply, step }: StepResult, { file }: Batch): string[] {
   const { line, column } = step.location;

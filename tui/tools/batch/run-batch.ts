@@ -1,8 +1,9 @@
 /** Runs a batch: the clients run concurrently, and each runs its steps in order. */
 import { setMaxListeners } from 'node:events';
+import { executeCommand } from '../../commands/runtime/execute.js';
 import type { CommandContext } from '../../connection/command-call.js';
 import { EXIT } from '../../line-mode/exit-code.js';
-import type { BatchClock } from './attempt.js';
+import type { BatchClock, StepExecutor } from './attempt.js';
 import { Barriers } from './barriers.js';
 import { type Batch, countSteps } from './batch.js';
 import { ClientRunner } from './client-runner.js';
@@ -17,6 +18,8 @@ export interface BatchEnvironment {
   onStepStart?(line: string): void;
   /** Called when a step ends. Returning false stops all steps except the `finally` steps. */
   report(result: StepResult): boolean;
+  /** Default: `executeCommand`. */
+  readonly execute?: StepExecutor;
   readonly clock: BatchClock;
   /** Aborting this signal stops all steps except the `finally` steps. */
   readonly interrupt: AbortSignal;
@@ -26,7 +29,8 @@ export interface BatchEnvironment {
 
 /** Runs the batch and resolves to its totals. Never rejects. */
 export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<BatchTotals> {
-  const { clock, interrupt } = env;
+  const { clock, interrupt, execute = executeCommand } = env;
+  const { continueOnFailure } = batch;
   const started = clock.now();
   const counts = { held: 0, missed: 0, stopped: 0, runs: 0, code: EXIT.ok as number };
   const stop = new AbortController();
@@ -48,7 +52,7 @@ export async function runBatch(batch: Batch, env: BatchEnvironment): Promise<Bat
   const clients = interrupt.aborted ? [] : batch.clients;
   await Promise.all(
     clients.map(async (client) => {
-      const runner = new ClientRunner(client, { ...env, report, barriers, continueOnFailure: batch.continueOnFailure });
+      const runner = new ClientRunner(client, { ...env, execute, report, barriers, continueOnFailure });
       await runner.runSteps(stop.signal);
       barriers.markFinished(client.name);
       await runner.runFinally(env.forceStop);

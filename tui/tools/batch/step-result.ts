@@ -6,13 +6,23 @@ import { EXIT, exitCodeOf } from '../../line-mode/exit-code.js';
 import type { LeafStep } from './batch.js';
 import type { Expectation, ReplyDifference } from './expectation.js';
 
+/** The reply to a step's command, with what a drill has observed of the command. */
+export interface StepReply extends Reply {
+  /** What the command did, and to which nodes. */
+  readonly sentence?: string;
+  /** The command with node IDs in place of words such as `leader`. */
+  readonly resolvedLine?: string;
+  /** Why the step fails although its command reported success. */
+  readonly contradiction?: string;
+}
+
 export interface StepResult {
   readonly client: string;
   readonly step: LeafStep;
   /** 'held' means passed, 'missed' failed, and 'stopped' that the batch was aborted while the step ran. */
   readonly outcome: 'held' | 'missed' | 'stopped';
   /** The step's last reply. It is synthetic if the step runs no command. */
-  readonly reply: Reply;
+  readonly reply: StepReply;
   readonly expected: Expectation | null;
   /** Why the step failed, if `difference` does not explain it. */
   readonly reason: string | null;

@@ -66,7 +66,8 @@ export class BatchSessions {
     this.#options = options;
     this.#getTtl = getTtl;
     const { cluster, clientId, login, config, data: dataDirectory, follow, readonly, timeout } = options;
-    const faults = faultModeOf(options) ?? (target.kind === 'temp' ? target.faults : undefined);
+    // The file's mode, `hold-writes`, includes what `--faults` enables.
+    const faults = (target.kind === 'temp' ? target.faults : undefined) ?? faultModeOf(options);
     this.handle =
       borrowed ??
       new ClusterHandle({

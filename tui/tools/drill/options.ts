@@ -25,9 +25,11 @@ export function createDrillCommand(): Command {
 
 const DRILL_HELP = [
   'While each batch file runs, two clients produce and consume messages, compete for',
-  'a lock, write a key and read it from every node. The report shows the longest',
-  'outage, the failed and retried requests, and any violated guarantee.',
+  'a lock, write a key and read it from every node. The report shows the evidence',
+  'of each fault, the longest outage, the failed and retried requests, and any',
+  'violated guarantee. At its end, even after Ctrl-C, a drill undoes its faults.',
   '`concord replay` opens the recording of a drill at its first failure.',
-  'Exit codes: 0 all drills passed, 1 a drill failed, 2 invalid file, 3 cluster',
-  'unreachable, 130 interrupted. `concord help drill` lists the included drills.',
+  'Exit codes: 0 all drills passed, 1 a drill failed, 2 invalid file or a fault',
+  'that the cluster cannot have, 3 cluster unreachable, 130 interrupted.',
+  '`concord help drill` lists the included drills.',
 ].join('\n');

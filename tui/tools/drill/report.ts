@@ -1,13 +1,16 @@
 /** Formats the result of a drill as text, JSON and JUnit XML. It performs no I/O. */
 
 import { renderJson } from '../../line-mode/render.js';
+import { escapeHidden } from '../../syntax/format-value.js';
 import { wrapText } from '../../terminal/cells.js';
 import { formatElapsed } from '../batch/attempt.js';
 import { formatCountOf } from '../batch/report-text.js';
 import { createSyntheticReply, type StepResult } from '../batch/step-result.js';
 import { type DrillFindings, isUpheld } from './checker.js';
+import { type CleanupResult, describeLeftover } from './cleanup.js';
+import type { FaultReport } from './fault-witness.js';
 
-export interface DrillResult extends DrillFindings {
+export interface DrillResult extends DrillFindings, CleanupResult {
   readonly drill: string;
   readonly file: string;
   readonly ms: number;
@@ -16,15 +19,17 @@ export interface DrillResult extends DrillFindings {
   readonly missed: readonly string[];
   /** When each failed step ended, relative to the start of the drill's steps. */
   readonly missed_ms: readonly number[];
+  readonly faults: readonly FaultReport[];
 }
 
-/** An outage, violation or failed step of a drill. `at_ms` is relative to the start of the drill's steps. */
+/** An outage, violation, unverified fault or failed step. `at_ms` is relative to the start of the drill's steps. */
 export interface DrillFailure {
   readonly at_ms: number;
   readonly text: string;
 }
 
-export function listFailures({ outages, allowed_ms, promises, missed, missed_ms }: DrillResult): DrillFailure[] {
+export function listFailures(result: DrillResult): DrillFailure[] {
+  const { outages, allowed_ms, promises, faults, missed, missed_ms } = result;
   const longOutages = outages.filter(({ ms }) => ms > allowed_ms);
   return [
     ...longOutages.map(({ verb, ms, from_ms }) => ({
@@ -32,6 +37,7 @@ export function listFailures({ outages, allowed_ms, promises, missed, missed_ms 
       text: `no ${verb} request succeeded for the next ${formatElapsed(ms)}`,
     })),
     ...promises.flatMap(({ broken, broken_ms }) => broken.map((text, i) => ({ at_ms: broken_ms[i] ?? 0, text }))),
+    ...faults.flatMap(({ verified, at_ms, command }) => (verified ? [] : { at_ms, text: `not verified: ${command}` })),
     ...missed.map((text, i) => ({ at_ms: missed_ms[i] ?? 0, text: `step failed: ${text}` })),
   ].sort((a, b) => a.at_ms - b.at_ms);
 }
@@ -44,22 +50,34 @@ interface DrillCheck {
   readonly name: string;
   readonly passed: boolean;
   readonly detail: string;
+  /** If true, the JUnit report includes the detail even if the check has passed. */
+  readonly isEvidence?: true;
 }
 
 export function hasPassed(result: DrillResult): boolean {
   return listChecks(result).every(({ passed }) => passed);
 }
 
-/** `recording` is the path of the drill's recording, or '' if there is none. Details wrap at `columns`. */
-export function formatDrillText(result: DrillResult, recording = '', columns = Number.POSITIVE_INFINITY): string {
+/**
+ * `recording` is the path of the drill's recording, or '' if there is none. `replayCommand` opens the recording where the
+ * report is shown. Details wrap at `columns`.
+ */
+export function formatDrillText(
+  result: DrillResult,
+  recording = '',
+  columns = Number.POSITIVE_INFINITY,
+  replayCommand = `concord replay ${recording}`,
+): string {
   const { drill, ms, calls, failed, retried, errors } = result;
   const codes = Object.entries(errors).map(([code, count]) => `${code} ${count}`);
   const failureSummary = failed === 0 ? '' : `, ${failed} failed (${codes.join(', ')}), ${retried} retried`;
   const checks = listChecks(result).map(({ name, passed, detail }) => [name, `${passed ? 'ok  ' : 'FAIL'} ${detail}`]);
   const [first] = listFailures(result);
   const firstFailure = first === undefined ? '' : `, at ${(first.at_ms / 1000).toFixed(1)} s: ${first.text}`;
-  const replay = recording === '' ? [] : [['recording', `     concord replay ${recording}${firstFailure}`]];
-  const rows = [['background requests', `     ${calls}${failureSummary}`], ...checks, ...replay];
+  const savedAs = replayCommand.includes(recording) ? '' : ` (saved as ${recording})`;
+  const replay = recording === '' ? [] : [['recording', `     ${replayCommand}${savedAs}${firstFailure}`]];
+  const noFaults = result.faults.length === 0 ? [['faults', '     none observed']] : [];
+  const rows = [['background requests', `     ${calls}${failureSummary}`], ...noFaults, ...checks, ...replay];
   const width = Math.max(...rows.map(([name = '']) => name.length));
   const lines = rows.flatMap(([name = '', detail = '']) => {
     const prefix = `  ${name.padEnd(width)}  ${detail.slice(0, MARK_WIDTH)}`;
@@ -108,9 +126,10 @@ export function formatJunit(drills: readonly (DrillResult | DrillError)[]): stri
       return `  <testsuite name=${name} tests="1" failures="0" errors="1" time="0">\n    <testcase classname=${name} name="played">${errorElement}</testcase>\n  </testsuite>`;
     }
     const checks = listChecks(drill);
-    const cases = checks.map(({ name: check, passed, detail }) => {
+    const cases = checks.map(({ name: check, passed, detail, isEvidence }) => {
       const start = `    <testcase classname=${name} name=${quoteAttribute(check)} time="0"`;
-      return passed ? `${start}/>` : `${start}><failure message=${quoteAttribute(detail)}/></testcase>`;
+      if (!passed) return `${start}><failure message=${quoteAttribute(detail)}/></testcase>`;
+      return isEvidence ? `${start}><system-out>${escapeXml(detail)}</system-out></testcase>` : `${start}/>`;
     });
     const failures = checks.filter(({ passed }) => !passed).length;
     const time = (drill.ms / 1000).toFixed(3);
@@ -122,13 +141,22 @@ export function formatJunit(drills: readonly (DrillResult | DrillError)[]): stri
   );
 }
 
-function listChecks({ outages, allowed_ms, promises, steps, missed }: DrillResult): DrillCheck[] {
+function listChecks(result: DrillResult): DrillCheck[] {
+  const { outages, allowed_ms, promises, steps, missed, faults } = result;
   const [longest] = outages;
   const descriptions = outages.map(({ verb, ms, from_ms }, i) => {
     const from = i === 0 ? ` starting at ${(from_ms / 1000).toFixed(1)} s` : '';
     return `${verb} ${formatElapsed(ms)}${from}`;
   });
   return [
+    ...faults.map(
+      ({ command, verified, evidence }, i): DrillCheck => ({
+        name: `fault ${i + 1}`,
+        passed: verified,
+        detail: escapeHidden(`${command}: ${evidence}`),
+        isEvidence: true,
+      }),
+    ),
     {
       name: 'longest time without service',
       passed: longest !== undefined && longest.ms <= allowed_ms,
@@ -149,13 +177,24 @@ function listChecks({ outages, allowed_ms, promises, steps, missed }: DrillResul
       passed: missed.length === 0,
       detail: missed.length === 0 ? formatCountOf(steps, 'step') : missed.join('; '),
     },
+    ...listCleanupChecks(result),
   ];
 }
 
-/** Quotes and escapes an XML attribute value, replacing characters that XML does not allow. */
+function listCleanupChecks({ undone, not_undone }: CleanupResult): DrillCheck[] {
+  if (undone.length + not_undone.length === 0) return [];
+  const passed = not_undone.length === 0;
+  const detail = escapeHidden((passed ? undone : not_undone.map(describeLeftover)).join('; '));
+  return [{ name: 'cleanup', passed, detail, isEvidence: true }];
+}
+
 function quoteAttribute(text: string): string {
+  return `"${escapeXml(text)}"`;
+}
+
+/** Escapes text for an XML element or attribute, replacing characters that XML does not allow. */
+function escapeXml(text: string): string {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: XML has no way to write them.
   const clean = text.replace(/[\u0000-\u0008\u000b\u000c\u000e-\u001f\ufffe\uffff]|\p{Surrogate}/gu, '\uFFFD');
-  const escaped = clean.replace(/[&<>"\n\r\t]/g, (character) => `&#${character.charCodeAt(0)};`);
-  return `"${escaped}"`;
+  return clean.replace(/[&<>"\n\r\t]/g, (character) => `&#${character.charCodeAt(0)};`);
 }

@@ -1,67 +1,49 @@
 /** Runs one drill: executes its steps as a batch under a background load, and checks the load's history. */
-import type { BatchClock } from '../batch/attempt.js';
+import { ConcordError } from '../../../protocol/errors.js';
 import { type Batch, countSteps } from '../batch/batch.js';
-import { runBatch } from '../batch/run-batch.js';
-import type { StepResult } from '../batch/step-result.js';
-import type { BatchSessions } from '../batch/target.js';
 import { checkHistory } from './checker.js';
+import { describeLeftover } from './cleanup.js';
+import { openDrillCluster } from './drill-cluster.js';
 import { DrillLoad } from './load.js';
-import { type DrillResult, describeFailedStep } from './report.js';
+import { requireInjectable } from './preflight.js';
+import type { DrillResult } from './report.js';
+import { type DrillEnvironment, runTimeline } from './timeline.js';
 
 const LOAD_CLIENTS = ['load-1', 'load-2'];
+const RUNNER_CLIENT = 'drill-runner';
 
-export interface DrillEnvironment {
-  readonly sessions: BatchSessions;
-  readonly clock: BatchClock;
-  readonly interrupt: AbortSignal;
-  readonly forceStop: AbortSignal;
-  /** Called when a step ends, with the time since the start of the drill's steps. */
-  report(result: StepResult, at_ms: number): void;
-  onStepsStart?(): void;
-  onStepStart?(line: string): void;
-  onStepsEnd?(): void;
-}
-
-/** Resolves to null if the drill is interrupted, because a partial drill proves nothing. @throws ConcordError */
-export async function runDrill(
-  batch: Batch,
-  { sessions, clock, interrupt, forceStop, report, onStepsStart, onStepStart, onStepsEnd }: DrillEnvironment,
-): Promise<DrillResult | null> {
+/**
+ * Resolves to null if the drill is interrupted, because a partial drill proves nothing.
+ * @throws ConcordError BAD_CONFIG if the cluster cannot have the drill's faults; CANCELLED if an interrupted drill has
+ * left a fault
+ */
+export async function runDrill(batch: Batch, env: DrillEnvironment): Promise<DrillResult | null> {
+  const { sessions, clock, interrupt, forceStop } = env;
   const { allowedOutage_ms } = batch.drill;
+  const cluster = await openDrillCluster(sessions.context(RUNNER_CLIENT), interrupt);
+  if (interrupt.aborted) return null;
+  requireInjectable(batch, await cluster.observe(), cluster.context.options.readonly);
   const clients = await Promise.all(LOAD_CLIENTS.map((name) => sessions.context(name).cluster()));
   const load = new DrillLoad(clients, batch.drill, clock);
+  const awaitService = () => load.waitForService(allowedOutage_ms, interrupt);
   await load.start();
   // Wait for service first, so that the startup of a new cluster does not count as an outage.
-  await load.waitForService(allowedOutage_ms, interrupt);
+  await awaitService();
   const from_ms = clock.now();
-  onStepsStart?.();
-  const missed: string[] = [];
-  const missed_ms: number[] = [];
-  const totals = await runBatch(batch, {
-    context: (client) => sessions.context(client),
-    vanish: (client) => sessions.vanish(client),
-    onStepStart: (line) => onStepStart?.(line),
-    report: (result) => {
-      const at_ms = clock.now() - from_ms;
-      report(result, at_ms);
-      if (result.outcome === 'missed') {
-        missed.push(describeFailedStep(result));
-        missed_ms.push(at_ms);
-      }
-      return true;
-    },
-    clock,
-    interrupt,
-    forceStop,
+  const timeline = await runTimeline(batch, cluster, awaitService, env).catch(async (error: unknown) => {
+    await load.stop(forceStop);
+    throw error;
   });
-  onStepsEnd?.();
-  await load.waitForService(allowedOutage_ms, interrupt);
   const to_ms = clock.now();
   const isDrained = await load.stop(forceStop);
+  if (interrupt.aborted && timeline.not_undone.length > 0) {
+    const { not_undone } = timeline;
+    const message = `the drill was cancelled, and its cleanup is incomplete: ${not_undone.map(describeLeftover).join('; ')}`;
+    throw new ConcordError('CANCELLED', message, { definite: false, details: { not_undone } });
+  }
   if (interrupt.aborted) return null;
-  const steps = countSteps(batch);
   const { name: drill, file } = batch;
   const findings = checkHistory(load.calls, from_ms, to_ms, isDrained);
-  const ms = Math.round(totals.ms);
-  return { drill, file, ms, allowed_ms: allowedOutage_ms, ...findings, steps, missed, missed_ms };
+  const { ms, ...outcomes } = timeline;
+  return { drill, file, ms, allowed_ms: allowedOutage_ms, ...findings, steps: countSteps(batch), ...outcomes };
 }
