@@ -11,7 +11,7 @@ import type { FaultLedger, UndoAction } from './fault-ledger.js';
 
 const ATTEMPTS_MAX = 5;
 const RETRY_INTERVAL_MS = 1000;
-const RECOVERY_TIMEOUT_MS = 30_000;
+const RECOVERY_TIMEOUT_MS = 60_000;
 const POLL_INTERVAL_MS = 100;
 
 /** Something that a drill could not undo. */
@@ -90,7 +90,7 @@ export async function undoFaults(
 
 /**
  * Waits until the nodes that the drill has affected work again. Returns what is still wrong after the timeout, or null.
- * If a fault of the user's remains, the nodes only have to respond.
+ * If a fault of the user's remains, the nodes need no leader and no connections.
  */
 export async function awaitRecovery(
   nodes: ReadonlySet<string>,
@@ -112,13 +112,16 @@ function findRecoveryProblem(now: ClusterObservation, nodes: ReadonlySet<string>
   const silent = ids.find((id) => nodes.has(id) && stateOf(now, id) === null && !isHalted(id));
   if (silent !== undefined) return `${silent} does not respond`;
   const states = listStates(now);
+  const full = states.find(
+    ({ node, space, faults = [] }) => nodes.has(node) && space !== 'ok' && !faults.some(({ fault }) => fault === 'fill'),
+  );
+  if (full !== undefined) return `${full.node} has too little free space`;
   if (states.length < ids.length || states.some(({ faults = [] }) => faults.length > 0)) return null;
   return states.map((state) => findNodeProblem(state, nodes.has(state.node))).find(Boolean) ?? null;
 }
 
-function findNodeProblem({ node, starting, space, members, groups }: NodeState, isAffected: boolean): string | null {
+function findNodeProblem({ node, starting, members, groups }: NodeState, isAffected: boolean): string | null {
   if (isAffected && starting) return `${node} has not caught up`;
-  if (isAffected && space !== 'ok') return `${node} has too little free space`;
   const peer = members.find(({ connected }) => !connected);
   if (peer !== undefined) return `${node} has no connection to ${peer.id}`;
   const [group] = Object.entries(groups).find(([, { leader, voters }]) => leader === '' && voters.includes(node)) ?? [];

@@ -68,9 +68,12 @@ export class DrillLoad {
       await this.#clock.sleep(CALL_INTERVAL_MS, signal);
   }
 
+  /** Starts no further calls. */
+  readonly halt = (): void => this.#stop.abort();
+
   /** Stops the load and removes its data. Resolves to false if a timeout or `forceStop` left the queue undrained. */
   async stop(forceStop: AbortSignal): Promise<boolean> {
-    this.#stop.abort();
+    this.halt();
     const drained = new AbortController();
     void this.#clock
       .sleep(DRAIN_TIMEOUT_MS, AbortSignal.any([forceStop, drained.signal]))

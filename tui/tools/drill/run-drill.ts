@@ -27,13 +27,17 @@ export async function runDrill(batch: Batch, env: DrillEnvironment): Promise<Dri
   const load = new DrillLoad(clients, batch.drill, clock);
   const awaitService = () => load.waitForService(allowedOutage_ms, interrupt);
   await load.start();
+  // A cancelled drill measures nothing, and its nodes recover sooner without the load.
+  interrupt.addEventListener('abort', load.halt);
   // Wait for service first, so that the startup of a new cluster does not count as an outage.
   await awaitService();
   const from_ms = clock.now();
-  const timeline = await runTimeline(batch, cluster, awaitService, env).catch(async (error: unknown) => {
-    await load.stop(forceStop);
-    throw error;
-  });
+  const timeline = await runTimeline(batch, cluster, awaitService, env)
+    .catch(async (error: unknown) => {
+      await load.stop(forceStop);
+      throw error;
+    })
+    .finally(() => interrupt.removeEventListener('abort', load.halt));
   const to_ms = clock.now();
   const isDrained = await load.stop(forceStop);
   if (interrupt.aborted && timeline.not_undone.length > 0) {
