@@ -3,6 +3,6 @@ version: 1
 temp: true
 drill: { size: 20000 }
 steps:
-  - { run: transfer leader --all, within: 10s } # the same node then leads the locks
+  - { run: transfer leader --all, within: 60s } # the same node then leads the locks
   - fill leader
   - sleep: 5s

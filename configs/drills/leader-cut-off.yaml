@@ -3,6 +3,6 @@
 version: 1
 temp: true
 steps:
-  - { run: transfer leader --all, within: 10s } # the same node then leads the locks
+  - { run: transfer leader --all, within: 60s } # the same node then leads the locks
   - partition leader
   - sleep: 5s

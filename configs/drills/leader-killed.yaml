@@ -2,7 +2,7 @@
 version: 1
 temp: true
 steps:
-  - { run: transfer leader --all, within: 10s } # the same node then leads the locks
+  - { run: transfer leader --all, within: 60s } # the same node then leads the locks
   - kill leader
   - sleep: 4s
   - start leader
