@@ -83,7 +83,7 @@ export const SUITES: readonly Suite[] = [
     needs: [nginx, haproxy, requests, registry],
     minutes: 15,
   },
-  { name: 'drills', command: 'node dist/tui/main.js drill --recordings dist configs/drills/*.yaml', minutes: 30 },
+  { name: 'drills', command: 'npx mocha --no-parallel dist/test/drills/matrix.js', minutes: 45 },
   { name: 'versions', command: 'node .ci/versions.mjs', needs: [registry], minutes: 30 },
   { name: 'packages:keyv', command: 'node dist/test/packages/keyv-compliance.js', needs: [registry], minutes: 10 },
   { name: 'packages:use', command: 'node test/packages/run.mjs', needs: [registry], minutes: 45 },

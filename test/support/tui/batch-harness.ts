@@ -87,7 +87,7 @@ export function createQueueCluster(overrides: PresetResponses = {}): FakeCluster
 }
 
 /** A fake clock that completes every sleep immediately by advancing its time. */
-class InstantSleepClock implements BatchClock {
+export class InstantSleepClock implements BatchClock {
   #now = 0;
 
   now(): number {

@@ -9,6 +9,7 @@ import { ConcordError } from '../../../../../protocol/errors.js';
 import { resolveConfigFile } from '../../../../../tui/supervisor/locate.js';
 import { readBatch } from '../../../../../tui/tools/batch/read.js';
 import { checkHistory, isUpheld, type LoadCall, type LoadOperation } from '../../../../../tui/tools/drill/checker.js';
+import type { FaultReport } from '../../../../../tui/tools/drill/fault-witness.js';
 import { DrillLoad } from '../../../../../tui/tools/drill/load.js';
 import {
   type DrillResult,
@@ -219,7 +220,38 @@ describe('drill report', () => {
   const result: DrillResult = {
     ...checkHistory(VALID_HISTORY, 0, 100),
     ...{ drill: 'leader-killed', file: 'd.yaml', ms: 12_345, allowed_ms: 5000, steps: 4, missed: [], missed_ms: [] },
+    ...{ faults: [], undone: [], not_undone: [] },
   };
+  const fault: FaultReport = {
+    ...{ command: 'kill leader', fault: 'kill', nodes: ['n1'], at_ms: 1500, verified: true, evidence: 'n1 <ended>' },
+    ...{ group: 's0', old_leader: 'n1', old_term: 1, new_leader: 'n2', new_term: 2 },
+  };
+
+  it('gives the evidence of each fault in the text, the JSON and the JUnit report', () => {
+    const verified = { ...result, faults: [fault] };
+    expect(formatDrillText(verified)).to.match(/fault 1 +ok +kill leader: n1 <ended>$/m);
+    expect(JSON.parse(formatDrillJson(verified)).result).to.deep.include({
+      faults: [fault],
+      undone: [],
+      not_undone: [],
+    });
+    expect(formatJunit([verified])).to.include('"fault 1" time="0"><system-out>kill leader: n1 &#60;ended&#62;<');
+  });
+
+  it('fails if a fault was not verified, and names it as the first failure', () => {
+    const unverified = { ...result, faults: [{ ...fault, verified: false }] };
+    expect(hasPassed(unverified)).to.equal(false);
+    expect(listFailures(unverified)).to.deep.equal([{ at_ms: 1500, text: 'not verified: kill leader' }]);
+  });
+
+  it('fails if a fault was not undone, and names the command that undoes it', () => {
+    const text = formatDrillText({ ...result, not_undone: [{ problem: 'n1 is down', command: 'start n1' }] });
+    expect(text).to.match(/FAILED[\s\S]*cleanup +FAIL n1 is down: run `start n1`$/m);
+  });
+
+  it('names the file of the recording after a replay command that does not', () => {
+    expect(formatDrillText(result, 'a.recording', 100, 'replay')).to.match(/ replay \(saved as a\.recording\)$/m);
+  });
 
   it('passes only if outages are within the limit, all guarantees hold and all steps succeeded', () => {
     expect(hasPassed(result)).to.equal(true);
