@@ -55,7 +55,7 @@ describe('drills and batches in the TUI', function () {
     const [drill = '', panel = '', tail = ''] = readExample('drills.md', 'Watching a drill', 'text').split('\n');
     await openLocalCluster();
     await type(drill, 'concord  drill leader-killed');
-    await terminal.waitForText('groups drill');
+    await terminal.waitForText('transfer leader');
     expect(temporaryClusters()).to.have.lengthOf(1);
     // A rewind holds the drill's view, however slow this test is.
     await type('rewind', 'now ');
