@@ -113,7 +113,8 @@ function findRecoveryProblem(now: ClusterObservation, nodes: ReadonlySet<string>
   if (silent !== undefined) return `${silent} does not respond`;
   const states = listStates(now);
   const full = states.find(
-    ({ node, space, faults = [] }) => nodes.has(node) && space !== 'ok' && !faults.some(({ fault }) => fault === 'fill'),
+    ({ node, space, faults = [] }) =>
+      nodes.has(node) && space !== 'ok' && !faults.some(({ fault }) => fault === 'fill'),
   );
   if (full !== undefined) return `${full.node} has too little free space`;
   if (states.length < ids.length || states.some(({ faults = [] }) => faults.length > 0)) return null;

@@ -44,7 +44,9 @@ export function listFailures(result: DrillResult): DrillFailure[] {
 
 /** The width of `ok` or `FAIL`, and the space after it. */
 const MARK_WIDTH = 5;
-const DETAIL_WIDTH_MIN = 16;
+/** A narrower column of details would make the report too long for a terminal of 24 rows. */
+const DETAIL_WIDTH_MIN = 60;
+const CONTINUATION_INDENT = '    ';
 
 interface DrillCheck {
   readonly name: string;
@@ -82,10 +84,14 @@ export function formatDrillText(
   const lines = rows.flatMap(([name = '', detail = '']) => {
     const prefix = `  ${name.padEnd(width)}  ${detail.slice(0, MARK_WIDTH)}`;
     const available = columns - prefix.length;
-    if (available < DETAIL_WIDTH_MIN || detail.length - MARK_WIDTH <= available)
-      return [prefix + detail.slice(MARK_WIDTH)];
+    if (detail.length - MARK_WIDTH <= available) return [prefix + detail.slice(MARK_WIDTH)];
     // The command that opens the recording must stay in one piece.
     if (name === 'recording') return [`  ${name}  ${detail.slice(MARK_WIDTH)}`];
+    if (available < DETAIL_WIDTH_MIN) {
+      const row = `${name}  ${detail.trimStart()}`;
+      const rowLines = wrapText(row, Math.max(1, columns - CONTINUATION_INDENT.length), Number.POSITIVE_INFINITY);
+      return rowLines.map((line, i) => (i === 0 ? '  ' : CONTINUATION_INDENT) + line);
+    }
     const wrapped = wrapText(detail.slice(MARK_WIDTH), available, Number.POSITIVE_INFINITY);
     return wrapped.map((line, i) => (i === 0 ? prefix : ' '.repeat(prefix.length)) + line);
   });

@@ -238,6 +238,11 @@ describe('drill report', () => {
     expect(formatJunit([verified])).to.include('"fault 1" time="0"><system-out>kill leader: n1 &#60;ended&#62;<');
   });
 
+  it('wraps long evidence at the full width of a narrow terminal', () => {
+    const text = formatDrillText({ ...result, faults: [{ ...fault, evidence: 'word '.repeat(20).trim() }] }, '', 70);
+    expect(text).to.match(/^ {2}fault 1 {2}ok {3}kill leader:( word){7}\n {4}word( word){12}$/m);
+  });
+
   it('fails if a fault was not verified, and names it as the first failure', () => {
     const unverified = { ...result, faults: [{ ...fault, verified: false }] };
     expect(hasPassed(unverified)).to.equal(false);
