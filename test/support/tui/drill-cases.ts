@@ -49,7 +49,8 @@ export function describeIncludedDrill(name: string, nodes: number): void {
     };
 
     before(async () => {
-      sessions = createSessions(batch, target, { ...DEFAULT_OPTIONS, timeout: 30_000 });
+      // `faults` must not override a file's `faults: hold-writes`.
+      sessions = createSessions(batch, target, { ...DEFAULT_OPTIONS, faults: true, timeout: 30_000 });
       await sessions.open(target, never);
     });
 
