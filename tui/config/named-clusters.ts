@@ -15,7 +15,7 @@ import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { parseSecrets } from '../../protocol/secrets/secret-text.js';
 import { keyIdOf } from '../../protocol/tls/chain.js';
 import { decodeTextFile, TextDecodingError } from '../../protocol/util/text-decoding.js';
-import { homeDirectory } from '../supervisor/user-directory.js';
+import { homeDirectory } from '../platform/home-directory.js';
 import { findClosestName } from '../syntax/closest-name.js';
 import { readSecretFile } from './secret-file.js';
 

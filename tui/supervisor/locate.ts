@@ -5,9 +5,10 @@ import { fileURLToPath } from 'node:url';
 import { ConcordError } from '../../protocol/errors.js';
 import { createDirectory, syncDirectory } from '../../protocol/platform/durable-directory.js';
 import { tryOr } from '../platform/control-flow.js';
+import { homeDirectory } from '../platform/home-directory.js';
 import { CLUSTER_FILE } from './node-registry.js';
 import { findLiveLockHolder } from './supervisor-lock.js';
-import { homeDirectory, toPersistentDirectory } from './user-directory.js';
+import { toPersistentDirectory } from './user-directory.js';
 
 const DEFAULT_CONFIG = 'configs/local.yaml';
 

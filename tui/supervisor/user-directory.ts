@@ -1,7 +1,5 @@
-/** Finds the current user's ID, home and data directory. An installed Concord keeps its data outside node_modules. */
-import { homedir } from 'node:os';
+/** Finds the current user's ID and data directory. An installed Concord keeps its data outside node_modules. */
 import { basename, isAbsolute, join, sep } from 'node:path';
-import { tryOr } from '../platform/control-flow.js';
 
 export interface UserEnvironment {
   readonly platform: NodeJS.Platform;
@@ -28,9 +26,4 @@ function userDataDirectory({ platform, home, environment }: UserEnvironment): st
 /** The owner of the files that this process creates. `os.userInfo` fails in a container whose user has no name. */
 export function currentUid(): number | undefined {
   return process.geteuid?.();
-}
-
-/** The home directory. `os.homedir` fails in a container whose user has none; Docker uses `/` then. */
-export function homeDirectory(): string {
-  return tryOr(homedir, '/');
 }

@@ -5,7 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { currentUid, homeDirectory } from '../../../../tui/supervisor/user-directory.js';
+import { homeDirectory } from '../../../../tui/platform/home-directory.js';
+import { currentUid } from '../../../../tui/supervisor/user-directory.js';
 import { itIf } from '../../../support/conditional-tests.js';
 
 describe('user of the current process', () => {
