@@ -8,6 +8,8 @@ import type { LoginSource } from './login.js';
 
 export interface GlobalOptions {
   readonly connect: readonly string[];
+  /** Present if `connect` comes from `clusters.yaml`: the name of the cluster in that file. */
+  readonly connectName?: string;
   readonly login: LoginSource;
   /** Present if `connect` and `login` come from the settings of this machine's node. */
   readonly isOwnNode?: true;
@@ -125,13 +127,13 @@ export async function resolveAddresses(options: GlobalOptions, useDefaultCluster
 async function resolveConnection(
   connect: readonly string[],
   { secretFile }: Pick<GlobalOptions, 'secretFile'>,
-): Promise<Pick<GlobalOptions, 'connect' | 'login'>> {
+): Promise<Pick<GlobalOptions, 'connect' | 'connectName' | 'login'>> {
   const [name = ''] = connect;
   const loginFor = (file: string | null): LoginSource => (file === null ? { by: 'variable' } : { by: 'secret', file });
   if (!CLUSTER_NAME_PATTERN.test(name)) return { connect, login: loginFor(secretFile) };
   const { clustersFilePath, findNamedCluster, withKnownMembers } = await import('./named-clusters.js');
   const named = findNamedCluster(name, clustersFilePath());
-  return { connect: withKnownMembers(named), login: loginFor(secretFile ?? named.secretFile) };
+  return { connect: withKnownMembers(named), connectName: name, login: loginFor(secretFile ?? named.secretFile) };
 }
 
 /** Returns the connection settings of this machine's node; null if there is none or this user cannot read them. */
