@@ -117,9 +117,23 @@ export interface TailOptions {
 }
 
 export type OutputEntry =
-  | { readonly form: 'note'; readonly id: number; readonly text: string; readonly tone: 'plain' | 'good' | 'warn' }
-  /** `asked` is true if the line needs confirmation before it runs. */
-  | { readonly form: 'queued'; readonly id: number; readonly line: string; readonly asked: boolean }
+  | {
+      readonly form: 'note';
+      readonly id: number;
+      readonly text: string;
+      readonly tone: 'plain' | 'good' | 'warn';
+      /** The entry ID of the drill or batch that printed the note. */
+      readonly stepOf?: number;
+    }
+  | {
+      readonly form: 'queued';
+      readonly id: number;
+      readonly line: string;
+      /** True if the line needs confirmation before it runs. */
+      readonly asked: boolean;
+      /** The name of the cluster that the line waits for, if that is not the displayed one. */
+      readonly heldFor?: string;
+    }
   | { readonly form: 'dropped'; readonly id: number; readonly line: string }
   | {
       readonly form: 'running';
