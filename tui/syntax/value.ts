@@ -8,6 +8,7 @@ import { findPathProblem } from '../../protocol/schema/file-path.js';
 import { type DeliveryReceipt, parseReceipt } from '../../protocol/schema/receipt.js';
 import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
 import { PRIORITY } from '../../protocol/schema/services/queue-model.js';
+import { expandHome } from '../platform/home-directory.js';
 import { findClosestName } from './closest-name.js';
 import type { ArgumentKinds, ArgumentSpec, FlagSpec, MessageArgument } from './command-spec.js';
 import { readLiteral, TYPOGRAPHIC_QUOTE } from './json.js';
@@ -33,8 +34,9 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
     case 'value':
       return readDataValue(token);
     case 'word':
-    case 'path':
       return readText(token, parameter.name);
+    case 'path':
+      return expandHome(readText(token, parameter.name));
     case 'file':
       return readFilePath(token, parameter.name);
     case 'node':

@@ -9,10 +9,11 @@ import {
   isVariadic,
 } from '../../syntax/command-spec.js';
 import { formatValue } from '../../syntax/format-value.js';
-import { type LexedLine, lex, type Token } from '../../syntax/lexer.js';
+import { type LexedLine, lex, splitInlineFlag, type Token, textOf } from '../../syntax/lexer.js';
 import { LOCK_MODE_HELP } from '../../syntax/locks.js';
 import { getCommandDefinition, getSupportedFlags, listCommands, resolveCommandName } from './command-lookup.js';
-import { blankOutPrefixCommand, isPrefixCommand } from './prefix-commands.js';
+import { completePath, type DirectoryLister, type TypedPath } from './complete-path.js';
+import { blankOutPrefixCommand, blankOutTokens, isPrefixCommand } from './prefix-commands.js';
 
 export interface CompletionNames {
   readonly nodes: readonly string[];
@@ -22,6 +23,8 @@ export interface CompletionNames {
   readonly recentKeys?: readonly string[];
   readonly recentFiles?: readonly string[];
   readonly pendingReceipts?: readonly string[];
+  /** Without it, local paths are not completed. */
+  readonly listDirectory?: DirectoryLister;
 }
 
 export const NO_COMPLETION_NAMES: CompletionNames = { nodes: [], groups: [], heldLocks: [] };
@@ -29,6 +32,8 @@ export const NO_COMPLETION_NAMES: CompletionNames = { nodes: [], groups: [], hel
 export interface CompletionCandidate {
   /** Replaces the line from `Completion.from` to the cursor. */
   readonly text: string;
+  /** Shown in the list instead of `text`. */
+  readonly label?: string;
   readonly help: string;
 }
 
@@ -36,10 +41,69 @@ export interface Completion {
   /** UTF-16 index in the line at which the text being completed starts. Never after the cursor. */
   readonly from: number;
   readonly candidates: readonly CompletionCandidate[];
+  /** True if there may be further candidates, so that no text must be inserted unasked. */
+  readonly isPartial?: true;
 }
 
-/** Returns the completions at `cursor`, best first. There are none inside quotes or brackets. */
+/** Returns the completions at `cursor`, best first. Inside quotes, only local paths are completed. */
 export function complete(line: string, cursor: number, names: CompletionNames): Completion {
+  const words = completeWord(line, cursor, names);
+  const path = findTypedPath(line, cursor);
+  if (path === null || names.listDirectory === undefined) return words;
+  const paths = completePath(path, names.listDirectory);
+  const choices = words.from === paths.from ? words.candidates.filter(({ text }) => !text.startsWith('--')) : [];
+  return { ...paths, candidates: [...choices, ...paths.candidates] };
+}
+
+/** Returns the text before the cursor if the command declares it as a local path, and otherwise null. */
+export function findTypedPath(line: string, cursor: number): TypedPath | null {
+  const typed = line.slice(0, cursor);
+  // The added character makes sure that a token ends at the cursor: it closes an open quote, or starts a new word.
+  for (const added of ['"', "'", 'x']) {
+    const lexed = lex(typed + added);
+    const tokens = [...lexed.argumentTokens, ...lexed.trailingTokens];
+    const last = tokens.at(-1);
+    const token = last?.inlineValue ?? last;
+    if (last?.end !== cursor + 1 || token?.form !== (added === 'x' ? 'bare' : 'string')) continue;
+    if (findParameter(typed + added)?.kind !== 'path') return null;
+    if (added !== 'x')
+      return { from: token.start, text: textOf(token), isQuoted: true, isClosedLater: line[cursor] === '"' };
+    const text = (splitInlineFlag(token.text)?.value ?? token.text).slice(0, -1);
+    return { from: cursor - text.length, text, isQuoted: false, isClosedLater: false };
+  }
+  return null;
+}
+
+/** Returns the argument or flag whose value is the last token of `line`. */
+function findParameter(line: string): ArgumentSpec | FlagSpec | undefined {
+  const lexed = lex(line);
+  const name = resolveCommandName(lexed.nameToken?.text ?? '');
+  const preceding = [...lexed.argumentTokens, ...lexed.trailingTokens];
+  const last = preceding.pop();
+  if (name === undefined || last === undefined) return undefined;
+  const spec = getCommandDefinition(name);
+  const flags = getSupportedFlags(spec);
+  const inlineName = last.form === 'bare' ? splitInlineFlag(last.text)?.name : undefined;
+  const flag = flags.find(({ name, kind }) =>
+    inlineName === undefined ? kind !== 'switch' && preceding.at(-1)?.text === `--${name}` : name === inlineName,
+  );
+  if (flag !== undefined) return flag;
+  if (isPrefixCommand(spec)) {
+    const at = preceding.findIndex(({ text }) => spec.flags.some(({ name }) => text === `--${name}`));
+    const own = preceding[at];
+    const rest = blankOutPrefixCommand(line, lexed);
+    return findParameter(own === undefined ? rest : blankOutTokens(rest, own, preceding[at + 1]));
+  }
+  if (last.form === 'bare' && /^[-@]/.test(last.text)) return undefined;
+  return spec.arguments[
+    countPositionals(
+      preceding.filter(({ text }) => text !== '--'),
+      flags,
+    )
+  ];
+}
+
+function completeWord(line: string, cursor: number, names: CompletionNames): Completion {
   const typed = line.slice(0, cursor);
   const lexed = lex(typed);
   const tokens = [...lexed.argumentTokens, ...lexed.trailingTokens];
@@ -51,7 +115,7 @@ export function complete(line: string, cursor: number, names: CompletionNames): 
     return { from, candidates: filterByPrefix(prefix, completeCommandName(prefix !== '')) };
   const name = resolveCommandName(lexed.nameToken.text);
   if (name !== undefined && isPrefixCommand(getCommandDefinition(name)))
-    return complete(blankOutPrefixCommand(line, lexed), cursor, names);
+    return completeWord(blankOutPrefixCommand(line, lexed), cursor, names);
   if (name === undefined || isInsideLiteral(lexed, typed)) return { from, candidates: [] };
   const preceding = current === null ? tokens : tokens.slice(0, -1);
   return {
@@ -112,8 +176,8 @@ function countPositionals(preceding: readonly Token[], flags: readonly FlagSpec[
   for (let i = 0; i < preceding.length; i++) {
     const token = preceding[i];
     const flag = token?.form === 'bare' ? flags.find((item) => token.text === `--${item.name}`) : undefined;
-    if (flag === undefined) count++;
-    else i += countValueTokens(flag.kind);
+    if (flag !== undefined) i += countValueTokens(flag.kind);
+    else if (splitInlineFlag(token?.text ?? '') === undefined) count++;
   }
   return count;
 }

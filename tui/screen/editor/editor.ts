@@ -69,6 +69,8 @@ export type EditorCommand =
   /** Adds the input line to the history and clears it. */
   | { readonly do: 'submitted' }
   | { readonly do: 'load'; readonly history: readonly string[] }
+  /** Continues with the editor of another view. */
+  | { readonly do: 'replace'; readonly editor: EditorState }
   /** Applies tab completions. With `refresh`, only updates the open candidate list and inserts nothing. */
   | { readonly do: 'complete'; readonly completion: Completion; readonly refresh?: boolean };
 
@@ -85,6 +87,8 @@ export function reduceEditor(state: EditorState, command: EditorCommand): Editor
       };
     case 'load':
       return { ...state, history: cleanHistory([...command.history, ...state.history]) };
+    case 'replace':
+      return command.editor;
     case 'history.back':
       return showHistoryLine(state, stepHistoryBack(state.history, state.browse, state.line.text));
     case 'history.forward':
@@ -153,23 +157,24 @@ function applyCompletion(state: EditorState, completion: Completion, refresh: bo
   const candidates = completion.candidates.slice(0, CANDIDATES_MAX);
   const [first, second] = candidates;
   if (!first) return { ...state, completion: null };
-  if (!refresh && !second) {
+  const canInsert = !refresh && completion.isPartial === undefined;
+  if (canInsert && !second) {
     const text = first.text + spaceAfter(state.line, first.text);
     return { ...state, line: replaceBeforeCursor(state.line, completion.from, text), completion: null, browse: null };
   }
   const typed = state.line.text.slice(completion.from, state.line.cursor);
   if (refresh && !second && first.text === typed) return { ...state, completion: null };
-  const common = refresh ? typed : commonPrefix(candidates.map((candidate) => candidate.text));
+  const common = canInsert ? commonPrefix(completion.candidates.map((candidate) => candidate.text)) : typed;
   const grows = common.length > typed.length;
   const line = grows ? replaceBeforeCursor(state.line, completion.from, common) : state.line;
   const list = { from: completion.from, candidates, selected: -1, typed: line.text.slice(0, line.cursor) };
   return { ...state, line, completion: list, browse: null };
 }
 
-/** Returns the space to add after a completed word; none in the middle of a line or inside parentheses. */
+/** Returns the space to add after a completed word; none inside a line, in parentheses or after a directory. */
 function spaceAfter(line: InputLine, text: string): string {
   const isInside = line.cursor < line.text.length || line.text.includes('(');
-  return isInside || /[\s(=:]$/.test(text) ? '' : ' ';
+  return isInside || /[\s(=:/]$/.test(text) ? '' : ' ';
 }
 
 function commonPrefix(texts: readonly string[]): string {
@@ -177,7 +182,8 @@ function commonPrefix(texts: readonly string[]): string {
   for (const text of texts) {
     while (!text.startsWith(common)) common = common.slice(0, -1);
   }
-  return common;
+  // Half of a surrogate pair is not a character.
+  return common.replace(/\p{Surrogate}$/u, '');
 }
 
 /** Shows the next or previous candidate in the input line. Index -1 restores the typed text. */

@@ -15,7 +15,7 @@ export function completionRows(completion: CompletionList, rows: number, theme: 
   const height = Math.max(1, Math.min(COMPLETION_ROWS_MAX, rows));
   const first = Math.max(0, Math.min(selected - Math.floor(height / 2), candidates.length - height));
   const visible = candidates.slice(first, first + height);
-  const names = visible.map((candidate) => span(candidate.text.trim()).text);
+  const names = visible.map((candidate) => span(candidate.label ?? candidate.text.trim()).text);
   const width = Math.min(NAME_WIDTH_MAX, Math.max(...names.map(displayWidth)));
   return visible.map((candidate, index): ScreenRow => {
     const isSelected = first + index === selected;
