@@ -22,7 +22,7 @@ export async function runDashboardCommand(options: GlobalOptions): Promise<numbe
     const cluster = await handle.context.cluster();
     const title = supervisor?.cluster ?? (options.cluster || options.connect.join(', '));
     const theme = createTheme(terminalStyle(options.ascii, process.env));
-    await runDashboard({ title, theme, cluster, supervisor, clock: systemClock });
+    await runDashboard({ title, selectedName: options.connectName, theme, cluster, supervisor, clock: systemClock });
     return EXIT.ok;
   } catch (error) {
     return reportFailureAsText(error);

@@ -7,7 +7,17 @@ import { totalRequestRates } from '../state/rate-samples.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { activeFaults, clusterTitle, isLive, sortedNodes } from '../state/selectors.js';
 import { Lines } from './Lines.js';
-import { dim, joinSegments, justify, type RowSegment, rowWidth, type ScreenRow, span, sparkline } from './row.js';
+import {
+  dim,
+  fitRow,
+  joinSegments,
+  justify,
+  type RowSegment,
+  rowWidth,
+  type ScreenRow,
+  span,
+  sparkline,
+} from './row.js';
 import type { Theme } from './theme.js';
 
 export function Header({ state, theme }: { state: ScreenState; theme: Theme }) {
@@ -27,10 +37,7 @@ const SEGMENT_GAP_WIDTH = 3;
 function headerRow(state: ScreenState, width: number, theme: Theme): ScreenRow {
   const health = summarizeHealth(state);
   const segments: RowSegment[] = [
-    {
-      variants: [[span(' concord ', { inverse: true, bold: true }), span(` ${clusterTitle(state)}`, { bold: true })]],
-      dropPriority: 1,
-    },
+    titleSegment(state, width, theme),
     ...modeLabels(state).map((label) => ({
       variants: [[span(label, { tone: 'warn' as const, bold: true })]],
       dropPriority: 2,
@@ -51,6 +58,12 @@ function headerRow(state: ScreenState, width: number, theme: Theme): ScreenRow {
       (variant) => rowWidth(left) + rowWidth(variant) + SEGMENT_GAP_WIDTH <= width,
     ) ?? [];
   return justify(left, right, width);
+}
+
+/** The cluster's name is shortened last and never dropped, because it shows where the user's commands go. */
+function titleSegment(state: ScreenState, width: number, theme: Theme): RowSegment {
+  const name = fitRow([span(` ${clusterTitle(state)}`, { bold: true })], Math.floor(width / 3), theme);
+  return { variants: [[span(' concord ', { inverse: true, bold: true }), ...name], name], dropPriority: -1 };
 }
 
 function healthVariants({ level, label, texts, remedyCommand }: HealthSummary, theme: Theme): ScreenRow[] {

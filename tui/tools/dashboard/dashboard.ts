@@ -20,6 +20,8 @@ import { CommitRates, MeanLatencies } from './series.js';
 
 export interface DashboardOptions {
   readonly title: string;
+  /** The name under which the user selected the cluster, if any. It replaces the name that the nodes report. */
+  readonly selectedName?: string | undefined;
   readonly theme: Theme;
   readonly cluster: Cluster;
   /** The supervisor of the local nodes, whose logs are shown; null if the cluster is not local. */
@@ -54,7 +56,12 @@ export async function runDashboard(options: DashboardOptions): Promise<void> {
   const draw = () => {
     if (!exit.signal.aborted)
       view.show(
-        buildFrame(store.get(), theme, { commits: commits.series, latencies: latencies.series, messagesByShard, logs }),
+        buildFrame(
+          store.get(),
+          theme,
+          { commits: commits.series, latencies: latencies.series, messagesByShard, logs },
+          options.selectedName,
+        ),
       );
   };
   const followed = new Set<string>();
@@ -159,6 +166,7 @@ export function buildFrame(
   state: ScreenState,
   theme: Theme,
   data: Pick<DashboardFrame, 'commits' | 'latencies' | 'messagesByShard'> & { logs: MergedLogView },
+  name = clusterTitle(state),
 ): DashboardFrame {
   const nodes = sortedNodes(state).map((node) => describeNode(state, node, theme));
   const rows = nodes.map((node) => [
@@ -173,7 +181,7 @@ export function buildFrame(
   const table: DashboardTable = { columns: NODE_COLUMNS, rows };
   const { label, texts } = summarizeHealth(state);
   return {
-    title: `concord ${clusterTitle(state)}   ${label}${texts[0]}`,
+    title: `concord ${name}   ${label}${texts[0]}`,
     commits: data.commits,
     latencies: data.latencies,
     nodes: table,
