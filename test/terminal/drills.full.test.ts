@@ -6,6 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { stopLocalCluster } from '../../tui/supervisor/attach.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
+import { startTestCluster } from '../../tui/testing.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
@@ -24,7 +25,7 @@ describe('drills and batches in the TUI', function () {
   let terminal: PseudoTerminal;
   const temporaryClusters = () => readdirSync(join(directory, 'tmp')).filter((name) => name.startsWith('concord-temp'));
   const open = (...args: string[]) => {
-    const env = { TMPDIR: join(directory, 'tmp'), CONCORD_CONNECT: '' };
+    const env = { TMPDIR: join(directory, 'tmp'), CONCORD_CONNECT: '', HOME: directory, XDG_CONFIG_HOME: directory };
     terminal = new PseudoTerminal(CLI_PROGRAM, args, { columns: 80, rows: 24, cwd: directory, env });
   };
   const type = (line: string, expected: string) => {
@@ -94,6 +95,38 @@ describe('drills and batches in the TUI', function () {
     await terminal.close();
     open('--config', 'local.yaml', 'read', 'cleanups', '--raw');
     await terminal.until('the second cleanup', () => /^2$/m.test(terminal.text()));
+  });
+
+  it("sends a line that is typed with a drill to the drill's cluster, and replays the drill", async () => {
+    writeBatch('short.yaml', { temp: { nodes: 1 }, steps: [{ run: 'read probe', expect: 7, within: '60s' }] });
+    await openLocalCluster();
+    await type('drill short.yaml\rwrite probe 7', 'concord  drill short');
+    await terminal.until('the report', () => /concord {2}mine[\s\S]*short: passed/.test(terminal.text()));
+    await type('replay', 'Esc returns to mine');
+    await type('exit', 'closed the recording of short');
+    terminal.sendKeys('read probe\r');
+    await terminal.until('a missing key', () => /› read probe.*\n.*key probe does not exist/.test(terminal.text()));
+  });
+
+  it('names the selected cluster, and asks before it runs a batch for another address there', async () => {
+    const cluster = await startTestCluster({ nodes: 1 });
+    try {
+      const client = await cluster.connect();
+      const [own] = client.members.map(({ address }) => address);
+      const [other] = await findFreeAddresses(1);
+      mkdirSync(join(directory, 'concord'));
+      writeFileSync(join(directory, 'concord', 'clusters.yaml'), `prod: ${own}`);
+      writeBatch('own.yaml', { connect: own, steps: ['enqueue 1'] });
+      writeBatch('other.yaml', { connect: other, steps: ['purge default --yes'] });
+      open('--connect', 'prod');
+      await terminal.until('the header', () => /concord {2}prod +. AVAILABLE/.test(terminal.text()));
+      await type('run ~/own.yaml', '1 of 1 step passed');
+      await type('run other.yaml', `Run other.yaml on prod? The file is for ${other}.`);
+      await type('no', 'cancelled');
+      expect((await client.queue('default').dequeue())?.body).to.equal(1);
+    } finally {
+      await cluster.close();
+    }
   });
 
   it('rejects a drill and the changes of a batch with --readonly', async () => {

@@ -1,12 +1,9 @@
 /** The `concord replay` subcommand: shows a recording in the TUI, without a cluster. */
-import { readFileSync } from 'node:fs';
-import { ConcordError } from '../../protocol/errors.js';
-import { describeSystemError } from '../../protocol/platform/system-error.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import { EXIT } from '../line-mode/exit-code.js';
 import { standardError } from '../line-mode/standard-streams.js';
 import type { Recording } from '../screen/recording/recording.js';
-import { decodeRecording } from '../screen/recording/recording-file.js';
+import { readRecording } from '../screen/recording/recording-file.js';
 import { createReplayContext } from '../screen/replay-context.js';
 import { hasFullScreenTerminal } from '../terminal/environment.js';
 import { reportFailureAsText } from './run-and-report.js';
@@ -14,7 +11,7 @@ import { reportFailureAsText } from './run-and-report.js';
 export async function runReplay(file: string, options: GlobalOptions): Promise<number> {
   let recording: Recording;
   try {
-    recording = decodeRecording(readRecordingFile(file), file);
+    recording = readRecording(file);
   } catch (error) {
     return reportFailureAsText(error);
   }
@@ -28,12 +25,4 @@ export async function runReplay(file: string, options: GlobalOptions): Promise<n
 export async function showRecording(recording: Recording, ascii: boolean): Promise<number> {
   const { runScreen } = await import('../screen/app.js');
   return runScreen(createReplayContext(recording, ascii));
-}
-
-function readRecordingFile(file: string): Buffer {
-  try {
-    return readFileSync(file);
-  } catch (error) {
-    throw new ConcordError('LOCAL_FILE', `cannot read ${file}: ${describeSystemError(error)}`);
-  }
 }

@@ -1,4 +1,5 @@
 /** Runs drills and batch files in the TUI: from its prompt, and for `concord drill --watch`. */
+import { basename } from 'node:path';
 import { ConcordError } from '../../protocol/errors.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import type { GlobalOptions } from '../config/global-options.js';
@@ -22,8 +23,8 @@ import { type DrillResult, formatDrillText, hasPassed } from '../tools/drill/rep
 import { createSessions, formatBatchError, realClock } from './batch-mode.js';
 import { formatDrillStep, recordDrill, saveRecording } from './drill-mode.js';
 
-/** The TUI indents the lines of a reply by this many cells. */
-const REPLY_INDENT = 4;
+/** The TUI indents the lines of a reply by this many cells more than printed lines. */
+const REPLY_INDENT = 2;
 
 /** The TUI at whose prompt the command was typed. */
 export interface PromptSetting {
@@ -40,13 +41,19 @@ export async function runAtPrompt(
 ): Promise<CommandOutcome> {
   const batch = readForPrompt(command, console);
   const isTemp = command.word === 'drill' ? command.flags.here !== true : batch.target.kind === 'temp';
+  if (!isTemp) {
+    await confirmCluster(batch, { handle, options, screen }, console);
+    console.acceptLines();
+  }
   const tempTarget = batch.target.kind === 'temp' ? batch.target : DEFAULT_TEMP_TARGET;
   // The options that describe the TUI's own cluster must not apply to a temporary one.
   const tempOptions = { ...options, config: null, data: null, cluster: '', faults: false, faultsHoldWrites: false };
   const target: BatchTarget = isTemp ? tempTarget : { kind: 'local' };
   const sessions = isTemp ? createSessions(batch, target, tempOptions) : createSessions(batch, target, options, handle);
   const job = async (jobConsole: BatchConsole) => {
-    await openSessions(batch, sessions, target, isTemp ? describeTarget(target) : screen.title, jobConsole);
+    await openSessions(batch, sessions, target, isTemp ? describeTarget(target) : console.clusterName(), jobConsole);
+    if (isTemp && batch.target.kind === 'connect')
+      jobConsole.print(`\`connect: ${describeTarget(batch.target)}\` does not apply to a drill at the prompt`, 'warn');
     if (command.word === 'run') return showBatch(batch, sessions, jobConsole);
     return (await showDrill(batch, sessions, DRILL_DEFAULTS.recordings, jobConsole)).outcome;
   };
@@ -62,6 +69,20 @@ export async function runAtPrompt(
       .close()
       .catch((error: unknown) => console.print(`cleanup failed: ${(error as Error).message}`, 'warn'));
   }
+}
+
+/** Asks before a file runs on the TUI's cluster although its `connect` names another. @throws ConcordError CANCELLED */
+async function confirmCluster(
+  { file, target }: Batch,
+  { handle, options }: PromptSetting,
+  console: BatchConsole,
+): Promise<void> {
+  if (target.kind !== 'connect') return;
+  const nodes = [...(handle.cluster?.members ?? []), ...(handle.supervisor?.nodes ?? [])];
+  const known = [...options.connect, ...nodes.map(({ address }) => address)];
+  if (target.addresses.every((address) => known.includes(address))) return;
+  const question = `Run ${basename(file)} on ${console.clusterName()}? The file is for ${describeTarget(target)}.`;
+  if (!(await console.confirm(question))) throw cancelledError();
 }
 
 function readForPrompt(command: BatchCommand, console: BatchConsole): Batch {
@@ -88,17 +109,10 @@ export async function createBatchContext(
 ): Promise<ScreenContext> {
   await handle.context.supervisor();
   const title = `${word} ${batch.name}`;
-  const context = createLiveContext(handle, { ...screen, title });
+  const context = createLiveContext(handle, { ...screen, title, keepsTitle: true });
   return {
     ...context,
     outputTitle: `${title} on ${describeTarget(target)}`,
-    // The header prefers the name that the nodes report to the title.
-    observe: (listener) =>
-      context.observe((news) =>
-        listener(
-          news.kind === 'status' && news.state.cluster ? { ...news, state: { ...news.state, cluster: title } } : news,
-        ),
-      ),
     // The batch's own clients are no reason to ask before quitting.
     nodesStoppedOnExit: () => (target.kind === 'temp' ? [] : context.nodesStoppedOnExit()),
   };
@@ -132,7 +146,7 @@ export async function showDrill(
   const drill = await recordDrill(batch, sessions, {
     interrupt: console.signal,
     forceStop: console.forceStop,
-    onStepStart: (line) => console.onProgress(redactSecrets(line)),
+    onStepStart: (line) => startStep(console, line),
     onStepsEnd: () => console.onProgress('checking the guarantees'),
     report: (step, at_ms) => {
       printStep(console, step, batch, formatDrillStep(step, at_ms, batch, reportStyle(console)));
@@ -143,6 +157,7 @@ export async function showDrill(
   });
   if (drill === null) throw cancelledError();
   const { result, recording } = drill;
+  console.keepRecording(recording);
   const file = await saveRecording(recording, batch, recordings);
   if (file instanceof Error) console.print(`cannot save the recording of the drill: ${file.message}`, 'warn');
   const text = formatDrillText(result, file instanceof Error ? '' : file, console.columns() - REPLY_INDENT);
@@ -153,7 +168,7 @@ async function showBatch(batch: Batch, sessions: BatchSessions, console: BatchCo
   const totals = await runBatch(batch, {
     context: (client) => sessions.context(client),
     vanish: (client) => sessions.vanish(client),
-    onStepStart: (line) => console.onProgress(redactSecrets(line)),
+    onStepStart: (line) => startStep(console, line),
     report: (step) => {
       printStep(console, step, batch, formatStep(step, batch, reportStyle(console)));
       return true;
@@ -163,6 +178,12 @@ async function showBatch(batch: Batch, sessions: BatchSessions, console: BatchCo
     forceStop: console.forceStop,
   });
   return toOutcome(formatBatchSummary(batch, totals, reportStyle(console)), totals.code === EXIT.ok);
+}
+
+function startStep(console: BatchConsole, line: string): void {
+  console.onProgress(redactSecrets(line));
+  // Typed lines wait for the first step, because an earlier `kill` would keep the cluster or the load from starting.
+  console.acceptLines();
 }
 
 function printStep(console: BatchConsole, step: StepResult, batch: Batch, text: string): void {

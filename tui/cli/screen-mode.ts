@@ -27,7 +27,7 @@ export async function runTui(options: GlobalOptions): Promise<number> {
       noticeTimer = setTimeout(() => void standardError().writeLine(text), WAIT_NOTICE_DELAY_MS);
       await handle.context.cluster();
     }
-    title = supervisor?.cluster ?? (options.cluster || options.connect.join(', '));
+    title = options.connectName ?? supervisor?.cluster ?? (options.cluster || options.connect.join(', '));
   } catch (error) {
     const code = await reportFailureAsText(error);
     await handle.close();
@@ -37,7 +37,8 @@ export async function runTui(options: GlobalOptions): Promise<number> {
   }
   const { runScreen } = await appModule;
   const history = openHistory(await getHistoryPath(options));
-  const screen = { title, history, ascii: options.ascii, readonly: options.readonly };
+  const keepsTitle = options.connectName !== undefined;
+  const screen = { title, keepsTitle, history, ascii: options.ascii, readonly: options.readonly };
   return runScreen({
     ...createLiveContext(handle, screen),
     async runBatch(command, console) {

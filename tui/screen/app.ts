@@ -4,6 +4,7 @@ import { createDeferred, withTimeout } from '../platform/control-flow.js';
 import { formatNames } from '../syntax/names.js';
 import { systemClock, terminalStyle } from '../terminal/environment.js';
 import { TtyFrameWriter } from '../terminal/frame-writer.js';
+import { sanitize } from '../terminal/sanitize.js';
 import { signalExitCode, type TerminationSignal, TtyMode } from '../terminal/tty-mode.js';
 import { ClusterView } from './cluster-view.js';
 import { mountScreen } from './mount.js';
@@ -45,7 +46,7 @@ export async function runScreen(
     },
   });
   const { store } = own;
-  /** The view of `context`, or of the temporary cluster of a drill or batch. */
+  /** The view of `context`, of the temporary cluster of a drill or batch, or of a replay. */
   let shown = own;
   let unsubscribe = store.subscribe(notify);
   const tty: TtyMode = new TtyMode(
@@ -80,7 +81,9 @@ export async function runScreen(
     out.close();
     tty.close();
     unmount();
-    await withTimeout(cleanedUp, BATCH_CLEANUP_TIMEOUT_MS, () => {});
+    // The screen is gone, but the user must learn of a fault that a cancelled drill has left behind.
+    for (const { error } of await withTimeout(cleanedUp, BATCH_CLEANUP_TIMEOUT_MS, () => []))
+      if (error?.definite === false) process.stdout.write(`${sanitize(error.message)}\n`);
     const stoppedNodes = context.nodesStoppedOnExit();
     const closing = context.close().then(() => {
       if (stoppedNodes.length > 0) process.stdout.write(`stopped ${formatNames(stoppedNodes)}\n`);

@@ -1,26 +1,32 @@
 /** The TUI's view of one cluster: its state, its commands and keys, and the updates that keep it current. */
+import { statSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
 import { NO_COMPLETION_NAMES } from '../commands/parser/complete.js';
 import { type ParsedCommand, tryParseCommand } from '../commands/parser/index.js';
 import { errorReply, successReply } from '../commands/runtime/execute.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import type { CommandOutcome } from '../connection/command-call.js';
-import { createDeferred } from '../platform/control-flow.js';
+import { AUTO_SELECTION } from '../connection/selection.js';
+import { createDeferred, tryOr } from '../platform/control-flow.js';
 import { systemClock } from '../terminal/environment.js';
 import { BrowserLoader } from './browser-loader.js';
 import { CommandRunner, type RunnerTask, type ScreenStore } from './command-runner.js';
 import { InputHandler } from './input-handler.js';
 import { pollRaftLog } from './raft-log-poller.js';
+import type { Recording } from './recording/recording.js';
+import { readRecording } from './recording/recording-file.js';
+import { createReplayContext } from './replay-context.js';
 import { memoizeDisplayedState } from './rewind.js';
 import type { BatchConsole, BatchJob, ScreenContext, TaskControls } from './screen-context.js';
 import { reduceScreen } from './state/reducer.js';
 import { initialScreenState, type ScreenState } from './state/screen-state.js';
-import { focusedGroup } from './state/selectors.js';
+import { clusterTitle, focusedGroup } from './state/selectors.js';
 import { ReducerStore } from './state/store.js';
 import { browserScrollRange } from './view/browser-rows.js';
 import { scrollRange, textScrollOffset } from './view/console-rows.js';
 import { helpScrollMax } from './view/Help.js';
 import { computeLayout } from './view/layout.js';
+import { STEP_INDENT } from './view/output-rows.js';
 import type { Theme } from './view/theme.js';
 import { ViewCommands } from './view-commands.js';
 
@@ -32,6 +38,8 @@ const FAST_TICK_MS = 100;
 export interface ViewHost {
   readonly theme: Theme;
   quit(): void;
+  /** Present for a replay that was opened at the prompt: returns to the previous view. */
+  readonly leave?: (() => void) | undefined;
   repaint(): void;
   suspend(): void;
   copy(text: string): boolean;
@@ -47,6 +55,8 @@ export class ClusterView {
   readonly #host: ViewHost;
   readonly #runner: CommandRunner;
   readonly #cleanups: (() => void)[];
+  #lastDrill: Recording | null = null;
+  #isClosed = false;
 
   /** `inherited` overrides fields of the initial state. */
   constructor(context: ScreenContext, host: ViewHost, inherited: Partial<ScreenState> = {}) {
@@ -64,7 +74,8 @@ export class ClusterView {
     this.store = store;
     this.getDisplayed = memoizeDisplayedState(store.get, recording, isReplay);
     context.view.display = {
-      group: () => focusedGroup(this.getDisplayed()),
+      // A line that was entered before `focus` pinned a group still refers to the followed group.
+      group: () => focusedGroup({ ...this.getDisplayed(), view: { use: AUTO_SELECTION, focus: AUTO_SELECTION } }),
       follow: (followed) => store.dispatch({ kind: 'follow', followed }),
     };
     const viewCommands = new ViewCommands(context, store, this.getDisplayed, (name) =>
@@ -73,6 +84,7 @@ export class ClusterView {
     this.#runner = new CommandRunner(context, store, host.quit, (id) => this.#showFromStart(id), {
       viewCommands,
       taskFor: (line) => this.#taskFor(line),
+      leave: host.leave,
     });
     this.input = new InputHandler({
       ...host,
@@ -103,8 +115,9 @@ export class ClusterView {
     return this.#runner.runBeside(line, (controls) => toReply(line, () => job(this.#createConsole(line, controls))));
   }
 
-  /** Cancels all commands. Resolves when a cancelled drill or batch has cleaned up. */
-  close(): Promise<void> {
+  /** Cancels all commands. Resolves with the reply of a cancelled drill or batch, once it has cleaned up. */
+  close(): Promise<readonly Reply[]> {
+    this.#isClosed = true;
     const stopped = this.#runner.stop();
     for (const stop of this.#cleanups) stop();
     this.store.close();
@@ -123,12 +136,13 @@ export class ClusterView {
 
   #taskFor(line: string): RunnerTask | null {
     const command = tryParseCommand(line);
+    if (command?.word === 'replay')
+      return (controls) => toReply(line, () => this.#showReplay(command.arguments.file, controls));
     if (command?.word !== 'drill' && command?.word !== 'run') return null;
     return (controls) =>
       toReply(line, () => {
         const { runBatch } = this.#context;
-        if (this.#runner.hasTaskBeside)
-          throw new ConcordError('USAGE', 'a drill or batch is running: wait for its end, or cancel it with Ctrl-C');
+        this.#requireNoTaskBeside();
         if (runBatch === undefined)
           throw new ConcordError('USAGE', `\`${command.word}\` does not work in a replay or in the view of a drill`);
         if (this.#context.options.readonly && isChange(command))
@@ -137,15 +151,24 @@ export class ClusterView {
       });
   }
 
+  #requireNoTaskBeside(): void {
+    if (this.#runner.hasTaskBeside)
+      throw new ConcordError('USAGE', 'a drill or batch is running: wait for its end, or cancel it with Ctrl-C');
+  }
+
   #createConsole(line: string, controls: TaskControls): BatchConsole {
     const { store } = this;
     const console: BatchConsole = {
       ...controls,
       isAscii: this.#host.theme.ascii,
-      columns: () => computeLayout(store.get()).outputWidth,
+      clusterName: () => clusterTitle(store.get()),
+      columns: () => computeLayout(store.get()).outputWidth - STEP_INDENT,
       print: (text, tone) =>
         store.dispatch({ kind: 'output', change: { do: 'note', text, tone, isStep: true } }, 'soon'),
       addEvent: (event) => store.dispatch({ kind: 'event', event }, 'soon'),
+      keepRecording: (recording) => {
+        this.#lastDrill = recording;
+      },
       showCluster: (context, job) => this.#showCluster(context, line, job, console),
     };
     return console;
@@ -153,55 +176,97 @@ export class ClusterView {
 
   /** Displays another cluster while `job` runs. This view keeps following its own cluster, and gets the job's output. */
   async #showCluster(context: ScreenContext, line: string, job: BatchJob, own: BatchConsole): Promise<CommandOutcome> {
-    const { size, editor, open, logs } = this.store.get();
+    const other = this.#createView(context);
+    const outcome = createDeferred<CommandOutcome>();
+    const replied = other.runBeside(line, (console) => {
+      const running = job({
+        ...console,
+        signal: AbortSignal.any([own.signal, console.signal]),
+        forceStop: AbortSignal.any([own.forceStop, console.forceStop]),
+        print: (text, tone) => {
+          console.print(text, tone);
+          own.print(text, tone);
+        },
+        keepRecording: (recording) => {
+          console.keepRecording(recording);
+          own.keepRecording(recording);
+        },
+      });
+      running.then(outcome.resolve, outcome.reject);
+      return running;
+    });
+    await this.#visit(other, async () => {
+      // The caller gets a rejection only after the user has left the other view.
+      await outcome.promise.catch(() => {});
+      if (own.signal.aborted || !isInUse(other.store.get())) return;
+      await replied;
+      const text = 'Your own cluster returns when you go back to the live view.';
+      other.store.dispatch({ kind: 'output', change: { do: 'note', text, tone: 'plain' } });
+      await other.store.until((state) => !isInUse(state), own.signal);
+    });
+    return outcome.promise;
+  }
+
+  /** Displays a recording until the user leaves it. Without `file`, displays the recording of the last drill. */
+  async #showReplay(file: string | undefined, { signal, acceptLines }: TaskControls): Promise<CommandOutcome> {
+    acceptLines();
+    this.#requireNoTaskBeside();
+    const recording = file === undefined ? this.#lastDrill : readRegularRecording(file);
+    if (recording === null)
+      throw new ConcordError('USAGE', 'no drill has ended at this prompt: name a recording, as in `replay FILE`');
+    const replay = createReplayContext(recording, this.#context.options.ascii);
+    const context = {
+      ...replay,
+      history: this.#context.history,
+      outputTitle: `replay of ${replay.title}: Esc returns to ${clusterTitle(this.store.get())}`,
+    };
+    const left = createDeferred();
+    const leave = () => left.resolve();
+    signal.addEventListener('abort', leave, { once: true });
+    await this.#visit(this.#createView(context, leave), () => left.promise);
+    return { result: { text: `closed the recording of ${context.title}` } };
+  }
+
+  /** Returns a view of `context` that continues with this view's prompt, open panel and open confirmation. */
+  #createView(context: ScreenContext, leave?: () => void): ClusterView {
+    const { size, editor, open, logs, question } = this.store.get();
     const quit = () => {
       this.#runner.cancel();
       this.#runner.requestQuit();
     };
-    const inherited = { size, editor, open, logs: { ...logs, node: null } };
-    const other = new ClusterView(context, { ...this.#host, quit }, inherited);
-    const outcome = createDeferred<CommandOutcome>();
-    // The caller gets a rejection only after the user has left the other view.
-    outcome.promise.catch(() => {});
-    other.start();
-    this.#host.show(other);
-    try {
-      await other.runBeside(line, (console) => {
-        const running = job({
-          ...console,
-          signal: AbortSignal.any([own.signal, console.signal]),
-          forceStop: AbortSignal.any([own.forceStop, console.forceStop]),
-          print: (text, tone) => {
-            console.print(text, tone);
-            own.print(text, tone);
-          },
-        });
-        running.then(outcome.resolve, outcome.reject);
-        return running;
-      });
-      await other.#waitForLiveView(own.signal);
-    } finally {
-      void other.close();
-      this.#host.show(this);
-    }
-    return outcome.promise;
+    const inherited = { size, editor, question, open, logs: { ...logs, node: null } };
+    return new ClusterView(context, { ...this.#host, quit, leave }, inherited);
   }
 
-  /** Waits while the user is in a rewind, the browser, the help or a confirmation, which must not vanish under them. */
-  async #waitForLiveView(signal: AbortSignal): Promise<void> {
-    const isInUse = ({ past, browser, help, question }: ScreenState) =>
-      !signal.aborted && (past !== null || browser.isOpen || help || question !== null);
-    if (!isInUse(this.store.get())) return;
-    const text = 'Your own cluster returns when you go back to the live view.';
-    this.store.dispatch({ kind: 'output', change: { do: 'note', text, tone: 'plain' } });
-    const left = createDeferred();
-    const check = () => {
-      if (!isInUse(this.store.get())) left.resolve();
-    };
-    this.store.subscribe(check);
-    signal.addEventListener('abort', check, { once: true });
-    await left.promise;
+  /** Displays `other` until `stay` resolves, and then closes it. The prompt and the waiting lines move along. */
+  async #visit(other: ClusterView, stay: () => Promise<void>): Promise<void> {
+    this.store.dispatch({ kind: 'question', question: null });
+    other.start();
+    this.#host.show(other);
+    this.#runner.handOver(other.#runner);
+    try {
+      await stay();
+    } finally {
+      if (!this.#isClosed) {
+        this.#runner.takeBack(other.#runner);
+        this.store.dispatch({ kind: 'edit', command: { do: 'replace', editor: other.store.get().editor } });
+        this.#host.show(this);
+      }
+      void other.close();
+    }
   }
+}
+
+/** True in a rewind, the browser, the help or a confirmation, which must not vanish under the user. */
+function isInUse({ past, browser, help, question }: ScreenState): boolean {
+  return past !== null || browser.isOpen || help || question !== null;
+}
+
+/** Rejects a pipe or device, because reading one could block the TUI forever. @throws ConcordError */
+function readRegularRecording(file: string): Recording {
+  if (tryOr(() => !statSync(file).isFile(), false))
+    throw new ConcordError('LOCAL_FILE', `cannot read ${file}: it is not a regular file`);
+  return readRecording(file);
 }
 
 function isChange({ effect }: ParsedCommand): boolean {

@@ -4,33 +4,47 @@ import { ownValue } from '../../protocol/util/records.js';
 import { isBlankLine, type ParsedCommand } from '../commands/parser/index.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { pluralize } from '../format/format.js';
+import { createDeferred } from '../platform/control-flow.js';
 import { formatNames } from '../syntax/names.js';
+import {
+  bindLines,
+  changesOnlyView,
+  formatMismatchQuestion,
+  keepSelection,
+  usesCluster,
+  type WaitingLine,
+} from './line-binding.js';
 import type { ScreenContext, TaskControls } from './screen-context.js';
 import type { ScreenAction } from './state/reducer.js';
-import { SCREEN_LIMITS, type ScreenState } from './state/screen-state.js';
-import { isLive } from './state/selectors.js';
+import { type PendingConfirmation, SCREEN_LIMITS, type ScreenState } from './state/screen-state.js';
+import { clusterTitle, isLive } from './state/selectors.js';
 import type { ReducerStore } from './state/store.js';
 import { addPanelHint, type ViewCommands } from './view-commands.js';
 
-interface QueuedLine {
+interface QueuedLine extends WaitingLine {
   readonly id: number;
-  readonly line: string;
-  readonly isConfirmed: boolean;
+  readonly isConfirmed?: true;
+  /** The ID of the command that was running when the line was entered. */
+  readonly enteredDuring?: number | undefined;
 }
 
-/** Runs a drill or batch. Never rejects. */
+/** Runs a drill, batch or replay. Never rejects. */
 export type RunnerTask = (controls: TaskControls) => Promise<Reply>;
 
 /** The commands that the TUI runs itself, instead of `ScreenContext.execute`. */
 export interface ScreenCommands {
   readonly viewCommands: ViewCommands;
   taskFor(line: string): RunnerTask | null;
+  /** If present, `exit` calls it instead of quitting. */
+  readonly leave?: (() => void) | undefined;
 }
 
 interface RunningCommand {
   readonly id: number;
   readonly controller: AbortController;
   readonly forceStop: AbortController;
+  /** True once a task has called `acceptLines`. */
+  acceptsLines: boolean;
 }
 
 export type ScreenStore = ReducerStore<ScreenState, ScreenAction>;
@@ -43,14 +57,17 @@ export class CommandRunner {
   readonly #screenCommands: ScreenCommands | undefined;
   #queue: QueuedLine[] = [];
   #running: RunningCommand | null = null;
-  /** A task that does not block the queue. */
+  /** A task that blocks the queue only until it accepts lines. */
   #beside: RunningCommand | null = null;
-  /** Resolves when all tasks so far have ended. */
-  #tasksEnded: Promise<unknown> = Promise.resolve();
-  #taskCount = 0;
-  #unconfirmedLine: QueuedLine | null = null;
+  /** Commands that change only the view, and so have not waited for the running command. */
+  readonly #ahead = new Set<RunningCommand>();
+  readonly #tasks = new Set<Promise<Reply>>();
+  /** Receives the answer to the open confirmation: the line to run, or null if the user declined. */
+  #onAnswer: ((line: string | null) => void) | null = null;
+  /** Like `WaitingLine.meantFor`, for the text in the prompt. */
+  #draftMeantFor: string | undefined;
 
-  /** `onReply` is called with a reply's output entry ID, but only if no further command is queued. */
+  /** `onReply` is called with a reply's output entry ID, unless a queued command is about to follow it. */
   constructor(
     context: ScreenContext,
     store: ScreenStore,
@@ -66,7 +83,7 @@ export class CommandRunner {
   }
 
   get isBusy(): boolean {
-    return this.#running !== null || this.hasTaskBeside;
+    return this.#running !== null || this.hasTaskBeside || this.#ahead.size > 0;
   }
 
   get hasTaskBeside(): boolean {
@@ -77,18 +94,46 @@ export class CommandRunner {
   submit(lines: readonly string[]): void {
     const nonBlank = lines.filter((line) => !isBlankLine(line));
     // Like its key, a view command does not wait for the running command. Among pasted lines, it keeps its place.
-    if (nonBlank.length === 1 && this.#tryViewCommand(nonBlank[0] ?? '')) return;
+    const [first = ''] = nonBlank;
+    if (nonBlank.length === 1 && (this.#tryViewCommand(first) || this.#tryRunAhead(first))) return;
     if (nonBlank.length + this.#queue.length > SCREEN_LIMITS.queued_lines_max) {
       this.#showWarning(`Too many commands: at most ${SCREEN_LIMITS.queued_lines_max} can be queued.`);
       return;
     }
-    for (const line of nonBlank) this.#queue.push({ id: this.#addEntry(line), line, isConfirmed: false });
+    const origin = { enteredDuring: this.#running?.id, meantFor: this.#draftMeantFor };
+    for (const line of nonBlank) this.#queue.push({ id: this.#addEntry(line), line, ...origin });
     this.#runNext();
+  }
+
+  /** Call after each key. Once the prompt is empty, the next line is meant for the displayed cluster. */
+  onInput(): void {
+    if (!this.#hasDraft) this.#draftMeantFor = undefined;
+  }
+
+  /**
+   * Moves the queued lines to `other`, whose view the running task is about to display. Lines that were entered while
+   * the task started are meant for that view. Earlier lines stay visible there, but wait until `takeBack`.
+   */
+  handOver(other: CommandRunner): void {
+    const isForOther = ({ line, enteredDuring }: QueuedLine) =>
+      (enteredDuring !== undefined && enteredDuring === this.#running?.id) ||
+      changesOnlyView(line) ||
+      Boolean(this.#screenCommands?.viewCommands.parse(line));
+    other.#addLines(bindLines(this.#takeLines(), clusterTitle(this.#store.get()), isForOther));
+  }
+
+  /** Takes the lines that `other` has not run, before its view closes. */
+  takeBack(other: CommandRunner): void {
+    this.#addLines(other.#takeLines().map(({ line, selection, meantFor }) => ({ line, selection, meantFor })));
+    const unfinished = other.#store.get().output.find(({ id }) => id === other.#running?.id);
+    if (unfinished?.form === 'running')
+      this.#showWarning(`\`${unfinished.line.trim()}\` was cancelled, because its view has closed.`);
   }
 
   unqueueLast(): string | null {
     const last = this.#queue.pop();
     if (last === undefined) return null;
+    this.#draftMeantFor = last.meantFor;
     this.#store.dispatch({ kind: 'output', change: { do: 'taken-back', id: last.id } });
     return last.line;
   }
@@ -98,72 +143,150 @@ export class CommandRunner {
     this.#clearQueue();
     const running = this.#running ?? this.#beside;
     if (running?.controller.signal.aborted) running.forceStop.abort();
-    this.#abort(running);
+    for (const command of [running, ...this.#ahead]) this.#abort(command);
   }
 
-  /** Cancels all commands. Resolves when the tasks among them have cleaned up. */
-  async stop(): Promise<void> {
+  /** Cancels all commands. Resolves with the replies of the tasks among them, once those have cleaned up. */
+  stop(): Promise<readonly Reply[]> {
     this.#clearQueue();
-    this.#abort(this.#running);
-    this.#abort(this.#beside);
-    await this.#tasksEnded;
+    for (const command of [this.#running, this.#beside, ...this.#ahead]) this.#abort(command);
+    return Promise.all(this.#tasks);
   }
 
-  /** Runs a task as the command `line`, while other commands can run too. */
+  /** Runs a task as the command `line`, while other commands can run too, once it accepts them. */
   async runBeside(line: string, task: RunnerTask): Promise<Reply> {
     const id = this.#addEntry(line);
     this.#beside = createRunningCommand(id);
     const reply = await this.#runTask(task, this.#start(this.#beside));
     this.#beside = null;
     this.#finish(id, reply);
+    this.#runNext();
     return reply;
   }
 
   /** Closes the confirmation prompt for a command. Runs `line` if confirmed; null drops all queued commands. */
   resolveConfirmation(line: string | null): void {
-    const unconfirmed = this.#unconfirmedLine;
-    this.#unconfirmedLine = null;
+    const onAnswer = this.#onAnswer;
+    this.#onAnswer = null;
     this.#store.dispatch({ kind: 'question', question: null });
-    if (unconfirmed && line === null) {
-      this.#clearQueue();
-      this.#markDropped([unconfirmed.id]);
-    } else if (unconfirmed && line !== null) {
-      this.#queue.unshift({ id: unconfirmed.id, line, isConfirmed: true });
-    }
+    if (onAnswer && line === null) this.#clearQueue();
+    onAnswer?.(line);
     this.#runNext();
   }
 
   /** Quits, asking first if quitting would stop nodes that other clients use. `line` is the `exit` command, if any. */
   requestQuit(line: QueuedLine | null = null): void {
-    const text = quitConfirmationText(this.#store.get(), this.#context.nodesStoppedOnExit(), this.#taskCount > 0);
-    if (text === null) {
-      this.#quit();
-      return;
-    }
-    this.#unconfirmedLine = line;
-    const question = { purpose: 'leave', text, line: '', lines: [] } as const;
+    const text = quitConfirmationText(this.#store.get(), this.#context.nodesStoppedOnExit(), this.#tasks.size > 0);
+    if (text === null) this.#quit();
+    else this.#ask({ purpose: 'leave', text, line: '', lines: [] }, line && (() => this.#markDropped([line.id])));
+  }
+
+  get #nextLine(): QueuedLine | undefined {
+    return this.#queue.find(({ heldFor }) => heldFor === undefined);
+  }
+
+  get #hasDraft(): boolean {
+    const { editor, question } = this.#store.get();
+    return editor.line.text !== '' || question?.purpose === 'paste';
+  }
+
+  #ask(question: PendingConfirmation, onAnswer: ((line: string | null) => void) | null): void {
+    this.#onAnswer = onAnswer;
     this.#store.dispatch({ kind: 'question', question });
   }
 
   #runNext(): void {
     // No command starts while a confirmation is open. `resolveConfirmation` resumes the queue.
-    if (this.#running || this.#store.get().question) return;
-    let queued = this.#queue.shift();
-    while (queued && this.#tryViewCommand(queued.line, queued.id)) queued = this.#queue.shift();
-    if (!queued) return;
+    while (!this.#running && this.#ahead.size === 0 && !this.#store.get().question) {
+      const queued = this.#nextLine;
+      if (!queued) return;
+      const isViewCommand = Boolean(this.#screenCommands?.viewCommands.parse(queued.line));
+      if (!isViewCommand && usesCluster(queued.line)) {
+        if (this.#beside?.acceptsLines === false) return;
+        if (queued.meantFor !== undefined) {
+          this.#askAboutCluster(queued.meantFor);
+          return;
+        }
+      }
+      this.#queue.splice(this.#queue.indexOf(queued), 1);
+      if (this.#tryViewCommand(queued.line, queued.id)) continue;
+      this.#startLine(queued);
+      return;
+    }
+  }
+
+  #startLine(queued: QueuedLine): void {
     if (this.#context.isQuitCommand(queued.line)) {
-      this.requestQuit(queued);
+      if (this.#screenCommands?.leave) this.#screenCommands.leave();
+      else this.requestQuit(queued);
       return;
     }
     const question = queued.isConfirmed ? null : this.#context.confirmationFor(queued.line);
-    if (question) {
-      this.#unconfirmedLine = queued;
-      this.#store.dispatch({ kind: 'output', change: { do: 'asked', id: queued.id } });
-      this.#store.dispatch({ kind: 'question', question: { ...question, purpose: 'run', lines: [] } });
-      void this.#addCountToConfirmation(queued);
+    if (question === null) {
+      void this.#run(queued);
       return;
     }
-    void this.#run(queued);
+    this.#store.dispatch({ kind: 'output', change: { do: 'asked', id: queued.id } });
+    this.#ask({ ...question, purpose: 'run', lines: [] }, (line) => {
+      if (line === null) this.#markDropped([queued.id]);
+      else this.#queue.unshift({ ...queued, line, isConfirmed: true });
+    });
+    void this.#addCountToConfirmation(queued);
+  }
+
+  /** Asks once about all queued lines that may be meant for the cluster of the drill or batch `taskLine`. */
+  #askAboutCluster(taskLine: string): void {
+    const lines = this.#queue.filter(({ line, meantFor }) => meantFor && usesCluster(line)).map(({ line }) => line);
+    const text = formatMismatchQuestion(lines.length, clusterTitle(this.#store.get()), taskLine);
+    this.#ask({ purpose: 'run', text, line: '', lines }, () => {
+      this.#queue = this.#queue.map((queued) => ({ ...queued, meantFor: undefined }));
+    });
+  }
+
+  /** Asks on behalf of a running task, as soon as no other confirmation is open. */
+  async #confirm(text: string, signal: AbortSignal): Promise<boolean> {
+    await this.#store.until(({ question }) => question === null, signal);
+    if (signal.aborted) return false;
+    const answer = createDeferred<boolean>();
+    const onAnswer = (line: string | null) => answer.resolve(line !== null);
+    const withdraw = () => {
+      if (this.#onAnswer === onAnswer) this.resolveConfirmation(null);
+    };
+    signal.addEventListener('abort', withdraw, { once: true });
+    this.#ask({ purpose: 'run', text, line: '', lines: [] }, onAnswer);
+    return answer.promise;
+  }
+
+  /** Starts `line` if it changes only the view, and would otherwise have to wait. Returns true if it has started. */
+  #tryRunAhead(line: string): boolean {
+    const mustWait = this.#running !== null || this.#nextLine !== undefined;
+    if (!mustWait || !changesOnlyView(line)) return false;
+    // A replay takes over the screen, which a running task or a queued line can need too.
+    if (this.#screenCommands?.taskFor(line) && this.#tasks.size + this.#queue.length > 0) return false;
+    this.#queue = keepSelection(this.#queue, line, this.#context.view);
+    void this.#runAhead(line);
+    return true;
+  }
+
+  async #runAhead(line: string): Promise<void> {
+    const command = createRunningCommand(this.#addEntry(line));
+    this.#ahead.add(command);
+    const reply = await this.#execute({ line }, command);
+    this.#ahead.delete(command);
+    this.#finish(command.id, reply, true);
+    this.#runNext();
+  }
+
+  #takeLines(): QueuedLine[] {
+    const lines = this.#queue;
+    this.#queue = [];
+    for (const { id } of lines) this.#store.dispatch({ kind: 'output', change: { do: 'taken-back', id } }, 'soon');
+    return lines;
+  }
+
+  #addLines(lines: readonly WaitingLine[]): void {
+    for (const waiting of lines) this.#queue.push({ ...waiting, id: this.#addEntry(waiting.line, waiting.heldFor) });
+    this.#runNext();
   }
 
   /** Starts `line` if it is a view command, and removes its output entry `queuedId`. Returns false otherwise. */
@@ -181,51 +304,73 @@ export class CommandRunner {
       this.#store.dispatch({ kind: 'output', change: { do: 'replied', id: this.#addEntry(command.line), reply } });
   }
 
-  #addEntry(line: string): number {
+  #addEntry(line: string, heldFor?: string): number {
     const id = this.#store.get().nextId;
-    this.#store.dispatch({ kind: 'output', change: { do: 'queued', id, line } });
+    this.#store.dispatch({
+      kind: 'output',
+      change: { do: 'queued', id, line, ...(heldFor === undefined ? {} : { heldFor }) },
+    });
     return id;
   }
 
   /** The confirmation opens without the count, so that an unavailable shard does not block the prompt. */
   async #addCountToConfirmation(queued: QueuedLine): Promise<void> {
+    const onAnswer = this.#onAnswer;
     const text = await this.#context.readCountedConfirmation?.(queued.line);
     const { question } = this.#store.get();
-    if (text && question && this.#unconfirmedLine === queued)
+    if (text && question && this.#onAnswer === onAnswer)
       this.#store.dispatch({ kind: 'question', question: { ...question, text } });
   }
 
-  async #run({ id, line }: QueuedLine): Promise<void> {
-    this.#running = createRunningCommand(id);
-    const controls = this.#start(this.#running);
-    const task = this.#screenCommands?.taskFor(line);
-    const replied = task
-      ? this.#runTask(task, controls)
-      : this.#context.execute(line, controls.signal, controls.onProgress);
-    const reply = await replied.catch((error) => internalErrorReply(line, error));
+  async #run(queued: QueuedLine): Promise<void> {
+    const { id, line } = queued;
+    const command = createRunningCommand(id);
+    this.#running = command;
+    const reply = await this.#execute(queued, command);
     this.#running = null;
+    // The task has run on another cluster, or has failed before it chose one.
+    if (this.#screenCommands?.taskFor(line) && !command.acceptsLines) {
+      this.#queue = this.#queue.map((waiting) => ({ ...waiting, meantFor: line }));
+      if (this.#hasDraft) this.#draftMeantFor = line;
+    }
     this.#finish(id, reply);
     this.#runNext();
   }
 
-  #start({ id, controller, forceStop }: RunningCommand): TaskControls {
+  #execute({ line, selection }: WaitingLine, command: RunningCommand): Promise<Reply> {
+    const controls = this.#start(command);
+    const task = this.#screenCommands?.taskFor(line);
+    const replied = task
+      ? this.#runTask(task, controls)
+      : this.#context.execute(line, controls.signal, controls.onProgress, selection);
+    return replied.catch((error) => internalErrorReply(line, error));
+  }
+
+  #start(command: RunningCommand): TaskControls {
+    const { id, controller, forceStop } = command;
     this.#store.dispatch({ kind: 'output', change: { do: 'started', id } });
-    const onProgress = (text: string) =>
-      this.#store.dispatch({ kind: 'output', change: { do: 'progress', id, text } }, 'soon');
-    return { signal: controller.signal, forceStop: forceStop.signal, onProgress };
+    return {
+      signal: controller.signal,
+      forceStop: forceStop.signal,
+      onProgress: (text) => this.#store.dispatch({ kind: 'output', change: { do: 'progress', id, text } }, 'soon'),
+      confirm: (text) => this.#confirm(text, controller.signal),
+      acceptLines: () => {
+        command.acceptsLines = true;
+        this.#runNext();
+      },
+    };
   }
 
   #runTask(task: RunnerTask, controls: TaskControls): Promise<Reply> {
-    this.#taskCount++;
-    const replied = task(controls).finally(() => this.#taskCount--);
-    this.#tasksEnded = this.#tasksEnded.then(() => replied);
+    const replied = task(controls).finally(() => this.#tasks.delete(replied));
+    this.#tasks.add(replied);
     return replied;
   }
 
-  #finish(id: number, reply: Reply): void {
+  #finish(id: number, reply: Reply, isLast = this.#nextLine === undefined): void {
     this.#store.dispatch({ kind: 'output', change: { do: 'replied', id, reply: addPanelHint(reply) } });
     this.#store.dispatch({ kind: 'session', session: this.#context.session(), heldLocks: this.#context.heldLocks() });
-    if (this.#queue.length === 0) this.#onReply(id);
+    if (isLast) this.#onReply(id);
   }
 
   #abort(running: RunningCommand | null): void {
@@ -249,7 +394,7 @@ export class CommandRunner {
 }
 
 function createRunningCommand(id: number): RunningCommand {
-  return { id, controller: new AbortController(), forceStop: new AbortController() };
+  return { id, controller: new AbortController(), forceStop: new AbortController(), acceptsLines: false };
 }
 
 /** Builds an INTERNAL error reply in case `execute` rejects, which it never should. */

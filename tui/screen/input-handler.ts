@@ -1,7 +1,9 @@
 /** Translates keyboard events into screen actions, according to the key bindings. */
 
+import { findTypedPath } from '../commands/parser/complete.js';
 import { joinLines, LineJoiner } from '../commands/parser/index.js';
 import { formatSize, pluralize } from '../format/format.js';
+import { listDirectory } from '../platform/directory-listing.js';
 import { formatValue } from '../syntax/format-value.js';
 import { findUnclosed } from '../syntax/lexer.js';
 import { systemClock } from '../terminal/environment.js';
@@ -36,6 +38,8 @@ export interface InputDependencies {
   readonly store: ScreenStore;
   readonly runner: CommandRunner;
   quit(): void;
+  /** Present in a replay that was opened at the prompt: returns to the previous view. */
+  readonly leave?: (() => void) | undefined;
   repaint(): void;
   suspend(): void;
   copy(text: string): boolean;
@@ -60,7 +64,10 @@ export class InputHandler {
   }
 
   readonly onKeys = (events: readonly KeyEvent[]): void => {
-    for (const event of events) this.#onKey(event);
+    for (const event of events) {
+      this.#onKey(event);
+      this.#deps.runner.onInput();
+    }
   };
 
   #onKey(event: KeyEvent): void {
@@ -219,10 +226,14 @@ export class InputHandler {
     this.#edit({ do: 'type', text });
   }
 
-  /** Inside a string or a continued command, a tab is text: without bracketed paste mode, it can be a pasted one. */
+  /**
+   * Inside a continued command or a string other than a path, a tab is text: without bracketed paste mode, it can be a
+   * pasted one.
+   */
   #onTab(): void {
     const { text, cursor } = this.#state.editor.line;
-    if (this.#continuedText === null && findUnclosed(`${text.slice(0, cursor)}\t`) !== 'quote') this.#complete(false);
+    const isInString = findUnclosed(`${text.slice(0, cursor)}\t`) === 'quote' && findTypedPath(text, cursor) === null;
+    if (this.#continuedText === null && !isInString) this.#complete(false);
     else this.#edit({ do: 'type', text: '\t' });
   }
 
@@ -259,6 +270,7 @@ export class InputHandler {
       recentKeys: selectCacheKeys(this.#state).map(({ key }) => key),
       recentFiles: selectFiles(this.#state).map(({ path }) => path),
       pendingReceipts: findUnsettledReceipts(this.#state.output),
+      listDirectory,
     };
     this.#edit({ do: 'complete', completion: context.grammar.complete(text, cursor, names), refresh });
   }
@@ -291,6 +303,7 @@ export class InputHandler {
   #onEscape(): void {
     const { open, past, scroll } = this.#state;
     if (open !== null) this.#deps.store.dispatch({ kind: 'open', panel: null });
+    else if (this.#deps.leave && scroll === 0) this.#deps.leave();
     else if (past !== null && scroll === 0) this.#rewindTo(null);
     else this.#deps.store.dispatch({ kind: 'scroll', to: 0 });
   }

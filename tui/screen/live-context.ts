@@ -6,6 +6,7 @@ import { complete, type ParsedCommand, tryParseCommand, usageForLine } from '../
 import { executeLine } from '../commands/runtime/execute.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
 import { describeLockEvent } from '../connection/own-locks.js';
+import { TargetSelection } from '../connection/selection.js';
 import { compareNames } from '../syntax/names.js';
 import { describeDeletion } from './deletion-count.js';
 import { Recording } from './recording/recording.js';
@@ -15,6 +16,8 @@ import type { Confirmation } from './state/screen-state.js';
 
 export interface ScreenOptions {
   readonly title: string;
+  /** If true, the header shows `title` even after the nodes have reported the cluster's own name. */
+  readonly keepsTitle?: boolean;
   readonly history: HistoryFile;
   readonly ascii: boolean;
   readonly readonly: boolean;
@@ -36,7 +39,9 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
     options: { ascii: options.ascii, readonly: options.readonly },
     recording,
     observe(listener) {
-      return observeWhenConnected(handle, listener);
+      return observeWhenConnected(handle, (news) =>
+        listener(options.keepsTitle ? withClusterName(news, options.title) : news),
+      );
     },
     ...(supervisor === undefined
       ? {}
@@ -65,11 +70,18 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
       return effect && `${line.trim()}: ${effect}; this cannot be undone`;
     },
     isQuitCommand: (line) => tryParseCommand(line)?.word === 'exit',
-    execute: (line, signal, onProgress) =>
-      executeLine(line, { ...context, onProgress, onMeter: onProgress, exportRecording }, signal),
+    execute(line, signal, onProgress, selection = {}) {
+      const isOverridden = Object.keys(selection).length > 0;
+      const view = isOverridden ? Object.assign(new TargetSelection(), context.view, selection) : context.view;
+      return executeLine(line, { ...context, view, onProgress, onMeter: onProgress, exportRecording }, signal);
+    },
     nodesStoppedOnExit: () => handle.nodesStoppedOnExit,
     close: () => handle.close(),
   };
+}
+
+function withClusterName(news: Observation, cluster: string): Observation {
+  return news.kind === 'status' && news.state.cluster ? { ...news, state: { ...news.state, cluster } } : news;
 }
 
 /** Observes the cluster once it is connected. If connecting fails, retries whenever a local node changes state. */

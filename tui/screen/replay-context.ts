@@ -21,7 +21,7 @@ export function createReplayContext(recording: Recording, ascii: boolean): Scree
   const rejectNoCluster = async (): Promise<never> => {
     throw new ConcordError(
       'USAGE',
-      'this command needs a cluster: only `focus`, `panel`, `tail`, `rewind`, `clear`, `save` and `help` work in a recording',
+      'this command needs a cluster: only `focus`, `panel`, `tail`, `rewind`, `clear`, `save`, `replay` and `help` work in a recording',
     );
   };
   const selection = new TargetSelection();

@@ -24,6 +24,8 @@ export interface ReadonlySelection {
   onChange(listener: () => void): () => void;
 }
 
+export type SelectionChoice = Partial<Pick<ReadonlySelection, 'use' | 'focus'>>;
+
 export interface HistoryFile {
   /** Resolves with earlier command lines, oldest first. Never rejects: a missing file is an empty history. */
   load(): Promise<readonly string[]>;
@@ -39,15 +41,26 @@ export interface TaskControls {
   readonly forceStop: AbortSignal;
   /** Replaces the text next to the spinner. */
   onProgress(text: string): void;
+  /** Asks the user. Resolves with false if they decline, which also drops the queued lines, or if `signal` aborts. */
+  confirm(text: string): Promise<boolean>;
+  /**
+   * Declares that the waiting lines can go to the displayed cluster. If a task ends without this call, they may be meant
+   * for a temporary cluster, and need confirmation.
+   */
+  acceptLines(): void;
 }
 
 /** The part of the TUI that a running drill or batch uses. */
 export interface BatchConsole extends TaskControls {
   readonly isAscii: boolean;
-  /** Returns the width of the output, in cells. */
+  /** Returns the name of the displayed cluster, as the header shows it. */
+  clusterName(): string;
+  /** Returns the width of a printed line, in cells. */
   columns(): number;
   print(text: string, tone: 'plain' | 'good' | 'warn'): void;
   addEvent(event: NewEvent): void;
+  /** Makes `recording` the one that `replay` opens by default. */
+  keepRecording(recording: Recording): void;
   /** Displays the cluster of `context` while `job` runs, and then the previous cluster. Settles like `job`. */
   showCluster(context: ScreenContext, job: BatchJob): Promise<CommandOutcome>;
 }
@@ -81,8 +94,16 @@ export interface ScreenContext {
   /** Reads a confirmation text with the number of affected jobs. Resolves with null if there is none. Never rejects. */
   readCountedConfirmation?(line: string): Promise<string | null>;
   isQuitCommand(line: string): boolean;
-  /** Runs one command line. Never rejects: aborting `signal` cancels the command, which still replies. */
-  execute(line: string, signal: AbortSignal, onProgress: (text: string) => void): Promise<Reply>;
+  /**
+   * Runs one command line. Never rejects: aborting `signal` cancels the command, which still replies. `selection`
+   * overrides `view` for this command.
+   */
+  execute(
+    line: string,
+    signal: AbortSignal,
+    onProgress: (text: string) => void,
+    selection?: SelectionChoice,
+  ): Promise<Reply>;
   /** Runs `drill` or `run`. Absent in a replay and in the view of a drill. @throws ConcordError */
   runBatch?(command: BatchCommand, console: BatchConsole): Promise<CommandOutcome>;
   nodesStoppedOnExit(): readonly string[];

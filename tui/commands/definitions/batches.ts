@@ -40,7 +40,7 @@ export const BATCH_COMMANDS = {
     ],
     effect: 'changes',
     help: 'inject faults under load, and check the guarantees',
-    details: `The drill starts a temporary cluster. Until the drill ends, the screen shows that cluster, and your commands go to it. The drill's recording is saved in the current directory.\n${CANCEL_HELP}`,
+    details: `The drill starts a temporary cluster. Until the drill ends, the screen shows that cluster, and your commands go to it. The drill's recording is saved in the current directory, and \`replay\` opens it.\n${CANCEL_HELP}`,
     examples: ['drill leader-killed', 'drill configs/drills/leader-cut-off.yaml --here'],
   }),
   run: defineCommand({
@@ -52,7 +52,7 @@ export const BATCH_COMMANDS = {
     // In read-only mode, each step that changes something is rejected.
     effect: 'reads',
     help: 'run the commands in a batch file and check their replies',
-    details: `The batch runs on the TUI's cluster, even if the file has \`connect\`. If the file has \`temp\`, the batch starts a temporary cluster, which the screen shows until the batch ends.\n${CANCEL_HELP}`,
+    details: `The batch runs on the TUI's cluster. If the file's \`connect\` names another cluster, the TUI asks first. If the file has \`temp\`, the batch starts a temporary cluster, which the screen shows until the batch ends.\n${CANCEL_HELP}`,
     examples: ['run configs/batches/tour.yaml'],
   }),
 } as const;

@@ -43,6 +43,8 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   screenResult?(result: NonNullable<R>): unknown;
   /** The TUI runs the command itself. Everywhere else, `run` rejects it. */
   readonly isScreenOnly?: true;
+  /** The command changes only what the TUI displays or selects, so it does not wait for a running command. */
+  readonly changesOnlyView?: true;
   /** The command can block. If it is cancelled, anything granted to it is released, so it has no effect. */
   readonly canBlock?: true;
   /** True if the command writes a binary stream to standard output. Its reply then goes to standard error. */

@@ -5,6 +5,7 @@ import { AUTO_SELECTION } from '../../connection/selection.js';
 import { formatSize } from '../../format/format.js';
 import { resolveDestination } from '../../platform/local-file.js';
 import { RECORDING_FILE, savePrivateFile } from '../../platform/private-file.js';
+import { formatPath } from '../../syntax/path-text.js';
 import { defineCommand } from './define-command.js';
 
 export const INTERACTIVE_COMMANDS = {
@@ -19,6 +20,7 @@ export const INTERACTIVE_COMMANDS = {
       },
     ],
     effect: 'none',
+    changesOnlyView: true,
     returns: '{node}',
     help: 'select the node that receives your commands',
     details:
@@ -44,6 +46,7 @@ export const INTERACTIVE_COMMANDS = {
       },
     ],
     effect: 'none',
+    changesOnlyView: true,
     returns: '{group}',
     help: 'pin the Raft group that the screen and `log` show',
     details:
@@ -68,7 +71,7 @@ export const INTERACTIVE_COMMANDS = {
     returns: '{file, bytes}',
     help: 'save the last ten minutes of the screen as a recording',
     details:
-      'Works only on the interactive screen. The recording contains node states, panels, events and replies, including values that you have read. User secrets are redacted. Only its owner can read the file (mode 0600). `concord replay file` plays it back without a cluster, starting at the rewind position (F9), or otherwise at the end.\n`bytes`: the size of the recording file.',
+      'Works only on the interactive screen. The recording contains node states, panels, events and replies, including values that you have read. User secrets are redacted. Only its owner can read the file (mode 0600). `replay file` plays it back without a cluster, starting at the rewind position (F9), or otherwise at the end.\n`bytes`: the size of the recording file.',
     examples: ['save outage.recording'],
     format: 'record',
     async run({ arguments: { file }, flags }, call) {
@@ -79,7 +82,7 @@ export const INTERACTIVE_COMMANDS = {
       return { result: { file: destination.file, bytes: bytes.length } };
     },
     successText: ({ file, bytes }) =>
-      `saved the recording to ${file} (${formatSize(bytes)}): view it with \`concord replay ${file}\``,
+      `saved the recording to ${file} (${formatSize(bytes)}): view it with \`replay ${formatPath(file)}\``,
   }),
   help: defineCommand({
     section: 'terminal',
@@ -94,6 +97,7 @@ export const INTERACTIVE_COMMANDS = {
       },
     ],
     effect: 'none',
+    changesOnlyView: true,
     returns: '{word, usage, text}',
     help: 'list all commands, or explain one',
     details: '',

@@ -50,6 +50,17 @@ export const SCREEN_COMMANDS = {
       'Has the same effect as F9. While the screen is rewound, Up and Down go to the previous and next event, and Left and Right move by 0.1 s. In a replay, `rewind` goes to the end of the recording.',
     examples: ['rewind'],
   }),
+  replay: defineCommand({
+    ...screenOnly('replay', 'in a shell, use `concord replay FILE`'),
+    arguments: [
+      { name: 'file', kind: 'path', help: "the recording file (default: the last drill's recording)", optional: true },
+    ],
+    changesOnlyView: true,
+    help: 'play back a recording made by `save` or by a drill',
+    details:
+      'Up and Down go to the previous and next event, and Left and Right move by 0.1 s. Esc or `exit` returns to your cluster.',
+    examples: ['replay', 'replay outage.recording'],
+  }),
   browse: defineCommand({
     ...screenOnly('browse'),
     help: 'browse jobs, locks, keys and files',

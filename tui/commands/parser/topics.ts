@@ -15,14 +15,13 @@ export const SHELL_ONLY_COMMANDS = [
   'down',
   'exec',
   'bench',
-  'replay',
   'completion',
 ] as const;
 
 export type ShellOnlyName = (typeof SHELL_ONLY_COMMANDS)[number];
 
 /** Commands of the prompt whose subcommands in a shell have their own arguments and options. */
-const COMMANDS_WITH_SHELL_FORM = ['drill', 'run'] as const;
+const COMMANDS_WITH_SHELL_FORM = ['drill', 'run', 'replay'] as const;
 
 export type ShellFormName = ShellOnlyName | (typeof COMMANDS_WITH_SHELL_FORM)[number];
 export type SubcommandName = CommandName | ShellOnlyName;

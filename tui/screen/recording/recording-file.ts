@@ -1,6 +1,8 @@
 /** Reads and writes recording files: gzipped JSON Lines, in the format that tui/README.md documents. */
+import { readFileSync } from 'node:fs';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { ConcordError } from '../../../protocol/errors.js';
+import { describeSystemError } from '../../../protocol/platform/system-error.js';
 import { tryOr } from '../../platform/control-flow.js';
 import type { OutputEntry } from '../state/screen-state.js';
 import { decodeOutputEntry, encodeOutputEntry } from './action-codec.js';
@@ -115,4 +117,15 @@ function truncatedError(name: string): ConcordError {
 
 function fileError(name: string, reason: string): ConcordError {
   return new ConcordError('LOCAL_FILE', `${name} ${reason}`);
+}
+
+/** @throws ConcordError if the file cannot be read, or is not a complete recording */
+export function readRecording(file: string): Recording {
+  let bytes: Buffer;
+  try {
+    bytes = readFileSync(file);
+  } catch (error) {
+    throw new ConcordError('LOCAL_FILE', `cannot read ${file}: ${describeSystemError(error)}`);
+  }
+  return decodeRecording(bytes, file);
 }

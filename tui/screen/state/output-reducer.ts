@@ -3,7 +3,7 @@ import type { Reply } from '../../commands/runtime/reply.js';
 import { type OutputEntry, SCREEN_LIMITS, type ScreenState } from './screen-state.js';
 
 export type OutputAction =
-  | { readonly do: 'queued'; readonly id: number; readonly line: string }
+  | { readonly do: 'queued'; readonly id: number; readonly line: string; readonly heldFor?: string }
   | { readonly do: 'asked'; readonly id: number }
   | { readonly do: 'started'; readonly id: number }
   /** The user cancelled the command. Its reply is still pending. */
@@ -12,27 +12,34 @@ export type OutputAction =
   | { readonly do: 'replied'; readonly id: number; readonly reply: Reply }
   | { readonly do: 'taken-back'; readonly id: number }
   | { readonly do: 'dropped'; readonly ids: readonly number[] }
-  /** `isStep` marks output of a running drill or batch, which goes above the pending commands. */
+  /** `isStep` marks output of the running drill or batch, which precedes the pending entries. */
   | { readonly do: 'note'; readonly text: string; readonly tone: 'plain' | 'good' | 'warn'; readonly isStep?: true };
 
 /** Applies a change to the output. A new command line scrolls the output to its end. */
 export function reduceOutput(state: ScreenState, change: OutputAction, at: number): ScreenState {
   switch (change.do) {
-    case 'queued':
-      return { ...addEntry(state, { form: 'queued', id: change.id, line: change.line, asked: false }), scroll: 0 };
+    case 'queued': {
+      const { do: form, ...fields } = change;
+      return { ...addEntry(state, { form, ...fields, asked: false }), scroll: 0 };
+    }
     case 'note': {
-      const added = addEntry(state, { form: 'note', id: state.nextId, text: change.text, tone: change.tone });
-      if (change.isStep === undefined) return added;
+      const note = { form: 'note', id: state.nextId, text: change.text, tone: change.tone } as const;
+      if (change.isStep === undefined) return withQueuedLast(addEntry(state, note));
+      // Other commands start only after the drill or batch, so it is the first one that runs.
+      const task = state.output.find(({ form }) => form === 'running');
+      const added = addEntry(state, task === undefined ? note : { ...note, stepOf: task.id });
       const output = [...added.output.filter((entry) => !isPending(entry)), ...added.output.filter(isPending)];
       return { ...added, output };
     }
     case 'asked':
       return updateEntry(state, change.id, (entry) => (entry.form === 'queued' ? { ...entry, asked: true } : entry));
     case 'started':
-      return updateEntry(state, change.id, (entry) =>
-        entry.form === 'queued'
-          ? { form: 'running', id: entry.id, line: entry.line, since: at, givenUp: false, progress: '' }
-          : entry,
+      return withQueuedLast(
+        updateEntry(state, change.id, (entry) =>
+          entry.form === 'queued'
+            ? { form: 'running', id: entry.id, line: entry.line, since: at, givenUp: false, progress: '' }
+            : entry,
+        ),
       );
     case 'given-up':
       return updateEntry(state, change.id, (entry) => (entry.form === 'running' ? { ...entry, givenUp: true } : entry));
@@ -41,7 +48,7 @@ export function reduceOutput(state: ScreenState, change: OutputAction, at: numbe
         entry.form === 'running' ? { ...entry, progress: change.text } : entry,
       );
     case 'replied':
-      return applyReply(state, change.id, change.reply);
+      return withQueuedLast(applyReply(state, change.id, change.reply));
     case 'taken-back':
       return { ...state, output: state.output.filter(({ id }) => id !== change.id) };
     case 'dropped':
@@ -70,6 +77,13 @@ function dropLines(state: ScreenState, ids: readonly number[]): ScreenState {
 function addEntry(state: ScreenState, entry: OutputEntry): ScreenState {
   const output = trimToEntryLimit([...state.output, entry]);
   return { ...state, output, nextId: Math.max(state.nextId, entry.id) + 1 };
+}
+
+/** Moves the queued lines to the end of the output, where no other entry can push them off the screen. */
+function withQueuedLast(state: ScreenState): ScreenState {
+  const queued = state.output.filter(({ form }) => form === 'queued');
+  if (queued.length === 0) return state;
+  return { ...state, output: [...state.output.filter(({ form }) => form !== 'queued'), ...queued] };
 }
 
 export function isPending({ form }: OutputEntry): boolean {

@@ -56,6 +56,21 @@ export class ReducerStore<State, Action> {
     else this.#scheduleNotify();
   }
 
+  /** Resolves when the state meets the condition, or when `signal` aborts. */
+  until(isMet: (state: State) => boolean, signal: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      const check = () => {
+        if (!signal.aborted && !isMet(this.#state)) return;
+        unsubscribe();
+        signal.removeEventListener('abort', check);
+        resolve();
+      };
+      const unsubscribe = this.subscribe(check);
+      signal.addEventListener('abort', check);
+      check();
+    });
+  }
+
   close(): void {
     this.#timer?.cancel();
     this.#timer = null;

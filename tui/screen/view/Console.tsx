@@ -22,12 +22,19 @@ export function Console(props: { state: ScreenState; layout: ScreenLayout; hint:
   const borderStyle = { dim: true };
   const framed = drawBox([...content, rows.prompt.row], columns, theme, {
     title: [dim(state.outputTitle)],
-    topRightText: scrollIndicator(rows),
+    topRightText: [...queuedIndicator(state, rows), ...scrollIndicator(rows)],
     footer: footerRow(state, columns),
     borderStyle,
   });
   const all: ScreenRow[] = [...framed.slice(0, -2), drawDivider(columns, theme, borderStyle), ...framed.slice(-2)];
   return <Lines rows={all} width={columns} theme={theme} />;
+}
+
+/** Counts the queued lines while the end of the live output, where they are listed, is not displayed. */
+function queuedIndicator(state: ScreenState, { hiddenRowsAbove, hiddenRowsBelow }: ConsoleRows): ScreenRow {
+  const count = (state.past?.liveState ?? state).output.filter(({ form }) => form === 'queued').length;
+  if (count === 0 || (hiddenRowsBelow === 0 && state.past?.liveState === undefined)) return [];
+  return [span(`${count} queued${hiddenRowsAbove + hiddenRowsBelow > 0 ? ', ' : ''}`, { tone: 'warn', bold: true })];
 }
 
 function scrollIndicator({ hiddenRowsAbove: above, hiddenRowsBelow: below, hasNewOutput }: ConsoleRows): ScreenRow {

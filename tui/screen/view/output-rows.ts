@@ -23,6 +23,8 @@ import { isPlainObject, recordRow, valueRow, wholeValueRow } from './value-row.j
 
 const WRAPPED_ROWS_MAX = 12;
 const INDENT = 2;
+/** The indentation of the steps of a drill or batch, in cells. */
+export const STEP_INDENT = INDENT;
 /** Maximum number of queued commands that are listed, so that the running command stays visible. */
 const QUEUED_LINES_SHOWN_MAX = 3;
 
@@ -31,12 +33,24 @@ export function outputRows(entries: readonly OutputEntry[], width: number, theme
   const queued = entries.filter((entry) => entry.form === 'queued');
   const shown = queued.length > QUEUED_LINES_SHOWN_MAX + 1 ? QUEUED_LINES_SHOWN_MAX : queued.length;
   let seen = 0;
-  return entries.flatMap((entry) => {
-    if (entry.form !== 'queued') return entryRows(entry, width, theme, now);
+  return entries.flatMap((entry, i) => {
+    // The steps of a drill or batch precede its entry, so its command line moves above them. The line is repeated
+    // wherever the steps resume after the output of another command.
+    const [task, previousTask] = [stepOf(entry), stepOf(entries[i - 1])];
+    if (entry.form !== 'queued') {
+      const rows = entryRows(entry, width, theme, now);
+      if (previousTask === entry.id && entry.form !== 'note') return rows.slice(1);
+      const command = task === undefined || task === previousTask ? undefined : entries.find(({ id }) => id === task);
+      return command !== undefined && 'line' in command ? [commandLineRow(command.line, theme), ...rows] : rows;
+    }
     seen++;
     if (seen <= shown) return [queuedRow(entry, seen === queued.length, width, theme)];
     return seen === shown + 1 ? [[dim(`  and ${queued.length - shown} more queued, Up edits the last`)]] : [];
   });
+}
+
+function stepOf(entry: OutputEntry | undefined): number | undefined {
+  return entry?.form === 'note' ? entry.stepOf : undefined;
 }
 
 /** Caches the rows of finished entries for the last width and theme. */
@@ -66,7 +80,11 @@ function finishedRows(
 ): ScreenRow[] {
   switch (entry.form) {
     case 'note':
-      return noteRows(entry.text, entry.tone, width);
+      if (entry.stepOf === undefined) return noteRows(entry.text, entry.tone, width);
+      return noteRows(entry.text, entry.tone, width - STEP_INDENT).map((row) => [
+        span(' '.repeat(STEP_INDENT)),
+        ...row,
+      ]);
     case 'dropped':
       return [lineWithNote(entry.line, span('   not run', { tone: 'warn' }), width, theme)];
     case 'done':
@@ -75,12 +93,14 @@ function finishedRows(
 }
 
 function queuedRow(
-  { line, asked }: Extract<OutputEntry, { form: 'queued' }>,
+  { line, asked, heldFor }: Extract<OutputEntry, { form: 'queued' }>,
   isLast: boolean,
   width: number,
   theme: Theme,
 ): ScreenRow {
-  const status = asked ? 'needs confirmation' : `queued${isLast ? ', Up to edit' : ''}`;
+  const status = asked
+    ? 'needs confirmation'
+    : `queued${heldFor === undefined ? '' : ` for ${heldFor}`}${isLast ? ', Up to edit' : ''}`;
   return lineWithNote(line, dim(`   ${status}`), width, theme);
 }
 
@@ -276,8 +296,8 @@ const LINES_PRINTED_ON_EXIT_MAX = 200;
 /** Renders the last output entries as plain lines without escape codes. */
 export function exitOutputLines(entries: readonly OutputEntry[], width: number, theme: Theme, now: number): string[] {
   const started = entries.filter((entry) => entry.form !== 'queued').slice(-ENTRIES_PRINTED_ON_EXIT_MAX);
-  return started
-    .flatMap((entry) => outputRows([entry.form === 'running' ? noResponseNote(entry) : entry], width, theme, now))
+  const finished = started.map((entry) => (entry.form === 'running' ? noResponseNote(entry) : entry));
+  return outputRows(finished, width, theme, now)
     .slice(-LINES_PRINTED_ON_EXIT_MAX)
     .map((row) => rowText(row, theme));
 }

@@ -169,9 +169,9 @@ describe('TUI command entry', () => {
 
   it('rejects further commands when the command queue is full', async () => {
     const tui = await new TuiDriver().type(`wait${ENTER}`, `log${ENTER}`.repeat(SCREEN_LIMITS.queued_lines_max + 5));
+    expect(tui.output.at(-1 - SCREEN_LIMITS.queued_lines_max)).to.match(/^Too many commands/);
     await tui.type(CTRL_C);
     expect(tui.executedLines).to.deep.equal(['wait']);
-    expect(tui.output.at(-1)).to.match(/^Too many commands/);
   });
 });
 
