@@ -120,7 +120,7 @@ describe('drills and batches in the TUI', function () {
       writeBatch('other.yaml', { connect: other, steps: ['purge default --yes'] });
       open('--connect', 'prod');
       await terminal.until('the header', () => /concord {2}prod +. AVAILABLE/.test(terminal.text()));
-      await type('run ~/own.yaml', '1 of 1 step passed');
+      await type('run ~/own.yaml', 'own: 1 step passed');
       await type('run other.yaml', `Run other.yaml on prod? The file is for ${other}.`);
       await type('no', 'cancelled');
       expect((await client.queue('default').dequeue())?.body).to.equal(1);

@@ -13,15 +13,15 @@ describe('the context of a typed command', () => {
     for (const news of [...healthyEvents(), downEvent('n1', 'closed'), downEvent('n2', 'closed')])
       screen.store.dispatch({ kind: 'observation', news });
     screen.advance(5000).store.dispatch({ kind: 'stand', at: screen.store.get().now });
-    expect((await screen.frame()).split('\n')[0]).to.include('demo');
+    expect((await screen.text()).split('\n')[0]).to.include('demo');
   });
 
   it('includes the number of queued lines while the output is scrolled', async () => {
     screen = new RenderedScreen({ columns: 80, rows: 24 });
     screen.addCommand('run long.yaml').output({ do: 'queued', id: 900, line: 'kill leader' });
     for (let i = 0; i < 50; i++) screen.output({ do: 'note', text: `step ${i}`, tone: 'good', isStep: true });
-    expect(await screen.frame()).to.include('kill leader   queued');
+    expect(await screen.text()).to.include('kill leader   queued');
     screen.store.dispatch({ kind: 'scroll', to: 10 });
-    expect(await screen.frame()).to.include('1 queued, 10 below');
+    expect(await screen.text()).to.include('1 queued, 10 below');
   });
 });
