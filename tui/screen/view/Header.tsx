@@ -2,22 +2,13 @@
 
 import { formatRate, formatTimeWithMs, pluralize } from '../../format/format.js';
 import type { Tone } from '../../format/tone.js';
+import { truncateEnd } from '../../terminal/cells.js';
 import { type HealthSummary, summarizeHealth } from '../state/health-summary.js';
 import { totalRequestRates } from '../state/rate-samples.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { activeFaults, clusterTitle, isLive, sortedNodes } from '../state/selectors.js';
 import { Lines } from './Lines.js';
-import {
-  dim,
-  fitRow,
-  joinSegments,
-  justify,
-  type RowSegment,
-  rowWidth,
-  type ScreenRow,
-  span,
-  sparkline,
-} from './row.js';
+import { dim, joinSegments, justify, type RowSegment, rowWidth, type ScreenRow, span, sparkline } from './row.js';
 import type { Theme } from './theme.js';
 
 export function Header({ state, theme }: { state: ScreenState; theme: Theme }) {
@@ -62,8 +53,8 @@ function headerRow(state: ScreenState, width: number, theme: Theme): ScreenRow {
 
 /** The cluster's name is shortened last and never dropped, because it shows where the user's commands go. */
 function titleSegment(state: ScreenState, width: number, theme: Theme): RowSegment {
-  const name = fitRow([span(` ${clusterTitle(state)}`, { bold: true })], Math.floor(width / 3), theme);
-  return { variants: [[span(' concord ', { inverse: true, bold: true }), ...name], name], dropPriority: -1 };
+  const name = span(truncateEnd(` ${clusterTitle(state)}`, Math.floor(width / 3), theme.glyphs.more), { bold: true });
+  return { variants: [[span(' concord ', { inverse: true, bold: true }), name], [name]], dropPriority: -1 };
 }
 
 function healthVariants({ level, label, texts, remedyCommand }: HealthSummary, theme: Theme): ScreenRow[] {
