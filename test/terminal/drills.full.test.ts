@@ -65,7 +65,7 @@ describe('drills and batches in the TUI', function () {
     await terminal.until('a log line', () => /\d\d:\d\d:\d\d {2}n\d {2}\w/.test(terminal.text()));
     await type('panel', 'Your own cluster returns');
     await type('rewind', 'concord  mine');
-    await terminal.waitForText('concord replay leader-killed.recording');
+    await terminal.waitForText('replay (saved as leader-killed.recording)');
     expect(terminal.text()).to.match(/leader-killed: (passed|FAILED)[\s\S]*nothing lost +ok/);
     expect(temporaryClusters()).to.deep.equal([]);
   });

@@ -150,9 +150,8 @@ export async function showDrill(
     onStepsEnd: () => console.onProgress('checking the guarantees'),
     report: (step, at_ms) => {
       printStep(console, step, batch, formatDrillStep(step, at_ms, batch, reportStyle(console)));
-      console.addEvent(
-        createEvent(step.outcome === 'missed' ? 'warn' : 'process', `drill step: ${step.reply.command}`),
-      );
+      const line = step.reply.resolvedLine ?? step.reply.command;
+      console.addEvent(createEvent(step.outcome === 'missed' ? 'warn' : 'process', `drill step: ${line}`));
     },
   });
   if (drill === null) throw cancelledError();
@@ -160,7 +159,7 @@ export async function showDrill(
   console.keepRecording(recording);
   const file = await saveRecording(recording, batch, recordings);
   if (file instanceof Error) console.print(`cannot save the recording of the drill: ${file.message}`, 'warn');
-  const text = formatDrillText(result, file instanceof Error ? '' : file, console.columns() - REPLY_INDENT);
+  const text = formatDrillText(result, file instanceof Error ? '' : file, console.columns() - REPLY_INDENT, 'replay');
   return { outcome: toOutcome(text, hasPassed(result)), result };
 }
 
