@@ -9,7 +9,8 @@ import type { Size } from './screen.js';
 /** The narrowest terminal in which the TUI draws frames, so that the README shows the text at its full size. */
 export const TOUR_SIZE: Size = { columns: 110, rows: 36 };
 export const FAILOVER_COMMAND = 'kill leader';
-const RAFT_PANEL_COMMAND = 'panel raft';
+/** The commands that have no response, and the text that each of them displays. */
+const TEXT_BY_VIEW_COMMAND: Readonly<Record<string, string>> = { tail: '╭─ n1: group', 'panel raft': '╭─ Raft' };
 
 export interface Leader {
   readonly node: string;
@@ -48,7 +49,8 @@ export class Tour implements AsyncDisposable {
     await this.terminal.waitForText(`› ${command}`);
     const before = await this.#waitForLeader('a leader');
     this.terminal.sendKeys('\r');
-    if (command === RAFT_PANEL_COMMAND) return this.terminal.waitForText('╭─ Raft').then(() => '');
+    const displayed = TEXT_BY_VIEW_COMMAND[command];
+    if (displayed !== undefined) return this.terminal.waitForText(displayed).then(() => '');
 
     const response = await this.#waitFor(`the response to ${command}`, (rows) => findResponse(rows, command));
     if (!response.startsWith('✓')) throw new Error(`${command} failed:\n${this.terminal.text()}`);

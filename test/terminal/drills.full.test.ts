@@ -10,7 +10,7 @@ import { startTestCluster } from '../../tui/testing.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
 const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
-const [CTRL_C, CTRL_D] = ['\u0003', '\u0004'];
+const [CTRL_C, CTRL_D, END] = ['\u0003', '\u0004', '\u001b[F'];
 
 /** Returns the first code block of `language` after a heading of a page in tui/docs. */
 function readExample(page: string, heading: string, language: string): string {
@@ -61,13 +61,47 @@ describe('drills and batches in the TUI', function () {
     // A rewind holds the drill's view, however slow this test is.
     await type('rewind', 'now ');
     await type(panel, '─ Raft');
-    await type(tail, 'node logs');
-    await terminal.until('a log line', () => /\d\d:\d\d:\d\d {2}n\d {2}\w/.test(terminal.text()));
+    await type(tail, 'all nodes: group');
+    await type(`${tail} --raw`, 'all nodes: log files');
+    await terminal.until('a log line', () => /\d\d:\d\d:\d\d\.\d n\d role /.test(terminal.text()));
     await type('panel', 'Your own cluster returns');
     await type('rewind', 'concord  mine');
     await terminal.waitForText('replay (saved as leader-killed.recording)');
     expect(terminal.text()).to.match(/leader-killed: (passed|FAILED)[\s\S]*nothing lost +ok/);
     expect(temporaryClusters()).to.deep.equal([]);
+  });
+
+  it('shows the vote and the win of leader-killed in the panes of their nodes, also in its replay', async () => {
+    const columnsOf = (title: RegExp) => {
+      const rows = terminal.rows();
+      const top = rows.findIndex((row) => title.test(row));
+      const inside = rows.slice(top + 1, top + rows.slice(top).findIndex((row) => row.startsWith('╰')));
+      return [...(rows[top] ?? '').matchAll(/╭─ (n\d).*?╮/g)].map(({ 0: border, 1: id, index }) => ({
+        id,
+        text: inside.map((row) => row.slice(index + 1, index + border.length - 1).trim()).join(' '),
+      }));
+    };
+    const hasFailover = () => {
+      const panes = columnsOf(/╭─ n1: group s\d/);
+      const killed = panes.find(({ text }) => text.includes('killed'));
+      return panes.some(({ id, text }) => {
+        const [, term, voter] =
+          new RegExp(`lost contact with ${killed?.id}.* won term (\\d+), with (n\\d)'s vote`).exec(text) ?? [];
+        const voterText = panes.find((pane) => pane.id === voter)?.text ?? '';
+        return voter !== killed?.id && voterText.includes(`voted for ${id} in term ${term}`);
+      });
+    };
+    await openLocalCluster();
+    terminal.resize(120, 40);
+    await type('tail', 'n1: group');
+    await type('drill leader-killed', 'concord  drill leader-killed');
+    await terminal.until('the failover in the panes', hasFailover);
+    await terminal.waitForText('replay (saved as');
+    await type('replay', 'RECORDING');
+    await type('tail', 'n1: group');
+    expect(hasFailover(), 'before the first step').to.equal(false);
+    terminal.sendKeys(END);
+    await terminal.until('the failover in the replay', hasFailover);
   });
 
   it("runs the manual's batch, with the difference of its failed step", async () => {

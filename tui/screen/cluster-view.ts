@@ -257,9 +257,9 @@ export class ClusterView {
   }
 }
 
-/** True in a rewind, the browser, the help or a confirmation, which must not vanish under the user. */
-function isInUse({ past, browser, help, question }: ScreenState): boolean {
-  return past !== null || browser.isOpen || help || question !== null;
+/** True in a rewind, a scrolled view, the browser, the help or a confirmation, which must not vanish under the user. */
+function isInUse({ past, scroll, browser, help, question }: ScreenState): boolean {
+  return past !== null || scroll > 0 || browser.isOpen || help || question !== null;
 }
 
 /** Rejects a pipe or device, because reading one could block the TUI forever. @throws ConcordError */
