@@ -35,7 +35,7 @@ function parseRange(range: string): MediaRange {
   return { essence, parameters, weight: weight >= 0 && weight < 1 ? weight : 1 };
 }
 
-/** The most specific range that matches the first of `patterns` determines the weight, or else the later patterns do. */
+/** `patterns` go from the most specific to the least, and the most specific range that matches gives the weight. */
 function weightOf(ranges: readonly MediaRange[], [pattern, ...wider]: readonly string[]): number {
   if (pattern === undefined) return 0;
   const candidates = ranges.filter(({ essence }) => essence === pattern);
