@@ -106,7 +106,7 @@ export function listStates({ status }: ClusterObservation): NodeState[] {
   return status.members.flatMap(({ state }) => state ?? []);
 }
 
-/** `pidByNode` remembers each node's last process, so that one which the supervisor reports as ended is still checked. */
+/** `pidByNode` remembers each node's last process, which is still checked after the supervisor reports its end. */
 function inspectProcesses(nodes: readonly LocalNode[], pidByNode: Map<string, number>): Map<string, ObservedProcess> {
   const processes = new Map<string, ObservedProcess>();
   for (const { id, data, pid: reported } of nodes) {

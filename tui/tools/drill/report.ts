@@ -61,8 +61,8 @@ export function hasPassed(result: DrillResult): boolean {
 }
 
 /**
- * `recording` is the path of the drill's recording, or '' if there is none. `replayCommand` opens the recording where the
- * report is shown. Details wrap at `columns`.
+ * `recording` is the path of the drill's recording, or '' if there is none. `replayCommand` opens the recording where
+ * the report is shown. Details wrap at `columns`.
  */
 export function formatDrillText(
   result: DrillResult,
