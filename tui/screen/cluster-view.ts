@@ -128,7 +128,9 @@ export class ClusterView {
   #showFromStart(id: number): void {
     const { store } = this;
     const { theme } = this.#host;
-    if (store.get().scroll > 0 || textScrollOffset(store.get(), id, theme) === 0) return;
+    const { scroll, past } = store.get();
+    // A rewind does not display the reply of a command that was entered before it.
+    if (scroll > 0 || id < (past?.since ?? 0) || textScrollOffset(store.get(), id, theme) === 0) return;
     // Close the open panel, so that a long text gets all available rows.
     if (store.get().open !== null) store.dispatch({ kind: 'open', panel: null });
     store.dispatch({ kind: 'scroll', to: textScrollOffset(store.get(), id, theme) });
