@@ -40,7 +40,7 @@ export const BATCH_COMMANDS = {
     ],
     effect: 'changes',
     help: 'inject faults under load, and check the guarantees',
-    details: `The drill starts a temporary cluster. Until the drill ends, the screen shows that cluster, and your commands go to it. The drill's recording is saved in the current directory, and \`replay\` opens it.\n${CANCEL_HELP}`,
+    details: `The drill starts a temporary cluster. Until the drill ends, the screen shows that cluster, and your commands go to it. The drill's recording is saved in the current directory, and \`replay\` opens it.\n${CANCEL_HELP} Unless you press Ctrl-C twice, the drill also undoes its faults.`,
     examples: ['drill leader-killed', 'drill configs/drills/leader-cut-off.yaml --here'],
   }),
   run: defineCommand({
