@@ -3,20 +3,15 @@ import { existsSync, readFileSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { Command } from 'commander';
-import { parse } from 'yaml';
+import * as yaml from 'yaml';
+import { type FileMistake, traceMistakes } from '../../protocol/config/file-mistakes.js';
 import {
   describeMemoryShortage,
   fitMemorySettings,
   MEMORY_SETTING_NAMES,
 } from '../../protocol/config/memory-settings.js';
 import { baseUnitOfSetting, formatQuantity } from '../../protocol/config/quantity.js';
-import {
-  findStrayPathText,
-  findStrayText,
-  quoteForPasting,
-  unquote,
-  unquotedAddressHint,
-} from '../../protocol/config/setting-text.js';
+import { findStrayPathText, findStrayText, quoteForPasting, unquote } from '../../protocol/config/setting-text.js';
 import {
   ALL_SETTINGS,
   ENV_VAR_PREFIX,
@@ -27,6 +22,7 @@ import {
   toEnvVarName,
   toFlagName,
 } from '../../protocol/config/settings.js';
+import { YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { formatAddress, isAddress, isLoopback, parseAddress } from '../../protocol/platform/address.js';
@@ -34,6 +30,7 @@ import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import { defaultShardCount } from '../../protocol/schema/shards.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { decodeTextFile } from '../../protocol/util/text-decoding.js';
+import { ConfigErrors, toConfigError } from './config-errors.js';
 import { resolvePath } from './setting-paths.js';
 import { type ParsedSetting, parseSetting, validateSetting } from './setting-values.js';
 
@@ -86,19 +83,38 @@ export function readConfig(argv: readonly string[], version: string, host = EMPT
 }
 
 /** Reads all setting sources. `--help` exits the process. @throws ConcordError BAD_CONFIG, listing every error */
-export function resolveConfig(
-  argv: readonly string[],
-  version: string,
-  { variables, addresses, memoryLimit = Number.POSITIVE_INFINITY }: HostEnvironment,
-): ResolvedConfig {
+export function resolveConfig(argv: readonly string[], version: string, host: HostEnvironment): ResolvedConfig {
   const flags = readFlags(argv, version);
-  const file = flags.get('config') ?? (variables[toEnvVarName('config')] || undefined);
+  const file = flags.get('config') ?? (host.variables[toEnvVarName('config')] || undefined);
   const pathProblem = file === undefined || existsSync(file) ? null : findStrayPathText(file);
   if (pathProblem !== null) throw configError(flags.has('config') ? '--config' : toEnvVarName('config'), pathProblem);
-  const fileSettings = readConfigFile(file);
-  const errors = new ConfigErrors(file);
+  const text = file === undefined ? '{}' : readConfigText(file);
+  const resolved = combineSources(flags, file, text, host);
+  if (!Array.isArray(resolved)) return resolved;
+  const validate = (edited: string) => {
+    const outcome = combineSources(flags, file, edited, host);
+    return Array.isArray(outcome) ? outcome : [];
+  };
+  const keys = ['version', ...Object.keys(SETTINGS)];
+  throw toConfigError(file, file === undefined ? resolved : traceMistakes(text, resolved, { validate, keys }));
+}
+
+/** Returns the configuration, or else its errors. `text` is the content of `file`. */
+function combineSources(
+  flags: ReadonlyMap<string, string>,
+  file: string | undefined,
+  text: string,
+  { variables, addresses, memoryLimit = Number.POSITIVE_INFINITY }: HostEnvironment,
+): ResolvedConfig | FileMistake[] {
+  const parsed = new YamlFile(yaml, text);
+  const contents = parsed.read();
+  if ('errors' in contents) return [...contents.errors];
+  if (!(contents.value instanceof Object) || Array.isArray(contents.value))
+    return [{ line: 1, column: 1, message: 'the file must contain a YAML map of settings, such as `id: n1`' }];
+  const fileSettings = contents.value as Readonly<Record<string, unknown>>;
+  const errors = new ConfigErrors(file, parsed);
   for (const name of Object.keys(fileSettings))
-    if (name !== 'version' && !Object.hasOwn(SETTINGS, name)) errors.add(`${name}: unknown setting`);
+    if (name !== 'version' && !Object.hasOwn(SETTINGS, name)) errors.addUnknownSetting(name);
   if (fileSettings['version'] === String(CONFIG_FILE_VERSION))
     errors.add(`version: write ${CONFIG_FILE_VERSION} without quotes`);
   else if ((fileSettings['version'] ?? CONFIG_FILE_VERSION) !== CONFIG_FILE_VERSION)
@@ -144,7 +160,7 @@ export function resolveConfig(
       `advertise: set it to the address at which other machines reach this node: ${choices || 'this machine has no external address'}`,
     );
   }
-  if (!errors.isEmpty) throw errors.toError();
+  if (!errors.isEmpty) return errors.all;
   const explicitMemory = {
     memory_budget: origins.memory_budget === 'default' ? null : config.memory_budget,
     cache_bytes: origins.cache_bytes === 'default' ? null : config.cache_bytes,
@@ -300,49 +316,11 @@ function parseVariable(setting: SettingDeclaration, text: string, variable: stri
   return stray === null ? text : new Error(`${variable}: ${stray}`);
 }
 
-function readConfigFile(path: string | undefined): Record<string, unknown> {
-  if (path === undefined) return {};
-  let text = '';
+function readConfigText(path: string): string {
   try {
-    text = decodeTextFile(readFileSync(path));
-    const content: unknown = parse(text);
-    if (typeof content === 'object' && content !== null && !Array.isArray(content))
-      return content as Record<string, unknown>;
+    return decodeTextFile(readFileSync(path));
   } catch (error) {
-    throw configError(path, (error as Error).message.trimEnd() + unquotedAddressHint(text).replace('; ', '\n'));
-  }
-  throw configError(path, 'the file must contain a YAML map of settings');
-}
-
-/** Collects configuration errors, grouped by where the operator must fix them (file, command line, environment). */
-class ConfigErrors {
-  readonly #file: string | undefined;
-  readonly #byLocation = new Map<string, string[]>();
-
-  constructor(file: string | undefined) {
-    this.#file = file;
-  }
-
-  get isEmpty(): boolean {
-    return this.#byLocation.size === 0;
-  }
-
-  /** `origins` are the sources of the invalid values, as in `ResolvedConfig`. */
-  add(text: string, origins: readonly string[] = []): void {
-    const locations = origins
-      .filter((origin) => origin !== 'default')
-      .map((origin) => {
-        if (origin === this.#file) return origin;
-        if (origin.startsWith('--')) return 'command line';
-        return text.includes(origin) ? 'environment' : origin;
-      });
-    const location = [...new Set(locations)].join(' and ') || (this.#file ?? 'command line');
-    this.#byLocation.set(location, [...(this.#byLocation.get(location) ?? []), text]);
-  }
-
-  toError(): ConcordError {
-    const parts = [...this.#byLocation].map(([location, messages]) => `${location}: ${messages.join('; ')}`);
-    return new ConcordError('BAD_CONFIG', parts.join('; '));
+    throw configError(path, (error as Error).message);
   }
 }
 

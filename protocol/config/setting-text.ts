@@ -28,9 +28,3 @@ export function quoteForPasting(text: string): string {
   const isOtherType = /^(true|false|null)$/i.test(text) || !Number.isNaN(Number(text));
   return isPlain && !isOtherType ? text : `'${text.replaceAll("'", "''")}'`;
 }
-
-/** The hint for a YAML syntax error in a file that has an IPv6 address without quotes; '' if it has none. */
-export function unquotedAddressHint(yaml: string): string {
-  const [, address] = /^[^#"'\n]*?(\[[\da-f:.]+\]:\d+)/im.exec(yaml) ?? [];
-  return address === undefined ? '' : `; an IPv6 address needs quotes: "${address}"`;
-}

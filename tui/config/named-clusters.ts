@@ -2,13 +2,14 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
-import { parse } from 'yaml';
+import * as yaml from 'yaml';
+import { type FileMistake, formatMistake, traceMistakes } from '../../protocol/config/file-mistakes.js';
 import {
   filterValidAddresses,
   MEMBER_ADDRESSES_FILE,
   readMemberAddresses,
 } from '../../protocol/config/member-addresses.js';
-import { unquotedAddressHint } from '../../protocol/config/setting-text.js';
+import { YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isAddress } from '../../protocol/platform/address.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
@@ -31,17 +32,18 @@ export interface NamedCluster {
 
 /** Reads a cluster's entry: addresses, or `nodes` and `secret_file`. @throws ConcordError USAGE, BAD_CONFIG */
 export function findNamedCluster(name: string, file: string): NamedCluster {
-  const clusters = readClusters(file);
-  const entry = clusters[name];
+  const text = readClustersText(file);
+  const { clusters, errors } = parseClusters(text, name);
+  if (errors.length > 0) {
+    // A mistake in another entry does not prevent a connection, but it rules out a wrong repair of the syntax.
+    const validate = (edited: string) => parseClusters(edited, name, errors[0]?.isSyntax).errors;
+    const mistakes = traceMistakes(text, errors, { validate, keys: ENTRY_KEYS });
+    throw new ConcordError('BAD_CONFIG', mistakes.map((mistake) => formatMistake(file, mistake)).join('; '));
+  }
   if (Object.hasOwn(clusters, name)) {
-    const { nodes, secret_file, ...unknownFields } = isMap(entry) ? entry : { nodes: entry, secret_file: undefined };
-    const list = typeof nodes === 'string' ? nodes.split(',').map((address) => address.trim()) : nodes;
-    const isValidList = Array.isArray(list) && list.length > 0 && list.every((address) => isAddress(String(address)));
-    const isValidSecretFile = secret_file === undefined || (typeof secret_file === 'string' && secret_file !== '');
-    if (isValidList && isValidSecretFile && Object.keys(unknownFields).length === 0)
-      return { addresses: list, secretFile: secret_file === undefined ? null : resolveSecretPath(secret_file, file) };
-    const expected = 'host:port,host:port, a list of addresses, or a map with `nodes` and an optional `secret_file`';
-    throw new ConcordError('BAD_CONFIG', `${file}: ${name} must be ${expected}`);
+    const { nodes, secret_file } = toFields(clusters[name]);
+    const secretFile = secret_file === undefined ? null : resolveSecretPath(String(secret_file), file);
+    return { addresses: toAddresses(nodes), secretFile };
   }
   const suggestion = findClosestName(name, Object.keys(clusters));
   const advice =
@@ -86,22 +88,59 @@ function isMap(value: unknown): value is Readonly<Record<string, unknown>> {
   return value instanceof Object && !Array.isArray(value);
 }
 
-/** Parses `clusters.yaml`. Returns an empty object if the file does not exist. */
-function readClusters(file: string): Readonly<Record<string, unknown>> {
-  let text: string;
+/** Returns '' if the file does not exist. */
+function readClustersText(file: string): string {
   try {
-    text = decodeTextFile(readFileSync(file));
+    return decodeTextFile(readFileSync(file));
   } catch (error) {
     if (error instanceof TextDecodingError) throw new ConcordError('BAD_CONFIG', `${file}, ${error.message}`);
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return {};
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return '';
     throw new ConcordError('BAD_CONFIG', `${file} cannot be read: ${describeSystemError(error)}`);
   }
-  let value: unknown;
-  try {
-    value = parse(text) ?? {};
-  } catch (error) {
-    throw new ConcordError('BAD_CONFIG', `${file}: ${(error as Error).message.trimEnd()}${unquotedAddressHint(text)}`);
-  }
-  if (isMap(value)) return value;
-  throw new ConcordError('BAD_CONFIG', `${file}: expected lines such as "prod: host:port,host:port"`);
+}
+
+const ENTRY_KEYS = ['nodes', 'secret_file'];
+const EXPECTED_LINES = 'expected lines such as "prod: host:port,host:port"';
+
+/** Parses `clusters.yaml`, and validates the entry `name`, or all entries if `validatesAll` is true. */
+function parseClusters(
+  text: string,
+  name: string,
+  validatesAll = false,
+): { readonly clusters: Readonly<Record<string, unknown>>; readonly errors: readonly FileMistake[] } {
+  const parsed = new YamlFile(yaml, text);
+  const contents = parsed.read();
+  if ('errors' in contents) return { clusters: {}, errors: contents.errors };
+  const clusters = contents.value ?? {};
+  const ownIndex = text.split('\n').findIndex((line) => /^[\s-]*([^\s:=]*)/.exec(line)?.[1] === name);
+  if (!isMap(clusters) || (ownIndex !== -1 && !Object.hasOwn(clusters, name) && !ENTRY_KEYS.includes(name)))
+    return { clusters: {}, errors: [{ line: Math.max(1, ownIndex + 1), column: 1, message: EXPECTED_LINES }] };
+  const names = Object.keys(clusters).filter((other) => validatesAll || other === name);
+  return { clusters, errors: names.flatMap((other) => validateEntry(other, clusters[other], parsed)) };
+}
+
+function validateEntry(name: string, entry: unknown, parsed: YamlFile): FileMistake[] {
+  const { nodes, secret_file, ...unknownFields } = toFields(entry);
+  const errorAt = (key: string, message: string) => ({ ...parsed.locateKey([name, key]), message });
+  const [unknownKey] = Object.keys(unknownFields);
+  if (unknownKey !== undefined)
+    return [{ ...errorAt(unknownKey, `${name}: unknown key ${unknownKey}; use nodes or secret_file`), unknownKey }];
+  if (secret_file !== undefined && (typeof secret_file !== 'string' || secret_file === ''))
+    return [errorAt('secret_file', `${name}: secret_file must be the path of a file`)];
+  const addresses = toAddresses(nodes);
+  const invalid = addresses.find((address) => !isAddress(address));
+  if (addresses.length > 0 && invalid === undefined) return [];
+  const expected = 'host:port,host:port, a list of addresses, or a map with `nodes` and an optional `secret_file`';
+  const path = [name, ...(isMap(entry) ? ['nodes'] : []), addresses.indexOf(invalid ?? '')];
+  const found = invalid === undefined ? '' : `, got ${JSON.stringify(invalid)}`;
+  return [{ ...parsed.locateKey(path), message: `${name} must be ${expected}${found}` }];
+}
+
+function toFields(entry: unknown): Readonly<Record<string, unknown>> {
+  return isMap(entry) ? entry : { nodes: entry };
+}
+
+function toAddresses(nodes: unknown): string[] {
+  if (typeof nodes === 'string') return nodes.split(',').map((address) => address.trim());
+  return nodes == null ? [] : [nodes].flat().map(String);
 }

@@ -4,7 +4,8 @@
  */
 import { accessSync, constants, readFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { parse } from 'yaml';
+import * as yaml from 'yaml';
+import { formatMistake, traceMistakes } from '../../protocol/config/file-mistakes.js';
 import {
   filterValidAddresses,
   MEMBER_ADDRESSES_FILE,
@@ -14,6 +15,7 @@ import { fitMemorySettings } from '../../protocol/config/memory-settings.js';
 import { parseQuantity } from '../../protocol/config/quantity.js';
 import { unquote } from '../../protocol/config/setting-text.js';
 import { NODE_CONFIG_FILE, SETTINGS, toEnvVarName } from '../../protocol/config/settings.js';
+import { YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { formatAddress, isAddress, parseAddress } from '../../protocol/platform/address.js';
 import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
@@ -137,9 +139,15 @@ function toLocalAddress(listen: string): string {
 }
 
 function readSettings(file: string): Readonly<Record<string, unknown>> {
+  let text: string;
   try {
-    return parse(decodeTextFile(readFileSync(file))) ?? {};
+    text = decodeTextFile(readFileSync(file));
   } catch (error) {
     throw new ConcordError('BAD_CONFIG', `${file}: ${(error as Error).message}`);
   }
+  const contents = new YamlFile(yaml, text).read();
+  if ('value' in contents) return (contents.value ?? {}) as Readonly<Record<string, unknown>>;
+  const validate = (edited: string) => new YamlFile(yaml, edited).errors;
+  const mistakes = traceMistakes(text, contents.errors, { validate, keys: [] });
+  throw new ConcordError('BAD_CONFIG', mistakes.map((mistake) => formatMistake(file, mistake)).join('; '));
 }

@@ -1,16 +1,17 @@
 /** Parses the YAML configuration of a local cluster, and reports an error with its line and field. */
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { type Document, isMap, isScalar, LineCounter, parseDocument } from 'yaml';
+import * as yaml from 'yaml';
 import * as z from 'zod';
+import { type FileMistake, traceMistakes } from '../../protocol/config/file-mistakes.js';
 import { type BaseUnit, describeUnits, parseQuantity } from '../../protocol/config/quantity.js';
-import { findStrayPathText, unquotedAddressHint } from '../../protocol/config/setting-text.js';
+import { findStrayPathText } from '../../protocol/config/setting-text.js';
+import { findVersionMismatch, YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { REPLICAS_MAX, ZONE_PATTERN, ZONE_RULE } from '../../protocol/schema/primitives/replication.js';
 import { decodeTextFile, TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from '../syntax/names.js';
-import { findPasteArtifact, findVersionMismatch, findYamlErrors } from '../syntax/yaml-errors.js';
 import { LOCAL_NODES_MAX, type NodeAddress } from './types.js';
 
 const CONFIG_FORMAT_VERSION = 1;
@@ -125,41 +126,14 @@ export function parseConfig(text: string, file: string): LocalClusterConfig {
       },
     );
   }
-  const lines = new LineCounter();
-  const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, merge: true });
-  const errorAtOffset = (offset: number, field: string, message: string) => {
-    const { line, col: column } = lines.linePos(offset);
-    return configError(file, { line, column }, field, message);
-  };
-  const errorAtPath = (path: readonly PropertyKey[], message: string) =>
-    errorAtOffset(findOffset(document, path), path.join('.'), message);
-  const artifact = findPasteArtifact(text, document);
-  if (artifact !== undefined) throw errorAtOffset(artifact.offset, '', artifact.message);
-  const [syntaxError] = findYamlErrors(document);
-  if (syntaxError !== undefined)
-    throw errorAtOffset(syntaxError.offset, '', syntaxError.message + unquotedAddressHint(text));
-  let value: unknown;
-  try {
-    value = document.toJS({ maxAliasCount: 100 });
-  } catch (error) {
-    throw errorAtPath([], (error as Error).message);
+  const { options, errors } = validateConfig(text, file);
+  if (options === undefined) {
+    const validate = (edited: string) => validateConfig(edited, file).errors;
+    const [mistake] = traceMistakes(text, errors, { validate, keys: Object.keys(configSchema.shape) });
+    if (mistake === undefined) throw new Error('configuration validation failed without reporting a cause');
+    throw configError(file, mistake, 'field' in mistake ? mistake.field : '', mistake.message);
   }
-  const mismatch = findVersionMismatch(value, CONFIG_FORMAT_VERSION);
-  if (mismatch !== null) throw errorAtPath(['version'], `${mismatch.found} is not supported; ${mismatch.advice}`);
-  const result = configSchema.safeParse(value);
-  if (!result.success) {
-    const [issue] = result.error.issues;
-    if (issue === undefined) throw new Error('configuration validation failed without reporting a cause');
-    if (issue.code === 'unrecognized_keys') throw errorAtPath([...issue.path, issue.keys[0] ?? ''], 'unknown option');
-    if (issue.path.length === 0) throw errorAtPath([], 'expected options such as "version: 1"');
-    if (!document.hasIn(issue.path)) throw errorAtPath(issue.path, 'this required option is missing');
-    const [inner] = issue.code === 'invalid_key' ? issue.issues : [];
-    throw errorAtPath(issue.path, inner?.message ?? issue.message);
-  }
-  const { version: _, cluster, data, nodes, stop_grace_ms, http_offset, zones, ...settings } = result.data;
-  // Release 0.2.0 took a path with stray text literally, so accept it if a cluster's data may already be there.
-  const stray = existsSync(resolve(dirname(file), data)) ? null : findStrayPathText(data);
-  if (stray !== null) throw errorAtPath(['data'], stray);
+  const { version: _, cluster, data, nodes, stop_grace_ms, http_offset, zones, ...settings } = options;
   return {
     cluster,
     data: resolve(dirname(file), data),
@@ -171,18 +145,53 @@ export function parseConfig(text: string, file: string): LocalClusterConfig {
   };
 }
 
-/** Returns the offset of the key at `path`, or of the innermost part of the path that exists. */
-function findOffset(document: Document, path: readonly PropertyKey[]): number {
-  let node: unknown = document.contents;
-  let offset = 0;
-  for (const segment of path) {
-    if (!isMap(node)) break;
-    const pair = node.items.find((item) => isScalar(item.key) && String(item.key.value) === String(segment));
-    if (pair === undefined) break;
-    if (isScalar(pair.key)) offset = pair.key.range?.[0] ?? offset;
-    node = pair.value;
+/** `field` is the path of the invalid option, as in `nodes.n1`. */
+type ConfigMistake = FileMistake & { readonly field: string };
+
+const REQUIRED_EXAMPLES: Readonly<Record<string, string>> = {
+  version: `${CONFIG_FORMAT_VERSION}`,
+  cluster: 'local',
+  data: './data',
+  nodes: '{ n1: "127.0.0.1:7101" }',
+};
+
+/** Returns the options if there are no errors. */
+function validateConfig(
+  text: string,
+  file: string,
+): { readonly options?: z.infer<typeof configSchema>; readonly errors: readonly ConfigMistake[] } {
+  const parsed = new YamlFile(yaml, text);
+  const contents = parsed.read();
+  if ('errors' in contents) return { errors: contents.errors.map((error) => ({ ...error, field: '' })) };
+  const errorAt = (path: readonly PropertyKey[], message: string) => ({
+    ...parsed.locateKey(path),
+    field: path.join('.'),
+    message,
+  });
+  const mismatch = findVersionMismatch(contents.value, CONFIG_FORMAT_VERSION);
+  if (mismatch !== null)
+    return { errors: [errorAt(['version'], `${mismatch.found} is not supported; ${mismatch.advice}`)] };
+  const result = configSchema.safeParse(contents.value);
+  if (result.success) {
+    const { data } = result.data;
+    // Release 0.2.0 took a path with stray text literally, so accept it if a cluster's data may already be there.
+    const stray = existsSync(resolve(dirname(file), data)) ? null : findStrayPathText(data);
+    return stray === null ? { options: result.data, errors: [] } : { errors: [errorAt(['data'], stray)] };
   }
-  return offset;
+  const errors = result.error.issues.flatMap((issue): ConfigMistake[] => {
+    const { code, path } = issue;
+    if (code === 'unrecognized_keys')
+      return issue.keys.map((key) => ({ ...errorAt([...path, key], 'unknown option'), unknownKey: key }));
+    if (path.length === 0) return [errorAt([], 'expected options such as "version: 1"')];
+    const [name] = path.map(String);
+    if (!parsed.document.hasIn(path) && name !== undefined && name in REQUIRED_EXAMPLES && path.length === 1)
+      return [
+        errorAt(path, `this required option is missing: add a line such as \`${name}: ${REQUIRED_EXAMPLES[name]}\``),
+      ];
+    const [inner] = code === 'invalid_key' ? issue.issues : [];
+    return [errorAt(path, inner?.message ?? issue.message)];
+  });
+  return { errors };
 }
 
 function configError(

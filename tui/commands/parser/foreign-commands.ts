@@ -9,7 +9,6 @@ export interface ForeignCommand {
 }
 
 export const FOREIGN_COMMANDS: readonly ForeignCommand[] = [
-  { names: ['concord', 'npx'], advice: 'At this prompt, type a command without the name of the program' },
   // Lower-case `put` and `get` are Concord commands, so the advice for them is shown only for PUT, GET and so on.
   {
     names: ['set', 'put', 'mset', 'hset', 'getset'],

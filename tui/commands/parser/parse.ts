@@ -37,7 +37,7 @@ export function parseCommand(line: string): ParsedCommand {
   const lexed = lex(line);
   if (isBlankLine(line) || lexed.nameToken === null) throw lexed.error ?? usageError('the line contains no command', 0);
   const name = resolveCommandName(lexed.nameToken.text);
-  if (name === undefined) throw explainUnknownCommand(lexed.nameToken.text, lexed.nameToken.start);
+  if (name === undefined) throw explainUnknownCommand(lexed.nameToken.text, lexed.nameToken.start, line);
   const spec = getCommandDefinition(name);
   if (isPrefixCommand(spec)) return parsePrefixed(name, spec, lexed, line);
   if (lexed.error !== null) throw lexed.error;
@@ -251,6 +251,12 @@ function readArguments(
     throw usageError(TYPOGRAPHIC_QUOTE_MESSAGE, typographic.start, {
       usage: usageLine,
     });
+  for (const { text, start } of positionals) {
+    const flag = getSupportedFlags(spec).find(({ name }) => /^[-–—](.+)/.exec(text)?.[1] === name);
+    if (flag !== undefined)
+      throw usageError('a flag starts with two hyphens', start, { suggestion: `--${flag.name}`, usage: usageLine });
+    if (text === '#') throw usageError('a comment must be on a line of its own', start, { usage: usageLine });
+  }
   throw usageError(spec.tooManyArgumentsMessage ?? `too many arguments; usage: ${usageLine}`, extra.start, {
     usage: usageLine,
   });

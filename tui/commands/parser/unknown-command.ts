@@ -1,8 +1,8 @@
 /** Suggests a command for an unknown name: the equivalent of another tool's command, or the closest spelling. */
 import type { ConcordError } from '../../../protocol/errors.js';
 import { findClosestName } from '../../syntax/closest-name.js';
-import { unknownCommandError } from '../../syntax/usage-error.js';
-import { listCommands, listNamesAndAliases } from './command-lookup.js';
+import { quoteTruncated, unknownCommandError } from '../../syntax/usage-error.js';
+import { listCommands, listNamesAndAliases, resolveCommandName } from './command-lookup.js';
 import { FOREIGN_COMMANDS } from './foreign-commands.js';
 import { isShellOnly } from './topics.js';
 
@@ -11,8 +11,20 @@ const COMMAND_BY_SYNONYM = new Map(
   listCommands().flatMap(([command, { synonyms = [] }]) => synonyms.map((name) => [name, command] as const)),
 );
 
-export function explainUnknownCommand(typed: string, position: number): ConcordError {
-  const name = typed.toLowerCase();
+/** What is copied along with a command from a manual or a terminal: a prompt, a bullet, the name of the program. */
+const COPIED_PREFIX = /^\s*(?:(?:[$%>*-]|concord>|sudo|npx|concord)(?:\s+|$))+/i;
+const SHOWN_LENGTH_MAX = 80;
+
+/** `line` is the command line that has the name `typed` at `position`. */
+export function explainUnknownCommand(typed: string, position: number, line = typed): ConcordError {
+  const [prefix] = COPIED_PREFIX.exec(line) ?? [];
+  const command = line.slice(prefix?.length).trim();
+  const name = (prefix === undefined ? typed : (command.split(/\s/)[0] ?? '')).toLowerCase();
+  if (prefix !== undefined && !isShellOnly(name)) {
+    const isShown = resolveCommandName(name) !== undefined && command.length <= SHOWN_LENGTH_MAX;
+    const advice = `Write the command without ${quoteTruncated(prefix.trim())}${isShown ? `: ${command}` : ''}`;
+    return unknownCommandError(typed, position, undefined, advice);
+  }
   const foreign = FOREIGN_COMMANDS.find(({ names }) => names.includes(name));
   if (foreign !== undefined) return unknownCommandError(typed, position, foreign.command, foreign.advice);
   if (isShellOnly(name)) {

@@ -14,6 +14,7 @@ import {
   type Template,
   TemplateSyntaxError,
 } from './template.js';
+import { reportUndefinedVariable } from './undefined-variables.js';
 
 export interface StepCompilerContext {
   readonly quantities: QuantityReader;
@@ -22,7 +23,7 @@ export interface StepCompilerContext {
   readonly clientName: string;
   readonly source: BatchSource;
   readonly errors: BatchErrors;
-  readonly hasDroppedSteps: boolean;
+  readonly hasDroppedParts: boolean;
 }
 
 export function compileSteps(
@@ -53,7 +54,8 @@ const SAMPLE_VARIABLE_VALUES: readonly unknown[] = [1, 'x', '1s', 'x:1', 's0.x.1
 
 class StepCompiler {
   readonly #context: StepCompilerContext;
-  readonly #capturedNames = new Set<string>();
+  /** The path of the first `capture` of each variable. */
+  readonly #captures = new Map<string, ValuePath>();
   #stepNumber = 0;
 
   constructor(context: StepCompilerContext) {
@@ -78,7 +80,7 @@ class StepCompiler {
       const inner = { ...scope, depth: scope.depth + 1, inRepeat: scope.inRepeat || repeat !== null, asClient };
       return { kind: 'do', steps: this.compileList(raw.do, [...path, 'do'], inner), repeat };
     }
-    const location = source.locate(path);
+    const location = source.locateStep(path);
     this.#stepNumber++;
     if ('sleep' in raw)
       return {
@@ -107,7 +109,7 @@ class StepCompiler {
     const step: RunStep = {
       kind: 'run',
       number: this.#stepNumber,
-      location: source.locate(path),
+      location: source.locateStep(path),
       command: this.#compileCommand(raw.run, commandPath, inRepeat, expect),
       expect,
       capture: [...(raw.capture ?? [])],
@@ -137,10 +139,10 @@ class StepCompiler {
   }
 
   #checkClient(name: string | undefined, path: ValuePath): string | null {
-    const { clientNames, source, errors } = this.#context;
-    if (name !== undefined && !clientNames.includes(name)) {
+    const { clientNames, source, errors, quantities, hasDroppedParts } = this.#context;
+    if (name !== undefined && !clientNames.includes(name) && !hasDroppedParts && !quantities.hasInvalidCount) {
       const advice = didYouMean(name, clientNames) || `; the clients are ${clientNames.slice(0, 8).join(', ')}`;
-      errors.add(source.locate(path), `unknown client ${name}${advice}`);
+      errors.addOnce(`client ${name}`, source.locate(path), `unknown client ${name}${advice}`);
     }
     return name ?? null;
   }
@@ -151,27 +153,33 @@ class StepCompiler {
       errors.add(source.locateKey(path), `${name} is a built-in variable: use another name`);
     if (quantities.variables.has(name))
       errors.add(source.locateKey(path), `${name} is already defined in \`vars\`: use another name`);
-    this.#capturedNames.add(name);
+    if (!this.#captures.has(name)) this.#captures.set(name, path);
   }
 
   #compileCommand(text: string, path: ValuePath, inRepeat: boolean, expect: Expectation | null): Template {
-    const { source, errors } = this.#context;
+    const { quantities, source, errors } = this.#context;
     const command = this.#compileTemplate(text, path, inRepeat);
     if (command === null) return createLiteralTemplate(text);
     const problem = this.#findCommandProblem(command);
     const expected: readonly string[] = expect?.error === undefined ? [] : [expect.error].flat();
-    if (problem !== null && !expected.includes(problem.code))
-      errors.add(
-        problem.position === null ? source.locate(path) : source.locateInString(path, problem.position),
-        problem.message,
-      );
+    if (problem === null || expected.includes(problem.code)) return command;
+    // If another value of the variable at the error would make the command valid, the mistake is in `vars`.
+    const variable = listVariables(command).find(({ offset }) => offset === problem.position)?.name ?? '';
+    if (quantities.variables.has(variable) && this.#findCommandProblem(command, variable) === null)
+      quantities.rejectVariable(variable, path, problem.message);
+    else {
+      const location = problem.position === null ? source.locate(path) : source.locateInString(path, problem.position);
+      // Clients that share steps through an alias can get different messages for one mistake.
+      errors.addOnce(`${location.line}:${location.column}`, location, problem.message);
+    }
     return command;
   }
 
   /** Returns a command's error if no sample values make it valid. The error's position refers to the template. */
-  #findCommandProblem(command: Template): CommandProblem | null {
+  #findCommandProblem(command: Template, sampledVariable = ''): CommandProblem | null {
     const { quantities, clientName } = this.#context;
     const values = new Map<string, unknown>([...quantities.variables, ['i', 1], ['client', clientName], ['index', 1]]);
+    values.delete(sampledVariable);
     const unbound = new Set(listVariables(command).flatMap(({ name }) => (values.has(name) ? [] : [name])));
     let first: CommandProblem | null = null;
     for (const samples of combineSampleValues([...unbound])) {
@@ -185,7 +193,7 @@ class StepCompiler {
 
   /** Parses a template and checks that its variables are defined. Returns null after recording an error. */
   #compileTemplate(text: string, path: ValuePath, inRepeat: boolean): Template | null {
-    const { quantities, source, errors, hasDroppedSteps } = this.#context;
+    const { quantities, source, errors, hasDroppedParts } = this.#context;
     let parsed: Template;
     try {
       parsed = parseTemplate(text);
@@ -195,18 +203,16 @@ class StepCompiler {
       return null;
     }
     const builtIn = BUILT_IN_VARIABLES.filter((name) => name !== 'i' || inRepeat);
-    const known = new Set([...quantities.variables.keys(), ...this.#capturedNames, ...builtIn]);
-    const unknown = listVariables(parsed).filter(({ name }) => !known.has(name));
+    const definitions = new Map<string, ValuePath>([
+      ...[...quantities.variables.keys(), ...builtIn].map((name) => [name, ['vars', name]] as const),
+      ...this.#captures,
+    ]);
+    const unknown = listVariables(parsed).filter(({ name }) => !definitions.has(name));
     for (const { name, offset } of unknown) {
-      if (hasDroppedSteps && name !== 'i') continue;
-      const advice =
-        name === 'i'
-          ? '; it is defined only inside a step with `repeat`'
-          : didYouMean(name, [...known], (match) => `\${${match}}`);
-      errors.add(
-        source.locateInString(path, offset),
-        `variable \${${name}} is not defined in \`vars\` or captured by an earlier step${advice}`,
-      );
+      const location = source.locateInString(path, offset);
+      const problem = `variable \${${name}} is not defined in \`vars\` or captured by an earlier step`;
+      if (name === 'i') errors.addOnce(name, location, `${problem}; it is defined only inside a step with \`repeat\``);
+      else if (!hasDroppedParts) reportUndefinedVariable({ name, location, problem }, definitions, this.#context);
     }
     return unknown.length === 0 ? parsed : null;
   }

@@ -2,6 +2,7 @@
 import { dirname, resolve } from 'node:path';
 import { LIMITS } from '../../../protocol/limits.js';
 import { isAddress } from '../../../protocol/platform/address.js';
+import { findClosestName } from '../../syntax/closest-name.js';
 import {
   type BarrierStep,
   type Batch,
@@ -25,16 +26,16 @@ export interface CompileContext {
   readonly source: BatchSource;
   readonly overrides: ReadonlyMap<string, unknown>;
   readonly errors: BatchErrors;
-  /** True if invalid steps were removed from the batch, so some captured variables may be unknown. */
-  readonly hasDroppedSteps: boolean;
+  /** True if invalid parts were removed from the batch, so that a name can lack its definition without a mistake. */
+  readonly hasDroppedParts: boolean;
 }
 
 /** The returned batch must be run only if no errors were recorded. */
 export function compileBatch(raw: RawBatch, context: CompileContext): Batch {
-  const quantities = new QuantityReader(compileVariables(raw, context), context.source, context.errors);
+  const quantities = new QuantityReader(compileVariables(raw, context), context);
   const clients = compileClients(raw, quantities, context);
   checkBatchLimits(clients, context);
-  checkBarriers(clients, context.errors);
+  if (!context.hasDroppedParts && !quantities.hasInvalidCount) checkBarriers(clients, context.errors);
   const { file } = context;
   const drill = compileDrillSettings(raw, quantities);
   return {
@@ -81,9 +82,9 @@ function compileVariables(
   return variables;
 }
 
-function compileTarget(raw: RawBatch, { source, errors }: CompileContext): BatchTarget {
+function compileTarget(raw: RawBatch, { source, errors, hasDroppedParts }: CompileContext): BatchTarget {
   const { connect, temp, faults } = raw;
-  if (faults !== undefined && (temp === undefined || temp === false))
+  if (faults !== undefined && (temp === undefined || temp === false) && !hasDroppedParts)
     errors.add(source.locateKey(['faults']), '`faults` applies only to a temporary cluster: add `temp: true`');
   if (connect === undefined) {
     if (temp === undefined || temp === false) return { kind: 'local' };
@@ -110,10 +111,10 @@ function compileClients(raw: RawBatch, quantities: QuantityReader, context: Comp
   const declared = listDeclaredClients(raw, quantities, context);
   const clientNames = declared.flatMap((client) => client.names);
   const { source, errors } = context;
-  declared.forEach((client) => {
-    const duplicate = client.names.find((name) => clientNames.filter((other) => other === name).length > 1);
+  declared.forEach((client, i) => {
+    const duplicate = client.names.find((name) => declared.slice(0, i).some(({ names }) => names.includes(name)));
     if (duplicate !== undefined)
-      errors.add(source.locate([...client.path, 'name']), `duplicate client name ${duplicate}`);
+      errors.add(source.locate([...client.path, 'name']), `duplicate client name ${duplicate}: rename one of the two`);
   });
   return declared.flatMap((client) => {
     const compiled = compileSteps(client.raw, client.path, {
@@ -139,8 +140,8 @@ function compileTtl(
 ): number | null {
   if (raw.ttl === undefined) return null;
   const ttlPath = [...path, 'ttl'];
-  const ttl_ms = quantities.readDuration_ms(raw.ttl, ttlPath);
   const { ttl_ms_min, ttl_ms_max } = LIMITS;
+  const ttl_ms = quantities.readDuration_ms(raw.ttl, ttlPath, ttl_ms_min);
   if (ttl_ms < ttl_ms_min || ttl_ms > ttl_ms_max)
     errors.add(source.locate(ttlPath), `the session TTL must be between ${ttl_ms_min} and ${ttl_ms_max} ms`);
   return ttl_ms;
@@ -201,11 +202,19 @@ function checkBarriers(clients: readonly BatchClient[], errors: BatchErrors): vo
       usage.clients.add(client.name);
     }
   }
-  const names = [...usages.keys()];
-  for (const [name, { barrier, clients: participants }] of usages) {
-    if (participants.size > 1) continue;
-    const others = names.filter((other) => other !== name);
-    const advice = didYouMean(name, others);
-    errors.add(barrier.location, `barrier ${name} is used by only one client, but needs at least two${advice}`);
+  const lonely = [...usages.values()].filter((usage) => usage.clients.size === 1).map(({ barrier }) => barrier);
+  const explained = new Set<string>();
+  // A typo in one of two uses leaves two such barriers. The later one is reported, with the line of the earlier one.
+  for (const { name, location } of lonely.toReversed()) {
+    if (explained.has(name)) continue;
+    const meant = findClosestName(
+      name,
+      [...usages.keys()].filter((other) => other !== name),
+    );
+    const partner = lonely.find((other) => other.name === meant);
+    if (partner !== undefined) explained.add(partner.name);
+    const advice =
+      meant === undefined ? '' : `; did you mean ${meant}${partner ? `, as in line ${partner.location.line}` : ''}?`;
+    errors.add(location, `barrier ${name} is used by only one client, but needs at least two${advice}`);
   }
 }

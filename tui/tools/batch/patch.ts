@@ -1,28 +1,30 @@
 /** Removes the invalid parts of a batch file, so that the rest can be compiled and its errors reported too. */
 import type * as z from 'zod';
-import { batchSchema, type RawBatch } from './schema.js';
+import { BATCH_FORMAT_VERSION, batchSchema, type RawBatch } from './schema.js';
 
-/** `hasDroppedSteps` is true if a whole step was replaced, so that the variables that it captures are unknown. */
+/** `hasDroppedParts` is true if a step or a key that other parts depend on, such as `vars`, was removed. */
 export interface PatchedBatch {
   readonly raw: RawBatch;
-  readonly hasDroppedSteps: boolean;
+  readonly hasDroppedParts: boolean;
 }
 
 /** Patching takes several rounds, because removing one error can reveal another. */
 const PATCH_ROUNDS_MAX = 8;
 
+const DEFINING_KEYS: readonly unknown[] = ['vars', 'capture', 'count', 'temp'];
+
 /** Patches `value` in place until it passes the schema. Returns null if it is beyond repair. */
 export function patchSchemaErrors(value: unknown, issues: readonly z.core.$ZodIssue[]): PatchedBatch | null {
   let remaining = issues;
-  let hasDroppedSteps = false;
+  let hasDroppedParts = false;
   for (let round = 0; round < PATCH_ROUNDS_MAX; round++) {
     for (const issue of remaining) {
       const outcome = patchSchemaIssue(value, issue);
       if (outcome === 'hopeless') return null;
-      if (outcome === 'step') hasDroppedSteps = true;
+      if (outcome === 'step' || DEFINING_KEYS.includes(issue.path.at(-1))) hasDroppedParts = true;
     }
     const result = batchSchema.safeParse(value);
-    if (result.success) return { raw: result.data, hasDroppedSteps };
+    if (result.success) return { raw: result.data, hasDroppedParts };
     remaining = result.error.issues;
   }
   return null;
@@ -40,7 +42,8 @@ function patchSchemaIssue(root: unknown, issue: z.core.$ZodIssue): 'part' | 'ste
   const last = path.at(-1);
   const parent = getObjectAt(root, path.slice(0, -1));
   if (last === undefined || parent === null) return 'hopeless';
-  if (path.includes('capture') && last !== 'capture') parent[last] = 'result';
+  if (last === 'version') parent[last] = BATCH_FORMAT_VERSION;
+  else if (path.includes('capture') && last !== 'capture') parent[last] = 'result';
   else if (Array.isArray(parent) && isStepListKey(path.at(-2))) {
     parent[Number(last)] = 'help';
     return 'step';

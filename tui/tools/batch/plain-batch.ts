@@ -8,7 +8,7 @@ import { parseCommand } from '../../commands/parser/parse.js';
 import { isBlankLine } from '../../syntax/lexer.js';
 import { type Batch, DEFAULT_DRILL_SETTINGS, type RunStep } from './batch.js';
 import { BATCH_LIMITS } from './limits.js';
-import type { BatchErrors } from './source.js';
+import type { BatchErrors, SourceLocation } from './source.js';
 import { createLiteralTemplate } from './template.js';
 
 export const DEFAULT_CLIENT_NAME = 'main';
@@ -16,12 +16,16 @@ export const DEFAULT_CLIENT_NAME = 'main';
 /** Ignores the lines after an `exit` command. */
 export function parsePlainBatch(text: string, file: string, errors: BatchErrors): Batch {
   const steps: RunStep[] = [];
-  for (const { index: i, line } of joinLines(text.split(/\r?\n/))) {
+  const lines = text.split(/\r?\n/);
+  for (const { index: i, line } of joinLines(lines)) {
     if (isBlankLine(line)) continue;
     const location = { line: i + 1, column: line.search(/\S/) + 1 };
     const checked = checkCommand(line);
     if ('message' in checked)
-      errors.add({ ...location, column: (checked.position ?? location.column - 1) + 1 }, checked.message);
+      errors.add(
+        checked.position === null ? location : locateInJoined(lines, i, line, checked.position),
+        checked.message,
+      );
     else if (checked.commandName === 'exit') break;
     const defaults = { expect: null, capture: [], within_ms: null, asClient: null, repeat: null };
     const command = createLiteralTemplate(line.trim());
@@ -33,6 +37,21 @@ export function parsePlainBatch(text: string, file: string, errors: BatchErrors)
   const client = { name: DEFAULT_CLIENT_NAME, variables: new Map(), ttl_ms: null, steps, finally: [] };
   const rest = { drill: DEFAULT_DRILL_SETTINGS, clients: [client], continueOnFailure: true };
   return { file, name: basename(file, extname(file)), target: { kind: 'local' }, ...rest };
+}
+
+/** Locates a character of a command that was joined from the `lines` that start at index `first`. */
+function locateInJoined(lines: readonly string[], first: number, joined: string, position: number): SourceLocation {
+  let location = { line: first + 1, column: position + 1 };
+  let end = lines[first]?.length ?? 0;
+  for (let i = first + 1; i < lines.length && end < joined.length; i++) {
+    const line = lines[i] ?? '';
+    if (isBlankLine(line)) continue;
+    const start = joined.indexOf(line.trim(), end);
+    if (start === -1 || start > position) break;
+    location = { line: i + 1, column: line.search(/\S/) + position - start + 1 };
+    end = start + line.trim().length;
+  }
+  return location;
 }
 
 export function formatStepLimitError(): string {
@@ -47,6 +66,11 @@ export interface CommandProblem {
 }
 
 export function checkCommand(line: string): { readonly commandName: CommandName } | CommandProblem {
+  const [, step] = /^\s*(sleep|barrier|vanish) /.exec(line) ?? [];
+  if (step !== undefined) {
+    const message = `${step} is not a command, but a step of a YAML batch file: write \`- ${line.trim().replace(' ', ': ')}\` there`;
+    return { code: 'UNKNOWN_WORD', message, position: null };
+  }
   try {
     const command = parseCommand(line);
     if (getCommandDefinition(command.word).isScreenOnly)

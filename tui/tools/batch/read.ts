@@ -1,20 +1,22 @@
 /** Reads a batch from a YAML, JSON or plain-text file, and reports every error with its line and column. */
 import { closeSync, openSync, readSync } from 'node:fs';
 import { basename, extname } from 'node:path';
-import { LineCounter, parseDocument } from 'yaml';
+import * as yaml from 'yaml';
 import type * as z from 'zod';
+import { type FileMistake, traceMistakes } from '../../../protocol/config/file-mistakes.js';
+import { findVersionMismatch, YamlFile } from '../../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { describeSystemError } from '../../../protocol/platform/system-error.js';
 import { decodeTextFile, TextDecodingError } from '../../../protocol/util/text-decoding.js';
 import { isBlankLine } from '../../syntax/lexer.js';
-import { findPasteArtifact, findVersionMismatch, findYamlErrors, type YamlProblem } from '../../syntax/yaml-errors.js';
 import type { Batch } from './batch.js';
-import { compileBatch } from './compile.js';
+import { type CompileContext, compileBatch } from './compile.js';
 import { BATCH_LIMITS } from './limits.js';
 import { patchSchemaErrors } from './patch.js';
 import { parsePlainBatch } from './plain-batch.js';
 import { BATCH_FORMAT_VERSION, batchSchema } from './schema.js';
-import { BatchErrors, BatchSource, didYouMean } from './source.js';
+import { BatchErrors, BatchSource, didYouMean, invalidBatchError } from './source.js';
+import { findFoldedSteps, findHiddenText, STEP_RULES } from './step-mistakes.js';
 import { normalizeNumbers } from './yaml-numbers.js';
 
 export interface BatchReadOptions {
@@ -29,19 +31,26 @@ export function readBatch(file: string, options: BatchReadOptions): Batch {
 }
 
 export function parseBatch(text: string, file: string, { set }: BatchReadOptions): Batch {
-  const errors = new BatchErrors(file);
-  const isStructured = STRUCTURED_EXTENSIONS.includes(extname(file).toLowerCase()) || isStructuredText(text);
-  const batch = isStructured ? parseStructuredBatch(text, file, set, errors) : parsePlainBatch(text, file, errors);
+  if (STRUCTURED_EXTENSIONS.includes(extname(file).toLowerCase()) || isStructuredText(text)) {
+    const { batch, errors } = parseStructuredBatch(text, file, set);
+    if (batch !== null && errors.length === 0) return batch;
+    const validate = (edited: string) => parseStructuredBatch(edited, file, set).errors;
+    const keys = [...new Set([...KNOWN_KEYS, ...CONDITION_KEYS])];
+    throw invalidBatchError(file, traceMistakes(text, errors, { validate, keys, rules: STEP_RULES }));
+  }
   const [firstOverride] = set.keys();
-  if (!isStructured && firstOverride !== undefined)
+  if (firstOverride !== undefined)
     throw new ConcordError('USAGE', `--set ${firstOverride}: a plain-text batch file has no variables`);
-  if (batch === null || !errors.isEmpty) throw errors.toError();
+  const errors = new BatchErrors();
+  const batch = parsePlainBatch(text, file, errors);
+  if (errors.all.length > 0) throw invalidBatchError(file, errors.all);
   return batch;
 }
 
 /** Detects YAML or JSON from the first line, because Windows may hide the `.txt` of a file named `b.yaml.txt`. */
 function isStructuredText(text: string): boolean {
-  return /^\s*(?:version\s*:|---\s*$|\{)/.test(text.split('\n').find((line) => !isBlankLine(line)) ?? '');
+  const first = text.split('\n').find((line) => !isBlankLine(line)) ?? '';
+  return /^\s*(?:---\s*$|\{)/.test(first) || Object.hasOwn(batchSchema.shape, /^\s*(\w+)\s*:/.exec(first)?.[1] ?? '');
 }
 
 function readText(file: string): string {
@@ -67,9 +76,7 @@ function readText(file: string): string {
     return decodeTextFile(buffer.subarray(0, length));
   } catch (error) {
     if (!(error instanceof TextDecodingError)) throw error;
-    const errors = new BatchErrors(file);
-    errors.add(error, error.problem);
-    throw errors.toError();
+    throw invalidBatchError(file, [{ line: error.line, column: error.column, message: error.problem }]);
   }
 }
 
@@ -77,59 +84,45 @@ function parseStructuredBatch(
   text: string,
   file: string,
   overrides: ReadonlyMap<string, unknown>,
-  errors: BatchErrors,
-): Batch | null {
-  const lines = new LineCounter();
-  const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, merge: true });
-  const source = new BatchSource(text, document, lines);
-  const artifact = findPasteArtifact(text, document);
-  if (artifact !== undefined) {
-    errors.add(source.locateOffset(artifact.offset), artifact.message);
-    return null;
-  }
-  for (const { offset, message, code } of findYamlErrors(document))
-    errors.add(source.locateOffset(offset), `${message}${suggestYamlFix(code)}`);
-  if (!errors.isEmpty) return null;
-  const numbers = normalizeNumbers(document, extname(file).toLowerCase() === '.json');
+): { readonly batch: Batch | null; readonly errors: readonly FileMistake[] } {
+  const parsed = new YamlFile(yaml, text);
+  const syntaxErrors = parsed.errors.length > 0 ? parsed.errors : findFoldedSteps(parsed, text);
+  if (syntaxErrors.length > 0) return { batch: null, errors: syntaxErrors };
+  const source = new BatchSource(text, parsed);
+  const errors = new BatchErrors();
+  const numbers = normalizeNumbers(parsed.document, extname(file).toLowerCase() === '.json');
   for (const { offset, message } of numbers.errors) errors.add(source.locateOffset(offset), message);
-  const notes = numbers.notes.map(({ offset, message }) => {
+  const notes = [...numbers.notes, ...findHiddenText(parsed, text)].map(({ offset, message }) => {
     const { line, column } = source.locateOffset(offset);
     return `${file}:${line}:${column}: ${message}`;
   });
+  const contents = parsed.read();
+  if ('errors' in contents) return { batch: null, errors: contents.errors };
+  const context = { file, defaultName: basename(file, extname(file)), source, overrides, errors };
+  const batch = compileContents(contents.value, context);
+  return { batch: batch && { ...batch, notes }, errors: errors.all };
+}
 
-  let value: unknown;
-  try {
-    value = document.toJS({ maxAliasCount: 100 });
-  } catch (error) {
-    errors.add(source.locateOffset(0), (error as Error).message);
-    return null;
-  }
+function compileContents(value: unknown, context: Omit<CompileContext, 'hasDroppedParts'>): Batch | null {
+  const { source, errors } = context;
   // Check the version first, so that a file in another format version is not validated against the wrong rules.
   const mismatch = findVersionMismatch(value, BATCH_FORMAT_VERSION);
   if (mismatch !== null) {
     errors.add(source.locate(['version']), `unsupported batch file version ${mismatch.found}; ${mismatch.advice}`);
     return null;
   }
-  const context = { file, defaultName: basename(file, extname(file)), source, overrides, errors };
   const result = batchSchema.safeParse(value);
-  if (result.success) return { ...compileBatch(result.data, { ...context, hasDroppedSteps: false }), notes };
+  if (result.success) return compileBatch(result.data, { ...context, hasDroppedParts: false });
   for (const issue of result.error.issues) addIssue(issue, source, errors);
   const repaired = patchSchemaErrors(value, result.error.issues);
-  return repaired && compileBatch(repaired.raw, { ...context, hasDroppedSteps: repaired.hasDroppedSteps });
-}
-
-function suggestYamlFix(code: YamlProblem['code']): string {
-  if (code === 'BLOCK_AS_IMPLICIT_KEY' || code === 'MULTILINE_IMPLICIT_KEY')
-    return '; put quotes around a command that contains ": "';
-  if (code === 'MISSING_CHAR' || code === 'UNEXPECTED_TOKEN') return '; put quotes around a command inside [ ] or { }';
-  return '';
+  return repaired && compileBatch(repaired.raw, { ...context, hasDroppedParts: repaired.hasDroppedParts });
 }
 
 function addIssue(issue: z.core.$ZodIssue, source: BatchSource, errors: BatchErrors): void {
   if (issue.code === 'unrecognized_keys') {
     for (const key of issue.keys) {
       const path = [...issue.path, key];
-      errors.add(source.locateKey(path), `unexpected key ${key}${hintForUnknownKey(key, path)}`);
+      errors.add(source.locateKey(path), `unexpected key ${key}${hintForUnknownKey(key, path)}`, key);
     }
     return;
   }

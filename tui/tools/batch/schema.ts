@@ -156,8 +156,10 @@ const STEP_SCHEMAS = {
 const stepSchema: z.ZodType<RawStep> = z.unknown().transform((input, context) => {
   if (typeof input === 'string' && input !== '') return { run: input };
   const keys = input instanceof Object && !Array.isArray(input) ? Object.keys(input) : [];
-  const kinds = Object.entries(STEP_SCHEMAS).filter(([name]) => keys.includes(name));
-  const [kind] = kinds;
+  const kinds = Object.entries(STEP_SCHEMAS)
+    .filter(([name]) => keys.includes(name))
+    .sort(([a], [b]) => keys.indexOf(a) - keys.indexOf(b));
+  const [kind, second] = kinds;
   if (kind !== undefined && kinds.length === 1) return parseNested(kind[1] as z.ZodType<RawStep>, input, context);
   const looksUnquoted = keys.some((key) => key.includes('(') || key.includes('{'));
   const suggestion = keys
@@ -169,6 +171,7 @@ const stepSchema: z.ZodType<RawStep> = z.unknown().transform((input, context) =>
       : `${STEP_ERROR}${suggestion === undefined ? '' : `; did you mean ${suggestion}?`}`;
   context.addIssue({
     code: 'custom',
+    ...(second && { path: [second[0]], params: { isKey: true } }),
     message: looksUnquoted ? `${rule}; put quotes around a command that contains ": "` : rule,
   });
   return z.NEVER;

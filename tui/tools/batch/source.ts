@@ -1,5 +1,7 @@
 /** Maps the values of a batch file to their lines and columns, and collects the errors found in the file. */
-import { type Document, isMap, isScalar, isSeq, type LineCounter, type Node } from 'yaml';
+import { isAlias, isMap, isScalar, isSeq, type Node } from 'yaml';
+import type { FileMistake } from '../../../protocol/config/file-mistakes.js';
+import type { YamlFile } from '../../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { findClosestName } from '../../syntax/closest-name.js';
 import { BATCH_LIMITS } from './limits.js';
@@ -18,46 +20,50 @@ export interface BatchError extends SourceLocation {
 export type ValuePath = readonly PropertyKey[];
 
 export class BatchErrors {
-  readonly #file: string;
-  readonly #errors = new Map<string, BatchError>();
+  readonly #errors = new Map<string, FileMistake>();
 
-  constructor(file: string) {
-    this.#file = file;
+  get all(): FileMistake[] {
+    return [...this.#errors.values()];
   }
 
-  get isEmpty(): boolean {
-    return this.#errors.size === 0;
+  add({ line, column }: SourceLocation, message: string, unknownKey?: string): void {
+    this.#errors.set(`${line}:${column} ${message}`, { line, column, message, ...(unknownKey && { unknownKey }) });
   }
 
-  add({ line, column }: SourceLocation, message: string): void {
-    this.#errors.set(`${line}:${column} ${message}`, { line, column, message });
+  /** Records only the first of the errors that have the same `cause`, such as the uses of one undefined name. */
+  addOnce(cause: string, { line, column }: SourceLocation, message: string): void {
+    if (!this.#errors.has(cause)) this.#errors.set(cause, { line, column, message });
   }
+}
 
-  toError(): ConcordError {
-    const all = [...this.#errors.values()].sort((a, b) => a.line - b.line || a.column - b.column);
-    const [first] = all;
-    const location = first === undefined ? this.#file : `${this.#file}:${first.line}:${first.column}`;
-    const more = all.length > 1 ? ` (and ${all.length - 1} more)` : '';
-    return new ConcordError('BAD_CONFIG', `${location}: ${first?.message ?? 'invalid batch file'}${more}`, {
-      details: { file: this.#file, count: all.length, mistakes: all.slice(0, BATCH_LIMITS.reported_errors_max) },
-    });
-  }
+export function invalidBatchError(file: string, errors: readonly BatchError[]): ConcordError {
+  const all = errors
+    .map(({ line, column, message }) => ({ line, column, message }))
+    .sort((a, b) => a.line - b.line || a.column - b.column);
+  const [first] = all;
+  const location = first === undefined ? file : `${file}:${first.line}:${first.column}`;
+  const more = all.length > 1 ? ` (and ${all.length - 1} more)` : '';
+  return new ConcordError('BAD_CONFIG', `${location}: ${first?.message ?? 'invalid batch file'}${more}`, {
+    details: { file, count: all.length, mistakes: all.slice(0, BATCH_LIMITS.reported_errors_max) },
+  });
 }
 
 export class BatchSource {
   readonly #text: string;
-  readonly #document: Document;
-  readonly #lines: LineCounter;
+  readonly #file: YamlFile;
 
-  constructor(text: string, document: Document, lines: LineCounter) {
+  constructor(text: string, file: YamlFile) {
     this.#text = text;
-    this.#document = document;
-    this.#lines = lines;
+    this.#file = file;
   }
 
   locateOffset(offset: number): SourceLocation {
-    const { line, col } = this.#lines.linePos(offset);
-    return { line: Math.max(1, line), column: Math.max(1, col) };
+    return this.#file.locateOffset(offset);
+  }
+
+  /** Counts how often the file refers to the variable `name`, apart from comment lines. */
+  countReferences(name: string): number {
+    return this.#text.replace(/^\s*#.*/gm, '').split(`\${${name}}`).length - 1;
   }
 
   /** Returns the location of the value at `path`, or of the innermost part of the path that exists. */
@@ -74,18 +80,28 @@ export class BatchSource {
     return this.locateOffset(this.#findYamlNode(path, true).offset);
   }
 
-  /** Locates a character of the string at `path`. If the string is escaped or folded, locates its start instead. */
+  /** Like `locate`, but a step that an alias repeats is located at that alias, which identifies the client. */
+  locateStep(path: ValuePath): SourceLocation {
+    return this.locateOffset(this.#findYamlNode(path, false, false).offset);
+  }
+
+  /** Locates a character of the string at `path`. If the string has escapes, locates its start instead. */
   locateInString(path: ValuePath, position: number): SourceLocation {
     const { node, offset } = this.#findYamlNode(path);
     if (!isScalar(node) || typeof node.value !== 'string') return this.locateOffset(offset);
-    const quotes = node.type === 'QUOTE_DOUBLE' || node.type === 'QUOTE_SINGLE' ? 1 : 0;
-    const start = offset + quotes;
-    const isVerbatim = this.#text.startsWith(node.value, start);
-    return this.locateOffset(isVerbatim ? start + position : offset);
+    const isBlock = node.type === 'BLOCK_FOLDED' || node.type === 'BLOCK_LITERAL';
+    const start = isBlock ? this.#text.indexOf('\n', offset) : offset + (node.type === 'PLAIN' ? 0 : 1);
+    if (this.#text.startsWith(node.value, start)) return this.locateOffset(start + position);
+    // Folding lines changes only whitespace, so the other characters are counted.
+    const written = [...this.#text.slice(start, node.range?.[1]).matchAll(/\S/g)];
+    const before = node.value.slice(0, position).replace(/\s/g, '');
+    const isUnescaped = written.every(({ 0: character }, i) => i >= before.length || character === before[i]);
+    const index = (written[before.length] ?? written.at(-1))?.index;
+    return this.locateOffset(isUnescaped && index !== undefined ? start + index : offset);
   }
 
-  #findYamlNode(path: ValuePath, key = false): { node: Node | null; offset: number } {
-    let node = this.#document.contents as Node | null;
+  #findYamlNode(path: ValuePath, key = false, followsAliases = true): { node: Node | null; offset: number } {
+    let node = this.#file.document.contents as Node | null;
     let offset = node?.range?.[0] ?? 0;
     for (const [i, segment] of path.entries()) {
       let next: unknown;
@@ -98,7 +114,7 @@ export class BatchSource {
         next = node.items[Number(segment)];
       }
       if (next === undefined || next === null) return { node: null, offset };
-      node = next as Node;
+      node = (followsAliases && isAlias(next) ? (next.resolve(this.#file.document) ?? next) : next) as Node;
       offset = node.range?.[0] ?? offset;
     }
     return { node, offset };

@@ -19,8 +19,11 @@ export type VariableLookup = (name: string) => unknown;
 
 /** Thrown for a variable that has no value because the step that captures it was skipped. */
 export class MissingVariableError extends Error {
+  readonly variable: string;
+
   constructor(variable: string) {
     super(`variable \${${variable}} has no value`);
+    this.variable = variable;
   }
 }
 

@@ -2,7 +2,11 @@
 import { type Document, isPair, isScalar, type Node, type Pair, visit } from 'yaml';
 import { isLossless, parseBareNumber } from '../../syntax/number.js';
 import { getValueWarnings } from '../../syntax/value.js';
-import type { SourceMessage } from '../../syntax/yaml-errors.js';
+
+export interface SourceMessage {
+  readonly offset: number;
+  readonly message: string;
+}
 
 /** Keys of an expectation under which everything, at any depth, is user data. */
 const USER_DATA_KEYS: ReadonlySet<string> = new Set(['equals', 'not', 'in']);

@@ -354,7 +354,7 @@ describe('node configuration', () => {
         /version: must be 1: run the version of Concord/,
       ],
       ['with an unknown setting', `${CONFIG_YAML}\nelection: 5\n`, /: election: unknown setting$/],
-      ['that is not valid YAML', '{', /node\.yaml: /],
+      ['that is not valid YAML', '{', /node\.yaml, line 1: /],
       ['that is not valid UTF-8', Buffer.from(`${CONFIG_YAML}# é`, 'latin1'), /line 9, column 3: invalid UTF-8/],
       ['that is not a YAML map', '- 1', /must contain a YAML map of settings/],
       ['with a setting of the wrong type', CONFIG_YAML.replace('3000', 'soon'), /election_ms: /],

@@ -87,7 +87,7 @@ describe('local cluster configuration', () => {
       /^line 1, column 1: data: this required option is missing/,
     ],
     ['an unknown option', `${VALID_CONFIG}colour: red\n`, /^line 7, column 1: colour: unknown option/],
-    ['a duplicate option', `${VALID_CONFIG}cluster: b\n`, /^line 7, column 1: .*unique/],
+    ['a duplicate option', `${VALID_CONFIG}cluster: b\n`, /^line 7, column 1: duplicate key cluster/],
     ['a name with a space', VALID_CONFIG.replace(': test', ': a b'), /^line 2, column 1: cluster: expected a name/],
     ['a numeric name', VALID_CONFIG.replace(': test', ': 5'), /^line 2, column 1: cluster: expected a name/],
     ['an invalid node name', VALID_CONFIG.replace('n2', '2n'), /^line 6, column 3: nodes\.2n: expected a name/],

@@ -263,7 +263,7 @@ describe('batch file errors', () => {
       batchWithSteps('- {run: size, timeout: 5s}'),
       '3:17 unexpected key timeout: add --timeout 5s to the command instead',
     ],
-    ['a duplicate key', 'version: 1\nversion: 1\n', '2:1 Map keys must be unique'],
+    ['a duplicate key', 'version: 1\nversion: 1\n', '2:1 duplicate key version: remove or rename one of the two'],
     [
       'an unknown command',
       batchWithSteps('- size', '- enqueu(5)'),
@@ -289,12 +289,12 @@ describe('batch file errors', () => {
     [
       'a command that YAML reads as a map',
       batchWithSteps('- enqueue({a: 1})'),
-      '3:5 expected a command, or a step with one of the keys run, do, barrier, sleep or vanish; put quotes around a command that contains ": "',
+      "3:5 YAML misreads this text without quotes: write `- 'enqueue({a: 1})'`",
     ],
     [
       'a command after `run` that YAML reads as a map',
       batchWithSteps('- run: enqueue({a: 1})'),
-      '3:10 Nested mappings are not allowed in compact mappings; put quotes around a command that contains ": "',
+      "3:10 YAML misreads this text without quotes: write `- run: 'enqueue({a: 1})'`",
     ],
     [
       'a number in place of a step',
@@ -314,7 +314,7 @@ describe('batch file errors', () => {
     [
       'two step kinds in one step',
       batchWithSteps('- {run: size, sleep: 1s}'),
-      '3:5 a step can have only one of the keys run and sleep',
+      '3:17 a step can have only one of the keys run and sleep',
     ],
     ['an empty `do`', batchWithSteps('- do: []'), '3:9 expected at least one step'],
     [
@@ -330,7 +330,7 @@ describe('batch file errors', () => {
     [
       'a misspelled variable',
       `vars: {jobs: 1}\n${batchWithSteps(`- enqueue(a-\${jobz})`)}`,
-      `4:15 variable \${jobz} is not defined in \`vars\` or captured by an earlier step; did you mean \${jobs}?`,
+      `4:15 variable \${jobz} is not defined in \`vars\` or captured by an earlier step; did you mean \${jobs}, as in line 1?`,
     ],
     [
       'a malformed variable reference',
@@ -420,7 +420,7 @@ describe('batch file errors', () => {
     [
       'a duration without a unit',
       batchWithSteps('- {run: size, within: 5}'),
-      '3:25 expected a duration such as 200ms, 5s or 2m, got 5',
+      '3:25 expected a duration such as 200ms, 5s or 2m, got 5: add a unit, as in 5s or 5ms',
     ],
     [
       'a repeat count of zero',
@@ -441,8 +441,7 @@ describe('batch file errors', () => {
     [
       'duplicate client names',
       'version: 1\nclients: [{name: a-1}, {name: a, count: 1}]\n',
-      '2:18 duplicate client name a-1',
-      '2:31 duplicate client name a-1',
+      '2:31 duplicate client name a-1: rename one of the two',
     ],
     [
       'top-level steps together with clients',
@@ -525,10 +524,51 @@ describe('batch file errors', () => {
       `// mine\n${batchWithSteps('- size')}`,
       '1:1 // does not start a comment in YAML: use #, or remove the line',
     ],
+    ['an unclosed list', 'version: 1\nsteps: [size\n', '2:13 the closing bracket is missing: write `steps: [size]`'],
     [
-      'an unclosed list',
-      'version: 1\nsteps: [size\n',
-      '3:1 Flow sequence in block collection must be sufficiently indented and end with a ]',
+      'a flag with one hyphen',
+      batchWithSteps('- dequeue -wait 5s'),
+      '3:13 a flag starts with two hyphens; did you mean --wait?',
+    ],
+    [
+      'a command as a key',
+      batchWithSteps('- enqueue: 5'),
+      '3:12 a command has no colon after its name: write `- enqueue 5`',
+    ],
+    [
+      'the same mistake in every step',
+      batchWithSteps('-size', '-size'),
+      '3:4 a list item starts with a hyphen and a space: write `- size`, and correct the later lines likewise',
+    ],
+    [
+      'a misspelled capture that several steps use',
+      batchWithSteps('- {run: size, capture: {cuont: result}}', `- enqueue \${count}`, `- enqueue \${count}`),
+      `3:27 variable cuont is never used, and \${count} in line 4 is not defined; did you mean count?`,
+    ],
+    [
+      'an invalid `capture` that a later step uses',
+      batchWithSteps('- {run: size, capture: n}', `- enqueue \${n}`),
+      '3:26 expected a map from variable names to reply fields, such as { id: result.id }',
+    ],
+    [
+      'a key with another name, whose absence other steps notice',
+      `variables: {n: 1}\n${batchWithSteps(`- enqueue \${n}`)}`,
+      '1:1 unexpected key variables; did you mean vars?',
+    ],
+    [
+      'a typo in one of the two uses of a barrier',
+      'version: 1\nclients:\n  - {name: a, steps: [barrier: start]}\n  - {name: b, steps: [barrier: strat]}\n',
+      '4:23 barrier strat is used by only one client, but needs at least two; did you mean start, as in line 3?',
+    ],
+    [
+      'an invalid number of copies that a barrier depends on',
+      'version: 1\nclients:\n  - {name: a, count: two, steps: [barrier: go, vanish: a-2]}\n',
+      '3:22 expected an integer from 1 to 64, got "two"',
+    ],
+    [
+      'a step that YAML appends to an expected value',
+      batchWithSteps('- run: size', '  expect: 5', '    - size'),
+      '5:7 wrong indentation: indent this line by 2 spaces, not 6',
     ],
   ];
 
@@ -552,6 +592,12 @@ describe('batch file errors', () => {
       '5:31',
       '7:13',
       '8:25',
+    ]);
+  });
+
+  it('warns if YAML drops an argument as a comment', () => {
+    expect(parseText(batchWithSteps('- enqueue order #17', '- size # all')).notes).to.deep.equal([
+      'b.yaml:3:19: #17 starts a comment; to keep it, put the whole text in quotes',
     ]);
   });
 
