@@ -9,6 +9,7 @@ import { onInterrupt } from '../line-mode/line-mode.js';
 import { renderText } from '../line-mode/render.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
 import { delay } from '../platform/control-flow.js';
+import { type CommandPlace, commandPlace, setCommandPlace } from '../syntax/shell-command.js';
 import { supportsColour, supportsUnicode } from '../terminal/environment.js';
 import type { BatchClock } from '../tools/batch/attempt.js';
 import { type Batch, type BatchTarget, countSteps } from '../tools/batch/batch.js';
@@ -86,6 +87,8 @@ async function reportValidBatch(batch: Batch, options: GlobalOptions): Promise<n
 async function runOneBatch(batch: Batch, options: GlobalOptions): Promise<number> {
   const [out, stderr] = [standardOutput(), standardError()];
   const target = chooseTarget(batch.target, await resolveAddresses(options, batch.target.kind === 'local'));
+  const place = commandPlace();
+  setCommandPlace(placeOf(target, batch, place));
   const style = detectReportStyle(process.stdout, options.ascii);
   const { interrupt, forceStop, stopListening } = listenForInterrupts();
   const sessions = createSessions(batch, target, options);
@@ -118,8 +121,20 @@ async function runOneBatch(batch: Batch, options: GlobalOptions): Promise<number
       .close()
       .catch((error: unknown) => stderr.writeLine(`cleanup after the batch failed: ${(error as Error).message}`));
     stopListening();
+    setCommandPlace(place);
   }
   return code;
+}
+
+/** A command that the report suggests must select the cluster that the file selects. */
+function placeOf(target: BatchTarget, batch: Batch, { clusterOptions }: CommandPlace): Partial<CommandPlace> {
+  const isRemote = target.kind === 'connect';
+  if (target.kind === 'local' || batch.target.kind === 'local' || clusterOptions.includes(`--${target.kind}`))
+    return { isRemote };
+  return {
+    isRemote,
+    clusterOptions: [...clusterOptions, `--${target.kind}`, ...(isRemote ? [target.addresses.join(',')] : [])],
+  };
 }
 
 /** The first interrupt still runs the `finally` steps, the second skips them, and the third exits immediately. */

@@ -4,7 +4,7 @@ import type { GlobalOptions } from '../config/global-options.js';
 import { EXIT } from '../line-mode/exit-code.js';
 import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
-import { escapeHidden } from '../syntax/format-value.js';
+import { escapeHidden, formatName } from '../syntax/format-value.js';
 import type { CopyReport } from '../tools/import/copy-queues.js';
 import { exportQueues } from '../tools/import/export-queues.js';
 import { importQueues } from '../tools/import/import-queues.js';
@@ -47,7 +47,7 @@ export function runCopy(verb: Verb, url: string, options: GlobalOptions & CopyOp
 export function formatReport(verb: Verb, report: CopyReport): string {
   const { dry_run, prepared, queues, problems, left_behind, paused, notes } = report;
   const [source, target] = verb === 'import' ? ['Redis', 'Concord'] : ['Concord', 'Redis'];
-  const toResume = (name: string) => (verb === 'import' ? `\`concord queue '${name}' resume\`` : "BullMQ's resume()");
+  const toResume = (name: string) => (verb === 'import' ? `\`queue ${formatName(name)} resume\`` : "BullMQ's resume()");
   let outcome = `${source} and ${target} agree; keep the ${source} queues paused, or their jobs run twice`;
   if (problems.length > 0)
     outcome = `the ${verb} is incomplete: fix the problems and repeat it, or resume the ${target} queues as they are`;

@@ -6,8 +6,10 @@ import { listCommands } from '../commands/parser/command-lookup.js';
 import { help } from '../commands/parser/help.js';
 import { joinShellArguments, tryParseCommand } from '../commands/parser/parse.js';
 import { hasShellForm } from '../commands/parser/topics.js';
+import { adaptExample } from '../commands/runtime/suggestions.js';
 import { addGlobalOptions, DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses } from '../config/global-options.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
+import { DEFAULT_PLACE, setCommandPlace } from '../syntax/shell-command.js';
 import { createRunCommand } from '../tools/batch/options.js';
 import { BENCH_DESCRIPTION, type BenchKind, createBenchCommands } from '../tools/bench/load/options.js';
 import { createDrillCommand, DRILL_DEFAULTS, type DrillOptions } from '../tools/drill/options.js';
@@ -75,7 +77,11 @@ export async function runProgram(
   writeError: (text: string) => void = (text) => void standardError().write(text),
 ): Promise<number> {
   const { program, exitCode } = createProgram(version, actions, writeError);
-  await program.parseAsync([...args], { from: 'user' });
+  try {
+    await program.parseAsync([...args], { from: 'user' });
+  } finally {
+    setCommandPlace(DEFAULT_PLACE);
+  }
   return exitCode();
 }
 
@@ -116,6 +122,7 @@ export function createProgram(
     async (...args: unknown[]): Promise<void> => {
       const command = args.at(-1) as Command;
       const options = await resolveOptions(useDefault, program, command);
+      setCommandPlace({ isRemote: options.connect.length > 0 });
       try {
         code = await action(command.args, options);
       } catch (error) {
@@ -141,7 +148,9 @@ export function createProgram(
   );
   for (const [name, spec] of listCommands()) {
     if (hasShellForm(name)) continue;
-    const command = new PassthroughCommand(name, spec.help, () => help(name));
+    const command = new PassthroughCommand(name, spec.help, () =>
+      help(name, (example) => adaptExample(example, name, { ...DEFAULT_PLACE, kind: 'shell' })),
+    );
     const aliases = (spec.aliases ?? []).filter((alias) => !alias.startsWith('-'));
     addSubcommand(command.aliases(aliases), (args, options) => {
       const { timeout } = command.optsWithGlobals<{ timeout?: number }>();
@@ -233,6 +242,13 @@ async function resolveOptions(useDefault: boolean, ...commands: readonly Command
     Object.entries(command.opts()).filter(([name]) => command.getOptionValueSource(name) !== 'default'),
   );
   const options: GlobalOptions = { ...DEFAULT_OPTIONS, ...Object.fromEntries(explicit) };
+  const subcommand = commands.at(-1);
+  const opensPrompt = subcommand === commands[0] ? subcommand?.args.length === 0 : subcommand?.name() === 'replay';
+  setCommandPlace({
+    kind: opensPrompt || ('watch' in options && options.watch === true) ? 'prompt' : 'shell',
+    clusterOptions: listClusterOptions(options),
+    isReadonly: options.readonly,
+  });
   if (options.connect.length > 0 && (options.config !== null || options.data !== null))
     commands[0]?.error('error: --config and --data apply to the local cluster and cannot be combined with --connect');
   try {
@@ -245,6 +261,13 @@ async function resolveOptions(useDefault: boolean, ...commands: readonly Command
     }
     return commands[0]?.error(`error: ${(error as Error).message}`) ?? options;
   }
+}
+
+/** Returns the options that select the same cluster and user in another command. */
+function listClusterOptions({ connect, secretFile, config, data, temp }: GlobalOptions): string[] {
+  const values = { connect: connect.join(','), 'secret-file': secretFile, config, data };
+  const words = Object.entries(values).flatMap(([name, value]) => (value ? [`--${name}`, value] : []));
+  return temp ? [...words, '--temp'] : words;
 }
 
 async function print(text: string): Promise<number> {

@@ -203,7 +203,7 @@ function formatRenewal({ members, step }: RenewalResult): string {
       ? [
           `✓ a new certificate is trusted by ${memberList}, in addition to the old one`,
           'next, create a second secret for each user with `concord user NAME secret`, and append it to their secret file',
-          'when every user has one, finish with:  concord certs renew --yes',
+          'when every user has one, finish with `concord certs renew --yes`',
         ]
       : [
           `✓ the new certificate is in use on ${memberList}, and the old one is no longer trusted`,

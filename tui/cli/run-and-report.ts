@@ -1,6 +1,7 @@
 /** Runs a shell-only subcommand and prints its result or error. */
 
 import { errorReply, successReply } from '../commands/runtime/execute.js';
+import { adaptSuggestions } from '../commands/runtime/suggestions.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import { EXIT, exitCodeOf } from '../line-mode/exit-code.js';
 import type { OutputWriter } from '../line-mode/output-writer.js';
@@ -22,7 +23,7 @@ export async function runAndReport<T>(
   } catch (error) {
     return reportFailure(command, error, { json }, out);
   }
-  await out.writeLine(json ? renderJson(successReply(command, { result }, null)) : format(result));
+  await out.writeLine(json ? renderJson(successReply(command, { result }, null)) : adaptSuggestions(format(result)));
   return exitCodeFor(result);
 }
 

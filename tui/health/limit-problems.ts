@@ -2,7 +2,7 @@
 import type { LimitWarning, NodeState } from '../../protocol/schema/node-state.js';
 import { EARLY_DROP_METRIC } from '../../protocol/schema/services/queue-metrics.js';
 import { formatCount, formatSize } from '../format/format.js';
-import { escapeHidden } from '../syntax/format-value.js';
+import { escapeHidden, formatName } from '../syntax/format-value.js';
 import type { HealthProblem } from './integrity-problems.js';
 
 type Reports = readonly (Pick<NodeState, 'near_limits'> | null)[];
@@ -26,7 +26,10 @@ export function limitProblems(reports: Reports): HealthProblem[] {
   return collectLimitWarnings(reports).map((warning) => {
     const { metric, subject, held, limit } = warning;
     const format = metric.endsWith('bytes') ? formatSize : formatCount;
-    const remedy = escapeHidden(warning.remedy);
+    const { queue } = warning;
+    const remedy = escapeHidden(
+      warning.remedy.replace('<name>', (name) => (queue === undefined ? name : formatName(queue))),
+    );
     const amount =
       metric === EARLY_DROP_METRIC
         ? `${format(held)} dropped before their retention ended`

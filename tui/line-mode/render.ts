@@ -4,6 +4,7 @@ import type { ResultFormat } from '../commands/definitions/define-command.js';
 import { type CommandName, getCommandDefinition } from '../commands/parser/command-lookup.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { summarizeReply } from '../commands/runtime/reply-presentation.js';
+import { adaptSuggestions } from '../commands/runtime/suggestions.js';
 import { formatRecord, formatTableOrNone, type TableRow } from '../format/table.js';
 import { escapeHidden, formatJson, formatValue, toJson } from '../syntax/format-value.js';
 
@@ -85,6 +86,8 @@ const RENDERERS: Readonly<Record<Extract<ResultFormat, string>, Renderer>> = {
 };
 
 function getRenderer(command: CommandName): Renderer {
-  const { format } = getCommandDefinition(command);
-  return typeof format === 'string' ? RENDERERS[format] : format.text;
+  const { format, section } = getCommandDefinition(command);
+  if (typeof format === 'string') return RENDERERS[format];
+  // Reports about the cluster contain advice. Other results can contain users' data, which must stay unchanged.
+  return section === 'cluster' ? (result) => adaptSuggestions(format.text(result)) : format.text;
 }

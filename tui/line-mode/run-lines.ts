@@ -7,6 +7,7 @@ import { parseCommand } from '../commands/parser/parse.js';
 import { errorReply, executeCommand } from '../commands/runtime/execute.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { isReplyOnlyCopy, rawValuesOf } from '../commands/runtime/reply-presentation.js';
+import { adaptSuggestions } from '../commands/runtime/suggestions.js';
 import type { CommandContext } from '../connection/command-call.js';
 import { describeLockEvent } from '../connection/own-locks.js';
 import { CELL_LENGTH_MAX } from '../format/table.js';
@@ -65,7 +66,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
   };
   const context: CommandContext = {
     ...options.context,
-    onProgress: (text) => void options.messageWriter.writeLine(escapeHidden(text)),
+    onProgress: (text) => void options.messageWriter.writeLine(escapeHidden(adaptSuggestions(text))),
     ...(options.json ? {} : { printLine }),
     ...(options.showsMetadata ? { onMeter: createProgressLine(options.messageWriter) } : {}),
   };

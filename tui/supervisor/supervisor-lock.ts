@@ -47,7 +47,7 @@ export async function findUsableHolder(directory: string): Promise<SupervisorRec
   if (holder === null || (holder.place === readNamespaces() && holder.folder === directory)) return holder;
   const where = holder.place === readNamespaces() ? `through another path, ${holder.folder}` : 'in another container';
   const advice =
-    'Use that cluster or run "concord down" where it was started, or choose another data directory with --data.';
+    'Use that cluster or run `concord down` in the shell where it was started, or choose another data directory with --data.';
   throw new ConcordError('START_FAILED', `${directory} is in use by a cluster that was started ${where}. ${advice}`);
 }
 

@@ -11,6 +11,11 @@ export function formatValue(value: unknown): string {
   return escapeHidden(JSON.stringify(toJson(value)) ?? 'null');
 }
 
+/** Formats the name of a queue, lock or other item as one argument of a command. */
+export function formatName(name: string): string {
+  return /^\w[\w.-]*$/.test(name) ? name : formatValue(name);
+}
+
 /** Like `JSON.stringify`, but also escapes the control and invisible characters that JSON allows in a string. */
 export function formatJson(value: object): string {
   return escapeHidden(JSON.stringify(value));

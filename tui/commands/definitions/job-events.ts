@@ -3,6 +3,7 @@ import type { JobEvent, LifecycleEvent, Queue } from '../../../protocol/client/t
 import { ConcordError } from '../../../protocol/errors.js';
 import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
 import { formatTableOrNone } from '../../format/table.js';
+import { formatName } from '../../syntax/format-value.js';
 import { findResultDecoder } from './bullmq-queues.js';
 import { defineCommand } from './define-command.js';
 import { followRows } from './follow-rows.js';
@@ -123,7 +124,7 @@ async function requireRetention(name: string, call: CommandCall, acceptsJobs = f
   if (keep_ms > 0 || (acceptsJobs && keep_completed + keep_completed_ms > 0)) return queue;
   throw new ConcordError(
     'INVALID',
-    `queue ${name} retains no ${keep_completed + keep_completed_ms > 0 ? 'job events' : 'job events or completed jobs'}: enable that with \`queue ${name} set keep=1h\``,
+    `queue ${name} retains no ${keep_completed + keep_completed_ms > 0 ? 'job events' : 'job events or completed jobs'}: enable that with \`queue ${formatName(name)} set keep=1h\``,
   );
 }
 

@@ -103,7 +103,7 @@ function formatReplicas({ replicas, previous, shards, placed, nodes, tolerance }
       : [];
   const outlook =
     placed < shards
-      ? '; the other shards move in the background: watch the progress with `concord replicas` or `concord groups`'
+      ? '; the other shards move in the background: watch the progress with `replicas` or `groups`'
       : target < replicas
         ? '; shards get more replicas as nodes join'
         : '';

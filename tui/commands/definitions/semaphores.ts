@@ -4,6 +4,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { ACQUIRE_PERMITS_PARAMS } from '../../../protocol/schema/services/semaphores.js';
 import { outcomeOf } from '../../connection/command-call.js';
+import { formatName } from '../../syntax/format-value.js';
 import { defineCommand } from './define-command.js';
 
 export const SEMAPHORE_COMMANDS = {
@@ -49,7 +50,7 @@ export const SEMAPHORE_COMMANDS = {
       switch (action) {
         case 'set':
           if (n === undefined)
-            throw new ConcordError('USAGE', `missing the number of permits, as in \`sem ${name} set 3\``);
+            throw new ConcordError('USAGE', `missing the number of permits, as in \`sem ${formatName(name)} set 3\``);
           return toSemaphoreChangeOutcome(await cluster.command('sem.set', [name, n], options), name);
         case 'acquire': {
           const argument = ACQUIRE_PERMITS_PARAMS.toTuple({ owner, name, permits: n, wait_ms });

@@ -48,7 +48,7 @@ function describeNodeTolerance({ replicas, node_failures }: FailureTolerance, me
   if (memberCount >= needed && replicas >= needed)
     return `${summary}; it will survive more once the replicas have moved: see \`groups\``;
   if (memberCount >= needed && needed <= REPLICAS_MAX)
-    return `${summary}; to survive ${goal}, run \`concord replicas ${needed}\``;
+    return `${summary}; to survive ${goal}, run \`replicas ${needed}\``;
   if (replicas >= needed) return `${summary}; to survive ${goal}, add ${pluralize(needed - memberCount, 'node')}`;
   return summary;
 }

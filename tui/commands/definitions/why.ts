@@ -2,7 +2,7 @@
 import type { Diagnosis, Explanation } from '../../../protocol/client/types.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { formatValue } from '../../syntax/format-value.js';
-import { lex } from '../../syntax/lexer.js';
+import { commandPlace, toShellCommand } from '../../syntax/shell-command.js';
 import { defineCommand } from './define-command.js';
 import { JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS, toJobReference } from './job-selection.js';
 import { fetchClientNames } from './list-sessions.js';
@@ -26,7 +26,8 @@ export const WHY_COMMANDS = {
     examples: ['why jobs', 'why jobs 17', 'why jobs --key order-7'],
     format: {
       description: 'one line per cause, each followed by its advised command, if any',
-      text: (result: WhyResult) => formatResult(result, 'shellCommand'),
+      text: (result: WhyResult) =>
+        formatResult(result, (command) => toShellCommand(command, commandPlace().clusterOptions)),
     },
     async run({ arguments: { queue, id }, flags }, call) {
       const job = toJobReference(id, flags);
@@ -36,7 +37,7 @@ export const WHY_COMMANDS = {
       const client = entry.worker === null ? undefined : (await fetchClientNames(call)).get(entry.worker);
       return toOutcome(toResult(entry, client ?? null));
     },
-    screenResult: (result) => ({ text: formatResult(result, 'command') }),
+    screenResult: (result) => ({ text: formatResult(result, (command) => command) }),
   }),
 } as const;
 
@@ -50,19 +51,11 @@ function toCauseFields({ cause, scope, message, command, until_ms, blocker }: Ex
   return { cause, scope, message, command, shellCommand: command && toShellCommand(command), until: until_ms, blocker };
 }
 
-/** Keeps the double quotes of a name inside single quotes, so that neither the shell nor the CLI interprets it. */
-function toShellCommand(command: string): string {
-  const words = lex(`concord ${command}`).argumentTokens.map(({ text }) =>
-    /^[\w:./=-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`,
-  );
-  return ['concord', ...words].join(' ');
-}
-
-function formatResult(result: WhyResult, commandKey: 'command' | 'shellCommand'): string {
+function formatResult(result: WhyResult, formatCommand: (command: string) => string): string {
   const { worker, others } = result;
-  const lines = [result, ...others].flatMap(({ cause, message, [commandKey]: command }) => [
+  const lines = [result, ...others].flatMap(({ cause, message, command }) => [
     `${cause}: ${message}`,
-    ...(command === null ? [] : [`  ${command}`]),
+    ...(command === null ? [] : [`  ${formatCommand(command)}`]),
   ]);
   if (worker !== null)
     lines.push(`worker: session ${worker.session}${worker.client === null ? '' : ` (${formatValue(worker.client)})`}`);

@@ -30,11 +30,12 @@ export function usageForLine(line: string): string {
   return name === undefined ? '' : formatUsage(name, isCall ? 'call' : 'plain');
 }
 
-export function help(command?: string): string {
+export function help(command?: string, formatExample = (example: string, _name: CommandName) => example): string {
   if (command === undefined) return formatCommandList();
   const name = resolveCommandName(command);
   if (name === undefined) throw explainUnknownCommand(command, 0);
-  return formatCommandHelp(name, getCommandDefinition(name));
+  const spec = getCommandDefinition(name);
+  return formatCommandHelp(name, { ...spec, examples: spec.examples.map((example) => formatExample(example, name)) });
 }
 
 function formatCommandList(): string {

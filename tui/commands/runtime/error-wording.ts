@@ -1,18 +1,20 @@
 /** Rewords an error from the library or a node in the terms of the command that the user typed. */
 import { cliNameOf } from '../../../protocol/schema/services/queue-settings.js';
-import { formatValue } from '../../syntax/format-value.js';
+import type { ArgumentKind } from '../../syntax/command-spec.js';
+import { formatName } from '../../syntax/format-value.js';
 import { getCommandDefinition, type ParsedCommand } from '../parser/command-lookup.js';
 import type { ReplyError } from './reply.js';
 
 const LIBRARY_NAME = /`?\b([a-z]+(?:_[a-z]+)+)\b`?/g;
 
 export function rewordError(error: ReplyError, command: ParsedCommand): ReplyError {
-  const queue = findQueue(command);
-  const hint = error.hint
-    .replace('`help COMMAND`', `\`help ${command.word}\``)
-    .replace('`peek QUEUE`', (text) =>
-      queue === undefined ? text : `\`peek ${/^[\w.-]+$/.test(queue) ? queue : formatValue(queue)}\``,
-    );
+  const names: Readonly<Record<string, string | undefined>> = { COMMAND: command.word, ...findNames(command) };
+  const hint = error.hint.replace(/`[^`]+`/g, (suggestion) =>
+    suggestion.replace(/\b[A-Z]+\b/g, (placeholder) => {
+      const name = names[placeholder];
+      return name === undefined ? placeholder : formatName(name);
+    }),
+  );
   return {
     ...error,
     hint,
@@ -29,8 +31,20 @@ function replaceOptionNames(message: string, { word, line }: ParsedCommand): str
   });
 }
 
-function findQueue(command: ParsedCommand): string | undefined {
+/** Returns the names in a command, by the placeholder that stands for them in a hint. */
+function findNames({ word, arguments: args, node }: ParsedCommand): Readonly<Record<string, string | undefined>> {
   type Named = { readonly queue?: string };
-  const { queue, receipt, receipts } = command.arguments as Named & { receipt?: Named; receipts?: readonly Named[] };
-  return queue ?? (receipt ?? receipts?.[0])?.queue;
+  const { receipt, receipts } = args as { receipt?: Named; receipts?: readonly Named[] };
+  const nameOf = (...kinds: ArgumentKind[]) => {
+    const argument = getCommandDefinition(word).arguments.find(({ kind }) => kinds.includes(kind));
+    const [name] = [(args as Readonly<Record<string, unknown>>)[argument?.name ?? '']].flat();
+    return typeof name === 'string' ? name : undefined;
+  };
+  return {
+    QUEUE: nameOf('queue') ?? (receipt ?? receipts?.[0])?.queue,
+    LOCK: nameOf('lock', 'locks'),
+    SEMAPHORE: nameOf('semaphore'),
+    PATH: nameOf('file'),
+    NODE: node ?? nameOf('node'),
+  };
 }

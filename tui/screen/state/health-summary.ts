@@ -213,8 +213,10 @@ function firstRemedy(state: ScreenState, nodes: readonly NodeView[]): string {
   return nodes.map((node) => remedyFor(state, node)).find((command) => command !== '') ?? '';
 }
 
-/** Returns the command that recovers a node (`start n1`, `resume n1`, `heal`), or '' if there is none. */
+/** Returns the command that recovers a node (`start n1`, `resume n1`, `heal`), or '' if the prompt has none. */
 export function remedyFor(state: ScreenState, node: NodeView): string {
+  const isReplay = state.past !== null && state.past.liveState === undefined;
+  if (state.readonly || isReplay) return '';
   switch (node.process?.state) {
     case 'stopped':
     case 'killed':

@@ -14,6 +14,7 @@ const COMPARED_LINES_MAX = 400;
 const SHOWN_LINES_MAX = 60;
 const CONTEXT_LINES = 2;
 export const DIFF_LINE_LENGTH_MAX = 160;
+const ERROR_LENGTH_MAX = 2000;
 const ONE_LINE_JSON_LENGTH_MAX = 60;
 
 export function formatDiff({ field, expected, actual }: ReplyDifference): DiffLine[] {
@@ -23,6 +24,12 @@ export function formatDiff({ field, expected, actual }: ReplyDifference): DiffLi
   const prefix = field === '' || field === 'result' ? '' : `${field}: `;
   const toLines = (value: unknown) => formatValue(value, isOneLine).map((line, i) => (i === 0 ? prefix + line : line));
   const [left, right] = [toLines(expected), toLines(actual)];
+  // An error ends with a suggested command, which is useless if it is cut off.
+  if (actual instanceof ValueDescription)
+    return [
+      { mark: '-', text: truncateLine(left.join()) },
+      { mark: '+', text: truncate(right.join(), ERROR_LENGTH_MAX) },
+    ];
   const all =
     left.length * right.length === 1
       ? diffSingleLine(left, right)

@@ -1,7 +1,9 @@
 /** Compares the jobs of an import with the limits of their queue and shard. */
+
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import type { ValuesByName } from '../../../protocol/schema/primitives/named-values.js';
 import { QUEUE_LIMIT_DECLARATIONS } from '../../../protocol/schema/services/queue-model.js';
+import { formatName } from '../../syntax/format-value.js';
 import { toBody } from './concord-jobs.js';
 import type { Excess, Job } from './queue-ends.js';
 
@@ -43,10 +45,10 @@ export function checkCapacity(
   isRepeat: boolean,
 ): Excess[] {
   const [own, others] = [measure(jobs), measure(earlier)];
-  const raise = (setting: string) => `raise the setting ${setting} with \`concord queue '${queue}' set\``;
+  const raise = (setting: string) => `raise the limit with \`queue ${formatName(queue)} set ${setting}=<n>\``;
   const checks = [
-    ['queue_jobs', own.jobs, 0, 'unfinished jobs in the queue', raise('max_messages')],
-    ['queue_bytes', own.bytes, 0, 'bytes of unfinished jobs in the queue', raise('max_bytes')],
+    ['queue_jobs', own.jobs, 0, 'unfinished jobs in the queue', raise('max-messages')],
+    ['queue_bytes', own.bytes, 0, 'bytes of unfinished jobs in the queue', raise('max-bytes')],
     ['shard_jobs', own.jobs, others.jobs, 'unfinished jobs in the shard', SMALLER],
     ['shard_bytes', own.bytes, others.bytes, 'bytes of unfinished jobs in the shard', SMALLER],
     ['job_data_bytes', own.data, others.data, 'bytes of logs and other job data in the shard', SMALLER],

@@ -127,7 +127,7 @@ describe('the usage of the fullest queue', () => {
     expect(await problems()).to.deep.equal([]);
     await cluster.result(queue.produce(4));
     expect(await problems()).to.deep.equal([
-      'queue payroll is at 80% of its limit of unfinished jobs (4 of 5): add workers or `purge` jobs, or raise the limit with `queue <name> set max-messages=<n>`',
+      'queue payroll is at 80% of its limit of unfinished jobs (4 of 5): add workers or `purge` jobs, or raise the limit with `queue payroll set max-messages=<n>`',
     ]);
     const { metrics } = cluster.node('n1');
     expect(metrics.rows('usage_ratio')).to.deep.equal([

@@ -157,7 +157,7 @@ describe('failure tolerance reported by `status`', () => {
 
   it('reports that five nodes with three replicas survive one failure, and suggests `replicas 5`', () => {
     expect(toleranceLines({ shardVoters: 'n1 n2 n3' })).to.deep.equal([
-      'survives 1 node failure (5 nodes, replication factor 3); to survive 2, run `concord replicas 5`',
+      'survives 1 node failure (5 nodes, replication factor 3); to survive 2, run `replicas 5`',
       'zone failures are not covered: no node has the `zone` setting',
       'cache writes with `memory` durability survive 1 node failure',
     ]);

@@ -296,7 +296,7 @@ describe('the diff between an expectation and a reply', () => {
   });
 
   it('shows the error that occurred, or that the command succeeded', () => {
-    const error = '+ error NO_LEADER: nobody leads s0. Retry shortly. If the error persists, run `concord health`.';
+    const error = '+ error NO_LEADER: nobody leads s0. Retry shortly. If the error persists, run `health`.';
     expect(renderDiff(null, noLeaderReply)).to.deep.equal(['- success', error]);
     expect(renderDiff({ equals: 5 }, noLeaderReply)).to.deep.equal(['- 5', error]);
     expect(renderDiff({ error: ['TIMEOUT', 'USAGE'] }, noLeaderReply)).to.deep.equal([
