@@ -87,7 +87,10 @@ export function addGlobalOptions(command: Command): Command {
     .option('--json', 'print one JSON object per command')
     .option('--readonly', 'reject commands that change anything')
     .option('--ascii', 'draw the screen with ASCII characters only')
-    .option('--no-follow', 'fail with NOT_LEADER or NO_LEADER instead of following redirects and waiting for elections')
+    .option(
+      '--no-follow',
+      'fail with NOT_LEADER, MOVED or NO_LEADER instead of following redirects and waiting for elections',
+    )
     .option('--stop-on-error', 'exit after the first command that fails')
     .option(
       '--timeout <duration>',

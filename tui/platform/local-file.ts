@@ -26,15 +26,10 @@ function parseDescriptorPath(file: string | undefined): number | undefined {
   return digits === undefined ? undefined : Number(digits);
 }
 
-/** `local` is a file or directory. Default: `path`'s base name, if unused. @throws ConcordError LOCAL_FILE */
+/** `local` is a file or directory. Default: `path`'s base name. @throws ConcordError LOCAL_FILE */
 export async function resolveDestination(path: string, local: string | undefined): Promise<LocalDestination> {
   const name = basename(path);
   const existing = await statIfExists(local ?? name);
-  if (local === undefined && existing !== undefined)
-    throw new ConcordError(
-      'LOCAL_FILE',
-      `local file ${name} already exists: to overwrite it, name the destination, as in \`get ${path} ./${name}\``,
-    );
   if (local !== undefined && existing?.isDirectory()) return resolveDestination(path, join(local, name));
   const isStream = existing !== undefined && (!existing.isFile() || parseDescriptorPath(local) !== undefined);
   const file = local ?? name;

@@ -309,6 +309,10 @@ export const CACHE_COMMANDS = {
       );
       return markFailedNodes({ result }, responses);
     },
+    successText: (rows, { arguments: { action, value } }) =>
+      action === 'capacity' || action === 'policy'
+        ? `set the cache ${action} to ${value} on ${formatList(rows.map(({ node }) => node))}`
+        : '',
   }),
 } as const;
 
@@ -316,7 +320,7 @@ function describeWrite(_: unknown, __: unknown, node: string | null): string {
   return `written on ${node}; other cached copies are invalidated`;
 }
 
-function toCacheStatsRow(node: string, stats: unknown): object {
+function toCacheStatsRow(node: string, stats: unknown) {
   const { hits, misses, invalidations, lines, dirty, backup } = stats as Readonly<Record<string, unknown>>;
   return { node, hits, misses, invalidations, lines, dirty, backup: backup || null };
 }

@@ -1,6 +1,6 @@
 /** CLI commands for replicated files, which can be uploaded to and downloaded from any node. */
 import { existsSync } from 'node:fs';
-import { extname } from 'node:path';
+import { basename, extname } from 'node:path';
 import type { Readable } from 'node:stream';
 import type {
   FileProgress,
@@ -17,6 +17,7 @@ import { formatSize } from '../../format/format.js';
 import { resolveDestination, saveToDestination } from '../../platform/local-file.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { compareNames, formatList } from '../../syntax/names.js';
+import { formatPath } from '../../syntax/path-text.js';
 import { defineCommand } from './define-command.js';
 import { ProgressMeter } from './progress-meter.js';
 
@@ -360,6 +361,13 @@ async function download(
   call: CommandCall,
 ): Promise<CommandOutcome<DownloadResult>> {
   const destination = await resolveDestination(path, local);
+  if (local === undefined && destination.existing !== undefined) {
+    const name = basename(path);
+    throw new ConcordError(
+      'LOCAL_FILE',
+      `local file ${name} already exists: to overwrite it, name the destination, as in \`get ${formatPath(path)} ${formatPath(`./${name}`)}\``,
+    );
+  }
   return withProgress(call, (onProgress) =>
     runWithReceipt(call, async (options, { files }) => {
       const read = () => files.get(path, { ...options, ...versionOption(version), onProgress });

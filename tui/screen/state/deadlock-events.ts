@@ -29,5 +29,5 @@ function describeDeadlock(state: ScreenState, deadlock: Deadlock): string {
     return isAmbiguous ? `${label} (${wait.session}/${wait.owner})` : label;
   };
   const [victim] = deadlock.cycle.map(nameOf);
-  return `deadlock (victim: ${victim}, request rejected): ${describeCycle(deadlock, nameOf)}`;
+  return `deadlock broken (victim: ${victim}, request rejected): ${describeCycle(deadlock, nameOf)}`;
 }

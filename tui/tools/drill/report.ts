@@ -2,6 +2,7 @@
 
 import { renderJson } from '../../line-mode/render.js';
 import { escapeHidden } from '../../syntax/format-value.js';
+import { joinShellWords } from '../../syntax/shell-command.js';
 import { wrapText } from '../../terminal/cells.js';
 import { formatElapsed } from '../batch/attempt.js';
 import { formatCountOf } from '../batch/report-text.js';
@@ -68,7 +69,7 @@ export function formatDrillText(
   result: DrillResult,
   recording = '',
   columns = Number.POSITIVE_INFINITY,
-  replayCommand = `concord replay ${recording}`,
+  replayCommand = joinShellWords(['concord', 'replay', recording]),
 ): string {
   const { drill, ms, calls, failed, retried, errors } = result;
   const codes = Object.entries(errors).map(([code, count]) => `${code} ${count}`);

@@ -52,6 +52,16 @@ describe('the summary of `evict`', () => {
     });
 });
 
+describe('the summary of `cache`', () => {
+  it('confirms a new capacity, and leaves the statistics of a plain `cache` visible', async () => {
+    const context = createCommandContext(new FakeCluster({ cache: {} }));
+    expect(summarizeReply(await runLine(context, 'cache capacity 1 @n1'))).to.equal(
+      'set the cache capacity to 1 on n1',
+    );
+    expect(summarizeReply(await runLine(context, 'cache @n1'))).to.equal('');
+  });
+});
+
 describe('the output of `log`', () => {
   it('has summaries and marks a retry as text, and has the released commands as JSON', async () => {
     const log = [

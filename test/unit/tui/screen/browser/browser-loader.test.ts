@@ -45,7 +45,7 @@ async function createScreen(error: ConcordError, change = (state: ScreenState) =
     isReplay: isReplay || undefined,
     cluster: isReplay ? undefined : cluster,
   });
-  const input = new InputHandler(stub({ context, store }));
+  const input = new InputHandler(stub({ context, store, runner: stub({ onInput: () => {} }) }));
   const type = async (text: string) => {
     input.onKeys(new TtyKeyReader().push(Buffer.from(text)));
     store.dispatch({ kind: 'tick' });

@@ -30,7 +30,7 @@ describe('deadlock events', () => {
     report({ deadlocks: [deadlock(1)] });
     report({ deadlocks: [deadlock(1)] });
     expect(texts()).to.deep.equal([
-      'deadlock (victim: ben, request rejected): ben waits for red (exclusive) held by ann; ann waits for blue (shared) behind ben',
+      'deadlock broken (victim: ben, request rejected): ben waits for red (exclusive) held by ann; ann waits for blue (shared) behind ben',
     ]);
   });
 
