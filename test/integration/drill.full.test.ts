@@ -66,6 +66,20 @@ describe('concord drill', function () {
       expect(JSON.parse(text).error.message).to.include('--faults-hold-writes');
     });
 
+    it("keeps the user's data in the queue and the key of its load, and names the command that deletes it", async () => {
+      for (const [create, read, remove] of [
+        ['produce', 'peek', 'purge'],
+        ['write', 'read', 'del'],
+      ] as const) {
+        await run([create, 'drill', 'precious']);
+        const { code, text } = await run(['drill', 'follower-killed', '--json']);
+        expect([code, JSON.parse(text).error.code]).to.deep.equal([2, 'USAGE']);
+        expect(text).to.include(`concord ${remove} drill`);
+        expect((await run([read, 'drill'])).text).to.include('precious');
+        await run([remove, 'drill', '--yes']);
+      }
+    });
+
     it("passes the manual's drill, whose `leader` leads the drill's queue and not the default queue", async () => {
       const manual = readFileSync(new URL('../../../tui/docs/drills.md', import.meta.url), 'utf8');
       const [, example = ''] = /## Writing a drill\n[\s\S]*?```yaml\n([\s\S]*?)```/.exec(manual) ?? [];

@@ -154,7 +154,7 @@ export async function showDrill(
       console.addEvent(createEvent(step.outcome === 'missed' ? 'warn' : 'process', `drill step: ${line}`));
     },
   });
-  if (drill === null) throw cancelledError();
+  if (drill === null) throw cancelledError('the drill was cancelled, and none of its faults remain');
   const { result, recording } = drill;
   console.keepRecording(recording);
   const file = await saveRecording(recording, batch, recordings);
@@ -203,6 +203,6 @@ function toOutcome(text: string, isPassed: boolean): CommandOutcome {
   return { result: { text: redactSecrets(text) }, ...(isPassed ? {} : { unwell: true }) };
 }
 
-function cancelledError(): ConcordError {
-  return new ConcordError('CANCELLED', 'the command was cancelled', { definite: true });
+function cancelledError(message = 'the command was cancelled'): ConcordError {
+  return new ConcordError('CANCELLED', message, { definite: true });
 }

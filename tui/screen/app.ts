@@ -81,9 +81,9 @@ export async function runScreen(
     out.close();
     tty.close();
     unmount();
-    // The screen is gone, but the user must learn of a fault that a cancelled drill has left behind.
+    // The screen is gone, but the user must learn whether a cancelled drill has left a fault behind.
     for (const { error } of await withTimeout(cleanedUp, BATCH_CLEANUP_TIMEOUT_MS, () => []))
-      if (error?.definite === false) process.stdout.write(`${sanitize(error.message)}\n`);
+      if (error !== null) process.stdout.write(`${sanitize(error.message)}\n`);
     const stoppedNodes = context.nodesStoppedOnExit();
     const closing = context.close().then(() => {
       if (stoppedNodes.length > 0) process.stdout.write(`stopped ${formatNames(stoppedNodes)}\n`);

@@ -409,7 +409,8 @@ function quitConfirmationText(state: ScreenState, nodeIds: readonly string[], is
   const others = countOtherClients(state, nodeIds);
   if (others === 0) return null;
   // The clients of a batch cannot be told apart from other clients.
-  if (isBatchRunning) return `Quitting cancels the running batch, and stops ${formatNames(nodeIds)}. Quit anyway?`;
+  if (isBatchRunning)
+    return `Quitting cancels the running drill or batch, and stops ${formatNames(nodeIds)}. Quit anyway?`;
   const clientsText = others === 1 ? '1 other client is' : `${pluralize(others, 'other client')} are`;
   return `Quitting stops ${formatNames(nodeIds)}, and ${clientsText} still connected. Quit anyway?`;
 }

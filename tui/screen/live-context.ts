@@ -110,5 +110,6 @@ function observeWhenConnected(handle: ClusterHandle, listener: (event: Observati
 
 function confirmationFor(command: ParsedCommand | null): Confirmation | null {
   if (command === null || !needsConfirmation(command)) return null;
-  return { text: `${command.line.trim()}: this cannot be undone`, line: addYesFlag(command) };
+  const effect = command.word === 'drill' ? 'injects real faults into this cluster' : 'this cannot be undone';
+  return { text: `${command.line.trim()}: ${effect}`, line: addYesFlag(command) };
 }

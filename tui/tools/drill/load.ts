@@ -21,6 +21,22 @@ interface LoadMessage {
   readonly filler: Uint8Array;
 }
 
+/**
+ * The load empties its queue and deletes its key, which is harmless only for what an earlier drill has left there.
+ * @throws ConcordError USAGE if either has other data
+ */
+export async function requireNoUserData(client: Cluster): Promise<void> {
+  const [messages, value] = await Promise.all([client.queue(RESOURCE_NAME).peek(), client.cache().get(RESOURCE_NAME)]);
+  const isLoadMessage = (body: unknown) => typeof body === 'object' && body !== null && 'filler' in body;
+  const obstacle = (kind: string, command: string) =>
+    new ConcordError(
+      'USAGE',
+      `nothing was done: the drill would delete your data in the ${kind} named ${RESOURCE_NAME}; use a temporary cluster, or first run \`${command} ${RESOURCE_NAME}\``,
+    );
+  if (!messages.every(({ body }) => isLoadMessage(body))) throw obstacle('queue', 'purge');
+  if (value !== undefined && typeof value !== 'number') throw obstacle('key', 'del');
+}
+
 export class DrillLoad {
   readonly calls: LoadCall[] = [];
   readonly #clients: readonly Cluster[];

@@ -8,7 +8,7 @@ import { tryOr } from '../../platform/control-flow.js';
 import { LOCAL_NODES_MAX } from '../../supervisor/types.js';
 import { formatList } from '../../syntax/names.js';
 import type { Batch, BatchClient, BatchStep, RunStep } from '../batch/batch.js';
-import { BatchErrors } from '../batch/source.js';
+import { BatchErrors, invalidBatchError } from '../batch/source.js';
 import { fillCommand } from '../batch/template.js';
 import { type ClusterObservation, listNodeIds, listStates, stateOf } from './drill-cluster.js';
 import { isFault, isListed, isRepair, listExpectedFaults, listTargets } from './fault-commands.js';
@@ -41,7 +41,7 @@ interface DrillSetting {
 
 /** @throws ConcordError BAD_CONFIG, with each distinct obstacle at the first step that it prevents */
 export function requireInjectable(batch: Batch, cluster: ClusterObservation, isReadonly: boolean): void {
-  const errors = new BatchErrors(batch.file);
+  const errors = new BatchErrors();
   const reported = new Set<string>();
   const planned = batch.clients.map((client) => planCommands([...client.steps, ...client.finally], client, 1));
   const changes = planned.map((list) => list.flatMap(({ command }) => (changesNodes(command) ? [command] : [])));
@@ -58,7 +58,7 @@ export function requireInjectable(batch: Batch, cluster: ClusterObservation, isR
       if (changesNodes(command)) earlier.push(command);
     }
   });
-  if (!errors.isEmpty) throw errors.toError();
+  if (errors.all.length > 0) throw invalidBatchError(batch.file, errors.all);
 }
 
 /** True if the command can make a fault possible that was not possible before. */

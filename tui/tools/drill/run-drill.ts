@@ -4,7 +4,7 @@ import { type Batch, countSteps } from '../batch/batch.js';
 import { checkHistory } from './checker.js';
 import { describeLeftover } from './cleanup.js';
 import { openDrillCluster } from './drill-cluster.js';
-import { DrillLoad } from './load.js';
+import { DrillLoad, requireNoUserData } from './load.js';
 import { requireInjectable } from './preflight.js';
 import type { DrillResult } from './report.js';
 import { type DrillEnvironment, runTimeline } from './timeline.js';
@@ -14,8 +14,8 @@ const RUNNER_CLIENT = 'drill-runner';
 
 /**
  * Resolves to null if the drill is interrupted, because a partial drill proves nothing.
- * @throws ConcordError BAD_CONFIG if the cluster cannot have the drill's faults; CANCELLED if an interrupted drill has
- * left a fault
+ * @throws ConcordError BAD_CONFIG if the cluster cannot have the drill's faults; USAGE if the drill would delete
+ * data; CANCELLED if an interrupted drill has left a fault
  */
 export async function runDrill(batch: Batch, env: DrillEnvironment): Promise<DrillResult | null> {
   const { sessions, clock, interrupt, forceStop } = env;
@@ -23,6 +23,7 @@ export async function runDrill(batch: Batch, env: DrillEnvironment): Promise<Dri
   const cluster = await openDrillCluster(sessions.context(RUNNER_CLIENT), interrupt);
   if (interrupt.aborted) return null;
   requireInjectable(batch, await cluster.observe(), cluster.context.options.readonly);
+  await requireNoUserData(await cluster.context.cluster());
   const clients = await Promise.all(LOAD_CLIENTS.map((name) => sessions.context(name).cluster()));
   const load = new DrillLoad(clients, batch.drill, clock);
   const awaitService = () => load.waitForService(allowedOutage_ms, interrupt);
