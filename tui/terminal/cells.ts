@@ -65,6 +65,9 @@ export function fitToWidth(text: string, width: number, align: 'left' | 'right' 
   return align === 'left' ? truncated + padding : padding + truncated;
 }
 
+/** Even a narrow line does not split a word of up to this many characters. */
+const WORD_LENGTH_MAX = 12;
+
 /** Wraps the text into at most `lines_max` lines of `width` cells, preferably at spaces. */
 export function wrapText(text: string, width: number, lines_max: number): string[] {
   const lines: string[] = [];
@@ -72,7 +75,8 @@ export function wrapText(text: string, width: number, lines_max: number): string
   while (displayWidth(rest) > width && lines.length < lines_max - 1) {
     const prefix = fittingPrefix(rest, Math.max(1, width));
     const space = prefix.lastIndexOf(' ');
-    const end = space > prefix.length / 2 ? space : prefix.length;
+    const end =
+      space > Math.max(0, Math.min(prefix.length / 2, prefix.length - WORD_LENGTH_MAX)) ? space : prefix.length;
     lines.push(rest.slice(0, end));
     rest = rest.slice(end).trimStart();
   }

@@ -129,19 +129,23 @@ const STARTUP_REBALANCE_MS = 10_000;
 function lockWaiterEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.nodes === after.nodes || !selectLocks(after).some(({ waiting }) => waiting > 0)) return [];
   const known = new Map(selectLocks(before).map((lock) => [lock.name, lock]));
-  return selectLocks(after)
-    .filter(({ name, waiting, holders }) => waiting > (known.get(name)?.waiting ?? 0) && hasOwnClient(holders))
-    .map(({ name, queue, waiting }) => {
-      const more = waiting > queue.length ? [`${waiting - queue.length} more`] : [];
-      const verb = waiting === 1 ? 'is waiting' : 'are waiting';
-      return {
-        ...createEvent(
-          'warn',
-          `${formatList([...queue.map(({ label }) => label), ...more])} ${verb} for the lock ${name}, which you hold`,
-        ),
-        cause: `wait ${name}`,
-      };
-    });
+  return (
+    selectLocks(after)
+      .filter(({ name, waiting, holders }) => waiting > (known.get(name)?.waiting ?? 0) && hasOwnClient(holders))
+      // A holder that converts its lock waits for that lock too.
+      .filter(({ waiting, queue }) => waiting > 1 || !hasOwnClient(queue))
+      .map(({ name, queue, waiting }) => {
+        const more = waiting > queue.length ? [`${waiting - queue.length} more`] : [];
+        const verb = waiting === 1 ? 'is waiting' : 'are waiting';
+        return {
+          ...createEvent(
+            'warn',
+            `${formatList([...queue.map(({ label }) => label), ...more])} ${verb} for the lock ${name}, which you hold`,
+          ),
+          cause: `wait ${name}`,
+        };
+      })
+  );
 }
 
 function diskSpaceEvents(old: NodeView | undefined, { id, told }: NodeView): NewEvent[] {

@@ -75,6 +75,10 @@ function describeProcess(old: NodeView | undefined, { process }: NodeView): Node
       // The nodes of a new cluster are listed as stopped before their first start.
       return previous === undefined ? [] : [nodeSentence('stopped', 'warn', NODE_RANKS.exit)];
     case 'starting':
+      // A restart passes through no stopped state.
+      return previous === 'stopping' || previous === 'running'
+        ? [nodeSentence('stopped', 'warn', NODE_RANKS.exit)]
+        : [];
     case 'stopping':
       return [];
   }
@@ -197,5 +201,5 @@ function describeRole(id: string, old: ReplicaView | undefined, { replica, histo
 
 function describeVoters(old: ReplicaView | undefined, { term, voters }: ReplicaView): GroupSentence[] {
   if (old === undefined || old.voters.length === 0 || old.voters.join() === voters.join()) return [];
-  return [termSentence(term, 'follow', `the voters are now ${formatList(voters)}`)];
+  return [termSentence(term, 'follow', `now has the voters ${formatList(voters)}`)];
 }

@@ -1,8 +1,8 @@
 /** Renders the screen state as the whole screen, always with exactly the terminal's rows and columns. */
 import { Box } from 'ink';
 import type { CompletionCandidate } from '../../commands/parser/index.js';
-import type { ScreenState } from '../state/screen-state.js';
-import { sortedNodes } from '../state/selectors.js';
+import type { NodeView, ScreenState } from '../state/screen-state.js';
+import { focusedGroup, isLive, sortedNodes } from '../state/selectors.js';
 import { browserRows, isBrowserVisible } from './browser-rows.js';
 import { Console } from './Console.js';
 import { groupRow } from './group-row.js';
@@ -57,7 +57,10 @@ export function Screen({ state, theme, hint, commands }: ScreenProps) {
 function Nodes({ state, layout, theme }: { state: ScreenState; layout: ScreenLayout; theme: Theme }) {
   if (layout.nodeRows === 0) return null;
   const all = sortedNodes(state);
-  const nodes = all.slice(0, layout.nodeCount).map((node) => describeNode(state, node, theme));
+  // If not all nodes fit, those that matter to the displayed group or need attention come first.
+  const isRelevant = (node: NodeView) => node.groups[focusedGroup(state)] !== undefined || !isLive(state, node);
+  const shown = all.toSorted((a, b) => Number(isRelevant(b)) - Number(isRelevant(a))).slice(0, layout.nodeCount);
+  const nodes = all.filter((node) => shown.includes(node)).map((node) => describeNode(state, node, theme));
   if (layout.mode === 'lines') {
     return <NodeTable nodes={nodes} hidden={all.length - nodes.length} width={layout.columns} theme={theme} />;
   }

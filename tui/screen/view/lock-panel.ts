@@ -21,7 +21,7 @@ function lockColumns(width: number): PanelColumn<LockRow>[] {
   return [
     fittedColumn('LOCK', width < 50 ? 10 : 28, (lock) => span(maskSessionIds(lock.name))),
     figureColumn('MODE', 4, ({ mode }) => (mode === null ? dim('-') : span(mode))),
-    fittedColumn('HELD BY', width < 50 ? 9 : 20, holdersSpan),
+    fittedColumn('HELD BY', width < 50 ? 9 : width < 100 ? 20 : 40, holdersSpan),
     { ...figureColumn('FOR', 6, holdTimeSpan), panelWidthMin: 50 },
     { header: width < 50 ? 'NEXT' : 'WAIT QUEUE', width: 0, cell: waitersRow },
   ];

@@ -72,7 +72,7 @@ describe('resources named like Object.prototype members', () => {
       const text = await screen.text();
       for (const name of PROTOTYPE_NAMES) {
         expect(text, 'queue').to.match(new RegExp(`${name} +1 `));
-        expect(text, 'lock and holder').to.match(new RegExp(`${name} +${name}`));
+        expect(text, 'lock and holder').to.match(new RegExp(`${name} +exclusive +${name}`));
       }
       expect(text).not.to.match(/undefined|NaN|native code/);
     } finally {

@@ -201,6 +201,9 @@ describe('TUI event log', () => {
     screen.store.dispatch({ kind: 'session', session: { id: 12, state: 'open' }, heldLocks: ['deploy'] });
     setWaiters();
     expect(newEvents(), "waiters for another client's lock are not logged").to.deep.equal([]);
+    setWaiters({ session: 12, client: 'me' });
+    expect(newEvents(), 'its own conversion is not logged').to.deep.equal([]);
+    setWaiters();
     setWaiters({ session: 13, client: 'ci-8' });
     expect(newEvents()).to.deep.equal(['ci-8 is waiting for the lock deploy, which you hold']);
     for (let times = 0; times < 2; times++) {

@@ -85,6 +85,13 @@ describe('the lines of the node panes', () => {
     expect(lines()).to.deep.equal(['n1 killed', 'n2 lost contact with n1', 'n1 started', 'n2 connected to n1']);
   });
 
+  it('tell the stop of a restart, which the supervisor reports as a new start', () => {
+    const screen = healthyScreen();
+    const linesOf = follow(screen);
+    for (const state of ['running', 'stopping', 'starting', 'running'] as const) screen.setProcesses(['n1', state]);
+    expect(linesOf('n1')).to.deep.equal(['stopped', 'started']);
+  });
+
   it('tell the exit and the restart of a node that has no supervisor', () => {
     const screen = healthyScreen();
     const linesOf = follow(screen);

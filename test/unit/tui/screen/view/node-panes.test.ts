@@ -5,7 +5,7 @@ import { scrollRange } from '../../../../../tui/screen/view/console-rows.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';
 import { groupState, healthyEvents, okReply, statusEvent } from '../../../../support/tui/fake-cluster.js';
 import { RenderedScreen } from '../../../../support/tui/rendered-screen.js';
-import { failoverScene, SCREEN_SIZES } from '../../../../support/tui/scenes.js';
+import { failoverScene, fiveNodeScene, SCREEN_SIZES } from '../../../../support/tui/scenes.js';
 
 const THEME = createTheme({ ascii: false, colour: false });
 let screen: RenderedScreen;
@@ -59,6 +59,14 @@ describe('the node panes', () => {
       'n3 c  follows n2 in term 4',
       'n3 s0 follows n2 in term 8',
     ]);
+  });
+
+  it('split no word in the narrow panes of five nodes', async () => {
+    screen = fiveNodeScene(new RenderedScreen({ columns: 120, rows: 40 }), { leaving: '', moving: '' });
+    const faults = [{ fault: 'partition', peer: 'n2', way: 'both', ms: null, percent: null }] as const;
+    screen.observe({ kind: 'status', node: 'n1', whole: false, state: { faults } });
+    screen.store.dispatch({ kind: 'tail', options: { node: null, content: 'group' } });
+    expect((await framesOf(/n1: group/))[0]?.join(' ')).to.include('partitioned');
   });
 
   for (const { columns, rows } of SCREEN_SIZES)
