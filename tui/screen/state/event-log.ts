@@ -67,13 +67,15 @@ function startFailureEvents(old: NodeView | undefined, { id, heard, process }: N
 
 /** Marks the moment at which the Raft panel shows logs that have diverged, so that a rewind can step to it. */
 function conflictEvents(before: ScreenState, after: ScreenState): NewEvent[] {
-  const conflicting = (state: ScreenState, group: string) =>
-    selectNodeLogs(state, group).flatMap(({ node, conflict }) =>
-      conflict !== null && isLive(state, node) ? [node.id] : [],
-    );
+  const hasConflict = (state: ScreenState, id: string, group: string) => {
+    const node = ownValue(state.nodes, id);
+    // Comparing the logs is slow, and would be repeated for each update while a node is down.
+    if (node === undefined || !isLive(state, node)) return false;
+    return selectNodeLogs(state, group).some((log) => log.node === node && log.conflict !== null);
+  };
   return Object.keys(after.outages).flatMap((id) =>
     (after.outages[id]?.led ?? [])
-      .filter((group) => conflicting(after, group).includes(id) && !conflicting(before, group).includes(id))
+      .filter((group) => hasConflict(after, id, group) && !hasConflict(before, id, group))
       .map((group) =>
         createEvent('warn', `${id} has uncommitted entries of ${group} that the new leader will overwrite`),
       ),
