@@ -12,30 +12,27 @@ export function updateNodeLines(before: ScreenState, after: ScreenState): readon
     const old = ownValue(before.nodes, node.id);
     const sentences = old === node ? [] : describeNodeChanges(old, node);
     const added = sentences.map((sentence) => ({ ...sentence, node: node.id, wall: after.wall }));
-    if (added.length > 0) lines = trimToShares(insertBeforeEffects(lines, added));
+    if (added.length > 0) lines = trimToShares(added.reduce(appendBeforeEffects, lines));
   }
   return lines;
 }
 
-/** Adds the lines of one report in their order. A line that goes before an effect gets the time of that effect. */
-function insertBeforeEffects(lines: readonly NodeLine[], added: readonly NodeLine[]): NodeLine[] {
-  const next = [...lines];
-  const inserted: NodeLine[] = [];
-  for (const line of added.toReversed()) {
-    const isRelated = ({ group }: NodeLine) => group === line.group || group === '' || line.group === '';
-    let position = next.length;
-    for (let index = next.length - 1; index >= 0; index--) {
-      const other = next[index] as NodeLine;
-      const isLaterInReport = inserted.includes(other);
-      const isOwn = other.node === line.node && isRelated(other);
-      if ((isOwn && !isLaterInReport) || line.wall - other.wall > REPORT_SKEW_MS) break;
-      if (isOwn || isEffect(other, line)) position = index;
-    }
-    const timed = { ...line, wall: next[position]?.wall ?? line.wall };
-    next.splice(position, 0, timed);
-    inserted.push(timed);
+/**
+ * Appends a line. Effects that were reported earlier move behind it and get its time, together with the later lines of
+ * their nodes, so that each pane keeps its order.
+ */
+function appendBeforeEffects(lines: readonly NodeLine[], cause: NodeLine): readonly NodeLine[] {
+  const recentFrom = lines.findLastIndex(({ wall }) => cause.wall - wall > REPORT_SKEW_MS) + 1;
+  const kept = lines.slice(0, recentFrom);
+  const moved: NodeLine[] = [];
+  const affectedNodes = new Set<string>();
+  for (const line of lines.slice(recentFrom)) {
+    if (line.node !== cause.node && isEffect(line, cause)) affectedNodes.add(line.node);
+    const isRelated = line.group === cause.group || line.group === '' || cause.group === '';
+    if (isRelated && affectedNodes.has(line.node)) moved.push({ ...line, wall: cause.wall });
+    else kept.push(line);
   }
-  return next;
+  return [...kept, cause, ...moved];
 }
 
 function isEffect(line: NodeLine, cause: NodeLine): boolean {

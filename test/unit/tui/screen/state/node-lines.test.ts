@@ -77,6 +77,16 @@ describe('the lines of the node panes', () => {
       expect(times).to.deep.equal(times.toSorted((a, b) => a - b));
     });
 
+  it("put a win before its followers, although the winner's loss of contact was reported after them", () => {
+    const screen = healthyScreen();
+    const lines = follow(screen);
+    const report = (id: string, s0: ReturnType<typeof groupState>) =>
+      screen.observe({ kind: 'status', node: id, whole: false, state: { groups: { s0 }, histories: {} } });
+    report('n3', groupState({ term: 8, leader: 'n2' })).observe(contactEvent('n2', 'n1'));
+    report('n2', leaderState('n2', { term: 8 }));
+    expect(lines()).to.deep.equal(['n2 lost contact with n1', 'n2 won term 8', 'n3 follows n2 in term 8']);
+  });
+
   it('put a kill before the loss of contact, although the supervisor reports it later', () => {
     const screen = healthyScreen().setProcesses(['n1'], ['n2'], ['n3']);
     const lines = follow(screen);
