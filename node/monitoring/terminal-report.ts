@@ -34,7 +34,10 @@ export class TerminalReport {
 
   onEvent(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void {
     if (event === 'stopping') this.#phase = 'stopping';
-    else if (event === 'member' && this.#phase === 'bootstrapping') this.#phase = 'member';
+    else if (event === 'member' && this.#phase === 'bootstrapping') {
+      this.#phase = 'member';
+      this.#scheduler.after(0, () => this.#noteInitialMembers());
+    }
     const sentence = describeEvent(event, fields);
     if (sentence === undefined) return;
     const now_ms = this.#scheduler.now();
@@ -46,6 +49,13 @@ export class TerminalReport {
     window.count++;
     if (window.count <= EVENTS_PER_WINDOW_MAX) this.#print(sentence);
     else if (window.count === EVENTS_PER_WINDOW_MAX + 1) this.#print(`more "${event}" events are in the log`);
+  }
+
+  /** A node can join before the first sample, and would then pass for an initial member. */
+  #noteInitialMembers(): void {
+    const state = this.#readState();
+    if (state === undefined) return;
+    this.#state ??= { ...state, members: state.members.map(({ id }) => ({ id, connected: false })), groups: {} };
   }
 
   #scheduleSample(): void {

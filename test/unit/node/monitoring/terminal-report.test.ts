@@ -66,6 +66,13 @@ describe("a node's report to its terminal", () => {
     expect(await sentencesAfter(stateOf({ n2: true }, ['n2'], 4))).to.include('follows n2 in group s0 (term 4)');
   });
 
+  it('reports a member that joins before the first sample', async () => {
+    state = stateOf({}, []);
+    report.onEvent('member', { cluster: 'prod#1a2b' });
+    await env.pass(1);
+    expect(await sentencesAfter(stateOf({ n2: false }, []))).to.deep.equal(['n2 joined the cluster']);
+  });
+
   it('reports the members that join and leave', async () => {
     await becomeMember(stateOf({ n2: true }, []));
     expect(await sentencesAfter(stateOf({ n3: false }, []))).to.deep.equal([
