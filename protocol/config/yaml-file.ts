@@ -2,7 +2,7 @@
 import type * as Yaml from 'yaml';
 import type { FileMistake } from './file-mistakes.js';
 
-/** Callers pass the library in: only the programs bundle it, and this directory is also shipped without it. */
+/** Callers pass the library in: only the programs bundle it, and the client library must not depend on it. */
 export type YamlLibrary = Pick<
   typeof Yaml,
   'LineCounter' | 'isAlias' | 'isMap' | 'isNode' | 'isScalar' | 'isSeq' | 'parseDocument' | 'visit'
