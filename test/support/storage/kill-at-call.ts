@@ -1,14 +1,15 @@
 /**
- * A preloaded module that kills its process at the writer thread's nth opportunity: before or after one of the file
- * system calls that separate the steps of a compaction. The environment variable KILL_AT gives n.
+ * A preloaded module that kills its process before or after one of the writer thread's file system calls that separate
+ * the steps of a compaction. The environment variable KILL_AT names the point and its count: `after fsyncSync,2`.
  */
 import fs from 'node:fs';
 import { isMainThread } from 'node:worker_threads';
 
-let remaining = Number(process.env['KILL_AT']);
+const [point, count] = (process.env['KILL_AT'] ?? '').split(',');
+let remaining = Number(count);
 
 function killIfDue(label: string): void {
-  if (--remaining !== 0) return;
+  if (label !== point || --remaining !== 0) return;
   fs.writeSync(2, label);
   process.kill(process.pid, 'SIGKILL');
 }

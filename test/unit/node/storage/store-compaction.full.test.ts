@@ -110,25 +110,33 @@ describe('compaction of a state store on a real disk', () => {
 
   it('loses no committed transaction and leaves no copy if the process is killed at any step', async function () {
     this.timeout(120_000);
-    const killPoints = new Set<string>();
-    for (let killAt = 1; ; killAt++) {
+    /** Returns false if the compaction ends before it reaches the point for the nth time. */
+    const killAt = async (point: string, nth: number) => {
       const copy = join(root, 'copy');
       fs.cpSync(directory, copy, { recursive: true });
       const { signal, status, stdout, stderr } = spawnSync(
         process.execPath,
         [fileURLToPath(supportUrl('store-compacting')), copy],
-        { env: { KILL_AT: `${killAt}`, NODE_OPTIONS: `--import ${supportUrl('kill-at-call')}` }, encoding: 'utf8' },
+        {
+          env: { KILL_AT: `${point},${nth}`, NODE_OPTIONS: `--import ${supportUrl('kill-at-call')}` },
+          encoding: 'utf8',
+        },
       );
       store = await openStore(stores, copy);
       expect(verifyRows(store), stderr).to.be.at.least(Number(stdout.trim().split('\n').at(-1)));
       await close(store);
       expect(fs.readdirSync(copy)).not.to.include('compacting');
       fs.rmSync(copy, { recursive: true });
-      if (status === 0) break;
-      expect(signal, stderr).to.equal('SIGKILL');
-      killPoints.add(stderr);
+      if (status !== 0) expect(signal, stderr).to.equal('SIGKILL');
+      return status !== 0;
+    };
+    // Each point is counted separately, because the number of calls before it varies between runs.
+    const calls = ['mkdirSync', 'renameSync', 'fsyncSync'];
+    for (const point of ['before statfsSync', ...calls.flatMap((call) => [`before ${call}`, `after ${call}`])]) {
+      let kills = 0;
+      while (await killAt(point, kills + 1)) kills++;
+      expect(kills, point).to.be.above(0);
     }
-    expect([...killPoints]).to.include.members(['after mkdirSync', 'before renameSync', 'after fsyncSync']);
   });
 });
 
