@@ -34,7 +34,7 @@ describe('a lock shared between the TUI and a line-mode terminal', function () {
     await first.waitForText('any one node can fail');
     first.sendKeys('acquire build --note nightly\r');
     await first.waitForText('you hold build exclusively');
-    await first.until('the lock in the locks panel', (screen) => /build +you /.test(screen.text()));
+    await first.until('the lock in the locks panel', (screen) => /build +exclusive +you /.test(screen.text()));
     first.sendKeys('nodes\r');
     await first.waitForText('ADDRESS');
     const addresses = [...new Set([...first.text().matchAll(/127\.0\.0\.1:\d+/g)].map(([address]) => address))];
@@ -52,7 +52,7 @@ describe('a lock shared between the TUI and a line-mode terminal', function () {
     expect(first.text()).not.to.contain('lost the lock');
     second.sendKeys('revoke build --yes\r');
     await first.waitForText('lost the lock build: it was revoked');
-    await first.until('a screen without the lock', (screen) => !/build +you /.test(screen.text()));
+    await first.until('a screen without the lock', (screen) => !/build +exclusive +you /.test(screen.text()));
 
     second.sendKeys('acquire build\r');
     await second.until('the lock', (screen) => /lock build {2}mode x {2}token \d+/.test(screen.text()));

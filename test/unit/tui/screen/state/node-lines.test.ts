@@ -40,7 +40,7 @@ describe('the lines of the node panes', () => {
     expect(texts.slice(1)).to.deep.equal(Array(2).fill(`follows ${group.first} in term 1`));
   });
 
-  it('tell each step of a failover once, on the node that took it', () => {
+  it('report each step of a failover once, on the node that took it', () => {
     const group = new WatchedGroup();
     group.report();
     const linesOf = follow(group.screen);
@@ -95,14 +95,14 @@ describe('the lines of the node panes', () => {
     expect(lines()).to.deep.equal(['n1 killed', 'n2 lost contact with n1', 'n1 started', 'n2 connected to n1']);
   });
 
-  it('tell the stop of a restart, which the supervisor reports as a new start', () => {
+  it('report the stop of a restart, which the supervisor reports as a new start', () => {
     const screen = healthyScreen();
     const linesOf = follow(screen);
     for (const state of ['running', 'stopping', 'starting', 'running'] as const) screen.setProcesses(['n1', state]);
     expect(linesOf('n1')).to.deep.equal(['stopped', 'started']);
   });
 
-  it('tell the exit and the restart of a node that has no supervisor', () => {
+  it('report the exit and the restart of a node that has no supervisor', () => {
     const screen = healthyScreen();
     const linesOf = follow(screen);
     screen.observe(downEvent('n2', 'connection closed')).advance(3000);
@@ -116,7 +116,7 @@ describe('the lines of the node panes', () => {
     ]);
   });
 
-  it('tell the elections of nodes that report no history, as those of 0.5.0', () => {
+  it('report the elections of nodes that report no history, as those of 0.5.0', () => {
     const screen = healthyScreen();
     const linesOf = follow(screen);
     const c = groupState({ term: 3 });
