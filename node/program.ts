@@ -1,6 +1,7 @@
 /** The main program of a node process. Modules that only some nodes need are imported lazily, for a fast start. */
 import { readFileSync, writeSync } from 'node:fs';
 import { Socket } from 'node:net';
+import { fitBufferLimits } from '../protocol/config/buffer-limits.js';
 import { logCacheBytesFor, memoryNeededFor } from '../protocol/config/memory-settings.js';
 import { ConcordError } from '../protocol/errors.js';
 import { lockDirectory } from '../protocol/platform/directory-lock.js';
@@ -123,10 +124,18 @@ async function main(args: readonly string[]): Promise<void> {
 
   const { election_ms, heartbeat_ms, memory_budget, log_budget, faults, faults_hold_writes, ...rest } = config;
   const { cache_flush_ms: flush_ms, cache_lines: lines_max, cache_bytes: bytes_max } = config;
+  const buffers = fitBufferLimits(config, memoryLimit);
   const options = {
     ...rest,
     isShardCountDefault: resolved.origins.shards === 'default',
-    raft: { ...DEFAULT_RAFT_SETTINGS, election_ms, heartbeat_ms, log_cache_bytes_max: logCacheBytesFor(memory_budget) },
+    raft: {
+      ...DEFAULT_RAFT_SETTINGS,
+      election_ms,
+      heartbeat_ms,
+      log_cache_bytes_max: logCacheBytesFor(memory_budget),
+      uncommitted_bytes_max: buffers.uncommitted_bytes_max,
+    },
+    buffers,
     budgets: { memory_budget, log_budget },
     cache: { ...DEFAULT_CACHE_SETTINGS, flush_ms, lines_max, bytes_max },
     version,

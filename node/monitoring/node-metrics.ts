@@ -337,7 +337,7 @@ function addClientMetrics(metrics: MetricsRegistry, network: NodeNetwork): void 
   );
   metrics.addWithLimit('user_request_bytes', {}, LIMITS.user_request_bytes_max, () => clients.highestUserUsage.bytes);
   metrics.addWithLimit('client_request_bytes', {}, LIMITS.request_bytes_max, () => clients.highestRequestBytes);
-  metrics.addWithLimit('request_bytes', {}, LIMITS.node_request_bytes_max, () => clients.budget.used);
+  metrics.addWithLimit('request_bytes', {}, clients.budget.max, () => clients.budget.used);
   metrics.add('logins_failed_total', {}, () => network.failedLogins);
   metrics.add('connections_turned_away_total', {}, () => network.rejectedConnections);
   metrics.add('client_connections_led', {}, () => network.proxy.size);

@@ -1,5 +1,6 @@
 /** Client connections, their in-flight requests, and the limits at which the node stops reading from them. */
 
+import { AMPLE_BUFFER_LIMITS } from '../../protocol/config/buffer-limits.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
@@ -311,14 +312,15 @@ export class ClientRegistry {
   readonly traffic = createTrafficCounters();
   openedCount = 0;
   readonly #clients = new Set<ClientConnection>();
-  readonly budget = new ByteBudget(LIMITS.node_request_bytes_max);
+  readonly budget: ByteBudget;
   readonly #usageByUser = new Map<string, UserUsage>();
   readonly #fairScheduler: FairScheduler;
   readonly #valueBudget: LargeValueBudget;
   /** Number of connections from caches, or from nodes that transfer file chunks. */
   #internalCount = 0;
 
-  constructor(scheduler: Scheduler) {
+  constructor(scheduler: Scheduler, buffers = AMPLE_BUFFER_LIMITS) {
+    this.budget = new ByteBudget(buffers.request_bytes_max);
     this.#fairScheduler = new FairScheduler(scheduler);
     this.#valueBudget = new LargeValueBudget(scheduler);
   }

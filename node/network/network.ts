@@ -1,5 +1,6 @@
 /** Listens on the node's port, and accepts connections from clients and members. */
 
+import type { BufferLimits } from '../../protocol/config/buffer-limits.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Listener, Socket, SocketHandlers, Timer } from '../../protocol/platform/env.js';
@@ -59,6 +60,8 @@ export interface NetworkOptions extends MembershipOptions {
   readonly connections?: number;
   /** If true, `shards` gives way to the number with which a peer has begun to bootstrap the cluster. */
   readonly isShardCountDefault?: boolean;
+  /** The sizes of the buffers that clients can fill. Default: `AMPLE_BUFFER_LIMITS`. */
+  readonly buffers?: BufferLimits;
 }
 
 export interface NetworkHandlers extends MembershipHandlers {
@@ -98,7 +101,7 @@ export class NodeNetwork {
     this.#limits = connectionLimits(env.process?.descriptors_max, options.connections);
     this.#options = options;
     this.#handlers = handlers;
-    this.clients = new ClientRegistry(env.scheduler);
+    this.clients = new ClientRegistry(env.scheduler, options.buffers);
     this.members = new Membership(env, options, () => this.address, handlers);
     this.peers = this.members.peers;
     this.#idleTimeout = new IdleTimeout(env.scheduler, () => this.clients.all());
