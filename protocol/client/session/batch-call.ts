@@ -66,7 +66,7 @@ export class BatchCall extends Call implements Carrier {
   }
 
   withdraw(member: Call): boolean {
-    if (this.mayHaveRun) member.stage = 'done';
+    if (this.mayHaveRun) member.markDone();
     else {
       this.#omitted.add(member);
       member.finish();
@@ -76,13 +76,9 @@ export class BatchCall extends Call implements Carrier {
   }
 
   /** Ends the batch and returns its remaining members as unsent calls, which are in doubt if the batch may have run. */
-  unpack(): Call[] {
-    const { mayHaveRun } = this;
+  unpack(mayHaveRun: boolean): Call[] {
     const members = this.#takeMembers();
-    for (const member of members) {
-      member.stage = 'waiting';
-      member.isInDoubt = mayHaveRun;
-    }
+    for (const member of members) member.leaveBatch(mayHaveRun);
     return members;
   }
 
@@ -110,7 +106,7 @@ export class BatchCall extends Call implements Carrier {
       throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a batch of commands`);
     this.#batchOwner.onBatchExecuted();
     // A member's `onReceipt` can abort other members, which must then count as executed.
-    this.isInDoubt = true;
+    this.markInDoubt();
     for (let i = 0; i < members.length; i++) {
       const member = members[i] as Call;
       const outcome = outcomes[i];

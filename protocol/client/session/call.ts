@@ -9,14 +9,9 @@ import { encodeEnvelope } from '../../wire/envelope.js';
 import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { onAbort } from './abort.js';
 import { createRejecter } from './async-stack.js';
+import { CallProgress } from './call-progress.js';
 import type { HopTracer } from './hop-tracer.js';
 import type { CallResponse } from './types.js';
-
-/**
- * `waiting`: not sent yet, and has no sequence number. `numbered`: sent at least once, with no response yet. `pending`:
- * in a wait queue of the cluster, which sends the outcome later. `batched`: part of a batch. `done`: finished.
- */
-export type CallStage = 'waiting' | 'numbered' | 'pending' | 'batched' | 'done';
 
 export type AbandonReason = Extract<ErrorCode, 'DEADLINE' | 'CANCELLED' | 'CLOSED'>;
 
@@ -79,7 +74,7 @@ const MESSAGE_RESERVING_OPERATIONS: ReadonlySet<number> = new Set([
 ]);
 
 /** The state of one command. Only the call's lane modifies its fields. */
-export class Call implements HeapTimer, LinkRequest {
+export class Call extends CallProgress implements HeapTimer, LinkRequest {
   at_ms = Number.POSITIVE_INFINITY;
   slot = UNSET_SLOT;
   skipsGrace = false;
@@ -101,17 +96,10 @@ export class Call implements HeapTimer, LinkRequest {
   /** True if a message, lock or permit that arrives after the call was abandoned is released. */
   readonly releasesLateResult: boolean;
 
-  stage: CallStage = 'waiting';
   /** The command that carries this call, once its batch is closed. */
   batch: Carrier | undefined;
-  sequence = 0;
-  /** The correlation id of the attempt in flight, or 0 if there is none. */
-  correlation = 0;
   /** The last attempt confirmed receipt of the lane's responses up to this sequence number. */
   confirmedUpTo = 0;
-  link: Link | undefined;
-  /** True if an attempt ended without a response, so the command may have run. */
-  isInDoubt = false;
   readonly tracer: HopTracer | undefined;
   hop: TraceHop | undefined;
   /** True once the call is abandoned and the no-op command `lane.void` is sent in its place. */
@@ -128,11 +116,13 @@ export class Call implements HeapTimer, LinkRequest {
   #toResult: ((response: CallResponse) => unknown) | undefined;
   #onLateResult: ((response: CallResponse) => void) | undefined;
   #hasChangedSession = false;
+  #isResolving = false;
   #resolve: ((value: unknown) => void) | undefined;
   #reject: ((error: Error) => void) | undefined;
   #unsubscribeAbort: (() => void) | undefined;
 
   constructor(owner: CallOwner, spec: CommandSpec, started_ms: number, options: { node: string; isInternal: boolean }) {
+    super();
     this.#owner = owner;
     this.operation = spec.operation;
     this.name = spec.name;
@@ -181,7 +171,7 @@ export class Call implements HeapTimer, LinkRequest {
 
   /** True if an attempt is in flight, or has ended without a definite rejection. */
   get mayHaveRun(): boolean {
-    return this.isInDoubt || this.correlation !== 0 || this.stage === 'pending' || this.batch?.mayHaveRun === true;
+    return this.isInDoubt || this.isInFlight || this.stage === 'pending' || this.batch?.mayHaveRun === true;
   }
 
   /** True if the call can be resent in the next session. To bound retries, only `spansSessions` calls move twice. */
@@ -192,10 +182,9 @@ export class Call implements HeapTimer, LinkRequest {
 
   /** Marks the call as done and drops its large references, because it may stay in a send queue for a while. */
   finish(): void {
-    this.stage = 'done';
+    this.markDone();
     this.body = EMPTY_BODY;
     this.#encodeBodyAt = undefined;
-    this.link = undefined;
     this.#onReceipt = undefined;
     this.#toResult = undefined;
     this.#onLateResult = undefined;
@@ -203,17 +192,25 @@ export class Call implements HeapTimer, LinkRequest {
     this.#reject = undefined;
   }
 
-  resetForNextSession(): void {
-    if (this.correlation !== 0) this.link?.forget(this.correlation);
-    this.correlation = 0;
-    this.isInDoubt = false;
+  override resetForNextSession(): void {
+    super.resetForNextSession();
     this.#hasChangedSession = true;
-    this.stage = 'waiting';
-    this.sequence = 0;
+  }
+
+  /** True while the application's callbacks receive the result. They can close the client, but not abandon the call. */
+  get isResolving(): boolean {
+    return this.#isResolving;
   }
 
   /** Resolves the call, or calls `onLateResult` if it is already settled. Returns true if the caller got the result. */
   resolve(response: CallResponse): boolean {
+    this.#isResolving = true;
+    const isDelivered = this.#passResult(response);
+    this.#isResolving = false;
+    return isDelivered;
+  }
+
+  #passResult(response: CallResponse): boolean {
     if (this.isSettled) {
       this.#deliverLateResult(response);
       return false;
@@ -267,12 +264,12 @@ export class Call implements HeapTimer, LinkRequest {
   }
 
   onResponse(response: NodeResponse, link: Link): void {
-    this.correlation = 0;
+    this.endAttempt();
     this.#owner.onResponse(this, response, link);
   }
 
   onLost(): void {
-    this.correlation = 0;
+    this.endAttempt();
     this.#owner.onLost(this);
   }
 

@@ -79,7 +79,7 @@ export class CommandBatcher implements BatchOwner {
     const [first] = calls;
     if (calls.length > 1) this.#pipeline.sendQueue.push(new BatchCall(this.#lane, this, calls));
     else if (first !== undefined) {
-      first.stage = 'waiting';
+      first.leaveBatch(false);
       this.#pipeline.sendQueue.push(first);
     }
     return true;
@@ -89,7 +89,7 @@ export class CommandBatcher implements BatchOwner {
   unpack(calls: readonly Call[]): Call[] {
     return calls.flatMap((call) => {
       if (!(call instanceof BatchCall)) return call;
-      const members = call.unpack();
+      const members = call.unpack(call.mayHaveRun);
       this.#pipeline.abandonAttempt(call);
       call.finish();
       return members;
@@ -114,8 +114,7 @@ export class CommandBatcher implements BatchOwner {
     const { window, sendQueue } = this.#pipeline;
     // If a later command has been sent, the members would run after it.
     if (!error.definite || !BATCH_REJECTION_CODES.has(error.code) || window.next !== batch.sequence + 1) return false;
-    batch.isInDoubt = false;
-    sendQueue.unshift(batch.unpack());
+    sendQueue.unshift(batch.unpack(false));
     return true;
   }
 
@@ -145,6 +144,6 @@ function tryAppend(batch: OpenBatch, call: Call): boolean {
   if (isNewQueue) queues.push(call.name);
   calls.push(call);
   batch.bytes = bytes;
-  call.stage = 'batched';
+  call.joinBatch();
   return true;
 }

@@ -209,8 +209,6 @@ export class Lane implements BatchingLane {
           details: withheldDetails(call),
         }),
       );
-      if (call.correlation !== 0) call.link?.forget(call.correlation);
-      call.correlation = 0;
       this.#timers.clear(call);
       call.finish();
     }
@@ -273,7 +271,7 @@ export class Lane implements BatchingLane {
     // Ignore the delivery to an abandoned call, because the `lane.void` command in flight will requeue the message.
     if (call.isVoided && call.reservesMessages && outcome.ok) return;
     this.#pipeline.abandonAttempt(call);
-    call.isInDoubt = true;
+    call.markInDoubt();
     call.tracer?.recordOutcome(call.hop, outcome);
     this.#onExecuted(call, outcome, link);
     this.#pipeline.sendReady();
@@ -317,12 +315,13 @@ export class Lane implements BatchingLane {
 
   onLost(call: Call): void {
     call.tracer?.recordLoss(call.hop);
-    call.isInDoubt = true;
+    call.markInDoubt();
     this.#pipeline.clearBarrier(call);
     this.#pipeline.scheduleResend(call);
   }
 
   abandon(call: Call, reason: AbandonReason): void {
+    if (call.isResolving) return;
     this.#timers.clear(call);
     this.#withheldDeliveries.delete(call);
     if (!call.isSettled) {
@@ -378,9 +377,8 @@ export class Lane implements BatchingLane {
     // Recording the success may have revealed a new leader and resent all calls, including this one. Abandon that
     // attempt, because a late rejection of it would free a sequence number that is already used. The extra attempt does
     // not put the call in doubt, because the Raft group deduplicates it.
-    const { isInDoubt } = call;
-    this.#pipeline.abandonAttempt(call);
-    call.isInDoubt = isInDoubt;
+    call.forgetAttempt();
+    this.#pipeline.clearBarrier(call);
     const hasMessages = call.reservesMessages && !(value instanceof ConcordError) && !isEmptyResult(value);
     if (hasMessages && call.isVoided) {
       // This response belongs to the original command. The `lane.void` after it must still requeue the message.
@@ -424,7 +422,7 @@ export class Lane implements BatchingLane {
       this.#deliver(call, response);
       return;
     }
-    call.isInDoubt = true;
+    call.markInDoubt();
     call.withheldMessage ??= call.peekResult(response);
     this.#withheldDeliveries.set(call, () => this.#deliver(call, response));
     // `canSend` is called for its side effect: it asks the cluster whether the session is still alive.
@@ -434,11 +432,10 @@ export class Lane implements BatchingLane {
   /** Resolves the call with its message. If the caller does not get the message, it is requeued. */
   #deliver(call: Call, response: CallResponse): void {
     this.#withheldDeliveries.delete(call);
-    const { stage } = call;
-    // The application may close the client when it receives the message, so the call must already count as done.
-    call.stage = 'done';
     const isDelivered = call.resolve(response);
-    call.stage = stage;
+    const { stage } = call;
+    // The application may have ended the session when it received the message.
+    if (stage === 'done') return;
     if (!isDelivered) {
       this.#timers.clear(call);
       this.#pipeline.voidCall(call);
@@ -483,7 +480,7 @@ export class Lane implements BatchingLane {
 
   #onFailure(call: Call, error: ConcordError, link: Link): void {
     // After a session ends, a node cannot know whether an earlier attempt ran, but the lane has tracked every attempt.
-    if (!error.definite && error.code !== 'SESSION_EXPIRED') call.isInDoubt = true;
+    if (!error.definite && error.code !== 'SESSION_EXPIRED') call.markInDoubt();
     switch (retryActionFor(error.code)) {
       case 'ended':
         this.#pipeline.scheduleResend(call);
@@ -546,7 +543,7 @@ export class Lane implements BatchingLane {
     else this.#pipeline.window.remove(call);
     // If the call waited or lost a response, the Raft group may keep its outcome until the client confirms receipt.
     if ((call.stage === 'pending' || call.isInDoubt) && !confirmsNow) this.#unconfirmed.add(call.sequence);
-    call.stage = 'done';
+    call.markDone();
     this.#timers.clear(call);
   }
 }

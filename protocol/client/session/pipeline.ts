@@ -97,17 +97,14 @@ export class CommandPipeline {
 
   /** Ignores the response to the call's attempt in flight, if there is one, and marks the call as in doubt. */
   abandonAttempt(call: Call): void {
-    if (call.correlation === 0) return;
-    call.link?.forget(call.correlation);
-    call.correlation = 0;
-    call.isInDoubt = true;
+    call.abandonAttempt();
     this.clearBarrier(call);
   }
 
   /** Moves a call that waits in the cluster out of the window. */
   markPending(call: Call): void {
     this.window.remove(call);
-    call.stage = 'pending';
+    call.markPending();
     this.pendingBySequence.set(call.sequence, call);
     // A resend that is still due must not be lost: a new leader pushes outcomes only to clients that it has heard from.
     if (call.sequence >= this.#nextSequenceToSend) this.#resends.add(call);
@@ -191,9 +188,8 @@ export class CommandPipeline {
     call.confirmedUpTo = this.window.confirmedUpTo;
     const user = this.#clientSession.queries.links.identity?.user ?? '';
     const envelope = call.encodeAttempt(this.#group, this.sessionId, call.confirmedUpTo, now_ms, user);
-    call.link = link;
-    call.correlation = link.register(call);
-    call.hop = call.tracer?.recordSend(link, call.correlation, this.#group, call.hop);
-    link.send({ kind: 'command', correlation: call.correlation, envelope });
+    const correlation = call.beginAttempt(link, call);
+    call.hop = call.tracer?.recordSend(link, correlation, this.#group, call.hop);
+    link.send({ kind: 'command', correlation, envelope });
   }
 }

@@ -42,8 +42,7 @@ export class SendWindow {
 
   /** Assigns the next sequence number to `call`. The window must not be full. */
   add(call: Call): void {
-    call.sequence = this.#nextSequence++;
-    call.stage = 'numbered';
+    call.assignSequence(this.#nextSequence++);
     this.#ring[call.sequence % LIMITS.window_max] = call;
     this.#bytes += call.body.length;
   }
