@@ -4,7 +4,7 @@ import { CronPlanner, type ProblemReporter } from '../leader/cron-planner.js';
 import { FencePruner } from '../leader/fence-pruner.js';
 import { IsolationGuard } from '../leader/isolation-guard.js';
 import { PermissionRevoker } from '../leader/permission-revoker.js';
-import { SessionExpirer } from '../leader/session-expiry.js';
+import { type KeepaliveHoldCheck, SessionExpirer } from '../leader/session-expiry.js';
 import { SessionSweeper } from '../leader/session-sweeper.js';
 import type { Replica, ReplicaHost } from '../replicas/replica.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
@@ -17,6 +17,7 @@ export interface LeaderTasksHost extends Pick<ReplicaHost, 'integrity'> {
   /** Called with the users that were changed or removed; null if any user may have changed. */
   onUsersChanged?(users: ReadonlySet<string> | null): void;
   readonly onScheduleProblem?: ProblemReporter;
+  readonly mayHoldKeepalive?: KeepaliveHoldCheck;
 }
 
 interface HostedGroups extends SessionsProvider {
@@ -51,7 +52,7 @@ export class LeaderTasks {
     this.#groups = groups;
     this.#host = host;
     this.#tasksByReplica.set(coordination, { tasks: [this.#addRevoker(coordination)], notBefore: 0, wasLeader: true });
-    this.sessionExpirer = new SessionExpirer(coordination, groups);
+    this.sessionExpirer = new SessionExpirer(coordination, groups, host.mayHoldKeepalive);
     this.#isolationGuard = new IsolationGuard(coordination, () => groups.shards(), election_ms);
   }
 

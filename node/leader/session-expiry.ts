@@ -23,11 +23,15 @@ interface UserDirectory extends SessionsProvider {
   readonly users: UserService;
 }
 
+/** Returns true if the node has stopped reading from the session's connection, where its keepalives may be waiting. */
+export type KeepaliveHoldCheck = (session: number, user: string) => boolean;
+
 export class SessionExpirer {
   /** Number of session expiries that this process has proposed. */
   expiredCount = 0;
   readonly #replica: Replica;
   readonly #userDirectory: UserDirectory;
+  readonly #mayHoldKeepalive: KeepaliveHoldCheck | undefined;
   /** On the leader: the cluster time of each session's last acknowledged keepalive. */
   readonly #renewedAtBySession = new Map<number, number>();
   /** Sessions for which this leader has acknowledged at least one keepalive. */
@@ -40,7 +44,8 @@ export class SessionExpirer {
   #isTracking = false;
   #nextCheckAt = Number.POSITIVE_INFINITY;
 
-  constructor(replica: Replica, directory: UserDirectory) {
+  constructor(replica: Replica, directory: UserDirectory, mayHoldKeepalive?: KeepaliveHoldCheck) {
+    this.#mayHoldKeepalive = mayHoldKeepalive;
     this.#replica = replica;
     this.#userDirectory = directory;
   }
@@ -136,9 +141,12 @@ export class SessionExpirer {
         next = Math.min(next, proposedAt + REPROPOSE_MS);
         continue;
       }
-      const renewedAt = this.#renewedAtBySession.get(id);
-      if (renewedAt === undefined) this.#renewedAtBySession.set(id, now);
-      const expiresAt = this.#isUserRemoved(id) ? now : (renewedAt ?? now) + ttl_ms;
+      let renewedAt = this.#renewedAtBySession.get(id);
+      if (renewedAt === undefined || (renewedAt + ttl_ms <= now && proposedAt === undefined && this.#isHeldUp(id))) {
+        renewedAt = now;
+        this.#renewedAtBySession.set(id, now);
+      }
+      const expiresAt = this.#isUserRemoved(id) ? now : renewedAt + ttl_ms;
       if (expiresAt > now) next = Math.min(next, expiresAt);
       else if (expired.length < ENTRY_SESSIONS_MAX) expired.push(id);
       else next = now;
@@ -149,6 +157,10 @@ export class SessionExpirer {
     for (const id of expired) this.#expiryProposedAt.set(id, now);
     for (const batch of batchSessions(expired, this.#replica.machine))
       this.#replica.propose(toProposal(encodeExpireEntry(batch)), null);
+  }
+
+  #isHeldUp(session: number): boolean {
+    return this.#mayHoldKeepalive?.(session, this.#userDirectory.sessions.userOf(session)) ?? false;
   }
 
   /**

@@ -1,3 +1,6 @@
+/** Waiters resume once half of the budget or this much is free, so that each pause is followed by useful reading. */
+const RESUME_BYTES_MAX = 8 << 20;
+
 /** Limits in-flight request bytes per connection, user or node. At the limit, reading pauses; no request fails. */
 export class ByteBudget {
   readonly max: number;
@@ -16,16 +19,16 @@ export class ByteBudget {
     this.#used += bytes;
   }
 
-  /** Returns true if the budget is not exhausted. Otherwise calls `wake` once half of it is free again. */
+  /** Returns true if the budget is not exhausted and has no waiters. Otherwise calls `wake` in the order of arrival. */
   hasCapacity(wake: () => void): boolean {
-    if (this.#used < this.max) return true;
+    if (this.#used < this.max && this.#waiters.size === 0) return true;
     this.#waiters.add(wake);
     return false;
   }
 
   release(bytes: number): void {
     this.#used -= bytes;
-    if (this.#waiters.size === 0 || this.#used > this.max / 2) return;
+    if (this.#waiters.size === 0 || this.max - this.#used < Math.min(this.max / 2, RESUME_BYTES_MAX)) return;
     const waiters = [...this.#waiters];
     this.#waiters.clear();
     for (const wake of waiters) wake();

@@ -63,6 +63,12 @@ export interface Requester {
   queueLargeValue(value: Buffer, send: () => void): void;
   /** Returns true if a revocation has failed the request. Its handler must still respond; that response is dropped. */
   isCancelled?(correlation: number): boolean;
+  /** Counts a command of `bytes` that waits for its turn against the budgets, until its response. */
+  chargeWaiting?(correlation: number, bytes: number): void;
+  /** Sends `delayed` for a command, if the client supports it. */
+  reportDelay?(correlation: number): void;
+  /** Records the session that the client's commands name. */
+  noteSession?(session: number): void;
   push(message: WireMessage): void;
   startTrace(correlation: number, trace: RequestTrace): void;
   traceOf(correlation: number): RequestTrace | undefined;

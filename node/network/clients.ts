@@ -17,6 +17,7 @@ import {
   type RequestTrace,
   toFailureFields,
 } from './client.js';
+import { ConnectionBudget } from './connection-budget.js';
 import { FairScheduler, UserShare } from './fair-scheduler.js';
 import { LargeValueBudget } from './large-value-budget.js';
 import { OpenRequests } from './open-requests.js';
@@ -24,6 +25,8 @@ import { OpenRequests } from './open-requests.js';
 /** Above this much queued output, a client gets retryable errors instead of results, so it is not dropped as slow. */
 const QUEUED_RESULT_BYTES_MAX = LIMITS.outgoing_bytes_max / 2;
 const CONCURRENT_LARGE_RESPONSES_MAX = 8;
+/** The memory of the objects that describe a waiting command. */
+const WAITING_COMMAND_BYTES = 512;
 
 /** An authenticated user's request that has no response yet. */
 export interface TrackedRequest {
@@ -41,8 +44,12 @@ export class ClientConnection implements Requester {
   readonly origin: ClientOrigin | undefined;
   /** Called whenever the connection's output has been passed to the operating system. */
   drainObserver: (() => void) | undefined;
-  /** The byte budgets that this connection's requests count against: its own, its user's and the node's. */
-  readonly #budgets: readonly ByteBudget[];
+  readonly budget: ConnectionBudget;
+  /** True if the client has asked for `delayed` messages. */
+  acceptsDelayReports = false;
+  #session = 0;
+  /** True if a byte budget has paused the reading since the last keepalive arrived. */
+  #hasPaused = false;
   /** The user's share of this node's request capacity. Undefined if the client has not logged in. */
   readonly #share: UserShare | undefined;
   /** The number of requests that the fair scheduler has started for this connection. */
@@ -50,10 +57,7 @@ export class ClientConnection implements Requester {
   readonly #runningBytesByRequest = new Map<number, number>();
   #isClosed = false;
   #inFlightRequests = 0;
-  readonly #largeRequestBytes = new Map<number, number>();
   #isAtRequestLimit = false;
-  #isOverBudget = false;
-  readonly #onBudgetAvailable = () => this.#checkBudgets();
   #largeResponseCount = 0;
   readonly #largeResponseQueue: ((done: () => void) => void)[] = [];
   /** Separate from `#largeResponseQueue`, whose responses can wait for a slow disk or for another node. */
@@ -70,6 +74,7 @@ export class ClientConnection implements Requester {
     name: string,
     number: number,
     valueBudget: LargeValueBudget,
+    scheduler: Scheduler,
     login: Login | null = null,
     sharedBudgets: readonly ByteBudget[] = [],
     share?: UserShare,
@@ -77,7 +82,7 @@ export class ClientConnection implements Requester {
   ) {
     this.#share = share;
     this.#valueBudget = valueBudget;
-    this.#budgets = [new ByteBudget(LIMITS.request_bytes_max), ...sharedBudgets];
+    this.budget = new ConnectionBudget(sharedBudgets, scheduler, () => this.#updateReading());
     this.connection = connection;
     this.number = number;
     this.name = name;
@@ -98,13 +103,13 @@ export class ClientConnection implements Requester {
   }
 
   get requestBytes(): number {
-    return this.#budgets[0]?.used ?? 0;
+    return this.budget.used;
   }
 
   /** Counts a new request. `bytes` is 0 unless it is large. At the request limit, reading pauses until half finish. */
   beginRequest(correlation = 0, bytes = 0): void {
     this.#inFlightRequests++;
-    if (bytes > 0) this.#chargeBudgets(correlation, bytes);
+    if (bytes > 0) this.budget.charge(correlation, bytes);
     if (this.#inFlightRequests < LIMITS.requests_max || this.#isAtRequestLimit) return;
     this.#isAtRequestLimit = true;
     this.#updateReading();
@@ -141,32 +146,39 @@ export class ClientConnection implements Requester {
     this.#share?.release(1, bytes);
   }
 
-  #chargeBudgets(correlation: number, bytes: number): void {
-    this.#largeRequestBytes.set(correlation, (this.#largeRequestBytes.get(correlation) ?? 0) + bytes);
-    for (const budget of this.#budgets) budget.acquire(bytes);
-    this.#checkBudgets();
+  /** A large command was charged on arrival. A light one was not, because it normally does not stay. */
+  chargeWaiting(correlation: number, bytes: number): void {
+    if (bytes <= LIMITS.light_bytes_max) this.budget.charge(correlation, bytes + WAITING_COMMAND_BYTES);
   }
 
-  #releaseBudgets(correlation: number): void {
-    const bytes = this.#largeRequestBytes.get(correlation);
-    if (bytes === undefined) return;
-    this.#largeRequestBytes.delete(correlation);
-    for (const budget of this.#budgets) budget.release(bytes);
+  reportDelay(correlation: number): void {
+    if (this.acceptsDelayReports) this.#send({ kind: 'delayed', correlation });
   }
 
-  #checkBudgets(): void {
-    this.#isOverBudget = this.#budgets.some((budget) => !budget.hasCapacity(this.#onBudgetAvailable));
-    this.#updateReading();
+  noteSession(session: number): void {
+    this.#session = session;
+  }
+
+  onKeepalive(): void {
+    this.#hasPaused = this.budget.isExhausted;
+  }
+
+  /** True if a keepalive of `session` may be unread. After a pause has ended, this is true only once. */
+  mayHoldKeepalive(session: number): boolean {
+    if (!this.#hasPaused || session !== this.#session) return false;
+    this.#hasPaused = this.budget.isExhausted;
+    return true;
   }
 
   #updateReading(): void {
-    if (this.#isAtRequestLimit || this.#isOverBudget) this.connection.pause();
+    this.#hasPaused ||= this.budget.isExhausted;
+    if (this.#isAtRequestLimit || this.budget.isExhausted) this.connection.pause();
     else this.connection.resume();
   }
 
   /** Releases the budgets and the fair share that this closed connection's requests were using. */
   close(): void {
-    for (const correlation of [...this.#largeRequestBytes.keys()]) this.#releaseBudgets(correlation);
+    this.budget.close();
     this.#isClosed = true;
     const bytes = [...this.#runningBytesByRequest.values()].reduce((sum, size) => sum + size, 0);
     this.#share?.release(this.#runningCount, bytes);
@@ -177,7 +189,7 @@ export class ClientConnection implements Requester {
     this.#inFlightRequests--;
     if (this.#share !== undefined && !this.#isClosed)
       this.#releaseShare('correlation' in message ? message.correlation : 0);
-    if (this.#largeRequestBytes.size > 0 && 'correlation' in message) this.#releaseBudgets(message.correlation);
+    if ('correlation' in message) this.budget.release(message.correlation);
     const fits =
       message.kind !== 'reply' || this.connection.pendingBytes + message.result.length <= QUEUED_RESULT_BYTES_MAX;
     const isWanted =
@@ -343,6 +355,7 @@ export class ClientRegistry {
       name,
       ++this.openedCount,
       this.#valueBudget,
+      this.#fairScheduler.scheduler,
       login,
       sharedBudgets,
       user?.share,
@@ -360,6 +373,17 @@ export class ClientRegistry {
     if (isInternalClient(client.name)) this.#internalCount--;
     const user = client.user === undefined ? undefined : this.#usageByUser.get(client.user);
     if (user !== undefined && --user.connections === 0) this.#usageByUser.delete(client.user ?? '');
+  }
+
+  /**
+   * True if this node's own backpressure may have held up the keepalives of `user`'s session. A cache is exempt,
+   * because the requests that fill the budgets can be waiting for the end of its session.
+   */
+  mayHoldKeepalive(session: number, user: string): boolean {
+    for (const client of this.#clients)
+      if ((client.user ?? user) === user && client.mayHoldKeepalive(session) && !isInternalClient(client.name))
+        return true;
+    return false;
   }
 
   connectionCountOf(user: string): number {

@@ -8,7 +8,13 @@ import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { findClaim } from '../../protocol/wire/client-claims.js';
 import { accept, type Connection } from '../../protocol/wire/connection.js';
-import { FEATURE_VERSIONS, type MessageOf, PROTOCOL_VERSION, type WireMessage } from '../../protocol/wire/messages.js';
+import {
+  FEATURE_FLOW,
+  FEATURE_VERSIONS,
+  type MessageOf,
+  PROTOCOL_VERSION,
+  type WireMessage,
+} from '../../protocol/wire/messages.js';
 import type { Environment } from '../environment/environment.js';
 import { clusterName } from './bootstrap.js';
 import type { Login } from './client.js';
@@ -245,6 +251,7 @@ export class NodeNetwork {
               claimed_user: findClaim(hello.features, 'os_user'),
               claimed_address: findClaim(hello.features, 'proxied'),
             });
+            client.acceptsDelayReports = hello.features.includes(FEATURE_FLOW);
             if (login !== null) this.#idleTimeout.start();
             this.#handlers.onClientConnected(client);
           }
@@ -252,7 +259,9 @@ export class NodeNetwork {
         onMessage: (_, message) => {
           if (client !== undefined) this.#handlers.onClientMessage(client, message);
           else if (peer !== null) this.members.receive(peer, message);
+          client?.budget.onFrameEnd();
         },
+        onPartialFrame: (bytes) => client?.budget.onPartialFrame(bytes),
         onClose: (connection, reason) => {
           this.#handshakes.delete(socket);
           if (client !== undefined) {

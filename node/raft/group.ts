@@ -46,7 +46,16 @@ import {
   type RaftState,
 } from './state.js';
 import { deferReplication, deferralDeadline } from './thrift.js';
-import type { Configuration, GroupId, GroupMessage, Heartbeat, Members, NodeId, Proposal } from './types.js';
+import type {
+  Configuration,
+  GroupId,
+  GroupMessage,
+  Heartbeat,
+  Members,
+  NodeId,
+  Proposal,
+  RaftSettings,
+} from './types.js';
 import {
   type EntryTimes,
   entryTimesOf,
@@ -401,6 +410,10 @@ export class RaftGroup {
   }
 
   /** The active configuration. Returns the same object until the configuration changes. */
+  get settings(): RaftSettings {
+    return this.#state.settings;
+  }
+
   get configuration(): Configuration {
     return configurationOf(this.#state);
   }

@@ -23,6 +23,7 @@ import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 import type { SlowestItems } from '../stats/slowest-items.js';
 import { CacheNotifier } from './cache-notifier.js';
 import { IndexQueue } from './index-queue.js';
+import { backlogBytesMax, LogBacklog } from './log-backlog.js';
 import { PENDING_READS_MAX, PendingReads, type PendingReadsHost, type ReadCallback } from './pending-reads.js';
 import { type LeaderLoad, ProposalBatcher } from './proposal-batcher.js';
 import { SessionConnections } from './session-connections.js';
@@ -121,6 +122,7 @@ export class Replica {
   holdsProposals = false;
   #proposalQueue: QueuedProposal[] = [];
   #queuedBytes = 0;
+  readonly backlog = new LogBacklog();
   isWaitingForRound = false;
   /** The client that waits for each log index. All of these entries were proposed in the current leadership. */
   readonly #waiters = new IndexQueue<CommandWaiter>();
@@ -167,6 +169,12 @@ export class Replica {
   /** The number of commands that were proposed and have no response yet. */
   get commandsWaiting(): number {
     return this.#waiters.size;
+  }
+
+  /** True if this leader must apply some of its proposals before it accepts another command. */
+  get isLogFull(): boolean {
+    const { isLeader, settings, configuration } = this.raft;
+    return isLeader && this.#queuedBytes + this.backlog.bytes >= backlogBytesMax(settings, configuration.voters.length);
   }
 
   get readsWaiting(): number {
@@ -373,11 +381,10 @@ export class Replica {
       queue.unshift({ proposal: { ...proposal, kind }, waiter: null });
     } else if (isTickDue) queue.push({ proposal: toProposal(encodeTickEntry()), waiter: null });
     this.#isTickInFlight ||= isTickDue;
-    const first = this.raft.propose(
-      queue.map(({ proposal }) => proposal),
-      now,
-    );
+    const proposals = queue.map(({ proposal }) => proposal);
+    const first = this.raft.propose(proposals, now);
     if (typeof first === 'number') {
+      this.backlog.add(first, proposals, now);
       if (timestamp !== undefined) this.#timestamps.onProposed(timestamp);
       this.counts.entriesPerProposal.record(queue.length);
       queue.forEach(({ proposal, waiter }, i) => {
@@ -422,6 +429,7 @@ export class Replica {
 
   #failAllWaiters(error: ConcordError): void {
     for (const waiter of this.#waiters.clear()) this.#rejectWaiter(waiter, error);
+    this.backlog.clear();
     this.#connections.clear();
     this.#cacheNotifier.clear();
     this.#isTickInFlight = false;
@@ -498,6 +506,7 @@ export class Replica {
     }
     if (budget < APPLY_ENTRIES_MAX && this.#applied === this.raft.commit) this.#lastAppliedAt = now;
     this.raft.onApplied(this.#applied);
+    this.backlog.onApplied(this.#applied, now);
     if (this.#stopInfo !== null && this.#applied === this.#replayToIndex) this.deferApply();
     if (!this.suspended) this.reads.release(this.#applied);
     return this.#canApply();

@@ -18,6 +18,7 @@ import { LINE_PEEK } from '../services/cache/line-request.js';
 import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions/sessions.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 import type { Admission } from '../storage/disk-reserve.js';
+import { AdmissionControl } from './admission.js';
 import { screenBatch } from './batch-screening.js';
 import { findCronProblem, readCronSchedule } from './cron-check.js';
 import { HeldCommands } from './held-commands.js';
@@ -89,6 +90,8 @@ interface PendingCommand {
 
 /** Returned in place of a log index if the command was rejected, and so is neither parked nor proposed. */
 const REJECTED_INDEX = -1;
+/** Returned in place of a log index if the command must wait for a checkpoint. */
+const BLOCKED_INDEX = -2;
 
 interface ParkedCommand {
   readonly command: PendingCommand;
@@ -107,6 +110,10 @@ export class CommandHandler {
   #delayedConfirms: PendingCommand[] = [];
   #confirmsDueAt = Number.POSITIVE_INFINITY;
   readonly #held = new HeldCommands<PendingCommand>();
+  readonly admission = new AdmissionControl<PendingCommand>({
+    tryAdmit: (command, canWait) => this.#tryAdmitWaiting(command, canWait),
+    cancel: (command, error) => this.#cancel(command, error),
+  });
   parkedBytes = 0;
   /** The highest log index of group `c` for which this node has requested a read index. */
   #highestRequestedIndex = 0;
@@ -133,6 +140,7 @@ export class CommandHandler {
       );
       return;
     }
+    if (envelope.session !== 0) client.noteSession?.(envelope.session);
     if (!isVerified) client = this.#host.observeOutcome?.(client, envelope) ?? client;
     const { group } = envelope;
     const replica = this.#groups.replica(group);
@@ -266,16 +274,48 @@ export class CommandHandler {
       deadline,
     };
     if (command.isUnsequenced && canCombine(command) && this.#held.tryHold(command)) return;
-    if (operation === LANE_CONFIRM && !command.isUnsequenced && this.#delayedConfirms.length < DELAYED_CONFIRMS_MAX) {
+    const mustWait = !command.isUnsequenced && this.admission.mustWait(command);
+    const canDelay = !mustWait && !command.isUnsequenced && this.#delayedConfirms.length < DELAYED_CONFIRMS_MAX;
+    if (operation === LANE_CONFIRM && canDelay) {
       this.#delayConfirm(command);
       return;
     }
     this.#flushConfirms();
-    const requiredIndex = this.#tryPropose(command, arrivedAt);
-    if (requiredIndex === REJECTED_INDEX) return;
+    if (mustWait || !this.#tryAdmit(command, envelope, arrivedAt, true)) this.admission.add(command);
+  }
+
+  #tryAdmitWaiting(command: PendingCommand, canWait: boolean): boolean {
+    const revoked = this.#recheckPermissions(command.client, command.bytes);
+    if (revoked === null) return this.#tryAdmit(command, decodeEnvelope(command.bytes), this.#host.now(), canWait);
+    rejectCommand(command, revoked);
+    return true;
+  }
+
+  #cancel(command: PendingCommand, error: ConcordError): void {
+    const { client, operation, bytes } = command;
+    const voided = encodeUnfencedLaneVoid(decodeEnvelope(bytes));
+    const envelope = decodeEnvelope(voided);
+    const now = this.#host.now();
+    const replacement = {
+      ...command,
+      client: replaceVoidError(client, error),
+      operation: envelope.operation,
+      replacedOperation: operation,
+      needsSpace: false,
+      bytes: voided,
+      deadline: now + envelope.deadline_ms,
+    };
+    this.#tryAdmit(replacement, envelope, now, false);
+  }
+
+  /** Proposes, parks or rejects a command. Returns false if `canWait` and the command must wait for a checkpoint. */
+  #tryAdmit(command: PendingCommand, envelope: Envelope, now: number, canWait: boolean): boolean {
+    const { replica, bytes } = command;
+    const requiredIndex = this.#tryPropose(command, now, canWait);
+    if (requiredIndex < 0) return requiredIndex === REJECTED_INDEX;
     if (requiredIndex === 0) {
       replica.recallLinesEarly(this.#mustPeek(command) ? { ...envelope, ...LINE_PEEK } : envelope);
-      return;
+      return true;
     }
     if (this.#parked.length >= PARKED_MAX || this.parkedBytes + bytes.length > PARKED_BYTES_MAX)
       rejectCommand(
@@ -287,6 +327,7 @@ export class CommandHandler {
       );
     // Copy the bytes, because they are a slice of the socket's read buffer, which would otherwise stay in memory.
     else this.#park({ ...command, bytes: Buffer.from(bytes) }, requiredIndex);
+    return true;
   }
 
   /** Only the leader checks a cron expression, never a state machine, because time zone data differs between nodes. */
@@ -339,6 +380,8 @@ export class CommandHandler {
   /** Proposes the confirmations of a closed connection at once, because its process may have crashed in a handler. */
   onDisconnected(client: Requester): void {
     for (const command of this.#held.firstCommandsFrom(client)) this.#proposeHeld(command);
+    // No budget limits the commands of a closed connection, and its client resends them.
+    for (const command of this.admission.removeAll(client)) rejectCommand(command, new ConcordError('UNREACHABLE'));
   }
 
   /** Proposes the held commands of a session as one log entry, or rejects each of them. */
@@ -347,10 +390,15 @@ export class CommandHandler {
       this.#proposeOrPark(last);
   }
 
-  /** Retries the parked commands. Called when group `c` advances, a deadline passes or a leadership ends. */
+  /** Retries the parked and waiting commands. Called when a Raft group advances, a deadline passes or a leadership ends. */
   retry(): void {
-    const { readableIndex } = this.#coordination;
     const now = this.#host.now();
+    this.#retryParked(now);
+    this.admission.serve(now);
+  }
+
+  #retryParked(now: number): void {
+    const { readableIndex } = this.#coordination;
     if (now >= this.#confirmsDueAt) this.#flushConfirms();
     for (const command of this.#held.firstCommandsDue(now)) this.#proposeHeld(command);
     const isDue = ({ command: { deadline, replica }, requiredIndex }: ParkedCommand) =>
@@ -369,7 +417,7 @@ export class CommandHandler {
 
   /** Returns the monotonic time in ms at which `retry` next has work. */
   deadline(): number {
-    const confirmsDueAt = Math.min(this.#confirmsDueAt, this.#held.deadline());
+    const confirmsDueAt = Math.min(this.#confirmsDueAt, this.#held.deadline(), this.admission.deadline);
     return this.#parked.reduce((earliest, { command }) => Math.min(earliest, command.deadline), confirmsDueAt);
   }
 
@@ -378,9 +426,10 @@ export class CommandHandler {
   }
 
   /**
-   * Returns 0 if it proposed the command, `REJECTED_INDEX`, or the index of group `c` that this node must reach first.
+   * Returns 0 if it proposed the command, `REJECTED_INDEX`, `BLOCKED_INDEX` (only if `canWait`), or the index of group
+   * `c` that this node must reach first.
    */
-  #tryPropose(command: PendingCommand, now = this.#host.now()): number {
+  #tryPropose(command: PendingCommand, now = this.#host.now(), canWait = false): number {
     const {
       client,
       correlation,
@@ -428,6 +477,7 @@ export class CommandHandler {
     if (client.user !== undefined && session > 0 && this.#groups.sessions.userOf(session) !== client.user)
       return rejectCommand(command, this.#ownershipError(session, client.user));
     const spaceError = needsSpace ? this.#admit(command) : undefined;
+    if (spaceError === 'backlog') return canWait ? BLOCKED_INDEX : rejectCommand(command, backlogError());
     if (spaceError !== undefined) return rejectCommand(command, spaceError);
     const held = hasLane ? this.#held.takeAll(command) : undefined;
     if (held !== undefined) proposeCombined(held, command, waiter, version);
@@ -451,15 +501,15 @@ export class CommandHandler {
   }
 
   /** Accounts for the command's disk space, or returns an error. Its effect matters only if new data would not fit. */
-  #admit({ replica, bytes }: PendingCommand): ConcordError | undefined {
+  #admit({ replica, bytes }: PendingCommand): ConcordError | 'backlog' | undefined {
     const host = this.#host;
     const admission = host.lacksSpace(replica) ? undefined : host.admitCommand(bytes.length);
     if (admission === 'admitted') return undefined;
     const use = spaceUseOf(decodeEnvelope(bytes), replica);
     if (use === 'none') return undefined;
-    if (use === 'new' && admission === 'backlog') return backlogError();
+    if (use === 'new' && admission === 'backlog') return 'backlog';
     const refusal = this.#checkReserve(use, replica);
-    return refusal ?? (host.pressure.admitFinishing(replica, bytes.length) === 'admitted' ? undefined : backlogError());
+    return refusal ?? (host.pressure.admitFinishing(replica, bytes.length) === 'admitted' ? undefined : 'backlog');
   }
 
   #checkReserve(use: SpaceUse, replica: Replica): ConcordError | undefined {

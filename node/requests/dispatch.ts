@@ -188,6 +188,7 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
       break;
     }
     case 'keepalive':
+      client.onKeepalive();
       handlers.sessionAddresses.record(message.session, client);
       handlers.renewalGate.admit(message.session, () => reads.keepalive(client, message));
       break;

@@ -42,6 +42,8 @@ export function replaceResponse(client: Requester, replace: (response: WireMessa
     flushIfIdle: () => client.flushIfIdle(),
     queueLargeResponse: (begin) => client.queueLargeResponse(begin),
     queueLargeValue: (value, send) => client.queueLargeValue(value, send),
+    chargeWaiting: (correlation, bytes) => client.chargeWaiting?.(correlation, bytes),
+    reportDelay: (correlation) => client.reportDelay?.(correlation),
     push: (pushed) => client.push(pushed),
     startTrace: (correlation, traced) => client.startTrace(correlation, traced),
     traceOf: (correlation) => client.traceOf(correlation),

@@ -274,6 +274,7 @@ export class Subsystems {
       rowsAfter: (group, key) => rowsAfter(store, spaceOf(group), key),
       onUsersChanged: (users) => recheckConnections(this, users),
       isAheadOfDisk: (replica) => this.stateStorage.isAheadOfDisk(replica),
+      mayHoldKeepalive: (session, user) => this.network.clients.mayHoldKeepalive(session, user),
       onScheduleProblem: (fields) => this.handlers.event('schedule problem', fields),
       integrity: {
         reportException: this.reportException,

@@ -123,10 +123,12 @@ export class Client implements Cluster {
     return this.#queues.targetOf(queue).group;
   }
 
+  /** `isUrgent` (see `CommandPolicy`) is used by the BullMQ backend, and not part of the public `Cluster`. */
   command<N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
     options?: OperationOptions,
+    isUrgent = false,
   ): Promise<CallResponse> {
     if (name === 'session.open' || name === 'lane.void' || name === 'lane.confirm')
       return Promise.reject(
@@ -139,7 +141,7 @@ export class Client implements Cluster {
       CLUSTER_OPTIONS.command.check(options);
       const destination = this.#destinationOf(name, options?.key ?? options?.queue);
       // The caller can crash in the handler of a job, which counts as a failure only if the job's arrival is confirmed.
-      const policy = { isUnbatched: true, confirmsEagerly: name === 'queue.work' || name === 'bullmq.work' };
+      const policy = { isUnbatched: true, isUrgent, confirmsEagerly: name === 'queue.work' || name === 'bullmq.work' };
       const run = () =>
         name === 'queue.dequeue'
           ? this.#connection.compatibility.call(destination, 'queue.take', argument as [number], options, fullResponse)

@@ -71,6 +71,11 @@ export const METRICS = {
     [],
     'In-flight requests of the busiest client connection. At the limit, the node stops reading from that connection.',
   ),
+  commands_delayed: gauge(
+    'commands',
+    [],
+    'Commands that wait on this leader for space in the log. If it stays above 0, clients send more than the disks or links can take.',
+  ),
   commands_parked: limitedGauge(
     'commands',
     [],

@@ -39,6 +39,8 @@ export interface ConnectionHandlers<G extends WireMessage = WireMessage> {
   onReady(connection: Connection, greeting: G): void;
   /** Receives every message except pings. See `decodeMessage` before retaining a message's Buffers. */
   onMessage(connection: Connection, message: WireMessage): void;
+  /** Called after each read that ends within a frame whose body has `bytes`. */
+  onPartialFrame?(bytes: number): void;
   /** Called exactly once, as the last callback, even if the handshake never completed. */
   onClose(connection: Connection, reason: CloseReason): void;
   /**
@@ -361,7 +363,10 @@ export class Connection {
     // An oversized first frame most likely means that the sender uses another protocol.
     if (frameError !== null)
       this.refuse(this.#state === 'greeting' ? 'BAD_FRAME' : frameError.code, frameError.message);
-    else if (this.#decoder.isMidFrame && this.#state === 'open') this.#acknowledgeProgress();
+    else if (this.#decoder.isMidFrame && this.#state === 'open') {
+      this.#acknowledgeProgress();
+      this.#owner.onPartialFrame?.(this.#decoder.declaredBytes);
+    }
   }
 
   #acknowledgeProgress(): void {

@@ -40,6 +40,11 @@ export class FrameDecoder {
     this.limit = limit;
   }
 
+  /** The body size of the frame that is being received, or 0 until its header is complete. */
+  get declaredBytes(): number {
+    return this.#headerBytes === FRAME_HEADER_BYTES ? this.#declaredBodyBytes : 0;
+  }
+
   get isMidFrame(): boolean {
     return this.#headerBytes > 0;
   }

@@ -229,6 +229,8 @@ export const MESSAGES = {
   }),
   /** The command has joined a wait queue. An `outcome` message follows. */
   pending: message(23, 'node', { correlation, group, term: u53, index: u53 }),
+  /** The command has had to wait, because the leader's log is full. Sent only to clients with the feature `flow:1`. */
+  delayed: message(35, 'node', { correlation }),
   /** The result of a `pending` command. The node resends it until the session confirms it. */
   outcome: message(24, 'node', {
     group,
@@ -447,3 +449,5 @@ export function messageFromArray(value: unknown): WireMessage {
 
 /** A feature of `hello` that asks a node to state its log entry version, and those of older members, in `welcome`. */
 export const FEATURE_VERSIONS = 'versions:1';
+/** A feature of `hello` that asks a node for `delayed` messages. */
+export const FEATURE_FLOW = 'flow:1';

@@ -63,6 +63,8 @@ export interface LinkRequest {
   onResponse(response: NodeResponse, link: Link): void;
   /** Defined only for a subscription, which receives any number of pages before its response. */
   onPage?(page: MessageOf<'subscription_page'>, link: Link): void;
+  /** The command has had to wait for space in the leader's log. Its response follows. */
+  onDelayed?(): void;
   /** The connection closed. The request may have run, unless `flushCount` is unchanged since the request was sent. */
   onLost(link: Link, flushCount: number): void;
 }
@@ -453,6 +455,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       }
       case 'subscription_page':
         this.#requests.get(message.correlation)?.onPage?.(message, this);
+        return;
+      case 'delayed':
+        this.#requests.get(message.correlation)?.onDelayed?.();
         return;
       case 'leaders':
       case 'outcome':

@@ -40,6 +40,7 @@ export class BatchCall extends Call implements Carrier {
       encodeBodyAt: () => this.#encodeAttempt(),
       fence: '',
       mustRun: members.some((member) => member.mustRun),
+      isUrgent: members.some((member) => member.isUrgent),
       toResult: fullResponse,
     };
     super(lane, spec, started_ms, { node: '', isInternal: false });

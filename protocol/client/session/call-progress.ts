@@ -1,5 +1,6 @@
 /** The progress of one command: its stage, its sequence number and its attempt in flight. Only this class changes them. */
 import type { Link, LinkRequest } from '../links/link.js';
+import type { Attempt } from './flow-window.js';
 
 /**
  * `waiting`: not sent yet, and has no sequence number. `numbered`: sent at least once, with no response yet. `pending`:
@@ -12,6 +13,7 @@ export class CallProgress {
   #sequence = 0;
   #correlation = 0;
   #link: Link | undefined;
+  #lastAttempt: Attempt | undefined;
   #isInDoubt = false;
 
   get stage(): CallStage {
@@ -30,6 +32,11 @@ export class CallProgress {
   /** The link of the last attempt. */
   get link(): Link | undefined {
     return this.#link;
+  }
+
+  /** Undefined if the command was never sent. */
+  get lastAttempt(): Attempt | undefined {
+    return this.#lastAttempt;
   }
 
   /** True if an attempt ended without a definite rejection, so the command may have run. */
@@ -56,8 +63,9 @@ export class CallProgress {
   }
 
   /** Registers `request` for the response to a new attempt, and returns the attempt's correlation id. */
-  beginAttempt(link: Link, request: LinkRequest): number {
+  beginAttempt(attempt: Attempt, link: Link, request: LinkRequest): number {
     this.#expect('be sent', !this.isInFlight && (this.#stage === 'numbered' || this.#stage === 'pending'));
+    this.#lastAttempt = attempt;
     this.#link = link;
     this.#correlation = link.register(request);
     return this.#correlation;
@@ -102,7 +110,9 @@ export class CallProgress {
 
   /** The link has removed the attempt, because its response has arrived or its connection has closed. */
   protected endAttempt(): void {
+    this.#expect('get a response', this.isInFlight);
     this.#correlation = 0;
+    this.#lastAttempt?.window.endAttempt(this.#lastAttempt);
   }
 
   #expect(action: string, isAllowed: boolean): void {

@@ -41,6 +41,8 @@ export interface CommandPolicy {
   readonly spansSessions?: boolean | undefined;
   /** If true, the command gets its own log entry even if it could be part of a batch. */
   readonly isUnbatched?: boolean | undefined;
+  /** If true, the command overtakes the other unsent commands of an overloaded lane. Default: true for job handling. */
+  readonly isUrgent?: boolean | undefined;
 }
 
 /** Policy for an ack or another decision about a delivery: the command is resent until the cluster responds. */
@@ -73,6 +75,28 @@ const MESSAGE_RESERVING_OPERATIONS: ReadonlySet<number> = new Set([
   OPERATIONS['bullmq.work'].number,
 ]);
 
+/** These operations work off a queue's backlog, so they must not starve behind the commands that add to it. */
+const JOB_HANDLING_OPERATIONS: ReadonlySet<number> = new Set(
+  (
+    [
+      'queue.work',
+      'queue.consume',
+      'queue.start',
+      'queue.ack',
+      'queue.finish',
+      'queue.commit',
+      'queue.nack',
+      'queue.return',
+      'queue.fail',
+      'queue.reject',
+      'queue.extend',
+      'queue.progress',
+      'queue.update',
+      'lane.confirm',
+    ] as const
+  ).map((name) => OPERATIONS[name].number),
+);
+
 /** The state of one command. Only the call's lane modifies its fields. */
 export class Call extends CallProgress implements HeapTimer, LinkRequest {
   at_ms = Number.POSITIVE_INFINITY;
@@ -90,6 +114,7 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
   readonly mustRun: boolean;
   readonly confirmsEagerly: boolean;
   readonly spansSessions: boolean;
+  readonly isUrgent: boolean;
   readonly onPending: (() => void) | undefined;
   /** True if the command's messages stay reserved until confirmed. They are requeued if the call is abandoned. */
   readonly reservesMessages: boolean;
@@ -137,6 +162,7 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
     this.confirmsEagerly = spec.confirmsEagerly === true;
     this.onPending = spec.onPending;
     this.spansSessions = spec.spansSessions === true;
+    this.isUrgent = spec.isUrgent ?? JOB_HANDLING_OPERATIONS.has(spec.operation);
     this.reservesMessages = MESSAGE_RESERVING_OPERATIONS.has(spec.operation);
     this.releasesLateResult = this.reservesMessages || (spec.onLateResult !== undefined && !this.mustRun);
     this.started_ms = started_ms;
@@ -266,6 +292,10 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
   onResponse(response: NodeResponse, link: Link): void {
     this.endAttempt();
     this.#owner.onResponse(this, response, link);
+  }
+
+  onDelayed(): void {
+    this.lastAttempt?.window.onDelayed(this.lastAttempt);
   }
 
   onLost(): void {

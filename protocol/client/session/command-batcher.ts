@@ -61,7 +61,7 @@ export class CommandBatcher implements BatchOwner {
   tryAdd(call: Call, spec: CommandSpec): boolean {
     if (!this.#canBatch(call, spec)) return false;
     if (this.#open === undefined && !this.#compatibility.mayBatch) return false;
-    if (this.#open !== undefined && tryAppend(this.#open, call)) return true;
+    if (this.#open !== undefined && this.#canMix(this.#open, call) && tryAppend(this.#open, call)) return true;
     this.#send();
     const batch: OpenBatch = { calls: [], queues: [], bytes: OVERHEAD_BYTES.batch };
     if (!tryAppend(batch, call)) return false;
@@ -116,6 +116,11 @@ export class CommandBatcher implements BatchOwner {
     if (!error.definite || !BATCH_REJECTION_CODES.has(error.code) || window.next !== batch.sequence + 1) return false;
     sendQueue.unshift(batch.unpack(false));
     return true;
+  }
+
+  /** A batch with an urgent call can overtake the send queue, and must not take other calls along. */
+  #canMix({ calls: [first] }: OpenBatch, { isUrgent }: Call): boolean {
+    return first?.isUrgent === isUrgent || this.#pipeline.sendQueue.size === 0;
   }
 
   /** A batch has one envelope, one route and one trace, so a call that sets any of these is sent alone. */

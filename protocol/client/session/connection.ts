@@ -172,6 +172,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         onPending: policy?.onPending,
         spansSessions: policy?.spansSessions,
         isUnbatched: policy?.isUnbatched,
+        isUrgent: policy?.isUrgent,
         onReceipt: resolved.onReceipt,
         toResult,
         tracer: resolved.tracer,

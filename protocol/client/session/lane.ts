@@ -291,8 +291,10 @@ export class Lane implements BatchingLane {
   onResponse(call: Call, response: NodeResponse, link: Link): void {
     call.tracer?.recordResponse(call.hop, response);
     this.#pipeline.clearBarrier(call);
-    if (response.kind === 'reply' || response.kind === 'pending')
+    if (response.kind === 'reply' || response.kind === 'pending') {
       this.#confirmedUpTo = Math.max(this.#confirmedUpTo, call.confirmedUpTo);
+      this.#pipeline.recordResponseTime(call);
+    }
     switch (response.kind) {
       case 'reply':
         this.#onExecuted(call, response, link);
@@ -326,7 +328,9 @@ export class Lane implements BatchingLane {
     this.#withheldDeliveries.delete(call);
     if (!call.isSettled) {
       // While no session is open, every call is waiting for the coordination group, which opens sessions.
-      const blocker = this.#links.sendBlockerFor(this.#pipeline.sessionId === 0 ? COORDINATION_GROUP : this.group);
+      const blocker =
+        this.#links.sendBlockerFor(this.#pipeline.sessionId === 0 ? COORDINATION_GROUP : this.group) ??
+        this.#pipeline.overloadBlockerFor(call);
       call.reject(abandonedCallError(call, reason, this.#timers.now() - call.started_ms, blocker));
     }
     if (call.mustRun && reason !== 'CLOSED') return;
@@ -373,7 +377,7 @@ export class Lane implements BatchingLane {
       this.#onFailure(call, value, link);
       return;
     }
-    this.#pipeline.route.recordSuccess(link, term);
+    this.#pipeline.recordSuccess(call, link, term);
     // Recording the success may have revealed a new leader and resent all calls, including this one. Abandon that
     // attempt, because a late rejection of it would free a sequence number that is already used. The extra attempt does
     // not put the call in doubt, because the Raft group deduplicates it.
@@ -382,7 +386,7 @@ export class Lane implements BatchingLane {
     const hasMessages = call.reservesMessages && !(value instanceof ConcordError) && !isEmptyResult(value);
     if (hasMessages && call.isVoided) {
       // This response belongs to the original command. The `lane.void` after it must still requeue the message.
-      this.#pipeline.scheduleResend(call);
+      this.#pipeline.scheduleRepeat(call);
       return;
     }
     const response = { value, node, group: this.group, term, index, ms: this.#timers.now() - call.started_ms };
@@ -412,8 +416,8 @@ export class Lane implements BatchingLane {
     if (call.confirmsEagerly) {
       if (this.#canConfirmNow(call)) this.#deliver(call, response);
       else {
-        this.#pipeline.scheduleResend(call);
-        // Resending at once would also resend later commands and discard their responses, which may unblock the lane.
+        this.#pipeline.scheduleRepeat(call);
+        // Without a backoff, the command would repeat in a tight loop until the confirmation can be sent.
         this.#pipeline.route.backOff();
       }
       return;
@@ -474,7 +478,7 @@ export class Lane implements BatchingLane {
       this.#pipeline.route.backOff();
     }
     if (call.isVoided) this.#pipeline.scheduleResend(call);
-    this.#pipeline.route.recordSuccess(link, response.term);
+    this.#pipeline.recordSuccess(call, link, response.term);
     call.onPending?.();
   }
 
@@ -504,6 +508,7 @@ export class Lane implements BatchingLane {
         else this.#pipeline.route.backOff();
         return;
       case 'again':
+        this.#pipeline.recordRefusal(call);
         this.#pipeline.scheduleResend(call);
         if (error.code === 'LANE_GAP') this.#pipeline.route.scheduleRetry();
         else this.#pipeline.route.backOff();
@@ -527,14 +532,14 @@ export class Lane implements BatchingLane {
     }
     if (!call.isDefinite) {
       call.rejection = error;
-      this.#pipeline.window.voidCall(call);
+      call.convertToNoop();
       return;
     }
     this.#timers.clear(call);
     call.reject(error);
     if (call.stage === 'waiting') this.#pipeline.sendQueue.drop(call);
     else if (this.#pipeline.window.retract(call)) call.finish();
-    else this.#pipeline.window.voidCall(call);
+    else call.convertToNoop();
   }
 
   /** `confirmsNow` is true if the caller sends the response's confirmation itself. */

@@ -78,9 +78,12 @@ export class LeaderRoute {
 
   /** Records that a command got a response on `link`, which shows that the link leads to the leader. */
   recordSuccess(link: Link, term: number): void {
+    if (link !== this.#leader) this.#links.recordLeader(this.#group, term, link);
+  }
+
+  resetBackoff(): void {
     this.#consecutiveRejections = 0;
     this.#backoff.reset();
-    if (link !== this.#leader) this.#links.recordLeader(this.#group, term, link);
   }
 
   /** Retries immediately after the first rejection, and with backoff after further consecutive rejections. */

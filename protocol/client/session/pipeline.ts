@@ -1,17 +1,30 @@
 /** Pipelines a lane's commands to the leader in sequence order, and resends them after a reconnect or failover. */
 
 import { ConcordError } from '../../errors.js';
+import { LIMITS } from '../../limits.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import type { Link } from '../links/link.js';
+import type { SendBlocker } from '../links/links.js';
 import { BatchCall } from './batch-call.js';
 import type { Call } from './call.js';
+import { withSubject } from './call-errors.js';
+import { FlowWindow } from './flow-window.js';
 import { LeaderRoute } from './leader-route.js';
 import { SendQueue } from './send-queue.js';
 import { SendWindow } from './send-window.js';
 import type { Session } from './session.js';
 
-/** Limit on a lane's command bodies in flight. It is far below the limit of a connection's send buffer. */
-const IN_FLIGHT_BYTES_MAX = 8 << 20;
+/** A lane is overloaded once calls have waited for its windows for this long without a break. */
+const OVERLOAD_AFTER_MS = 500;
+/** An overloaded lane sends a call only if the call has this multiple of the current latency left. */
+const LATENCY_MARGIN = 1.5;
+/** If the latency is close to the timeout, the lane sends the calls that have this part of the newest call's time. */
+const NEWEST_TIME_FRACTION = 0.9;
+const OVERLOAD: SendBlocker = {
+  code: 'OVERLOADED',
+  message: 'this client makes calls faster than the cluster can store them: lower the rate, or raise `timeout_ms`',
+  details: {},
+};
 /** How long the whole lane waits for a response from a node that may not be the leader. */
 const LEADER_PROBE_TIMEOUT_MS = 250;
 
@@ -29,6 +42,9 @@ export class CommandPipeline {
   readonly #rejectCall: (call: Call, error: ConcordError) => void;
   /** Calls to resend out of order: pending calls, and the `lane.void` of abandoned calls that may hold a message. */
   readonly #resends = new Set<Call>();
+  readonly #flow = new FlowWindow();
+  /** Since when the send queue has had calls that wait for a window, or Infinity. */
+  #limitedSince_ms = Number.POSITIVE_INFINITY;
   #nextSequenceToSend = 1;
   /** A call that was sent to a node that may not be the leader. Nothing else is sent until its response arrives. */
   #leaderProbe: Call | undefined;
@@ -37,7 +53,7 @@ export class CommandPipeline {
   readonly #barrierTimer = new CallbackTimer(() => this.#onBarrierTimeout());
   readonly #onDrain = () => this.wake();
 
-  /** `rejectCall` is called for a call that cannot be sent to the node that its caller chose. */
+  /** `rejectCall` is called for a call that cannot be sent in time, or to the node that its caller chose. */
   constructor(group: string, session: Session, rejectCall: (call: Call, error: ConcordError) => void) {
     this.#group = group;
     this.#clientSession = session;
@@ -50,6 +66,8 @@ export class CommandPipeline {
   wake(): void {
     if (this.route.refreshLeader()) {
       this.#nextSequenceToSend = this.window.first;
+      for (let sequence = this.window.first; sequence < this.window.next; sequence++)
+        this.window.at(sequence)?.abandonAttempt();
       for (const call of this.pendingBySequence.values()) this.#resends.add(call);
       this.#leaderProbe = undefined;
     }
@@ -63,6 +81,11 @@ export class CommandPipeline {
     const now_ms = this.#timers.now();
     if (!this.#clientSession.canSend(now_ms)) return;
     for (let call = this.#nextCall(); call !== undefined; call = this.#nextCall()) {
+      if (this.#isTooLate(call, now_ms)) {
+        const message = `${withSubject(call.subject, OVERLOAD.message)}; it did not take effect`;
+        this.#rejectCall(call, new ConcordError(OVERLOAD.code, message));
+        continue;
+      }
       const link = this.route.chooseLink(call);
       if (link !== undefined) {
         if (!link.hasCapacity(this.#onDrain)) return;
@@ -95,6 +118,27 @@ export class CommandPipeline {
     return this.#leaderProbe === undefined && this.route.leader?.isUp === true && this.#clientSession.canSend();
   }
 
+  /** Returns why a call is still unsent, if the cluster has been working on this lane's other commands meanwhile. */
+  overloadBlockerFor({ started_ms }: Call): SendBlocker | undefined {
+    return this.#isOverloaded && this.#flow.lastResponse_ms > started_ms ? OVERLOAD : undefined;
+  }
+
+  /** Records that the call's command has run, according to the node at `link`. */
+  recordSuccess({ lastAttempt }: Call, link: Link, term: number): void {
+    if (lastAttempt !== undefined && this.#flow.isAfterRefusal(lastAttempt)) this.route.resetBackoff();
+    this.route.recordSuccess(link, term);
+  }
+
+  /** Adapts the window to a response. The outcome of a pending command does not count, because it has waited by design. */
+  recordResponseTime({ lastAttempt }: Call): void {
+    const isLimiting = this.#limitedSince_ms < Number.POSITIVE_INFINITY;
+    if (lastAttempt !== undefined) this.#flow.onExecuted(lastAttempt, this.#timers.now(), isLimiting);
+  }
+
+  recordRefusal({ lastAttempt }: Call): void {
+    if (lastAttempt !== undefined) this.#flow.onRefused(lastAttempt);
+  }
+
   /** Ignores the response to the call's attempt in flight, if there is one, and marks the call as in doubt. */
   abandonAttempt(call: Call): void {
     call.abandonAttempt();
@@ -110,6 +154,12 @@ export class CommandPipeline {
     if (call.sequence >= this.#nextSequenceToSend) this.#resends.add(call);
   }
 
+  /** Resends a call that has used its sequence number, so that the later calls need no resend. */
+  scheduleRepeat(call: Call): void {
+    this.#resends.add(call);
+  }
+
+  /** Resends a call that may not have run, and all later ones, because they cannot run without it. */
   scheduleResend(call: Call): void {
     if (call.stage === 'pending') this.#resends.add(call);
     else if (call.stage === 'numbered') this.#nextSequenceToSend = Math.min(this.#nextSequenceToSend, call.sequence);
@@ -117,12 +167,11 @@ export class CommandPipeline {
 
   /** Replaces an abandoned call with the no-op command `lane.void`, which consumes its sequence number. */
   voidCall(call: Call): void {
+    call.convertToNoop();
     if (call.stage === 'pending') {
-      call.convertToNoop();
       this.#resends.add(call);
       return;
     }
-    this.window.voidCall(call);
     // The whole lane is blocked until this call gets a response, so resend it now.
     if (this.#leaderProbe === call) {
       this.abandonAttempt(call);
@@ -169,18 +218,43 @@ export class CommandPipeline {
     }
     for (; this.#nextSequenceToSend < this.window.next; this.#nextSequenceToSend++) {
       const call = this.window.at(this.#nextSequenceToSend);
-      if (call !== undefined) return call;
+      // An attempt in flight behind a refused one will fail too, and only its response shows that it did not run.
+      if (call !== undefined) return call.isInFlight || !this.#fitsFlow(call) ? undefined : call;
     }
-    const call = this.sendQueue.peek();
-    if (call === undefined || this.window.isFull || this.#trialBatch?.stage === 'numbered') return undefined;
-    const bytes = this.window.bytes;
-    return bytes > 0 && bytes + call.body.length > IN_FLIGHT_BYTES_MAX ? undefined : call;
+    return this.#trialBatch?.stage === 'numbered' ? undefined : this.#nextNewCall();
+  }
+
+  #nextNewCall(): Call | undefined {
+    const call = (this.#isOverloaded ? this.sendQueue.peekUrgent() : undefined) ?? this.sendQueue.peek();
+    if (call !== undefined && !this.window.isFull && this.#fitsFlow(call)) return call;
+    if (call === undefined) this.#limitedSince_ms = Number.POSITIVE_INFINITY;
+    else if (this.#limitedSince_ms === Number.POSITIVE_INFINITY) this.#limitedSince_ms = this.#timers.now();
+    return undefined;
+  }
+
+  #fitsFlow({ isUrgent, body }: Call): boolean {
+    return this.#flow.isOpen || (isUrgent && body.length <= LIMITS.light_bytes_max);
+  }
+
+  get #isOverloaded(): boolean {
+    const since_ms = this.#limitedSince_ms;
+    return since_ms < Number.POSITIVE_INFINITY && this.#timers.now() - since_ms >= OVERLOAD_AFTER_MS;
+  }
+
+  /**
+   * True for a call that would time out in flight, if a newer call would not. Under a lasting overload, every call gets
+   * its turn just before its timeout. The cluster would then work at full speed while no caller gets a result.
+   */
+  #isTooLate(call: Call, now_ms: number): boolean {
+    if (call.stage !== 'waiting' || !this.#isOverloaded || call.isUrgent || !call.isDefinite) return false;
+    const newestTime_ms = this.sendQueue.newestDeadline_ms - now_ms;
+    return call.at_ms - now_ms < Math.min(LATENCY_MARGIN * this.#flow.latency_ms, NEWEST_TIME_FRACTION * newestTime_ms);
   }
 
   #send(call: Call, link: Link, now_ms: number): void {
     if (call.stage === 'waiting') {
-      this.sendQueue.removePeeked();
       this.window.add(call);
+      this.sendQueue.remove(call);
       if (call instanceof BatchCall && call.isTrial) this.#trialBatch = call;
     }
     if (!this.#resends.delete(call)) this.#nextSequenceToSend = call.sequence + 1;
@@ -188,7 +262,7 @@ export class CommandPipeline {
     call.confirmedUpTo = this.window.confirmedUpTo;
     const user = this.#clientSession.queries.links.identity?.user ?? '';
     const envelope = call.encodeAttempt(this.#group, this.sessionId, call.confirmedUpTo, now_ms, user);
-    const correlation = call.beginAttempt(link, call);
+    const correlation = call.beginAttempt(this.#flow.beginAttempt(envelope.length, now_ms), link, call);
     call.hop = call.tracer?.recordSend(link, correlation, this.#group, call.hop);
     link.send({ kind: 'command', correlation, envelope });
   }

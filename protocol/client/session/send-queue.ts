@@ -8,8 +8,12 @@ const QUEUED_BYTES_MAX = 64 << 20;
 export class SendQueue {
   #calls: Call[] = [];
   #head = 0;
+  /** The urgent calls, which are also in `#calls`. */
+  readonly #urgent = new Set<Call>();
   #liveCount = 0;
   #bytes = 0;
+  /** The deadline of the newest call that is not urgent. */
+  newestDeadline_ms = 0;
 
   get size(): number {
     return this.#liveCount;
@@ -22,6 +26,8 @@ export class SendQueue {
 
   push(call: Call): void {
     this.#calls.push(call);
+    if (call.isUrgent) this.#urgent.add(call);
+    else this.newestDeadline_ms = call.at_ms;
     this.#liveCount++;
     this.#bytes += call.body.length;
   }
@@ -41,17 +47,19 @@ export class SendQueue {
     return undefined;
   }
 
-  removePeeked(): void {
-    const call = this.#calls[this.#head];
-    if (call === undefined) return;
-    this.#head++;
-    this.#onRemoved(call.body.length);
+  peekUrgent(): Call | undefined {
+    return this.#urgent.values().next().value;
+  }
+
+  /** Removes a call that has got its sequence number. */
+  remove(call: Call): void {
+    this.#onRemoved(call, call.body.length);
   }
 
   drop(call: Call): void {
     const { length } = call.body;
     call.finish();
-    this.#onRemoved(length);
+    this.#onRemoved(call, length);
   }
 
   toArray(): Call[] {
@@ -62,6 +70,7 @@ export class SendQueue {
   clear(): Call[] {
     const calls = this.toArray();
     this.#calls = [];
+    this.#urgent.clear();
     this.#head = 0;
     this.#liveCount = 0;
     this.#bytes = 0;
@@ -69,7 +78,8 @@ export class SendQueue {
   }
 
   /** Compacts the array once half of its calls are sent or abandoned, so that each call is moved at most twice. */
-  #onRemoved(bytes: number): void {
+  #onRemoved(call: Call, bytes: number): void {
+    if (call.isUrgent) this.#urgent.delete(call);
     this.#liveCount--;
     this.#bytes -= bytes;
     if (this.#calls.length < 64 || this.#liveCount > this.#calls.length / 2) return;

@@ -6,7 +6,6 @@ export class SendWindow {
   readonly #ring: (Call | undefined)[] = new Array<Call | undefined>(LIMITS.window_max).fill(undefined);
   #firstSequence = 1;
   #nextSequence = 1;
-  #bytes = 0;
 
   /** The lowest sequence number without a response, or `next` if the window is empty. */
   get first(): number {
@@ -30,10 +29,6 @@ export class SendWindow {
     return this.#nextSequence - this.#firstSequence >= LIMITS.window_max;
   }
 
-  get bytes(): number {
-    return this.#bytes;
-  }
-
   at(sequence: number): Call | undefined {
     return sequence >= this.#firstSequence && sequence < this.#nextSequence
       ? this.#ring[sequence % LIMITS.window_max]
@@ -44,13 +39,11 @@ export class SendWindow {
   add(call: Call): void {
     call.assignSequence(this.#nextSequence++);
     this.#ring[call.sequence % LIMITS.window_max] = call;
-    this.#bytes += call.body.length;
   }
 
   remove(call: Call): void {
     if (this.at(call.sequence) !== call) return;
     this.#ring[call.sequence % LIMITS.window_max] = undefined;
-    this.#bytes -= call.body.length;
     while (
       this.#firstSequence < this.#nextSequence &&
       this.#ring[this.#firstSequence % LIMITS.window_max] === undefined
@@ -67,13 +60,6 @@ export class SendWindow {
     return true;
   }
 
-  /** Replaces `call` with a `lane.void` that has the same sequence number. */
-  voidCall(call: Call): void {
-    const previousBytes = call.body.length;
-    call.convertToNoop();
-    if (this.at(call.sequence) === call) this.#bytes += call.body.length - previousBytes;
-  }
-
   /** Removes all calls and returns them in order. Sequence numbers restart at 1. */
   clear(): Call[] {
     const calls: Call[] = [];
@@ -84,7 +70,6 @@ export class SendWindow {
     this.#ring.fill(undefined);
     this.#firstSequence = 1;
     this.#nextSequence = 1;
-    this.#bytes = 0;
     return calls;
   }
 }

@@ -48,6 +48,7 @@ function openConnection(
     prefix,
     { db: isOwned ? db : 0, failsFast: failsFast && role === 'queue', addresses },
     onError,
+    role === 'worker',
   );
 }
 

@@ -53,6 +53,7 @@ export class Connection implements ClientUser {
   readonly shared: SharedState;
   readonly db: number;
   readonly failsFast: boolean;
+  readonly isWorker: boolean;
   /** Runs after a restore, to register a worker or listener again. */
   restore = () => {};
   readonly #addresses: readonly string[];
@@ -66,7 +67,14 @@ export class Connection implements ClientUser {
   #callCount = 0;
   #onIdle = () => {};
 
-  constructor(shared: SharedState, prefix: string, options: RedisOptions, onError: (error: unknown) => void) {
+  constructor(
+    shared: SharedState,
+    prefix: string,
+    options: RedisOptions,
+    onError: (error: unknown) => void,
+    isWorker: boolean,
+  ) {
+    this.isWorker = isWorker;
     this.shared = shared;
     this.db = options.db;
     this.failsFast = options.failsFast;

@@ -8,6 +8,7 @@ import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { ChangeFields } from '../../../schema/services/bullmq.js';
 import type { BullMQKeyKind } from '../../../schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../schema/services/bullmq-format.js';
+import type { Client } from '../../cluster.js';
 import type { Cache, Cluster, Queue } from '../../types.js';
 import type { Connection } from './connection.js';
 import { unsupported } from './failures.js';
@@ -105,7 +106,10 @@ export class NativeQueue {
     argument: ArgumentOf<N>,
     options = this.options,
   ): Promise<ResultOf<N>> {
-    return (await this.cluster.command(name, argument, { ...options, queue: this.name })).value as ResultOf<N>;
+    // On Redis, a worker has its own connection, so its calls never wait behind the jobs that its process adds.
+    const { isWorker } = this.connection;
+    const response = await (this.cluster as Client).command(name, argument, { ...options, queue: this.name }, isWorker);
+    return response.value as ResultOf<N>;
   }
 
   async read<N extends OperationName>(name: N, argument: ArgumentOf<N>, queue = this.name): Promise<ResultOf<N>> {

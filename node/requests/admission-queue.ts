@@ -1,0 +1,104 @@
+/**
+ * The commands that wait for space in the log of one Raft group. Each connection keeps its order, and the connections
+ * share the log equally by bytes (weighted fair queueing). A connection that sends little, such as a worker's, is thus
+ * served next, however much the others have queued.
+ */
+
+export interface QueuedCommand {
+  readonly client: { readonly number: number };
+  readonly bytes: Buffer;
+}
+
+/**
+ * `admitted`: the command has used its connection's turn. `dropped`: it has ended without using the log's space.
+ * `blocked`: it must wait for something else, and stays first among its connection's commands until `unblock`.
+ */
+export type Turn = 'admitted' | 'dropped' | 'blocked';
+
+/** The commands of one connection. Never empty. */
+interface Flow<C> {
+  readonly commands: C[];
+  /** The value of `#served` at which the first command has earned its turn. */
+  due: number;
+}
+
+export class AdmissionQueue<C extends QueuedCommand> {
+  #size = 0;
+  readonly #flows = new Map<number, Flow<C>>();
+  /** Sorted by `due`, with the next flow last. */
+  #ready: Flow<C>[] = [];
+  #blocked: Flow<C>[] = [];
+  /** The bytes that a connection would have been served if it had always had commands here. */
+  #served = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  get hasBlocked(): boolean {
+    return this.#blocked.length > 0;
+  }
+
+  /** True if a new command of `client` would have to wait for a command in this queue. */
+  precedes(client: QueuedCommand['client']): boolean {
+    return this.#size > 0 && (this.#ready.length > 0 || this.#flows.has(client.number));
+  }
+
+  add(command: C): void {
+    this.#size++;
+    const known = this.#flows.get(command.client.number);
+    if (known !== undefined) {
+      known.commands.push(command);
+      return;
+    }
+    const flow = { commands: [command], due: 0 };
+    this.#flows.set(command.client.number, flow);
+    this.#schedule(flow, this.#served);
+  }
+
+  /** Passes the next command to `admit`. Returns false if no command is ready. */
+  serveNext(admit: (command: C) => Turn): boolean {
+    const flow = this.#ready.pop();
+    const command = flow?.commands.shift();
+    if (flow === undefined || command === undefined) return false;
+    const start = flow.due - command.bytes.length;
+    const turn = admit(command);
+    if (turn === 'blocked') {
+      flow.commands.unshift(command);
+      this.#blocked.push(flow);
+      return true;
+    }
+    this.#size--;
+    if (turn === 'admitted')
+      this.#served = Math.max(start, this.#served + command.bytes.length / (this.#ready.length + 1));
+    if (flow.commands.length === 0) this.#flows.delete(command.client.number);
+    else this.#schedule(flow, turn === 'admitted' ? flow.due : start);
+    return true;
+  }
+
+  unblock(): void {
+    for (const flow of this.#blocked.splice(0)) this.#schedule(flow, this.#served);
+  }
+
+  /** Removes and returns the commands of a connection. */
+  removeAll({ number }: QueuedCommand['client']): C[] {
+    const flow = this.#flows.get(number);
+    if (flow === undefined) return [];
+    this.#flows.delete(number);
+    this.#ready = this.#ready.filter((other) => other !== flow);
+    this.#blocked = this.#blocked.filter((other) => other !== flow);
+    this.#size -= flow.commands.length;
+    return flow.commands;
+  }
+
+  #schedule(flow: Flow<C>, start: number): void {
+    flow.due = start + (flow.commands[0]?.bytes.length ?? 0);
+    let [low, high] = [0, this.#ready.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if ((this.#ready[middle] as Flow<C>).due > flow.due) low = middle + 1;
+      else high = middle;
+    }
+    this.#ready.splice(low, 0, flow);
+  }
+}
