@@ -72,6 +72,8 @@ export interface CheckpointsHost {
   entriesNeededAfter(group: GroupId): number;
   /** Called when a checkpoint begins. */
   observe?(group: GroupId): CheckpointObserver | undefined;
+  /** True if the group's next checkpoint must wait, so that an outgoing snapshot can end. */
+  isDelayed?(group: GroupId): boolean;
   /** Called after a checkpoint was requested or has ended, or the log was compacted. */
   onProgress(): void;
   /** Called if the state store can no longer be written. */
@@ -402,7 +404,7 @@ export class Checkpoints {
 
   #canBegin(replica: Replica): boolean {
     const group = replica.raft.id;
-    const isAvailable = !this.isChanging(group) && !replica.suspended;
+    const isAvailable = !this.isChanging(group) && !replica.suspended && !this.#host.isDelayed?.(group);
     return isAvailable && replica.applied > this.indexOf(group) && this.hasSpaceFor(replica);
   }
 

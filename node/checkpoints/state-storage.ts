@@ -123,6 +123,7 @@ export class StateStorage {
       replicas: () => groups.replicas(),
       replica: (group) => groups.replica(group),
       observe: (group) => this.snapshotSender.observeCheckpoint(group),
+      isDelayed: (group) => this.snapshotSender.isDelayingCheckpoint(group),
       entriesNeededAfter: (group) =>
         Math.min(
           this.snapshotSender.logNeededAfter(group),

@@ -3,6 +3,9 @@
  * keep every overwritten page in the state store, and the leader would have to keep its log from that moment on. This
  * reader opens the store only for each chunk, and reads a row again if a later checkpoint changes it. Applied in order,
  * the rows and deletions that it returns equal the checkpoint that is the newest when it ends.
+ *
+ * Changes that free space precede all other rows: if a checkpoint deletes or shrinks a row that was already read, the
+ * reader returns its deletion next. The receiver therefore never needs more space than the sender's state.
  */
 import type { StateStore } from '../environment/state-store.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
@@ -23,6 +26,19 @@ export interface LiveReaderHost {
   checkpointPhase(): CheckpointPhase;
 }
 
+/** Follows one checkpoint of the Raft group. */
+export interface RowObserver {
+  /** Must be called before the checkpoint commits. A null value is a deletion. @throws StorageError ROT */
+  onRow(key: Buffer, value: Buffer | null): void;
+  onFlushed(): void;
+}
+
+interface RowChange {
+  readonly key: string;
+  readonly isDeleted: boolean;
+  readonly canFreeSpace: boolean;
+}
+
 export class LiveReader {
   /** The checkpoint that the rows equal; null until all rows have been read. */
   result: CheckpointMetadata | null = null;
@@ -34,7 +50,10 @@ export class LiveReader {
   /** The last key that the scan has read. Keys are latin1 strings, which compare in byte order. */
   #scannedKey: string | null = null;
   #isScanned = false;
+  /** The keys of rows that must be read again. They wait for the scan, so that a hot row is not read many times. */
   readonly #changedKeys = new Set<string>();
+  /** The keys of rows that were read, and were deleted or have shrunk since. Shrunk rows are also in `#changedKeys`. */
+  readonly #keysToDelete = new Set<string>();
 
   constructor(store: StateStore, space: number, host: LiveReaderHost) {
     this.#store = store;
@@ -49,15 +68,28 @@ export class LiveReader {
   }
 
   get changedKeyCount(): number {
-    return this.#changedKeys.size;
+    return this.#changedKeys.size + this.#keysToDelete.size;
   }
 
-  /** Must be called when a checkpoint of the group begins. Returns the function to call once it is flushed. */
-  onCheckpointBegun(): (keys: readonly string[]) => void {
+  /** True if the reader has returned all rows and changes that it knows of. */
+  get isCaughtUp(): boolean {
+    return this.#isScanned && this.changedKeyCount === 0;
+  }
+
+  /** Must be called when a checkpoint of the group begins. */
+  onCheckpointBegun(): RowObserver {
     this.#seesAllChanges = true;
-    return (keys) => {
-      for (const key of keys)
-        if (this.#isScanned || (this.#scannedKey !== null && key <= this.#scannedKey)) this.#changedKeys.add(key);
+    const changes: RowChange[] = [];
+    return {
+      onRow: (key, value) => changes.push(this.#describeChange(key, value)),
+      onFlushed: () => {
+        for (const { key, isDeleted, canFreeSpace } of changes) {
+          if (!this.#hasScanned(key)) continue;
+          if (canFreeSpace) this.#keysToDelete.add(key);
+          if (isDeleted) this.#changedKeys.delete(key);
+          else this.#changedKeys.add(key);
+        }
+      },
     };
   }
 
@@ -67,13 +99,26 @@ export class LiveReader {
     this.#seesAllChanges ||= phase === 'idle';
     if (this.result !== null || !this.#seesAllChanges) return [];
     if (!this.#isScanned) {
-      const rows =
-        this.#changedKeys.size > CHANGED_KEYS_DRAIN_MIN ? this.#readChanged(bytes_max) : this.#scan(bytes_max);
+      if (this.#changedKeys.size > CHANGED_KEYS_DRAIN_MIN) return this.#readChanges(bytes_max);
+      if (this.#keysToDelete.size > 0) return this.#takeDeletions(bytes_max);
+      const rows = this.#scan(bytes_max);
       if (rows.length > 0) return rows;
     }
-    const rows = this.#readChanged(this.#changedKeys.size <= LAST_ROWS_MAX ? LAST_ROWS_BYTES_MAX : bytes_max);
-    if (this.#changedKeys.size === 0 && phase !== 'committing') this.result = this.#host.checkpoint() ?? null;
+    const rows = this.#readChanges(this.changedKeyCount <= LAST_ROWS_MAX ? LAST_ROWS_BYTES_MAX : bytes_max);
+    if (this.isCaughtUp && phase !== 'committing') this.result = this.#host.checkpoint() ?? null;
     return rows;
+  }
+
+  #hasScanned(key: string): boolean {
+    return this.#isScanned || (this.#scannedKey !== null && key <= this.#scannedKey);
+  }
+
+  #describeChange(key: Buffer, value: Buffer | null): RowChange {
+    const text = key.toString('latin1');
+    // The scan rarely reaches a row while its checkpoint runs, so the size of a row ahead of it is not worth a read.
+    const canFreeSpace =
+      value === null || !this.#hasScanned(text) || value.length < (this.#store.get(this.#space, key)?.length ?? 0);
+    return { key: text, isDeleted: value === null, canFreeSpace };
   }
 
   #scan(bytes_max: number): ChangedRow[] {
@@ -89,9 +134,22 @@ export class LiveReader {
     }
   }
 
-  #readChanged(bytes_max: number): ChangedRow[] {
+  #takeDeletions(bytes_max: number): ChangedRow[] {
     const rows: ChangedRow[] = [];
     let bytes = 0;
+    for (const text of this.#keysToDelete) {
+      if (bytes >= bytes_max) break;
+      this.#keysToDelete.delete(text);
+      rows.push({ key: Buffer.from(text, 'latin1'), value: null });
+      bytes += text.length;
+    }
+    return rows;
+  }
+
+  /** Returns changed rows only after the last deletion, which could otherwise remove a row's new value. */
+  #readChanges(bytes_max: number): ChangedRow[] {
+    const rows = this.#takeDeletions(bytes_max);
+    let bytes = rows.reduce((sum, { key }) => sum + key.length, 0);
     for (const text of this.#changedKeys) {
       if (bytes >= bytes_max) break;
       this.#changedKeys.delete(text);

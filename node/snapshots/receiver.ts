@@ -2,7 +2,7 @@
  * Receives snapshots. Rows are written to a key space of the state store that no checkpoint refers to. The last
  * transaction also writes the checkpoint metadata, which atomically replaces the old state. A crash before that leaves
  * the old state and a key space to drop. A crash after it leaves the complete new state. If the disk cannot hold both
- * states, the replica discards the old one, where that is safe, and the transfer starts again.
+ * states, the replica discards the old one, where that is safe, and the transfer continues.
  */
 import type { IncomingSnapshotState } from '../../protocol/schema/node-state.js';
 import { type MessageOf, SNAPSHOT_STATE, type WireMessage } from '../../protocol/wire/messages.js';
@@ -25,6 +25,11 @@ const TRANSACTION_RESERVE_FRACTION = 1 / 32;
 const PENDING_COMMITS_MAX = 2;
 /** After a snapshot did not fit on the disk, the receiver declines snapshots of that Raft group for this long. */
 const NO_SPACE_BACKOFF_MS = 15_000;
+/**
+ * A snapshot is aborted if a chunk has not fit on the disk for this long. Until then, the next measurement can find the
+ * space that the snapshot's own deletions, a checkpoint or a dropped key space have freed.
+ */
+const SPACE_WAIT_MS = 2500;
 
 export interface SnapshotReceiverHost {
   now(): number;
@@ -78,6 +83,8 @@ interface IncomingSnapshot {
   pendingCommits: number;
   /** True if an ack is being withheld until a pending transaction commits. */
   isAckDeferred: boolean;
+  /** Since when the next chunk has not fit on the disk although no write was pending, or null. */
+  lacksSpaceSince: number | null;
   isAborted: boolean;
 }
 
@@ -98,10 +105,11 @@ export class SnapshotReceiver {
   readonly #incoming = new Map<GroupId, IncomingSnapshot>();
   /** For each Raft group whose last snapshot did not fit, the monotonic time at which it was aborted. */
   readonly #noSpaceAt = new Map<GroupId, number>();
-  readonly #discardingGroups = new Set<GroupId>();
   readonly #neededByGroup = new Map<GroupId, NeededSnapshot>();
   /** The size of the rows that the store has yet to write, also of aborted snapshots. */
   #committingBytes = 0;
+  /** True until the space of a discarded state is free. All snapshots wait, as they may need no further discard. */
+  #isDiscarding = false;
 
   constructor(store: StateStore, host: SnapshotReceiverHost) {
     this.#store = store;
@@ -150,7 +158,7 @@ export class SnapshotReceiver {
     const retryAt = (this.#noSpaceAt.get(group) ?? Number.NEGATIVE_INFINITY) + NO_SPACE_BACKOFF_MS;
     if (isWanted && !isRebuild)
       this.#neededByGroup.set(group, { failures: 0, problem: null, ...this.progressOf(group), from, index });
-    if (!isWanted || this.#host.now() < retryAt || this.#discardingGroups.has(group)) {
+    if (!isWanted || this.#host.now() < retryAt) {
       this.#decline(from, group, transferId);
       return;
     }
@@ -170,6 +178,7 @@ export class SnapshotReceiver {
       transactionBytes: 0,
       pendingCommits: 0,
       isAckDeferred: false,
+      lacksSpaceSince: null,
       isAborted: false,
     };
     this.#incoming.set(group, incoming);
@@ -186,9 +195,7 @@ export class SnapshotReceiver {
     if (sequence !== incoming.receivedChunks + 1) return;
     // A rebuild needs the log up to its checkpoint, which is about to arrive. The sender repeats an ignored chunk.
     if (head.length > 0 && incoming.term === REBUILD_TERM && this.#isAheadOfLog(group, head)) return;
-    // A write needs spare space only while it lasts, so a nearly full disk takes the rows at a slower pace.
-    const addedBytes = incoming.assembler.bufferedBytes + rows.length;
-    if (this.#committingBytes > 0 && !this.#host.hasSpaceFor(this.#uncommittedBytes() + addedBytes)) return;
+    if (!this.#findSpace(incoming, incoming.assembler.bufferedBytes + rows.length)) return;
     incoming.receivedChunks = sequence;
     incoming.receivedBytes += rows.length;
     this.receivedBytes += rows.length;
@@ -199,13 +206,6 @@ export class SnapshotReceiver {
     const completeRows = incoming.assembler.add(rows);
     incoming.transactionBytes += completeRows.length;
     if (completeRows.length > 0) incoming.transaction.add(incoming.space, completeRows);
-    if (this.#tryDiscardState(incoming)) return;
-    if (!this.#host.hasSpaceFor(this.#uncommittedBytes())) {
-      if (!this.#noSpaceAt.has(group)) this.#host.onNoSpace(group);
-      this.#noSpaceAt.set(group, this.#host.now());
-      this.#abort(incoming, 'space');
-      return;
-    }
     if (incoming.transactionBytes >= this.#transactionBytesMax()) this.#commit(incoming);
     if (incoming.pendingCommits < PENDING_COMMITS_MAX) this.#acknowledge(incoming, false);
     else incoming.isAckDeferred = true;
@@ -241,14 +241,33 @@ export class SnapshotReceiver {
     }
   }
 
-  #tryDiscardState(incoming: IncomingSnapshot): boolean {
-    const { group, term, offered } = incoming;
-    const onFreed = () => this.#discardingGroups.delete(group);
-    if (term === REBUILD_TERM || !this.#host.tryDiscardState(group, offered, this.#uncommittedBytes(), onFreed))
-      return false;
-    this.#discardingGroups.add(group);
-    this.#abort(incoming, null);
-    return true;
+  /** Returns true if the disk can take these bytes now. Otherwise frees space, or aborts the snapshot if none comes. */
+  #findSpace(incoming: IncomingSnapshot, addedBytes: number): boolean {
+    const bytes = this.#uncommittedBytes() + addedBytes;
+    if (this.#isDiscarding || (addedBytes > 0 && this.#tryDiscardState(incoming, bytes))) return false;
+    if (this.#host.hasSpaceFor(bytes)) {
+      incoming.lacksSpaceSince = null;
+      return true;
+    }
+    // A write needs spare space only while it lasts, and its deletions free space, so a nearly full disk takes the rows
+    // at a slower pace.
+    if (incoming.transactionBytes > 0 && this.#host.hasSpaceFor(bytes - addedBytes)) this.#commit(incoming);
+    if (this.#committingBytes > 0) return false;
+    const now = this.#host.now();
+    incoming.lacksSpaceSince ??= now;
+    if (now < incoming.lacksSpaceSince + SPACE_WAIT_MS) return false;
+    if (!this.#noSpaceAt.has(incoming.group)) this.#host.onNoSpace(incoming.group);
+    this.#noSpaceAt.set(incoming.group, now);
+    this.#abort(incoming, 'space');
+    return false;
+  }
+
+  #tryDiscardState({ group, term, offered }: IncomingSnapshot, bytes: number): boolean {
+    const onFreed = () => {
+      this.#isDiscarding = false;
+    };
+    this.#isDiscarding = term !== REBUILD_TERM && this.#host.tryDiscardState(group, offered, bytes, onFreed);
+    return this.#isDiscarding;
   }
 
   #transactionBytesMax(): number {

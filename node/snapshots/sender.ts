@@ -30,6 +30,8 @@ const PROBE_BACKOFF_MS_MAX = 8000;
 const RECEIVER_TIMEOUT_MS = 30_000;
 /** Timeout for a transfer whose receiver responds, but acknowledges no further chunk. */
 const PROGRESS_TIMEOUT_MS = 120_000;
+/** The longest time for which a transfer that is about to end delays the next checkpoint of its Raft group. */
+const CHECKPOINT_DELAY_MS_MAX = 10_000;
 
 /** Receives the rows of a checkpoint, so that snapshot transfers can send those rows again. */
 export interface CheckpointObserver {
@@ -81,6 +83,9 @@ interface OutgoingSnapshot {
   chunksBeforeProbe: number | null;
   lastAckAt: number;
   lastProgressAt: number;
+  /** When the group's last checkpoint was flushed, or `startedAt` if none has been since then. */
+  lastFlushAt: number;
+  delaysCheckpointsUntil: number;
 }
 
 export class SnapshotSender {
@@ -135,17 +140,39 @@ export class SnapshotSender {
 
   /** Must be called when a checkpoint begins. Returns undefined if no transfer needs to know its rows. */
   observeCheckpoint(group: GroupId): CheckpointObserver | undefined {
-    const listeners = [...this.#transfersByKey.values()]
-      .filter((transfer) => transfer.group === group && transfer.reader.result === null)
-      .map(({ reader }) => reader.onCheckpointBegun());
-    if (listeners.length === 0) return undefined;
-    const keys: string[] = [];
+    const observers = this.#readingTransfers(group).map((transfer) => ({
+      transfer,
+      observer: transfer.reader.onCheckpointBegun(),
+    }));
+    if (observers.length === 0) return undefined;
     return {
-      onRows: (packed) => forEachPackedRow(packed, (key) => keys.push(key.toString('latin1'))),
+      onRows: (packed) => {
+        try {
+          for (const { observer } of observers) forEachPackedRow(packed, observer.onRow);
+        } catch (error) {
+          this.#host.fatal(error as Error);
+        }
+      },
       onFlushed: () => {
-        for (const listener of listeners) listener(keys);
+        const now = this.#host.now();
+        for (const { transfer, observer } of observers) {
+          // A link that is faster than the changes carries a checkpoint's rows in less time than they took to arrive.
+          if (transfer.reader.isCaughtUp)
+            transfer.delaysCheckpointsUntil = now + Math.min(now - transfer.lastFlushAt, CHECKPOINT_DELAY_MS_MAX);
+          transfer.lastFlushAt = now;
+          observer.onFlushed();
+        }
       },
     };
+  }
+
+  /**
+   * True if the group's next checkpoint must wait for a transfer that lacks only the rows of the last one. A transfer
+   * cannot end while a checkpoint commits, and on a slow disk one is committing almost all the time.
+   */
+  isDelayingCheckpoint(group: GroupId): boolean {
+    if (this.#transfersByKey.size === 0) return false;
+    return this.#readingTransfers(group).some((transfer) => this.#host.now() < transfer.delaysCheckpointsUntil);
   }
 
   /** Starts sending a snapshot to a member, or repeats the offer of an active transfer (after a reconnect). */
@@ -193,6 +220,8 @@ export class SnapshotSender {
       chunksBeforeProbe: null,
       lastAckAt: now,
       lastProgressAt: now,
+      lastFlushAt: now,
+      delaysCheckpointsUntil: now,
     };
     this.#transfersByKey.set(transferKey(group, to), transfer);
     this.#sendOffer(transfer);
@@ -270,6 +299,12 @@ export class SnapshotSender {
   close(): void {
     this.#queuedByKey.clear();
     for (const transfer of [...this.#transfersByKey.values()]) this.#remove(transfer);
+  }
+
+  #readingTransfers(group: GroupId): OutgoingSnapshot[] {
+    return [...this.#transfersByKey.values()].filter(
+      (transfer) => transfer.group === group && transfer.reader.result === null,
+    );
   }
 
   #startQueued(): void {

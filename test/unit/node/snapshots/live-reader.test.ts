@@ -2,7 +2,8 @@
 import { expect } from 'chai';
 import { ROWS_VERSION } from '../../../../node/engine/tables/row-store.js';
 import type { StateStore } from '../../../../node/environment/state-store.js';
-import { type CheckpointPhase, LiveReader } from '../../../../node/snapshots/live-reader.js';
+import type { ChangedRow } from '../../../../node/snapshots/chunks.js';
+import { type CheckpointPhase, LiveReader, type RowObserver } from '../../../../node/snapshots/live-reader.js';
 import { seededRandom } from '../../../simulation/time.js';
 import { stub } from '../../../support/stub.js';
 
@@ -19,8 +20,7 @@ class ChangingStore {
   readonly below: (limit: number) => number;
   readonly rowsByIndex = new Map<number, Map<string, string>>();
   #pending: Map<string, string | null> | null = null;
-  #onFlushed: ((keys: string[]) => void) | undefined;
-  #keys: string[] = [];
+  #observer: RowObserver | undefined;
 
   constructor(below: (limit: number) => number) {
     this.below = below;
@@ -31,10 +31,12 @@ class ChangingStore {
   /** Advances the current checkpoint by one step. Its rows become readable before its end is reported. */
   step(reader?: LiveReader): void {
     if (this.phase === 'idle') {
-      const change = () => [this.#keyOf(this.below(KEY_COUNT)), this.below(3) === 0 ? null : `${this.index}`] as const;
+      const newValue = () => (this.below(3) === 0 ? null : `${this.index}`.padEnd(this.below(30)));
+      const change = () => [this.#keyOf(this.below(KEY_COUNT)), newValue()] as const;
       this.#pending = new Map(Array.from({ length: this.below(8) }, change));
-      this.#keys = [...this.#pending.keys()];
-      this.#onFlushed = reader?.onCheckpointBegun();
+      this.#observer = reader?.onCheckpointBegun();
+      for (const [key, value] of this.#pending)
+        this.#observer?.onRow(Buffer.from(key, 'latin1'), value === null ? null : Buffer.from(value));
       this.phase = 'encoding';
     } else if (this.phase === 'encoding') this.phase = 'committing';
     else if (this.#pending !== null) {
@@ -43,7 +45,7 @@ class ChangingStore {
         else this.rows.set(key, value);
       this.#pending = null;
     } else {
-      this.#onFlushed?.(this.#keys);
+      this.#observer?.onFlushed();
       this.rowsByIndex.set(++this.index, new Map(this.rows));
       this.phase = 'idle';
     }
@@ -75,6 +77,13 @@ class ChangingStore {
   }
 }
 
+function applyRow(rows: Map<string, string>, { key, value }: ChangedRow): void {
+  if (value === null) rows.delete(key.toString('latin1'));
+  else rows.set(key.toString('latin1'), value.toString());
+}
+
+const sizeOf = (rows: Map<string, string>) => [...rows].flat().join('').length;
+
 describe('reading a snapshot while checkpoints change its rows', () => {
   it('returns rows and deletions that add up to the last checkpoint, and keeps no reader open', () => {
     for (let seed = 1; seed <= 500; seed++) {
@@ -84,14 +93,43 @@ describe('reading a snapshot while checkpoints change its rows', () => {
       const reader = store.createReader();
       const received = new Map<string, string>();
       while (reader.result === null) {
-        for (const { key, value } of reader.next(1))
-          if (value === null) received.delete(key.toString('latin1'));
-          else received.set(key.toString('latin1'), value.toString());
+        for (const row of reader.next(1)) applyRow(received, row);
         expect(store.openReaders).to.equal(0);
         for (let steps = store.below(4); steps > 0; steps--) store.step(reader);
       }
       expect(received, `seed ${seed}`).to.deep.equal(store.rowsByIndex.get(reader.result.index));
     }
+  });
+
+  it("never lets the received rows grow beyond the sender's state, if rows are added, resized and deleted", () => {
+    for (let seed = 1; seed <= 50; seed++) {
+      const random = seededRandom(seed);
+      const store = new ChangingStore((limit) => random.uint32() % limit);
+      const reader = store.createReader();
+      const received = new Map<string, string>();
+      while (reader.result === null) {
+        for (const row of reader.next(1)) {
+          applyRow(received, row);
+          if (row.value !== null) expect(sizeOf(received), `seed ${seed}`).to.be.at.most(sizeOf(store.rows));
+        }
+        if (store.below(2) === 0) continue;
+        do store.step(reader);
+        while (store.phase !== 'idle');
+      }
+    }
+  });
+
+  it('returns an overwritten row only once more, and without a deletion, if the row keeps its size', () => {
+    const store = new ChangingStore(() => 0);
+    const reader = store.createReader();
+    const returned: ChangedRow[] = [];
+    while (reader.result === null) {
+      returned.push(...reader.next(1));
+      const observer = reader.onCheckpointBegun();
+      observer.onRow(Buffer.of(0), Buffer.from('other'));
+      observer.onFlushed();
+    }
+    expect(returned).to.have.length(store.rows.size + 1);
   });
 
   it("is obsolete once the sender's own state has moved to another key space", () => {

@@ -2,7 +2,9 @@
 import { expect } from 'chai';
 
 import { ROWS_VERSION } from '../../../../node/engine/tables/row-store.js';
+import { RowPacker } from '../../../../node/environment/packed-rows.js';
 import type { StateStore, StoredRow, StoreTransaction } from '../../../../node/environment/state-store.js';
+import type { CheckpointPhase } from '../../../../node/snapshots/live-reader.js';
 import { SnapshotReceiver } from '../../../../node/snapshots/receiver.js';
 import { SnapshotSender } from '../../../../node/snapshots/sender.js';
 import type { MessageOf, WireMessage } from '../../../../protocol/wire/messages.js';
@@ -18,12 +20,16 @@ const PAST_TRANSFER_TIMEOUT_MS = 40_000;
 const PAST_PROBE_DELAY_MS = 5000;
 
 /** A state store with a few rows that records which key spaces were written and dropped. */
-class FakeStore implements Pick<StateStore, 'read' | 'begin' | 'drop'> {
+class FakeStore implements Pick<StateStore, 'get' | 'read' | 'begin' | 'drop'> {
   readonly writtenSpaces: number[] = [];
   readonly droppedSpaces: number[] = [];
   rowBytes = ROW_BYTES;
   /** If not null, commits do not complete, and their callbacks are collected here. */
   heldCommits: (() => void)[] | null = null;
+
+  get(): Buffer {
+    return Buffer.alloc(this.rowBytes);
+  }
 
   read(_: number, after: Buffer | null) {
     const rows = Array.from(
@@ -52,6 +58,8 @@ describe('snapshot transfer', () => {
   let reserveBytes: number;
   /** The space for rows that are not committed yet. */
   let spareBytes: number;
+  let checkpointPhase: CheckpointPhase;
+  let tryDiscardState: (onFreed: () => void) => boolean;
   let events: string[];
   let senderStore: FakeStore;
   let receiverStore: FakeStore;
@@ -68,7 +76,7 @@ describe('snapshot transfer', () => {
       now: () => now,
       term: () => term,
       checkpoint: () => metadata,
-      checkpointPhase: () => 'idle',
+      checkpointPhase: () => checkpointPhase,
       onAborted: () => {},
       isNeeded: (group) => group !== 'caught up',
       send: (_, message) => toReceiver.push(message),
@@ -85,6 +93,8 @@ describe('snapshot transfer', () => {
     term = 1;
     reserveBytes = 0;
     spareBytes = Number.POSITIVE_INFINITY;
+    checkpointPhase = 'idle';
+    tryDiscardState = () => false;
     events = [];
     toReceiver = [];
     toSender = [];
@@ -102,7 +112,7 @@ describe('snapshot transfer', () => {
       commitIndex: () => 0,
       reserveBytes: () => reserveBytes,
       hasSpaceFor: (bytes) => bytes <= spareBytes,
-      tryDiscardState: () => false,
+      tryDiscardState: (_group, _offered, _bytes, onFreed) => tryDiscardState(onFreed),
       onNoSpace: () => {},
       newSpace: () => ++space,
       whenCheckpointIdle: (_, start) => start(),
@@ -128,6 +138,11 @@ describe('snapshot transfer', () => {
       now += 5;
       sender.onIterationEnd();
     }
+  }
+
+  function exchangeMessagesUntilEnd(): void {
+    const end = now + PAST_TRANSFER_TIMEOUT_MS;
+    while (sender.activeCount > 0 && now < end) exchangeMessages();
   }
 
   it('installs the snapshot on the receiver', () => {
@@ -231,10 +246,73 @@ describe('snapshot transfer', () => {
   it('aborts if a chunk does not fit on the disk although no commit is pending', () => {
     spareBytes = ROW_BYTES / 2;
     sender.start('s0', 'n2');
-    exchangeMessages();
+    exchangeMessagesUntilEnd();
     expect(events).to.deep.equal(['n2 failed']);
     expect(receiver.progressOf('s0')).to.include({ problem: 'space' });
     expect(receiverStore.droppedSpaces).to.deep.equal([1]);
+  });
+
+  it('continues if a chunk fits on the disk only after the next measurement', () => {
+    spareBytes = 0;
+    sender.start('s0', 'n2');
+    exchangeMessages();
+    spareBytes = Number.POSITIVE_INFINITY;
+    exchangeMessagesUntilEnd();
+    expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
+  });
+
+  it('commits its rows early if they fit on the disk only in smaller transactions', () => {
+    spareBytes = 1.5 * ROW_BYTES;
+    sender.start('s0', 'n2');
+    exchangeMessagesUntilEnd();
+    expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
+  });
+
+  it('keeps the received rows and waits while the replica discards its old state', () => {
+    let finishDiscard = () => {};
+    tryDiscardState = (onFreed) => {
+      if (receiverStore.writtenSpaces.length < 2) return false;
+      [finishDiscard, tryDiscardState] = [onFreed, () => false];
+      return true;
+    };
+    sender.start('s0', 'n2');
+    exchangeMessagesUntilEnd();
+    expect(receiverStore.writtenSpaces).to.have.length(2);
+    finishDiscard();
+    exchangeMessagesUntilEnd();
+    expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
+    expect(receiverStore.writtenSpaces, 'one write for each row').to.have.length(ROW_COUNT);
+  });
+
+  describe('while checkpoints of 6 MB follow each other without a pause', () => {
+    /** Commits a checkpoint for as long as the link needs for twice its rows. */
+    function writeCheckpoint(): void {
+      const packer = new RowPacker(0);
+      for (let key = 0; key < 60; key++) packer.put(Buffer.of(key), senderStore.get());
+      const observer = sender.observeCheckpoint('s0');
+      observer?.onRows(packer.take());
+      checkpointPhase = 'committing';
+      exchangeMessages();
+      checkpointPhase = 'idle';
+      observer?.onFlushed();
+      sender.onIterationEnd();
+    }
+
+    it('ends by delaying one checkpoint', () => {
+      sender.start('s0', 'n2');
+      for (let round = 0; round < 5; round++)
+        if (sender.isDelayingCheckpoint('s0')) exchangeMessages();
+        else writeCheckpoint();
+      expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
+    });
+
+    it('stops delaying the checkpoint if the receiver is unresponsive', () => {
+      sender.start('s0', 'n2');
+      writeCheckpoint();
+      expect(sender.isDelayingCheckpoint('s0')).to.equal(true);
+      exchangeMessages(() => true);
+      expect(sender.isDelayingCheckpoint('s0')).to.equal(false);
+    });
   });
 
   it('completes even if acknowledgements are reordered', () => {
