@@ -221,12 +221,15 @@ export class ReplicaRecovery {
 
   /** Only the leader can send a snapshot beyond this replica's log. If this replica leads, it first transfers that. */
   #requestLeaderSnapshot(recovery: RecoveryState, now: number): void {
-    const { id: group, leader } = recovery.replica.raft;
-    if (!this.#hasNeededState(recovery, leader) || this.#host.storage.snapshotReceiver.isReceiving(group)) return;
+    const { storage } = this.#host;
+    const { id: group, leader, commit } = recovery.replica.raft;
+    if (!this.#hasNeededState(recovery, leader) || storage.snapshotReceiver.isReceiving(group)) return;
+    // An older checkpoint could contain data that was deleted to make the snapshot fit.
+    const index = recovery.reports.get(leader)?.applied ?? 0;
+    if (commit < index && !storage.canRequestSnapshot(recovery.replica)) return;
     recovery.source = leader;
     recovery.nextRebuildAt = now + SNAPSHOT_REQUEST_INTERVAL_MS;
-    // An older checkpoint could contain data that was deleted to make the snapshot fit.
-    this.#host.send(leader, { kind: 'rebuild_request', group, index: recovery.reports.get(leader)?.applied ?? 0 });
+    this.#host.send(leader, { kind: 'rebuild_request', group, index });
   }
 
   #transferLeadership(recovery: RecoveryState): void {

@@ -298,6 +298,7 @@ export class Subsystems {
       ensureConnected: (to) => this.network.peers.dialNow(to),
       peers: () => this.#members.peerIds(),
       isConnected: (peer) => this.network.peers.isUp(peer),
+      supports: (peer, version) => this.#members.features.supports(peer, version),
       isPeerLowOnSpace: (peer) =>
         this.network.peers.isUp(peer) && !this.#members.gossip.peersWithSpace().includes(peer),
       isRebuildSource: (group, member) => this.integrity.recovery.isRebuildSource(group, member),

@@ -16,7 +16,7 @@ import {
   encodeCheckpointMetadata,
 } from '../storage/checkpoint-metadata.js';
 import { RowAssembler } from './chunks.js';
-import { REBUILD_TERM } from './sender.js';
+import { REBUILD_TERM, SILENCE_TIMEOUT_MS } from './sender.js';
 
 const TRANSACTION_BYTES_MAX = 4 << 20;
 /** Transactions need spare space, so on a small disk each has at most this fraction of the disk's reserve. */
@@ -26,10 +26,10 @@ const PENDING_COMMITS_MAX = 2;
 /** After a snapshot did not fit on the disk, the receiver declines snapshots of that Raft group for this long. */
 const NO_SPACE_BACKOFF_MS = 15_000;
 /**
- * A snapshot is aborted if a chunk has not fit on the disk for this long. Until then, the next measurement can find the
- * space that the snapshot's own deletions, a checkpoint or a dropped key space have freed.
+ * A snapshot is aborted if the receiver has had to ignore a chunk for this long. Until then, the next measurement can
+ * find the space that the snapshot's own deletions, a checkpoint or a dropped key space have freed.
  */
-const SPACE_WAIT_MS = 2500;
+const CHUNK_WAIT_MS = 2500;
 
 export interface SnapshotReceiverHost {
   now(): number;
@@ -44,6 +44,8 @@ export interface SnapshotReceiverHost {
   canInstall(group: GroupId, index: number, leaderTerm: number): boolean;
   /** Returns the commit index of the Raft group's replica. */
   commitIndex(group: GroupId): number;
+  /** Returns true if the Raft group's replica has discarded its state. */
+  isDiscarded(group: GroupId): boolean;
   /** Returns the size of the disk's reserve, or 0 if it is unknown. */
   reserveBytes(): number;
   /** Returns true if the disk has space for this many bytes of rows, in addition to the committed ones. */
@@ -83,8 +85,10 @@ interface IncomingSnapshot {
   pendingCommits: number;
   /** True if an ack is being withheld until a pending transaction commits. */
   isAckDeferred: boolean;
-  /** Since when the next chunk has not fit on the disk although no write was pending, or null. */
-  lacksSpaceSince: number | null;
+  /** Since when the next chunk has been ignored for a reason that may be permanent, or null. */
+  blockedSince: number | null;
+  /** When the transfer expires unless the sender sends a message. Infinity once the last chunk has arrived. */
+  expiresAt: number;
   isAborted: boolean;
 }
 
@@ -147,6 +151,7 @@ export class SnapshotReceiver {
     const existing = this.#incoming.get(group);
     // Compare the term too: a restarted sender reuses transfer IDs, but only in a new term.
     if (existing?.from === from && existing.term === term && existing.transferId === transferId) {
+      this.#postponeExpiry(existing);
       // A withheld ack will also serve as the response to this repeated offer.
       if (!existing.isAckDeferred) this.#acknowledge(existing, true);
       return;
@@ -178,7 +183,8 @@ export class SnapshotReceiver {
       transactionBytes: 0,
       pendingCommits: 0,
       isAckDeferred: false,
-      lacksSpaceSince: null,
+      blockedSince: null,
+      expiresAt: this.#host.now() + SILENCE_TIMEOUT_MS,
       isAborted: false,
     };
     this.#incoming.set(group, incoming);
@@ -191,15 +197,22 @@ export class SnapshotReceiver {
       this.#decline(from, group, transfer);
       return;
     }
+    this.#postponeExpiry(incoming);
     // Ignore a retransmitted or out-of-order chunk.
     if (sequence !== incoming.receivedChunks + 1) return;
     // A rebuild needs the log up to its checkpoint, which is about to arrive. The sender repeats an ignored chunk.
-    if (head.length > 0 && incoming.term === REBUILD_TERM && this.#isAheadOfLog(group, head)) return;
+    if (head.length > 0 && incoming.term === REBUILD_TERM && this.#isAheadOfLog(group, head)) {
+      // A replica without a state ignores entries once it lags. It then needs a snapshot that replaces its log too.
+      if (this.#host.isDiscarded(group) && this.#hasWaitedTooLong(incoming)) this.#abort(incoming, 'interrupted');
+      return;
+    }
     if (!this.#findSpace(incoming, incoming.assembler.bufferedBytes + rows.length)) return;
+    incoming.blockedSince = null;
     incoming.receivedChunks = sequence;
     incoming.receivedBytes += rows.length;
     this.receivedBytes += rows.length;
     if (head.length > 0) {
+      incoming.expiresAt = Number.POSITIVE_INFINITY;
       this.#install(incoming, head);
       return;
     }
@@ -224,6 +237,18 @@ export class SnapshotReceiver {
     if (incoming?.term === REBUILD_TERM) this.#abort(incoming, null);
   }
 
+  /**
+   * Aborts the snapshots whose senders have given up or restarted, which they do not announce. Returns the monotonic
+   * time of the next expiry.
+   */
+  expireSilent(): number {
+    let next = Number.POSITIVE_INFINITY;
+    for (const incoming of this.#incoming.values())
+      if (this.#host.now() >= incoming.expiresAt) this.#abort(incoming, 'interrupted');
+      else next = Math.min(next, incoming.expiresAt);
+    return next;
+  }
+
   close(): void {
     for (const incoming of this.#incoming.values()) {
       incoming.isAborted = true;
@@ -245,21 +270,24 @@ export class SnapshotReceiver {
   #findSpace(incoming: IncomingSnapshot, addedBytes: number): boolean {
     const bytes = this.#uncommittedBytes() + addedBytes;
     if (this.#isDiscarding || (addedBytes > 0 && this.#tryDiscardState(incoming, bytes))) return false;
-    if (this.#host.hasSpaceFor(bytes)) {
-      incoming.lacksSpaceSince = null;
-      return true;
-    }
+    if (this.#host.hasSpaceFor(bytes)) return true;
     // A write needs spare space only while it lasts, and its deletions free space, so a nearly full disk takes the rows
     // at a slower pace.
     if (incoming.transactionBytes > 0 && this.#host.hasSpaceFor(bytes - addedBytes)) this.#commit(incoming);
-    if (this.#committingBytes > 0) return false;
-    const now = this.#host.now();
-    incoming.lacksSpaceSince ??= now;
-    if (now < incoming.lacksSpaceSince + SPACE_WAIT_MS) return false;
+    if (this.#committingBytes > 0 || !this.#hasWaitedTooLong(incoming)) return false;
     if (!this.#noSpaceAt.has(incoming.group)) this.#host.onNoSpace(incoming.group);
-    this.#noSpaceAt.set(incoming.group, now);
+    this.#noSpaceAt.set(incoming.group, this.#host.now());
     this.#abort(incoming, 'space');
     return false;
+  }
+
+  #hasWaitedTooLong(incoming: IncomingSnapshot): boolean {
+    incoming.blockedSince ??= this.#host.now();
+    return this.#host.now() >= incoming.blockedSince + CHUNK_WAIT_MS;
+  }
+
+  #postponeExpiry(incoming: IncomingSnapshot): void {
+    incoming.expiresAt = Math.max(incoming.expiresAt, this.#host.now() + SILENCE_TIMEOUT_MS);
   }
 
   #tryDiscardState({ group, term, offered }: IncomingSnapshot, bytes: number): boolean {

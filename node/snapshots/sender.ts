@@ -26,8 +26,8 @@ const SEND_BURST_MS = 20;
 /** If a receiver stops responding, a message may be lost, so the sender probes it with exponential backoff. */
 const PROBE_BACKOFF_MS_MIN = 1000;
 const PROBE_BACKOFF_MS_MAX = 8000;
-/** Timeout for an unresponsive receiver, whose snapshot transfer holds a slot. */
-const RECEIVER_TIMEOUT_MS = 30_000;
+/** Timeout for a silent peer. A transfer holds one of the sender's slots, and space on the receiver's disk. */
+export const SILENCE_TIMEOUT_MS = 30_000;
 /** Timeout for a transfer whose receiver responds, but acknowledges no further chunk. */
 const PROGRESS_TIMEOUT_MS = 120_000;
 /** The longest time for which a transfer that is about to end delays the next checkpoint of its Raft group. */
@@ -388,8 +388,7 @@ export class SnapshotSender {
 
 /** Returns why a transfer cannot continue, or null. A transfer that makes progress has no time limit. */
 function findFailure({ reader, lastAckAt, lastProgressAt }: OutgoingSnapshot, now: number): string | null {
-  if (now - lastAckAt > RECEIVER_TIMEOUT_MS)
-    return `the receiver has not responded for ${RECEIVER_TIMEOUT_MS / 1000} s`;
+  if (now - lastAckAt > SILENCE_TIMEOUT_MS) return `the receiver has not responded for ${SILENCE_TIMEOUT_MS / 1000} s`;
   if (now - lastProgressAt > PROGRESS_TIMEOUT_MS) return `it has made no progress for ${PROGRESS_TIMEOUT_MS / 1000} s`;
   if (reader.isObsolete) return "the sender's own state was replaced";
   return reader.changedKeyCount > CHANGED_KEYS_MAX ? 'the data changes faster than the link can carry it' : null;

@@ -1,5 +1,6 @@
 /**
  * Tests a rolling upgrade of three nodes from an earlier release to this one, under load and with one rollback.
+ * Then tests snapshots between the two releases.
  * Each argument is a commit, which is built first, or a directory with a built release.
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -16,6 +17,7 @@ import { until } from '../support/until.js';
 import { BasicLoad } from './basic-load.js';
 import { CallTimer } from './call-timer.js';
 import { JobLoad } from './job-load.js';
+import { checkLaggingFollowers } from './lagging-follower.js';
 import { checkMixedBackends } from './mixed-backends.js';
 
 const NODE_IDS = ['n1', 'n2', 'n3'];
@@ -32,9 +34,12 @@ const NEWER_FORMAT_ERROR = /run a newer version of Concord|rows (are )?of versio
 /** The oldest release that can read everything that this test stores. It must be raised when a format changes. */
 const OLDEST_RELEASE_WITH_SAME_FORMATS = '0.6.0';
 
-function hasSameFormats(release: string): boolean {
+/** The oldest release next to which a follower discards its state to make space for a snapshot. */
+const OLDEST_RELEASE_FOR_DISCARDS = '0.4.0';
+
+function isAtLeast(release: string, oldest: string): boolean {
   const { version } = JSON.parse(readFileSync(join(release, 'package.json'), 'utf8')) as { version: string };
-  return version.localeCompare(OLDEST_RELEASE_WITH_SAME_FORMATS, 'en', { numeric: true }) >= 0;
+  return version.localeCompare(oldest, 'en', { numeric: true }) >= 0;
 }
 
 async function testUpgradeFrom(release: string): Promise<void> {
@@ -86,7 +91,7 @@ async function testUpgradeFrom(release: string): Promise<void> {
 
   // By now the cluster has stored data in the newest formats of this release.
   await cluster.stop('n3');
-  if (hasSameFormats(release)) {
+  if (isAtLeast(release, OLDEST_RELEASE_WITH_SAME_FORMATS)) {
     await startNode('n3', false);
     print('✓ the earlier release still starts and catches up, because no format has changed');
     await cluster.stop('n3');
@@ -104,7 +109,9 @@ const workDirectory = mkdtempSync(join(tmpdir(), 'concord-upgrade-'));
 try {
   for (const release of releases) {
     print(`upgrading from ${release}`);
-    await testUpgradeFrom(buildRelease(release, workDirectory));
+    const built = buildRelease(release, workDirectory);
+    await testUpgradeFrom(built);
+    await checkLaggingFollowers(join(built, 'dist/node/main.js'), isAtLeast(built, OLDEST_RELEASE_FOR_DISCARDS));
   }
 } finally {
   rmSync(workDirectory, { recursive: true, force: true });

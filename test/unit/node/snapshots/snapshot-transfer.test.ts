@@ -107,9 +107,10 @@ describe('snapshot transfer', () => {
       send: (_, message) => toSender.push(message),
       acceptLeader: () => true,
       wantsSnapshot: () => true,
-      wantsRebuild: () => false,
+      wantsRebuild: () => true,
       canInstall: () => true,
       commitIndex: () => 0,
+      isDiscarded: (group) => group === 'discarded',
       reserveBytes: () => reserveBytes,
       hasSpaceFor: (bytes) => bytes <= spareBytes,
       tryDiscardState: (_group, _offered, _bytes, onFreed) => tryDiscardState(onFreed),
@@ -313,6 +314,31 @@ describe('snapshot transfer', () => {
       exchangeMessages(() => true);
       expect(sender.isDelayingCheckpoint('s0')).to.equal(false);
     });
+  });
+
+  it('deletes a partial snapshot once its sender has been silent for 30 s', () => {
+    sender.start('s0', 'n2');
+    exchangeMessages((message) => message.kind === 'snapshot_rows' && message.sequence > 2);
+    now = receiver.expireSilent();
+    expect(receiver.isReceiving('s0')).to.equal(true);
+    receiver.expireSilent();
+    expect(receiver.isReceiving('s0')).to.equal(false);
+    expect(receiverStore.droppedSpaces).to.deep.equal([1]);
+  });
+
+  it('does not expire a snapshot whose last transaction is being committed', () => {
+    receiverStore.heldCommits = [];
+    sender.start('s0', 'n2');
+    exchangeMessagesUntilEnd();
+    now += PAST_TRANSFER_TIMEOUT_MS;
+    receiver.expireSilent();
+    expect(receiverStore.droppedSpaces).to.deep.equal([]);
+  });
+
+  it('declines a rebuild that stays ahead of the log only if the replica has discarded its state', () => {
+    for (const group of ['discarded', 'stopped']) sender.start(group, 'n2', true);
+    exchangeMessagesUntilEnd();
+    expect(['discarded', 'stopped'].filter((group) => receiver.isReceiving(group))).to.deep.equal(['stopped']);
   });
 
   it('completes even if acknowledgements are reordered', () => {
