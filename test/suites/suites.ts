@@ -66,6 +66,7 @@ export const SUITES: readonly Suite[] = [
   { name: 'models', command: 'python3 test/models/cache_lines.py', needs: [python], minutes: 10 },
   { name: 'timing:stopped-tui', command: 'node dist/test/bench/stopped-terminal.js', minutes: 10 },
   { name: 'timing:flood', command: 'node dist/test/bench/flood-latency.js', minutes: 10 },
+  { name: 'timing:overload', command: 'node dist/test/bench/overload/main.js', minutes: 30 },
   {
     name: 'timing:batches',
     command: 'echo configs/batches/* | xargs -n1 node dist/tui/main.js run --temp',
