@@ -78,10 +78,8 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: PIPELINE_FILE,
-        before: '    this.window.voidCall(call);\n',
-        after: `    if (this.window.retract(call)) call.stage = 'done';
-    else this.window.voidCall(call);
-`,
+        before: '    // The whole lane is blocked until this call gets a response, so resend it now.\n',
+        after: '    if (this.window.retract(call)) call.markDone();\n',
       },
     ],
     caughtBy: {
@@ -114,7 +112,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: LANE_FILE,
-        before: `    call.isInDoubt = true;
+        before: `    call.markInDoubt();
     this.#pipeline.clearBarrier(call);
     this.#pipeline.scheduleResend(call);`,
         after: '    this.#pipeline.clearBarrier(call);\n    this.#pipeline.scheduleResend(call);',
