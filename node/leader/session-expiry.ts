@@ -32,7 +32,7 @@ export class SessionExpirer {
   readonly #replica: Replica;
   readonly #userDirectory: UserDirectory;
   readonly #mayHoldKeepalive: KeepaliveHoldCheck | undefined;
-  /** On the leader: the cluster time of each session's last acknowledged keepalive. */
+  /** On the leader: the cluster time of each session's last keepalive. */
   readonly #renewedAtBySession = new Map<number, number>();
   /** Sessions for which this leader has acknowledged at least one keepalive. */
   readonly #renewedSessions = new Set<number>();
@@ -58,6 +58,10 @@ export class SessionExpirer {
     }
     // Cluster time is rounded down. Without the extra 1 ms, a session could expire before its client expects it to.
     const arrivedAt = this.#replica.time + 1;
+    const isUrgent = this.#isUrgent(session);
+    // A later expiry is always safe, and a slow link to the followers can delay the confirmation beyond the TTL.
+    if (this.#renewedAtBySession.has(session) && !this.#userDirectory.sessions.isExpiring(session))
+      this.#renewedAtBySession.set(session, arrivedAt);
     const onConfirmed: ReadCallback = (error) => {
       if (error !== null || !this.#replica.raft.isEstablishedLeader) {
         done(error?.code === 'OVERLOADED' ? error : new ConcordError('NOT_LEADER'));
@@ -75,7 +79,7 @@ export class SessionExpirer {
         done(null);
       }
     };
-    this.#replica.confirmRead(deadline, onConfirmed, this.#isUrgent(session));
+    this.#replica.confirmRead(deadline, onConfirmed, isUrgent);
   }
 
   // Until this leader acknowledges a keepalive, the client does not know if its session is alive, and may be waiting.

@@ -39,6 +39,11 @@ export interface QuerySpec {
   readonly hasEffect: boolean;
   /** If true, an attempt without a response is retried only on the same node process, which can deduplicate it. */
   readonly atMostOnce?: boolean;
+  /**
+   * Called if the timeout ends while an attempt is in flight. If it returns true, the timeout starts again. A query that
+   * its owner would repeat needs this, or a node that is always slower than the timeout could never complete it.
+   */
+  shouldKeepWaiting?(link: Link, elapsed_ms: number): boolean;
   buildMessage(correlation: number, deadline_ms: number): WireMessage;
   readonly tracer?: HopTracer | undefined;
   /** `sent_ms` is the send time of the attempt that got the response. */
@@ -98,6 +103,7 @@ export class Query implements HeapTimer, LinkRequest {
     if (this.#correlation === 0 && this.#queries.inFlight.has(this)) this.#trySend();
   };
   readonly #started_ms: number;
+  readonly #timeout_ms: number;
   readonly #triedLinks = new Set<Link>();
   /** True right after a backoff. If the leader is unknown, the query can then try any node to find it. */
   #canProbeForLeader = false;
@@ -120,6 +126,7 @@ export class Query implements HeapTimer, LinkRequest {
     this.#spec = spec;
     this.#backoff = new Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX, queries.random);
     this.#started_ms = queries.timers.now();
+    this.#timeout_ms = timeout_ms;
     queries.inFlight.add(this);
     queries.timers.set(this, timeout_ms);
     this.#trySend();
@@ -178,6 +185,11 @@ export class Query implements HeapTimer, LinkRequest {
   fire(): void {
     const { node } = this.#spec;
     const elapsed_ms = Math.round(this.#queries.timers.now() - this.#started_ms);
+    const link = this.#correlation === 0 ? undefined : this.#lastLink;
+    if (link !== undefined && this.#spec.shouldKeepWaiting?.(link, elapsed_ms) === true) {
+      this.#queries.timers.set(this, this.#timeout_ms);
+      return;
+    }
     const problem = `no response${node === '' ? '' : ` from ${node}`} within ${elapsed_ms} ms`;
     const subject = subjectOfQuery(this.#spec.buildMessage(0, 0));
     if (!this.#isDefinite)

@@ -20,7 +20,7 @@ import { decodeReply, retryActionFor } from './retry-policy.js';
 import type { SessionInfo } from './types.js';
 
 const KEEPALIVES_PER_TTL = 3;
-/** Timeout of one attempt to open a session. Attempts repeat for as long as a session is needed. */
+/** How long the client looks for a leader to open a session. The search repeats for as long as a session is needed. */
 const OPEN_TIMEOUT_MS = 5000;
 /** How long commands are held back while the client asks the cluster whether a suspended session has ended. */
 const EXPIRY_CHECK_TIMEOUT_MS = 500;
@@ -174,6 +174,8 @@ export class Session {
         needsLeader: true,
         followsRedirects,
         hasEffect: false,
+        // The leader responds unless its link or its leadership ends, and the query notices both.
+        shouldKeepWaiting: () => true,
         buildMessage: (correlation, deadline_ms) => ({
           kind: 'command',
           correlation,
@@ -203,7 +205,8 @@ export class Session {
     this.#expiryCheckState = 'none';
     this.keepaliveBridge.beginSession(session, sent_ms);
     this.#extendLease(sent_ms);
-    this.#timers.set(this.#keepaliveTimer, this.#settings.ttl_ms / KEEPALIVES_PER_TTL);
+    // The lease began with the request, so a slow commit can have used up all of it.
+    this.#timers.set(this.#keepaliveTimer, sent_ms + this.#settings.ttl_ms / KEEPALIVES_PER_TTL - this.#timers.now());
     for (const watcher of this.#watchers) watcher.onSessionOpened?.(session);
   }
 
@@ -225,11 +228,14 @@ export class Session {
   #onKeepaliveTimer(): void {
     const interval_ms = this.#settings.ttl_ms / KEEPALIVES_PER_TTL;
     this.#timers.set(this.#keepaliveTimer, interval_ms);
-    this.#sendKeepalive(interval_ms, () => {});
+    this.#sendKeepalive(interval_ms, () => {}, this.#leaseDuration_ms());
   }
 
-  /** Asks the leader to renew the session. Calls `onUnconfirmed` if that fails or the session stays suspended. */
-  #sendKeepalive(timeout_ms: number, onUnconfirmed: () => void): void {
+  /**
+   * Asks the leader to renew the session. Calls `onUnconfirmed` if that fails or the session stays suspended. A request
+   * in flight outlasts `timeout_ms` until it is `patience_ms` old.
+   */
+  #sendKeepalive(timeout_ms: number, onUnconfirmed: () => void, patience_ms = 0): void {
     const session = this.#id;
     new Query(
       this.queries,
@@ -239,6 +245,8 @@ export class Session {
         needsLeader: true,
         followsRedirects: true,
         hasEffect: false,
+        // A response that arrives after the next keepalive was sent still extends the lease.
+        shouldKeepWaiting: (_link, elapsed_ms) => elapsed_ms < patience_ms,
         buildMessage: (correlation) => ({ kind: 'keepalive', correlation, session }),
         onResponse: (response, _link, sent_ms) => {
           if (session === this.#id && response.kind === 'answer' && response.value === true) {
