@@ -1,13 +1,17 @@
 /** Serializes appends to each file, so that each writer appends to the version that the previous writer committed. */
 import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';
 
-/** Maximum wait for the previous writer's commit, because that writer may have exited or been disconnected. */
-const COMMIT_TIMEOUT_MS = 1000;
+/** Limits the wait for the previous writer's commit, because that writer may have exited or been disconnected. */
+const COMMIT_TIMEOUT_MS = { min: 1000, max: 60_000 };
+/** A commit needs the same disks and links as storing the writer's bytes did, and can wait for an earlier sync too. */
+const COMMIT_TO_STORE_TIME_RATIO = 3;
 
 interface FileWriters {
   readonly waiting: (() => void)[];
   /** The version that the current writer is about to replace; null while the writer is still preparing the new one. */
   versionBeingReplaced: number | null;
+  /** When the current writer began to prepare the new version, in monotonic ms. */
+  startedAt: number;
   readonly commitTimer: CallbackTimer;
 }
 
@@ -32,6 +36,7 @@ export class AppendQueue {
     this.#writersByPath.set(path, {
       waiting: [],
       versionBeingReplaced: null,
+      startedAt: this.#timers.now(),
       commitTimer: new CallbackTimer(() => this.#startNext(path)),
     });
     begin();
@@ -42,8 +47,9 @@ export class AppendQueue {
     const writers = this.#writersByPath.get(path);
     if (writers === undefined) return;
     writers.versionBeingReplaced = replaced;
+    const expected_ms = COMMIT_TO_STORE_TIME_RATIO * (this.#timers.now() - writers.startedAt);
     if (replaced === null) this.#startNext(path);
-    else this.#timers.set(writers.commitTimer, COMMIT_TIMEOUT_MS);
+    else this.#timers.set(writers.commitTimer, Math.min(COMMIT_TIMEOUT_MS.min + expected_ms, COMMIT_TIMEOUT_MS.max));
   }
 
   /** Starts the next writer of each file whose awaited commit has been applied. */
@@ -57,6 +63,7 @@ export class AppendQueue {
     if (writers === undefined) return;
     this.#timers.clear(writers.commitTimer);
     writers.versionBeingReplaced = null;
+    writers.startedAt = this.#timers.now();
     const begin = writers.waiting.shift();
     if (begin === undefined) this.#writersByPath.delete(path);
     else begin();

@@ -15,6 +15,7 @@ import type { ChunkData } from './pack.js';
 /** Limits on the chunk bytes in flight to one node and queued for it. A slow node fetches the other chunks later. */
 const IN_FLIGHT_BYTES_MAX = 8 << 20;
 const QUEUED_BYTES_MAX = 32 << 20;
+/** A request fails once its node has made no progress towards it for this long. */
 const RESPONSE_TIMEOUT_MS = 10_000;
 
 export type PeerResponseCallback = (error: ConcordError | null, value: unknown) => void;
@@ -23,6 +24,13 @@ interface PeerSendQueue {
   in_flight_bytes: number;
   queued_bytes: number;
   readonly queued: { readonly bytes: number; readonly send: () => void }[];
+}
+
+interface PeerProgress {
+  /** The callbacks of the requests in flight, oldest first. */
+  readonly inFlight: Set<PeerResponseCallback>;
+  /** When the node last responded to its oldest request, in monotonic ms. A later request can overtake a hung one. */
+  advancedAt: number;
 }
 
 export interface PeerChunksHost {
@@ -40,6 +48,7 @@ export class PeerChunks implements LinksWatcher {
   readonly #queries: Queries;
   readonly #host: PeerChunksHost;
   readonly #sendQueues = new Map<string, PeerSendQueue>();
+  readonly #progressByNode = new Map<string, PeerProgress>();
   #isStarted = false;
 
   constructor(env: Env, host: PeerChunksHost) {
@@ -75,6 +84,17 @@ export class PeerChunks implements LinksWatcher {
       this.timers.defer(() => done(new ConcordError('UNREACHABLE', `no connection to ${node}`), null));
       return;
     }
+    const progress = getOrInsert(this.#progressByNode, node, () => ({
+      inFlight: new Set<PeerResponseCallback>(),
+      advancedAt: Number.NEGATIVE_INFINITY,
+    }));
+    const finish: PeerResponseCallback = (error, value) => {
+      const [oldest] = progress.inFlight;
+      if (error === null && oldest === finish) progress.advancedAt = this.timers.now();
+      progress.inFlight.delete(finish);
+      done(error, value);
+    };
+    progress.inFlight.add(finish);
     new Query(
       this.#queries,
       {
@@ -83,9 +103,10 @@ export class PeerChunks implements LinksWatcher {
         needsLeader: false,
         followsRedirects: false,
         hasEffect: false,
+        shouldKeepWaiting: (link) => link.isSlow || this.timers.now() - progress.advancedAt < RESPONSE_TIMEOUT_MS,
         buildMessage,
-        onResponse: (response) => done(null, response.kind === 'answer' ? response.value : null),
-        onFailure: (error) => done(error, null),
+        onResponse: (response) => finish(null, response.kind === 'answer' ? response.value : null),
+        onFailure: (error) => finish(error, null),
       },
       RESPONSE_TIMEOUT_MS,
     );
@@ -144,6 +165,7 @@ export class PeerChunks implements LinksWatcher {
 
   onMemberRemoved(node: string): void {
     this.#sendQueues.delete(node);
+    this.#progressByNode.delete(node);
   }
 }
 

@@ -171,6 +171,11 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return this.#isUp;
   }
 
+  /** True if a large message has recently been moving slowly, in either direction. */
+  get isSlow(): boolean {
+    return this.#connection?.isSlow === true;
+  }
+
   get isRelayed(): boolean {
     return this.#directFailure !== undefined;
   }
@@ -518,7 +523,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** `idleChecks_max` applies only to older nodes, which do not acknowledge received bytes during a slow upload. */
   #idleCheckLimit(): number {
-    if (this.#connection?.isSlow) return Math.max(this.#idleChecks_max, SLOW_LINK_IDLE_FACTOR * IDLE_CHECKS_MAX);
+    if (this.isSlow) return Math.max(this.#idleChecks_max, SLOW_LINK_IDLE_FACTOR * IDLE_CHECKS_MAX);
     return this.hasFeature('receipts') ? IDLE_CHECKS_MAX : this.#idleChecks_max;
   }
 }
