@@ -167,6 +167,12 @@ export class PeerLinks {
     return this.#peers.get(id)?.addresses.advertised ?? '';
   }
 
+  /** Reports the progress of large messages on the current link to a member, until that link closes. */
+  watchProgress(id: string, onProgress: NonNullable<Connection['onProgress']>): void {
+    const connection = this.#peers.get(id)?.connection;
+    if (connection != null) connection.onProgress = onProgress;
+  }
+
   /** Returns why the link to a member is down, or undefined if it is up or no attempt has failed yet. */
   failureOf(id: string): LinkFailure | undefined {
     return this.#failures.failureOf(id);

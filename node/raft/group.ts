@@ -3,6 +3,8 @@
  * or clock, and `now` is always in monotonic milliseconds. This class is a facade: the other files in this directory
  * define the `RaftState` and handle the events.
  */
+
+import { onDataFromPeer, onDataReachingPeer } from './congestion.js';
 import { hasUnsavedChanges, onWriteDurable, rewriteUnapplied, takeWrite } from './durability.js';
 import { campaign, campaignAsTransferTarget, onVoteDurable, onVoteReply, onVoteRequest } from './election.js';
 import type { EntryBatch } from './entry-batch.js';
@@ -317,6 +319,16 @@ export class RaftGroup {
     this.#markDirtyIfChanged();
   }
 
+  /** Called while data from `peer` delays its heartbeats, the last of which arrived at `heartbeatAt`. */
+  onDataFromPeer(peer: NodeId, heartbeatAt: number, now: number): void {
+    onDataFromPeer(this.#stateAt(now), peer, heartbeatAt);
+  }
+
+  /** Called while `peer` receives data that delays this node's heartbeats. */
+  onDataReachingPeer(peer: NodeId, now: number): void {
+    onDataReachingPeer(this.#stateAt(now), peer);
+  }
+
   /** Returns the next disk write, or null. The node can sync one per Raft group together, but must keep their order. */
   takeWrite(now: number): LogWrite | null {
     return takeWrite(this.#state, now);
@@ -362,9 +374,9 @@ export class RaftGroup {
     return matchIndexesOf(this.#state);
   }
 
-  /** On a leader, the send time of the last heartbeat that the member answered; undefined for a non-member. */
+  /** On a leader, when it last reached the member, in monotonic ms; undefined for a non-member. */
   lastContactAt(id: NodeId): number | undefined {
-    return this.#state.progress.get(id)?.contactAt;
+    return this.#state.progress.get(id)?.reachedAt;
   }
 
   /** On a leader, the lowest match index of replicating members that responded within `ms`, or Infinity if none. */

@@ -4,7 +4,7 @@ import { onLeaderContact } from './follower.js';
 import { postponeQuorumCheck } from './leadership.js';
 import { confirmReads, resendForwardedReads } from './reads.js';
 import { retryRepairTarget } from './repair.js';
-import { sendProbe } from './replication.js';
+import { sendProbe, tryQueryInFlight } from './replication.js';
 import { adoptLeaderTime, becomeFollower, clusterTime, type RaftState } from './state.js';
 import { type Heartbeat, LostEntriesError, type NodeId } from './types.js';
 
@@ -71,7 +71,7 @@ export function onHeartbeatReply(
     s.settings.resend_ms * 2 ** Math.min(progress.resendCount, RESEND_DOUBLINGS_MAX);
   if (needsProgress && isOverdue && !progress.isLoading) {
     progress.resendCount++;
-    sendProbe(s, from, progress.resendIndex);
+    if (!tryQueryInFlight(s, from, progress)) sendProbe(s, from, progress.resendIndex);
   }
   confirmReads(s);
 }

@@ -82,6 +82,7 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     groupNumber,
     bytesInFlightTo,
     isPeerBehind,
+    congestion: { seenAt: Number.NEGATIVE_INFINITY, firstTerm: 0 },
     thrift: options.thrift ?? new ThriftSchedule(settings.thrift_ms),
     log,
     history: new RaftHistory(),

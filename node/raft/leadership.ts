@@ -28,6 +28,11 @@ const SLOW_DISK_FACTOR = 4;
  */
 const QUORUM_CHECK_POSTPONE_FRACTION = 2 / 3;
 
+/** Each step of a transfer can wait for a disk sync that is in progress, and then for its own. */
+const COMMITS_PER_TRANSFER_STEP = 2;
+/** Limits the time for one step, in election timeouts, because one stall can have inflated the measured latency. */
+const TRANSFER_STEP_ELECTION_TIMEOUTS_MAX = 30;
+
 /** Makes this replica leader and appends a no-op, which commits earlier entries and unblocks reads (paper 5.4.2, 8). */
 export function becomeLeader(s: RaftState): void {
   invariant(s.role !== 'leader', 'a replica that is already the leader must not be elected again');
@@ -42,7 +47,13 @@ export function becomeLeader(s: RaftState): void {
   s.uncommittedBytes = 0;
   s.quorumCheckAt = s.now + s.settings.election_ms;
   s.out.hasStateChanged = true;
-  s.membership = { target: null, catchUpIndex: 0, roundStartedAt: Number.NEGATIVE_INFINITY, nextTransferAt: s.now };
+  s.membership = {
+    target: null,
+    catchUpIndex: 0,
+    roundStartedAt: Number.NEGATIVE_INFINITY,
+    followsSlowRound: false,
+    nextTransferAt: s.now,
+  };
   s.progress.clear();
   syncFollowerProgress(s, s.log.last + 1);
   s.termStartIndex = s.log.last + 1;
@@ -52,13 +63,14 @@ export function becomeLeader(s: RaftState): void {
 
 /**
  * Returns false if this replica is not the leader, `to` is not eligible or a transfer is in progress. Otherwise,
- * proposals are rejected until `to` has won, its link has closed or an election timeout has passed.
+ * proposals are rejected until `to` has won, its link has closed or the transfer has timed out. That takes an election
+ * timeout, plus the time that the group's disks and links need to send `to` the log and to elect it.
  */
 export function beginTransfer(s: RaftState, to: NodeId): boolean {
   const progress = s.progress.get(to);
   if (s.role !== 'leader' || s.transfer !== null || progress === undefined) return false;
   if (!isVoter(configurationOf(s), to) || !canTakeOver(s, progress)) return false;
-  s.transfer = { to, deadline: s.now + s.settings.election_ms, isTimeoutNowSent: false };
+  s.transfer = { to, deadline: s.now + s.settings.election_ms + transferStepTime(s), isTimeoutNowSent: false };
   replicateNow(s, to);
   sendTimeoutNowIfReady(s);
   return true;
@@ -69,8 +81,19 @@ export function sendTimeoutNowIfReady(s: RaftState): void {
   if (s.transfer === null || s.transfer.isTimeoutNowSent) return;
   const progress = s.progress.get(s.transfer.to);
   if (progress?.match !== s.log.last || progress.isRepairing) return;
-  s.transfer.isTimeoutNowSent = true;
+  // An entry that the leader accepted while the target writes its vote would make the target lose the election.
+  s.transfer = { ...s.transfer, deadline: s.transfer.deadline + transferStepTime(s), isTimeoutNowSent: true };
   send(s, s.transfer.to, { kind: 'timeout_now', group: s.group, term: s.term });
+}
+
+/** Follows the latency of a quorum, not that of the target, so that one slow member cannot block commands for long. */
+function transferStepTime(s: RaftState): number {
+  const latencyOf = (id: NodeId) => {
+    const { isConnected = true, ackLatency_ms = 0 } = s.progress.get(id) ?? {};
+    return isConnected ? ackLatency_ms : Number.POSITIVE_INFINITY;
+  };
+  const commit_ms = -quorumValue(configurationOf(s), (id) => -latencyOf(id));
+  return Math.min(COMMITS_PER_TRANSFER_STEP * commit_ms, TRANSFER_STEP_ELECTION_TIMEOUTS_MAX * s.settings.election_ms);
 }
 
 /** Returns the connected, responsive voter with the longest durable log, or ''. Skips voters that are leaving. */
@@ -128,10 +151,10 @@ export function leadershipDeadline(s: RaftState): number {
   );
 }
 
-// Send time of the latest heartbeat that a quorum answered, for CheckQuorum (thesis 6.2).
+// When the leader last reached a quorum, for CheckQuorum (thesis 6.2).
 function quorumContactAt(s: RaftState): number {
   return quorumValue(configurationOf(s), (id) =>
-    id === s.self ? s.now : (s.progress.get(id)?.contactAt ?? Number.NEGATIVE_INFINITY),
+    id === s.self ? s.now : (s.progress.get(id)?.reachedAt ?? Number.NEGATIVE_INFINITY),
   );
 }
 

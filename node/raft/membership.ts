@@ -96,6 +96,9 @@ export function informRemovedNode(s: RaftState, from: NodeId, { term, pre }: Vot
  * New voters catch up in rounds (thesis 4.2.1). They are ready if, within an election timeout, they have responded and
  * reached the index at which the log ended when the round began. A majority of all target voters must be ready too,
  * because remaining voters may be down and a change must not stall the group.
+ *
+ * No round is shorter than one disk sync. A second slow round therefore counts too, if the new voters have been sent
+ * all committed entries: their backlog is then at most one flow control window, so no later round would be faster.
  */
 function areCaughtUp(s: RaftState, voters: readonly NodeId[]): boolean {
   const { membership } = s;
@@ -110,9 +113,19 @@ function areCaughtUp(s: RaftState, voters: readonly NodeId[]): boolean {
       progress.contactAt > membership.roundStartedAt
     );
   };
-  if (!voters.every((id) => currentVoters.includes(id) || isCaughtUp(id))) return false;
-  if (!isQuorum({ voters, outgoing: [], learners: [] }, isCaughtUp)) return false;
-  if (s.now - membership.roundStartedAt < s.settings.election_ms) return true;
+  const areReady = (test: (id: NodeId) => boolean) =>
+    voters.every((id) => currentVoters.includes(id) || test(id)) &&
+    isQuorum({ voters, outgoing: [], learners: [] }, test);
+  if (!areReady(isCaughtUp)) return false;
+  const recently = s.now - s.settings.election_ms;
+  const isKeepingUp = (id: NodeId) => {
+    const progress = s.progress.get(id);
+    if (progress === undefined) return id === s.self;
+    return isCaughtUp(id) && progress.contactAt > recently && progress.lastSent >= s.commit;
+  };
+  const isReady = membership.roundStartedAt > recently || (membership.followsSlowRound && areReady(isKeepingUp));
+  membership.followsSlowRound = !isReady && Number.isFinite(membership.roundStartedAt);
+  if (isReady) return true;
   membership.catchUpIndex = s.log.last;
   membership.roundStartedAt = s.now;
   return false;

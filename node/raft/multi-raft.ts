@@ -3,6 +3,7 @@
  * groups that this node leads. The reply lists the groups in which the peer does not follow this node, so that quorum
  * checks and reads count the peer only where it follows.
  */
+import { OVERDUE_HEARTBEAT_FRACTION } from './congestion.js';
 import type { RaftGroup } from './group.js';
 import { ThriftSchedule } from './thrift-schedule.js';
 import type {
@@ -48,6 +49,9 @@ export class MultiRaft {
   /** The member that most recently answered a heartbeat, or '' before the first reply. */
   lastResponder: NodeId = '';
   readonly #roundTrips_ms = new Map<NodeId, number>();
+  /** For each peer, when its last heartbeat arrived, and when the last heartbeat that it answered was sent. */
+  readonly #heartbeatAtByPeer = new Map<NodeId, number>();
+  readonly #contactAtByPeer = new Map<NodeId, number>();
 
   constructor(self: NodeId, settings: RaftSettings) {
     this.#self = self;
@@ -96,6 +100,8 @@ export class MultiRaft {
 
   onDisconnected(peer: NodeId, now: number): void {
     this.#electionTimeoutByPeer.delete(peer);
+    this.#heartbeatAtByPeer.delete(peer);
+    this.#contactAtByPeer.delete(peer);
     for (const group of this.#groups.values()) group.onDisconnected(peer, now);
   }
 
@@ -104,6 +110,25 @@ export class MultiRaft {
     if (message.kind === 'heartbeat') this.#onHeartbeat(from, message, now);
     else if (message.kind === 'heartbeat_reply') this.#onHeartbeatReply(from, message, now);
     else this.#groups.get(message.group)?.receive(from, message, this.nextRound, now);
+    if (message.kind === 'append') this.onDataFromPeer(from, now);
+    else if (message.kind === 'append_reply' || message.kind === 'heartbeat_reply') this.onDataReachingPeer(from, now);
+  }
+
+  /** Called when data from `peer` has arrived, even a part of a message. Its heartbeats may wait behind more data. */
+  onDataFromPeer(peer: NodeId, now: number): void {
+    const heartbeatAt = this.#heartbeatAtByPeer.get(peer) ?? Number.NEGATIVE_INFINITY;
+    if (this.#isOverdue(heartbeatAt, now))
+      for (const group of this.#groups.values()) group.onDataFromPeer(peer, heartbeatAt, now);
+  }
+
+  /** Called when `peer` reports that it has received data from this node, even a part of a message. */
+  onDataReachingPeer(peer: NodeId, now: number): void {
+    if (this.#isOverdue(this.#contactAtByPeer.get(peer) ?? Number.NEGATIVE_INFINITY, now))
+      for (const group of this.#commitByLedGroup.keys()) group.onDataReachingPeer(peer, now);
+  }
+
+  #isOverdue(lastAt: number, now: number): boolean {
+    return now - lastAt >= OVERDUE_HEARTBEAT_FRACTION * this.#settings.election_ms;
   }
 
   /** Sends the deferred entries of all groups together, if they are due. Called after an iteration's proposals. */
@@ -171,6 +196,7 @@ export class MultiRaft {
     // If half the heartbeat interval has passed, send this node's next heartbeats now, so that idle nodes wake
     // together.
     if (now - this.#lastHeartbeatAt >= this.#nextHeartbeatAt - now) this.#nextHeartbeatAt = now;
+    this.#heartbeatAtByPeer.set(from, now);
     const strays: [GroupId, number][] = [];
     for (const [id, term, commit, time] of message.groups) {
       const group = this.#groups.get(id);
@@ -184,6 +210,7 @@ export class MultiRaft {
     if (round > this.#round) return;
     const sentAt = this.#sendTimeOf(round);
     this.lastResponder = from;
+    this.#contactAtByPeer.set(from, sentAt);
     // The sampled send times are approximate, but that of the latest heartbeat round is exact.
     const departedAt = round === this.#round ? this.#lastHeartbeatAt : sentAt;
     if (departedAt > Number.NEGATIVE_INFINITY) this.#roundTrips_ms.set(from, now - departedAt);

@@ -27,6 +27,8 @@ export class FollowerProgress {
   lastAckedRound = 0;
   /** Send time of the last heartbeat that the member answered, which is a lower bound for its last contact. */
   contactAt: number;
+  /** When the member was last known to be receiving data that delays its heartbeats (see `congestion.ts`). */
+  receivingAt = Number.NEGATIVE_INFINITY;
   /** When the leader began to wait for the member's next append reply, in monotonic ms. */
   awaitingReplySince = 0;
   /** Until when thrifty replication withholds new entries from the member, or null if it does not. */
@@ -70,12 +72,22 @@ export class FollowerProgress {
     return Math.max(this.ackLatency_ms, now - append.sentAt);
   }
 
+  /** The last sign that the leader reaches the member, in monotonic ms. */
+  get reachedAt(): number {
+    return Math.max(this.contactAt, this.receivingAt);
+  }
+
   get appendsInFlight(): number {
     return this.#inFlight.length;
   }
 
   get bytesInFlight(): number {
     return this.#bytesInFlight;
+  }
+
+  /** The highest index that the member has acknowledged, or that is in flight to it. */
+  get lastSent(): number {
+    return this.#inFlight.at(-1)?.last ?? this.match;
   }
 
   /** The log index to resend from after message loss: `match` + 1, or the last probed index if `match` is 0. */

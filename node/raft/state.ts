@@ -113,6 +113,8 @@ export interface MembershipChange {
   /** The index that new voters must reach in this catch-up round: the log's end when the round began. */
   catchUpIndex: number;
   roundStartedAt: number;
+  /** True if the round before the current one took an election timeout or longer. */
+  followsSlowRound: boolean;
   /** Earliest time at which a leader that is leaving the group can next try to transfer leadership. */
   nextTransferAt: number;
 }
@@ -131,6 +133,8 @@ export interface RaftState {
   readonly bytesInFlightTo: (to: NodeId) => number;
   /** True if a peer could not serve clients as leader, although its log may be complete. */
   readonly isPeerBehind: (peer: NodeId) => boolean;
+  /** When data last delayed this replica's heartbeats, and the term in which that congestion began. */
+  readonly congestion: { seenAt: number; firstTerm: number };
   readonly thrift: ThriftSchedule;
   readonly log: RaftLog;
   readonly history: RaftHistory;

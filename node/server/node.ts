@@ -189,7 +189,13 @@ export class Node {
 
   #onPeerConnected(peer: string, now: number): void {
     this.integrity.sendSkippedEntries(peer);
-    this.groups.multiRaft.onConnected(peer, now, this.#subsystems.network.members.features.electionTimeoutOf(peer));
+    const { network } = this.#subsystems;
+    const { multiRaft } = this.groups;
+    multiRaft.onConnected(peer, now, network.members.features.electionTimeoutOf(peer));
+    network.peers.watchProgress(peer, (direction) => {
+      if (direction === 'in') multiRaft.onDataFromPeer(peer, this.#subsystems.now());
+      else multiRaft.onDataReachingPeer(peer, this.#subsystems.now());
+    });
   }
 
   #onPeerDown(peer: string, reason: CloseReason): void {

@@ -71,7 +71,12 @@ export interface HelloAuthorizer {
   authorize(hello: MessageOf<'hello'>, connection: Connection): MessageOf<'welcome'> | ConcordError | null;
 }
 
+/** `in`: a part of a frame has arrived. `out`: the other side reports that it is receiving, but slowly. */
+export type TransferDirection = 'in' | 'out';
+
 export class Connection {
+  /** Called for progress that completes no message. */
+  onProgress: ((direction: TransferDirection) => void) | undefined;
   readonly #scheduler: Scheduler;
   readonly #owner: Omit<ConnectionHandlers, 'onReady'>;
   readonly #decoder = new FrameDecoder(LIMITS.hello_bytes_max);
@@ -104,6 +109,9 @@ export class Connection {
   /** The sent-frame count when a partial frame last arrived. `#quietSince_ms`: when that count changed, in ms. */
   #sentAtPartialFrame = -1;
   #quietSince_ms = 0;
+  /** The received-frame count when a partial frame last arrived, and when its sender is due a progress pong, in ms. */
+  #receivedAtPartialFrame = -1;
+  #framePongAt_ms = 0;
   #slowUntil_ms = Number.NEGATIVE_INFINITY;
   /** Sends progress pongs while the connection's owner has paused reading. */
   #progressPongTimer: Timer | null = null;
@@ -371,6 +379,12 @@ export class Connection {
 
   #acknowledgeProgress(): void {
     const now = this.#scheduler.now();
+    this.onProgress?.('in');
+    // Other frames show that this side is alive, but only a pong shows that it still receives.
+    const isSameFrame = this.#receivedAtPartialFrame === this.#traffic.receivedFrames;
+    this.#receivedAtPartialFrame = this.#traffic.receivedFrames;
+    if (!isSameFrame) this.#framePongAt_ms = now + PROGRESS_PONG_INTERVAL_MS;
+    else if (this.onProgress !== undefined && now >= this.#framePongAt_ms) this.#sendProgressPong();
     const isQuiet = this.#sentAtPartialFrame === this.#traffic.sentFrames;
     if (isQuiet && now - this.#quietSince_ms < PROGRESS_PONG_INTERVAL_MS) return;
     if (isQuiet) this.#sendProgressPong();
@@ -379,7 +393,9 @@ export class Connection {
   }
 
   #sendProgressPong(): void {
-    this.#slowUntil_ms = this.#scheduler.now() + SLOW_AFTER_PONG_MS;
+    const now = this.#scheduler.now();
+    this.#slowUntil_ms = now + SLOW_AFTER_PONG_MS;
+    this.#framePongAt_ms = now + PROGRESS_PONG_INTERVAL_MS;
     this.#enqueue({ kind: 'pong', correlation: PROGRESS_PONG_ID });
   }
 
@@ -412,9 +428,10 @@ export class Connection {
 
   #dispatch(message: WireMessage): void {
     if (message.kind === 'ping') this.#enqueue({ kind: 'pong', correlation: message.correlation });
-    else if (message.kind === 'pong' && message.correlation === PROGRESS_PONG_ID)
+    else if (message.kind === 'pong' && message.correlation === PROGRESS_PONG_ID) {
       this.#slowUntil_ms = this.#scheduler.now() + SLOW_AFTER_PONG_MS;
-    else if (message.kind === 'refused') this.#onRefused(message);
+      this.onProgress?.('out');
+    } else if (message.kind === 'refused') this.#onRefused(message);
     else if (message.kind !== this.#lastAllowedKind && !isAllowedAfterHello(message.kind, this.#remoteRole))
       this.refuse('NOT_ALLOWED', `message ${message.kind} is not allowed on this connection`);
     else {

@@ -148,6 +148,18 @@ describe('promotion of Raft learners (thesis 4.2.1)', () => {
     expect(configurationOf(replicateTo(core, 'n4')).outgoing).to.deep.equal(['n1', 'n2', 'n3']);
   });
 
+  it('promotes a learner after two slow rounds if all committed entries are in flight to it', () => {
+    const core = leaderWithLearner();
+    for (let round = 0; round < 2; round++) {
+      expect(configurationOf(core).outgoing).to.deep.equal([]);
+      const { last } = core.raft.log;
+      core.propose('a');
+      for (let i = 0; i < 20; i++) exchangeHeartbeat(replicateTo(core, 'n2'), 'n2', 'n4').advance(99);
+      core.receive('n4', ack(1, last));
+    }
+    expect(configurationOf(core).outgoing).to.deep.equal(['n1', 'n2', 'n3']);
+  });
+
   it('delays the change while a learner is unreachable, but keeps committing entries', () => {
     const core = leaderWithLearner().unlink('n4');
     for (let i = 0; i < 50; i++) {

@@ -236,7 +236,7 @@ describe('replication to a Raft follower with a divergent log', () => {
 });
 
 describe('lost Raft appends', () => {
-  it('resends an unacknowledged append after resend_ms if the follower replies to heartbeats', () => {
+  it('sends an empty append after resend_ms, and resends the entries only if the follower rejects it', () => {
     const core = settledLeader({ settings: { resend_ms: 500 } });
     core.propose('a');
     core.sent = [];
@@ -244,6 +244,8 @@ describe('lost Raft appends', () => {
     core.advance(400).replyToHeartbeat('n2');
     expect(core.take('append', 'n2')).to.deep.equal([]);
     core.advance(200).replyToHeartbeat('n2');
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['3-2']);
+    core.receive('n2', reject(1, 2, 1, 1));
     expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['2-2']);
   });
 
@@ -263,6 +265,8 @@ describe('lost Raft appends', () => {
     core.sent = [];
     core.startRound('n2');
     core.advance(600).replyToHeartbeat('n2');
+    expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['4-3']);
+    core.receive('n2', reject(1, 3, 1, 1));
     expect(core.take('append', 'n2').map(indexRangeOf)).to.deep.equal(['2-10']);
   });
 
