@@ -108,6 +108,20 @@ describe('transactions', () => {
     expect(attempts).to.be.at.most(160);
   });
 
+  it('completes a read-only transaction while another writer starves the transaction that has the turn', async () => {
+    const STARVED_ATTEMPTS = 10;
+    let attempts = 0;
+    const starved = client.transaction(async (tx) => {
+      const n = (await tx.get<number>(name('n'))) ?? 0;
+      if (++attempts <= STARVED_ATTEMPTS) await cache.increment(name('n'));
+      tx.set(name('n'), n + 1);
+    });
+    await cluster.until(() => attempts === 2, STEP_TIMEOUT_MS);
+    await run(client.transaction((tx) => tx.get(name('n'))));
+    expect(attempts).to.be.at.most(4);
+    await run(starved);
+  });
+
   it('does not make a nested transaction wait for the turn of the transaction that started it', async () => {
     const read = () => client.transaction((tx) => tx.get(name('n')));
     // A callback hides the enclosing function from an async stack trace.

@@ -4,14 +4,22 @@
  */
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
+import { getOrInsert } from '../../util/maps.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { Latch } from '../session/latch.js';
 import type { CallOptions } from '../session/types.js';
 import { isInTransaction, leaveTransaction } from './nesting.js';
 
-/** For each contended key, a promise that resolves when all calls that have asked for a turn have ended. */
-export type Turns = Map<string, Promise<unknown>>;
+/** The calls that have asked for a turn on one contended key. */
+interface TurnQueue {
+  /** Resolves when all of the calls have ended. */
+  ended: Promise<unknown>;
+  /** Resolves at the next conflict of the call that has the turn. */
+  nextConflict: Latch;
+}
+
+export type Turns = Map<string, TurnQueue>;
 
 export class TransactionCall {
   readonly deadline_ms: number;
@@ -27,6 +35,11 @@ export class TransactionCall {
   readonly #ended = new Latch();
   /** A call takes a turn for only one key, so calls cannot wait for each other in a cycle. */
   #turn: Promise<unknown> | undefined;
+  #turnQueue: TurnQueue | undefined;
+  /** Ends the first attempt's wait for the turn early. Undefined after a conflict. */
+  #nextConflict: Promise<unknown> | undefined;
+  /** True once the call retries in its own turn. */
+  #hasTurn = false;
 
   /** @throws ConcordError INVALID, CLOSED or CANCELLED */
   constructor(connection: ClusterConnection, options: CallOptions | undefined, turns: Turns) {
@@ -65,10 +78,26 @@ export class TransactionCall {
     return this.#turns.has(key);
   }
 
+  /**
+   * Other writers can keep the call that has the turn from committing for a long time. Its next conflict therefore lets
+   * the waiting calls make their first attempt, which is all that a read-only transaction needs.
+   */
   async waitForTurn(key: string): Promise<void> {
     this.#turn ??= this.#joinTurns(key);
-    await this.waitFor(this.#turn);
+    await this.waitFor(this.#nextConflict === undefined ? this.#turn : Promise.race([this.#turn, this.#nextConflict]));
     this.attemptStart_ms = this.#connection.timers.now();
+  }
+
+  /** Called after a conflict on `key`. Resolves when the call can make its next attempt. */
+  async waitToRetry(key: string): Promise<void> {
+    if (this.#hasTurn && this.#turnQueue !== undefined) {
+      this.#turnQueue.nextConflict.resolve();
+      this.#turnQueue.nextConflict = new Latch();
+    }
+    this.#turn ??= this.#joinTurns(key);
+    this.#nextConflict = undefined;
+    await this.waitForTurn(key);
+    this.#hasTurn = true;
   }
 
   async sleep(ms: number): Promise<void> {
@@ -87,11 +116,14 @@ export class TransactionCall {
   }
 
   #joinTurns(key: string): Promise<unknown> {
-    const earlier = this.#turns.get(key) ?? Promise.resolve();
+    const queue = getOrInsert(this.#turns, key, () => ({ ended: Promise.resolve(), nextConflict: new Latch() }));
+    const earlier = queue.ended;
     const all: Promise<unknown> = earlier
       .then(() => this.#ended.promise)
-      .then(() => this.#turns.get(key) === all && this.#turns.delete(key));
-    this.#turns.set(key, all);
+      .then(() => queue.ended === all && this.#turns.delete(key));
+    queue.ended = all;
+    this.#turnQueue = queue;
+    this.#nextConflict = queue.nextConflict.promise;
     return earlier;
   }
 

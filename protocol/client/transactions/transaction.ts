@@ -66,7 +66,7 @@ export class TransactionRunner implements ClientService {
         const message = `the transaction did not commit, because other writers changed key ${key} or its other keys during each of ${attempt} attempts: retry it, or raise \`timeout_ms\``;
         throw new ConcordError('CONFLICT', message, { details: outcome.details });
       }
-      await call.waitForTurn(key);
+      await call.waitToRetry(key);
       if (retry_ms > timers.now()) await call.sleep(retry_ms - timers.now());
     }
   }
