@@ -51,7 +51,7 @@ export function createRaftGroup(
   id: GroupId,
   groupNumber: number,
   options: SharedRaftOptions,
-  host: Pick<RaftGroupOptions, 'bytesInFlightTo' | 'isPeerBehind' | 'thrift' | 'onDirty'>,
+  host: Pick<RaftGroupOptions, 'bytesInFlightTo' | 'takeLinkTurn' | 'isPeerBehind' | 'thrift' | 'onDirty'>,
   now: number,
 ): RaftGroup {
   const { self, initialMembers, settings, random, recoveredLog, checkpointMetadata, groupsUnderRepair } = options;

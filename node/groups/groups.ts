@@ -409,6 +409,7 @@ export class Groups {
         onDirty: markBusy,
         thrift: this.multiRaft.thrift,
         bytesInFlightTo: (to) => this.multiRaft.bytesInFlightTo(to, raft),
+        takeLinkTurn: (to) => this.multiRaft.linkTurns.takeTurn(to, raft),
         isPeerBehind: (peer) => this.#host.isPeerBehind?.(peer) ?? false,
       },
       this.#host.now(),

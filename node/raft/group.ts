@@ -26,7 +26,14 @@ import { isQuorum, isVoter } from './quorum.js';
 import type { LogStart, RaftLogView } from './raft-log.js';
 import { confirmReads, onReadIndex, onReadIndexReply, requestReadIndex } from './reads.js';
 import { checkRepairComplete, endRepair, enterRepairTerm } from './repair.js';
-import { appendAsLeader, commitQuorumIndex, onAppendReply, onBatchLoaded, replicateAll } from './replication.js';
+import {
+  appendAsLeader,
+  commitQuorumIndex,
+  onAppendReply,
+  onBatchLoaded,
+  replicate,
+  replicateAll,
+} from './replication.js';
 import {
   canDiscardState,
   canInstallSnapshot,
@@ -193,6 +200,10 @@ export class RaftGroup {
   /** Sends the entries that thrifty replication has deferred until `now` or earlier. */
   sendDeferredEntries(now: number): void {
     if (now >= deferralDeadline(this.#state)) replicateAll(this.#beginEvent(now));
+  }
+
+  resumeReplication(to: NodeId, now: number): void {
+    if (this.isLeader) replicate(this.#beginEvent(now), to);
   }
 
   /** Called when disk write `sequence` and all earlier ones are durable and their entry batches have locations. */

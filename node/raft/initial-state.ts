@@ -45,6 +45,8 @@ export interface RaftGroupOptions {
   readonly repairing?: boolean;
   /** Returns the bytes of entries that all groups have in flight to a peer. Default: always 0. */
   readonly bytesInFlightTo?: (to: NodeId) => number;
+  /** Returns true if the group can exceed the window of the link to a peer now. Default: always true. */
+  readonly takeLinkTurn?: (to: NodeId) => boolean;
   /** True if a peer could not serve clients as leader, although its log may be complete. Default: always false. */
   readonly isPeerBehind?: (peer: NodeId) => boolean;
   /** The schedule of thrifty replication that all groups of the node share. Default: one for this group alone. */
@@ -81,6 +83,7 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     firstCandidate,
     groupNumber,
     bytesInFlightTo,
+    takeLinkTurn: options.takeLinkTurn ?? (() => true),
     isPeerBehind,
     congestion: { seenAt: Number.NEGATIVE_INFINITY, firstTerm: 0 },
     thrift: options.thrift ?? new ThriftSchedule(settings.thrift_ms),

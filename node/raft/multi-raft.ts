@@ -5,6 +5,7 @@
  */
 import { OVERDUE_HEARTBEAT_FRACTION } from './congestion.js';
 import type { RaftGroup } from './group.js';
+import { LinkTurns } from './link-turns.js';
 import { ThriftSchedule } from './thrift-schedule.js';
 import type {
   GroupId,
@@ -32,6 +33,7 @@ interface RoundSample {
 
 export class MultiRaft {
   readonly thrift: ThriftSchedule;
+  readonly linkTurns: LinkTurns;
   readonly #self: NodeId;
   readonly #settings: RaftSettings;
   readonly #groups = new Map<GroupId, RaftGroup>();
@@ -57,6 +59,7 @@ export class MultiRaft {
     this.#self = self;
     this.#settings = settings;
     this.thrift = new ThriftSchedule(settings.thrift_ms);
+    this.linkTurns = new LinkTurns(settings, (peer) => this.bytesInFlightTo(peer));
   }
 
   get self(): NodeId {
@@ -100,6 +103,7 @@ export class MultiRaft {
 
   onDisconnected(peer: NodeId, now: number): void {
     this.#electionTimeoutByPeer.delete(peer);
+    this.linkTurns.onDisconnected(peer);
     this.#heartbeatAtByPeer.delete(peer);
     this.#contactAtByPeer.delete(peer);
     for (const group of this.#groups.values()) group.onDisconnected(peer, now);
@@ -111,7 +115,10 @@ export class MultiRaft {
     else if (message.kind === 'heartbeat_reply') this.#onHeartbeatReply(from, message, now);
     else this.#groups.get(message.group)?.receive(from, message, this.nextRound, now);
     if (message.kind === 'append') this.onDataFromPeer(from, now);
-    else if (message.kind === 'append_reply' || message.kind === 'heartbeat_reply') this.onDataReachingPeer(from, now);
+    else if (message.kind === 'append_reply' || message.kind === 'heartbeat_reply') {
+      this.onDataReachingPeer(from, now);
+      this.linkTurns.resume(from, now);
+    }
   }
 
   /** Called when data from `peer` has arrived, even a part of a message. Its heartbeats may wait behind more data. */

@@ -8,11 +8,6 @@ import { type AppendReply, CONFIGURATION_ENTRY, InvariantError, type NodeId, typ
 
 /** Each Raft group is guaranteed 1/64 of a link's flow control window, regardless of other groups' traffic. */
 const GROUP_SHARES_PER_WINDOW = 64;
-/**
- * Hard limit on a link's bytes in flight, in flow control windows, including the guaranteed shares. It is half of what
- * a connection can queue. At the limit, the leader retries after `resend_ms`.
- */
-const IN_FLIGHT_WINDOWS_MAX = 4;
 
 /** Appends entries to the leader's log, split into entry batches of limited size. Returns the first entry's index. */
 export function appendAsLeader(s: RaftState, entries: readonly Proposal[]): number {
@@ -60,13 +55,18 @@ export function replicate(s: RaftState, to: NodeId): void {
 }
 
 /**
- * All Raft groups share one flow control window per link. Each group can exceed it slightly, because only an
- * acknowledgement resumes its sending, but never by so much that the link is closed as too slow.
+ * All Raft groups share one flow control window per link. Each group can exceed it by one append, because only an
+ * acknowledgement resumes its sending. Entries within the group's share, such as a lock's, never wait for their turn.
  */
 function hasLinkCapacity(s: RaftState, to: NodeId, progress: FollowerProgress): boolean {
-  const window = s.settings.append_bytes_in_flight_max;
-  if (progress.bytesInFlight > window / GROUP_SHARES_PER_WINDOW) return s.bytesInFlightTo(to) < window;
-  return s.bytesInFlightTo(to) < IN_FLIGHT_WINDOWS_MAX * window;
+  const { append_bytes_in_flight_max: window, append_runs_max } = s.settings;
+  const share = window / GROUP_SHARES_PER_WINDOW;
+  // This call also registers the group as a sender on the link.
+  const isWindowOpen = s.bytesInFlightTo(to) < window;
+  if (progress.bytesInFlight > share) return isWindowOpen;
+  if (isWindowOpen || s.takeLinkTurn(to) || progress.next < s.log.first) return true;
+  const { last, bytes } = s.log.slice(progress.next, share, append_runs_max);
+  return last === s.log.last && bytes <= share;
 }
 
 /** Sends a member its entries immediately, including those that thrifty replication has deferred. */

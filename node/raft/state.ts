@@ -131,6 +131,8 @@ export interface RaftState {
   readonly groupNumber: number;
   /** Returns the bytes of entries that all groups of this node have in flight to a peer. */
   readonly bytesInFlightTo: (to: NodeId) => number;
+  /** Returns true if the group can exceed the window of the link to a peer now (see `LinkTurns`). */
+  readonly takeLinkTurn: (to: NodeId) => boolean;
   /** True if a peer could not serve clients as leader, although its log may be complete. */
   readonly isPeerBehind: (peer: NodeId) => boolean;
   /** When data last delayed this replica's heartbeats, and the term in which that congestion began. */

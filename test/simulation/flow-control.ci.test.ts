@@ -1,5 +1,6 @@
 /** Tests how the client's window and the leader's admission queue share a slow shard among producers and workers. */
 import { expect } from 'chai';
+import { DEFAULT_RAFT_SETTINGS } from '../../node/raft/types.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
@@ -9,14 +10,22 @@ import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { SimulatedCluster } from './cluster.js';
 import { makeLeader, RawClient, startCluster } from './scenario-helpers.js';
 
-const JOB = Buffer.alloc(100_000);
+/** The nodes' replication window is this fraction of the real one, so that an overload needs fewer bytes. */
+const SCALE = 1 / 8;
+const RAFT = {
+  append_bytes_in_flight_max: SCALE * DEFAULT_RAFT_SETTINGS.append_bytes_in_flight_max,
+  append_bytes_max: SCALE * DEFAULT_RAFT_SETTINGS.append_bytes_max,
+  run_bytes_max: SCALE * DEFAULT_RAFT_SETTINGS.run_bytes_max,
+  uncommitted_bytes_max: SCALE * DEFAULT_RAFT_SETTINGS.uncommitted_bytes_max,
+};
+const JOB = Buffer.alloc(16_000);
 const LONG_MS = 600_000;
 
 describe('flow control on a shard with slow disks', () => {
   let cluster: SimulatedCluster;
 
   async function start(shards = 1): Promise<void> {
-    cluster = await startCluster({ shards });
+    cluster = await startCluster({ shards, raft: RAFT, segment_bytes: 32 << 20 });
     await makeLeader(cluster, 'n1', ...cluster.groups);
   }
 
@@ -124,7 +133,7 @@ describe('flow control on a shard with slow disks', () => {
     for (let i = 0; i < 6; i++) producers.push(await connectRaw(LONG_MS));
     await cluster.advance(500);
     slowDisks(100);
-    for (const producer of producers) for (let i = 0; i < 16; i++) producer.enqueue(500_000);
+    for (const producer of producers) for (let i = 0; i < 16; i++) producer.enqueue(60_000);
     await cluster.advance(300);
     const outcomes = () => producers.flatMap((producer) => producer.outcomes());
     await cluster.result(bystander.queue('mail').produce('hello'));
@@ -138,8 +147,8 @@ describe('flow control on a shard with slow disks', () => {
     const producer = await connectRaw(LONG_MS);
     await cluster.advance(500);
     slowDisks(500);
-    for (let i = 0; i < 3; i++) producer.enqueue(600_000);
-    for (let i = 0; i < 2; i++) producer.enqueue(600_000, 200);
+    for (let i = 0; i < 3; i++) producer.enqueue(50_000);
+    for (let i = 0; i < 2; i++) producer.enqueue(50_000, 200);
     producer.enqueue(10);
     await cluster.until(() => producer.outcomes().length >= 6, LONG_MS);
     expect(producer.outcomes()).to.deep.equal(['added', 'added', 'added', 'DEADLINE', 'DEADLINE', 'added']);
