@@ -48,14 +48,27 @@ function compileScanner({ shape, bound, hasExtraRules }: Field<unknown>): ValueS
     case 'list':
       return listScanner(compileScanner(shape.item), shape.max);
     case 'tuple':
-      return tupleScanner(shape.items.map(compileScanner));
+      return tupleScanner([shape.items]);
     case 'oneOf':
       return () => shape.choices.includes(reader.text(LIMITS.name_length_max));
     case 'either':
-      return namedValueScanner(shape.items);
+      return tupleFormScanner(shape.items) ?? namedValueScanner(shape.items);
     default:
       return () => false;
   }
+}
+
+/** Returns a scanner if the alternatives are tuples of different lengths, as those of `params()` are. */
+function tupleFormScanner(alternatives: readonly Field<unknown>[]): ValueScanner | undefined {
+  const forms = alternatives.flatMap(flattenEither);
+  const tuples = forms.flatMap(({ shape, hasExtraRules }) =>
+    shape?.kind === 'tuple' && !hasExtraRules ? [shape.items] : [],
+  );
+  return new Set(tuples.map(({ length }) => length)).size === forms.length ? tupleScanner(tuples) : undefined;
+}
+
+function flattenEither(field: Field<unknown>): Field<unknown>[] {
+  return field.shape?.kind === 'either' && !field.hasExtraRules ? field.shape.items.flatMap(flattenEither) : [field];
 }
 
 /** Scans a `[name, value]` pair, if all alternatives are such pairs. */
@@ -104,9 +117,13 @@ function listScanner(scanItem: ValueScanner, max: number): ValueScanner {
   };
 }
 
-function tupleScanner(items: readonly ValueScanner[]): ValueScanner {
+/** Scans the one of `tuples` that has the length of the value. */
+function tupleScanner(tuples: readonly (readonly Field<unknown>[])[]): ValueScanner {
+  const scannersByLength: (ValueScanner[] | undefined)[] = [];
+  for (const fields of tuples) scannersByLength[fields.length] = fields.map(compileScanner);
   return () => {
-    if (countItems(reader.length('array')) !== items.length) return false;
+    const items = scannersByLength[countItems(reader.length('array'))];
+    if (items === undefined) return false;
     for (let i = 0; i < items.length; i++) if (!(items[i] as ValueScanner)()) return false;
     return true;
   };

@@ -1,7 +1,13 @@
 /** Validates the argument of a new request against the types and bounds that its operation declares. */
 
 import { decode } from '../../protocol/encoding/codec.js';
-import { type Field, type FieldBound, FieldError, fieldErrorCodeOf } from '../../protocol/encoding/fields.js';
+import {
+  type Field,
+  type FieldBound,
+  FieldError,
+  fieldErrorCodeOf,
+  fitsShape,
+} from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
 import { compileFastValidator } from './fast-validator.js';
@@ -72,9 +78,7 @@ function checkEncoded(name: string, decoded_max: number, value: Buffer): FieldEr
 }
 
 function passesCheck(field: Field<unknown>, value: unknown): boolean {
-  // Exceptions are slow, so rule out a `[name, value]` pair of another name without one.
-  const tag = field.shape?.kind === 'tuple' ? field.shape.items[0]?.shape : undefined;
-  if (tag?.kind === 'oneOf' && Array.isArray(value) && !tag.choices.includes(value[0])) return false;
+  if (!fitsShape(field, value)) return false;
   try {
     field.check(value);
     return true;

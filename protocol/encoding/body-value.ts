@@ -3,14 +3,15 @@
  * contain: 64-bit integers, timestamps, and maps with numeric keys. No body is rejected, because the message would be
  * lost: a body that JavaScript cannot represent exactly is returned as bytes.
  */
-import { decode } from './codec.js';
 import { ignoreFieldError, MsgpackReader } from './reader.js';
+
+const plainReader = new MsgpackReader('the value');
 
 /** Decodes `body`, using BigInt, Date and Map where needed. Returns a copy of its bytes if no exact value exists. */
 export function decodeBody(body: Buffer): unknown {
   try {
-    const value = decode(body);
-    if (!hasReplacementChar(value)) return value;
+    const value = plainReader.decodeIfPlain(body);
+    if (value !== undefined && !hasReplacementChar(value)) return value;
   } catch {
     // Fall through to `exactValue`, which accepts more types than `decode`.
   }

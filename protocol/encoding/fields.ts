@@ -129,12 +129,50 @@ export function fieldErrorCodeOf(error: unknown): ErrorCode | undefined {
   return error instanceof FieldError ? (error.code ?? fieldErrorCodeOf(error.cause)) : undefined;
 }
 
+/**
+ * False if `field.check(value)` would certainly throw. It selects among alternatives without an exception, which costs
+ * far more than a check.
+ */
+export function fitsShape({ shape }: Field<unknown>, value: unknown): boolean {
+  switch (shape?.kind) {
+    case 'integer':
+      return Number.isSafeInteger(value) && (value as number) >= shape.min && (value as number) <= shape.max;
+    case 'flag':
+      return typeof value === 'boolean';
+    case 'text':
+      return typeof value === 'string' && value.length <= shape.max;
+    case 'bytes':
+      return Buffer.isBuffer(value) && value.length >= (shape.min ?? 0) && value.length <= shape.max;
+    case 'oneOf':
+      return shape.choices.includes(value as string);
+    case 'orNull':
+      return value === null || fitsShape(shape.field, value);
+    case 'list':
+      return Array.isArray(value) && value.length <= shape.max && value.every((item) => fitsShape(shape.item, item));
+    case 'tuple':
+      return (
+        Array.isArray(value) &&
+        value.length === shape.items.length &&
+        shape.items.every((item, i) => fitsShape(item, value[i]))
+      );
+    case 'either':
+      return shape.items.some((item) => fitsShape(item, value));
+    default:
+      return true;
+  }
+}
+
 export function either<A, B>(a: Field<A>, b: Field<B>): Field<A | B> {
   const typeName = `${a.typeName} or ${b.typeName}`;
   return {
     typeName,
     shape: { kind: 'either', items: [a, b] },
     check(value) {
+      try {
+        return (fitsShape(a, value) ? a : b).check(value);
+      } catch {
+        // The error depends on how both alternatives fail.
+      }
       let cause: unknown;
       for (const candidate of [a, b]) {
         try {

@@ -42,6 +42,8 @@ export class MsgpackReader {
   #offset = 0;
   #end = 0;
   #itemCount = 0;
+  /** During `decodeIfPlain`: whether the input has a timestamp or a large integer. Otherwise undefined. */
+  #needsExactValue: boolean | undefined;
 
   /** `subject` names the input in error messages, such as "the envelope". */
   constructor(subject: string) {
@@ -164,6 +166,17 @@ export class MsgpackReader {
     return value;
   }
 
+  /** Like `decode`, but returns undefined instead of throwing for a timestamp or an integer beyond 2^53 - 1. */
+  decodeIfPlain(bytes: Buffer): unknown {
+    this.#needsExactValue = false;
+    try {
+      const value = this.decode(bytes);
+      return this.#needsExactValue ? undefined : value;
+    } finally {
+      this.#needsExactValue = undefined;
+    }
+  }
+
   /** Reads any value that JavaScript can represent exactly, using BigInt, Date and Map where necessary. */
   exactValue(depth = 0): unknown {
     if (depth > EXACT_VALUE_DEPTH_MAX) throw this.#expectedError(`at most ${EXACT_VALUE_DEPTH_MAX} levels`);
@@ -232,17 +245,25 @@ export class MsgpackReader {
     if (isKey && kind !== 'text') this.#throwBadMessage('a map key is not a string', start);
     if (kind === 'number') {
       const value = this.#readNumber(tag);
-      return hasLostPrecision(tag, value) ? this.#throwBadMessage('an integer beyond 2^53 - 1', start) : value;
+      return hasLostPrecision(tag, value) ? this.#rejectUnlessExact('an integer beyond 2^53 - 1', start) : value;
     }
     if (kind === 'nil') return null;
     if (kind === 'flag') return tag === TRUE_TAG;
-    if (kind === 'other') this.#throwBadMessage(`unsupported type 0x${tag.toString(16)}`, start);
+    if (kind === 'other') return this.#rejectUnlessExact(`unsupported type 0x${tag.toString(16)}`, start);
     const length = this.#readLength(tag);
     if (kind === 'array') return this.#decodeArray(length, depth + 1);
     if (kind === 'map') return this.#decodeMap(length, depth + 1);
     if (length > this.#end - this.#offset)
       this.#throwBadMessage(`a declared length of ${length} bytes exceeds the input`);
     return kind === 'text' ? this.#readText(length) : copyBytes(this.#bytes, this.skip(length), this.#offset);
+  }
+
+  /** Handles an item at `start` that only `exactValue` can read. */
+  #rejectUnlessExact(problem: string, start: number): unknown {
+    if (this.#needsExactValue === undefined) this.#throwBadMessage(problem, start);
+    this.#needsExactValue = true;
+    this.#offset = start;
+    return this.exactValue();
   }
 
   #decodeArray(count: number, depth: number): unknown[] {

@@ -40,7 +40,7 @@ export function toPairs<P extends readonly [string, unknown]>(values: ValuesByNa
   return pairs as P[];
 }
 
-/** Unlike nested `either` fields, this field finds the type by name, without an exception for each other name. */
+/** Unlike nested `either` fields, this field finds the type by name, and reports the error of that type. */
 export function namedValues<T extends FieldTable>(table: T, length_max: number): Field<NamedValue<T>[]> {
   const pairs = new Map(Object.entries(table).map(([name, value]) => [name, tuple(oneOf(name), value)]));
   const pair: Field<NamedValue<T>> = {

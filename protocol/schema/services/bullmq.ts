@@ -98,7 +98,7 @@ const priority = ranged('priority', u32, 0, BULLMQ_PRIORITY_MAX);
 const cursor = list(identifier('cursor', u53), PAGE_MAX);
 const USAGE = tuple(u53, u53);
 const upload = identifier('upload', u53);
-/** A native job ID, or BullMQ's job id. The check of `either` would throw an exception for each text. */
+/** A native job ID, or BullMQ's job id. Unlike `either`, the check reports the error of the value's own type. */
 const job: Field<number | string> = {
   ...either(id, jobId),
   check: (value) => (typeof value === 'string' ? jobId : id).check(value),

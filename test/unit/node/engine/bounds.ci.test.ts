@@ -1,6 +1,7 @@
 /**
  * Tests the argument bounds that operations declare, and the validator that enforces them before a command is proposed.
  */
+
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { compileFastValidator } from '../../../../node/engine/fast-validator.js';
@@ -10,12 +11,16 @@ import { findViolation, validateArgument } from '../../../../node/engine/validat
 import { FAILURES_MAX } from '../../../../node/services/messages/state-bits.js';
 import { UserService } from '../../../../node/services/users/users.js';
 import { createCoordinationMachine } from '../../../../node/state-machine/create-machines.js';
+import { decodeBody } from '../../../../protocol/encoding/body-value.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
-import { type Field, list, orNull, tuple, u32 } from '../../../../protocol/encoding/fields.js';
+import { type Field, FieldError, list, orNull, tuple, u32 } from '../../../../protocol/encoding/fields.js';
+import { encodeValue } from '../../../../protocol/encoding/user-value.js';
 import { MsgpackWriter } from '../../../../protocol/encoding/writer.js';
+import { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { tryOr } from '../../../../tui/platform/control-flow.js';
 import { TestReplica } from '../../../support/services/test-replica.js';
 
 const SAMPLE_BODY = Buffer.from([1]);
@@ -73,6 +78,22 @@ function arbitraryNearLimits({ shape, bound }: Field<unknown>): fc.Arbitrary<unk
     default:
       return fc.boolean();
   }
+}
+
+/** Counts the instances of a direct subclass of `Error` that `run` constructs, by replacing the class's parent. */
+function countConstructed(errorClass: object, run: () => unknown): number {
+  let count = 0;
+  const construct = (...call: Parameters<typeof Reflect.construct>) => {
+    count++;
+    return Reflect.construct(...call) as object;
+  };
+  Object.setPrototypeOf(errorClass, new Proxy(Error, { construct }));
+  try {
+    run();
+  } finally {
+    Object.setPrototypeOf(errorClass, Error);
+  }
+  return count;
 }
 
 const validateOperationArgument = (name: OperationName, argument: unknown) =>
@@ -137,6 +158,38 @@ describe('declared argument bounds', () => {
   });
 });
 
+describe('the checks of fields', () => {
+  it('construct no error for a valid argument or result of any operation', () => {
+    const throwing = new Set<string>();
+    let validCount = 0;
+    for (const [name, { number, argument, result }] of Object.entries(OPERATIONS))
+      for (const field of [argument, result] as Field<unknown>[])
+        for (const value of fc.sample(arbitraryNearLimits(field), { numRuns: 30, seed: 1 })) {
+          const isValid = tryOr(() => findViolation(field, field.check(value)) === undefined, false);
+          if (!isValid) continue;
+          validCount++;
+          const check = () => (field === argument && validateArgument(number, encode(value))) || field.check(value);
+          if (countConstructed(FieldError, check) > 0) throwing.add(name);
+        }
+    expect([...throwing]).to.deep.equal([]);
+    expect(validCount).to.be.above(3000);
+  });
+
+  it('reject a value that fits no alternative with the names of all, and with the code of an oversized one', () => {
+    expect(validateOperationArgument('queue.extend', [1, 1, 0, 7])?.message).to.match(
+      /: expected \[.+\] or \[.+flag\]$/,
+    );
+    const acks = [[1, 1, Buffer.alloc(65_537)]];
+    expect(validateOperationArgument('queue.work', [acks, 1, 0, 0, true, true])?.code).to.equal('TOO_BIG');
+  });
+
+  it('construct no error for a body with a date or a 64-bit integer', () => {
+    const bodies = [encodeValue({ at: new Date(5) }), Buffer.from('91cfffffffffffffffff', 'hex')];
+    expect(bodies.map(decodeBody)).to.deep.equal([{ at: new Date(5) }, [2n ** 64n - 1n]]);
+    expect(countConstructed(ConcordError, () => bodies.map(decodeBody))).to.equal(0);
+  });
+});
+
 describe('a committed user.set with a TTL beyond its bound', () => {
   it('writes a readable row that equals the row written by release 0.2.0', () => {
     const replica = new TestReplica(createCoordinationMachine().machine);
@@ -162,6 +215,9 @@ describe("the argument validator's fast path", () => {
       ['queue.add', [[[SAMPLE_BODY, Object.entries({ name: 'mail', keep_completed: 0, on_duplicate: 'replace' })]]]],
       ['queue.consume', [100, 30_000, 0, false]],
       ['queue.ack', [[[2 ** 40, 1]], []]],
+      ['queue.work', [[[1, 1, null]], 1, 30_000, 0, false]],
+      ['queue.work', [[], 1, 30_000, 0, true, true]],
+      ['queue.extend', [1, 1, 0, true]],
       ['lane.confirm', [[1, 200, 70_000]]],
     ] as const)
       expect(compileFastValidator(OPERATIONS[name].argument)(encode(argument)), name).to.equal(true);
