@@ -88,7 +88,20 @@ const BATCH_ARGUMENT = tuple(
   list(text(LIMITS.name_length_max), batch_queues_max.value),
   list(BATCHED, batch_commands_max.value),
 );
-const BATCH_FAILURE = tuple(u32, text(32), text(LIMITS.message_length_max), any);
+export const BATCH_FAILURE = params(
+  param('position', u32, 'the position of the failed command in the batch'),
+  param('code', text(32), 'the error code'),
+  param('message', text(LIMITS.message_length_max), 'the error message, which can be empty'),
+  param('details', any, 'the details of the error'),
+);
+export const BATCH_RESULT = params(
+  param(
+    'results',
+    list(named('result', any), batch_commands_max.value),
+    'the result of each command, or nil if it failed',
+  ),
+  param('failures', list(BATCH_FAILURE, batch_commands_max.value), 'the errors'),
+);
 
 export type BatchArgument = FieldValue<typeof BATCH_ARGUMENT>;
 /** The error of one command: [position in the batch, code, message, details]. */
@@ -102,7 +115,7 @@ const BATCH_OPERATION = command(195, {
       .map(BATCHED.toFields)
       .some(({ operation, argument }) => findBatchable(operation, argument)?.grows(argument)) ?? true,
   argument: BATCH_ARGUMENT,
-  result: tuple(list(named('result', any), batch_commands_max.value), list(BATCH_FAILURE, batch_commands_max.value)),
+  result: BATCH_RESULT,
   description: `Runs several commands for the queues of one shard, in order. Each command succeeds or fails as if it had been sent alone, also if it is invalid or forbidden, or needs disk space. Waiting consumers are served after the last command. Argument: \`[[queue...], [command...]]\`. The operations are ${BATCHABLE_NAMES.map((name) => `\`${name}\``).join(', ')}; an ack must have no follow-up messages. \`lane.void\` with the argument \`[]\` is a placeholder that fails with \`VOID\`. Any other command fails with \`UNKNOWN_COMMAND\`. Result: \`[[result of each command, or nil if it failed...], [[position of a failed command, code, message, details]...]]\`. Every such error is definite. Its message can be empty, for example in the response to a retry.`,
   text: (batch) => formatBatch(batch, (verb = 'void') => verb),
   summary: (batch) => formatBatch(batch, (verb = 'cancelled') => CLI_VERBS[verb] ?? verb),

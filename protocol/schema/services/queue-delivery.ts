@@ -30,6 +30,12 @@ import {
 import { QUEUE_NAMING, QUEUE_WRITE_ACCESS, queueOrDefault, queuePrefix } from './queue-model.js';
 import { command, read } from './service.js';
 
+/**
+ * A delivery that its worker has not confirmed within this time is requeued, because a worker that blocks its event loop
+ * cannot receive the message.
+ */
+export const CONFIRMATION_MS_MAX = 30_000;
+
 const WAIT = param('wait_ms', wait_ms, 'the longest time to wait if no message is ready; 0 does not wait');
 export const VISIBILITY = param(
   'visibility_ms',

@@ -3,6 +3,7 @@
  * an idle queue causes no more log entries with many workers than with a few. The jobs are unconfirmed: the caller
  * confirms or returns them.
  */
+
 import type { Client } from '../../../protocol/client/cluster.js';
 import type { DeliveryFields } from '../../../protocol/client/queues/delivery.js';
 import { cancelledError, onAbort } from '../../../protocol/client/session/abort.js';
@@ -10,10 +11,9 @@ import { ACK_POLICY } from '../../../protocol/client/session/call.js';
 import type { OperationOptions } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { CONFIRMATION_MS_MAX } from '../../../protocol/schema/services/queue-delivery.js';
 import { getOrInsert } from '../../../protocol/util/maps.js';
 
-/** A job that a killed gateway's wait receives is requeued after this time, without a failure. */
-const CONFIRMATION_MS = 3000;
 /** The waits that equal long polls share. Each wait can serve one poll per commit. */
 const SHARED_WAITS_MAX = 8;
 const SHARED_WAIT_MS = 300_000;
@@ -61,7 +61,8 @@ export class JobWaits {
   }
 
   #fetch(n: number, wait_ms: number, options: OperationOptions, onPending?: () => void): Promise<Jobs> {
-    const argument: ArgumentOf<'queue.work'> = [[], n, wait_ms, CONFIRMATION_MS, true, true];
+    // A shorter time would expire during a slow commit. If the gateway dies, the end of its session requeues the jobs.
+    const argument: ArgumentOf<'queue.work'> = [[], n, wait_ms, CONFIRMATION_MS_MAX, true, true];
     return this.#cluster.request('queue.work', argument, options, { confirmsEagerly: true, onPending });
   }
 }
@@ -103,7 +104,7 @@ class SharedPolls {
         this.#update();
       };
       const cancel = () => fail(cancelledError('the wait for jobs was cancelled'));
-      const message = `the cluster did not respond to the request for jobs within ${timeout_ms} ms`;
+      const message = `the cluster did not respond to the request for jobs within ${timeout_ms} ms: if it is slow, raise \`timeout_ms\``;
       const timers = [
         setTimeout(() => {
           this.#duePolls.add(poll);

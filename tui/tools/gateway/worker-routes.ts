@@ -1,7 +1,7 @@
 /** The routes of workers. The gateway keeps no record of a delivery, so any gateway can settle any receipt. */
 
 import * as z from 'zod';
-import { isBullMQQueue, unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
+import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
 import { isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
 import type { DeliveryKey } from '../../../protocol/client/queues/in-flight-messages.js';
 import { decodeHeaders } from '../../../protocol/client/queues/job-headers.js';
@@ -11,9 +11,15 @@ import { decodeBody } from '../../../protocol/encoding/body-value.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { checkJobValueSize } from '../../../protocol/schema/job-results.js';
 import { formatReceipt, parseReceipt } from '../../../protocol/schema/receipt.js';
-import { NACK_PARAMS, REJECT_PARAMS, VISIBILITY } from '../../../protocol/schema/services/queue-delivery.js';
+import {
+  CONFIRMATION_MS_MAX,
+  NACK_PARAMS,
+  REJECT_PARAMS,
+  VISIBILITY,
+} from '../../../protocol/schema/services/queue-delivery.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { fromJson } from './bodies.js';
+import { confirmDeliveries } from './job-confirmation.js';
 import { JOB_FIELDS, JOB_STATE } from './job-routes.js';
 import type { Jobs } from './job-waits.js';
 import { badRequest, HttpError } from './problems.js';
@@ -60,15 +66,15 @@ async function takeJobs(call: ConsumeCall): Promise<Jobs> {
  */
 async function confirmJobs(call: ConsumeCall, jobs: Jobs): Promise<Jobs> {
   if (jobs.length === 0) return jobs;
-  const options = { visibility_ms: call.body.visibility_ms, sessionless: true };
+  const { cluster, name: queue, body } = call;
+  const deliveries = jobs.map(([id, , delivery]): DeliveryKey => [id, delivery]);
   try {
-    const timeouts = await Promise.all(
-      jobs.map(([id, , delivery]) =>
-        unlessCode(send(call, extend([id, delivery], options)), 'STALE_RECEIPT', 'NOT_FOUND'),
-      ),
+    // Giving up at the request's timeout would return the jobs, and the next request would repeat all this work.
+    const lost = await runWait(call, CONFIRMATION_MS_MAX, (options) =>
+      confirmDeliveries(cluster, deliveries, body.visibility_ms, { ...options, queue }),
     );
     if (call.signal.aborted) throw cancelledError('the request for jobs was cancelled');
-    return jobs.filter((_, index) => timeouts[index] !== undefined);
+    return jobs.filter((_, index) => !lost.has(index));
   } catch (error) {
     call.client.jobWaits.giveBack(call.name, jobs);
     throw error;

@@ -6,6 +6,7 @@
 
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { encodeResultError, isLargeResult } from '../../../../protocol/schema/job-results.js';
+import { CONFIRMATION_MS_MAX } from '../../../../protocol/schema/services/queue-delivery.js';
 import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
 import { EntryBudget, hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
@@ -50,9 +51,6 @@ export interface ReceivingWorker {
   readonly session: number;
   readonly visibility_ms: number;
 }
-
-/** Maximum time that a delivery stays unconfirmed. A worker that blocks its event loop cannot receive the message. */
-const CONFIRMATION_TIMEOUT_MS = 30_000;
 
 /** Reading this much of a body counts as much as firing one timer. */
 const BODY_BYTES_PER_TIMER = 4096;
@@ -107,7 +105,7 @@ export class MessageLifecycle extends QueueStores {
       due:
         worker === undefined
           ? 0
-          : at.time + (mustConfirm ? Math.min(visibility_ms, CONFIRMATION_TIMEOUT_MS) : visibility_ms),
+          : at.time + (mustConfirm ? Math.min(visibility_ms, CONFIRMATION_MS_MAX) : visibility_ms),
       holder: session,
       expiry: record.expiry,
     });
