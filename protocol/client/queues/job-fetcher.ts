@@ -6,6 +6,7 @@
 
 import { isUnknownCommand } from '../../errors.js';
 import type { ArgumentOf } from '../../schema/operations.js';
+import { CONFIRMATION_MS_MAX } from '../../schema/services/queue-delivery.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { timeoutWithWait, tryAsync } from '../session/arguments.js';
 import { responseValue } from '../session/results.js';
@@ -26,8 +27,9 @@ export interface FinishedJob<Job> {
 }
 
 export interface JobFetcherHost<Job> {
+  canPrefetch(): boolean;
   /** Returns how many more jobs the worker can accept now, with or without prefetching. */
-  freeCapacity(canPrefetch: boolean): number;
+  freeCapacity(prefetches: boolean): number;
   createTask(message: DeliveryFields): WorkerTask<Job>;
   /** The jobs' arrival is already confirmed, so their handlers must start now. */
   onDelivered(tasks: readonly WorkerTask<Job>[]): void;
@@ -47,7 +49,6 @@ export class JobFetcher<Job> {
   readonly #context: QueueContext;
   readonly #host: JobFetcherHost<Job>;
   readonly #visibility_ms: number;
-  readonly #prefetches: boolean;
   /** Cancels the commands in flight. All commands share it, because creating one for each is slow. */
   #abort = new AbortController();
   #unsentJobs: FinishedJob<Job>[] = [];
@@ -56,11 +57,10 @@ export class JobFetcher<Job> {
   /** True while a command requests jobs. It can wait for them after its first response. */
   #isFetching = false;
 
-  constructor(context: QueueContext, host: JobFetcherHost<Job>, visibility_ms: number, prefetches: boolean) {
+  constructor(context: QueueContext, host: JobFetcherHost<Job>, visibility_ms: number) {
     this.#context = context;
     this.#host = host;
     this.#visibility_ms = visibility_ms;
-    this.#prefetches = prefetches;
   }
 
   get isStopped(): boolean {
@@ -85,7 +85,7 @@ export class JobFetcher<Job> {
     if (this.isStopped || this.#jobsInFlight !== undefined) return;
     const isLegacy = this.#isLegacy();
     if (isLegacy) this.#ackSeparately(this.#unsentJobs);
-    const prefetches = this.#prefetches && !isLegacy;
+    const prefetches = this.#host.canPrefetch() && !isLegacy;
     const limit = this.#isFetching ? 0 : Math.min(this.#host.freeCapacity(prefetches), JOBS_PER_COMMAND_MAX);
     if (limit > 0 || this.#unsentJobs.length > 0 || probes) void this.#run(Math.max(limit, 0), isLegacy, prefetches);
   }
@@ -145,7 +145,12 @@ export class JobFetcher<Job> {
   #submit(jobs: FinishedJob<Job>[], limit: number, isLegacy: boolean, prefetches: boolean): Promise<WorkerTask<Job>[]> {
     const { connection, target } = this.#context;
     const wait_ms = limit === 0 ? 0 : prefetches ? PREFETCH_TIMES_MS.longPoll : LONG_POLL_MS;
-    const timeout_ms = timeoutWithWait(undefined, connection.settings.timeout_ms, wait_ms);
+    // A timeout requeues the jobs of a late response, so it must not be shorter than the time for which they are reserved.
+    const timeout_ms = timeoutWithWait(
+      undefined,
+      Math.max(connection.settings.timeout_ms, CONFIRMATION_MS_MAX),
+      wait_ms,
+    );
     const options = { timeout_ms, signal: this.#abort.signal };
     const decode = (response: CallResponse) =>
       responseValue<DeliveryFields[]>(response).map((message) => this.#host.createTask(message));

@@ -6,6 +6,7 @@
 import { encode } from '../../encoding/codec.js';
 import { CallbackTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { OPERATIONS } from '../../schema/operations.js';
+import { CONFIRMATION_MS_MAX } from '../../schema/services/queue-delivery.js';
 import type { QueueContext } from './delivery.js';
 import type { WorkerTask } from './worker-task.js';
 
@@ -14,7 +15,7 @@ import type { WorkerTask } from './worker-task.js';
  * job this long after it sent the request, which leaves time for a late `queue.start` to arrive. `longPoll`: the
  * request waits only this long, so that a job that arrives at the end of the wait can still be held.
  */
-export const PREFETCH_TIMES_MS = { reserved: 30_000, held: 20_000, longPoll: 10_000 } as const;
+export const PREFETCH_TIMES_MS = { reserved: CONFIRMATION_MS_MAX, held: 20_000, longPoll: 10_000 } as const;
 /** While no leader is connected, the worker checks this often whether jobs can start. */
 const LEADER_POLL_MS = 25;
 const NO_TASKS: readonly never[] = [];

@@ -80,7 +80,10 @@ export class QueueWorker<Job> implements ControlledWorker {
   #fatalFetchError: ConcordError | undefined;
   #isAdvanceScheduled = false;
   #burstEndsAt_ms = 0;
-  /** True from when prefetched jobs have expired until a handler ends, so that other workers can take those jobs. */
+  /**
+   * True from when prefetched jobs have expired until a handler ends, so that other workers can take those jobs. Jobs
+   * then start on arrival, because in a slow cluster each prefetched job could expire before it arrives.
+   */
   #isPrefetchPaused = false;
   /** The `throttle()` calls without a response. Jobs that arrive meanwhile were delivered before the pause. */
   #pendingThrottleCount = 0;
@@ -105,7 +108,8 @@ export class QueueWorker<Job> implements ControlledWorker {
     const acks = new AckBatcher(context.inFlight, context.target, false, { timeout_ms: ACK_TIMEOUT_MS });
     const visibility_ms = visibilityForJobTimeout(jobTimeout_ms);
     const host: JobFetcherHost<Job> = {
-      freeCapacity: (canPrefetch) => this.#freeCapacity(canPrefetch),
+      canPrefetch: () => this.#prefetch > 0 && !this.#isPrefetchPaused,
+      freeCapacity: (prefetches) => this.#freeCapacity(prefetches),
       createTask: (message) => new WorkerTask<Job>(context, acks, message, jobTimeout_ms),
       onDelivered: (tasks) => this.#onDelivered(tasks),
       onPrefetched: (tasks, requestedAt_ms) => this.#onPrefetched(tasks, requestedAt_ms),
@@ -115,7 +119,7 @@ export class QueueWorker<Job> implements ControlledWorker {
       onFetchError: (error) => this.#onFetchError(error),
       onResponse: () => this.#scheduleAdvance(),
     };
-    this.#fetcher = new JobFetcher(context, host, visibility_ms, this.#prefetch > 0);
+    this.#fetcher = new JobFetcher(context, host, visibility_ms);
     this.#prefetched = new PrefetchedJobs<Job>(
       context,
       { onExpired: (tasks) => this.#onPrefetchExpired(tasks), wake: () => this.#advance() },
@@ -304,9 +308,9 @@ export class QueueWorker<Job> implements ControlledWorker {
     this.#ready.resolve();
   }
 
-  #freeCapacity(canPrefetch: boolean): number {
+  #freeCapacity(prefetches: boolean): number {
     if (!this.#takesJobs || this.#retrier.isWaiting) return 0;
-    const jobs_max = this.#concurrency + (canPrefetch && !this.#isPrefetchPaused ? this.#prefetch : 0);
+    const jobs_max = this.#concurrency + (prefetches ? this.#prefetch : 0);
     // New jobs can arrive while acks are pending, but at most twice as many messages as jobs can be in flight.
     return Math.min(jobs_max - this.#running.size, 2 * jobs_max - this.#inFlightTasks.size) - this.#prefetched.size;
   }
