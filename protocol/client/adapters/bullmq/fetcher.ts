@@ -5,6 +5,7 @@
 
 import { performance } from 'node:perf_hooks';
 import { encodeValue } from '../../../encoding/user-value.js';
+import { ConcordError } from '../../../errors.js';
 import type { ArgumentOf, ResultOf } from '../../../schema/operations.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQSettlement, FetchFields } from '../../../schema/services/bullmq.js';
@@ -78,6 +79,7 @@ export class Fetcher {
   /** True if a response of this event loop iteration had fewer jobs than requested. */
   #isQueueEmpty = false;
   #areJobsFrequent = false;
+  #hasReturnedLate = false;
   #schedulingUntil_ms = 0;
 
   constructor(queue: NativeQueue, concurrency: number | undefined, options: () => FetchFields) {
@@ -150,9 +152,21 @@ export class Fetcher {
   }
 
   #receive(jobs: readonly Delivered[], requested: number, sent_ms: number): void {
-    if (performance.now() - sent_ms > RESPONSE_MS_MAX) this.#return(jobs);
-    else this.#received.push(...jobs);
+    if (performance.now() - sent_ms > RESPONSE_MS_MAX) this.#returnLate(jobs);
+    else {
+      this.#hasReturnedLate = false;
+      this.#received.push(...jobs);
+    }
     this.#isQueueEmpty = jobs.length < Math.min(requested, COMMAND_JOBS_MAX);
+  }
+
+  /** One late response can come from a failover. If they continue, the worker runs no job, and must report why. */
+  #returnLate(jobs: readonly Delivered[]): void {
+    if (jobs.length === 0) return;
+    this.#return(jobs);
+    const message = `the worker of queue ${this.#queue.name} returned its jobs unstarted, because they again took more than ${RESPONSE_MS_MAX} ms to arrive: run \`concord doctor\`, and check for a blocked event loop`;
+    if (this.#hasReturnedLate) this.#queue.connection.report(new ConcordError('DEADLINE', message));
+    this.#hasReturnedLate = true;
   }
 
   /** BullMQ asks for the jobs that it has room for within this event loop iteration. */

@@ -1,4 +1,5 @@
 /** Delivers jobs to BullMQ's worker, and ends their attempts. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { IQueueBackend, JobJson, WorkerOptions } from 'bullmq';
 import { decodeBody } from '../../../encoding/body-value.js';
 import { clipText } from '../../../encoding/fields.js';
@@ -37,6 +38,8 @@ const VALUE_BYTES_MAX = 65_536;
 /** Three bytes per character keep a text within one saved value. */
 const TEXT_LENGTH_MAX = 20_000;
 const STALLED_IDS_MAX = 10_000;
+/** BullMQ renews a lock only once the job has started, and publishing the worker's id takes several commits. */
+const PUBLISH_WAIT_MS = 1000;
 
 const COMMAND_NAMES = {
   complete: 'moveToFinished',
@@ -79,8 +82,11 @@ export function createWorkerMethods(
     const workerId = workerIdOf(token);
     if (workerId !== undefined) {
       locks.set(keyOf(jobId), { token, id, delivery });
-      // The next job repeats a failed call.
-      publishedId ??= await registration.publishWorkerId(workerId).catch(() => undefined);
+      // The next job repeats a failed call, or continues to wait for a slow one.
+      publishedId ??= await Promise.race([
+        registration.publishWorkerId(workerId).catch(() => undefined),
+        sleep(PUBLISH_WAIT_MS, undefined, { ref: false }),
+      ]);
       // The extension stores the token, so that the token of an earlier attempt in this worker becomes invalid.
       if (delivery > 1 || workerId !== publishedId)
         queue.pipeline.run('change', () => extendLock(jobId, token, lock_ms())).catch(() => {});
