@@ -417,3 +417,5 @@ export interface MetricPage {
 
 /** One sample of a metric. The name includes the prefix and, for a histogram's series, a suffix. */
 export type MetricRow = readonly [name: string, labels: Readonly<Record<string, string>>, value: number];
+
+export const toMetricFields = ([name, labels, value]: MetricRow) => ({ name, labels, value });

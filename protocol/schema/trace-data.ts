@@ -43,3 +43,5 @@ export interface EntryTimings {
   /** On the leader, for each other member: when the entry was sent, and when the member acknowledged it as durable. */
   readonly members: readonly (readonly [id: string, sent: number | null, answered: number | null])[];
 }
+
+export const toMemberTimes = ([id, sent, answered]: EntryTimings['members'][number]) => ({ id, sent, answered });

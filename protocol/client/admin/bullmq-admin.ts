@@ -3,7 +3,13 @@ import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { decodeResult } from '../../schema/job-results.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs, type ValuesByName } from '../../schema/primitives/named-values.js';
-import { type BullMQJobState, type ChangeFields, REFUSALS } from '../../schema/services/bullmq.js';
+import {
+  type BullMQJobState,
+  CHANGE_RESULT,
+  type ChangeFields,
+  MANAGE_RESULT,
+  REFUSALS,
+} from '../../schema/services/bullmq.js';
 import { bullMQKeyOf, type StoredScheduler } from '../../schema/services/bullmq-format.js';
 import type { JobState } from '../../schema/services/job-admin.js';
 import { missingJobError } from '../queues/job-references.js';
@@ -250,7 +256,8 @@ export class BullMQAdmin {
   async #change(id: number, action: ArgumentOf<'bullmq.change'>[1], fields: ChangeFields, options: CallOptions) {
     try {
       const pairs = toPairs<ArgumentOf<'bullmq.change'>[2][number]>(fields);
-      return (await this.#command('bullmq.change', [id, action, pairs], options))?.[0];
+      const result = await this.#command('bullmq.change', [id, action, pairs], options);
+      return result && CHANGE_RESULT.toFields(result).value;
     } catch (error) {
       const refusal = error instanceof ConcordError && error.details['refusal'];
       if (!refusal) throw error;
@@ -267,8 +274,9 @@ export class BullMQAdmin {
         [action, toPairs<ManageField>({ ...fields, cursor })],
         options,
       ).catch((error) => rethrowWithCount(error, cursor[0] ?? 0));
-      if (!page?.[1].length) return page?.[0];
-      [, cursor] = page;
+      const progress = page && MANAGE_RESULT.toFields(page);
+      if (!progress?.cursor.length) return progress?.count;
+      ({ cursor } = progress);
     }
   }
 

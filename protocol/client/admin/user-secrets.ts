@@ -1,7 +1,7 @@
 /** Adds secrets to users, and lists the certificate authority (CA) of each secret. Has fallbacks for release 0.2.0. */
 import { isUnknownCommand } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
-import { ADD_SECRET_PARAMS, SET_USER_PARAMS, USER_SERVICE } from '../../schema/services/users.js';
+import { ADD_SECRET_PARAMS, SET_USER_PARAMS, USER_ROW, USER_SERVICE } from '../../schema/services/users.js';
 import { hashSecret, type Secret } from '../../secrets/secret.js';
 import type { UserAuthorities } from '../../tls/authorities.js';
 import type { CallOptions, CallResponse, Cluster } from '../types.js';
@@ -48,7 +48,9 @@ export async function listSecrets(cluster: Cluster, options?: CallOptions): Prom
     if (!isUnknownCommand(error)) throw error;
     const { rows } = await listUsers(cluster, '', options);
     return {
-      users: rows.map(([user, , secrets, left_ms]) => [user, new Array(left_ms > 0 ? 0 : secrets).fill(null)]),
+      users: rows
+        .map(USER_ROW.toFields)
+        .map(({ name, secretCount, left_ms }) => [name, new Array(left_ms > 0 ? 0 : secretCount).fill(null)]),
       hasCaIds: false,
     };
   }

@@ -2,12 +2,14 @@
  * Implements `cache.register()`: an ephemeral key that the client writes again after each loss of its session. Only the
  * first write can take over the key, so a process that returns from a pause does not displace its replacement.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import { decodeCacheValue, encodeCacheValue } from '../../coherence/wire.js';
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { COORDINATION_GROUP, type RequestDestination } from '../../schema/routing.js';
+import { LINE_STATUS } from '../../schema/services/cache.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { LongRunningCall } from '../session/long-running-calls.js';
 import { responseValue } from '../session/results.js';
@@ -121,7 +123,7 @@ export class Registration<T> implements KeyRegistration<T> {
         undefined,
         responseValue<ResultOf<'line.find'>>,
       );
-      const [, , , , , , bytes = 0] = line ?? [];
+      const bytes = line === null ? 0 : LINE_STATUS.toFields(line).bytes;
       // The version cannot match a missing key, so this write only shows whether the user still has the permission.
       if (bytes === 0)
         await this.#afterLastWrite(async () => {

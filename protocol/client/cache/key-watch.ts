@@ -4,7 +4,7 @@
  */
 import { decodeCacheValue } from '../../coherence/wire.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
-import type { WatchedKeyRow } from '../../schema/services/watches.js';
+import { KEY_ROW, type WatchedKeyRow } from '../../schema/services/watches.js';
 import { hashedPart, shardGroupName, shardGroupNames, shardOf } from '../../schema/shards.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { checkName, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
@@ -149,7 +149,12 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
 
   admitPage(rows: readonly WatchedKeyRow[]): boolean {
     if (this.#quota === undefined) return true;
-    if (this.#quota.admit(rows.reduce((sum, [key, , value]) => sum + sizeOf(key, value), this.#heldBytes))) return true;
+    if (
+      this.#quota.admit(
+        rows.map(KEY_ROW.toFields).reduce((sum, { key, value }) => sum + sizeOf(key, value), this.#heldBytes),
+      )
+    )
+      return true;
     this.#setPaused(true);
     this.#startStreaming();
     this.#quota.waitForRoom(this.#resumeIfEmpty);

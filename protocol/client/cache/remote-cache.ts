@@ -12,6 +12,8 @@ import { encode } from '../../encoding/codec.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
+import { LINE_STATUS } from '../../schema/services/cache.js';
+import { INCREMENT_RESULT } from '../../schema/services/key-operations.js';
 import {
   checkFunction,
   checkName,
@@ -303,7 +305,7 @@ export class RemoteCache<T> implements Cache<T> {
     resolved: ResolvedOptions,
   ): Promise<Counter> {
     const response = await this.#sendWrite(key, 'line.increment', [by, expire_ms], durability, resolved);
-    const [, value, ttl_ms] = response.value as ResultOf<'line.increment'>;
+    const { value, ttl_ms } = INCREMENT_RESULT.toFields(response.value as ResultOf<'line.increment'>);
     return { value, ttl_ms: ttl_ms || Number.POSITIVE_INFINITY };
   }
 
@@ -386,8 +388,7 @@ export class RemoteCache<T> implements Cache<T> {
       options(),
       responseValue<ResultOf<'line.find'>>,
     );
-    const [, , , , , , , left_ms = 0] = line ?? [];
-    return left_ms;
+    return line === null ? 0 : LINE_STATUS.toFields(line).ttl_ms;
   }
 
   /** Writes through a node's cache. A retry goes only to the same node process, which deduplicates the write. */
@@ -472,15 +473,13 @@ function decodeRead({ value: reply, node }: CallResponse): StoredValue {
   throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a cache read`);
 }
 
+/** The reply to a cache read. */
+type ReadReply<V> = [value: Buffer, version: number, state?: CacheEntry<V>['state'], source?: CacheEntry<V>['source']];
+
 function decodeEntry<V>(response: CallResponse): CacheEntry<V> | undefined {
   const { value, version } = decodeRead(response);
   if (value === null) return undefined;
-  const [, , state = 'I', source = 'miss'] = response.value as [
-    Buffer,
-    number,
-    CacheEntry<V>['state']?,
-    CacheEntry<V>['source']?,
-  ];
+  const [_value, _version, state = 'I', source = 'miss'] = response.value as ReadReply<V>;
   return { value: decodeCacheValue(value) as V, version, state, source, node: response.node };
 }
 

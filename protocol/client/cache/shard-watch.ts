@@ -2,7 +2,7 @@
 import { ConcordError } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import type { WatchCursor, WatchedKeyRow } from '../../schema/services/watches.js';
+import { WATCH_CURSOR, type WatchCursor, type WatchedKeyRow } from '../../schema/services/watches.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { isPermanent, type LongRunningCall } from '../session/long-running-calls.js';
 import { fullResponse } from '../session/results.js';
@@ -159,8 +159,8 @@ export class ShardWatch {
 
   #onPage([cursor, startsListing, rows]: NonNullable<ResultOf<'watch.changes'>>): void {
     if (!this.#owner.admitPage(rows)) return;
-    const [, , lastListed] = cursor;
-    const hasListedMore = lastListed !== this.#cursor?.[2];
+    const { lastListed } = WATCH_CURSOR.toFields(cursor);
+    const hasListedMore = lastListed !== (this.#cursor ? WATCH_CURSOR.toFields(this.#cursor).lastListed : undefined);
     this.#cursor = cursor;
     this.#retrier.onSuccess();
     if (startsListing) this.#unlistedKeys = new Set(this.#versionByKey.keys());

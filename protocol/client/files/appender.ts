@@ -2,8 +2,10 @@
  * Appends to files. The nodes can append less than one chunk on their own. For more data, the client reads the file's
  * last chunk and uploads it again, followed by the new bytes.
  */
+
 import { ConcordError } from '../../errors.js';
 import { Backoff } from '../../platform/backoff.js';
+import { FIND_RESULT } from '../../schema/services/files.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { abortableSleep, type ChunkClient, type ChunkOptions } from './chunk-client.js';
 import { CHUNK_BYTES, readFirstChunk } from './chunks.js';
@@ -141,7 +143,7 @@ export class FileAppender {
   async #readAppendBase(row: CatalogFileRow | undefined, resolved: ChunkOptions): Promise<AppendBase> {
     const nodes = this.#chunkClient();
     const all = row === undefined ? [] : await fetchChunkHashes(nodes, row, resolved);
-    const [, , size = 0, , state = null] = row ?? [];
+    const { size = 0, hashState: state = null } = row === undefined ? {} : FIND_RESULT.toFields(row);
     const hashes = all.slice(0, Math.floor(size / CHUNK_BYTES));
     const [last] = all.slice(hashes.length);
     const tail = last === undefined ? Buffer.alloc(0) : (await fetchChunk(nodes, last, resolved)).bytes;

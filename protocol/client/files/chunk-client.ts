@@ -114,7 +114,7 @@ export class ChunkClient {
       };
       for (const { node } of connected)
         this.#queryHasChunks(node, [hash], { timeout_ms: HAS_CHUNK_TIMEOUT_MS, signal, node }).then(
-          ([, [has = false]]) => onResponse(has),
+          ([_time, [has = false]]) => onResponse(has),
           () => onResponse(false),
         );
     });

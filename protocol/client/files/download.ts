@@ -1,6 +1,8 @@
 /** Downloads a file as a stream of verified chunks, reading ahead of the application. */
+
 import { Readable } from 'node:stream';
 import { ConcordError } from '../../errors.js';
+import { FIND_RESULT } from '../../schema/services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { describeValue, throwInvalid } from '../session/arguments.js';
 import type { ChunkClient, ChunkOptions } from './chunk-client.js';
@@ -21,9 +23,10 @@ export async function fetchChunk(nodes: ChunkClient, hash: Buffer, options: Chun
 
 export async function fetchChunkHashes(
   nodes: ChunkClient,
-  [, root, size]: CatalogFileRow,
+  row: CatalogFileRow,
   options: ChunkOptions,
 ): Promise<readonly Buffer[]> {
+  const { root, size } = FIND_RESULT.toFields(row);
   if (size === 0) return [];
   if (size <= CHUNK_BYTES) return [root];
   return parseIndex((await fetchChunk(nodes, root, options)).bytes, size);

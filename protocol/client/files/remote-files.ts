@@ -5,10 +5,12 @@ import { ConcordError } from '../../errors.js';
 import { findPathProblem } from '../../schema/file-path.js';
 import { COORDINATION_DESTINATION } from '../../schema/routing.js';
 import {
+  DESCRIBED_FILE,
   FILE_CLIENT_PREFIX,
   FILE_DESCRIPTION,
   FILE_DURABILITY_LEVELS,
   FILE_SERVICE,
+  FIND_RESULT,
 } from '../../schema/services/files.js';
 import { onAbort } from '../session/abort.js';
 import {
@@ -100,7 +102,8 @@ export class RemoteFiles implements Files, ClientService {
       const options: PutOptions = checkOptions(FILE_OPTIONS.append.check(rawOptions));
       const write = this.#prepareWrite(path, options, totalBytes);
       // A JavaScript caller can pass `contentType` or `metadata` despite the type. Preserve the omitted one.
-      const [, previous] = (write.description && (await this.#catalog.findWithDescription(path, 0, options))) ?? [];
+      const found = write.description && (await this.#catalog.findWithDescription(path, 0, options));
+      const previous = found ? DESCRIBED_FILE.toFields(found).description : undefined;
       return await this.#appender.append({ ...write, description: mergeDescription(options, previous) }, pieces);
     } finally {
       close();
@@ -252,7 +255,8 @@ async function* withProgress<T extends { readonly bytes: Buffer }>(
   }
 }
 
-function toFileState(path: string, [version, , size, sha256, , age_ms, on, missingNodes]: CatalogFileRow): FileState {
+function toFileState(path: string, row: CatalogFileRow): FileState {
+  const { version, size, sha256, age_ms, nodes: on, missingNodes } = FIND_RESULT.toFields(row);
   return { path, version, size, sha256: sha256.toString('hex'), on, missing: missingNodes, age_ms };
 }
 

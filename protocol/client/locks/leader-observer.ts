@@ -53,7 +53,7 @@ export class LeaderObserver<Value> implements LeaderIterator<Value> {
   async next(): Promise<IteratorResult<ElectionLeader<Value> | undefined, undefined>> {
     for (;;) {
       const latest = this.#latest;
-      const token = latest?.[0] ?? 0;
+      const [token = 0] = latest ?? [];
       if (latest !== undefined && token !== this.#yieldedToken) {
         this.#yieldedToken = token;
         return { done: false, value: decodeLeader<Value>(latest) };

@@ -334,7 +334,7 @@ export class Delivery<Job> implements Message<Job> {
     options: CallOptions,
   ): Promise<unknown> {
     const { connection, target } = this.#context;
-    const [, ...jobs] = encodeFlow({ queue: this.queue, body: null, children: [...calls.values()].flat() }).jobs;
+    const [_root, ...jobs] = encodeFlow({ queue: this.queue, body: null, children: [...calls.values()].flat() }).jobs;
     const counts = Array.from(calls, ([name, { length }]): [string, number] => [name, length]);
     const settling = this.#settle('returned', () => {
       this.beforeSettling();

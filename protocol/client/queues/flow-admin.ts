@@ -1,6 +1,8 @@
 /** Retries and cancels whole flows. The client finds the jobs of the flow, and one command changes them all. */
+
 import { ConcordError } from '../../errors.js';
 import type { RequestDestination } from '../../schema/routing.js';
+import { JOB_ERROR, JOB_ROW } from '../../schema/services/job-admin.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
 import { readChildPages } from './child-pages.js';
@@ -103,8 +105,9 @@ export class FlowAdmin {
     const [name, id] = key;
     const row = await this.#compatibility.request({ ...this.#target, name }, 'queue.get', [id], this.#options);
     if (row === null) return undefined;
-    const [, state, , , error, , , , attributes] = row;
+    const { state, error, attributes } = JOB_ROW.toFields(row);
+    const reason = error === null ? '' : JOB_ERROR.toFields(error).reason;
     const { parent, children }: FlowAttributes = Object.fromEntries(attributes);
-    return state === 'completed' ? undefined : { key, state, reason: error?.[0] ?? '', parent, children };
+    return state === 'completed' ? undefined : { key, state, reason, parent, children };
   }
 }

@@ -5,7 +5,7 @@ import { decodeResult } from '../../schema/job-results.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { type RequestDestination, routeQueue } from '../../schema/routing.js';
 import { DEAD_CHILD_POLICIES, FLOW_SERVICE } from '../../schema/services/flows.js';
-import type { AddressedJob } from '../../schema/services/jobs.js';
+import { ADD_RESULT, type AddressedJob, COMMIT_RESULT } from '../../schema/services/jobs.js';
 import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
@@ -28,12 +28,13 @@ export async function addFlow(
   const { jobs, parentIndexes } = encodeFlow(root);
   const target = routeQueue(root.queue, connection.links.shards);
   const decode = responseValue<ResultOf<'queue.commit'>>;
-  const [, added] = await traceSend(connection, jobs, options, (traced, callOptions) =>
+  const committed = await traceSend(connection, jobs, options, (traced, callOptions) =>
     connection.runAt(target, 'queue.commit', [[], traced], callOptions, decode),
   );
-  const [rootId = 0, status] = added[0] ?? [];
+  const added = COMMIT_RESULT.toFields(committed).added.map(ADD_RESULT.toFields);
+  const { id: rootId = 0, status } = added[0] ?? {};
   if (status === 'duplicate') return { queue: root.queue, id: rootId, children: [], duplicate: true };
-  const results = jobs.map(([queue], i) => ({ queue, id: added[i]?.[0] ?? 0, children: [] as FlowResult[] }));
+  const results = jobs.map(([queue], i) => ({ queue, id: added[i]?.id ?? 0, children: [] as FlowResult[] }));
   for (const [i, result] of results.entries()) results[parentIndexes[i] ?? -1]?.children.push(result);
   return results[0] as FlowResult;
 }

@@ -2,7 +2,9 @@
  * Implements `queue.events()`. Each iterator has its own cursor. While its buffer is full it unsubscribes, and the queue
  * retains the later events, so a slow consumer neither uses more memory nor delays other listeners.
  */
+
 import type { RequestDestination } from '../../schema/routing.js';
+import { EVENT_ROW } from '../../schema/services/queue-events.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { DONE, IteratorStatus } from '../session/iterator-status.js';
@@ -103,7 +105,7 @@ export class BufferedJobEvents implements JobEventIterator {
 
   #countPage({ missed, events }: EventPage, sign: 1 | -1): void {
     this.#buffered.events += sign * (events.length + (missed > 0 ? 1 : 0));
-    for (const [, , , , value] of events) this.#buffered.bytes += sign * (value?.length ?? 0);
+    for (const event of events) this.#buffered.bytes += sign * (EVENT_ROW.toFields(event).value?.length ?? 0);
   }
 
   #fail(error: unknown): void {

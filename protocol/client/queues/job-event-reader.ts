@@ -7,6 +7,7 @@ import { decodeIdBitmap, hasIdBitmap } from '../../schema/job-ids.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs, type ValuesByName } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
+import { EVENT_ROW } from '../../schema/services/queue-events.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { onAbort } from '../session/abort.js';
 import { checkFlag, checkInteger, timeoutWithWait } from '../session/arguments.js';
@@ -158,7 +159,8 @@ export class JobEventReader {
   }
 
   #receive({ last = 0, missed = 0, events = [] }: FollowResult): void {
-    const start = (events[0]?.[0] ?? last + 1) - 1;
+    const [first] = events;
+    const start = first === undefined ? last : EVENT_ROW.toFields(first).number - 1;
     this.#cursor = last;
     this.#hasStarted = true;
     this.#onPage({ start, missed, events });

@@ -2,7 +2,7 @@
 
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { findHeaderProblem, type Header } from '../../schema/services/job-headers.js';
-import type { AddressedJob } from '../../schema/services/jobs.js';
+import { ADDRESSED_JOB, type AddressedJob } from '../../schema/services/jobs.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { SpanAttributes, SpanOptions, TelemetryApi, TelemetrySpan } from '../session/telemetry.js';
 import type { CallOptions } from '../session/types.js';
@@ -42,7 +42,9 @@ export function traceSend<T, O extends CallOptions | undefined>(
   const api = connection.settings.telemetry;
   if (api === undefined) return send(jobs, options);
   // A job whose headers already contain a trace context keeps that context.
-  const links = jobs.map(([, , entries]) => linksTo(api, Object.fromEntries(optionOf(entries, 'headers') ?? [])));
+  const links = jobs.map((job) =>
+    linksTo(api, Object.fromEntries(optionOf(ADDRESSED_JOB.toFields(job).options, 'headers') ?? [])),
+  );
   const [queue, otherQueue] = new Set(jobs.map(([name]) => name));
   const parent = api.context.active();
   const span = startSpan(api, connection, 'send', otherQueue === undefined ? queue : undefined, parent, {

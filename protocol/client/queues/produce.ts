@@ -32,7 +32,7 @@ export function produceJobs(
       sendJobs(
         connection,
         target,
-        traced.map(([, body, entries]) => [body, entries]),
+        traced.map(([_queue, body, entries]) => [body, entries]),
         callOptions,
       ),
     { isBatch, hasHeaders: !options?.every_ms, idOf: ([first]) => first?.id },

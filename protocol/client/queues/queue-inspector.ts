@@ -3,7 +3,9 @@
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs, type ValuesByName } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
+import { JOB_ERROR, JOB_ROW, JOB_STANDING } from '../../schema/services/job-admin.js';
 import type { MessageState } from '../../schema/services/queue-model.js';
+import { LISTED_SCHEDULE } from '../../schema/services/schedules.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
 import { type ChildPage, readChildPages } from './child-pages.js';
@@ -75,11 +77,14 @@ export class QueueInspector {
   async messages({ after, ...selection }: MessageSelection, options: CallOptions): Promise<QueuedMessage<Buffer>[]> {
     const cursor = after && [after.priority, after.id];
     const rows = await this.jobs({ ...selection, cursor, brief: true }, options);
-    return rows.map(([id, state, body, [priority, , deliveries, failures, until_ms], error, , , , identity]) => ({
-      ...{ id, state: state as MessageState, body: body as Buffer, deliveries, failures, priority, until_ms },
-      reason: error?.[0] ?? '',
-      ...Object.fromEntries(identity),
-    }));
+    return rows.map(JOB_ROW.toFields).map(({ id, state, body, standing, error, attributes }) => {
+      const { priority, deliveries, failures, until_ms } = JOB_STANDING.toFields(standing);
+      return {
+        ...{ id, state: state as MessageState, body: body as Buffer, deliveries, failures, priority, until_ms },
+        reason: error === null ? '' : JOB_ERROR.toFields(error).reason,
+        ...Object.fromEntries(attributes),
+      };
+    });
   }
 
   /** Returns the stack trace of each dead letter's last error, or '' if it has none. */
@@ -95,7 +100,7 @@ export class QueueInspector {
   /** Returns the timing of the schedules whose names follow `after`. Only an empty page is the last. */
   async schedulePage(after: string, options: CallOptions) {
     const rows = await this.#compatibility.request(this.#target, 'schedule.list', [after, SCHEDULES_PER_PAGE], options);
-    return rows.map(([name, , , , , every_ms, , next_ms]) => ({ name, every_ms, next_ms }));
+    return rows.map(LISTED_SCHEDULE.toFields).map(({ name, every_ms, next_ms }) => ({ name, every_ms, next_ms }));
   }
 
   childPages(id: number, options: CallOptions, pageSize?: number): AsyncGenerator<ChildPage, undefined> {

@@ -3,6 +3,8 @@
 import { LIMITS } from '../../limits.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
+import { LISTED_QUEUE } from '../../schema/services/queue-core.js';
+import { fromPositional } from '../../schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -42,8 +44,12 @@ async function listShardQueues(
       options,
       responseValue<ResultOf<'queue.list'>>,
     );
-    for (const [name, ready, delayed, taken, dead, oldest_ms, workers, [, , , , paused], blocked = 0] of page)
+    for (const { name, ready, delayed, blocked, taken, dead, oldest_ms, workers, settings } of page.map(
+      LISTED_QUEUE.toFields,
+    )) {
+      const { paused = false } = fromPositional(settings);
       queues.push({ name, ready, delayed: delayed - blocked, blocked, taken, dead, oldest_ms, workers, paused });
+    }
     if (page.length < QUEUES_PER_PAGE) return queues;
   }
 }

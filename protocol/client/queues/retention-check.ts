@@ -1,6 +1,8 @@
 /** Caches whether a queue retains job results and events. Workers check only if they have a result or progress. */
+
 import { ConcordError } from '../../errors.js';
 import type { RequestDestination } from '../../schema/routing.js';
+import { QUEUE_STATUS } from '../../schema/services/queue-core.js';
 import type { ClusterConnection } from '../session/connection.js';
 
 const RETENTION_CACHE_TTL_MS = { on: 30_000, off: 1000 };
@@ -27,13 +29,8 @@ export class RetentionCheck {
 
   async #fetchSetting(): Promise<boolean> {
     try {
-      const [, , , , , , , keep_ms] = await this.#connection.compatibility.request(
-        this.#target,
-        'queue.find',
-        [],
-        undefined,
-      );
-      const isEnabled = keep_ms > 0;
+      const status = await this.#connection.compatibility.request(this.#target, 'queue.find', [], undefined);
+      const isEnabled = QUEUE_STATUS.toFields(status).keep_ms > 0;
       if (isEnabled) this.#cachedUntil_ms = this.#connection.timers.now() + RETENTION_CACHE_TTL_MS.on;
       return isEnabled;
     } catch (error) {

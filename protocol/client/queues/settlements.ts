@@ -5,7 +5,7 @@
 import { clipText } from '../../encoding/fields.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import type { OptionsOf } from '../../schema/primitives/params.js';
-import type { AddressedJob } from '../../schema/services/jobs.js';
+import { ADDRESSED_JOB, type AddressedJob } from '../../schema/services/jobs.js';
 import { EXTEND_PARAMS, FAIL_PARAMS, NACK_PARAMS, REJECT_PARAMS } from '../../schema/services/queue-delivery.js';
 import { RETURN_RESULT } from '../../schema/services/queue-fields.js';
 import { PRIORITY, QUEUE_LIMIT_DECLARATIONS } from '../../schema/services/queue-model.js';
@@ -46,7 +46,10 @@ export function ack(
   result: Buffer | null = null,
   jobs: AddressedJob[] = [],
 ): Settlement<AckOutcome> {
-  if (result === null && jobs.every(([, , entries]) => hasOnlyOptions(entries, ['delay_ms', 'priority']))) {
+  if (
+    result === null &&
+    jobs.every((job) => hasOnlyOptions(ADDRESSED_JOB.toFields(job).options, ['delay_ms', 'priority']))
+  ) {
     const followUps = jobs.map(
       ([queue, body, entries]) =>
         [queue, body, optionOf(entries, 'delay_ms') ?? 0, optionOf(entries, 'priority') ?? PRIORITY.normal] as const,

@@ -2,9 +2,12 @@
  * Translates operations for a cluster that does not support them yet. Each entry gets the argument of the newest
  * operation, and returns its result as well as the operations of earlier releases allow.
  */
+
 import { ConcordError } from '../../errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
+import { JOB_ROW, JOB_STANDING } from '../../schema/services/job-admin.js';
+import { LISTED_QUEUE, PEEKED_MESSAGE, QUEUE_STATUS, REDRIVE_POSITION } from '../../schema/services/queue-core.js';
 import { PRIORITY } from '../../schema/services/queue-model.js';
 import {
   fromPositional,
@@ -43,7 +46,8 @@ export const FALLBACKS: { readonly [N in OperationName]?: Fallback<N> } = {
   async 'queue.counts'(argument, { send }) {
     if (argument.length > 0) throw upgradeError('count jobs by priority', '0.4.0');
     // The `delayed` count of the response includes the blocked messages.
-    const [ready, delayed, taken, dead, oldest_ms, workers, , , , blocked = 0] = await send('queue.find', []);
+    const status = QUEUE_STATUS.toFields(await send('queue.find', []));
+    const { ready, delayed, taken, dead, oldest_ms, workers, blocked } = status;
     return toPairs({ ready, delayed: delayed - blocked, blocked, taken, dead, completed: 0, oldest_ms, workers });
   },
   async 'queue.jobs'(argument, { send }) {
@@ -69,20 +73,22 @@ export const FALLBACKS: { readonly [N in OperationName]?: Fallback<N> } = {
         [],
       ];
     });
-    const [lastId, , , [lastPriority] = []] = jobs.at(-1) ?? [];
-    return toPairs({ jobs, cursor: lastId === undefined ? undefined : [lastPriority as number, lastId] });
+    const [last] = rows.slice(-1).map(PEEKED_MESSAGE.toFields);
+    return toPairs({ jobs, cursor: last && [last.priority, last.id] });
   },
   async 'queue.lookup'(argument, { send }) {
     const { id } = fromPairs(argument);
     if (id === undefined) throw upgradeError('find a job by its key', '0.4.0');
-    const [, state, , [priority] = [0]] = (await send('queue.get', [id])) ?? [];
-    if (state === undefined || state === 'completed') return [];
-    const [[foundId, , body] = []] = await send('queue.peek', ['', priority, id - 1, 1]);
-    return foundId === id ? toPairs({ id, body }) : [];
+    const row = await send('queue.get', [id]);
+    const job = row && JOB_ROW.toFields(row);
+    if (job === null || job.state === 'completed') return [];
+    const { priority } = JOB_STANDING.toFields(job.standing);
+    const [found] = (await send('queue.peek', ['', priority, id - 1, 1])).map(PEEKED_MESSAGE.toFields);
+    return found?.id === id ? toPairs({ id, body: found.body }) : [];
   },
   async 'queue.redrive_page'([limit, cursor], { send }) {
     // `queue.redrive` also moves jobs that have failed again, so stop at the number of the original dead letters.
-    const allowed = remainderOf(cursor?.[2] ?? 0);
+    const allowed = remainderOf(cursor === null ? 0 : REDRIVE_POSITION.toFields(cursor).highestId);
     const [moved, left] = await send('queue.redrive', [cursor === null ? limit : Math.min(limit || allowed, allowed)]);
     const next = moved === 0 ? 0 : toCursor(Math.min(left, allowed - moved));
     return [moved, next === 0 ? null : [PRIORITY.highest, 0, next]];
@@ -125,11 +131,12 @@ export const FALLBACKS: { readonly [N in OperationName]?: Fallback<N> } = {
     state === 'blocked' ? [] : await send('queue.look', [state, ...page]),
   async 'queue.report'(argument, { send }) {
     const event = await send('queue.recall', argument);
-    return [event?.[0] === 'completed' || event?.[0] === 'dead', event];
+    const [kind] = event ?? [];
+    return [kind === 'completed' || kind === 'dead', event];
   },
   async 'queue.settings'(_, { send }) {
-    const [, , , , , , positional, keep_ms, rate] = await send('queue.find', []);
-    return Object.entries({ ...fromPositional(positional), keep_ms, rate }) as ResultOf<'queue.settings'>;
+    const { settings, keep_ms, rate } = QUEUE_STATUS.toFields(await send('queue.find', []));
+    return Object.entries({ ...fromPositional(settings), keep_ms, rate }) as ResultOf<'queue.settings'>;
   },
   async 'queue.configure'([changes], { send }) {
     const change: QueueSettingsChange = Object.fromEntries(changes);
@@ -165,7 +172,7 @@ export const FALLBACKS: { readonly [N in OperationName]?: Fallback<N> } = {
   async 'queue.find'(_, { send, name }) {
     const row = (await send('queue.list', [name, '', PAGE_SIZE])).find(([queue]) => queue === name);
     if (row === undefined) return [0, 0, 0, 0, 0, 0, toPositional(QUEUE_DEFAULTS) as ResultOf<'queue.set'>, 0, 0];
-    const [, ready, delayed, taken, dead, oldest_ms, workers, settings] = row;
+    const { ready, delayed, taken, dead, oldest_ms, workers, settings } = LISTED_QUEUE.toFields(row);
     return [ready, delayed, taken, dead, oldest_ms, workers, settings, 0, 0];
   },
 

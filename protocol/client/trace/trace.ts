@@ -2,7 +2,7 @@
 
 import { describeWait, type WaitInterval } from '../../schema/latency-breakdown.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
-import type { EntryTimings, TraceHop } from '../../schema/trace-data.js';
+import { type EntryTimings, type TraceHop, toMemberTimes } from '../../schema/trace-data.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { HopTracer } from '../session/hop-tracer.js';
 import { fullResponse } from '../session/results.js';
@@ -77,14 +77,15 @@ export class CallTrace extends HopTracer implements Trace {
     for (const delay_ms of POLL_DELAYS_MS) {
       if (delay_ms > 0) await new Promise<void>((resolve) => this.#connection.timers.setStrict(delay_ms, resolve));
       times = await this.#queryAdmin<EntryTimings>(leader, 'trace', { group, index });
-      if (times?.members.every(([, sent, answered]) => sent === null || answered !== null) !== false) break;
+      if (times?.members.map(toMemberTimes).every(({ sent, answered }) => sent === null || answered !== null) !== false)
+        break;
     }
     // A leader of an earlier release reports no timings, but can still identify the entry's sender.
     if (times === undefined) return { leader, times: UNKNOWN_TIMES, diskTimeOf: () => undefined, sender: await sender };
     const durations = new Map<string, number>();
-    const acknowledged = times.members.filter(([, , answered]) => answered !== null);
+    const acknowledged = times.members.map(toMemberTimes).filter(({ answered }) => answered !== null);
     await Promise.all(
-      acknowledged.map(async ([member]) => {
+      acknowledged.map(async ({ id: member }) => {
         const { appended = null, saved = null } =
           (await this.#queryAdmin<EntryTimings>(member, 'trace', { group, index })) ?? {};
         if (appended !== null && saved !== null) durations.set(member, saved - appended);

@@ -3,7 +3,7 @@ import { decodeCacheValue } from '../../coherence/wire.js';
 import { ConcordError } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
-import type { KeySnapshot } from '../../schema/services/transactions.js';
+import { type KeySnapshot, WRITE } from '../../schema/services/transactions.js';
 import type { FollowUpMessage, Message } from '../queues/types.js';
 import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
@@ -46,7 +46,8 @@ export class TransactionDraft implements Transaction {
   async get<T>(key: string, ...unused: unknown[]): Promise<T | undefined> {
     this.#checkOpen();
     TRANSACTION_OPTIONS.get.checkSurplusArgument(...unused);
-    const [, written] = this.#writeByKey.get(checkName('the key', key)) ?? [];
+    const write = this.#writeByKey.get(checkName('the key', key));
+    const written = write && WRITE.toFields(write).value;
     if (written === undefined && !this.#readByKey.has(key)) {
       this.#pendingKeys.add(key);
       this.#readByKey.set(

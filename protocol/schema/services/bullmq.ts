@@ -254,6 +254,69 @@ const REFUSED =
 const WAITS =
   'If caches must first relinquish one of the keys of the queue, the leader responds with `pending` and sends the result later.';
 
+export const CHANGE_RESULT = params(
+  param('value', u53, "the number that BullMQ's call returns"),
+  param('cursor', cursor, 'the cursor of the next command, or empty'),
+);
+
+export const MANAGE_RESULT = params(
+  param('count', u53, 'the number of jobs so far'),
+  param('cursor', cursor, 'the cursor of the next command, or empty'),
+  param('jobIds', list(jobId, JOBS_MAX), 'the ids of the cleaned or stalled jobs'),
+);
+
+export const LIST_RESULT = params(
+  param('jobIds', list(jobId, PAGE_MAX), 'the ids of the jobs'),
+  param('offset', u53, 'the part of the offset that remains'),
+  param('cursor', cursor, 'the cursor of the next page, or empty'),
+);
+
+export const BULLMQ_CHILD = params(
+  param('standing', oneOf(...CHILD_STANDINGS), "the child's standing"),
+  param('queue', name, "the child's queue"),
+  param('jobId', jobId, "the child's job id"),
+  param('value', storedValue, 'the result or the failure'),
+);
+
+export const CHILDREN_RESULT = params(
+  param('counts', list(u53, CHILD_STANDINGS.length), 'the number of children of each standing'),
+  param('rows', list(BULLMQ_CHILD, PAGE_MAX), 'the children'),
+  param('next', u53, 'the next position, or 0'),
+);
+
+export const INVENTORY_RESULT = params(
+  param(
+    'figures',
+    namedFields({
+      last_id: u53,
+      issued_id: u53,
+      queue_jobs: USAGE,
+      queue_bytes: USAGE,
+      shard_jobs: USAGE,
+      shard_bytes: USAGE,
+      job_data_bytes: USAGE,
+      completed_jobs: USAGE,
+      completed_bytes: USAGE,
+    }),
+    'the ids and the usage of the queue and its shard',
+  ),
+  param(
+    'details',
+    list(tuple(u53, u53, flag), JOBS_MAX),
+    'the due time, the number of children and the successor flag of each job',
+  ),
+);
+
+export const SCHEDULERS_RESULT = params(
+  param('total', u53, 'the number of schedulers'),
+  param('rows', list(tuple(name, u53), PAGE_MAX), "each scheduler's id and the time of its next run"),
+);
+
+export const SCHEDULED_JOB = params(
+  param('jobId', jobId, "the id of the scheduler's next job"),
+  param('delay_ms', u53, 'the delay of that job'),
+);
+
 export const BULLMQ_SERVICE = {
   home: 'shard',
   limits,
@@ -328,7 +391,7 @@ export const BULLMQ_SERVICE = {
         ),
         fields(CHANGE_FIELDS),
       ),
-      result: tuple(u53, cursor),
+      result: CHANGE_RESULT,
       description: `Changes one BullMQ job. The fields \`text\` and \`value\` are the arguments of BullMQ's call. Result: \`[the number that BullMQ's call returns, cursor]\`. The removal of a large flow returns a cursor that is not empty, with which the client repeats the command. ${REFUSED} ${WAITS}`,
       text: ({ job, action }, queue) => `${queuePrefix(queue)}bullmq ${action} ${JSON.stringify(job)}`,
     }),
@@ -341,7 +404,7 @@ export const BULLMQ_SERVICE = {
           namedFields({ state, before: time, age_ms: quantity('age_ms', u53), value: count, force: flag, cursor }),
         ),
       ),
-      result: tuple(u53, cursor, list(jobId, JOBS_MAX)),
+      result: MANAGE_RESULT,
       description: `Runs one page of a bulk call of BullMQ. \`age_ms\` selects finished jobs, and the Unix time \`before\` selects others. \`value\` is the maximum number of jobs to clean, the number of events to keep, or for \`limit\` the ms for which the rate limiter stays exhausted. Result: \`[count so far, cursor, the ids of the cleaned or stalled jobs]\`. A job whose lock has expired stays active until \`stalled\` requeues it. The client repeats the command with the cursor until that is empty. ${WAITS}`,
       text: ({ action }, queue) => `${queuePrefix(queue)}bullmq ${action}`,
     }),
@@ -357,7 +420,7 @@ export const BULLMQ_SERVICE = {
         action('upsert', 'advance', 'remove'),
         fields(SCHEDULER_FIELDS),
       ),
-      result: orNull(tuple(jobId, u53)),
+      result: orNull(SCHEDULED_JOB),
       description: `Changes a BullMQ job scheduler together with its next job. \`next\` is the time that the client has computed from a cron pattern. \`advance\` has an effect only if \`producer\` is the scheduler's latest job. Result: \`[job id, delay in ms]\`, or nil if nothing has changed. ${REFUSED} ${WAITS}`,
       text: ({ action }, queue) => `${queuePrefix(queue)}bullmq ${action} scheduler`,
     }),
@@ -378,20 +441,7 @@ export const BULLMQ_SERVICE = {
       ...READ,
       since: 7,
       argument: list(job, JOBS_MAX),
-      result: tuple(
-        namedFields({
-          last_id: u53,
-          issued_id: u53,
-          queue_jobs: USAGE,
-          queue_bytes: USAGE,
-          shard_jobs: USAGE,
-          shard_bytes: USAGE,
-          job_data_bytes: USAGE,
-          completed_jobs: USAGE,
-          completed_bytes: USAGE,
-        }),
-        list(tuple(u53, u53, flag), JOBS_MAX),
-      ),
+      result: INVENTORY_RESULT,
       description:
         'Returns what an import or export must know about a BullMQ queue. Argument: `[job...]`. Result: `[figures, [[Unix time in ms at which the job is due or 0, its number of children, whether it has a successor]...]]`. `last_id` is the highest ID that is issued or reserved, and `issued_id` the highest that BullMQ can have returned as a generated job id. The other figures are `[held, limit]`, for the unfinished jobs of the queue and of its shard, and for the job data and the completed jobs of the shard.',
       text: (_, queue) => `${queuePrefix(queue)}bullmq inventory`,
@@ -420,7 +470,7 @@ export const BULLMQ_SERVICE = {
         state,
         namedFields({ offset: count, most: clamped('most', u32, PAGE_MAX), reverse: flag, cursor }),
       ),
-      result: tuple(list(jobId, PAGE_MAX), u53, cursor),
+      result: LIST_RESULT,
       description:
         'Lists the BullMQ jobs of a state, in the order in which they run or have finished. Result: `[job ids, the part of the offset that remains, cursor]`. The cursor is empty at the end.',
       text: ([listed], queue) => `${queuePrefix(queue)}bullmq list ${listed}`,
@@ -448,11 +498,7 @@ export const BULLMQ_SERVICE = {
         identifier('from', u53),
         clamped('most', u32, PAGE_MAX),
       ),
-      result: tuple(
-        list(u53, CHILD_STANDINGS.length),
-        list(tuple(oneOf(...CHILD_STANDINGS), name, jobId, storedValue), PAGE_MAX),
-        u53,
-      ),
+      result: CHILDREN_RESULT,
       description: `Lists the children of a BullMQ job. Argument: \`[job, [standing...], from, most]\`. Result: \`[the counts of ${CHILD_STANDINGS.join(', ')}, [[standing, queue, job id, result or failure]...], the next position or 0]\`.`,
       text: ([reference], queue) => `${queuePrefix(queue)}bullmq children ${JSON.stringify(reference)}`,
     }),
@@ -460,7 +506,7 @@ export const BULLMQ_SERVICE = {
       ...READ,
       needs: (_, queue) => accessToList(queue, 'scheduler'),
       argument: tuple(count, clamped('most', u32, PAGE_MAX), flag),
-      result: tuple(u53, list(tuple(name, u53), PAGE_MAX)),
+      result: SCHEDULERS_RESULT,
       description:
         "Counts the job schedulers of a BullMQ queue, and lists them by their next run. Argument: `[offset, most, reverse]`. Result: `[total, [[the escaped or hashed id that ends the scheduler's key, Unix time of the next run in ms]...]]`. Fails with `INVALID` if it has a fencing token.",
       text: (_, queue) => `${queuePrefix(queue)}bullmq schedulers`,

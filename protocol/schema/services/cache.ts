@@ -174,6 +174,17 @@ const LIST_KEYS = read(89, {
   text: ({ prefix }) => `keys ${prefix}`,
 });
 
+export const LINE_STATUS = params(
+  param('version', u53, 'the version of the key'),
+  param('ownership', u32, '0 (free), 1 (shared), 2 (owned) or 3 (owned by an ended session)'),
+  param('owner', session, 'the session of the owner'),
+  param('backup', session, "the session of the owner's backup replica"),
+  param('sharers', list(session, sharers_max.value), 'the sessions with a shared copy'),
+  param('waiting', u53, 'the number of waiting requests'),
+  param('bytes', u53, 'the size of the value'),
+  param('ttl_ms', u53, 'the remaining TTL'),
+);
+
 export const CACHE_SERVICE = {
   home: 'shard',
   limits,
@@ -380,12 +391,7 @@ export const CACHE_SERVICE = {
       needs: { fromName: (name) => readAccess('key', name) },
       argument: tuple(),
       ignoresArgument: true,
-      result: orNull(
-        named(
-          '[u53, u32, session, session, list of session, u53, u53, u53]',
-          tuple(u53, u32, session, session, list(session, sharers_max.value), u53, u53, u53),
-        ),
-      ),
+      result: orNull(named('[u53, u32, session, session, list of session, u53, u53, u53]', LINE_STATUS)),
       description:
         'Returns which caches hold a key, according to its shard. Argument: `[]`. Result: nil, or `[version, ownership, session of the owner, session of its backup replica, [sessions with a shared copy], waiting requests, bytes, remaining TTL in ms]`. Ownership is 0 (free), 1 (shared), 2 (owned by one cache) or 3 (owned by a cache whose session has ended).',
       text: (_, name) => `line ${name}`,

@@ -4,6 +4,7 @@ import { flag, list, named, oneOf, text, tuple, u32, u53 } from '../../encoding/
 import { LIMITS } from '../../limits.js';
 import { clamped, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
+import { param, params } from '../primitives/params.js';
 import { OPERATE_ACCESS, READ_ALL_ACCESS } from '../primitives/permissions.js';
 import { REPLICAS_MAX, ZONE_LENGTH_MAX } from '../primitives/replication.js';
 import { command, read } from './service.js';
@@ -23,8 +24,26 @@ const state = named('state', oneOf(...MEMBER_STATES));
 
 const node = named('id', id);
 const nodeList = (label: string) => named(label, list(id, LIMITS.members_max));
-const member = [node, named('address', address), named('incarnation', incarnation)] as const;
-const MEMBER_ROWS = list(tuple(...member, state, index), LIMITS.member_names_max);
+const member = [
+  param('id', node, 'the ID of the node'),
+  param('address', named('address', address), 'the address of the node'),
+  param('incarnation', named('incarnation', incarnation), "the random ID of the node's data directory"),
+] as const;
+export const MEMBER_ROW = params(
+  ...member,
+  param('state', state, 'the state of the member'),
+  param('index', index, 'the log entry that last admitted the member'),
+);
+
+const MEMBER_ROWS = list(MEMBER_ROW, LIMITS.member_names_max);
+
+export const SHARD_ROW = params(
+  param('shard', named('shard', text(LIMITS.group_length_max)), 'the name of the shard'),
+  param('replicas', nodeList('replicas'), 'the nodes that should have a replica'),
+  param('leader', named('leader', id), 'the preferred leader, or `""`'),
+  param('epoch', named('epoch', u53), 'the number of the placement'),
+  param('isSettled', named('settled', flag), 'true once the shard has reached the placement'),
+);
 
 export const CLUSTER_SERVICE = {
   home: 'c',
@@ -120,16 +139,7 @@ export const CLUSTER_SERVICE = {
       needs: READ_ALL_ACCESS,
       argument: tuple(),
       malformedMessage: 'invalid argument for shard.map: expected []',
-      result: list(
-        tuple(
-          named('shard', text(LIMITS.group_length_max)),
-          nodeList('replicas'),
-          named('leader', id),
-          named('epoch', u53),
-          named('settled', flag),
-        ),
-        LIMITS.shards_max,
-      ),
+      result: list(SHARD_ROW, LIMITS.shards_max),
       description:
         'Returns the nodes on which each shard should be placed. Argument: `[]`. Result: one row per shard, `[shard, nodes that should have a replica, preferred leader or "", epoch, settled]`. The epoch increases with every change of the placement. `settled` is true once the shard has reached that placement.',
       text: () => 'shard.map',

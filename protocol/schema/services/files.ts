@@ -121,7 +121,16 @@ export const PUT_PARAMS = params(
   param('nodes', nodes, 'the nodes that the `chunks_spread` request returned'),
   CONDITION,
 );
-const FIND_RESULT = tuple(version, hash, size, hash, hashState, age_ms, nodes, nodes);
+export const FIND_RESULT = params(
+  param('version', version, 'the version of the file'),
+  param('root', hash, 'the root hash'),
+  param('size', size, 'the size in bytes'),
+  param('sha256', hash, 'the SHA-256 of the content'),
+  param('hashState', hashState, 'the state for continuing the SHA-256, or nil'),
+  param('age_ms', age_ms, 'the time since the write'),
+  param('nodes', nodes, 'the nodes that have the file'),
+  param('missingNodes', nodes, 'the nodes that lack the file'),
+);
 
 export type VersionCondition = FieldValue<typeof ifVersion>;
 
@@ -137,6 +146,20 @@ const formatPut = ({ path, size, condition }: Decoded<typeof PUT_PARAMS>, type =
 const formatLookup = ({ path, version }: Decoded<typeof LOOKUP_PARAMS>): string =>
   `stat ${path}${version === 0 ? '' : ` --version ${version}`}`;
 
+export const LISTED_FILE = params(
+  param('path', path, 'the path of the file'),
+  param('version', version, 'the version of the file'),
+  param('size', size, 'the size in bytes'),
+  param('sha256', hash, 'the SHA-256 of the content'),
+  param('age_ms', age_ms, 'the time since the write'),
+  param('nodes', nodes, 'the nodes that have the file'),
+);
+
+export const DESCRIBED_FILE = params(
+  param('row', FIND_RESULT, 'the result of `file.find`'),
+  param('description', description, 'the content type and the metadata'),
+);
+
 const LIST_FILES = read(118, {
   since: 2,
   needs: READ_ALL_ACCESS,
@@ -146,7 +169,7 @@ const LIST_FILES = read(118, {
     param('limit', clamped('limit', u32, limits.files_per_list_max.value), 'the maximum number of rows'),
   ),
   malformedMessage: 'invalid argument for file.list: expected [prefix, after, limit]',
-  result: list(tuple(path, version, size, hash, age_ms, nodes), limits.files_per_list_max.value),
+  result: list(LISTED_FILE, limits.files_per_list_max.value),
   description:
     'Lists files in path order, one page at a time. Result: one row per file, `[path, version, size, sha256, age_ms, nodes that have the file]`. A page can be short, so continue until a page is empty.',
   text: ({ prefix }) => `ls ${prefix}`,
@@ -278,7 +301,7 @@ export const FILE_SERVICE = {
       since: 3,
       needs: ({ path }) => [readAccess('file', path)],
       argument: LOOKUP_PARAMS,
-      result: orNull(tuple(FIND_RESULT, description)),
+      result: orNull(DESCRIBED_FILE),
       description:
         'Looks up one version of a file, including its content type and metadata. Result: nil, or `[result of file.find, [content type, [[metadata name, value]...]]]`.',
       text: formatLookup,

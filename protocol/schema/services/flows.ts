@@ -7,6 +7,7 @@ import { list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encodin
 import { LIMITS } from '../../limits.js';
 import { clamped, identifier } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
+import { param, params } from '../primitives/params.js';
 import { readAccess } from '../primitives/permissions.js';
 import { storedValue } from './queue-fields.js';
 import { DEFAULT_QUEUE, MESSAGE_STATES, QUEUE_NAMING } from './queue-model.js';
@@ -52,12 +53,17 @@ export const CHILD_STATES = [...MESSAGE_STATES, 'completed', 'removed'] as const
 
 const id = named('id', identifier('id', u53));
 const PAGE_ROWS_MAX = messages_per_command_max.value;
-const CHILD_ROW = tuple(
-  text(LIMITS.name_length_max),
-  id,
-  named('state', oneOf(...CHILD_STATES)),
-  storedValue,
-  text(reason_length_max.value),
+export const CHILD_ROW = params(
+  param('queue', text(LIMITS.name_length_max), 'the queue of the child'),
+  param('id', id, 'the ID of the child'),
+  param('state', named('state', oneOf(...CHILD_STATES)), 'the state of the child'),
+  param('result', storedValue, 'the job result, or nil'),
+  param('error', text(reason_length_max.value), 'the error, or `""`'),
+);
+
+export const CHILD_PAGE = params(
+  param('total', u32, 'the number of children'),
+  param('rows', list(CHILD_ROW, PAGE_ROWS_MAX), 'the children that fit the response'),
 );
 
 export const FLOW_SERVICE = {
@@ -81,7 +87,7 @@ export const FLOW_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: { fromName: (name: string) => readAccess('queue', name || DEFAULT_QUEUE) },
       argument: tuple(id, identifier('from', u32), clamped('most', u32, PAGE_ROWS_MAX)),
-      result: orNull(tuple(u32, list(CHILD_ROW, PAGE_ROWS_MAX))),
+      result: orNull(CHILD_PAGE),
       description:
         'Lists the children of a job in the order in which its flow declared them. Argument: `[id, from, most]`, which selects up to `most` children from the position `from`, counted from 0. Result: nil if the queue has no such job, and otherwise `[number of children, [[queue, id, state, job result or nil, error]...]]`, with as many rows as fit one response. `error` is the reason of a `dead` child, or the reason why the result of a `completed` child was not stored, and otherwise `""`. A `removed` child was removed, purged or expired. Once the parent is no longer waiting, the rows do not change.',
       text: ([parentId], queue) => `children ${queue || DEFAULT_QUEUE} ${parentId}`,

@@ -18,6 +18,7 @@ import { LIMITS } from '../../limits.js';
 import { clamped, identifier, opaqueBytes, quantity } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { fromPairs, namedFields } from '../primitives/named-values.js';
+import { param, params } from '../primitives/params.js';
 import { writeAccess } from '../primitives/permissions.js';
 import { formatExactMs, formatMsFlag } from './command-format.js';
 import { jobKey, priority } from './queue-fields.js';
@@ -72,16 +73,32 @@ const jobState: Field<JobState> = named('state', oneOf(...JOB_STATES));
 const jobValue = orNull(opaqueBytes('value', job_value_bytes_max.value));
 const unixTime = orNull(u53);
 
-const JOB = tuple(
-  id,
-  jobState,
-  orNull(opaqueBytes('body', LIMITS.body_bytes_max)),
-  tuple(u32, name, u32, u32, u53),
-  orNull(tuple(text(reason_length_max.value), text(stack_length_max.value), unixTime)),
-  jobValue,
-  jobValue,
-  tuple(unixTime, unixTime, unixTime),
-  list(tuple(name, named('value', any)), limits.job_attributes_max.value),
+export const JOB_STANDING = params(
+  param('priority', u32, 'the priority'),
+  param('group', name, 'the message group, or `""`'),
+  param('deliveries', u32, 'the number of deliveries'),
+  param('failures', u32, 'the number of failures'),
+  param('until_ms', u53, 'the time until the state changes'),
+);
+export const JOB_ERROR = params(
+  param('reason', text(reason_length_max.value), 'why the job failed'),
+  param('stack', text(stack_length_max.value), 'the stack trace'),
+  param('time', unixTime, 'when the job failed'),
+);
+export const JOB_ROW = params(
+  param('id', id, 'the ID of the job'),
+  param('state', jobState, 'the state of the job'),
+  param('body', orNull(opaqueBytes('body', LIMITS.body_bytes_max)), 'the body, or nil if it is omitted'),
+  param('standing', JOB_STANDING, 'the position and the attempts of the job'),
+  param('error', orNull(JOB_ERROR), 'the last error, or nil'),
+  param('progress', jobValue, 'the progress, or nil'),
+  param('result', jobValue, 'the job result, or nil'),
+  param('times', tuple(unixTime, unixTime, unixTime), 'when the job was created, last delivered and finished'),
+  param(
+    'attributes',
+    list(tuple(name, named('value', any)), limits.job_attributes_max.value),
+    'further `[name, value]` pairs',
+  ),
 );
 
 const CURSOR = list(identifier('cursor', u53), 3);
@@ -113,7 +130,7 @@ export const JOB_ADMIN_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: tuple(id),
-      result: orNull(JOB),
+      result: orNull(JOB_ROW),
       description:
         'Returns one job. Argument: `[job ID]`. Result: nil if the queue neither has nor retains the job, or else `[id, state, body, [priority, message group or "", deliveries, failures, ms until the state changes], [reason, stack trace, time] of the last error or nil, progress, job result, [time created, time last delivered, time finished], [[attribute name, value]...]]`. Times are Unix times in ms, or nil if they were not recorded. The body is nil if the job has completed and its body is not retained, or if the body has more than 500,000 bytes: read such a body with `queue.lookup`.',
       text: ([jobId], queue) => `${queuePrefix(queue)}job ${jobId}`,
@@ -152,7 +169,7 @@ export const JOB_ADMIN_SERVICE = {
         most: clamped('most', u32, messages_per_command_max.value, 1),
         cursor: CURSOR,
       }),
-      result: namedFields({ jobs: list(JOB, messages_per_command_max.value), cursor: CURSOR, offset: u53 }),
+      result: namedFields({ jobs: list(JOB_ROW, messages_per_command_max.value), cursor: CURSOR, offset: u53 }),
       description:
         'Lists jobs in delivery order. Argument: `state` (default: all except `completed`) and `priority` select jobs. `by_finish`: list the most recently finished job first, which is possible for `dead` and the only order for `completed`. `reverse`: reverse the order. `offset`: skip this many jobs. `most`: the page size. `brief`: of a job that has not completed, omit the stack trace, the progress and all attributes except `name` and `key`. `cursor`: from the previous result, or `[priority, job ID]` to start after that job, or with `by_finish`, `[job ID]`. Result: `jobs`: each as from `queue.get`. A page can be shorter than `most`, such as on a replica that must read the bodies from disk. If the result has a `cursor`, more jobs can follow, even after an empty page: repeat the read with that `cursor` and the returned `offset`.',
       text: (_, queue) => `${queuePrefix(queue)}peek`,
@@ -238,7 +255,7 @@ export const JOB_ADMIN_SERVICE = {
       needs: QUEUE_READ_ACCESS,
       supersededBy: 'queue.jobs',
       argument: tuple(id, identifier('cursor', u53), clamped('most', u32, messages_per_command_max.value, 1)),
-      result: tuple(list(JOB, messages_per_command_max.value), u53),
+      result: tuple(list(JOB_ROW, messages_per_command_max.value), u53),
       description:
         'Lists the completed jobs that a queue retains, most recently completed first. Argument: `[job ID or 0, cursor or 0, most]`, which selects up to `most` jobs that completed before the job with that ID. Result: `[[job as from queue.get...], next cursor]`. A page can be short or empty: start with the cursor 0, and repeat with each returned cursor until it is 0. Fails with `INVALID` if the queue retains no events.',
       text: (_, queue) => `${queuePrefix(queue)}completed`,

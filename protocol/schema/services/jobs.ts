@@ -1,6 +1,6 @@
 /** Declares the commands that add jobs with named options (see `JOB_OPTIONS`). */
 
-import { either, type FieldValue, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
+import { type FieldValue, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { quantity, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
@@ -17,12 +17,22 @@ import { command, scaledLimit } from './service.js';
 
 const { messages_per_command_max: batchLimit } = QUEUE_SERVICE.limits;
 const OPTIONS = param('options', JOB_OPTION_LIST, 'the options of `queue.add`, as `[name, value]` pairs');
-export const ADDRESSED_JOBS = list(params(TARGET_QUEUE, BODY, OPTIONS), batchLimit.value);
+export const ADDRESSED_JOB = params(TARGET_QUEUE, BODY, OPTIONS);
+export const ADDRESSED_JOBS = list(ADDRESSED_JOB, batchLimit.value);
 const NEW_JOBS = param('jobs', ADDRESSED_JOBS, 'the jobs to add');
 const CALL = tuple(ranged('name', text(LIMITS.name_length_max), 1, LIMITS.name_length_max), quantity('count', u32));
 const status = named('status', oneOf('added', 'duplicate'));
-/** `[[id, status]...]`. A unique job can have two more fields: the job that it replaced, and the job that it waits for. */
-export const ADD_RESULTS = list(either(tuple(id, status), tuple(id, status, u53, u53)), batchLimit.value);
+export const ADD_RESULT = params(
+  param('id', id, 'the ID of the new job, or of the job that it duplicates'),
+  param('status', status, 'whether the job was added'),
+  param('replaced', u53, 'the job that a unique job replaced, or 0', { default: 0, since: 4 }),
+  param('awaited', u53, 'the job that a unique job waits for, or 0', { default: 0, since: 4 }),
+);
+export const ADD_RESULTS = list(ADD_RESULT, batchLimit.value);
+export const COMMIT_RESULT = params(
+  param('statuses', list(u32, batchLimit.value), 'the status of each ack'),
+  param('added', ADD_RESULTS, 'the outcome of each new job'),
+);
 
 export type AddressedJob = FieldValue<typeof ADDRESSED_JOBS>[number];
 export type AddResult = FieldValue<typeof ADD_RESULTS>[number];
@@ -87,7 +97,7 @@ export const JOB_SERVICE = {
       grows: true,
       argument: params(param('acks', list(WORK_ACK, batchLimit.value), 'the finished jobs'), NEW_JOBS),
       argumentSince: ({ jobs }) => jobOptionsSince(jobs),
-      result: tuple(list(u32, batchLimit.value), ADD_RESULTS),
+      result: COMMIT_RESULT,
       description:
         'Acknowledges messages of a queue and adds jobs to any queues of the same shard, all or nothing. Result: `[[status of each ack, as in queue.ack...], [[id, status] of each job...]]`. Fails with `STALE_RECEIPT` if a message was redelivered, with `NOT_FOUND` if it is gone, and with `INVALID` if a queue is in another shard.',
       text: ({ acks, jobs }, queue) =>

@@ -13,6 +13,12 @@ const SAFE_INTEGER = named('integer', between(Number.MIN_SAFE_INTEGER, Number.MA
 const increment = ranged('by', SAFE_INTEGER, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
 const KEY_WRITE_ACCESS = { fromName: (name: string) => writeAccess('key', name) };
 
+export const INCREMENT_RESULT = params(
+  param('version', u53, 'the new version'),
+  param('value', SAFE_INTEGER, 'the new value'),
+  param('ttl_ms', u53, 'the remaining TTL, or 0 for none'),
+);
+
 export const KEY_SERVICE = {
   home: 'shard',
   limits: {
@@ -29,7 +35,7 @@ export const KEY_SERVICE = {
       grows: true,
       nameRule: KEY_NAMING,
       argument: params(param('by', increment, 'the number to add'), EXPIRY),
-      result: tuple(u53, SAFE_INTEGER, u53),
+      result: INCREMENT_RESULT,
       description:
         'Adds a number to the integer in a cache key. A key that does not exist counts as 0. `expire_ms` applies only if the key does not exist. Result: `[new version, new value, remaining TTL in ms or 0 for none]`. Fails with `INVALID` if the value or the sum is not an integer within ±(2^53 - 1). If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: ({ by, expire_ms }, name) => `increment ${name} ${by}${formatMsFlag('expire', expire_ms)}`,

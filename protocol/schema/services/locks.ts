@@ -150,7 +150,17 @@ const token = named('token', u53);
 const durationField = (label: string) => named(`${label}_ms`, u53);
 const countField = (label: string) => named(label, u32);
 
-const grant = tuple(lock, mode, token);
+export const GRANT = params(
+  param('lock', lock, 'the name of the lock'),
+  param('mode', mode, 'the mode that the owner holds'),
+  param('token', token, 'the fencing token'),
+);
+export const RELEASE_RESULT = params(
+  param('mode', mode, 'the mode that the owner still holds'),
+  param('held', countField('times still held'), 'the remaining hold count'),
+  param('token', token, 'the fencing token'),
+);
+
 const lease = tuple(named('number', u53), token, durationField('ttl'));
 const holderRow = tuple(
   session,
@@ -172,6 +182,15 @@ const waiterRow = tuple(
   named('holds it in a weaker mode', flag),
 );
 
+export const LISTED_LOCK = params(
+  param('name', lock, 'the name of the lock'),
+  param('token', token, 'the fencing token'),
+  param('mode', mode, 'the mode in which the lock is held'),
+  param('holders', countField('holders'), 'the number of holders'),
+  param('waiters', countField('waiters'), 'the number of waiters'),
+  param('sessions', list(session, limits.lock_sessions_max.value), 'the first sessions that hold the lock'),
+);
+
 const LIST_LOCKS = read(38, {
   since: 1,
   needs: READ_ALL_ACCESS,
@@ -182,17 +201,7 @@ const LIST_LOCKS = read(38, {
     param('after', name, 'the name after which to start', { default: '', since: 1 }),
   ),
   malformedMessage: 'invalid argument for lock.list: expected [glob, session, limit] or [glob, session, limit, after]',
-  result: list(
-    tuple(
-      lock,
-      token,
-      mode,
-      countField('holders'),
-      countField('waiters'),
-      list(session, limits.lock_sessions_max.value),
-    ),
-    LOCK_ROWS_MAX,
-  ),
+  result: list(LISTED_LOCK, LOCK_ROWS_MAX),
   description: 'Lists the locks that are held or waited for, in name order.',
   text: ({ glob, session }) => (session === 0 ? `locks ${glob}` : `locks ${glob} of ${session}`),
 });
@@ -231,7 +240,7 @@ export const LOCK_SERVICE = {
     lock_acquires_total: counter(
       'locks',
       ['mode', 'result'],
-      'Lock acquisition attempts, by mode (s, u, x) and result: granted (immediately), waited (granted after a wait), would_block, timeout, deadlock, refused (rejected or cancelled).',
+      'Lock acquisition attempts, by mode (s, u, x) and result: GRANTed (immediately), waited (granted after a wait), would_block, timeout, deadlock, refused (rejected or cancelled).',
     ),
     lock_wait_seconds: histogram(
       'seconds',
@@ -268,7 +277,7 @@ export const LOCK_SERVICE = {
       argument: ACQUIRE_PARAMS,
       malformedMessage:
         'invalid argument for lock.acquire: expected [owner, [[lock, mode]...], wait_ms, hold_ms, delay_ms, birth, note]',
-      result: list(grant, limits.locks_per_request_max.value),
+      result: list(GRANT, limits.locks_per_request_max.value),
       description:
         'Acquires one or more locks atomically. Result: `[lock, mode, fencing token]` for each lock, in request order. If the owner already holds a lock in that mode or a stronger one, its hold count increases. If a lock is unavailable and `wait_ms` is 0, the command fails with `WOULD_BLOCK`. With a higher `wait_ms`, the leader responds with `pending` and sends the result later, or `LOCK_TIMEOUT` after `wait_ms`.',
       text: (request) => formatAcquire(request, modeLetter),
@@ -280,7 +289,7 @@ export const LOCK_SERVICE = {
       needs: NO_PERMISSION,
       argument: RELEASE_PARAMS,
       malformedMessage: 'invalid argument for lock.release: expected [owner, lock, token, times]',
-      result: tuple(mode, countField('times still held'), token),
+      result: RELEASE_RESULT,
       description:
         "Releases a reentrant lock. Fails with `STALE_TOKEN` if the token is neither 0 nor the lock's current token.",
       text: ({ owner, lock, token, times }) =>
@@ -295,7 +304,7 @@ export const LOCK_SERVICE = {
       needs: ({ lock, mode }) => (mode === LOCK_MODES.s ? NO_PERMISSION : [writeAccess('lock', lock)]),
       argument: CONVERT_PARAMS,
       malformedMessage: 'invalid argument for lock.convert: expected [owner, lock, mode, wait_ms, birth]',
-      result: grant,
+      result: GRANT,
       description:
         'Changes the mode in which an owner holds a lock. A downgrade is immediate. An upgrade waits for the other holders, but goes ahead of all waiters.',
       text: ({ owner, lock, mode, wait_ms }) =>

@@ -1,8 +1,8 @@
 /** Declares the operations that add, list, configure and remove a queue's messages. */
 
-import { either, flag, list, orNull, tuple, u32, u53 } from '../../encoding/fields.js';
+import { either, type FieldValue, flag, list, orNull, tuple, u32, u53 } from '../../encoding/fields.js';
 import { clamped, identifier } from '../primitives/bounds.js';
-import { param, params } from '../primitives/params.js';
+import { type Decoded, param, params } from '../primitives/params.js';
 import { READ_ALL_ACCESS } from '../primitives/permissions.js';
 import { formatCounted, formatMsFlag, formatMsgpack } from './command-format.js';
 import {
@@ -38,26 +38,51 @@ const SETTINGS_HELP_TEXT = SETTING_ENTRIES.map(([name, setting]) => {
   return `\`${name}\`: ${setting.help} (${values}${off}; default: ${setting.default}).`;
 }).join(' ');
 
+const BLOCKED = param('blocked', u32, 'the number of blocked messages', { default: 0, since: 4 });
+const NAMED_SUMMARY = [param('name', name, 'the name of the queue'), ...QUEUE_SUMMARY_FIELDS, BLOCKED] as const;
+const UNTHROTTLED_QUEUE = params(...NAMED_SUMMARY);
+const QUEUE_FORMS = either(UNTHROTTLED_QUEUE, tuple(...NAMED_SUMMARY, tuple(u32, u32, u32, u32, u53)));
+/** `toFields` omits the throttles: the same release appended them as `blocked`, but only to some rows. */
+export const LISTED_QUEUE = {
+  ...QUEUE_FORMS,
+  toFields: UNTHROTTLED_QUEUE.toFields as (row: FieldValue<typeof QUEUE_FORMS>) => Decoded<typeof UNTHROTTLED_QUEUE>,
+};
+export const QUEUE_STATUS = params(
+  ...QUEUE_SUMMARY_FIELDS,
+  param('keep_ms', u53, 'the retention period of job events'),
+  param('rate', u32, 'the rate limit'),
+  BLOCKED,
+);
+
 const LIST_QUEUES = read(31, {
   since: 2,
   nameRule: QUEUE_NAMING,
   needs: READ_ALL_ACCESS,
   argument: tuple(name, name, maxCount),
-  result: list(
-    either(
-      either(tuple(name, ...QUEUE_SUMMARY_FIELDS), tuple(name, ...QUEUE_SUMMARY_FIELDS, u32)),
-      tuple(name, ...QUEUE_SUMMARY_FIELDS, u32, tuple(u32, u32, u32, u32, u53)),
-    ),
-    batchLimit.value,
-  ),
+  result: list(LISTED_QUEUE, batchLimit.value),
   description: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_COUNT_NOTE} If the queue has a rate limit or a timed pause, that number is followed by \`[rate, rate_period_ms, group_rate, group_rate_period_ms, ms until the pause ends]\`.`,
   text: ([glob]) => `queues ${glob}`,
 });
 
-/** [priority and ID of the last redriven message, highest ID when the redrive began]. */
-const REDRIVE_CURSOR = orNull(tuple(clamped('priority', u32, PRIORITY.highest), id, id));
+export const REDRIVE_POSITION = params(
+  param('priority', clamped('priority', u32, PRIORITY.highest), 'the priority of the last redriven message'),
+  param('id', id, 'the ID of the last redriven message'),
+  param('highestId', id, 'the highest ID when the redrive began'),
+);
+const REDRIVE_CURSOR = orNull(REDRIVE_POSITION);
 
 const PURGE_CURSOR = param('cursor', identifier('below', u53), 'the cursor of the previous result, or 0');
+
+export const PEEKED_MESSAGE = params(
+  param('id', id, 'the ID of the message'),
+  param('state', messageState, 'the state of the message'),
+  param('body', body, 'the body of the message'),
+  param('deliveries', u32, 'the number of deliveries'),
+  param('failures', u32, 'the number of failures'),
+  param('until_ms', u53, 'the time until the state changes'),
+  param('reason', reason, 'the reason of the last failure'),
+  param('priority', u32, 'the priority'),
+);
 
 export const CORE_OPERATIONS = {
   'queue.enqueue': command(16, {
@@ -130,7 +155,7 @@ export const CORE_OPERATIONS = {
     nameRule: QUEUE_NAMING,
     needs: QUEUE_READ_ACCESS,
     argument: tuple(messageStateOrAll, clamped('priority', u32, PRIORITY.highest), id, maxCount),
-    result: list(tuple(id, messageState, body, u32, u32, u53, reason, u32), batchLimit.value),
+    result: list(PEEKED_MESSAGE, batchLimit.value),
     description:
       'Lists the messages of a queue without taking them. The argument and the result are those of `queue.look`, except for one state: a message that waits for an earlier message of its message group is `blocked` instead of `delayed`.',
     text: ([filter], queue) => `${queuePrefix(queue)}peek ${filter}`,
@@ -140,7 +165,7 @@ export const CORE_OPERATIONS = {
     nameRule: QUEUE_NAMING,
     needs: QUEUE_READ_ACCESS,
     argument: tuple(),
-    result: either(tuple(...QUEUE_SUMMARY_FIELDS, u53, u32), tuple(...QUEUE_SUMMARY_FIELDS, u53, u32, u32)),
+    result: QUEUE_STATUS,
     description: `Returns the statistics and settings of one queue. Argument: \`[]\`. Result: \`[ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings, keep_ms, rate]\`. The first four numbers count the messages in each state, and \`workers\` and \`settings\` are as in \`queue.list\`. \`keep_ms\` is the retention period of job events, and \`rate\` is the rate limit. ${BLOCKED_COUNT_NOTE}`,
     text: (_, queue) => `${queuePrefix(queue)}queue.find`,
   }),

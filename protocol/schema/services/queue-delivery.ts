@@ -8,7 +8,6 @@ import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js'
 import {
   BODY,
   batchLimit,
-  body,
   DELAY,
   DELIVERIES,
   delay_ms,
@@ -17,6 +16,7 @@ import {
   JOB_DELIVERIES,
   JOB_RESULT,
   legacyState,
+  MESSAGE_ID,
   MESSAGE_PRIORITY,
   maxCount,
   RECEIPT,
@@ -70,6 +70,8 @@ export const EXTEND_PARAMS = params(
 );
 export const REJECT_PARAMS = params(...RECEIPT, REASON);
 
+export const TAKEN_MESSAGE = params(MESSAGE_ID, BODY);
+
 export const DELIVERY_OPERATIONS = {
   'queue.dequeue': command(17, {
     lasting: ['wait'],
@@ -79,7 +81,7 @@ export const DELIVERY_OPERATIONS = {
     needs: QUEUE_WRITE_ACCESS,
     argument: params(WAIT),
     malformedMessage: 'invalid argument for queue.dequeue: expected [wait_ms]',
-    result: orNull(tuple(id, body)),
+    result: orNull(TAKEN_MESSAGE),
     description:
       'Removes the first message of a queue and returns it. The message is gone even if the reply is lost, so prefer `queue.take`. Result: `[id, body]`, or nil if no message arrived in time. If the command has to wait, the leader responds with `pending` and sends the result later.',
     text: formatDequeue,
@@ -91,7 +93,7 @@ export const DELIVERY_OPERATIONS = {
     needs: QUEUE_WRITE_ACCESS,
     argument: params(WAIT),
     malformedMessage: 'invalid argument for queue.take: expected [wait_ms]',
-    result: orNull(tuple(id, body)),
+    result: orNull(TAKEN_MESSAGE),
     description:
       'Returns the first message of a queue, and removes it only when the client confirms that it has received the result. Result: `[id, body]`, or nil if there is no message. If the client cancels the command or its session ends before it confirms, the message is requeued. Cancelling with `lane.void` returns `VOID`, even if a message was delivered.',
     text: formatDequeue,

@@ -3,6 +3,7 @@
 import { flag, list, named, oneOf, orNull, text, tuple, u53 } from '../../encoding/fields.js';
 import { identifier, opaqueBytes } from '../primitives/bounds.js';
 import { fromPairs, namedFields, toPairs } from '../primitives/named-values.js';
+import { param, params } from '../primitives/params.js';
 import { formatMsgpack } from './command-format.js';
 import { anyEvent, batchLimit, delivery, id, JOB_STATUS, limits, name, progress, storedValue } from './queue-fields.js';
 import {
@@ -18,7 +19,15 @@ import {
 } from './queue-model.js';
 import { command, read } from './service.js';
 
-const EVENT = tuple(u53, id, named('event', oneOf(...JOB_EVENTS)), u53, storedValue, name, text(JOB_KEY_BYTES_MAX));
+export const EVENT_ROW = params(
+  param('number', u53, 'the number of the event'),
+  param('id', id, 'the ID of the job'),
+  param('event', named('event', oneOf(...JOB_EVENTS)), 'the kind of event'),
+  param('age_ms', u53, 'the time since the event'),
+  param('value', storedValue, 'the value of the event, or nil'),
+  param('name', name, 'the name of the job, or `""`'),
+  param('key', text(JOB_KEY_BYTES_MAX), 'the key of the job, or `""`'),
+);
 
 export const EVENT_OPERATIONS = {
   'queue.progress': command(101, {
@@ -53,7 +62,7 @@ export const EVENT_OPERATIONS = {
     nameRule: QUEUE_NAMING,
     needs: QUEUE_READ_ACCESS,
     argument: namedFields({ after: identifier('number', u53), job: id, lifecycle: flag, continues: flag }),
-    result: namedFields({ last: u53, missed: u53, more: flag, events: list(EVENT, batchLimit.value) }),
+    result: namedFields({ last: u53, missed: u53, more: flag, events: list(EVENT_ROW, batchLimit.value) }),
     subscription: {
       topic: (_, queue) => ({ name: queueOrDefault(queue) }),
       next: (argument, page) =>

@@ -1,19 +1,6 @@
 /** The fields that the arguments and results of several queue operations share. */
 
-import {
-  any,
-  either,
-  type Field,
-  flag,
-  list,
-  named,
-  oneOf,
-  orNull,
-  text,
-  tuple,
-  u32,
-  u53,
-} from '../../encoding/fields.js';
+import { any, type Field, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { clamped, decodableBytes, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
 import { param, params } from '../primitives/params.js';
@@ -74,7 +61,16 @@ export const SCHEDULE = params(
   param('every_ms', every_ms, 'the interval of a schedule without a cron expression'),
   param('skips_missed', flag, 'skip runs that are missed by more than a minute, instead of making up for one'),
 );
-export const SCHEDULE_ROW = [name, body, u32, name, name, u53, flag, orNull(u53)] as const;
+export const SCHEDULE_ROW = [
+  param('name', name, 'the name of the schedule'),
+  param('body', body, 'the body of each job'),
+  param('priority', u32, 'the priority of each job'),
+  param('cron', name, 'the cron expression, or `""`'),
+  param('timezone', name, 'the time zone, or `""` for UTC'),
+  param('every_ms', u53, 'the interval of a schedule without a cron expression'),
+  param('skips_missed', flag, 'true if missed runs are skipped'),
+  param('next_ms', orNull(u53), 'the time until the next run, or nil'),
+] as const;
 /** A visibility timeout of 0 selects the queue's setting. */
 export const visibility_ms = ranged('visibility_ms', u32, 0, limits.visibility_ms_max.value);
 export const legacyState: Field<LegacyMessageState> = named('state', oneOf(...LEGACY_STATES));
@@ -101,14 +97,27 @@ export const NEW_MESSAGES = param('messages', list(NEW_MESSAGE, batchLimit.value
 
 /** Delivered messages: [[id, body, delivery number, failure count]...]. */
 export const DELIVERIES = list(tuple(id, body, delivery, u32), batchLimit.value);
-/** As `DELIVERIES`, but a job that has properties such as headers has a fifth value: [[name, value]...]. */
-export const JOB_DELIVERIES = list(
-  either(tuple(id, body, delivery, u32), tuple(id, body, delivery, u32, list(tuple(name, any), 16))),
-  batchLimit.value,
+export const JOB_DELIVERY = params(
+  MESSAGE_ID,
+  param('body', body, 'the body of the job'),
+  param('delivery', delivery, 'the delivery number'),
+  param('failures', u32, 'the failure count'),
+  param('properties', list(tuple(name, any), 16), '`[name, value]` pairs such as the headers, if the job has any', {
+    default: [] as (readonly [name: string, value: unknown])[],
+    since: 4,
+  }),
 );
+export const JOB_DELIVERIES = list(JOB_DELIVERY, batchLimit.value);
 
-/** A queue's summary: [ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]. */
-export const QUEUE_SUMMARY_FIELDS = [u32, u32, u32, u32, u53, u32, POSITIONAL_SETTINGS] as const;
+export const QUEUE_SUMMARY_FIELDS = [
+  param('ready', u32, 'the number of ready messages'),
+  param('delayed', u32, 'the number of delayed messages, including blocked ones'),
+  param('taken', u32, 'the number of messages in flight'),
+  param('dead', u32, 'the number of dead letters'),
+  param('oldest_ms', u53, 'the age of the oldest ready message'),
+  param('workers', u32, 'the number of sessions that have messages in flight or wait for messages'),
+  param('settings', POSITIONAL_SETTINGS, 'the settings of release 0.1.0'),
+] as const;
 export const BLOCKED_COUNT_NOTE =
   'Once all members run 0.3.0, one more number follows: how many of the delayed messages are blocked by their message group.';
 

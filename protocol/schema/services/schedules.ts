@@ -19,6 +19,17 @@ const { 'queue.schedule': basicCommand, 'queue.schedules': basicListing } = QUEU
 const formatTimeFlag = (name: string, time: number) =>
   time === 0 ? '' : ` --${name} ${new Date(Math.min(time, SCHEDULE_TIME_MAX)).toISOString()}`;
 
+export const LISTED_SCHEDULE = params(
+  ...SCHEDULE_ROW,
+  param('problem', text(LIMITS.message_length_max), 'why the schedule cannot run as intended, or `""`'),
+  param('state', named('state', oneOf(...SCHEDULE_STATES)), 'the state of the schedule'),
+  param('skips_overlap', flag, 'true if a run is skipped while the previous job is unfinished'),
+  param('start_at', u53, 'the Unix time of the start, or 0'),
+  param('end_at', u53, 'the Unix time of the end, or 0'),
+  param('previous', u53, 'the ID of the previous job, or 0'),
+  param('skipped', u53, 'the number of skipped runs'),
+);
+
 export const SCHEDULE_SERVICE = {
   home: 'shard',
   limits: {},
@@ -60,19 +71,7 @@ export const SCHEDULE_SERVICE = {
       nameRule: QUEUE_NAMING,
       needs: QUEUE_READ_ACCESS,
       argument: basicListing.argument,
-      result: list(
-        tuple(
-          ...SCHEDULE_ROW,
-          text(LIMITS.message_length_max),
-          named('state', oneOf(...SCHEDULE_STATES)),
-          flag,
-          u53,
-          u53,
-          u53,
-          u53,
-        ),
-        QUEUE_SERVICE.limits.messages_per_command_max.value,
-      ),
+      result: list(LISTED_SCHEDULE, QUEUE_SERVICE.limits.messages_per_command_max.value),
       description:
         'Lists the schedules of a queue as `queue.schedules` does, with further values. Argument: `[name after which to start, page size]`. Result: one row per schedule, `[the first eight values of queue.schedules..., problem or "", state, skips overlap, start_at, end_at, previous job ID, skipped runs]`. The state is `pending` before `start_at`, `ended` if no further run will happen, and otherwise `active`. The last two values are 0 unless the schedule skips overlapping runs. A page can be short, so continue until a page is empty.',
       text: basicListing.explain,

@@ -13,7 +13,12 @@ import { command, limit, read } from './service.js';
 const name = text(LIMITS.name_length_max);
 const countField = (label: string) => named(label, u32);
 const permitCounts = tuple(countField('limit'), countField('free'), countField('held by the owner'));
-const holder = tuple(named('session', u53), named('client', name), named('owner', u53), countField('permits'));
+export const PERMIT_HOLDER = params(
+  param('session', named('session', u53), 'the session of the holder'),
+  param('client', named('client', name), 'the name of the client'),
+  param('owner', named('owner', u53), 'the owner within the session'),
+  param('permits', countField('permits'), 'the number of permits held'),
+);
 
 const NAME = param('name', name, 'the name of the semaphore');
 const PERMITS = param('permits', ranged('permits', u32, 1, 0xffff_ffff), 'the number of permits', { default: 1 });
@@ -73,7 +78,7 @@ export const SEMAPHORE_SERVICE = {
         tuple(
           countField('limit'),
           countField('free'),
-          list(holder, LOCK_SERVICE.limits.lock_rows_max.value),
+          list(PERMIT_HOLDER, LOCK_SERVICE.limits.lock_rows_max.value),
           countField('waiters'),
         ),
       ),

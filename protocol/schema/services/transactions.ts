@@ -30,7 +30,7 @@ const { messages_per_command_max } = QUEUE_SERVICE.limits;
 const name = text(LIMITS.name_length_max);
 const KEYS_MAX = limits.transaction_keys_max.value;
 
-const WRITE = params(KEY, VALUE, EXPIRY);
+export const WRITE = params(KEY, VALUE, EXPIRY);
 const ACK = params(param('queue', name, 'the queue of the message'), ...RECEIPT, JOB_RESULT);
 
 export const TRANSACTION = params(

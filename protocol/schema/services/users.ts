@@ -37,10 +37,14 @@ const permission = tuple(
 export const PERMISSION_LIST = list(permission, limits.rights_max.value);
 
 const pageSize = clamped('most', u32, limits.user_rows_max.value);
-const USER_ROWS = list(
-  tuple(named('name', name), named('rights', PERMISSION_LIST), named('secrets', u32), named('ms left, or 0', u53)),
-  limits.user_rows_max.value,
+export const USER_ROW = params(
+  param('name', named('name', name), 'the name of the user'),
+  param('permissions', named('rights', PERMISSION_LIST), 'the permissions of the user'),
+  param('secretCount', named('secrets', u32), 'the number of valid secrets'),
+  param('left_ms', named('ms left, or 0', u53), 'the time until the user expires, or 0'),
 );
+
+const USER_ROWS = list(USER_ROW, limits.user_rows_max.value);
 
 /** The CA ID of each secret of a user, newest first; nil if the CA was not recorded. */
 export const SECRET_CA_IDS = list(orNull(bytes(CA_ID_BYTES)), limits.secrets_max.value);

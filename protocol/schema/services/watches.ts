@@ -35,10 +35,18 @@ const limits = {
 
 const name = text(LIMITS.name_length_max);
 const watchId = identifier('watch', u53);
-/** [ID of the target, number of the last change read, last key listed or nil once the listing is complete]. */
-const CURSOR = named('cursor', tuple(identifier('target', u53), identifier('change', u53), orNull(name)));
-/** [key, version, value or nil, whether the key has expired]. */
-const KEY_ROW = tuple(name, u53, orNull(opaqueBytes('value', CACHE_SERVICE.limits.value_bytes_max.value)), flag);
+export const WATCH_CURSOR = params(
+  param('target', identifier('target', u53), 'the ID of the target'),
+  param('change', identifier('change', u53), 'the number of the last change read'),
+  param('lastListed', orNull(name), 'the last key listed, or nil once the listing is complete'),
+);
+const CURSOR = named('cursor', WATCH_CURSOR);
+export const KEY_ROW = params(
+  param('key', name, 'the key'),
+  param('version', u53, 'the version of the key'),
+  param('value', orNull(opaqueBytes('value', CACHE_SERVICE.limits.value_bytes_max.value)), 'the value, or nil'),
+  param('hasExpired', flag, 'true if the key has expired'),
+);
 const WATCH_ID = param('id', watchId, 'the ID of the watch, which the client chooses to be unique in its session');
 const TARGET = [param('target', name, 'the key or prefix'), param('prefix', flag, 'watch a prefix')] as const;
 

@@ -2,7 +2,7 @@
 import type { CacheEntry, CallOptions, Cluster } from '../../../protocol/client/index.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
-import { type LineState, nodeOfCache } from '../../../protocol/schema/services/cache.js';
+import { LINE_STATUS, type LineState, nodeOfCache } from '../../../protocol/schema/services/cache.js';
 import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
 import { compareNames, formatList } from '../../syntax/names.js';
 
@@ -53,7 +53,8 @@ export async function withInvalidatedCopies<R extends { readonly version: number
 
 async function findHolders(cluster: Cluster, key: string, options: CallOptions) {
   const { value } = await cluster.read('line.find', [], { ...options, queue: key });
-  const [version = 0, , owner = 0, , sharers = []] = (value as ResultOf<'line.find'>) ?? [];
+  const line = value as ResultOf<'line.find'>;
+  const { version = 0, owner = 0, sharers = [] } = line === null ? {} : LINE_STATUS.toFields(line);
   return { version, isShared: sharers.length > 0, sessions: owner === 0 ? sharers : [owner] };
 }
 

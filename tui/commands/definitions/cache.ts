@@ -2,7 +2,7 @@
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { routeOperation } from '../../../protocol/schema/routing.js';
-import { type LineState, nodeOfCache } from '../../../protocol/schema/services/cache.js';
+import { LINE_STATUS, type LineState, nodeOfCache } from '../../../protocol/schema/services/cache.js';
 import { outcomeOf, runWithReceipt } from '../../connection/command-call.js';
 import { adminQuery, type MemberResponse, queryMembers } from '../../health/cluster-status.js';
 import { formatList } from '../../syntax/names.js';
@@ -241,7 +241,8 @@ export const CACHE_COMMANDS = {
       ]);
       const states = mergeCacheLines(responses).get(key)?.states ?? {};
       if (receipt.value === null) return { ...outcomeOf(receipt, { key, version: 0, states }), found: false };
-      const [version, , owner, backup, sharers, waiting] = receipt.value as NonNullable<ResultOf<'line.find'>>;
+      const line = receipt.value as NonNullable<ResultOf<'line.find'>>;
+      const { version, owner, backup, sharers, waiting } = LINE_STATUS.toFields(line);
       const clients = await fetchClientNames(call);
       const cacheNameOf = (session: number) => {
         const client = clients.get(session) ?? `session ${session}`;

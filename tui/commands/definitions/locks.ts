@@ -5,9 +5,11 @@ import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import {
   CONVERT_PARAMS,
+  GRANT,
   LOCK_MODE_WORDS,
   LOCK_MODES,
   RELEASE_PARAMS,
+  RELEASE_RESULT,
 } from '../../../protocol/schema/services/locks.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, runAsOutcome } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
@@ -114,7 +116,7 @@ export const LOCK_COMMANDS = {
         // This CLI session has no such hold. Send the release anyway, so that the cluster returns the error.
         const argument = RELEASE_PARAMS.toTuple({ owner, lock, token });
         const receipt = await cluster.command('lock.release', argument, call.callOptions(call.node));
-        const [, held] = receipt.value as ResultOf<'lock.release'>;
+        const { held } = RELEASE_RESULT.toFields(receipt.value as ResultOf<'lock.release'>);
         return outcomeOf(receipt, { lock, held });
       }
       return runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {
@@ -153,7 +155,7 @@ export const LOCK_COMMANDS = {
       if (hold === undefined) {
         const argument = CONVERT_PARAMS.toTuple({ owner, lock, mode: LOCK_MODES[mode] });
         const receipt = await cluster.command('lock.convert', argument, call.callOptions(call.node));
-        const [, newMode, token] = receipt.value as ResultOf<'lock.convert'>;
+        const { mode: newMode, token } = GRANT.toFields(receipt.value as ResultOf<'lock.convert'>);
         return outcomeOf(receipt, { lock, mode: decodeLockMode(newMode), token, session: cluster.session.id });
       }
       return runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {

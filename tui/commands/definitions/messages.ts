@@ -1,4 +1,5 @@
 /** Implements the CLI commands that consume, settle and inspect queue messages. */
+
 import type { AdministeredQueue } from '../../../protocol/client/admin/bullmq-admin.js';
 import { decodeData, encodeBullMQJob } from '../../../protocol/client/admin/bullmq-codec.js';
 import { isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
@@ -29,6 +30,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../protocol/schema/receipt.js';
 import type { AddressedJob } from '../../../protocol/schema/services/jobs.js';
+import { JOB_DELIVERY } from '../../../protocol/schema/services/queue-fields.js';
 import {
   type CommandCall,
   type CommandOutcome,
@@ -102,12 +104,13 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
   const receipt = await call.withWaitNotice(`waiting for a message in ${queue}`, wait, consuming);
   if (receipt === undefined) throw new ConcordError('INTERNAL', 'the response to `consume` has no metadata');
   const messages = receipt.value as ConsumeResponse;
-  const headers = messages
-    .map(([, , , , properties]) => decodeHeaders(properties))
+  const propertyLists = messages.map((message) => JOB_DELIVERY.toFields(message).properties);
+  const headers = propertyLists
+    .map((properties) => decodeHeaders(properties))
     .map((object) => (Object.keys(object).length === 0 ? null : object));
   const hasHeaders = headers.some((object) => object !== null);
-  const identities = messages.map(
-    ([, , , , properties = []]): Pick<QueuedMessage, 'name' | 'key'> => Object.fromEntries(properties),
+  const identities = propertyLists.map(
+    (properties): Pick<QueuedMessage, 'name' | 'key'> => Object.fromEntries(properties),
   );
   const identityOf = identityColumns(identities);
   const rows = messages.map(([id, body, delivery, failures], i) => ({

@@ -7,7 +7,7 @@ import { LIMITS } from '../../../protocol/limits.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
 import type { JobState } from '../../../protocol/schema/services/job-admin.js';
-import { NACK_PARAMS, REJECT_PARAMS } from '../../../protocol/schema/services/queue-delivery.js';
+import { NACK_PARAMS, REJECT_PARAMS, TAKEN_MESSAGE } from '../../../protocol/schema/services/queue-delivery.js';
 import type { MessageState } from '../../../protocol/schema/services/queue-model.js';
 import { outcomeOf, runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
@@ -109,7 +109,8 @@ export const QUEUE_COMMANDS = {
         wait,
         cluster.command('queue.dequeue', [wait], options),
       );
-      const body = (receipt.value as ResultOf<'queue.dequeue'>)?.[1];
+      const message = receipt.value as ResultOf<'queue.dequeue'>;
+      const body = message === null ? undefined : TAKEN_MESSAGE.toFields(message).body;
       return body === undefined
         ? { ...outcomeOf(receipt, null), found: false }
         : outcomeOf(receipt, decodePlainBody(body));

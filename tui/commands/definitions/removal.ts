@@ -5,6 +5,7 @@ import { listMembers } from '../../../protocol/client/admin/listings.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { ConcordError, type ErrorCode } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { MEMBER_ROW, SHARD_ROW } from '../../../protocol/schema/services/cluster.js';
 import type { CommandCall } from '../../connection/command-call.js';
 import {
   adminQuery,
@@ -236,7 +237,9 @@ export async function readClusterMap(cluster: Cluster, call: CommandCall) {
   const options = call.callOptions(undefined);
   const [members, map] = await Promise.all([listMembers(cluster, options), cluster.read('shard.map', [], options)]);
   return {
-    members: new Map(members.rows.map(([id, , , state]) => [id, state])),
-    shards: (map.value as ResultOf<'shard.map'>).map(([, replicas, , , isSettled]) => ({ replicas, isSettled })),
+    members: new Map(members.rows.map(MEMBER_ROW.toFields).map(({ id, state }) => [id, state])),
+    shards: (map.value as ResultOf<'shard.map'>)
+      .map(SHARD_ROW.toFields)
+      .map(({ replicas, isSettled }) => ({ replicas, isSettled })),
   };
 }

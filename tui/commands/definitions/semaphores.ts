@@ -2,7 +2,7 @@
 import { type Receipt, WAIT_MS } from '../../../protocol/client/index.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
-import { ACQUIRE_PERMITS_PARAMS } from '../../../protocol/schema/services/semaphores.js';
+import { ACQUIRE_PERMITS_PARAMS, PERMIT_HOLDER } from '../../../protocol/schema/services/semaphores.js';
 import { outcomeOf } from '../../connection/command-call.js';
 import { formatName } from '../../syntax/format-value.js';
 import { defineCommand } from './define-command.js';
@@ -82,6 +82,6 @@ function toSemaphoreLookupOutcome(receipt: Receipt, name: string) {
     throw new ConcordError('NO_SUCH_SEMAPHORE', `semaphore ${name} does not exist`, { details: { name } });
   const [limit, free, holders] = semaphore;
   // Either count of held permits can be too low: a limit can be lowered, and the list of holders can be truncated.
-  const listedPermits = holders.reduce((sum, [, , , permits]) => sum + permits, 0);
+  const listedPermits = holders.map(PERMIT_HOLDER.toFields).reduce((sum, { permits }) => sum + permits, 0);
   return outcomeOf(receipt, { name, limit, free, held: Math.max(listedPermits, limit - free) });
 }

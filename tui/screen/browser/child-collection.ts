@@ -1,5 +1,7 @@
 /** The browser's list of the children of a flow's parent. Each child opens the details of its job. */
+
 import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { CHILD_PAGE, CHILD_ROW } from '../../../protocol/schema/services/flows.js';
 import type { Collection, ListItem } from './collection.js';
 import { jobLink, stateText } from './job-details.js';
 import { matchingItems } from './paged-rows.js';
@@ -23,10 +25,11 @@ export function createChildCollection(parentQueue: string, parentId: number): Co
           ...options,
           queue: parentQueue,
         });
-        const [, rows = []] = (value as ResultOf<'queue.children'>) ?? [];
+        const page = value as ResultOf<'queue.children'>;
+        const rows = page === null ? [] : CHILD_PAGE.toFields(page).rows.map(CHILD_ROW.toFields);
         if (rows.length === 0) return;
         const items = rows.map(
-          ([queue, id, state, , error], index): ListItem => ({
+          ({ queue, id, state, error }, index): ListItem => ({
             id: `${queue} ${id}`,
             cursor: String(offset + index + 1),
             cells: [queue, String(id), stateText(state), { text: error, tone: 'bad' }],

@@ -1,5 +1,7 @@
 /** The browser's list of files, and the replicas, metadata and versions of each. */
+
 import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { LISTED_FILE } from '../../../protocol/schema/services/files.js';
 import { formatAge, formatCount, formatSize } from '../../format/format.js';
 import { formatTableOrNone } from '../../format/table.js';
 import { compareNames } from '../../syntax/names.js';
@@ -56,7 +58,8 @@ export const FILE_COLLECTION: Collection = {
   },
 };
 
-function toItem([path, version, size, , age_ms, nodes]: FileRow): ListItem {
+function toItem(row: FileRow): ListItem {
+  const { path, version, size, age_ms, nodes } = LISTED_FILE.toFields(row);
   const cells = [path, formatSize(size), String(version), formatAge(age_ms), formatNodes(nodes)];
   return { id: path, cursor: path, cells, ranks: { size, recency: -age_ms } };
 }

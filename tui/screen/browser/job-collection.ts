@@ -6,6 +6,7 @@ import { isBullMQQueue, unlessCode } from '../../../protocol/client/admin/bullmq
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
 import { isUnknownCommand } from '../../../protocol/errors.js';
+import { CHILD_ROW } from '../../../protocol/schema/services/flows.js';
 import { escapeHidden } from '../../../protocol/util/printable.js';
 import { readThrottling } from '../../commands/definitions/throttles.js';
 import { formatAge, formatCount } from '../../format/format.js';
@@ -148,7 +149,7 @@ async function readChildren(
   const { value } = await inspector.childPages(parentId, options, CHILDREN_SHOWN_MAX).next();
   if (value === undefined) return [];
   const { total: count, rows: page } = value;
-  const rows = page.map(([queue, id, state, , error]) => ({ queue, id, state, error }));
+  const rows = page.map(CHILD_ROW.toFields).map(({ queue, id, state, error }) => ({ queue, id, state, error }));
   const title = rows.length < count ? `Children (first ${rows.length} of ${formatCount(count)})` : 'Children';
   return [textBlock(title, formatTable(rows, CELL_LENGTH_MAX))];
 }

@@ -6,7 +6,7 @@
 import { unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
 import { decodeCacheValue } from '../../../protocol/coherence/wire.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
-import { LINE_OWNERSHIP, type LineState } from '../../../protocol/schema/services/cache.js';
+import { LINE_OWNERSHIP, LINE_STATUS, type LineState } from '../../../protocol/schema/services/cache.js';
 import { formatAge, formatSize, pluralize } from '../../format/format.js';
 import type { ClusterRequest, Collection, ItemDetails, ListItem } from './collection.js';
 import { createClientLookup } from './optional-reads.js';
@@ -71,7 +71,9 @@ export const KEY_COLLECTION: Collection = {
 async function findKey({ cluster, options }: ClusterRequest, key: string) {
   const { value, group: shard } = await cluster.read('line.find', [], { ...options, key });
   if (value === null) return null;
-  const [version, ownership, , , sharers, , bytes, ttl_ms] = value as NonNullable<ResultOf<'line.find'>>;
+  const { version, ownership, sharers, bytes, ttl_ms } = LINE_STATUS.toFields(
+    value as NonNullable<ResultOf<'line.find'>>,
+  );
   const binding = await unlessCode(cluster.read('line.binding', [], { ...options, key }), 'UNKNOWN_COMMAND');
   const session = binding?.value as ResultOf<'line.binding'> | undefined;
   return { key, shard, session, version, ownership, sharers: sharers.length, bytes, ttl_ms };

@@ -84,7 +84,7 @@ async function readBullMQSchedulers(
         ranks: { urgency: -Number.MAX_SAFE_INTEGER },
         link: { address: { collection: 'keys' }, id: key },
       }));
-    cursor = rows.at(-1)?.[0];
+    [cursor] = rows.at(-1) ?? [];
   }
   return [];
 }

@@ -1,5 +1,5 @@
 /** Computes the per-second time series for the dashboard's charts. It performs no I/O. */
-import type { MetricRow } from '../../../protocol/schema/metrics.js';
+import { type MetricRow, toMetricFields } from '../../../protocol/schema/metrics.js';
 import type { NodeView, ScreenState } from '../../screen/state/screen-state.js';
 import { isLive, sortedNodes } from '../../screen/state/selectors.js';
 
@@ -55,7 +55,7 @@ export class MeanLatencies {
 
   #meanSinceLastSample(id: string, rows: readonly MetricRow[]): number | null {
     const sum = (suffix: string) =>
-      rows.reduce((total, [name, , value]) => (name.endsWith(suffix) ? total + value : total), 0);
+      rows.map(toMetricFields).reduce((total, { name, value }) => (name.endsWith(suffix) ? total + value : total), 0);
     const now = { seconds: sum('_sum'), count: sum('_count') };
     const before = this.#lastTotalsByNode.get(id) ?? now;
     this.#lastTotalsByNode.set(id, now);

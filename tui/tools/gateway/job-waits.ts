@@ -6,12 +6,14 @@
 
 import type { Client } from '../../../protocol/client/cluster.js';
 import type { DeliveryFields } from '../../../protocol/client/queues/delivery.js';
+import { type DeliveryKey } from '../../../protocol/client/queues/in-flight-messages.js';
 import { cancelledError, onAbort } from '../../../protocol/client/session/abort.js';
 import { ACK_POLICY } from '../../../protocol/client/session/call.js';
 import type { OperationOptions } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { CONFIRMATION_MS_MAX } from '../../../protocol/schema/services/queue-delivery.js';
+import { JOB_DELIVERY } from '../../../protocol/schema/services/queue-fields.js';
 import { getOrInsert } from '../../../protocol/util/maps.js';
 
 /** The waits that equal long polls share. Each wait can serve one poll per commit. */
@@ -21,6 +23,11 @@ const SHARED_WAIT_MS = 300_000;
 const SHARED_TIMEOUT_MS = 2 * SHARED_WAIT_MS;
 
 export type Jobs = readonly DeliveryFields[];
+
+export function receiptOf(job: DeliveryFields): DeliveryKey {
+  const { id, delivery } = JOB_DELIVERY.toFields(job);
+  return [id, delivery];
+}
 
 interface Poll {
   readonly onError: OperationOptions['onError'];
@@ -56,7 +63,7 @@ export class JobWaits {
 
   /** Requeues jobs that no worker has received, without a failure. If this fails, their timeout requeues them. */
   giveBack(queue: string, jobs: Jobs): void {
-    const receipts = jobs.map(([id, , delivery]) => [id, delivery] as const);
+    const receipts = jobs.map(receiptOf);
     this.#cluster.request('queue.return', [receipts], { queue }, ACK_POLICY).catch(() => {});
   }
 

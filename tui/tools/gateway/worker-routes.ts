@@ -21,7 +21,7 @@ import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { fromJson } from './bodies.js';
 import { confirmDeliveries } from './job-confirmation.js';
 import { JOB_FIELDS, JOB_STATE } from './job-routes.js';
-import type { Jobs } from './job-waits.js';
+import { type Jobs, receiptOf } from './job-waits.js';
 import { badRequest, HttpError } from './problems.js';
 import { defineRoute, FENCE_HEADER, integer, type RouteCall, runWait, schemaOf, VALUE, WAIT_MS } from './route.js';
 
@@ -67,7 +67,7 @@ async function takeJobs(call: ConsumeCall): Promise<Jobs> {
 async function confirmJobs(call: ConsumeCall, jobs: Jobs): Promise<Jobs> {
   if (jobs.length === 0) return jobs;
   const { cluster, name: queue, body } = call;
-  const deliveries = jobs.map(([id, , delivery]): DeliveryKey => [id, delivery]);
+  const deliveries = jobs.map(receiptOf);
   try {
     // Giving up at the request's timeout would return the jobs, and the next request would repeat all this work.
     const lost = await runWait(call, CONFIRMATION_MS_MAX, (options) =>

@@ -4,7 +4,12 @@ import { decodeBody } from '../../../protocol/encoding/body-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
-import { BULLMQ_STATES } from '../../../protocol/schema/services/bullmq.js';
+import {
+  BULLMQ_STATES,
+  CHILDREN_RESULT,
+  INVENTORY_RESULT,
+  LIST_RESULT,
+} from '../../../protocol/schema/services/bullmq.js';
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
 import { CHILD_STANDINGS } from '../../../protocol/schema/services/flows.js';
@@ -69,7 +74,7 @@ export class ConcordQueue implements QueueEnd {
   }
 
   async readInventory() {
-    return fromPairs((await this.read('bullmq.inventory', []))[0]);
+    return fromPairs(INVENTORY_RESULT.toFields(await this.read('bullmq.inventory', [])).figures);
   }
 
   async readLastId(): Promise<number> {
@@ -80,9 +85,9 @@ export class ConcordQueue implements QueueEnd {
     const jobs: ListedJob[] = [];
     let cursor: number[] = [];
     do {
-      const [ids, , next] = await this.read('bullmq.list', [state, [['cursor', cursor]]]);
-      jobs.push(...ids.map((id) => ({ id, state })));
-      cursor = next;
+      const page = LIST_RESULT.toFields(await this.read('bullmq.list', [state, [['cursor', cursor]]]));
+      jobs.push(...page.jobIds.map((id) => ({ id, state })));
+      ({ cursor } = page);
     } while (cursor.length > 0);
     return jobs;
   }
@@ -119,7 +124,8 @@ export class ConcordQueue implements QueueEnd {
     const children: ResultOf<'bullmq.children'>[1][number][] = [];
     let from = 0;
     do {
-      const [, rows, next] = await this.read('bullmq.children', [id, [...CHILD_STANDINGS], from, PAGE_MAX]);
+      const page = await this.read('bullmq.children', [id, [...CHILD_STANDINGS], from, PAGE_MAX]);
+      const { rows, next } = CHILDREN_RESULT.toFields(page);
       children.push(...rows);
       from = next;
     } while (from !== 0);

@@ -8,7 +8,7 @@ import { isHash, unescapeText } from '../../../protocol/encoding/key-encoding.js
 import { decodeResult } from '../../../protocol/schema/job-results.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
-import { BULLMQ_SERVICE } from '../../../protocol/schema/services/bullmq.js';
+import { BULLMQ_SERVICE, INVENTORY_RESULT } from '../../../protocol/schema/services/bullmq.js';
 import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
 import { CALL_OPTIONS, ConcordQueue, describeServer } from './concord-queue.js';
 import { ImportError } from './import-error.js';
@@ -53,10 +53,11 @@ class ConcordSource extends ConcordQueue implements Source {
   async readJobs(listed: readonly ListedJob[], problems: Problems, onProgress: OnProgress): Promise<Job[]> {
     const jobs: Job[] = [];
     for (const chunk of chunksOf(listed, JOBS_MAX)) {
-      const [, details] = await this.read(
+      const inventory = await this.read(
         'bullmq.inventory',
         chunk.map(({ id }) => id),
       );
+      const { details } = INVENTORY_RESULT.toFields(inventory);
       const read = await Promise.all(chunk.map((job, i) => this.#readJob(job, details[i] as Details, problems)));
       jobs.push(...read.flat());
       onProgress(jobs.length, listed.length);

@@ -7,8 +7,12 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { fromPairs, toPairs } from '../../../protocol/schema/primitives/named-values.js';
-import type { BullMQJob, BullMQJobFields } from '../../../protocol/schema/services/bullmq.js';
-import { BULLMQ_SERVICE } from '../../../protocol/schema/services/bullmq.js';
+import {
+  BULLMQ_SERVICE,
+  type BullMQJob,
+  type BullMQJobFields,
+  CHANGE_RESULT,
+} from '../../../protocol/schema/services/bullmq.js';
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
 import { checkCapacity } from './concord-capacity.js';
@@ -105,7 +109,10 @@ export class ConcordTarget extends ConcordQueue implements Target {
   async removeJobs(ids: readonly string[]): Promise<void> {
     await mapInBatches(ids, async (id) => {
       let cursor: number[] = [];
-      do [, cursor] = await this.command('bullmq.change', [id, 'remove', [['cursor', cursor]]]);
+      do
+        ({ cursor } = CHANGE_RESULT.toFields(
+          await this.command('bullmq.change', [id, 'remove', [['cursor', cursor]]]),
+        ));
       while (cursor.length > 0);
     });
   }

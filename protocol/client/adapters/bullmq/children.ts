@@ -1,14 +1,16 @@
 /** Reads the children of a job in a flow. */
+
 import type { IQueueBackend } from 'bullmq';
 import { decodeResult } from '../../../schema/job-results.js';
-import type { ResultOf } from '../../../schema/operations.js';
+import type { Decoded } from '../../../schema/primitives/params.js';
+import { BULLMQ_CHILD } from '../../../schema/services/bullmq.js';
 import type { ChildStanding } from '../../../schema/services/flows.js';
 import { CHILD_STANDINGS } from '../../../schema/services/flows.js';
 import { toMs, toReference, toReturnValue } from './job-format.js';
 import { getJobData } from './jobs.js';
 import type { NativeQueue } from './native-queue.js';
 
-type Child = ResultOf<'bullmq.children'>[1][number];
+type Child = Decoded<typeof BULLMQ_CHILD>;
 
 const PAGE_MAX = 1000;
 const CURSOR_NAMES = {
@@ -29,13 +31,13 @@ export function createChildMethods(queue: NativeQueue) {
         Math.min(count - children.length, PAGE_MAX),
       ]);
       const countOf = (standing: string) => counts[CHILD_STANDINGS.indexOf(standing as ChildStanding)] ?? 0;
-      if (children.push(...rows) >= count || next === 0) return { children, next, countOf };
+      if (children.push(...rows.map(BULLMQ_CHILD.toFields)) >= count || next === 0) return { children, next, countOf };
       from = next;
     }
   }
-  const keyOf = ([, name, jobId]: Child) => queue.jobKeyOf(name, jobId);
+  const keyOf = ({ queue: name, jobId }: Child) => queue.jobKeyOf(name, jobId);
   /** Returns the return value as JSON text, or the reason of the failure. */
-  const textOf = ([standing, , , bytes]: Child) =>
+  const textOf = ({ standing, value: bytes }: Child) =>
     (standing === 'processed' ? toReturnValue : String)(decodeResult(bytes).value);
   const valuesOf = (children: readonly Child[], parse: (text: string) => string = String) =>
     Object.fromEntries(children.map((child) => [keyOf(child), parse(textOf(child))]));
@@ -59,7 +61,7 @@ export function createChildMethods(queue: NativeQueue) {
             name,
             format(
               name,
-              children.filter(([standing]) => standing === name),
+              children.filter(({ standing }) => standing === name),
             ),
           ]),
         );
@@ -85,7 +87,9 @@ export function createChildMethods(queue: NativeQueue) {
         end < 0 ? undefined : end + 1,
       );
       const page = children.slice(start);
-      const jobs = await Promise.all(fetchJobs ? page.map(([, name, jobId]) => getJobData(queue, jobId, name)) : []);
+      const jobs = await Promise.all(
+        fetchJobs ? page.map(({ queue: name, jobId }) => getJobData(queue, jobId, name)) : [],
+      );
       return {
         cursor: '0',
         items: page.map((child) => ({

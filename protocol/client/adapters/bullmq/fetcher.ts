@@ -10,6 +10,7 @@ import type { ArgumentOf, ResultOf } from '../../../schema/operations.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQSettlement, FetchFields } from '../../../schema/services/bullmq.js';
 import { workerIdOf } from '../../../schema/services/bullmq-format.js';
+import { JOB_DELIVERY } from '../../../schema/services/queue-fields.js';
 import { hasCode } from './failures.js';
 import type { NativeQueue } from './native-queue.js';
 import { type Batcher, COMMAND_JOBS_MAX } from './pipeline.js';
@@ -131,7 +132,7 @@ export class Fetcher {
     this.#awaitTakers();
     const { worker } = this.#options();
     // A waiting command does not store its worker's name. The job need not wait for this write.
-    for (const [id, , delivery] of worker ? jobs : [])
+    for (const { id, delivery } of worker ? jobs.map(JOB_DELIVERY.toFields) : [])
       this.#queue
         .command('queue.update', [
           ['id', id],
@@ -178,7 +179,8 @@ export class Fetcher {
     const job = this.#received.shift();
     if (job === undefined) return 0;
     this.#slots.onStarted(token);
-    const isScheduled = job[4]?.some(([name, value]) => name === 'key' && String(value).startsWith('repeat:'));
+    const { properties } = JOB_DELIVERY.toFields(job);
+    const isScheduled = properties.some(([name, value]) => name === 'key' && String(value).startsWith('repeat:'));
     this.#schedulingUntil_ms = isScheduled ? performance.now() + SCHEDULING_MS_MAX : 0;
     return job;
   }
@@ -195,7 +197,7 @@ export class Fetcher {
 
   /** If this fails, the jobs return when their locks expire. */
   #return(jobs: readonly Delivered[]): void {
-    for (const [id, , delivery] of jobs)
+    for (const { id, delivery } of jobs.map(JOB_DELIVERY.toFields))
       this.#enqueue({
         settlement: [id, 'return', [['delivery', delivery]]],
         token: undefined,

@@ -2,8 +2,7 @@
 import type { IQueueBackend } from 'bullmq';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import { toPairs } from '../../../schema/primitives/named-values.js';
-import type { BullMQJobState } from '../../../schema/services/bullmq.js';
-import { BULLMQ_STATES, REFUSALS } from '../../../schema/services/bullmq.js';
+import { BULLMQ_STATES, type BullMQJobState, LIST_RESULT, REFUSALS } from '../../../schema/services/bullmq.js';
 import { rethrowRefusal, toRefusalError } from './failures.js';
 import { toJobState, toLevel, toMs } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';
@@ -33,9 +32,9 @@ export function createListingMethods(queue: NativeQueue) {
         reverse,
         most: Math.min(count - jobIds.length, PAGE_MAX),
       });
-      const page = await queue.read('bullmq.list', [state, fields]);
-      jobIds.push(...page[0]);
-      [, offset, cursor] = page;
+      const page = LIST_RESULT.toFields(await queue.read('bullmq.list', [state, fields]));
+      jobIds.push(...page.jobIds);
+      ({ offset, cursor } = page);
       if (cursor.length === 0) break;
     }
     // BullMQ expects these two states newest first, even if it has asked for the ascending order.

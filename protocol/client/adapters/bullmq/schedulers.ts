@@ -3,7 +3,7 @@ import type { IQueueBackend, JobSchedulerJobOptions } from 'bullmq';
 import { isHash, unescapeText } from '../../../encoding/key-encoding.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import { toPairs } from '../../../schema/primitives/named-values.js';
-import type { SchedulerFields } from '../../../schema/services/bullmq.js';
+import { SCHEDULED_JOB, SCHEDULERS_RESULT, type SchedulerFields } from '../../../schema/services/bullmq.js';
 import type { StoredScheduler } from '../../../schema/services/bullmq-format.js';
 import { rethrowRefusal } from './failures.js';
 import { checkSize, DATA_BYTES_MAX, toMs, toPlacement } from './job-format.js';
@@ -38,7 +38,8 @@ export function createSchedulerMethods(queue: NativeQueue) {
     return [entries.map(([name, value]) => [name, String(value)]), next === null ? null : String(next)];
   }
 
-  const getJobSchedulersCount = async () => (await queue.read('bullmq.schedulers', [0, 0, false]))[0];
+  const getJobSchedulersCount = async () =>
+    SCHEDULERS_RESULT.toFields(await queue.read('bullmq.schedulers', [0, 0, false])).total;
 
   async function toIdAndTime([suffix, next]: readonly [string, number]): Promise<string[]> {
     const id = isHash(suffix)
@@ -62,8 +63,10 @@ export function createSchedulerMethods(queue: NativeQueue) {
         startDate: toOptional(repeat.startDate),
         endDate: toOptional(repeat.endDate),
       }).catch(rethrowRefusal({ command: 'addJobScheduler' })) as Promise<[string, number]>,
-    updateJobSchedulerNextMillis: async (id, cronTime, _, jobOptions, producer) =>
-      (await send(id, 'advance', { ...describeNextJob(cronTime, jobOptions), producer }))?.[0] ?? null,
+    updateJobSchedulerNextMillis: async (id, cronTime, _, jobOptions, producer) => {
+      const next = await send(id, 'advance', { ...describeNextJob(cronTime, jobOptions), producer });
+      return next && SCHEDULED_JOB.toFields(next).jobId;
+    },
     removeJobScheduler: async (id) => Number((await send(id, 'remove', {})) === null),
     isJobScheduler: async (id) => (await read(id)) !== undefined,
     getJobSchedulerData: async (id) => Object.fromEntries((await toFields(id))[0]),

@@ -3,7 +3,7 @@
  * matter. A node's own metrics arrive slightly late, and are therefore scaled by that node's clock.
  */
 import type { Cluster } from '../../../../protocol/client/types.js';
-import { METRIC_PREFIX, type MetricName, type MetricRow } from '../../../../protocol/schema/metrics.js';
+import { METRIC_PREFIX, type MetricName, type MetricRow, toMetricFields } from '../../../../protocol/schema/metrics.js';
 import {
   type CpuTime,
   readMachineCpu_us,
@@ -142,8 +142,9 @@ async function fetchCounters(cluster: MetricsSource): Promise<Map<string, NodeCo
 export function parseCounters(rows: readonly MetricRow[]): NodeCounters {
   const value = (metric: MetricName, suffix = '', mode?: string) =>
     rows
-      .filter(([name, labels]) => name === `${METRIC_PREFIX}${metric}${suffix}` && labels['mode'] === mode)
-      .reduce((sum, [, , value]) => sum + value, 0);
+      .map(toMetricFields)
+      .filter(({ name, labels }) => name === `${METRIC_PREFIX}${metric}${suffix}` && labels['mode'] === mode)
+      .reduce((sum, { value }) => sum + value, 0);
   return {
     uptime_ms: value('uptime_seconds') * 1000,
     cpu: {
