@@ -3,6 +3,7 @@
  * while a command is in flight share the next `bullmq.work`.
  */
 
+import { CONFIRMATION_MS_MAX } from '../../../schema/services/queue-delivery.js';
 import { performance } from 'node:perf_hooks';
 import { encodeValue } from '../../../encoding/user-value.js';
 import { ConcordError } from '../../../errors.js';
@@ -45,8 +46,11 @@ const WAIT_MS_PER_BACKEND = 12;
 /** BullMQ adds a scheduler's next job before it asks for another job. Fetched jobs wait for that for up to this time. */
 const SCHEDULING_MS_MAX = 1000;
 const SCHEDULING_POLL_MS = 10;
-/** The cluster redelivers a job whose arrival is not confirmed within 30 s, so the jobs of a later response must not start. */
-const RESPONSE_MS_MAX = 20_000;
+/**
+ * The jobs of a later response must not start, because the cluster may redeliver them before their confirmation arrives.
+ * The margin is small, because a slow disk can delay every response by three syncs.
+ */
+const RESPONSE_MS_MAX = CONFIRMATION_MS_MAX - 3000;
 
 /** The fetch of a job stores a manual token. It does not store those that BullMQ's worker generates. */
 export const isManual = (token: string | undefined) => token !== undefined && workerIdOf(token) === undefined;
