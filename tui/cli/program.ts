@@ -183,7 +183,7 @@ export function createProgram(
   doctor.addHelpText('after', '\nExit codes: 0 no problems, 1 warnings, 3 at least one check failed.');
   addSubcommand(doctor, (_, options) => actions.doctor(options));
   for (const verb of ['import', 'export'] as const)
-    addSubcommand(createCopyCommand(verb), ([, url = ''], options) => actions.copyBullMQ(verb, url, options));
+    addSubcommand(createCopyCommand(verb), ([_verb, url = ''], options) => actions.copyBullMQ(verb, url, options));
   addSubcommand(createGatewayCommand(), (_, options) => actions.gateway(options));
   const dashboard = createSubcommand('dashboard', 'show live charts and logs of all nodes');
   addSubcommand(dashboard, (_, options) => actions.dashboard(options));

@@ -125,7 +125,7 @@ function describePunctuation({ token, parameter }: TokenUse, precedesValue: bool
     STRAY_BY_KIND[parameter.kind],
     [new RegExp(`^${parameter.name}=`), `${parameter.name}=`, 'pass arguments by position'] as const,
   ];
-  const [, subject, advice] = rules.find((rule) => rule?.[0].test(token.text)) ?? [];
+  const [_pattern, subject, advice] = rules.find((rule) => rule?.[0].test(token.text)) ?? [];
   if (subject === undefined) return undefined;
   return `${subject} is part of the ${isName ? 'name' : 'value'} ${quoteTruncated(token.text)}: ${advice}, or quote the argument if it is intended`;
 }

@@ -10,7 +10,7 @@ const SKIPPED_POSITION = /(?<!\/)\[\s*,|,\s*,/g;
 /** A callback or loop that takes the value of a `[key, value]` entry. */
 const ENTRY_VALUE = /(?:\(|, |for (?:await )?\(const )\[, (?:\w+|\{[^{}]*\})\](?=[,)]| of )/g;
 /** The groups of a match and the parts of a text have no declaration. */
-const TEXT_PARTS = /\[[^=;[\]]*\] =[^;]*?\.(?:exec|split)\(/g;
+const TEXT_PARTS = /\[[^;[\]]*\] =[^;]*?\.(?:exec|split)\(/g;
 
 function findSkippingLines(source: string): number[] {
   const keepLineBreaks = (text: string) => text.replace(/[^\n]+/g, 'x');

@@ -191,12 +191,12 @@ function toChartLines(series: NodeSeries, colours: NodeColours) {
 /** Formats the table, giving each node's name the colour of its line in the charts. */
 function formatTable({ columns, rows }: DashboardTable, width: number, colours: NodeColours): string {
   const formatCells = (cells: readonly string[]) =>
-    columns.map(([, cellWidth, align], i) => fitToWidth(sanitize(cells[i] ?? ''), cellWidth, align)).join(' ');
+    columns.map(([_header, cellWidth, align], i) => fitToWidth(sanitize(cells[i] ?? ''), cellWidth, align)).join(' ');
   const formatRow = (cells: readonly string[]) => truncateEnd(formatCells(cells).trimEnd(), width);
   const heading = formatRow(columns.map(([name]) => name));
   const lines = rows.map((cells) => {
     const [id = ''] = cells;
-    const [, code = 39] = colours.get(id) ?? [];
+    const [_name, code = 39] = colours.get(id) ?? [];
     return formatRow(cells).replace(id, `\u001b[${code}m${id}\u001b[39m`);
   });
   return [heading, ...lines].join('\n');

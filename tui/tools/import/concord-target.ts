@@ -158,7 +158,7 @@ export class ConcordTarget extends ConcordQueue implements Target {
   }
 
   async #add(additions: readonly Addition[], problems: Problems, onProgress?: OnProgress): Promise<void> {
-    const sizes = additions.map(([, [body, ...rest]]) => body.length + encode(rest).length);
+    const sizes = additions.map(([_id, [body, ...rest]]) => body.length + encode(rest).length);
     // After a rejection, the items of that command are sent one by one, to find the invalid one.
     for (let start = 0, singleUntil = 0; start < additions.length; onProgress?.(start, additions.length)) {
       let bytes = 0;

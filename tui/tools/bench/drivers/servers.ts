@@ -113,7 +113,7 @@ const zookeeper: ComparedServer = {
   createSettings({ index, addresses, directory }) {
     const { host, port } = parseAddress(addresses[index]?.[0] ?? '');
     const members = addresses.map(
-      ([, peers, election = ''], i) => `server.${i + 1}=${peers}:${parseAddress(election).port}`,
+      ([_client, peers, election = ''], i) => `server.${i + 1}=${peers}:${parseAddress(election).port}`,
     );
     const settings = [
       ...[`dataDir=${directory}`, `clientPortAddress=${host}`, `clientPort=${port}`, ...members],
