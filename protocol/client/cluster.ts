@@ -119,14 +119,6 @@ export class Client implements Cluster {
     return blocker && new ConcordError(blocker.code, blocker.message, blocker);
   }
 
-  /** True if commands wait for room at a connected leader. Used by the gateway, and not part of the public `Cluster`. */
-  isBacklogged(group: string): boolean {
-    const { links, session } = this.#connection;
-    return (
-      this.#connection.lane(group).unsentCount > 0 && session.info.id !== 0 && links.sendBlockerFor(group) === undefined
-    );
-  }
-
   groupOf(queue = DEFAULT_QUEUE): string {
     return this.#queues.targetOf(queue).group;
   }

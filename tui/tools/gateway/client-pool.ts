@@ -1,12 +1,10 @@
 /** Keeps one client per secret, so that the nodes check each request against the permissions of its own user. */
-
 import type { Client } from '../../../protocol/client/cluster.js';
 import { type ConnectOptions, connect } from '../../../protocol/client/index.js';
 import { realEnv } from '../../../protocol/platform/real-env.js';
 import { hashSecret, parseSecretList } from '../../../protocol/secrets/secret.js';
 import { FOREIGN_SECRET } from '../../../protocol/tls/dialer.js';
 import { SecretNetwork } from '../../../protocol/tls/secret-network.js';
-import { type JobAdmission } from './job-admission.js';
 import { JobWaits } from './job-waits.js';
 import { Leases } from './leases.js';
 import { GATEWAY_LIMITS } from './limits.js';
@@ -23,7 +21,6 @@ export interface PooledClient {
   readonly leases: Leases;
   readonly writes: WriteRounds;
   readonly jobWaits: JobWaits;
-  readonly admissionByGroup: Map<string, JobAdmission>;
   requestCount: number;
   /** Why the cluster has refused the client, which the pool has therefore closed. */
   refusal?: Error | undefined;
@@ -102,7 +99,6 @@ export class ClientPool {
     const client: PooledClient = {
       cluster,
       jobWaits: new JobWaits(cluster),
-      admissionByGroup: new Map(),
       leases: new Leases(cluster),
       writes: new WriteRounds(),
       requestCount: 0,

@@ -6,14 +6,12 @@ import { decodeJson, encodeBullMQJob } from '../../../protocol/client/admin/bull
 import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
 import type { SingleJobOptions } from '../../../protocol/client/queues/job-options.js';
 import { missingJobError } from '../../../protocol/client/queues/job-references.js';
-import { type CallOptions, type JobInfo } from '../../../protocol/client/types.js';
+import type { JobInfo } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { PUBLIC_JOB_OPTIONS } from '../../../protocol/schema/services/job-options.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
-import { getOrInsert } from '../../../protocol/util/maps.js';
 import { delay } from '../../platform/control-flow.js';
 import { fromJson } from './bodies.js';
-import { JobAdmission } from './job-admission.js';
 import { badRequest, HttpError } from './problems.js';
 import { defineRoute, FENCE_HEADER, integer, type RouteCall, runWait, toSchema, VALUE, WAIT_MS } from './route.js';
 import { parseIdempotencyKey } from './validation.js';
@@ -103,19 +101,6 @@ async function encodeJobs(jobs: readonly NewJob[], { cluster, name, request, opt
   });
 }
 
-function admit<T>(
-  { client, cluster, name, options }: RouteCall<unknown, unknown>,
-  add: (options: CallOptions) => Promise<T>,
-) {
-  const group = cluster.groupOf(name);
-  const admission = getOrInsert(
-    client.admissionByGroup,
-    group,
-    () => new JobAdmission(() => cluster.isBacklogged(group)),
-  );
-  return admission.run(options.timeout_ms, (timeout_ms) => add({ ...options, timeout_ms }));
-}
-
 async function awaitResult(call: RouteCall<{ wait_ms: number }, unknown>): Promise<unknown> {
   const { cluster, name, id, query, options, signal } = call;
   const isBullMQ = await isBullMQQueue(cluster, name, options);
@@ -154,7 +139,7 @@ export const JOB_ROUTES = [
     result: ADDED,
     async run(call) {
       const [body, job] = (await encodeJobs([call.body], call))[0] ?? [];
-      return await admit(call, (options) => call.cluster.queue(call.name).produce(body, { ...job, ...options }));
+      return await call.cluster.queue(call.name).produce(body, { ...job, ...call.options });
     },
   }),
   defineRoute({
@@ -173,8 +158,7 @@ export const JOB_ROUTES = [
         used.map(({ key }) => [key, (_: unknown, index: number) => jobs[index]?.[1][key]]),
       );
       const bodies = jobs.map(([body]) => body);
-      const queue = call.cluster.queue(call.name);
-      return { jobs: await admit(call, (options) => queue.produceMany(bodies, { ...perJob, ...options })) };
+      return { jobs: await call.cluster.queue(call.name).produceMany(bodies, { ...perJob, ...call.options }) };
     },
   }),
   defineRoute({
