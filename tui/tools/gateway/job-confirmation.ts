@@ -56,7 +56,10 @@ async function extendAll(
       (error: ConcordError) => new Map([[0, error]]),
     );
   const commands = extensions.map((argument) => [0, OPERATIONS['queue.extend'].number, encode(argument)] as const);
-  const result = await cluster.request('queue.batch', [[options.queue], commands], options, ACK_POLICY);
+  const result = await cluster.request('queue.batch', [[options.queue], commands], options, {
+    ...ACK_POLICY,
+    isUrgent: true,
+  });
   const failures = BATCH_RESULT.toFields(result).failures.map(BATCH_FAILURE.toFields);
   return new Map(
     failures.map(({ position, code, message, details }) => [position, errorFromWire(code, message, details, true)]),
