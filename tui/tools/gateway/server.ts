@@ -51,7 +51,9 @@ export async function startGateway(settings: GatewaySettings): Promise<{ url: st
   const { host, port } = parseAddress(listen);
   await app.ready();
   // For `localhost`, Fastify would start a second server, without the limits of the first.
-  await app.listen({ host: host === 'localhost' ? '127.0.0.1' : host, port }).catch(({ code, message }) => {
+  const address = { host: host === 'localhost' ? '127.0.0.1' : host, port };
+  // The system drops connections beyond the backlog, and their callers back off for longer than a lease lasts.
+  await app.listen({ ...address, backlog: connections_max }).catch(({ code, message }) => {
     throw new ConcordError(
       'BAD_CONFIG',
       `cannot listen on ${listen}: ${code === 'EADDRINUSE' ? 'the port is in use' : message}; choose another address with --listen`,
