@@ -4,13 +4,13 @@ import type { CacheHost } from '../../protocol/client/cache/host.js';
 import type { LineRecord } from '../../protocol/coherence/cache-line.js';
 import type { CacheController } from '../../protocol/coherence/controller.js';
 import { decodeBackupRecord, encodeBackupRecord, type RecallNotice } from '../../protocol/coherence/wire.js';
+import { AMPLE_BUFFER_LIMITS } from '../../protocol/config/buffer-limits.js';
 import { CallbackTimer } from '../../protocol/platform/timer-heap.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { BackupRecords } from './backup-records.js';
 import { OrphanFlusher, type PeerLiveness } from './orphan-flusher.js';
 import { ShutdownCoordinator, type ShutdownHost, type ShutdownPeers } from './shutdown-coordinator.js';
 
-const BACKUP_BYTES_MAX = 64 << 20;
 const BACKUP_SEARCH_INTERVAL_MS = 1000;
 /** The cache replaces a backup replica that does not respond within this time, because writers are waiting. */
 const BACKUP_TIMEOUT_MS = 250;
@@ -49,7 +49,7 @@ export function isCachePeerMessage(message: WireMessage): message is CachePeerMe
 }
 
 export class BackupReplication {
-  readonly records = new BackupRecords(BACKUP_BYTES_MAX);
+  readonly records: BackupRecords;
   readonly #host: BackupReplicationHost;
   readonly #peers: CachePeers;
   readonly #orphanFlusher: OrphanFlusher;
@@ -69,7 +69,8 @@ export class BackupReplication {
   /** Recoveries in progress, each named by the shard and the owner's session, for example `s0 17`. */
   readonly #runningRecoveries = new Set<string>();
 
-  constructor(host: BackupReplicationHost, peers: CachePeers) {
+  constructor(host: BackupReplicationHost, peers: CachePeers, bytes_max = AMPLE_BUFFER_LIMITS.cache_backup_bytes_max) {
+    this.records = new BackupRecords(bytes_max);
     this.#host = host;
     this.#peers = peers;
     this.#orphanFlusher = new OrphanFlusher(host, peers, this.records);

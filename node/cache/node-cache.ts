@@ -5,6 +5,7 @@ import { HopTracer } from '../../protocol/client/session/hop-tracer.js';
 import type { CacheLine, LineRecord } from '../../protocol/coherence/cache-line.js';
 import { type CacheWrite, describeFailedIncrement, toWriteResult } from '../../protocol/coherence/cache-write.js';
 import { copyIfPooled, decodeCacheWrite, type RecallNotice, timeToExpiry } from '../../protocol/coherence/wire.js';
+import { AMPLE_BUFFER_LIMITS } from '../../protocol/config/buffer-limits.js';
 import { SETTINGS } from '../../protocol/config/settings.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { fieldErrorCodeOf } from '../../protocol/encoding/fields.js';
@@ -15,9 +16,10 @@ import type { CacheState } from '../../protocol/schema/node-state.js';
 import { type LineState, READ_FLAGS } from '../../protocol/schema/services/cache.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import { isLargeValue, type Requester, sendFailure, toFailureFields } from '../network/client.js';
+import { serveAgain } from '../network/serve-again.js';
 import { buildCacheState, parseCacheAdminRequest } from './admin-requests.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './backup-replication.js';
-import { type CacheWriteOutcome, WriteDeduplicator } from './write-deduplicator.js';
+import { type CacheWriteOutcome, DEDUPLICATOR_LIMITS, WriteDeduplicator } from './write-deduplicator.js';
 
 /** How long this node tries to close a session of its previous process. After that, the session has expired anyway. */
 const CLOSE_OLD_SESSION_TIMEOUT_MS = 3000;
@@ -49,8 +51,8 @@ class PendingCacheRequest implements HeapTimer {
   /** The session of the writing client, and the write's sequence number. Both are 0 for a read. */
   readonly writer: number;
   readonly sequence: number;
-  /** The `READ_FLAGS` of a read; 0 for a write. */
-  readonly flags: number;
+  /** Undefined for a write. */
+  readonly read: CacheRead | undefined;
   /** Set for a write that has no value of its own, and whose result therefore differs from that of `line.write`. */
   valuelessWrite: CacheWrite | undefined;
   readonly fire: () => void;
@@ -65,7 +67,7 @@ class PendingCacheRequest implements HeapTimer {
     this.key = message.key;
     this.writer = message.kind === 'cache_write' ? message.session : 0;
     this.sequence = message.kind === 'cache_write' ? message.number : 0;
-    this.flags = message.kind === 'cache_read' ? message.flags : 0;
+    this.read = message.kind === 'cache_read' ? message : undefined;
     this.fire = () => onTimeout(this);
   }
 }
@@ -102,7 +104,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly #replication: BackupReplication;
   readonly #onStatusChanged: () => void;
   readonly #isLowOnSpace: (key: string) => boolean;
-  readonly #deduplicator = new WriteDeduplicator<PendingCacheRequest>();
+  readonly #deduplicator: WriteDeduplicator<PendingCacheRequest>;
   #queuedReads: { readonly client: Requester; readonly message: CacheRead }[] = [];
   readonly #pendingRequests = new Set<PendingCacheRequest>();
   readonly #tracedRequests = new Set<PendingCacheRequest>();
@@ -115,13 +117,15 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     env: Env,
     settings: CacheSettings,
     { nodes, onStatusChanged, peers, isLowOnSpace, isWriteThrough = () => false }: NodeCacheHost,
+    buffers = AMPLE_BUFFER_LIMITS,
   ) {
     this.#peers = peers;
     this.#onStatusChanged = onStatusChanged;
     this.#isLowOnSpace = isLowOnSpace;
     const identity = { clientId: `cache:${id}`, cluster: '', nodes };
     this.host = new CacheHost({ ...settings, ...identity, canOwn: true, isWriteThrough }, env, this);
-    this.#replication = new BackupReplication(this.host, peers);
+    this.#replication = new BackupReplication(this.host, peers, buffers.cache_backup_bytes_max);
+    this.#deduplicator = new WriteDeduplicator({ ...DEDUPLICATOR_LIMITS, bytes_max: buffers.write_outcome_bytes_max });
   }
 
   /**
@@ -152,10 +156,27 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   #serveRead(client: Requester, message: CacheRead, now_ms: number): void {
     const { key, flags, correlation } = message;
     const line = this.host.tryHit(key, now_ms);
-    if (line !== undefined) respondToHit(client, message, line);
+    if (line !== undefined) this.#respondToHit(client, message, line);
     else if (flags & READ_FLAGS.heldOnly && (this.host.controller.stateOf(key) ?? 'I') === 'I')
       client.respond(createReply(correlation, NOT_CACHED_RESPONSE));
     else this.host.read(key, this.#addPending(client, message));
+  }
+
+  #respondToHit(client: Requester, read: CacheRead, line: CacheLine): void {
+    const { correlation, flags } = read;
+    const { safeRecord, state } = line;
+    const value = omitValueIfRequested(flags, safeRecord.value);
+    if (flags === 0 && !isLargeValue(value)) {
+      client.respond(createReply(correlation, encodeHit(line)));
+      return;
+    }
+    const respond = () => client.respond(createReply(correlation, encode([value, safeRecord.version, state, 'hit'])));
+    if (isLargeValue(value)) client.queueLargeValue(value, respond, () => this.#readAgain(client, read));
+    else respond();
+  }
+
+  #readAgain(client: Requester, read: CacheRead): void {
+    serveAgain(client, (paced) => this.#serveRead(paced, read, this.host.timers.now()));
   }
 
   write(client: Requester, message: MessageOf<'cache_write'>): void {
@@ -261,13 +282,17 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
 
   onResult(request: PendingCacheRequest, record: LineRecord, state: LineState): void {
     const { value, version } = record;
-    const readValue = request.writer === 0 ? omitValueIfRequested(request.flags, value) : null;
+    const { client, read } = request;
+    const readValue = read === undefined ? null : omitValueIfRequested(read.flags, value);
     let result: unknown = [version, state];
     if (request.writer === 0) result = [readValue, version, state, 'miss'];
     else if (request.valuelessWrite !== undefined)
       result = toWriteResult(request.valuelessWrite, record, timeToExpiry(record, this.host.timers.now()));
     const complete = () => this.#complete(request, createReply(request.correlation, encode(result)));
-    if (isLargeValue(readValue)) request.client.queueLargeValue(readValue, complete);
+    if (read !== undefined && isLargeValue(readValue))
+      client.queueLargeValue(readValue, complete, () => {
+        if (this.#removePending(request)) this.#readAgain(client, read);
+      });
     else complete();
   }
 
@@ -414,18 +439,6 @@ function createReply(correlation: number, result: Buffer): MessageOf<'reply'> {
 
 function omitValueIfRequested(flags: number, value: Buffer | null): Buffer | null {
   return value !== null && flags & READ_FLAGS.noValue ? NO_BYTES : value;
-}
-
-function respondToHit(client: Requester, { correlation, flags }: CacheRead, line: CacheLine): void {
-  const { safeRecord, state } = line;
-  const value = omitValueIfRequested(flags, safeRecord.value);
-  if (flags === 0 && !isLargeValue(value)) {
-    client.respond(createReply(correlation, encodeHit(line)));
-    return;
-  }
-  const respond = () => client.respond(createReply(correlation, encode([value, safeRecord.version, state, 'hit'])));
-  if (isLargeValue(value)) client.queueLargeValue(value, respond);
-  else respond();
 }
 
 /** Encodes the response to a cache hit. A small response is encoded only once per value and cache line state. */

@@ -14,10 +14,9 @@ export interface DeduplicatorLimits {
   readonly idle_writers_max: number;
 }
 
-const DEFAULT_LIMITS: DeduplicatorLimits = {
+export const DEDUPLICATOR_LIMITS: Omit<DeduplicatorLimits, 'bytes_max'> = {
   writers_max: 16_384,
   writes_per_writer_max: 65_536,
-  bytes_max: 64 << 20,
   idle_writers_max: 65_536,
 };
 /** A client's write outcomes are dropped after this much idle time. Clients stop resending a write before then. */
@@ -46,7 +45,7 @@ export class WriteDeduplicator<R extends object> {
   readonly #idleWriters = new Map<number, number>();
   #bytes = 0;
 
-  constructor(limits = DEFAULT_LIMITS) {
+  constructor(limits: DeduplicatorLimits) {
     this.#limits = limits;
   }
 

@@ -59,8 +59,16 @@ export interface Requester {
    * client has read most of the earlier output. `produce` must call `done` after responding.
    */
   queueLargeResponse(produce: (done: () => void) => void): void;
-  /** Calls `send` once the connection and the node have capacity to copy `value`. Other responses can overtake it. */
-  queueLargeValue(value: Buffer, send: () => void): void;
+  /**
+   * Calls `send` once the connection and the node have capacity to copy `value`. Other responses can overtake it. If
+   * the node cannot keep `value` in memory until then, it calls `onMemoryFull` (default: `send`) immediately instead.
+   */
+  queueLargeValue(value: Buffer, send: () => void, onMemoryFull?: () => void): void;
+  /**
+   * Returns true if a response with `result` would have to wait for the client to read earlier output. A handler that
+   * can produce the result again should then discard it, and call `queueLargeResponse`.
+   */
+  mustDefer?(result: Buffer): boolean;
   /** Returns true if a revocation has failed the request. Its handler must still respond; that response is dropped. */
   isCancelled?(correlation: number): boolean;
   /** Counts a command of `bytes` that waits for its turn against the budgets, until its response. */

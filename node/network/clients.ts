@@ -4,7 +4,7 @@ import { AMPLE_BUFFER_LIMITS } from '../../protocol/config/buffer-limits.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
-import { isCacheClient } from '../../protocol/schema/services/cache.js';
+import { CACHE_CLIENT_PREFIX, isCacheClient } from '../../protocol/schema/services/cache.js';
 import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
 import { type Connection, createTrafficCounters } from '../../protocol/wire/connection.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
@@ -19,12 +19,13 @@ import {
 } from './client.js';
 import { ConnectionBudget } from './connection-budget.js';
 import { FairScheduler, UserShare } from './fair-scheduler.js';
+import { LargeResponses, type ResponseBudgets } from './large-responses.js';
 import { LargeValueBudget } from './large-value-budget.js';
 import { OpenRequests } from './open-requests.js';
+import { OutputBudget } from './output-budget.js';
 
 /** Above this much queued output, a client gets retryable errors instead of results, so it is not dropped as slow. */
 const QUEUED_RESULT_BYTES_MAX = LIMITS.outgoing_bytes_max / 2;
-const CONCURRENT_LARGE_RESPONSES_MAX = 8;
 /** The memory of the objects that describe a waiting command. */
 const WAITING_COMMAND_BYTES = 512;
 
@@ -58,12 +59,7 @@ export class ClientConnection implements Requester {
   #isClosed = false;
   #inFlightRequests = 0;
   #isAtRequestLimit = false;
-  #largeResponseCount = 0;
-  readonly #largeResponseQueue: ((done: () => void) => void)[] = [];
-  /** Separate from `#largeResponseQueue`, whose responses can wait for a slow disk or for another node. */
-  readonly #largeValueQueue: { readonly value: Buffer; readonly send: () => void }[] = [];
-  readonly #valueBudget: LargeValueBudget;
-  readonly #onValueTurn = () => this.#sendLargeValues();
+  readonly #largeResponses: LargeResponses;
   /** Request traces by correlation number. Allocated lazily, because few connections trace requests. */
   #traces: Map<number, RequestTrace> | undefined;
   /** The requests that a revocation can cancel. Undefined if the client has not logged in. */
@@ -73,7 +69,7 @@ export class ClientConnection implements Requester {
     connection: Connection,
     name: string,
     number: number,
-    valueBudget: LargeValueBudget,
+    responseBudgets: ResponseBudgets,
     scheduler: Scheduler,
     login: Login | null = null,
     sharedBudgets: readonly ByteBudget[] = [],
@@ -81,7 +77,7 @@ export class ClientConnection implements Requester {
     origin?: ClientOrigin,
   ) {
     this.#share = share;
-    this.#valueBudget = valueBudget;
+    this.#largeResponses = new LargeResponses(connection, responseBudgets);
     this.budget = new ConnectionBudget(sharedBudgets, scheduler, () => this.#updateReading());
     this.connection = connection;
     this.number = number;
@@ -182,7 +178,7 @@ export class ClientConnection implements Requester {
     this.#isClosed = true;
     const bytes = [...this.#runningBytesByRequest.values()].reduce((sum, size) => sum + size, 0);
     this.#share?.release(this.#runningCount, bytes);
-    this.#sendLargeValues();
+    this.#largeResponses.close();
   }
 
   respond(message: WireMessage): void {
@@ -242,49 +238,27 @@ export class ClientConnection implements Requester {
     trace?.onResponse();
   }
 
+  mustDefer(result: Buffer): boolean {
+    return this.#largeResponses.mustDefer(result);
+  }
+
   queueLargeResponse(produce: (done: () => void) => void): void {
-    this.#largeResponseQueue.push(produce);
-    this.onDrained();
+    this.#largeResponses.queueLargeResponse(produce);
   }
 
-  /** Starts queued large responses, as far as the concurrency limit and the connection's output buffer allow. */
+  queueLargeValue(value: Buffer, send: () => void, onMemoryFull?: () => void): void {
+    this.#largeResponses.queueLargeValue(value, send, onMemoryFull);
+  }
+
   onDrained(): void {
-    while (
-      this.#largeResponseQueue.length > 0 &&
-      this.#largeResponseCount < CONCURRENT_LARGE_RESPONSES_MAX &&
-      this.connection.pendingBytes < LIMITS.outgoing_bytes_pause
-    ) {
-      this.#largeResponseCount++;
-      this.#largeResponseQueue.shift()?.(() => {
-        this.#largeResponseCount--;
-        this.onDrained();
-      });
-    }
-    this.#sendLargeValues();
-  }
-
-  queueLargeValue(value: Buffer, send: () => void): void {
-    if (this.#valueBudget.tryRetain(value)) {
-      this.#largeValueQueue.push({ value, send });
-      this.#sendLargeValues();
-    } else send();
-  }
-
-  /** A closed connection finishes its queue too, because a cache write's outcome must be recorded for its retry. */
-  #sendLargeValues(): void {
-    for (let next = this.#largeValueQueue[0]; next !== undefined; next = this.#largeValueQueue[0]) {
-      if (!this.#isClosed && this.connection.pendingBytes >= LIMITS.outgoing_bytes_pause) return;
-      if (!this.#valueBudget.hasTime(this.#onValueTurn)) return;
-      this.#largeValueQueue.shift();
-      this.#valueBudget.release(next.value);
-      this.#valueBudget.spend(next.send);
-    }
+    this.#largeResponses.resume();
   }
 
   // A response that is too large for a frame must fail only this client's request, not crash the node.
   #send(message: WireMessage): void {
     try {
       this.connection.send(message);
+      this.#largeResponses.countOutput();
     } catch (error) {
       if (!(error instanceof ConcordError)) throw error;
       // The failed message was a pushed command outcome. The client requests it after reconnecting, and gets the error
@@ -325,16 +299,26 @@ export class ClientRegistry {
   openedCount = 0;
   readonly #clients = new Set<ClientConnection>();
   readonly budget: ByteBudget;
+  readonly output: OutputBudget;
+  /** For the caches and file transfers of nodes. The requests that fill the other budgets can be waiting for them. */
+  readonly #nodeBudgets: { readonly requests: ByteBudget; readonly output: OutputBudget };
+  readonly #isPeer: (id: string) => boolean;
   readonly #usageByUser = new Map<string, UserUsage>();
   readonly #fairScheduler: FairScheduler;
   readonly #valueBudget: LargeValueBudget;
   /** Number of connections from caches, or from nodes that transfer file chunks. */
   #internalCount = 0;
 
-  constructor(scheduler: Scheduler, buffers = AMPLE_BUFFER_LIMITS) {
+  constructor(scheduler: Scheduler, buffers = AMPLE_BUFFER_LIMITS, isPeer = (_id: string) => false) {
+    this.#isPeer = isPeer;
     this.budget = new ByteBudget(buffers.request_bytes_max);
     this.#fairScheduler = new FairScheduler(scheduler);
-    this.#valueBudget = new LargeValueBudget(scheduler);
+    this.#valueBudget = new LargeValueBudget(scheduler, buffers.retained_bytes_max);
+    this.output = new OutputBudget(scheduler, buffers.output_bytes_max);
+    this.#nodeBudgets = {
+      requests: new ByteBudget(buffers.request_bytes_max),
+      output: new OutputBudget(scheduler, buffers.output_bytes_max),
+    };
   }
 
   get size(): number {
@@ -349,12 +333,14 @@ export class ClientRegistry {
   add(connection: Connection, name: string, login: Login | null = null, origin?: ClientOrigin): ClientConnection {
     const user = login === null ? undefined : this.#getOrCreateUsage(login.user);
     if (user !== undefined) user.connections++;
-    const sharedBudgets = user === undefined ? [this.budget] : [user.budget, this.budget];
+    const { requests, output } =
+      login === null && this.#isNode(name) ? this.#nodeBudgets : { requests: this.budget, output: this.output };
+    const sharedBudgets = user === undefined ? [requests] : [user.budget, requests];
     const client = new ClientConnection(
       connection,
       name,
       ++this.openedCount,
-      this.#valueBudget,
+      { values: this.#valueBudget, output },
       this.#fairScheduler.scheduler,
       login,
       sharedBudgets,
@@ -365,6 +351,12 @@ export class ClientRegistry {
     if (isInternalClient(name)) this.#internalCount++;
     connection.shareCounters(this.traffic);
     return client;
+  }
+
+  /** Applications use the prefix of file transfers too. */
+  #isNode(name: string): boolean {
+    if (name.startsWith(CACHE_CLIENT_PREFIX.node)) return true;
+    return name.startsWith(FILE_CLIENT_PREFIX) && this.#isPeer(name.slice(FILE_CLIENT_PREFIX.length));
   }
 
   remove(client: ClientConnection): void {

@@ -7,18 +7,19 @@ import { addCount } from '../../protocol/util/maps.js';
 
 /** After producing such responses for this long, the node continues in the next loop iteration. */
 const PRODUCE_MS_MAX = 5;
-/** Maximum total size of the distinct values that queued responses keep in memory. */
-export const RETAINED_BYTES_MAX = 256 << 20;
 
 export class LargeValueBudget {
   readonly #scheduler: Scheduler;
+  /** Maximum total size of the distinct values that queued responses keep in memory. */
+  readonly #retainedBytes_max: number;
   #spent_ms = 0;
   /** The connections that wait for the next loop iteration, in the order of their turns. */
   readonly #waiters = new Set<() => void>();
   readonly #responseCountByValue = new Map<Buffer, number>();
   #retainedBytes = 0;
 
-  constructor(scheduler: Scheduler) {
+  constructor(scheduler: Scheduler, retainedBytes_max: number) {
+    this.#retainedBytes_max = retainedBytes_max;
     this.#scheduler = scheduler;
   }
 
@@ -39,7 +40,7 @@ export class LargeValueBudget {
   /** Counts a value that a queued response keeps in memory until `release`. Returns false if it does not fit. */
   tryRetain(value: Buffer): boolean {
     if (!this.#responseCountByValue.has(value)) {
-      if (this.#retainedBytes + value.length > RETAINED_BYTES_MAX) return false;
+      if (this.#retainedBytes + value.length > this.#retainedBytes_max) return false;
       this.#retainedBytes += value.length;
     }
     addCount(this.#responseCountByValue, value, 1);

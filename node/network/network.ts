@@ -107,7 +107,7 @@ export class NodeNetwork {
     this.#limits = connectionLimits(env.process?.descriptors_max, options.connections);
     this.#options = options;
     this.#handlers = handlers;
-    this.clients = new ClientRegistry(env.scheduler, options.buffers);
+    this.clients = new ClientRegistry(env.scheduler, options.buffers, (id) => this.peers.ids().includes(id));
     this.members = new Membership(env, options, () => this.address, handlers);
     this.peers = this.members.peers;
     this.#idleTimeout = new IdleTimeout(env.scheduler, () => this.clients.all());

@@ -12,7 +12,7 @@ import { readArgument } from '../engine/fast-codec.js';
 import { ENTRY_KINDS, encodeTickEntry } from '../engine/log-entries.js';
 import { RULES_V4, RULES_V5, RULES_V6, RULES_V7 } from '../engine/rules.js';
 import type { LogPosition, Outcome, ProposedCommand, ReadStep } from '../engine/service.js';
-import { isLargeValue, type Requester } from '../network/client.js';
+import { isLargeValue, type Requester, sendFailure } from '../network/client.js';
 import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/entry-batch.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { Proposal } from '../raft/types.js';
@@ -555,7 +555,9 @@ export class Replica {
     const waiter = applied.outcome && this.#waiters.take(position.index);
     if (applied.outcome !== undefined && waiter !== undefined) {
       waiter.onApplied?.(position);
-      waiter.client.respond(this.#createReply(waiter.correlation, position.index, position.term, applied.outcome));
+      if (mustDeferDelivery(waiter.client, applied.outcome))
+        this.#deferReply(waiter, applied.session, applied.lane, position);
+      else waiter.client.respond(this.#createReply(waiter.correlation, position.index, position.term, applied.outcome));
       this.#batcher.onResponse(now);
       const parts = applied.outcome.form === 'result' ? applied.outcome.batch?.parts : undefined;
       if (parts === undefined) this.counts.commands.increment(waiter.operation, OUTCOME_COUNTERS[applied.outcome.form]);
@@ -626,12 +628,52 @@ export class Replica {
   #pushOutcome(session: number, lane: number, position: LogPosition, outcome: Outcome): void {
     const client = this.#connections.get(session);
     if (client === undefined || outcome.form === 'pending') return;
-    const { term, index } = position;
-    const push = () =>
-      client.push({ kind: 'outcome', group: this.raft.id, session, lane, term, index, ...encodeOutcome(outcome) });
+    if (mustDeferDelivery(client, outcome)) {
+      this.#deferOutcome(client, session, lane, position);
+      return;
+    }
+    const push = () => client.push(this.#createOutcome(session, lane, position, outcome));
     const value = outcome.form === 'result' ? outcome.bytes : outcome.details['value'];
     if (isLargeValue(value)) client.queueLargeValue(value, push);
     else push();
+  }
+
+  #deferReply({ client, correlation }: CommandWaiter, session: number, lane: number, position: LogPosition): void {
+    client.queueLargeResponse((done) => {
+      const outcome = this.#rebuildResponse(session, lane);
+      if (outcome === undefined) sendFailure(client, correlation, lostDeliveryError());
+      else client.respond(this.#createReply(correlation, position.index, position.term, outcome));
+      done();
+    });
+  }
+
+  /** If the outcome is gone, the session has ended or the leader has changed, and the client handles that event. */
+  #deferOutcome(client: Requester, session: number, lane: number, position: LogPosition): void {
+    client.queueLargeResponse((done) => {
+      const outcome = this.#rebuildResponse(session, lane);
+      if (outcome !== undefined && outcome.form !== 'pending')
+        client.push(this.#createOutcome(session, lane, position, outcome));
+      done();
+    });
+  }
+
+  /** Returns the response that a retry of the command would get, or undefined if this replica no longer has it. */
+  #rebuildResponse(session: number, lane: number): Outcome | undefined {
+    try {
+      return this.#isRunning() ? this.#machine.cachedResponse(session, lane) : undefined;
+    } catch (error) {
+      this.fail('state', error);
+      return undefined;
+    }
+  }
+
+  #createOutcome(
+    session: number,
+    lane: number,
+    { term, index }: LogPosition,
+    outcome: Exclude<Outcome, { form: 'pending' }>,
+  ): WireMessage {
+    return { kind: 'outcome', group: this.raft.id, session, lane, term, index, ...encodeOutcome(outcome) };
   }
 
   #createReply(correlation: number, index: number, term: number, outcome: Outcome): WireMessage {
@@ -727,6 +769,16 @@ export class Replica {
 /** Converts an encoded entry, which starts with its kind byte. `version` is the entry version that introduced it. */
 export function toProposal(entry: Buffer, version = 1): Proposal {
   return { kind: entry[0] ?? 0, payload: entry.subarray(1), version };
+}
+
+/** The state machine can rebuild a delivery from its queue, so a delivery to a slow reader needs no memory. */
+function mustDeferDelivery(client: Requester, outcome: Outcome): boolean {
+  return outcome.form === 'result' && outcome.isReserved === true && client.mustDefer?.(outcome.bytes) === true;
+}
+
+function lostDeliveryError(): ConcordError {
+  const message = 'the command was executed, but this node no longer has its response: retry the command';
+  return new ConcordError('RETRY', message, { definite: false });
 }
 
 function isRevocation({ proposal }: QueuedProposal): boolean {

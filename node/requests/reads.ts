@@ -6,7 +6,8 @@ import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { ReadStep } from '../engine/service.js';
 import type { Groups } from '../groups/groups.js';
-import { type Requester, sendFailure } from '../network/client.js';
+import { isLargeValue, type Requester, sendFailure } from '../network/client.js';
+import { serveAgain } from '../network/serve-again.js';
 import type { Replica } from '../replicas/replica.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
@@ -124,9 +125,19 @@ export class ReadHandler {
       read.next = { resume: outcome.resume, machine };
       return 'unfinished';
     }
+    // The connection that reads `line.watch` receives the cache's recalls, so a wrapper must not replace it.
+    const canDefer = outcome.form === 'result' && isLargeValue(outcome.bytes) && message.operation !== LINE_WATCH;
+    if (canDefer && client.mustDefer?.(outcome.bytes)) {
+      this.#readAgain(read);
+      return 'sent';
+    }
     const isDone = replica.respondToRead(client, message, outcome);
     this.#groups.readCounts.increment(message.operation, isDone ? REQUEST_OUTCOMES.done : REQUEST_OUTCOMES.refused);
     return 'sent';
+  }
+
+  #readAgain({ client, message, startedAt }: ActiveRead): void {
+    serveAgain(client, (paced) => this.#confirmAndServe({ client: paced, message, startedAt }));
   }
 
   keepalive(client: Requester, { correlation, session }: MessageOf<'keepalive'>): void {

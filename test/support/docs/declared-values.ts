@@ -8,6 +8,7 @@ import { join, parse } from 'node:path';
 import { createContext, runInContext } from 'node:vm';
 import { RULES_V7 } from '../../../node/engine/rules.js';
 import { ScaledLimits } from '../../../node/state-machine/scaled-limits.js';
+import { AMPLE_BUFFER_LIMITS } from '../../../protocol/config/buffer-limits.js';
 import { ALL_SETTINGS } from '../../../protocol/config/settings.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queue-settings.js';
@@ -30,6 +31,7 @@ const DECLARED = createContext({
   ...shardLimits.cacheLines,
   ...Object.fromEntries(ALL_SETTINGS.map(([name, setting]) => [name, setting.default])),
   ...QUEUE_DEFAULTS,
+  buffers: AMPLE_BUFFER_LIMITS,
   batch: BATCH_LIMITS,
   gateway: GATEWAY_LIMITS,
   screen: SCREEN_LIMITS,

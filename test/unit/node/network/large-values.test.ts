@@ -1,7 +1,7 @@
 /** Tests the queues of responses with large values, with a clock that only the production of a response advances. */
 import { expect } from 'chai';
 import { type ClientConnection, ClientRegistry } from '../../../../node/network/clients.js';
-import { RETAINED_BYTES_MAX } from '../../../../node/network/large-value-budget.js';
+import { AMPLE_BUFFER_LIMITS } from '../../../../protocol/config/buffer-limits.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { Scheduler } from '../../../../protocol/platform/env.js';
 import type { Connection } from '../../../../protocol/wire/connection.js';
@@ -61,7 +61,7 @@ describe('responses with large values', () => {
   });
 
   it('are produced immediately if their values would exceed the memory limit, until queued values are released', () => {
-    const fitting = RETAINED_BYTES_MAX / VALUE.length;
+    const fitting = AMPLE_BUFFER_LIMITS.retained_bytes_max / VALUE.length;
     const distinctValue = () => VALUE.subarray();
     const first = connect('first', LIMITS.outgoing_bytes_pause);
     send(first, fitting + 1, 0, distinctValue);

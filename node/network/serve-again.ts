@@ -1,0 +1,25 @@
+/** Repeats a read whose large result the node has discarded, because the client had not read its earlier output. */
+import type { Requester } from './client.js';
+
+/**
+ * Calls `serve` once the connection has capacity, with a requester that never defers the response again. `serve` must
+ * not share a scope with the discarded result, which its closure would keep in memory.
+ */
+export function serveAgain(client: Requester, serve: (client: Requester) => void): void {
+  client.queueLargeResponse((done) =>
+    serve({
+      number: client.number,
+      user: client.user,
+      respond(response) {
+        client.respond(response);
+        done();
+      },
+      flushIfIdle: () => client.flushIfIdle(),
+      queueLargeResponse: (produce) => produce(() => {}),
+      queueLargeValue: (_value, send) => send(),
+      push: (message) => client.push(message),
+      startTrace: (correlation, trace) => client.startTrace(correlation, trace),
+      traceOf: (correlation) => client.traceOf(correlation),
+    }),
+  );
+}
