@@ -1,5 +1,6 @@
 /** This node's file contents: serves chunk requests from clients and peers, and fetches the chunks that it lacks. */
 
+import { AMPLE_BUFFER_LIMITS } from '../../protocol/config/buffer-limits.js';
 import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Env } from '../../protocol/platform/env.js';
@@ -85,12 +86,14 @@ export class NodeFiles {
     env: Env & { readonly files: FileSystem },
     { directory, keep_ms, bootIds }: NodeFilesOptions,
     host: NodeFilesHost,
+    buffers = AMPLE_BUFFER_LIMITS,
   ) {
     this.#host = host;
     const [bootId = '', previousBootId = ''] = bootIds.slice(-2).reverse();
     const holders = new ChunkHolders(keep_ms, () => host.metadata()?.purgedAt ?? 0);
     this.#peers = new PeerChunks(env, {
       ...host,
+      queued_bytes_max: buffers.peer_chunk_bytes_max,
       onReachabilityChanged: () => this.#versionSync.retryMissing(),
       onConnectionLost: (node) => holders.dropNode(node),
     });

@@ -12,9 +12,8 @@ import type { WireMessage } from '../../protocol/wire/messages.js';
 import { hashToBuffer } from '../services/files/rows.js';
 import type { ChunkData } from './pack.js';
 
-/** Limits on the chunk bytes in flight to one node and queued for it. A slow node fetches the other chunks later. */
+/** Limits the chunk bytes in flight to one node. */
 const IN_FLIGHT_BYTES_MAX = 8 << 20;
-const QUEUED_BYTES_MAX = 32 << 20;
 /** A request fails once its node has made no progress towards it for this long. */
 const RESPONSE_TIMEOUT_MS = 10_000;
 
@@ -35,6 +34,8 @@ interface PeerProgress {
 
 export interface PeerChunksHost {
   readonly self: string;
+  /** Limits the chunk bytes that are queued for one node. A slow node fetches the other chunks later. */
+  readonly queued_bytes_max: number;
   /** The addresses through which this node connects to the cluster. */
   nodes(): readonly string[];
   isPartitioned(node: string): boolean;
@@ -137,7 +138,7 @@ export class PeerChunks implements LinksWatcher {
       });
     };
     if (hasCapacity(queue)) send();
-    else if (queue.queued_bytes + bytes <= QUEUED_BYTES_MAX) {
+    else if (queue.queued_bytes + bytes <= this.#host.queued_bytes_max) {
       queue.queued_bytes += bytes;
       queue.queued.push({ bytes, send });
     } else

@@ -4,7 +4,7 @@ import { encode } from '../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
-import { DEFAULT_CACHE_SETTINGS, NodeCache } from '../cache/node-cache.js';
+import { DEFAULT_CACHE_SETTINGS, NodeCache, type NodeCacheHost } from '../cache/node-cache.js';
 import { RecallLimit } from '../cache/recall-limit.js';
 import { RenewalGate } from '../cache/renewal-gate.js';
 import { PressureController } from '../checkpoints/pressure-controller.js';
@@ -13,7 +13,7 @@ import type { NodeHandlers, NodeOptions } from '../config/node-options.js';
 import { RULES_V4 } from '../engine/rules.js';
 import type { Environment } from '../environment/environment.js';
 import { rowsAfter, type StateStore } from '../environment/state-store.js';
-import { NodeFiles } from '../files/node-files.js';
+import { NodeFiles, type NodeFilesHost } from '../files/node-files.js';
 import { FILE_SETTINGS, fileLimitsFor } from '../files/settings.js';
 import type { RecoveredStorage } from '../groups/create-raft-group.js';
 import { DiskSpaceGuard } from '../groups/disk-space-guard.js';
@@ -394,7 +394,7 @@ export class Subsystems {
   #createCache(): NodeCache {
     const { groups, options } = this;
     const settings = options.cache ?? DEFAULT_CACHE_SETTINGS;
-    return new NodeCache(options.id, this.env, settings, {
+    const host: NodeCacheHost = {
       nodes: () => [this.network.localAddress],
       onStatusChanged: this.notifyStatusChanged,
       isLowOnSpace: (key) => this.diskGuard.mustRejectCacheWrite(key, options.shards),
@@ -416,7 +416,8 @@ export class Subsystems {
         isQuorum: (ids) => groups.isQuorum(ids),
         send: (to, message) => this.network.peers.send(to, message),
       },
-    });
+    };
+    return new NodeCache(options.id, this.env, settings, host, options.buffers);
   }
 
   #createRecallLimit(): RecallLimit {
@@ -435,7 +436,7 @@ export class Subsystems {
     const { groups } = this;
     const { id: self, data, identity, files = FILE_SETTINGS } = this.options;
     const settings = { directory: `${data}/files`, bootIds: identity.starts, ...files };
-    return new NodeFiles(this.env, settings, {
+    const host: NodeFilesHost = {
       self,
       admitChunk: (bytes) => (this.#isLowOnSpace() ? null : this.stateStorage.reserve.admitChunk(bytes)),
       nodes: () => [this.network.localAddress],
@@ -455,7 +456,8 @@ export class Subsystems {
         this.cache.host.runCommand(FILE_HOLDS_OPERATION, encode([self, upTo, missing]), (result) =>
           done(result === true),
         ),
-    });
+    };
+    return new NodeFiles(this.env, settings, host, this.options.buffers);
   }
 
   #createNetwork(input: NetworkInput): NodeNetwork {
