@@ -348,6 +348,7 @@ function addClientMetrics(metrics: MetricsRegistry, network: NodeNetwork): void 
   metrics.add('client_sent_bytes_total', {}, () => traffic.sentBytes);
   metrics.add('client_sent_frames_total', {}, () => traffic.sentFrames);
   metrics.addWithLimit('client_outgoing_bytes', {}, LIMITS.outgoing_bytes_max, () => clients.highestOutgoingBytes);
+  metrics.addWithLimit('outgoing_bytes', {}, clients.output.max, () => clients.output.used);
   metrics.addWithLimit('connections_silent', {}, network.handshakes_max, () => network.pendingHandshakes);
 }
 

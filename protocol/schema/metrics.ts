@@ -382,6 +382,11 @@ export const METRICS = {
     [],
     'Size of the largest send buffer of any client connection. At the limit, that client is disconnected.',
   ),
+  outgoing_bytes: limitedGauge(
+    'bytes',
+    [],
+    'Total size of the unsent responses to clients of this node. At the limit, large responses wait.',
+  ),
   member_up: gauge('', ['peer'], '1 if this node is connected to the peer, otherwise 0.'),
   member_links_lost_total: counter('links', ['peer'], 'Times that the connection to the peer was lost.'),
   member_received_bytes_total: counter('bytes', ['peer'], 'Bytes received from the peer.'),

@@ -17,6 +17,7 @@ import { type JoinOptions, join } from '../../node/startup/join.js';
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
 import type { NodeEvent } from '../../node/stats/node-event.js';
 import { decodeStoredMetadata } from '../../node/storage/checkpoint-metadata.js';
+import type { BufferLimits } from '../../protocol/config/buffer-limits.js';
 import type { Random, Scheduler } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { shardGroupNames } from '../../protocol/schema/shards.js';
@@ -41,6 +42,7 @@ export interface SimulationOptions {
   /** Size of a write-ahead log segment. */
   readonly segment_bytes?: number;
   readonly budgets?: StorageBudgets;
+  readonly buffers?: BufferLimits;
   /** Number of shards (default: 1). `copies` is the replication factor (default: 3). */
   readonly shards?: number;
   readonly copies?: number;
@@ -333,6 +335,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
       raft: { ...DEFAULT_RAFT_SETTINGS, ...this.options.raft, ...this.options.raftByNode?.[id] },
       segment_bytes: this.options.segment_bytes ?? 256 << 10,
       budgets: this.options.budgets ?? { memory_budget: 256 << 20, log_budget: 512 << 20 },
+      ...(this.options.buffers && { buffers: this.options.buffers }),
       ...(this.options.cache && { cache: this.options.cache }),
       ...(this.options.files && { files: this.options.files }),
       ...(this.options.limits && { limits: this.options.limits }),

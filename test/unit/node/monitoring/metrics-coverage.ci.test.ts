@@ -542,6 +542,15 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
     },
     increasedMetrics: ['base_full', 'client_request_bytes', 'request_bytes'],
   },
+  'a client reads a large job slowly': {
+    run: async (cluster) => {
+      const queue = (await cluster.result(cluster.client('a'))).queue();
+      await cluster.result(queue.produce(Buffer.alloc(100_000)));
+      cluster.network.throttle('n1', 'a', 200);
+      await cluster.result(queue.dequeue());
+    },
+    increasedMetrics: ['outgoing_bytes'],
+  },
   'a leader drops job history': {
     run: async (cluster) => {
       const queue = (await cluster.result(cluster.client('a'))).queue();
