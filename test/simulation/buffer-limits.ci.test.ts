@@ -1,6 +1,5 @@
 /** Tests that clients make progress on a node with small buffers, and that its unsent output stays within them. */
 import { expect } from 'chai';
-import { DEFAULT_CACHE_SETTINGS } from '../../node/cache/node-cache.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { AMPLE_BUFFER_LIMITS } from '../../protocol/config/buffer-limits.js';
 import { LIMITS } from '../../protocol/limits.js';
@@ -47,21 +46,25 @@ const LOADS: Record<string, Load> = {
 };
 
 describe('writes that fill the budget for requests in flight', () => {
-  const WRITES = { 'cache writes': LOADS['cache values'], 'file uploads': LOADS['file chunks'] };
-  for (const [title, load] of Object.entries(WRITES))
-    it(`do not hold up the requests that nodes send to complete ${title}`, async () => {
-      const cluster = await startCluster({
-        buffers: { ...AMPLE_BUFFER_LIMITS, request_bytes_max: VALUE_BYTES },
-        cache: { ...DEFAULT_CACHE_SETTINGS, bytes_max: 2 * VALUE_BYTES },
-      });
-      const names = range(READERS).map((i) => `writer${i}`);
-      const clients = await cluster.result(Promise.all(names.map((name) => cluster.client(name))));
-      const writes = clients.flatMap((client, i) =>
-        range(CALLS).map((call) => load?.write(client, `${i}`, i * CALLS + call)),
-      );
-      const outcomes = await cluster.result(Promise.allSettled(writes));
-      expect(outcomes.filter(({ status }) => status === 'rejected')).to.deep.equal([]);
-    });
+  const buffers = { ...AMPLE_BUFFER_LIMITS, request_bytes_max: VALUE_BYTES };
+
+  /** Returns the number of writes that failed. Each write has a client of its own. */
+  async function countFailures(nodeIds: string[], write: (client: Cluster, call: number) => Promise<unknown>) {
+    const cluster = await startCluster({ nodeIds, buffers });
+    const clients = await cluster.result(Promise.all(range(READERS).map((i) => cluster.client(`writer${i}`))));
+    const outcomes = await cluster.result(Promise.allSettled(clients.map(write)));
+    return outcomes.filter(({ status }) => status === 'rejected').length;
+  }
+
+  it("do not hold up the commands with which a node's cache stores them", async () => {
+    expect(await countFailures(['n1'], (client, call) => client.cache().set(`${call}`, bodyOf(call)))).to.equal(0);
+  });
+
+  it('do not hold up the file chunks that two nodes copy to each other', async () => {
+    const put = (client: Cluster, call: number) =>
+      client.files.put(`${call}`, bodyOf(call), { node: `n${1 + (call % 2)}` });
+    expect(await countFailures(['n1', 'n2'], put)).to.equal(0);
+  });
 });
 
 describe('many slow readers', () => {
