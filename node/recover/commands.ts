@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { Command } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { shellQuotePath } from '../../protocol/util/shell-quote.js';
+import { type FileError, isOutOfSpace } from '../environment/callbacks.js';
 import { usageError } from '../startup/load-identity.js';
 import { createRealEnvironment } from '../startup/real-environment.js';
 import { ArchiveOutput } from './archive-output.js';
@@ -45,6 +46,12 @@ async function recoverCluster(args: readonly string[]): Promise<void> {
   try {
     await recovery.prepare();
     await output.write(recovery.archive(), scratch);
+  } catch (error) {
+    if (!isOutOfSpace(error as FileError)) throw error;
+    throw new ConcordError(
+      'LOCAL_FILE',
+      `the copies of the state stores do not fit in ${output.scratchParent} (${(error as Error).message}). No backup was written: add disk space, then retry`,
+    );
   } finally {
     await recovery.close();
   }

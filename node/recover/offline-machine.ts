@@ -1,5 +1,6 @@
 /** Runs one Raft group's state machine outside a node, on a writable state store. */
 import { decode } from '../../protocol/encoding/codec.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { restoreCheckpoint } from '../checkpoints/restore.js';
 import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
@@ -10,6 +11,7 @@ import { rowsAfter, type StateStore } from '../environment/state-store.js';
 import { type GroupRowSource, GroupRows } from '../groups/group-rows.js';
 import { VALUES_TABLE, ValueStore } from '../services/cache/key-store.js';
 import { MESSAGES_TABLE, MessageStore } from '../services/messages/message-store.js';
+import { failIfDiskFull } from '../startup/disk-full.js';
 import { fromCallback } from '../startup/join.js';
 import { createCoordinationMachine, createShardMachine } from '../state-machine/create-machines.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
@@ -21,12 +23,14 @@ const FLUSH_BATCH_BYTES = 1 << 20;
 
 export class OfflineStateMachine {
   readonly machine: GroupMachine;
+  readonly #scheduler: Scheduler;
   readonly #store: StateStore;
   readonly #space: number;
   readonly #tables: Tables;
   readonly #bodyCaches: readonly MessageStore[] = [];
 
-  private constructor(store: StateStore, group: string, space: number, shardCount: number) {
+  private constructor(scheduler: Scheduler, store: StateStore, group: string, space: number, shardCount: number) {
+    this.#scheduler = scheduler;
     this.#store = store;
     this.#space = space;
     if (group === COORDINATION_GROUP) {
@@ -56,7 +60,7 @@ export class OfflineStateMachine {
     metadata: CheckpointMetadata,
     shardCount: number,
   ): Promise<OfflineStateMachine> {
-    const loaded = new OfflineStateMachine(store, group, metadata.space, shardCount);
+    const loaded = new OfflineStateMachine(env.scheduler, store, group, metadata.space, shardCount);
     const source = { scheduler: env.scheduler, store, isClosed: () => false };
     if (metadata.index > 0)
       await fromCallback<void>((done) => restoreCheckpoint(source, loaded.machine, metadata, done));
@@ -84,7 +88,8 @@ export class OfflineStateMachine {
       rows = checkpointView.next(FLUSH_BATCH_BYTES)
     )
       if (rows.length > 0) write.add(this.#space, rows);
-    await fromCallback<void>((done) => write.commit(null, done));
+    const committed = fromCallback<void>((done) => write.commit(null, done));
+    await failIfDiskFull(this.#scheduler, () => this.#store.isDiskFull, committed);
     checkpointView.onFlushed();
     for (const cache of this.#bodyCaches) cache.evictBodies(BYTES_PER_CACHE_MAX);
   }

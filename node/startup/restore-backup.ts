@@ -10,9 +10,11 @@ import { decode } from '../../protocol/encoding/codec.js';
 import { bytes, text, tuple } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
 import { stringKey } from '../engine/tables/table-keys.js';
+import { type FileError, isOutOfSpace } from '../environment/callbacks.js';
 import type { Environment } from '../environment/environment.js';
 import { forEachPackedRow, RowPacker } from '../environment/packed-rows.js';
 import type { StateStore } from '../environment/state-store.js';
@@ -29,6 +31,7 @@ import {
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../storage/identity.js';
 import { type OpenedLog, openLog } from '../storage/write-ahead-log.js';
 import { BackupSource } from './backup-source.js';
+import { failIfDiskFull } from './disk-full.js';
 import { fromCallback, fromCallbackNonNull } from './join.js';
 import { generateIncarnation, startError } from './load-identity.js';
 import {
@@ -102,7 +105,10 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
     } catch (error) {
       // If the cleanup fails too, the restore marker remains, and the first error is the one to report.
       await discardRestore(files, data).catch(() => {});
-      throw error;
+      if (!isOutOfSpace(error as FileError)) throw error;
+      throw startError(
+        `the backup does not fit in ${data} (${(error as Error).message}). Nothing was restored: add disk space, then retry`,
+      );
     }
     await fromCallback<void>((done) => writeIdentity(files, data, identity, done));
     return { users, missingShards: summary.missingShards, date: summary.date, bytes: source.bytes };
@@ -177,7 +183,15 @@ async function writeBackupContents(
         const { group: name, metadata: oldMetadata } = decodeGroupRecord(record);
         const metadata = newCheckpointMetadata(oldMetadata, cluster, checkpoints.size + 1);
         checkpoints.set(name, metadata);
-        group = new RestoredGroupWriter(store, name, metadata, cluster, users, initialRows(name, cluster));
+        group = new RestoredGroupWriter(
+          env.scheduler,
+          store,
+          name,
+          metadata,
+          cluster,
+          users,
+          initialRows(name, cluster),
+        );
       }
       if (record.kind === RECORD_KIND.chunk) {
         const { body } = record;
@@ -196,7 +210,15 @@ async function writeBackupContents(
     for (const shard of missingShards) {
       const metadata = newCheckpointMetadata(coordination, cluster, checkpoints.size + 1);
       checkpoints.set(shard, metadata);
-      await new RestoredGroupWriter(store, shard, metadata, cluster, users, emptyShardRows(cluster)).end();
+      await new RestoredGroupWriter(
+        env.scheduler,
+        store,
+        shard,
+        metadata,
+        cluster,
+        users,
+        emptyShardRows(cluster),
+      ).end();
     }
   } finally {
     await Promise.allSettled(writes);
@@ -207,6 +229,7 @@ async function writeBackupContents(
 }
 
 class RestoredGroupWriter {
+  readonly #scheduler: Scheduler;
   readonly #store: StateStore;
   readonly #group: string;
   readonly #metadata: CheckpointMetadata;
@@ -217,6 +240,7 @@ class RestoredGroupWriter {
   readonly #userNames: string[];
 
   constructor(
+    scheduler: Scheduler,
     store: StateStore,
     group: string,
     metadata: CheckpointMetadata,
@@ -225,6 +249,7 @@ class RestoredGroupWriter {
     initial: Iterable<EncodedRow>,
   ) {
     this.#userNames = users;
+    this.#scheduler = scheduler;
     this.#store = store;
     this.#group = group;
     this.#metadata = metadata;
@@ -251,7 +276,8 @@ class RestoredGroupWriter {
   #commit(metadata: { readonly group: string; readonly bytes: Buffer } | null): Promise<void> {
     const write = this.#store.begin();
     if (this.#packer.length > 0) write.add(this.#metadata.space, this.#packer.take());
-    return fromCallback<void>((done) => write.commit(metadata, done));
+    const committed = fromCallback<void>((done) => write.commit(metadata, done));
+    return failIfDiskFull(this.#scheduler, () => this.#store.isDiskFull, committed);
   }
 }
 
@@ -279,7 +305,7 @@ async function createLog(
   const hardStates = entries.map(([group, { term }]) => ({ group, term, vote: '' }));
   const starts = entries.map(([group, { index, term }]) => ({ group, index, term }));
   const written = new Promise<void>((resolve) => log.append({ hardStates, starts, entryBatches: [] }, () => resolve()));
-  await Promise.race([written, failure]);
+  await Promise.race([failIfDiskFull(scheduler, () => log.spaceStatus() === 'full', written), failure]);
   await new Promise<void>((resolve) => log.close(resolve));
 }
 
