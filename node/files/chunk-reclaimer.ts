@@ -3,6 +3,7 @@
  * such a chunk, which this node promised to keep. `file.purge` voids those promises: an upload that was staged before
  * it must be staged again. So only the chunks that were used since the purge was proposed must stay.
  */
+import { type FileError, isOutOfSpace } from '../environment/callbacks.js';
 import { BloomFilter } from './bloom-filter.js';
 import type { ChunkHash } from './chunks.js';
 import type { GarbageCollector, GarbageCollectorHost } from './garbage-collector.js';
@@ -60,11 +61,10 @@ export class ChunkReclaimer {
       used.has(chunk) ||
       (this.#gracePeriods.isInGracePeriod(chunk, time) && !this.#removed.isInGracePeriod(chunk, time));
     const collect = () =>
-      this.#collector.collect(
-        (garbageCount) => finish(garbageCount === null ? 'the chunks in use could not be listed: run `repair`' : null),
-        mustKeep,
-        { isThorough: true },
-      );
+      this.#collector.collect((garbageCount) => {
+        if (garbageCount === null) finish('the chunks in use could not be listed: run `repair`');
+        else this.#collector.rewritePacks((error) => finish(error && describeRewriteFailure(error)));
+      }, mustKeep);
     const purge = (upTo: number) =>
       this.#host.purgeFiles(upTo, (count) => {
         if (count === null) return finish('the cluster rejected the purge: check that all nodes are upgraded');
@@ -86,4 +86,9 @@ export class ChunkReclaimer {
       }),
     );
   }
+}
+
+function describeRewriteFailure(error: FileError): string {
+  const advice = isOutOfSpace(error) ? 'delete more data or add disk space, then retry' : 'check the disk';
+  return `the files that share their packs could not be copied (${error.message}): ${advice}`;
 }

@@ -29,6 +29,8 @@ export interface CompactionOptions {
   sweep?(done: () => void): void;
   /** Also rewrites the packs that have little garbage. */
   readonly isThorough?: boolean;
+  /** Called once the chunks have moved, or with the error of the write that has failed. */
+  readonly done?: Callback;
 }
 
 export class ChunkStore {
@@ -87,6 +89,11 @@ export class ChunkStore {
 
   get totalBytes(): number {
     return this.#index.packs.liveBytes;
+  }
+
+  /** Like `totalBytes`, plus the removed chunks whose space has not been freed. */
+  get usedBytes(): number {
+    return this.#index.packs.bytes;
   }
 
   /** Iterates over the hashes of the stored chunks. The iterator stays valid while chunks are added and removed. */
@@ -280,15 +287,16 @@ export class ChunkStore {
    * Moves the live chunks out of packs that are mostly garbage, and merges small packs. `sweep` runs first, while no
    * chunk is being moved, because a move would restore a chunk that is removed meanwhile.
    */
-  compact({ sweep = (done) => done(), isThorough = false }: CompactionOptions = {}): void {
+  compact(options: CompactionOptions = {}): void {
+    const { sweep = (onSwept) => onSwept(), isThorough = false, done } = options;
     if (this.#isCompacting) {
-      this.#waitingCompactions.push(() => this.compact({ sweep, isThorough }));
+      this.#waitingCompactions.push(() => this.compact(options));
       return;
     }
     this.#isCompacting = true;
     sweep(() => {
       const { packs } = this.#index;
-      this.#compactPacks([...new Set([...(isThorough ? packs.withGarbage : packs.sparse), ...packs.mergeable])]);
+      this.#compactPacks([...new Set([...(isThorough ? packs.withGarbage : packs.sparse), ...packs.mergeable])], done);
     });
   }
 
@@ -297,13 +305,14 @@ export class ChunkStore {
     if (!this.#isCompacting && mergeable.length > 0) this.#compactPacks(mergeable);
   }
 
-  #compactPacks(packs: readonly Pack[]): void {
-    const finish = () => {
+  #compactPacks(packs: readonly Pack[], done?: Callback): void {
+    const finish: Callback = (error) => {
       this.#isCompacting = false;
       this.#waitingCompactions.shift()?.();
+      done?.(error);
     };
     this.#isCompacting = true;
-    if (packs.length === 0) finish();
+    if (packs.length === 0) finish(null);
     else this.#moveChunksOutOf(packs, finish);
   }
 
@@ -360,7 +369,7 @@ export class ChunkStore {
   }
 
   /** Moves the live chunks of these packs into new, full packs. An unreadable chunk stays, for a scrub to find. */
-  #moveChunksOutOf(packs: readonly Pack[], done: () => void): void {
+  #moveChunksOutOf(packs: readonly Pack[], done: Callback): void {
     const locations = this.#index.liveChunksIn(packs);
     const moveFrom = (from: number) => {
       const batch = takeChunksForPack(locations, from);
@@ -374,7 +383,7 @@ export class ChunkStore {
           live.length,
           (bytes, next: Callback) => this.#enqueueWrite(bytes, next),
           (error) => {
-            if (error !== null || from + batch.length === locations.length) done();
+            if (error !== null || from + batch.length === locations.length) done(error);
             else moveFrom(from + batch.length);
           },
         );

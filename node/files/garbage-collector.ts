@@ -4,11 +4,10 @@
  * chunks, and the grace period protects the latter if the collection ends in time.
  */
 
-import { forEachLimited } from '../environment/callbacks.js';
+import { type Callback, forEachLimited } from '../environment/callbacks.js';
 import type { FileService } from '../services/files/file-service.js';
 import type { VersionRow } from '../services/files/rows.js';
 import { BloomFilter } from './bloom-filter.js';
-import type { CompactionOptions } from './chunk-store.js';
 import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import type { GracePeriods } from './grace-periods.js';
 import type { LocalChunks } from './local-chunks.js';
@@ -55,7 +54,6 @@ export class GarbageCollector {
   collect(
     done: (garbageCount: number | null) => void,
     mustKeep: ChunkFilter = (chunk, time) => this.#gracePeriods.isInGracePeriod(chunk, time),
-    { isThorough = false }: Pick<CompactionOptions, 'isThorough'> = {},
   ): void {
     const deadline = this.#host.clusterTime() + this.#collection_ms_max;
     this.#mark((marked) => {
@@ -65,8 +63,13 @@ export class GarbageCollector {
           startMoves();
           done(garbageCount);
         });
-      this.#local.store.compact({ sweep, isThorough });
+      this.#local.store.compact({ sweep });
     });
+  }
+
+  /** Frees the space of collected chunks that share a pack with chunks in use, by copying the latter. */
+  rewritePacks(done: Callback): void {
+    this.#local.store.compact({ isThorough: true, done });
   }
 
   /** Marks the chunks of all file versions. `done` receives null if an index chunk cannot be read. */

@@ -30,6 +30,13 @@ export class PackSet {
     return bytes;
   }
 
+  /** Includes the removed chunks that still take space in a pack. */
+  get bytes(): number {
+    let bytes = 0;
+    for (const pack of this.#all) bytes += pack.bytes;
+    return bytes;
+  }
+
   add(pack: Pack): void {
     this.#all.add(pack);
     this.#sizeClassOf(pack)?.add(pack);

@@ -15,7 +15,7 @@ import type { NodeEvent } from '../stats/node-event.js';
 const READ_INDEX_WAIT_MS_MAX = 1000;
 /** The time that a flush of cache writes is given to commit. */
 const FLUSH_COMMIT_MS = 250;
-/** Maximum wait for the checkpoints. A stopped replica never writes one. */
+/** Maximum wait for the checkpoints. A replica that lags, or whose rows do not fit on the disk, may never write one. */
 const CHECKPOINT_WAIT_MS_MAX = 30_000;
 
 export interface CompactorHost {
@@ -37,6 +37,8 @@ export class Compactor {
   readonly #host: CompactorHost;
   #state: CompactionState | null = null;
   #isPurging = false;
+  /** The steps of the running compaction that have failed. The later steps still run, because they also free space. */
+  #problems: string[] = [];
 
   constructor(host: CompactorHost) {
     this.#host = host;
@@ -55,12 +57,13 @@ export class Compactor {
       return;
     }
     this.#isPurging = purge;
+    this.#problems = [];
     this.#state = { step: 'purging', progress: 0, before: this.#measure(), after: null, error: null };
     if (!purge) this.#compactStore();
     else
       this.#host.purgeFiles((problem) => {
-        if (problem === null) this.#compactStore();
-        else this.#finish(`the space of removed files was not freed, because ${problem}`);
+        if (problem !== null) this.#problems.push(`the space of removed files was not freed, because ${problem}`);
+        this.#compactStore();
       });
   }
 
@@ -77,7 +80,8 @@ export class Compactor {
     this.#host.store.compact(
       (progress) => this.#update({ progress }),
       (error) => {
-        this.#finish(error && describeFailure(error));
+        if (error !== null) this.#problems.push(describeFailure(error));
+        this.#finish();
         if (error?.code === 'ROT') this.#host.fatal(error);
       },
     );
@@ -86,29 +90,41 @@ export class Compactor {
   /** Deleted data leaves the state store only with the next checkpoint of its Raft group. */
   #writeCheckpoints(done: () => void): void {
     const { scheduler, checkpoints, store } = this.#host;
+    const replicas = [...this.#host.replicas()].filter(({ raft }) => raft.isMember);
+    const pendingGroups = new Set(replicas.map(({ raft }) => raft.id));
     let isDone = false;
     const finish = () => {
       if (isDone) return;
       isDone = true;
+      if (pendingGroups.size > 0) this.#problems.push(describeMissingCheckpoints([...pendingGroups]));
       done();
     };
-    const checkpoint = (replica: Replica, next: () => void) =>
-      // Without a leader, the checkpoint covers what this node has applied.
-      replica.confirmRead(scheduler.now() + READ_INDEX_WAIT_MS_MAX, () => {
-        const { id } = replica.raft;
-        if (store.isDiskFull || replica.suspended || replica.applied <= checkpoints.indexOf(id)) next();
-        else checkpoints.request(id, replica.applied, next);
+    const checkpoint = (replica: Replica, next: () => void): void => {
+      const deadline = scheduler.now() + READ_INDEX_WAIT_MS_MAX;
+      const { raft } = replica;
+      const onWritten = () => {
+        pendingGroups.delete(raft.id);
+        next();
+      };
+      replica.confirmRead(deadline, (error) => {
+        if (isDone) return;
+        // Without a leader, the checkpoint covers what this node has applied.
+        const isLagging = error !== null && raft.leader !== '' && replica.stopped === null;
+        if (isLagging) scheduler.after(Math.max(0, deadline - scheduler.now()), () => checkpoint(replica, next));
+        else if (replica.suspended || replica.applied <= checkpoints.indexOf(raft.id)) onWritten();
+        else if (store.isDiskFull) next();
+        else checkpoints.request(raft.id, replica.applied, onWritten);
       });
+    };
     scheduler.after(CHECKPOINT_WAIT_MS_MAX, finish);
     runInParallel(
-      [...this.#host.replicas()]
-        .filter(({ raft }) => raft.isMember)
-        .map((replica) => (next) => checkpoint(replica, () => next(null))),
+      replicas.map((replica) => (next) => checkpoint(replica, () => next(null))),
       finish,
     );
   }
 
-  #finish(error: string | null): void {
+  #finish(): void {
+    const error = this.#problems.length === 0 ? null : this.#problems.join('; ');
     const after = this.#measure();
     const fields = { before: this.#state?.before, after };
     if (error === null) this.#host.event('compacted', fields);
@@ -123,6 +139,10 @@ export class Compactor {
   #measure(): StoredSizes {
     return { store: this.#host.store.usage().fileBytes, files: this.#host.chunkBytes() };
   }
+}
+
+function describeMissingCheckpoints(groups: readonly string[]): string {
+  return `the space of recently deleted data in ${groups.join(', ')} was not freed, because the disk is full or no checkpoint was written within ${CHECKPOINT_WAIT_MS_MAX / 1000} s: check \`health\`, then retry`;
 }
 
 function describeFailure(error: FileError): string {

@@ -377,7 +377,7 @@ export class Subsystems {
         checkpoints: stateStorage.checkpoints,
         cacheFlush_ms: (options.cache ?? DEFAULT_CACHE_SETTINGS).flush_ms,
         replicas: () => groups.replicas(),
-        chunkBytes: () => this.files.store.totalBytes,
+        chunkBytes: () => this.files.store.usedBytes,
         purgeFiles: (done) => this.files.reclaimer.reclaim(done),
         event: this.handlers.event,
         fatal: (error) => this.isHalted || this.fatal(error),

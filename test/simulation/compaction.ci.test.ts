@@ -1,7 +1,10 @@
 /** Tests the admin request `compact`, which returns a node's unused disk space to the file system. */
 import { expect } from 'chai';
+import type { Replica } from '../../node/replicas/replica.js';
 import type { Cluster } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
 import type { CompactionState } from '../../protocol/schema/compaction.js';
+import { patch } from '../support/stub.js';
 import { SimulatedCluster } from './cluster.js';
 import { FileClient, pseudoRandomBytes, sha256, splitIntoChunks } from './file-client.js';
 import { drainQueue, EnqueueLoad, makeLeader, startCluster, waitForConvergence } from './scenario-helpers.js';
@@ -65,6 +68,27 @@ describe('compaction', () => {
     expect(faults.free_bytes).to.be.above(BACKLOG_BYTES / 2 - 10_000);
   });
 
+  it('waits until a lagging node has applied the purge', async () => {
+    const replica = cluster.replica('n2', 's0') as Replica;
+    const { confirmRead } = replica;
+    patch(replica, { confirmRead: (_, done) => done(new ConcordError('NO_LEADER')) });
+    await request('compact', 'n2');
+    await cluster.advance(3000);
+    await cluster.result(client.queue('backlog').purge());
+    patch(replica, { confirmRead });
+    expect((await request('compaction', 'n2')).step).to.equal('checkpointing');
+    const { after, error } = await compact('n2');
+    expect(error).to.equal(null);
+    expect(after?.store).to.be.below(BACKLOG_BYTES / 10);
+  });
+
+  it('names the shard whose deleted data stays, if the node writes no checkpoint in time', async () => {
+    await cluster.result(client.queue('backlog').purge());
+    await waitForConvergence(cluster);
+    patch(cluster.replica('n2', 's0') as Replica, { confirmRead() {} });
+    expect((await compact('n2')).error).to.match(/deleted data in s0 was not freed/);
+  });
+
   it('loses nothing and frees the copy if the node loses power during the copy', async () => {
     const { faults } = cluster.disk('n2');
     const freeBytes = 1 << 30;
@@ -113,6 +137,18 @@ describe('compaction', () => {
       expect(chunkCounts()).to.deep.equal([3, 3, 3]);
       expect(await files.find('removed', 'n1', 2)).to.equal(null);
       expect(await files.get('kept', 'n2')).to.deep.equal(KEPT);
+    });
+
+    it('fails and reports the space that is still used, if the disk is too full to rewrite a pack', async () => {
+      const paths = Array.from({ length: 40 }, (_, i) => `small${i}`);
+      for (const [i, path] of paths.entries()) await files.put(path, pseudoRandomBytes(10_000, 10 + i), 'n1', 'all');
+      await purge('n2');
+      // The small files now share a pack.
+      for (const path of paths.slice(0, 10)) await files.runCommand('file.remove', [path, null]);
+      cluster.disk('n2').faults.setFreeSpace(50_000);
+      const { before, after, error } = await compact('n2', { purge: true });
+      expect(error).to.match(/removed files was not freed.*add disk space/);
+      expect(after?.files).to.equal(before.files);
     });
 
     it('keeps chunks that another node has purged only if it has restarted gracefully since', async () => {

@@ -36,10 +36,10 @@ export const COMPACT_COMMANDS = {
     ],
     effect: 'changes',
     returns: '[{node, store_before, store_after, files_before, files_after, error}]',
-    failsIf: 'a node was not compacted',
+    failsIf: 'a node was not compacted, or only in part',
     help: 'reclaim the disk space of deleted data',
     details:
-      'Replaces the state store of each node with a copy that has no unused space. The node keeps serving, and needs free disk space for the copy. The command waits as long as that takes: --timeout applies to each request. If the command is interrupted, the current node still finishes.\n`store_before`, `store_after`: the size of the state store in bytes, or null if it is unknown.\n`files_before`, `files_after`: the size of the stored file contents in bytes, or null if it is unknown.\n`error`: why the node was not compacted, or null.',
+      'Replaces the state store of each node with a copy that has no unused space. The node keeps serving, and needs free disk space for the copy. The command waits as long as that takes: --timeout applies to each request. If the command is interrupted, the current node still finishes.\n`store_before`, `store_after`: the size of the state store in bytes, or null if it is unknown.\n`files_before`, `files_after`: the disk space of the stored file contents in bytes, or null if it is unknown.\n`error`: why the node was not compacted or only in part, or null.',
     examples: ['compact', 'compact n2', 'compact --purge --yes'],
     format: { description: 'one line per node, with its sizes before and after', text: formatCompactions },
     async run({ arguments: { node }, flags }, call) {
