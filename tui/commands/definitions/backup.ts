@@ -120,8 +120,11 @@ async function runBackup(
       `no node could supply ${missing} of ${chunks + missing} file chunks, so the backup lacks them: keep your last complete backup, start the nodes that are down, and run \`verify\` to list the affected files`,
     );
   if (missing === 0 && missingShards.length === 0) notes.push(...(await recordBackupTime(cluster, call)));
+  const lacksOnlyCacheWrites = missing === 0 && missingShards.length === 0 && unflushedNodes.length > 0;
+  const summary = `backed up everything except unflushed cache writes to ${target.file} (${formatSize(bytes)})`;
   return {
     result: { file: target.file, bytes, groups, chunks, missing, missing_shards: missingShards },
+    ...(lacksOnlyCacheWrites && { summary }),
     ...(notes.length === 0 ? {} : { notes }),
   };
 }

@@ -23,6 +23,7 @@ import { listSessions } from './list-sessions.js';
 import { LOG_ROWS_FORMAT, type LogRow, toDisplayedLogRow } from './log-rows.js';
 import { addNode, removeNode } from './members.js';
 import { buildMetricTable, fetchMetrics } from './metric-table.js';
+import { markPartial } from './partial-results.js';
 import { omitEmptyZones, type StatusSummaryInput, summarizeStatus } from './status-summary.js';
 import { formatToleranceLines } from './tolerance-text.js';
 
@@ -251,6 +252,7 @@ export const CLUSTER_COMMANDS = {
     help: 'transfer the leadership of a Raft group to a node',
     details:
       'The target node must be up and caught up. With --all, the result is an array.\n`from`, `to`: the previous and the new leader.',
+    failsIf: 'a Raft group has no leader, so that --all passes over it',
     examples: ['transfer n2', 'transfer n1 --group c', 'transfer n3 --all'],
     format: 'record',
     run: ({ arguments: { node }, flags }, call) => transferLeadership(node, flags, call),
@@ -379,9 +381,18 @@ async function transferLeadership(
   const results: LeaderTransferResult[] = [];
   for (const group of status.groups) {
     const { id = to, state } = findLeader(status, group) ?? {};
-    if (id !== to && state?.voters.includes(to)) results.push((await transferGroup(group)).result);
+    if (id !== to && state?.voters.includes(to))
+      results.push((await transferGroup(group).catch((error) => rethrowWithTransferred(error, results))).result);
   }
-  return { result: results };
+  const leaderless = status.groups.filter((group) => findLeaderId(status, group) === null);
+  return markPartial({ result: results }, { groups: leaderless, nodes: [] });
+}
+
+function rethrowWithTransferred(error: unknown, transfers: readonly LeaderTransferResult[]): never {
+  if (!(error instanceof ConcordError) || transfers.length === 0) throw error;
+  const { code, message, definite, details } = error;
+  const groups = transfers.map(({ group }) => group).join(', ');
+  throw new ConcordError(code, `${message} (already transferred: ${groups})`, { definite, details });
 }
 
 interface StatusCommandResult extends StatusSummaryInput {

@@ -73,6 +73,7 @@ export const INTEGRITY_COMMANDS = {
     help: 'skip a log entry that has stopped every replica',
     details:
       'Every replica durably records the entry as skipped and applies it as an INTERNAL error, so the entry has no effect. `skip` is rejected if a replica has already applied the entry.\n`resumed`: the replicas that have moved past the entry.\n`operation`: the operation in the skipped log entry.',
+    failsIf: 'a replica has not resumed within --timeout',
     examples: ['skip s3 1042 --yes'],
     format: 'record',
     run: ({ arguments: { group, index }, flags }, call) => skipLogEntry(group, index, flags.force === true, call),
@@ -162,8 +163,15 @@ async function skipLogEntry(
   for (;;) {
     const replicas = replicasOf(await fetchClusterStatus(call), group);
     const resumed = replicas.filter(({ state }) => state.applied >= index).map(({ id }) => id);
-    if (resumed.length === replicas.length || performance.now() > deadline)
-      return outcomeOf(receipt, { ...(receipt.value as Omit<SkipResult, 'resumed'>), resumed });
+    const outcome = outcomeOf(receipt, { ...(receipt.value as Omit<SkipResult, 'resumed'>), resumed });
+    const waiting = replicas.map(({ id }) => id).filter((id) => !resumed.includes(id));
+    if (waiting.length === 0) return outcome;
+    if (performance.now() > deadline)
+      return {
+        ...outcome,
+        unwell: true,
+        notes: [`the skip is recorded, but ${formatList(waiting)} did not resume in time`],
+      };
     await call.awaitOrCancel(sleep(POLL_INTERVAL_MS), false);
   }
 }

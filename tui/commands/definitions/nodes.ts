@@ -16,6 +16,7 @@ export const NODE_COMMANDS = {
   stop: defineNodeCommand('stop', {
     help: 'stop a local node gracefully',
     details: 'The node first transfers the leadership of its Raft groups to other nodes.',
+    failsIf: 'the node did not stop in time and was killed',
     successText: ({ node }) => `stopped ${node}: \`start ${node}\` restarts it`,
   }),
   kill: defineNodeCommand('kill', {
@@ -47,6 +48,7 @@ export const NODE_COMMANDS = {
 function defineNodeCommand(
   verb: NodeAction,
   texts: Pick<CliCommandSpec, 'synonyms' | 'help' | 'details'> & {
+    readonly failsIf?: string;
     successText(result: { readonly node: string }): string;
   },
 ) {
@@ -93,10 +95,12 @@ async function controlNode(verb: NodeAction, node: string, call: CommandCall) {
   const throwTimeout = () => {
     throw new ConcordError('TIMEOUT');
   };
-  const { id, state, pid } = await (explicit_timeout_ms === undefined
+  const { id, state, pid, reason } = await (explicit_timeout_ms === undefined
     ? pending
     : withTimeout(pending, explicit_timeout_ms, throwTimeout));
   // The node has started, so a cancellation only ends the wait.
   if (verb === 'start' || verb === 'restart') await call.awaitConnection(id).catch(() => {});
-  return { result: { node: id, state, pid } };
+  const result = { node: id, state, pid };
+  if (verb !== 'stop' || state !== 'killed') return { result };
+  return { result, unwell: true as const, summary: `${id} ${reason || 'was killed'}: \`start ${id}\` restarts it` };
 }
