@@ -6,7 +6,9 @@ import { type SeedConfig, WORKLOAD_NAMES, type WorkloadName } from './seed-confi
 import { runSeed } from './seed-run.js';
 import { isCheap, runUntilReached } from './seed-search.js';
 
-const BASIC_WORKLOADS = WORKLOAD_NAMES.filter((name) => !isFeatureWorkload(name) && name !== 'small-disks');
+const BASIC_WORKLOADS = WORKLOAD_NAMES.filter(
+  (name) => !isFeatureWorkload(name) && !['small-disks', 'overload'].includes(name),
+);
 const DETERMINISM_WORKLOADS: readonly WorkloadName[] = ['queue', 'locks'];
 /** The conditions that cheap seeds lack: dense faults with colliding elections, and a slow network. */
 const FILTER_BY_WORKLOAD: Readonly<Partial<Record<WorkloadName, (config: SeedConfig) => boolean>>> = {

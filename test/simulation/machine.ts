@@ -14,6 +14,7 @@ import type { SimulatedDisk } from './disk.js';
 import type { SimulatedNetwork } from './network.js';
 import { asOlderRelease } from './older-release.js';
 import type { SimulatedStateStores } from './state-stores.js';
+import { bytesOf, EMPTY_CONTENT } from './store-content.js';
 import type { SimulatedProcess } from './time.js';
 
 /** A machine's disk and the state stores on it, which are replaced together. */
@@ -175,6 +176,12 @@ export class SimulatedMachine {
     const { metadataByGroup: checkpoints, spaces } = this.stores.flushedContent(this.#storePath);
     const referenced = new Set([...checkpoints.values()].map((bytes) => decodeStoredMetadata(bytes).space));
     return [...spaces.keys()].filter((space) => !referenced.has(space)).length;
+  }
+
+  /** Returns the size of the largest key space in the state store, which can be an incomplete snapshot. */
+  largestSpaceBytes(): number {
+    const spaces = [...this.stores.flushedContent(this.#storePath).spaces];
+    return Math.max(0, ...spaces.map((space) => bytesOf({ ...EMPTY_CONTENT, spaces: new Map([space]) })));
   }
 
   /** Creates the environment for a node process on this machine. */

@@ -10,6 +10,7 @@ import { WALL_CLOCK_FAULTS } from './clock-faults.js';
 import { CORRUPTING_FAULTS, type FaultName, LATER_FAULT_NAMES, ORIGINAL_FAULT_NAMES } from './cluster-faults.js';
 import type { MembershipConfig } from './membership-config.js';
 import type { FrameFaults } from './network.js';
+import type { OverloadConfig } from './overload/overload-config.js';
 import { SHUTDOWN_FAULTS } from './shutdown-faults.js';
 import type { ProcessClock } from './time.js';
 
@@ -48,7 +49,10 @@ export const FEATURE_NAMES = [
 ] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 
-/** No seed draws `small-disks`. It runs only with `--work` or `--each-work`, so that no seed changes its workload. */
+/**
+ * No seed draws `small-disks` or `overload`. They run only with `--work` or `--each-work`, so that no seed changes its
+ * workload.
+ */
 export const WORKLOAD_NAMES = [
   'queue',
   'locks',
@@ -57,6 +61,7 @@ export const WORKLOAD_NAMES = [
   'files',
   ...FEATURE_NAMES,
   'small-disks',
+  'overload',
 ] as const;
 export type WorkloadName = (typeof WORKLOAD_NAMES)[number];
 
@@ -113,6 +118,8 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
    * Initial error of the wall clock on the node that `astray` names, in ms. Default: as small as on the other nodes.
    */
   readonly wrongClockError_ms?: number;
+  /** Settings of the `overload` workload. */
+  readonly overload?: OverloadConfig;
 }
 
 /** The wall-clock settings of a seed. */

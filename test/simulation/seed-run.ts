@@ -46,6 +46,8 @@ import { replayLog } from './log-replay.js';
 import { drawMembershipConfig } from './membership-config.js';
 import { Nemesis } from './nemesis.js';
 import { Operator } from './operator.js';
+import { addOverload } from './overload/overload-config.js';
+import { OverloadWorkload } from './overload/overload-workload.js';
 import { findPlacementProblem, hasQuorumInAllGroups } from './placement-checks.js';
 import { QueueWorkload } from './queue-workload.js';
 import { createStream, UNUSED_DRAWS } from './random-streams.js';
@@ -110,6 +112,7 @@ const FILES_SALT = 0xf11e;
 const CLOCKS_SALT = 0xda7e;
 const COMPARISONS_SALT = 0xd19e57;
 const ZONES_SALT = 0x20e5;
+const OVERLOAD_SALT = 0x10ad;
 const FEATURE_SALT = 0xfea7;
 const FEATURE_CONFIG_SALT = 0xfea75;
 
@@ -121,6 +124,7 @@ const WORKLOADS = {
   workers: WorkerWorkload,
   files: FileWorkload,
   'small-disks': SmallDiskWorkload,
+  overload: OverloadWorkload,
 };
 const FEATURE_WORKLOADS = {
   jobs: JobFeatureWorkload,
@@ -193,6 +197,7 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
     ? drawFeatureConfig(seed, dice(FEATURE_CONFIG_SALT), withClocks)
     : withClocks;
   const withZones = drawZones(dice(ZONES_SALT), withFeatures);
+  if (workload === 'overload') return addOverload(dice(OVERLOAD_SALT), withZones);
   return workload === 'small-disks' ? addSmallDisks(withZones) : withZones;
 }
 
@@ -239,7 +244,8 @@ export async function runSeed(
   // run nondeterministic.
   if (['jobs', 'workers', 'flows', 'transactions'].includes(config.workload)) Error.stackTraceLimit = 0;
   try {
-    return await new SeedRun(seed, cluster, config).run(length);
+    // The overload itself takes as long as a normal fault phase.
+    return await new SeedRun(seed, cluster, config).run(config.workload === 'overload' ? 'short' : length);
   } catch (error) {
     throw new SeedFailure(seed, cluster.trace, { cause: error });
   } finally {
@@ -284,6 +290,7 @@ class SeedRun {
     cluster.start(...cluster.ids);
     await this.#checkConvergence(() => cluster.ids, 'are bootstrapped');
     await this.#runner.prepare(RECOVERY_MS_MAX);
+    await this.#workload.runBeforeFaults?.();
     const isConclusive = await this.#runSafetyPhase(length);
     const { attempted: commands, succeeded } = this.#workload.calls;
     await this.#runLivenessPhase();

@@ -23,6 +23,8 @@ export interface ClientWorkload {
   readonly catchUpConcurrency_max?: number;
   /** Configures the cluster before fault injection begins. `client` stays connected, and is exempt from faults. */
   prepare?(client: Cluster): Promise<void>;
+  /** Runs checks of progress, which faults would blur. Advances the simulated time. @throws InvariantViolation */
+  runBeforeFaults?(): Promise<void>;
   /** True if an operator may have ended the client's session by removing its user. */
   isUserRemoved?(client: string): boolean;
   /** Returns the user as whom a new client logs in. By default, a client uses a node's certificate. */

@@ -1,0 +1,199 @@
+/** Offers more jobs than slow disks or links can store, lowers the load, and bounds the waste and the recovery. */
+import type { Cluster, Lock } from '../../../protocol/client/types.js';
+import type { SimulatedCluster } from '../cluster.js';
+import { InvariantViolation } from '../invariant-violation.js';
+import { JobFlow } from './job-flow.js';
+import { type OverloadConfig, REPLICATION_WINDOW_BYTES } from './overload-config.js';
+import { type Counters, checkAtMost, readByNode, readCounters } from './readings.js';
+
+const STEP_MS = 50;
+/** Twice the bytes that a leader replicates in one round trip, so that the closed loop keeps the bottleneck busy. */
+const CLOSED_LOOP_BYTES = 2 * REPLICATION_WINDOW_BYTES;
+/** The closed loop warms up for this many bytes of jobs, and then measures the capacity for twice as many. */
+const WARM_UP_BYTES = 4 * REPLICATION_WINDOW_BYTES;
+/** The load after the overload, as a share of the capacity. */
+const LIGHT_LOAD = 0.1;
+
+const SENT_PER_STORED_BYTE_MAX = 1.3;
+const DELIVERIES_PER_JOB_MAX = 1.05;
+const COMPLETED_SHARE_MIN = 0.8;
+const COMPLETION_GAP_MS_MAX = 5000;
+/** The time to recover, in addition to the time that the accepted jobs take. */
+const RECOVERY_MS_MAX = 10_000;
+const LATENCY_RATIO_MAX = 2;
+const LATENCY_MARGIN_MS = 100;
+const BUFFERED_BYTES_MAX = 16 << 20;
+
+export class OverloadEpisode {
+  readonly #cluster: SimulatedCluster;
+  readonly #config: OverloadConfig;
+  readonly #flow: JobFlow;
+  #bufferedBytes_max = 0;
+  #completionGap_ms_max = 0;
+  #lastCompletion = { at: 0, completed: 0 };
+
+  constructor(cluster: SimulatedCluster, config: OverloadConfig) {
+    this.#cluster = cluster;
+    this.#config = config;
+    this.#flow = new JobFlow(cluster, config);
+  }
+
+  /** @throws InvariantViolation */
+  async run(): Promise<void> {
+    const cluster = this.#cluster;
+    const flow = this.#flow;
+    const { bottleneck, factor, offered_bytes, job_bytes } = this.#config;
+    await flow.connect();
+    flow.startWorkers();
+    const bystander = await cluster.result(cluster.client('bystander'));
+    // A producer's keepalives and releases share their connection with its jobs.
+    const locks = await cluster.result(Promise.all([bystander, ...flow.producers.slice(0, 1)].map(acquireOwnLock)));
+    this.#slowDown();
+    const idleLatency_ms = await this.#measureIdleLatency();
+    const capacity = await this.#measureCapacity();
+
+    cluster.note(`overload: ${JSON.stringify(this.#config)}, capacity ${(capacity * 1000).toFixed(1)} jobs/s`);
+    cluster.count(`overloaded ${bottleneck}`);
+    const before = readCounters(cluster);
+    this.#lastCompletion = before;
+    const end = before.at + offered_bytes / job_bytes / (factor * capacity);
+    await this.#offerUntil(factor * capacity, () => cluster.time.now() >= end);
+    const releases = Promise.all(locks.map((lock) => this.#release(lock)));
+
+    const atFall = readCounters(cluster);
+    const accepted = atFall.stored - atFall.completed + flow.pending;
+    const recovery_ms_max = accepted / ((COMPLETED_SHARE_MIN - LIGHT_LOAD) * capacity) + RECOVERY_MS_MAX;
+    cluster.note(`overload: the load falls, with ${accepted} jobs unfinished`);
+    const isNormal = () =>
+      flow.latency_ms <= LATENCY_RATIO_MAX * idleLatency_ms + LATENCY_MARGIN_MS &&
+      this.#countUnfinished() <= Math.ceil(LIGHT_LOAD * capacity * LATENCY_RATIO_MAX * idleLatency_ms);
+    const isLate = () => cluster.time.now() > atFall.at + recovery_ms_max;
+    // The cluster stays saturated until the producers have no more calls pending than in the closed loop.
+    await this.#offerUntil(LIGHT_LOAD * capacity, () => flow.pending * job_bytes <= CLOSED_LOOP_BYTES || isLate());
+    const saturated = readCounters(cluster);
+    await this.#offerUntil(LIGHT_LOAD * capacity, () => isNormal() || isLate());
+    const after = readCounters(cluster);
+
+    this.#checkWaste(before, after);
+    checkAtMost(cluster, 'bytes buffered in a node', this.#bufferedBytes_max, BUFFERED_BYTES_MAX);
+    const completedShare = (saturated.completed - before.completed) / (saturated.at - before.at) / capacity;
+    checkAtMost(cluster, 'share of the capacity that is lost', 1 - completedShare, 1 - COMPLETED_SHARE_MIN);
+    checkAtMost(cluster, 'ms without a completed job', this.#completionGap_ms_max, COMPLETION_GAP_MS_MAX);
+    checkAtMost(cluster, 'ms to recover', after.at - atFall.at, recovery_ms_max);
+    await cluster.result(releases);
+    this.#speedUp();
+    await this.#waitUntilIdle();
+    await flow.close();
+    await cluster.result(bystander.close());
+  }
+
+  #slowDown(): void {
+    const cluster = this.#cluster;
+    const { bottleneck, bytes_per_ms } = this.#config;
+    const sync_ms = REPLICATION_WINDOW_BYTES / bytes_per_ms / 2;
+    for (const id of cluster.ids)
+      if (bottleneck === 'disks') cluster.disk(id).faults.slow({ operation: 'sync', ms: sync_ms });
+      else for (const other of cluster.ids) cluster.network.throttle(id, other, bytes_per_ms);
+  }
+
+  #speedUp(): void {
+    for (const id of this.#cluster.ids) this.#cluster.disk(id).faults.clearDelays();
+    this.#cluster.heal();
+  }
+
+  /** Returns the jobs per ms that the workers handle while the producers keep the bottleneck busy. */
+  async #measureCapacity(): Promise<number> {
+    const { time } = this.#cluster;
+    const flow = this.#flow;
+    const { job_bytes } = this.#config;
+    const handle = async (bytes: number) => {
+      const [startedAt, handledBefore] = [time.now(), flow.handled];
+      const isDone = () => {
+        while (flow.pending * job_bytes < CLOSED_LOOP_BYTES) flow.offer();
+        return (flow.handled - handledBefore) * job_bytes >= bytes;
+      };
+      await this.#cluster.until(isDone, 120_000, 'the closed loop completes its jobs');
+      return (flow.handled - handledBefore) / (time.now() - startedAt);
+    };
+    await handle(WARM_UP_BYTES);
+    return handle(2 * WARM_UP_BYTES);
+  }
+
+  async #measureIdleLatency(): Promise<number> {
+    this.#flow.offer();
+    await this.#waitUntilIdle();
+    return this.#flow.latency_ms;
+  }
+
+  #countUnfinished(): number {
+    return this.#flow.pending + Math.max(...readByNode(this.#cluster, 'queue_messages'));
+  }
+
+  async #waitUntilIdle(): Promise<void> {
+    const end = this.#cluster.time.now() + 120_000;
+    while (this.#countUnfinished() > 0) {
+      if (this.#cluster.time.now() > end) throw new InvariantViolation('Overload: the last jobs do not complete');
+      await this.#cluster.advance(STEP_MS);
+    }
+  }
+
+  /** Offers jobs at a fixed rate, whether or not earlier calls have settled. */
+  async #offerUntil(jobs_per_ms: number, isDone: () => boolean): Promise<void> {
+    let due = 0;
+    do {
+      for (due += jobs_per_ms * STEP_MS; due >= 1; due--) this.#flow.offer();
+      await this.#cluster.advance(STEP_MS);
+      this.#sample();
+    } while (!isDone());
+  }
+
+  #sample(): void {
+    const cluster = this.#cluster;
+    const buffers = (['request_bytes', 'commands_parked_bytes', 'member_outgoing_bytes'] as const).map((name) =>
+      readByNode(cluster, name),
+    );
+    for (const i of cluster.ids.keys()) {
+      const bytes = buffers.reduce((sum, byNode) => sum + (byNode[i] ?? 0), 0);
+      this.#bufferedBytes_max = Math.max(this.#bufferedBytes_max, bytes);
+    }
+    const counters = readCounters(cluster);
+    this.#completionGap_ms_max = Math.max(this.#completionGap_ms_max, counters.at - this.#lastCompletion.at);
+    if (counters.completed > this.#lastCompletion.completed || this.#countUnfinished() === 0)
+      this.#lastCompletion = counters;
+  }
+
+  #checkWaste(before: Counters, after: Counters): void {
+    const cluster = this.#cluster;
+    const perJob = (name: keyof Counters) => (after[name] - before[name]) / (after.stored - before.stored);
+    const { job_bytes } = this.#config;
+    const followers = cluster.ids.length - 1;
+    checkAtMost(
+      cluster,
+      'bytes uploaded per byte stored',
+      perJob('uploadedBytes') / job_bytes,
+      SENT_PER_STORED_BYTE_MAX,
+    );
+    checkAtMost(
+      cluster,
+      'bytes sent between nodes per byte stored on a follower',
+      perJob('replicatedBytes') / job_bytes / followers,
+      SENT_PER_STORED_BYTE_MAX,
+    );
+    checkAtMost(cluster, 'deliveries per job', perJob('deliveries'), DELIVERIES_PER_JOB_MAX);
+  }
+
+  async #release(lock: Lock): Promise<void> {
+    const { time } = this.#cluster;
+    const startedAt = time.now();
+    try {
+      await lock.release({ timeout_ms: COMPLETION_GAP_MS_MAX });
+      this.#cluster.note(`overload: ${lock.name} is released in ${(time.now() - startedAt).toFixed(0)} ms`);
+    } catch (error) {
+      this.#cluster.fail(new InvariantViolation(`Overload: the release of ${lock.name} failed with ${error}`));
+    }
+  }
+}
+
+function acquireOwnLock(client: Cluster): Promise<Lock> {
+  return client.lock(`lock-of-${client.clientId}`).acquire();
+}
