@@ -198,7 +198,7 @@ export const METRICS = {
   uncommitted_bytes: limitedGauge(
     'bytes',
     ['group'],
-    'Size of the log entries after the commit index. Above the limit, the leader rejects proposals.',
+    'Size of the log entries after the commit index. Commands wait well below the limit. Above it, the leader rejects proposals.',
   ),
   reads_unconfirmed: limitedGauge(
     'reads',

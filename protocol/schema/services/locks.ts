@@ -240,7 +240,7 @@ export const LOCK_SERVICE = {
     lock_acquires_total: counter(
       'locks',
       ['mode', 'result'],
-      'Lock acquisition attempts, by mode (s, u, x) and result: GRANTed (immediately), waited (granted after a wait), would_block, timeout, deadlock, refused (rejected or cancelled).',
+      'Lock acquisition attempts, by mode (s, u, x) and result: granted (immediately), waited (granted after a wait), would_block, timeout, deadlock, refused (rejected or cancelled).',
     ),
     lock_wait_seconds: histogram(
       'seconds',
