@@ -129,7 +129,7 @@ describe('flow control on a shard with slow disks', () => {
   it('refuses no command of clients without flow control, and serves a bystander before their backlog', async () => {
     await start();
     const bystander = await connect('bystander');
-    const producers = [];
+    const producers: Awaited<ReturnType<typeof connectRaw>>[] = [];
     for (let i = 0; i < 6; i++) producers.push(await connectRaw(LONG_MS));
     await cluster.advance(500);
     slowDisks(100);
