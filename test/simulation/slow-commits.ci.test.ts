@@ -14,7 +14,9 @@ describe('a worker whose shard commits slowly', () => {
     for (const client of [producer, worker]) await cluster.result(client.queue('warm').enqueue(0));
     cluster.disk('n1').faults.slow({ operation: 'sync', ms: sync_ms });
     const deliveries: number[] = [];
-    void worker.queue<number>('jobs').work((_, task) => void deliveries.push(task.deliveries), { signals: false, ...options });
+    void worker
+      .queue<number>('jobs')
+      .work((_, task) => void deliveries.push(task.deliveries), { signals: false, ...options });
     await cluster.advance(delay_ms);
     void producer.queue('jobs').produceMany([1, 2, 3]);
     await cluster.until(() => deliveries.length === 3, 30 * sync_ms);

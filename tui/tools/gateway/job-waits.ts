@@ -6,7 +6,7 @@
 
 import type { Client } from '../../../protocol/client/cluster.js';
 import type { DeliveryFields } from '../../../protocol/client/queues/delivery.js';
-import { type DeliveryKey } from '../../../protocol/client/queues/in-flight-messages.js';
+import type { DeliveryKey } from '../../../protocol/client/queues/in-flight-messages.js';
 import { cancelledError, onAbort } from '../../../protocol/client/session/abort.js';
 import { ACK_POLICY } from '../../../protocol/client/session/call.js';
 import type { OperationOptions } from '../../../protocol/client/types.js';

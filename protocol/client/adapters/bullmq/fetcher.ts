@@ -3,7 +3,6 @@
  * while a command is in flight share the next `bullmq.work`.
  */
 
-import { CONFIRMATION_MS_MAX } from '../../../schema/services/queue-delivery.js';
 import { performance } from 'node:perf_hooks';
 import { encodeValue } from '../../../encoding/user-value.js';
 import { ConcordError } from '../../../errors.js';
@@ -11,6 +10,7 @@ import type { ArgumentOf, ResultOf } from '../../../schema/operations.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQSettlement, FetchFields } from '../../../schema/services/bullmq.js';
 import { workerIdOf } from '../../../schema/services/bullmq-format.js';
+import { CONFIRMATION_MS_MAX } from '../../../schema/services/queue-delivery.js';
 import { JOB_DELIVERY } from '../../../schema/services/queue-fields.js';
 import { hasCode } from './failures.js';
 import type { NativeQueue } from './native-queue.js';

@@ -19,9 +19,7 @@ describe('the confirmation of jobs in the HTTP gateway', () => {
     };
     const deliveries = Array.from({ length: count }, (_, i) => [i + 1, 1] as const);
     const cluster = stub<Client>({ request: request as Client['request'] });
-    return confirmDeliveries(cluster, deliveries, 0, { queue: 'q', fence: 'a:1' }).catch(
-      (error) => error,
-    );
+    return confirmDeliveries(cluster, deliveries, 0, { queue: 'q', fence: 'a:1' }).catch((error) => error);
   }
 
   it('sends one command for all jobs of a fenced request', async () => {
