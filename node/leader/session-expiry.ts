@@ -60,7 +60,7 @@ export class SessionExpirer {
     const arrivedAt = this.#replica.time + 1;
     const isUrgent = this.#isUrgent(session);
     // A later expiry is always safe, and a slow link to the followers can delay the confirmation beyond the TTL.
-    if (this.#renewedAtBySession.has(session) && !this.#userDirectory.sessions.isExpiring(session))
+    if (this.#renewedAtBySession.has(session) && !this.#isClosing(session))
       this.#renewedAtBySession.set(session, arrivedAt);
     const onConfirmed: ReadCallback = (error) => {
       if (error !== null || !this.#replica.raft.isEstablishedLeader) {
@@ -71,7 +71,7 @@ export class SessionExpirer {
       this.#startTracking();
       if (!this.#userDirectory.sessions.isOpen(session))
         done(new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
-      else if (this.#expiryProposedAt.has(session) || this.#userDirectory.sessions.isExpiring(session))
+      else if (this.#isClosing(session))
         done(new ConcordError('RETRY', `session ${session} is being closed`));
       else {
         this.#renewedAtBySession.set(session, Math.max(arrivedAt, this.#renewedAtBySession.get(session) ?? 0));
@@ -80,6 +80,10 @@ export class SessionExpirer {
       }
     };
     this.#replica.confirmRead(deadline, onConfirmed, isUrgent);
+  }
+
+  #isClosing(session: number): boolean {
+    return this.#expiryProposedAt.has(session) || this.#userDirectory.sessions.isExpiring(session);
   }
 
   // Until this leader acknowledges a keepalive, the client does not know if its session is alive, and may be waiting.

@@ -153,6 +153,21 @@ describe('a cluster with slow links', () => {
     expect(cluster.node('n1').groups.sessionExpirer.expiredCount).to.equal(0);
   });
 
+  it('ends a session whose first expiry proposal was dropped, although its keepalives arrive again', async () => {
+    const { cluster, connect } = await start();
+    const client = await connect('b', { ttl_ms: 1000 });
+    await cluster.result(client.queue().enqueue(1));
+    const { coordination, sessionExpirer } = cluster.node('n1').groups;
+    const { propose } = coordination;
+    coordination.propose = () => {};
+    cluster.processOf('b').pause();
+    await cluster.until(() => sessionExpirer.expiredCount > 0, CALL_TIMEOUT_MS);
+    coordination.propose = propose;
+    cluster.processOf('b').resume();
+    await cluster.advance(5000);
+    expect(sessionCountOf(cluster, 'b')).to.equal(0);
+  });
+
   it('stores a file whose chunks each take longer than the response timeout', async () => {
     const { cluster, client } = await start({ raft: { election_ms: 2000 } });
     slowLinks(cluster, SLOW_BYTES_PER_MS / 4);
