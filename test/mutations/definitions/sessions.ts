@@ -216,7 +216,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SESSION_EXPIRY_FILE,
-        before: 'this.#replica.confirmRead(deadline, onConfirmed, this.#isUrgent(session));',
+        before: 'this.#replica.confirmRead(deadline, onConfirmed, isUrgent);',
         after: 'onConfirmed(null);',
       },
     ],
