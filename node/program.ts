@@ -17,7 +17,7 @@ import { validateLogDestination } from './monitoring/log-destination.js';
 import { attachTerminal } from './monitoring/terminal-report.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
 import { transferDummyBuffer } from './runtime/buffer-transfer.js';
-import { watchHeap } from './runtime/heap.js';
+import { FAST_GROWTH_GARBAGE_BYTES, watchHeap } from './runtime/heap.js';
 import {
   checkBootstrap,
   explainIgnoredBackup,
@@ -124,7 +124,8 @@ async function main(args: readonly string[]): Promise<void> {
 
   const { election_ms, heartbeat_ms, memory_budget, log_budget, faults, faults_hold_writes, ...rest } = config;
   const { cache_flush_ms: flush_ms, cache_lines: lines_max, cache_bytes: bytes_max } = config;
-  const buffers = fitBufferLimits(config, memoryLimit);
+  // Spare memory serves the heap first, because fewer garbage collections save more time than larger buffers.
+  const buffers = fitBufferLimits(config, memoryLimit - FAST_GROWTH_GARBAGE_BYTES);
   const options = {
     ...rest,
     isShardCountDefault: resolved.origins.shards === 'default',

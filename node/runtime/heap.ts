@@ -21,7 +21,7 @@ const HEAP_GROWTH_PERCENT = { idle: 30, busy: 300 } as const;
 /** A busy node allows faster heap growth only while its heap is smaller than this. */
 const FAST_GROWTH_HEAP_BYTES_MAX = 64 << 20;
 /** The most garbage that the faster growth can leave in the heap. */
-const FAST_GROWTH_GARBAGE_BYTES = (FAST_GROWTH_HEAP_BYTES_MAX * HEAP_GROWTH_PERCENT.busy) / 100;
+export const FAST_GROWTH_GARBAGE_BYTES = (FAST_GROWTH_HEAP_BYTES_MAX * HEAP_GROWTH_PERCENT.busy) / 100;
 
 /** Must be called before compiling any code, because the V8 code cache is valid only for identical flags. */
 export function limitHeapGrowth(): void {

@@ -26,8 +26,8 @@ export type BufferLimits = Readonly<typeof AMPLE_BUFFER_LIMITS>;
 
 /** `memoryNeededFor` includes buffers of this fraction of their ample size. */
 const FRACTION_MIN = 1 / 16;
-/** The memory that buffers of the ample size can need, with the copies and the garbage of their contents. */
-const AMPLE_BUFFERS_BYTES = 1024 * MIB;
+/** The memory that buffers of the ample size can need, with the copies that the log and the shards make of requests. */
+const AMPLE_BUFFERS_BYTES = 1536 * MIB;
 /** Both other nodes of a three-node cluster can choose the same backup replica. */
 const BACKED_UP_CACHES = 2;
 

@@ -7,6 +7,7 @@ import { heapFlags } from '../../tui/supervisor/node-process.js';
 import { MIB } from '../soak/measurements.js';
 import { PeakUsage } from '../soak/peak-usage.js';
 import { TestCluster } from '../support/processes/cluster.js';
+import { memoryLimitFlags } from '../support/processes/memory-limit.js';
 
 const BUDGET_BYTES = 16 * MIB;
 /** A node needs about 100 MB in addition to its memory budget, and keeps up to 100 MB more while it writes or replays. */
@@ -54,5 +55,23 @@ describe('memory_budget', function () {
       expect((value as ResultOf<'queue.listen'>)[2][0]?.[3]).to.deep.equal(JOB_RESULT);
     }
     expect(memory.max, `${memory}`).to.be.below(BUDGET_BYTES + MEMORY_OVERHEAD_BYTES);
+  });
+});
+
+describe('a memory limit', function () {
+  this.timeout(600_000);
+
+  it('holds while 60 clients produce large jobs at once, and then consume them', async () => {
+    const limit = 300 * MIB;
+    await using cluster = await TestCluster.make({ nodes: 1, runtimeFlags: () => memoryLimitFlags(limit) });
+    using memory = PeakUsage.ofMemory(cluster);
+    await cluster.start();
+    const clients = await Promise.all(Array.from({ length: 60 }, () => cluster.client({ timeout_ms: 300_000 })));
+    const queues = clients.flatMap((client, i) => Array.from({ length: 12 }, () => client.queue(`q${i}`)));
+    const body = Buffer.alloc(500_000, 1);
+    await Promise.all(queues.map((queue) => queue.produce(body)));
+    const delivered = await Promise.all(queues.map(async (queue) => (await queue.dequeue()) !== undefined));
+    expect(delivered).to.not.include(false);
+    expect(memory.max, `${memory}`).to.be.below(limit);
   });
 });

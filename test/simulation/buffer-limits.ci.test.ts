@@ -51,6 +51,8 @@ describe('writes that fill the budget for requests in flight', () => {
   /** Returns the number of writes that failed. Each write has a client of its own. */
   async function countFailures(nodeIds: string[], write: (client: Cluster, call: number) => Promise<unknown>) {
     const cluster = await startCluster({ nodeIds, buffers });
+    // A slow link splits the frames that a node sends to itself, as a real socket does.
+    cluster.network.throttle('n1', 'n1', 5000);
     const clients = await cluster.result(Promise.all(range(READERS).map((i) => cluster.client(`writer${i}`))));
     const outcomes = await cluster.result(Promise.allSettled(clients.map(write)));
     return outcomes.filter(({ status }) => status === 'rejected').length;

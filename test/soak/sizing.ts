@@ -5,6 +5,7 @@ import { Queue } from 'bullmq';
 import { createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
 import { QUEUE_SETTINGS } from '../../protocol/schema/services/queue-settings.js';
 import { TestCluster } from '../support/processes/cluster.js';
+import { memoryLimitFlags } from '../support/processes/memory-limit.js';
 import { formatCount, formatMib, MIB } from './measurements.js';
 import { diskUsageOf, PeakUsage } from './peak-usage.js';
 import { type ConfigOf, type CriterionResult, flag, integer, mebibytes } from './scenario.js';
@@ -14,11 +15,13 @@ export const SIZING_OPTIONS = {
   jobs: integer(1_000_000, 'number of jobs in the backlog'),
   bytes: integer(1000, 'size of a job'),
   bullmq: flag('add the jobs through BullMQ'),
+  producers: integer(8, 'number of concurrent producers'),
+  clients: integer(1, 'number of clients that the producers share, unless they use BullMQ'),
+  memory_limit: mebibytes(0, 'memory limit that each node reads, and that nothing enforces; by default, none'),
   memory_budget: mebibytes(0, 'memory budget of each node; by default, the node chooses it'),
 };
 type SizingConfig = ConfigOf<typeof SIZING_OPTIONS>;
 
-const PRODUCERS = 8;
 const BATCH_JOBS_MAX = 500;
 const BATCH_BYTES_MAX = 500_000;
 /** Longer than the idle time after which a node checkpoints. */
@@ -28,14 +31,17 @@ const QUEUE_NAME = '{bull}backlog';
 
 /** Reports the figures, and has no pass criteria. */
 export async function measureSizing(config: SizingConfig, report: (line: string) => void): Promise<CriterionResult[]> {
-  const { nodes, jobs, bytes, memory_budget } = config;
+  const { nodes, jobs, bytes, producers, memory_limit, memory_budget } = config;
   const budgetFlags = memory_budget === 0 ? [] : ['--memory-budget', `${memory_budget}`];
   const flags = ['--segment-bytes', `${16 * MIB}`, ...budgetFlags];
-  await using cluster = await TestCluster.make({ nodes, shards: null, flags });
+  const runtimeFlags = () => (memory_limit === 0 ? [] : memoryLimitFlags(memory_limit));
+  await using cluster = await TestCluster.make({ nodes, shards: null, flags, runtimeFlags });
   using memory = PeakUsage.ofMemory(cluster);
   using disk = PeakUsage.ofDisk(cluster);
   await cluster.start();
-  const queue = (await cluster.client({ timeout_ms: 120_000 })).queue(QUEUE_NAME);
+  const openQueue = async () => (await cluster.client({ timeout_ms: 120_000 })).queue(QUEUE_NAME);
+  const queue = await openQueue();
+  const queues = [queue, ...(await Promise.all(Array.from({ length: config.clients - 1 }, openQueue)))];
   await queue.settings({ max_messages: Math.max(jobs, QUEUE_SETTINGS.max_messages.default), max_bytes: 2 ** 33 });
   const bullQueue = config.bullmq
     ? new Queue('backlog', { connection: {} }, createBullMQBackend({ nodes: cluster.addresses, timeout_ms: 120_000 }))
@@ -43,14 +49,15 @@ export async function measureSizing(config: SizingConfig, report: (line: string)
   const body = randomBytes(bytes).toString('base64').slice(0, bytes);
   const batchSize = Math.max(1, Math.min(BATCH_JOBS_MAX, Math.floor(BATCH_BYTES_MAX / bytes)));
   let remaining = jobs;
-  const produce = async () => {
+  const produce = async (producer: number) => {
+    const ownQueue = queues[producer % queues.length] ?? queue;
     while (remaining > 0) {
       const bodies = new Array<string>(Math.min(batchSize, remaining)).fill(body);
       remaining -= bodies.length;
-      await (bullQueue?.addBulk(bodies.map((data) => ({ name: 'job', data }))) ?? queue.produceMany(bodies));
+      await (bullQueue?.addBulk(bodies.map((data) => ({ name: 'job', data }))) ?? ownQueue.produceMany(bodies));
     }
   };
-  await Promise.all(Array.from({ length: PRODUCERS }, produce));
+  await Promise.all(Array.from({ length: producers }, (_, producer) => produce(producer)));
   await bullQueue?.close();
   report(`${formatCount(jobs)} jobs of ${formatCount(bytes)} B: peak RssAnon ${memory}; peak disk ${disk}`);
 

@@ -4,7 +4,9 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { RULES_V6 } from '../../../node/engine/rules.js';
 import { shardCapacityOf } from '../../../node/services/queues/core/limits.js';
+import { FAST_GROWTH_GARBAGE_BYTES } from '../../../node/runtime/heap.js';
 import { ScaledLimits } from '../../../node/state-machine/scaled-limits.js';
+import { type BufferLimits, fitBufferLimits } from '../../../protocol/config/buffer-limits.js';
 import { fitMemorySettings, memoryNeededFor } from '../../../protocol/config/memory-settings.js';
 import { formatQuantity } from '../../../protocol/config/quantity.js';
 import { SHARDS_DEFAULT } from '../../../protocol/schema/shards.js';
@@ -46,6 +48,24 @@ describe('sizing figures in the manual', () => {
     expect(rows).to.not.be.empty;
     for (const [, jobs = '', memory] of rows)
       expect(memory).to.equal(count(Math.ceil((busyNode + Number(jobs.replaceAll(',', '')) * bytesPerJob) / MIB)));
+  });
+
+  it('give the size of each buffer under each memory limit', () => {
+    const columns = [300, 1024, 1600, 2464].map((mib) => {
+      const settings = fitMemorySettings({ memory_budget: null, cache_bytes: null }, mib * MIB);
+      return fitBufferLimits(settings, mib * MIB - FAST_GROWTH_GARBAGE_BYTES);
+    });
+    const rows: Record<keyof BufferLimits, string> = {
+      request_bytes_max: 'Requests in flight',
+      uncommitted_bytes_max: 'Uncommitted log entries, per Raft group',
+      output_bytes_max: 'Unsent responses',
+      retained_bytes_max: 'Cache values that wait for a slow reader',
+      write_outcome_bytes_max: 'Outcomes of cache writes, kept for retries',
+      cache_backup_bytes_max: "Backups of other nodes' unflushed cache writes",
+      peer_chunk_bytes_max: 'Queued file chunks, per other node',
+    };
+    for (const [name, title] of Object.entries(rows))
+      expect(page).to.include(row(title, ...columns.map((limits) => size(limits[name as keyof BufferLimits]))));
   });
 
   it('give the default settings under each memory limit', () => {

@@ -6,6 +6,7 @@ import { parse } from 'yaml';
 import { formatConfig, resolveConfig } from '../../../../node/config/config.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../../../node/raft/types.js';
 import { heapGrowthPercent } from '../../../../node/runtime/heap.js';
+import { AMPLE_BUFFER_LIMITS, fitBufferLimits } from '../../../../protocol/config/buffer-limits.js';
 import {
   fitLocalMemorySettings,
   logCacheBytesFor,
@@ -91,5 +92,24 @@ describe('memory settings under a memory limit', () => {
   it('let the heap of a busy node grow fast only if the limit has room for the garbage', () => {
     expect(heapGrowthPercent(true, 32 * MIB, Infinity)).to.equal(300);
     expect(heapGrowthPercent(true, 32 * MIB, 100 * MIB)).to.equal(30);
+  });
+});
+
+describe('buffers under a memory limit', () => {
+  it('have their ample sizes without a limit, whatever the settings', () => {
+    for (const settings of [DEFAULTS, { memory_budget: MIB, cache_bytes: MIB }])
+      expect(fitBufferLimits(settings, Infinity)).to.deep.equal(AMPLE_BUFFER_LIMITS);
+    expect(AMPLE_BUFFER_LIMITS.uncommitted_bytes_max).to.equal(DEFAULT_RAFT_SETTINGS.uncommitted_bytes_max);
+  });
+
+  it('grow by no more than the memory that the settings leave unused', () => {
+    const totalWith = (spareBytes: number) =>
+      Object.values(fitBufferLimits(DEFAULTS, memoryNeededFor(DEFAULTS) + spareBytes)).reduce((a, b) => a + b);
+    for (const spareBytes of [MIB, 100 * MIB, 1000 * MIB])
+      expect(totalWith(spareBytes) - totalWith(0)).to.be.within(1, spareBytes);
+  });
+
+  it('hold the largest request even if the settings do not fit', () => {
+    for (const bytes of Object.values(fitBufferLimits(DEFAULTS, MIB))) expect(bytes).to.be.above(MIB);
   });
 });
