@@ -37,6 +37,7 @@ import { JOB_QUEUE_MUTATIONS } from './definitions/job-queues.js';
 import { KEYED_JOB_MUTATIONS } from './definitions/keyed-jobs.js';
 import { LEADER_ELECTION_MUTATIONS } from './definitions/leader-elections.js';
 import { LOCK_MUTATIONS } from './definitions/locks.js';
+import { OVERLOAD_MUTATIONS } from './definitions/overload.js';
 import { PARTITION_MUTATIONS } from './definitions/partitions.js';
 import { QUEUE_MUTATIONS } from './definitions/queue.js';
 import { READ_MUTATIONS } from './definitions/reads.js';
@@ -87,4 +88,5 @@ export const MUTATIONS: readonly Mutation[] = [
   ...BULLMQ_MUTATIONS,
   ...FILE_MUTATIONS,
   ...HEALTH_MUTATIONS,
+  ...OVERLOAD_MUTATIONS,
 ];

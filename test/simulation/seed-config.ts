@@ -4,6 +4,7 @@ import type { StorageBudgets } from '../../node/checkpoints/checkpoints.js';
 import type { FileSettings } from '../../node/files/settings.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../node/raft/types.js';
 import type { MachineLimits } from '../../node/state-machine/create-machines.js';
+import type { BufferLimits } from '../../protocol/config/buffer-limits.js';
 import type { Random } from '../../protocol/platform/env.js';
 import { CACHE_FAULTS } from './cache-faults.js';
 import { WALL_CLOCK_FAULTS } from './clock-faults.js';
@@ -103,6 +104,8 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly workload: WorkloadName;
   readonly locks: LockWorkloadConfig;
   readonly budgets: StorageBudgets;
+  /** The sizes of the buffers that clients can fill. Default: those of a node with ample memory. */
+  readonly buffers?: BufferLimits;
   /** The queues that clients use in the queue workload. */
   readonly queues: readonly [string, ...string[]];
   /** Settings of the nodes' caches. */

@@ -5,7 +5,8 @@ import type { SimulatedCluster } from '../cluster.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import { type OverloadConfig, REPLICATION_WINDOW_BYTES } from './overload-config.js';
 
-export const QUEUE = 'overload';
+const QUEUE = 'overload';
+const LONG_TIMEOUT_MS = 300_000;
 const WORKERS = 2;
 /** The jobs that all workers can have in flight. It is many round trips' worth, so the workers are not the limit. */
 const WORKER_BYTES = 16 * REPLICATION_WINDOW_BYTES;
@@ -41,9 +42,10 @@ export class JobFlow {
 
   async connect(): Promise<void> {
     const cluster = this.#cluster;
-    const { producers, producerTimeout_ms: timeout_ms } = this.#config;
+    const { producers, hasLongTimeouts } = this.#config;
+    const options = hasLongTimeouts ? { timeout_ms: LONG_TIMEOUT_MS } : {};
     for (let i = 0; i < producers; i++)
-      this.producers.push(await cluster.result(cluster.client(`producer${i}`, { timeout_ms })));
+      this.producers.push(await cluster.result(cluster.client(`producer${i}`, options)));
     for (let i = 0; i < WORKERS; i++) this.#workerClients.push(await cluster.result(cluster.client(`worker${i}`)));
   }
 

@@ -1,4 +1,5 @@
 /** Draws the bottleneck and the load of a seed of the `overload` workload. */
+import { AMPLE_BUFFER_LIMITS } from '../../../protocol/config/buffer-limits.js';
 import type { Dice, SeedConfig } from '../seed-config.js';
 
 const KIB = 1 << 10;
@@ -11,12 +12,12 @@ export interface OverloadConfig {
   readonly bytes_per_ms: number;
   /** The offered load, as a multiple of the measured capacity. */
   readonly factor: number;
-  /** The total size of the jobs that are offered during the overload. */
-  readonly offered_bytes: number;
+  /** The limit of a node on the requests in flight of all clients. */
+  readonly request_bytes_max: number;
   readonly job_bytes: number;
   readonly producers: number;
-  /** The producers either give up after the default timeout, or wait until all their jobs are stored. */
-  readonly producerTimeout_ms: number;
+  /** If true, the producers wait until all their jobs are stored. Otherwise they have the default timeout. */
+  readonly hasLongTimeouts: boolean;
   /** The bytes of new jobs per byte of a snapshot, while a follower receives it. 0 if no follower needs one. */
   readonly snapshotLoad: number;
 }
@@ -27,13 +28,12 @@ export const REPLICATION_WINDOW_BYTES = 128 * KIB;
 const SHORT_LOG_BYTES = MIB;
 /** A node writes a snapshot in smaller transactions if its disk is small, which shows the peak of its space. */
 const SHORT_LOG_DISK_BYTES = 64 * MIB;
-/** The offered jobs exceed the leader's limit on uncommitted entries by this much. */
-const EXCESS_BYTES = 5 * MIB;
 
 /** Gives a seed three nodes on a fast network, so that only the bottleneck limits them, and draws the overload. */
 export function addOverload(dice: Dice, config: SeedConfig): SeedConfig {
   const { zones: _, ...withoutZones } = config;
-  const uncommitted_bytes_max = dice.pick([512 * KIB, 2 * MIB]);
+  const uncommitted_bytes_max = dice.pick([MIB, 2 * MIB]);
+  const request_bytes_max = dice.pick([MIB, AMPLE_BUFFER_LIMITS.request_bytes_max]);
   const hasShortLog = dice.happens(0.5);
   return {
     ...withoutZones,
@@ -53,6 +53,7 @@ export function addOverload(dice: Dice, config: SeedConfig): SeedConfig {
     diskBytesOf: () => (hasShortLog ? SHORT_LOG_DISK_BYTES : undefined),
     segment_bytes: hasShortLog ? SHORT_LOG_BYTES / 4 : MIB,
     budgets: { memory_budget: 256 * MIB, log_budget: hasShortLog ? SHORT_LOG_BYTES : 512 * MIB },
+    buffers: { ...AMPLE_BUFFER_LIMITS, request_bytes_max, uncommitted_bytes_max },
     networkDelay_ms: { min: 0.1, spread: 3 },
     frameFaults: null,
     faults: ['kill -9', 'power cut', 'pause', 'isolation'],
@@ -61,10 +62,10 @@ export function addOverload(dice: Dice, config: SeedConfig): SeedConfig {
       bottleneck: dice.pick(['disks', 'links']),
       bytes_per_ms: dice.pick([125, 250, 500]),
       factor: dice.pick([2, 5, 5, 10]),
-      offered_bytes: uncommitted_bytes_max + EXCESS_BYTES,
+      request_bytes_max,
       job_bytes: dice.pick([8000, 16_000, 30_000]),
       producers: dice.pick([1, 4, 16]),
-      producerTimeout_ms: dice.pick([5000, 300_000]),
+      hasLongTimeouts: dice.happens(0.5),
       snapshotLoad: hasShortLog ? dice.pick([0.3, 0.6]) : 0,
     },
   };

@@ -7,8 +7,10 @@ import { type OverloadConfig, REPLICATION_WINDOW_BYTES } from './overload-config
 import { type Counters, checkAtMost, readByNode, readCounters } from './readings.js';
 
 const STEP_MS = 50;
-/** Twice the bytes that a leader replicates in one round trip, so that the closed loop keeps the bottleneck busy. */
-const CLOSED_LOOP_BYTES = 2 * REPLICATION_WINDOW_BYTES;
+/** The overload lasts until the cluster has stored this much, or must store it for producers with long timeouts. */
+const OVERLOAD_BYTES = 6_000_000;
+/** More than a leader keeps in its log uncommitted, so that the closed loop keeps the bottleneck busy. */
+const CLOSED_LOOP_BYTES = 4 * REPLICATION_WINDOW_BYTES;
 /** The closed loop warms up for this many bytes of jobs, and then measures the capacity for twice as many. */
 const WARM_UP_BYTES = 4 * REPLICATION_WINDOW_BYTES;
 /** The load after the overload, as a share of the capacity. */
@@ -22,7 +24,10 @@ const COMPLETION_GAP_MS_MAX = 5000;
 const RECOVERY_MS_MAX = 10_000;
 const LATENCY_RATIO_MAX = 2;
 const LATENCY_MARGIN_MS = 100;
-const BUFFERED_BYTES_MAX = 16 << 20;
+/** What a node may buffer for replication, and for each producer that it has slowed down. */
+const BUFFERED_BYTES_MAX = { replication: 1 << 20, producer: 384 << 10 };
+/** A connection can exceed the node's request budget by its guaranteed share and one job. */
+const OVERDRAFT_BYTES_MAX = 96 << 10;
 
 export class OverloadEpisode {
   readonly #cluster: SimulatedCluster;
@@ -42,7 +47,7 @@ export class OverloadEpisode {
   async run(): Promise<void> {
     const cluster = this.#cluster;
     const flow = this.#flow;
-    const { bottleneck, factor, offered_bytes, job_bytes } = this.#config;
+    const { bottleneck, factor, job_bytes, hasLongTimeouts } = this.#config;
     await flow.connect();
     flow.startWorkers();
     const bystander = await cluster.result(cluster.client('bystander'));
@@ -54,14 +59,15 @@ export class OverloadEpisode {
 
     cluster.note(`overload: ${JSON.stringify(this.#config)}, capacity ${(capacity * 1000).toFixed(1)} jobs/s`);
     cluster.count(`overloaded ${bottleneck}`);
-    const before = readCounters(cluster);
+    // The pending jobs of the closed loop have been uploaded already.
+    const before = { ...readCounters(cluster), stored: flow.offered };
     this.#lastCompletion = before;
-    const end = before.at + offered_bytes / job_bytes / (factor * capacity);
+    const end = before.at + OVERLOAD_BYTES / job_bytes / (hasLongTimeouts ? factor * capacity : capacity);
     await this.#offerUntil(factor * capacity, () => cluster.time.now() >= end);
     const releases = Promise.all(locks.map((lock) => this.#release(lock)));
 
     const atFall = readCounters(cluster);
-    const accepted = atFall.stored - atFall.completed + flow.pending;
+    const accepted = this.#countUnfinished();
     const recovery_ms_max = accepted / ((COMPLETED_SHARE_MIN - LIGHT_LOAD) * capacity) + RECOVERY_MS_MAX;
     cluster.note(`overload: the load falls, with ${accepted} jobs unfinished`);
     const isNormal = () =>
@@ -75,7 +81,7 @@ export class OverloadEpisode {
     const after = readCounters(cluster);
 
     this.#checkWaste(before, after);
-    checkAtMost(cluster, 'bytes buffered in a node', this.#bufferedBytes_max, BUFFERED_BYTES_MAX);
+    checkAtMost(cluster, 'bytes buffered in a node', this.#bufferedBytes_max, bufferedBytesMax(this.#config));
     const completedShare = (saturated.completed - before.completed) / (saturated.at - before.at) / capacity;
     checkAtMost(cluster, 'share of the capacity that is lost', 1 - completedShare, 1 - COMPLETED_SHARE_MIN);
     checkAtMost(cluster, 'ms without a completed job', this.#completionGap_ms_max, COMPLETION_GAP_MS_MAX);
@@ -126,7 +132,8 @@ export class OverloadEpisode {
   }
 
   #countUnfinished(): number {
-    return this.#flow.pending + Math.max(...readByNode(this.#cluster, 'queue_messages'));
+    const { stored, completed } = readCounters(this.#cluster);
+    return this.#flow.pending + stored - completed;
   }
 
   async #waitUntilIdle(): Promise<void> {
@@ -179,7 +186,7 @@ export class OverloadEpisode {
       perJob('replicatedBytes') / job_bytes / followers,
       SENT_PER_STORED_BYTE_MAX,
     );
-    checkAtMost(cluster, 'deliveries per job', perJob('deliveries'), DELIVERIES_PER_JOB_MAX);
+    checkAtMost(cluster, 'deliveries per job', 1 + perJob('redeliveries'), DELIVERIES_PER_JOB_MAX);
   }
 
   async #release(lock: Lock): Promise<void> {
@@ -192,6 +199,12 @@ export class OverloadEpisode {
       this.#cluster.fail(new InvariantViolation(`Overload: the release of ${lock.name} failed with ${error}`));
     }
   }
+}
+
+/** Does not depend on the offered load, which must wait in the producers. */
+function bufferedBytesMax({ producers, request_bytes_max }: OverloadConfig): number {
+  const { replication, producer } = BUFFERED_BYTES_MAX;
+  return replication + Math.min(producers * producer, request_bytes_max + producers * OVERDRAFT_BYTES_MAX);
 }
 
 function acquireOwnLock(client: Cluster): Promise<Lock> {

@@ -25,7 +25,7 @@ export function readCounters(cluster: SimulatedCluster) {
   return {
     at: cluster.time.now(),
     stored: highest('queue_produced_total'),
-    deliveries: highest('queue_deliveries_total'),
+    redeliveries: highest('queue_redeliveries_total'),
     completed: highest('queue_acknowledged_total'),
     uploadedBytes: total('client_received_bytes_total'),
     replicatedBytes: total('member_sent_bytes_total'),
