@@ -10,8 +10,8 @@ const LONG_TIMEOUT_MS = 300_000;
 const WORKERS = 2;
 /** The jobs that all workers can have in flight. It is many round trips' worth, so the workers are not the limit. */
 const WORKER_BYTES = 16 * REPLICATION_WINDOW_BYTES;
-/** The errors with which an overloaded cluster can slow down a producer. */
-const PRODUCER_ERRORS: ReadonlySet<string> = new Set(['OVERLOADED', 'TIMEOUT', 'DEADLINE']);
+/** The errors with which an overloaded cluster can slow down a producer. The number of elections has its own bound. */
+const PRODUCER_ERRORS: ReadonlySet<string> = new Set(['OVERLOADED', 'TIMEOUT', 'DEADLINE', 'NO_LEADER']);
 
 export class JobFlow {
   /** The number of jobs that the producers have offered. */
@@ -33,11 +33,6 @@ export class JobFlow {
   constructor(cluster: SimulatedCluster, config: OverloadConfig) {
     this.#cluster = cluster;
     this.#config = config;
-  }
-
-  /** The number of jobs that the workers have handled, without repeats. */
-  get handled(): number {
-    return this.#handled.size;
   }
 
   async connect(): Promise<void> {

@@ -6,18 +6,21 @@ import { JobFlow } from './job-flow.js';
 import { type OverloadConfig, REPLICATION_WINDOW_BYTES } from './overload-config.js';
 import { type Counters, checkAtMost, readByNode, readCounters } from './readings.js';
 
-const STEP_MS = 50;
+const TICK_MS = 50;
+const STEP_TIMEOUT_MS = 120_000;
 /** The overload lasts until the cluster has stored this much, or must store it for producers with long timeouts. */
 const OVERLOAD_BYTES = 6_000_000;
 /** More than a leader keeps in its log uncommitted, so that the closed loop keeps the bottleneck busy. */
 const CLOSED_LOOP_BYTES = 4 * REPLICATION_WINDOW_BYTES;
-/** The closed loop warms up for this many bytes of jobs, and then measures the capacity for twice as many. */
+/** The closed loop warms up for this many bytes of jobs, and then measures the capacity for three times as many. */
 const WARM_UP_BYTES = 4 * REPLICATION_WINDOW_BYTES;
 /** The load after the overload, as a share of the capacity. */
 const LIGHT_LOAD = 0.1;
 
 const SENT_PER_STORED_BYTE_MAX = 1.3;
 const DELIVERIES_PER_JOB_MAX = 1.05;
+/** Congested links cause one election (see `node/raft/congestion.ts`), after which the leaders can be balanced once. */
+const ELECTIONS_MAX = { disks: 0, links: 2 };
 const COMPLETED_SHARE_MIN = 0.8;
 const COMPLETION_GAP_MS_MAX = 5000;
 /** The time to recover, in addition to the time that the accepted jobs take. */
@@ -107,22 +110,23 @@ export class OverloadEpisode {
     this.#cluster.heal();
   }
 
-  /** Returns the jobs per ms that the workers handle while the producers keep the bottleneck busy. */
+  /** Returns the jobs per ms that the cluster stores while the producers keep the bottleneck busy. */
   async #measureCapacity(): Promise<number> {
     const { time } = this.#cluster;
     const flow = this.#flow;
     const { job_bytes } = this.#config;
-    const handle = async (bytes: number) => {
-      const [startedAt, handledBefore] = [time.now(), flow.handled];
+    const store = async (bytes: number) => {
+      const [startedAt, settledBefore] = [time.now(), flow.offered - flow.pending];
+      const countStored = () => flow.offered - flow.pending - settledBefore;
       const isDone = () => {
         while (flow.pending * job_bytes < CLOSED_LOOP_BYTES) flow.offer();
-        return (flow.handled - handledBefore) * job_bytes >= bytes;
+        return countStored() * job_bytes >= bytes;
       };
-      await this.#cluster.until(isDone, 120_000, 'the closed loop completes its jobs');
-      return (flow.handled - handledBefore) / (time.now() - startedAt);
+      await this.#cluster.until(isDone, STEP_TIMEOUT_MS, 'the closed loop stores its jobs');
+      return countStored() / (time.now() - startedAt);
     };
-    await handle(WARM_UP_BYTES);
-    return handle(2 * WARM_UP_BYTES);
+    await store(WARM_UP_BYTES);
+    return store(3 * WARM_UP_BYTES);
   }
 
   async #measureIdleLatency(): Promise<number> {
@@ -137,10 +141,10 @@ export class OverloadEpisode {
   }
 
   async #waitUntilIdle(): Promise<void> {
-    const end = this.#cluster.time.now() + 120_000;
+    const end = this.#cluster.time.now() + STEP_TIMEOUT_MS;
     while (this.#countUnfinished() > 0) {
       if (this.#cluster.time.now() > end) throw new InvariantViolation('Overload: the last jobs do not complete');
-      await this.#cluster.advance(STEP_MS);
+      await this.#cluster.advance(TICK_MS);
     }
   }
 
@@ -148,8 +152,8 @@ export class OverloadEpisode {
   async #offerUntil(jobs_per_ms: number, isDone: () => boolean): Promise<void> {
     let due = 0;
     do {
-      for (due += jobs_per_ms * STEP_MS; due >= 1; due--) this.#flow.offer();
-      await this.#cluster.advance(STEP_MS);
+      for (due += jobs_per_ms * TICK_MS; due >= 1; due--) this.#flow.offer();
+      await this.#cluster.advance(TICK_MS);
       this.#sample();
     } while (!isDone());
   }
@@ -172,13 +176,17 @@ export class OverloadEpisode {
   #checkWaste(before: Counters, after: Counters): void {
     const cluster = this.#cluster;
     const perJob = (name: keyof Counters) => (after[name] - before[name]) / (after.stored - before.stored);
-    const { job_bytes } = this.#config;
+    const { job_bytes, bottleneck } = this.#config;
     const followers = cluster.ids.length - 1;
+    const elections = after.term - before.term;
+    checkAtMost(cluster, 'elections', elections, ELECTIONS_MAX[bottleneck]);
+    // A new leader must receive the commands that its predecessor had buffered.
+    const resentShare = (elections * this.#bufferedBytes_max) / (after.stored - before.stored) / job_bytes;
     checkAtMost(
       cluster,
       'bytes uploaded per byte stored',
       perJob('uploadedBytes') / job_bytes,
-      SENT_PER_STORED_BYTE_MAX,
+      SENT_PER_STORED_BYTE_MAX + resentShare,
     );
     checkAtMost(
       cluster,

@@ -3,6 +3,9 @@ import type { MetricName } from '../../../protocol/schema/metrics.js';
 import type { SimulatedCluster } from '../cluster.js';
 import { InvariantViolation } from '../invariant-violation.js';
 
+/** The only shard of the workload. */
+export const SHARD = 's0';
+
 /** Returns a metric's sum over all its labels, for each running node. */
 export function readByNode(cluster: SimulatedCluster, name: MetricName): number[] {
   return cluster.ids
@@ -24,6 +27,7 @@ export function readCounters(cluster: SimulatedCluster) {
   const total = (name: MetricName) => readByNode(cluster, name).reduce((sum, value) => sum + value, 0);
   return {
     at: cluster.time.now(),
+    term: Math.max(...cluster.ids.map((id) => cluster.replica(id, SHARD)?.raft.term ?? 0)),
     stored: highest('queue_produced_total'),
     redeliveries: highest('queue_redeliveries_total'),
     completed: highest('queue_acknowledged_total'),

@@ -3,10 +3,9 @@
 import type { SimulatedCluster } from '../cluster.js';
 import { leaderOf } from '../scenario-helpers.js';
 import type { OverloadConfig } from './overload-config.js';
-import { checkAtMost, readByNode } from './readings.js';
+import { checkAtMost, readByNode, SHARD } from './readings.js';
 
 const QUEUE = 'backlog';
-const SHARD = 's0';
 const BACKLOG_BYTES = 3_000_000;
 /** The jobs of one step. The backlog varies by this much. */
 const BATCH_BYTES = 60_000;
