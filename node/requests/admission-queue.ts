@@ -44,11 +44,13 @@ export class AdmissionQueue<C extends QueuedCommand> {
     return this.#size > 0 && (this.#ready.length > 0 || this.#flows.has(client.number));
   }
 
-  add(command: C): void {
+  /** `end` is 'front' for a command that arrived before the connection's waiting commands. */
+  add(command: C, end: 'front' | 'back' = 'back'): void {
     this.#size++;
     const known = this.#flows.get(command.client.number);
     if (known !== undefined) {
-      known.commands.push(command);
+      if (end === 'front') known.commands.unshift(command);
+      else known.commands.push(command);
       return;
     }
     const flow = { commands: [command], due: 0 };

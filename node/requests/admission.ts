@@ -65,11 +65,11 @@ export class AdmissionControl<C extends AdmittedCommand> {
     return replica.isLogFull || (this.#queues.get(replica)?.precedes(client) ?? false);
   }
 
-  add(command: C): void {
+  add(command: C, end?: 'front'): void {
     const { replica, client, correlation, bytes } = command;
     const queue = this.#queues.get(replica) ?? new AdmissionQueue<C>();
     this.#queues.set(replica, queue);
-    queue.add(command);
+    queue.add(command, end);
     client.chargeWaiting?.(correlation, bytes.length);
   }
 

@@ -408,11 +408,17 @@ export class CommandHandler {
     this.#parked = [];
     this.parkedBytes = 0;
     // Retry in order of arrival, because the commands of a session must not overtake each other.
+    const delayed: PendingCommand[] = [];
     for (const { command } of parked) {
+      if (command.replica.isLogFull) {
+        delayed.push(command);
+        continue;
+      }
       const revoked = this.#recheckPermissions(command.client, command.bytes);
       const requiredIndex = revoked === null ? this.#tryPropose(command) : rejectCommand(command, revoked);
       if (requiredIndex > 0) this.#park(command, requiredIndex);
     }
+    for (const command of delayed.reverse()) this.admission.add(command, 'front');
   }
 
   /** Returns the monotonic time in ms at which `retry` next has work. */

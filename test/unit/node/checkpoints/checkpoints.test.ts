@@ -25,6 +25,7 @@ describe("a Raft group's checkpoint", () => {
       reserve: stub({ canStore: () => true }),
       now: () => 0,
       observe: () => undefined,
+      isDelayed: () => false,
       onProgress() {},
     });
     checkpoints = new Checkpoints(store, new Map(), stub(), stub(), host);

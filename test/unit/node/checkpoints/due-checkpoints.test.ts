@@ -23,6 +23,7 @@ function createCheckpoints(replicas: readonly Replica[], pin: SegmentPin | null)
     replica: (group) => replicas.find(({ raft }) => raft.id === group),
     entriesNeededAfter: () => 0,
     observe: () => undefined,
+    isDelayed: () => false,
     onProgress() {},
   });
   const log = stub<WriteAheadLog>({ usedBytes: () => BUDGET_BYTES, findSegmentPin: () => pin });

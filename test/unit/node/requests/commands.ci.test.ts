@@ -5,6 +5,7 @@
 import { expect } from 'chai';
 import type { Replica } from '../../../../node/replicas/replica.js';
 import { CommandHandler } from '../../../../node/requests/commands.js';
+import type { Admission } from '../../../../node/storage/disk-reserve.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ErrorCode } from '../../../../protocol/errors.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
@@ -20,6 +21,7 @@ describe('command submission', () => {
   let commands: CommandHandler;
   let client: RecordingClient;
   let isDiskFull: boolean;
+  let admission: Admission;
   let correlation: number;
 
   // Starts a cluster in which n1 leads shard s0. The coordination group is led by n2, or by n1 if it is the only node.
@@ -33,7 +35,7 @@ describe('command submission', () => {
         now: () => fixture.now,
         notLeaderError: (replica) => fixture.notLeaderError(replica),
         lacksSpace: () => isDiskFull,
-        admitCommand: () => 'admitted',
+        admitCommand: () => admission,
         pressure: { isExhausted: () => false, admitFinishing: () => 'admitted' },
         verifyPreconditions: () => false,
       },
@@ -45,6 +47,7 @@ describe('command submission', () => {
   beforeEach(() => {
     client = new RecordingClient();
     isDiskFull = false;
+    admission = 'admitted';
     correlation = 0;
     startCluster(['n1', 'n2', 'n3']);
   });
@@ -104,6 +107,35 @@ describe('command submission', () => {
     expect(retries.map(responseTo), 'a command that has run keeps its response').to.deep.equal(['INVALID', 1]);
     const schedules = OPERATIONS['queue.schedules'].number;
     expect(responseOf(fixture.replica('n1', 's0').machine.read(schedules, encode(['', 10])))).to.deep.equal([]);
+  });
+
+  it('keeps the log backlog short and the order intact if many large commands have waited for their session', () => {
+    const session = openUnknownSession();
+    const enqueueLarge = (lane: number) => send(session, lane, 'queue.enqueue', [Buffer.alloc(400_000)]);
+    const sent = [1, 2, 3, 4, 5, 6].map(enqueueLarge);
+    for (const id of ['n1', 'n2', 'n3']) fixture.stalledReplicas.add(`${id}/s0`);
+    catchUp();
+    sent.push(enqueue(session, 7));
+    expect([fixture.replica('n1', 's0').commandsWaiting, commands.admission.size]).to.deep.equal([3, 4]);
+    fixture.stalledReplicas.clear();
+    fixture.advance(200);
+    expect(sent.map(responseTo)).to.deep.equal([1, 2, 3, 4, 5, 6, 7]);
+  });
+
+  it('lets an add wait for a checkpoint that frees disk space, and refuses it only if none comes in time', () => {
+    const session = fixture.openSession('n2');
+    fixture.advance(200);
+    admission = 'backlog';
+    const first = enqueue(session, 1);
+    fixture.advance(1000);
+    expect(responseTo(first)).to.equal(undefined);
+    admission = 'admitted';
+    fixture.advance(100);
+    expect(responseTo(first)).to.equal(1);
+    admission = 'backlog';
+    const second = enqueue(session, 2, { deadline_ms: 60_000 });
+    fixture.advance(6000);
+    expectDefiniteError(second, 'OVERLOADED');
   });
 
   it('executes commands and responds with their results', () => {
