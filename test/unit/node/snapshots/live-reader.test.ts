@@ -82,8 +82,6 @@ function applyRow(rows: Map<string, string>, { key, value }: ChangedRow): void {
   else rows.set(key.toString('latin1'), value.toString());
 }
 
-const sizeOf = (rows: Map<string, string>) => [...rows].flat().join('').length;
-
 describe('reading a snapshot while checkpoints change its rows', () => {
   it('returns rows and deletions that add up to the last checkpoint, and keeps no reader open', () => {
     for (let seed = 1; seed <= 500; seed++) {
@@ -110,7 +108,9 @@ describe('reading a snapshot while checkpoints change its rows', () => {
       while (reader.result === null) {
         for (const row of reader.next(1)) {
           applyRow(received, row);
-          if (row.value !== null) expect(sizeOf(received), `seed ${seed}`).to.be.at.most(sizeOf(store.rows));
+          if (row.value === null) continue;
+          const oversized = [...received].filter(([key, value]) => value.length > (store.rows.get(key)?.length ?? -1));
+          if (oversized.length > 0) expect.fail(`seed ${seed}: ${oversized.length} rows are too large or were deleted`);
         }
         if (store.below(2) === 0) continue;
         do store.step(reader);
