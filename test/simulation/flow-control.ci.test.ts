@@ -126,6 +126,17 @@ describe('flow control on a shard with slow disks', () => {
     expect(counts).to.deep.equal({ added: 30 });
   });
 
+  it('sends the backlog of an overloaded client before it closes', async () => {
+    await start();
+    const client = await connect('producer');
+    slowDisks(20);
+    const counts = produce(client, 200);
+    await cluster.advance(700);
+    expect(counts['added']).to.be.below(150);
+    await cluster.result(client.close());
+    expect(counts).to.deep.equal({ added: 200 });
+  });
+
   it('refuses no command of clients without flow control, and serves a bystander before their backlog', async () => {
     await start();
     const bystander = await connect('bystander');

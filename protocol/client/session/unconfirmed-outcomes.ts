@@ -70,8 +70,10 @@ export class UnconfirmedOutcomes {
     const submitFrom = (offset: number): void => {
       const isDone = offset >= sequences.length && !(force && offset === 0);
       if (isDone) done();
-      else
-        this.#submit(sequences.slice(offset, offset + LIMITS.window_max), () => submitFrom(offset + LIMITS.window_max));
+      else {
+        const confirmation = buildConfirmation(sequences.slice(offset, offset + LIMITS.window_max));
+        this.#lane.submit({ ...confirmation, isUrgent: false }, () => submitFrom(offset + LIMITS.window_max));
+      }
     };
     submitFrom(0);
   }
