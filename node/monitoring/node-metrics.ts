@@ -111,7 +111,7 @@ function addRequestMetrics(metrics: MetricsRegistry, { groups, commands, reads, 
   metrics.add('keepalives_total', {}, () => reads.keepaliveCount);
   metrics.add('requests_refused_total', {}, () => commands.misdirectedCount + reads.misdirectedCount);
   metrics.addWithLimit('client_requests', {}, LIMITS.requests_max, () => network.clients.highestRequestCount);
-  metrics.add('commands_delayed', {}, () => commands.admission.size);
+  metrics.add('commands_delayed_total', {}, () => commands.admission.delayedCount);
   metrics.addWithLimit('commands_parked', {}, PARKED_MAX, () => commands.parkedCount);
   metrics.addWithLimit('commands_parked_bytes', {}, PARKED_BYTES_MAX, () => commands.parkedBytes);
 }

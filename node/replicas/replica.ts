@@ -173,8 +173,11 @@ export class Replica {
 
   /** True if this leader must apply some of its proposals before it accepts another command. */
   get isLogFull(): boolean {
-    const { isLeader, settings, configuration } = this.raft;
-    return isLeader && this.#queuedBytes + this.backlog.bytes >= backlogBytesMax(settings, configuration.voters.length);
+    return this.raft.isLeader && this.#queuedBytes + this.backlog.bytes >= this.backlogBytes_max;
+  }
+
+  get backlogBytes_max(): number {
+    return backlogBytesMax(this.raft.settings, this.raft.configuration.voters.length);
   }
 
   get readsWaiting(): number {

@@ -17,7 +17,8 @@ export type Turn = 'admitted' | 'dropped' | 'blocked';
 
 /** The commands of one connection. Never empty. */
 interface Flow<C> {
-  readonly commands: C[];
+  /** `admittedBefore` is the value of `#admittedBytes` when the command arrived. */
+  readonly entries: { readonly command: C; readonly admittedBefore: number }[];
   /** The value of `#served` at which the first command has earned its turn. */
   due: number;
 }
@@ -30,6 +31,7 @@ export class AdmissionQueue<C extends QueuedCommand> {
   #blocked: Flow<C>[] = [];
   /** The bytes that a connection would have been served if it had always had commands here. */
   #served = 0;
+  #admittedBytes = 0;
 
   get size(): number {
     return this.#size;
@@ -47,33 +49,37 @@ export class AdmissionQueue<C extends QueuedCommand> {
   /** `end` is 'front' for a command that arrived before the connection's waiting commands. */
   add(command: C, end: 'front' | 'back' = 'back'): void {
     this.#size++;
+    const entry = { command, admittedBefore: this.#admittedBytes };
     const known = this.#flows.get(command.client.number);
     if (known !== undefined) {
-      if (end === 'front') known.commands.unshift(command);
-      else known.commands.push(command);
+      if (end === 'front') known.entries.unshift(entry);
+      else known.entries.push(entry);
       return;
     }
-    const flow = { commands: [command], due: 0 };
+    const flow = { entries: [entry], due: 0 };
     this.#flows.set(command.client.number, flow);
     this.#schedule(flow, this.#served);
   }
 
-  /** Passes the next command to `admit`. Returns false if no command is ready. */
-  serveNext(admit: (command: C) => Turn): boolean {
+  /** Passes the next command to `admit`, with the bytes admitted since it arrived. Returns false if none is ready. */
+  serveNext(admit: (command: C, waitedBytes: number) => Turn): boolean {
     const flow = this.#ready.pop();
-    const command = flow?.commands.shift();
-    if (flow === undefined || command === undefined) return false;
+    const entry = flow?.entries.shift();
+    if (flow === undefined || entry === undefined) return false;
+    const { command, admittedBefore } = entry;
     const start = flow.due - command.bytes.length;
-    const turn = admit(command);
+    const turn = admit(command, this.#admittedBytes - admittedBefore);
     if (turn === 'blocked') {
-      flow.commands.unshift(command);
+      flow.entries.unshift(entry);
       this.#blocked.push(flow);
       return true;
     }
     this.#size--;
-    if (turn === 'admitted')
+    if (turn === 'admitted') {
+      this.#admittedBytes += command.bytes.length;
       this.#served = Math.max(start, this.#served + command.bytes.length / (this.#ready.length + 1));
-    if (flow.commands.length === 0) this.#flows.delete(command.client.number);
+    }
+    if (flow.entries.length === 0) this.#flows.delete(command.client.number);
     else this.#schedule(flow, turn === 'admitted' ? flow.due : start);
     return true;
   }
@@ -89,12 +95,12 @@ export class AdmissionQueue<C extends QueuedCommand> {
     this.#flows.delete(number);
     this.#ready = this.#ready.filter((other) => other !== flow);
     this.#blocked = this.#blocked.filter((other) => other !== flow);
-    this.#size -= flow.commands.length;
-    return flow.commands;
+    this.#size -= flow.entries.length;
+    return flow.entries.map(({ command }) => command);
   }
 
   #schedule(flow: Flow<C>, start: number): void {
-    flow.due = start + (flow.commands[0]?.bytes.length ?? 0);
+    flow.due = start + (flow.entries[0]?.command.bytes.length ?? 0);
     let [low, high] = [0, this.#ready.length];
     while (low < high) {
       const middle = (low + high) >> 1;

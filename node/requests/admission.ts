@@ -10,8 +10,11 @@ import type { Requester } from '../network/client.js';
 import type { Replica } from '../replicas/replica.js';
 import { AdmissionQueue, type Turn } from './admission-queue.js';
 
-/** A client learns of a wait of this length, and then sends less at a time. */
-const REPORTED_WAIT_MS_MIN = 50;
+/**
+ * A client is told to send less if this fraction of the log backlog, about one commit, was admitted while its command
+ * waited. Any command can wait for less. Reporting that would leave the shard to clients that ignore the reports.
+ */
+const REPORTED_BACKLOG_FRACTION = 1 / 2;
 const DISK_POLL_INTERVAL_MS = 20;
 /** Checkpoints can be blocked, and a command that waited longer would hold up the deletions of its session. */
 const DISK_WAIT_MS_MAX = 5000;
@@ -44,6 +47,8 @@ export interface AdmissionHost<C> {
 }
 
 export class AdmissionControl<C extends AdmittedCommand> {
+  /** The number of commands that have had to wait. */
+  delayedCount = 0;
   readonly #host: AdmissionHost<C>;
   readonly #queues = new Map<Replica, AdmissionQueue<C>>();
   #unblockAt = Number.POSITIVE_INFINITY;
@@ -57,10 +62,6 @@ export class AdmissionControl<C extends AdmittedCommand> {
     return this.#unblockAt;
   }
 
-  get size(): number {
-    return [...this.#queues.values()].reduce((sum, { size }) => sum + size, 0);
-  }
-
   mustWait({ replica, client }: C): boolean {
     return replica.isLogFull || (this.#queues.get(replica)?.precedes(client) ?? false);
   }
@@ -70,6 +71,7 @@ export class AdmissionControl<C extends AdmittedCommand> {
     const queue = this.#queues.get(replica) ?? new AdmissionQueue<C>();
     this.#queues.set(replica, queue);
     queue.add(command, end);
+    this.delayedCount++;
     client.chargeWaiting?.(correlation, bytes.length);
   }
 
@@ -79,9 +81,10 @@ export class AdmissionControl<C extends AdmittedCommand> {
   }
 
   serve(now: number): void {
+    if (this.#queues.size === 0 && this.#unblockAt > now) return;
     const isUnblockDue = now >= this.#unblockAt;
     if (isUnblockDue) this.#unblockAt = Number.POSITIVE_INFINITY;
-    const admit = (command: C) => this.#admit(command, now);
+    const admit = (command: C, waitedBytes: number) => this.#admit(command, waitedBytes, now);
     for (const [replica, queue] of this.#queues) {
       if (isUnblockDue) queue.unblock();
       while (!replica.isLogFull && queue.serveNext(admit));
@@ -90,7 +93,7 @@ export class AdmissionControl<C extends AdmittedCommand> {
     }
   }
 
-  #admit(command: C, now: number): Turn {
+  #admit(command: C, waitedBytes: number, now: number): Turn {
     const { client, correlation, replica, bytes, arrivedAt, deadline } = command;
     const waited_ms = now - arrivedAt;
     // A command that would be applied after its caller has given up only delays those whose callers still wait.
@@ -102,7 +105,7 @@ export class AdmissionControl<C extends AdmittedCommand> {
     }
     const canWait = waited_ms < DISK_WAIT_MS_MAX && now < deadline;
     if (!this.#host.tryAdmit({ ...command, deadline: deadline + waited_ms }, canWait)) return 'blocked';
-    if (waited_ms >= REPORTED_WAIT_MS_MIN) client.reportDelay?.(correlation);
+    if (waitedBytes >= REPORTED_BACKLOG_FRACTION * replica.backlogBytes_max) client.reportDelay?.(correlation);
     return 'admitted';
   }
 }

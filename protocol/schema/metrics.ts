@@ -71,10 +71,10 @@ export const METRICS = {
     [],
     'In-flight requests of the busiest client connection. At the limit, the node stops reading from that connection.',
   ),
-  commands_delayed: gauge(
+  commands_delayed_total: counter(
     'commands',
     [],
-    'Commands that wait on this leader for space in the log. If it stays above 0, clients send more than the disks or links can take.',
+    'Commands that waited on this leader for space in the log. If it keeps rising, clients send more than the disks or links can take.',
   ),
   commands_parked: limitedGauge(
     'commands',

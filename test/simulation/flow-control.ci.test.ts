@@ -153,6 +153,29 @@ describe('flow control on a shard with slow disks', () => {
     expect(outcomes()).to.deep.equal(Array(96).fill('added'));
   });
 
+  it('gives a client its share beside a client without flow control', async () => {
+    await start();
+    const client = await connect('producer', { timeout_ms: LONG_MS });
+    const greedy = await connectRaw(LONG_MS);
+    await cluster.advance(500);
+    slowDisks(100);
+    for (let i = 0; i < 200; i++) greedy.enqueue(JOB.length);
+    const counts = produce(client, 200);
+    await cluster.until(() => greedy.outcomes().length >= 120, LONG_MS);
+    expect(counts['added']).to.be.above(90);
+  });
+
+  it('fails no call of a single burst before its timeout', async () => {
+    await start();
+    const client = await connect('producer', { timeout_ms: 4000 });
+    slowDisks(250);
+    const counts = produce(client, 100);
+    await cluster.advance(300);
+    produce(client, 100, counts);
+    await cluster.advance(3600);
+    expect(Object.keys(counts)).to.deep.equal(['added']);
+  });
+
   it('cancels the adds whose deadline passes while they wait, and runs the later commands of their session', async () => {
     await start();
     const producer = await connectRaw(LONG_MS);

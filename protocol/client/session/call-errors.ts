@@ -1,5 +1,6 @@
 /** Builds the errors of calls that end without a response, including whether the command may have taken effect. */
 import { ConcordError, type ErrorDetails } from '../../errors.js';
+import type { TimerHeap } from '../../platform/timer-heap.js';
 import type { SendBlocker } from '../links/links.js';
 import type { AbandonReason, Call } from './call.js';
 
@@ -42,6 +43,12 @@ export function withheldDetails({ withheldMessage }: Pick<Call, 'withheldMessage
 
 export function withSubject(subject: string, problem: string): string {
   return subject === '' ? problem : `${subject}: ${problem}`;
+}
+
+/** Rejects in a later event loop iteration. Otherwise a caller that retries at once would block the calls in flight. */
+export function rejectAsOverloaded(timers: TimerHeap, problem: string): Promise<never> {
+  const error = new ConcordError('OVERLOADED', `${problem}; ${describeCallEffect(true, false)}`);
+  return new Promise((_, reject) => timers.defer(() => reject(error)));
 }
 
 export function abandonedQueryError(reason: keyof typeof ABANDON_MESSAGES, definite: boolean): ConcordError {

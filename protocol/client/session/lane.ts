@@ -14,14 +14,21 @@ import type { LinkPool } from '../links/links.js';
 import { cancelledError } from './abort.js';
 import type { ResolvedOptions } from './arguments.js';
 import { BatchCall } from './batch-call.js';
-import { type AbandonReason, Call, type CommandSpec } from './call.js';
-import { abandonedCallError, formatCallError, withheldDetails } from './call-errors.js';
+import { type AbandonReason, Call, type CommandSpec, subjectOf } from './call.js';
+import {
+  abandonedCallError,
+  formatCallError,
+  rejectAsOverloaded,
+  withheldDetails,
+  withSubject,
+} from './call-errors.js';
 import { type BatchingLane, CommandBatcher } from './command-batcher.js';
 import type { Compatibility } from './compatibility.js';
 import type { HopTracer } from './hop-tracer.js';
 import type { IterationEnd } from './iteration-end.js';
 import { CommandPipeline } from './pipeline.js';
 import { decodeReply, errorFromFailure, isPermanentError, isSequenceUnused, retryActionFor } from './retry-policy.js';
+import { QUEUED_BYTES_MAX, QUEUED_CALLS_MAX } from './send-queue.js';
 import type { Session } from './session.js';
 import type { CallResponse } from './types.js';
 import { buildConfirmation, UnconfirmedOutcomes } from './unconfirmed-outcomes.js';
@@ -81,18 +88,21 @@ export class Lane implements BatchingLane {
     const canReject = spec.mustRun !== true;
     if (canReject && signal?.aborted === true)
       return Promise.reject(cancelledError('the call was cancelled before it was sent'));
-    if (
-      canReject &&
-      (this.#pipeline.sendQueue.isFull(spec.body.length) ||
-        this.#pipeline.pendingBySequence.size >= PENDING_COMMANDS_MAX)
-    )
-      return Promise.reject(
-        new ConcordError('OVERLOADED', `this client has too many pending commands for Raft group ${this.group}`),
-      );
+    const limit = canReject ? this.#findReachedLimit(spec) : undefined;
+    if (limit !== undefined) {
+      const problem = `this client has reached its limit of ${limit} for Raft group ${this.group}`;
+      return rejectAsOverloaded(this.#timers, withSubject(subjectOf(spec), problem));
+    }
     const call = this.#enqueue(spec, timeout_ms, { node, isInternal: false });
     const promise = call.createPromise(signal);
     if (call.stage !== 'batched') this.trySend(spec.tracer);
     return promise;
+  }
+
+  #findReachedLimit({ body }: CommandSpec): string | undefined {
+    const { sendQueue, pendingBySequence } = this.#pipeline;
+    if (sendQueue.isFull(body.length)) return `${QUEUED_CALLS_MAX} unsent commands or ${QUEUED_BYTES_MAX >> 20} MiB`;
+    return pendingBySequence.size >= PENDING_COMMANDS_MAX ? `${PENDING_COMMANDS_MAX} waiting commands` : undefined;
   }
 
   /** Starts a batch of calls that become one command. Calls `submit` in a microtask, or before the next command. */

@@ -45,6 +45,8 @@ export class CommandPipeline {
   readonly #flow = new FlowWindow();
   /** Since when the send queue has had calls that wait for a window, or Infinity. */
   #limitedSince_ms = Number.POSITIVE_INFINITY;
+  /** When a call was last failed because it was too late. */
+  #shedAt_ms = Number.NEGATIVE_INFINITY;
   #nextSequenceToSend = 1;
   /** A call that was sent to a node that may not be the leader. Nothing else is sent until its response arrives. */
   #leaderProbe: Call | undefined;
@@ -82,6 +84,7 @@ export class CommandPipeline {
     if (!this.#clientSession.canSend(now_ms)) return;
     for (let call = this.#nextCall(); call !== undefined; call = this.#nextCall()) {
       if (this.#isTooLate(call, now_ms)) {
+        this.#shedAt_ms = now_ms;
         const message = `${withSubject(call.subject, OVERLOAD.message)}; it did not take effect`;
         this.#rejectCall(call, new ConcordError(OVERLOAD.code, message));
         continue;
@@ -247,8 +250,12 @@ export class CommandPipeline {
    */
   #isTooLate(call: Call, now_ms: number): boolean {
     if (call.stage !== 'waiting' || !this.#isOverloaded || call.isUrgent || !call.isDefinite) return false;
-    const newestTime_ms = this.sendQueue.newestDeadline_ms - now_ms;
-    return call.at_ms - now_ms < Math.min(LATENCY_MARGIN * this.#flow.latency_ms, NEWEST_TIME_FRACTION * newestTime_ms);
+    const { latency_ms } = this.#flow;
+    const { started_ms, at_ms } = this.sendQueue.newest ?? call;
+    // A single burst gets all of its time, because no newer call needs the capacity.
+    const hasBurstEnded = now_ms - started_ms > Math.max(OVERLOAD_AFTER_MS, latency_ms);
+    if (hasBurstEnded && this.#shedAt_ms < this.#limitedSince_ms) return false;
+    return call.at_ms - now_ms < Math.min(LATENCY_MARGIN * latency_ms, NEWEST_TIME_FRACTION * (at_ms - now_ms));
   }
 
   #send(call: Call, link: Link, now_ms: number): void {

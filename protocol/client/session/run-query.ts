@@ -5,6 +5,7 @@ import type { Link } from '../links/link.js';
 import { cancelledError, onAbort } from './abort.js';
 import type { ResolvedOptions } from './arguments.js';
 import { createRejecter } from './async-stack.js';
+import { rejectAsOverloaded } from './call-errors.js';
 import { type Queries, Query, type QuerySpec } from './query.js';
 import { decodeReply } from './retry-policy.js';
 import { QUEUED_CALLS_MAX } from './send-queue.js';
@@ -25,11 +26,9 @@ export function runQuery(
 ): Promise<CallResponse> {
   if (signal?.aborted === true) return Promise.reject(cancelledError('the call was cancelled before it was sent'));
   if (queries.inFlight.size >= QUEUED_CALLS_MAX)
-    return Promise.reject(
-      new ConcordError(
-        'OVERLOADED',
-        `this client has reached its limit of ${QUEUED_CALLS_MAX} reads and node requests in flight`,
-      ),
+    return rejectAsOverloaded(
+      queries.timers,
+      `this client has reached its limit of ${QUEUED_CALLS_MAX} reads and node requests in flight`,
     );
   const started_ms = queries.timers.now();
   let abort = () => {};

@@ -3,7 +3,7 @@ import type { Call } from './call.js';
 
 /** Limits the unsent calls of one lane, and also a client's in-flight queries (reads, cache writes, admin requests). */
 export const QUEUED_CALLS_MAX = 16_384;
-const QUEUED_BYTES_MAX = 64 << 20;
+export const QUEUED_BYTES_MAX = 64 << 20;
 
 export class SendQueue {
   #calls: Call[] = [];
@@ -12,8 +12,8 @@ export class SendQueue {
   readonly #urgent = new Set<Call>();
   #liveCount = 0;
   #bytes = 0;
-  /** The deadline of the newest call that is not urgent. */
-  newestDeadline_ms = 0;
+  /** The newest call that is not urgent. It may have left the queue. */
+  newest: Call | undefined;
 
   get size(): number {
     return this.#liveCount;
@@ -27,7 +27,7 @@ export class SendQueue {
   push(call: Call): void {
     this.#calls.push(call);
     if (call.isUrgent) this.#urgent.add(call);
-    else this.newestDeadline_ms = call.at_ms;
+    else this.newest = call;
     this.#liveCount++;
     this.#bytes += call.body.length;
   }

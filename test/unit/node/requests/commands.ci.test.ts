@@ -116,7 +116,7 @@ describe('command submission', () => {
     for (const id of ['n1', 'n2', 'n3']) fixture.stalledReplicas.add(`${id}/s0`);
     catchUp();
     sent.push(enqueue(session, 7));
-    expect([fixture.replica('n1', 's0').commandsWaiting, commands.admission.size]).to.deep.equal([3, 4]);
+    expect([fixture.replica('n1', 's0').commandsWaiting, commands.admission.delayedCount]).to.deep.equal([3, 4]);
     fixture.stalledReplicas.clear();
     fixture.advance(200);
     expect(sent.map(responseTo)).to.deep.equal([1, 2, 3, 4, 5, 6, 7]);

@@ -74,6 +74,12 @@ describe('client command ordering and retries', () => {
     const calls = range(1024 + 16_384).map(enqueue);
     const rejection = await env.failure<{ code: string; definite: boolean }>(enqueue('one too many'));
     expect(rejection).to.include({ code: 'OVERLOADED', definite: true });
+    // A caller that retries at once must not block the event loop, so the rejection takes more than microtasks.
+    let isRejected = false;
+    const retry = enqueue('again').catch(() => (isRejected = true));
+    for (let i = 0; i < 100; i++) await Promise.resolve();
+    expect(isRejected).to.equal(false);
+    expect(await env.result(retry)).to.equal(true);
     fake.commitsBlocked = false;
     fake.commit();
     await env.result(Promise.all(calls));
