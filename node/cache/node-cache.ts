@@ -19,6 +19,7 @@ import { isLargeValue, type Requester, sendFailure, toFailureFields } from '../n
 import { serveAgain } from '../network/serve-again.js';
 import { buildCacheState, parseCacheAdminRequest } from './admin-requests.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './backup-replication.js';
+import { WriteBacklog } from './write-backlog.js';
 import { type CacheWriteOutcome, DEDUPLICATOR_LIMITS, WriteDeduplicator } from './write-deduplicator.js';
 
 /** How long this node tries to close a session of its previous process. After that, the session has expired anyway. */
@@ -34,6 +35,8 @@ const CACHED_RESPONSE_BYTES_MAX = 1024;
 const WRITE_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set(['CONFLICT', 'INVALID', 'KEY_LIMIT', 'NO_SPACE']);
 
 const NO_SPACE_MESSAGE = "cannot write the key: the cluster's disks are nearly full";
+const OVERLOADED_MESSAGE =
+  'keys are written faster than their shard can store them: lower the rate, or raise `timeout_ms`; the write did not take effect';
 
 const NO_BYTES = Buffer.alloc(0);
 const NOT_CACHED_RESPONSE = encode(null);
@@ -55,6 +58,8 @@ class PendingCacheRequest implements HeapTimer {
   readonly read: CacheRead | undefined;
   /** Set for a write that has no value of its own, and whose result therefore differs from that of `line.write`. */
   valuelessWrite: CacheWrite | undefined;
+  /** Set for a write that counts in the `WriteBacklog`. */
+  leaveBacklog: (() => void) | undefined;
   readonly fire: () => void;
 
   constructor(
@@ -105,6 +110,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly #onStatusChanged: () => void;
   readonly #isLowOnSpace: (key: string) => boolean;
   readonly #deduplicator: WriteDeduplicator<PendingCacheRequest>;
+  readonly #backlog = new WriteBacklog();
   #queuedReads: { readonly client: Requester; readonly message: CacheRead }[] = [];
   readonly #pendingRequests = new Set<PendingCacheRequest>();
   readonly #tracedRequests = new Set<PendingCacheRequest>();
@@ -207,6 +213,9 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     const addsData = 'value' in change ? change.value !== null : 'by' in change;
     if (previous === undefined && addsData && this.#isLowOnSpace(key))
       this.onError(request, new ConcordError('NO_SPACE', NO_SPACE_MESSAGE));
+    else if (previous === undefined && addsData && !this.#tryJoinBacklog(request, message))
+      // Clients would upload the write again after a `failure`.
+      this.#reject(request, ['OVERLOADED', OVERLOADED_MESSAGE, {}]);
     else if (previous === undefined) this.host.write(key, change, request);
     else if (previous === 'full')
       this.#failWithoutRecording(
@@ -223,6 +232,15 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
       );
     else if ('kind' in previous) this.#respond(request, previous);
     else this.#removePending(previous);
+  }
+
+  /** A write of an owned key needs no grant, and shares one flush with the key's other writes. */
+  #tryJoinBacklog(request: PendingCacheRequest, { key, change, deadline_ms }: MessageOf<'cache_write'>): boolean {
+    const state = this.host.controller.stateOf(key);
+    const lane = state === 'M' || state === 'E' ? undefined : this.host.laneOf(key);
+    if (lane === undefined) return true;
+    request.leaveBacklog = this.#backlog.tryAdd(lane, change.length, deadline_ms);
+    return request.leaveBacklog !== undefined;
   }
 
   /** Runs a cache admin request, and responds on completion or after `deadline_ms`. @throws FieldError */
@@ -409,6 +427,8 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   }
 
   #removePending(request: PendingCacheRequest): boolean {
+    request.leaveBacklog?.();
+    request.leaveBacklog = undefined;
     this.host.timers.clear(request);
     const traced = this.#tracedRequests.delete(request) ? request.client.traceOf(request.correlation) : undefined;
     if (traced !== undefined && request.writer !== 0) traced.awaitedMember = this.backupNode;
@@ -421,6 +441,11 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
       error = this.host.hasLease()
         ? new ConcordError('DEADLINE', 'timed out waiting for the current value of the key')
         : lostContactError();
+    // A write that ran after its caller has given up would add to the backlog that has made it time out.
+    const isSameWrite = ({ writer, sequence }: PendingCacheRequest) =>
+      writer === request.writer && sequence === request.sequence;
+    if (request.writer !== 0 && this.host.controller.withdrawWrite(request.key, isSameWrite))
+      this.onError(request, error);
     this.#failWithoutRecording(request, error);
   }
 

@@ -71,8 +71,7 @@ export class SessionExpirer {
       this.#startTracking();
       if (!this.#userDirectory.sessions.isOpen(session))
         done(new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
-      else if (this.#isClosing(session))
-        done(new ConcordError('RETRY', `session ${session} is being closed`));
+      else if (this.#isClosing(session)) done(new ConcordError('RETRY', `session ${session} is being closed`));
       else {
         this.#renewedAtBySession.set(session, Math.max(arrivedAt, this.#renewedAtBySession.get(session) ?? 0));
         this.#renewedSessions.add(session);

@@ -76,6 +76,17 @@ export class CacheController<R> {
     this.#evictExcess(now_ms);
   }
 
+  /** Removes a write that is still waiting for its cache line. Returns false if there is no such write. */
+  withdrawWrite(key: string, isRequest: (request: R) => boolean): boolean {
+    const line = this.#lines.get(key);
+    const position = line?.writes.findIndex(({ request }) => isRequest(request)) ?? -1;
+    if (line === undefined || position < 0) return false;
+    line.writes.splice(position, 1);
+    if (position < line.writesBeforeTake) line.writesBeforeTake--;
+    this.#dropIfUnused(line);
+    return true;
+  }
+
   /** Evicts `key`. Returns false if this cache does not hold the key. */
   evict(key: string, now_ms: number): boolean {
     const line = this.#lines.get(key);

@@ -103,6 +103,32 @@ describe('flow control on a shard with slow disks', () => {
     expect(unknown).to.be.below(added / 10);
   });
 
+  it('keeps acknowledging cache writes under a lasting overload, and serves another client right after it', async () => {
+    await start();
+    const client = await connect('writer');
+    const bystander = await connect('bystander');
+    await cluster.result(client.cache().set('first', 0));
+    slowDisks(250);
+    const codes: string[] = [];
+    for (let step = 0; step < 250; step++) {
+      if (step === 150) codes.length = 0;
+      for (let i = 0; i < 6; i++)
+        client
+          .cache()
+          .set(`key-${step}-${i}`, JOB)
+          .then(
+            () => codes.push('ok'),
+            ({ code }: ConcordError) => codes.push(code),
+          );
+      await cluster.advance(100);
+    }
+    const countOf = (code: string) => codes.filter((other) => other === code).length;
+    expect(countOf('ok'), 'successes in the last 10 s').to.be.above(60);
+    expect(countOf('TIMEOUT')).to.be.below(countOf('ok') / 2);
+    await cluster.advance(5000);
+    await cluster.result(bystander.cache().set('small', 1));
+  });
+
   it("runs a worker's commands before the backlog of adds in its own client", async () => {
     await start();
     const client = await connect('both', { timeout_ms: LONG_MS });

@@ -34,6 +34,7 @@ import type { CommandSpec } from '../session/call.js';
 import { abandonedQueryError } from '../session/call-errors.js';
 import { type ClientService, ClusterConnection } from '../session/connection.js';
 import type { HopTracer } from '../session/hop-tracer.js';
+import type { Lane } from '../session/lane.js';
 import type { Session } from '../session/session.js';
 import type { SessionInfo } from '../session/types.js';
 import { RecallWatch } from './recall-watch.js';
@@ -172,6 +173,11 @@ export class CacheHost<R> implements ClientService {
     const result = operation(this.controller, now_ms);
     this.#scheduleActions();
     return result;
+  }
+
+  /** Returns the lane to the shard of `key`, or undefined until a node has reported the number of shards. */
+  laneOf(key: string): Lane | undefined {
+    return this.links.shards === 0 ? undefined : this.#connection.lane(this.#shardNameOf(key));
   }
 
   sendBlockerForKey(key: string): SendBlocker | undefined {

@@ -46,6 +46,11 @@ export class FlowWindow {
     return this.#lastResponse_ms;
   }
 
+  /** The time that the lane needs for `bytes`, at one window per round trip. */
+  timeFor(bytes: number): number {
+    return (bytes / this.#limit) * this.#latency_ms;
+  }
+
   beginAttempt(bytes: number, sent_ms: number): Attempt {
     this.#bytesInFlight += bytes;
     return { window: this, number: ++this.#attemptCount, bytes, sent_ms };

@@ -78,6 +78,10 @@ export class Lane implements BatchingLane {
     return this.#pipeline.sendQueue.size;
   }
 
+  estimateBacklog_ms(bytes: number): number {
+    return this.#pipeline.estimateBacklog_ms(bytes);
+  }
+
   /**
    * Runs a command exactly once, after all earlier commands. Rejects with OVERLOADED if too many are queued. A
    * `mustRun` command is always accepted, because the services limit how many of those exist.

@@ -20,6 +20,8 @@ const OVERLOAD_AFTER_MS = 500;
 const LATENCY_MARGIN = 1.5;
 /** If the latency is close to the timeout, the lane sends the calls that have this part of the newest call's time. */
 const NEWEST_TIME_FRACTION = 0.9;
+/** The window measures the shard's capacity only while it limits the lane, and for this long afterwards. */
+const CAPACITY_MEMORY_MS = 10_000;
 const OVERLOAD: SendBlocker = {
   code: 'OVERLOADED',
   message: 'this client makes calls faster than the cluster can store them: lower the rate, or raise `timeout_ms`',
@@ -45,6 +47,7 @@ export class CommandPipeline {
   readonly #flow = new FlowWindow();
   /** Since when the send queue has had calls that wait for a window, or Infinity. */
   #limitedSince_ms = Number.POSITIVE_INFINITY;
+  #overloadedAt_ms = Number.NEGATIVE_INFINITY;
   /** When a call was last failed because it was too late. */
   #shedAt_ms = Number.NEGATIVE_INFINITY;
   #nextSequenceToSend = 1;
@@ -126,6 +129,12 @@ export class CommandPipeline {
     return this.#isOverloaded && this.#flow.lastResponse_ms > started_ms ? OVERLOAD : undefined;
   }
 
+  /** Estimates how long the unsent calls and further `bytes` would take. Returns 0 unless the lane was overloaded lately. */
+  estimateBacklog_ms(bytes: number): number {
+    const isKnown = this.#timers.now() - this.#overloadedAt_ms < CAPACITY_MEMORY_MS;
+    return isKnown ? this.#flow.timeFor(this.sendQueue.bytes + bytes) : 0;
+  }
+
   /** Records that the call's command has run, according to the node at `link`. */
   recordSuccess({ lastAttempt }: Call, link: Link, term: number): void {
     if (lastAttempt !== undefined && this.#flow.isAfterRefusal(lastAttempt)) this.route.resetBackoff();
@@ -135,6 +144,7 @@ export class CommandPipeline {
   /** Adapts the window to a response. The outcome of a pending command does not count, because it has waited by design. */
   recordResponseTime({ lastAttempt }: Call): void {
     const isLimiting = this.#limitedSince_ms < Number.POSITIVE_INFINITY;
+    if (this.#isOverloaded) this.#overloadedAt_ms = this.#timers.now();
     if (lastAttempt !== undefined) this.#flow.onExecuted(lastAttempt, this.#timers.now(), isLimiting);
   }
 

@@ -19,6 +19,10 @@ export class SendQueue {
     return this.#liveCount;
   }
 
+  get bytes(): number {
+    return this.#bytes;
+  }
+
   /** True if adding a call with a body of `bytes` would exceed a limit. */
   isFull(bytes: number): boolean {
     return this.#liveCount >= QUEUED_CALLS_MAX || (this.#liveCount > 0 && this.#bytes + bytes > QUEUED_BYTES_MAX);

@@ -24,7 +24,9 @@ describe('flow window of a lane', () => {
   it('doubles in each round trip up to 8 MiB, but only while calls wait for it', () => {
     const window = new FlowWindow();
     expect([1, 2].map(() => roundTrip(window, undefined, false))).to.deep.equal([16, 16]);
-    expect(Array.from({ length: 7 }, () => roundTrip(window, undefined))).to.deep.equal([16, 32, 64, 128, 256, 512, 512]);
+    expect(Array.from({ length: 7 }, () => roundTrip(window, undefined))).to.deep.equal([
+      16, 32, 64, 128, 256, 512, 512,
+    ]);
   });
 
   it('shrinks once per round trip, and grows slowly afterwards', () => {
