@@ -1,4 +1,5 @@
 /** The ways in which the overload suite adds and completes jobs. All keep the default timeouts. */
+import { Agent } from 'node:http';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
 import { delay } from '../../../tui/platform/control-flow.js';
 import type { TestCluster } from '../../../tui/testing.js';
@@ -37,6 +38,8 @@ export const INTERFACES = {
     ),
   async http(cluster, count, onError) {
     const gateway = await new GatewayProcess(cluster.addresses, GATEWAY_FLAGS).ready();
+    // With a new connection for each request, the CPU would set the capacity instead of the disks.
+    gateway.agent = new Agent({ keepAlive: true, maxFreeSockets: Number.POSITIVE_INFINITY });
     const queue = new HttpQueue(gateway, onError);
     return Array.from({ length: count }, () => queue);
   },

@@ -1,5 +1,5 @@
 /** A real `concord gateway` process, and an HTTP client for it that can set any header. */
-import { type IncomingMessage, request } from 'node:http';
+import { type Agent, type IncomingMessage, request } from 'node:http';
 import { buffer } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import { ChildProgram } from './program.js';
@@ -10,6 +10,8 @@ export type RequestHeaders = Readonly<Record<string, string>>;
 
 export class GatewayProcess extends ChildProgram {
   url = '';
+  /** The connection pool of the requests. Default: a new connection for each request. */
+  agent: Agent | false = false;
 
   constructor(addresses: readonly string[], flags: readonly string[] = [], cliPath = CLI_PATH) {
     super(cliPath, 'gateway', '--connect', addresses.join(), '--listen', '127.0.0.1:0', '--timeout', '30s', ...flags);
@@ -29,7 +31,7 @@ export class GatewayProcess extends ChildProgram {
     const options = {
       method,
       signal,
-      agent: false,
+      agent: this.agent,
       headers: { 'content-type': 'application/json', ...length, ...headers },
     };
     return new Promise((resolve, reject) =>

@@ -29,8 +29,8 @@ export function scanJson(text: string, items_max: number): number {
   for (let at = 0; at < text.length; at++) {
     const char = text[at];
     if (char === '"') {
-      const start = at++;
-      while (at < text.length && text[at] !== '"') at += text[at] === '\\' ? 2 : 1;
+      const start = at;
+      at = findClosingQuote(text, start);
       lastString = at - start < PROTO_LENGTH_MAX ? text.slice(start, at + 1) : '';
     } else if (char === '[' || char === '{') {
       if (text[at + 1] !== ']' && text[at + 1] !== '}') items++;
@@ -44,6 +44,16 @@ export function scanJson(text: string, items_max: number): number {
     if (items > items_max) throw new RangeError(`it has more than ${items_max} items`);
   }
   return items;
+}
+
+/** Returns the length of `text` if the string does not end. A search is many times faster than a loop over its characters. */
+function findClosingQuote(text: string, start: number): number {
+  for (let at = text.indexOf('"', start + 1); at >= 0; at = text.indexOf('"', at + 1)) {
+    let backslashes = 0;
+    while (text[at - backslashes - 1] === '\\') backslashes++;
+    if (backslashes % 2 === 0) return at;
+  }
+  return text.length;
 }
 
 function checkKey(quoted: string, keyCounts: number[]): void {

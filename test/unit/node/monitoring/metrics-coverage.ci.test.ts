@@ -609,6 +609,14 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
     },
     increasedMetrics: ['replica_comparisons_total', 'replicas_differ', 'replica_rebuilds_total'],
   },
+  'a client sends more than the log can take': {
+    options: { raft: { uncommitted_bytes_max: 20_000 } },
+    run: async (cluster) => {
+      const queue = (await cluster.result(cluster.client('a'))).queue();
+      await cluster.result(Promise.all([1, 2, 3].map(() => queue.enqueue(Buffer.alloc(70_000)))));
+    },
+    increasedMetrics: ['commands_delayed_total'],
+  },
   'a client records a complete backup': {
     run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
