@@ -6,7 +6,9 @@ import type { Lane } from '../../protocol/client/session/lane.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { addCount } from '../../protocol/util/maps.js';
 
-/** The fraction of a write's time that the backlog can take. Small writes get more, so that large ones leave them room. */
+/**
+ * The fraction of a write's time that the backlog can take. Small writes get more, so that large ones leave them room.
+ */
 const BACKLOG_FRACTION_MAX = { small: 3 / 4, large: 1 / 3 };
 
 type ShardLane = Pick<Lane, 'estimateBacklog_ms'>;

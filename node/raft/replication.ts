@@ -109,8 +109,8 @@ export function sendProbe(s: RaftState, to: NodeId, next: number): void {
 }
 
 /**
- * Sends an empty append after the appends in flight, if there are any. A follower that lacks them rejects it. A follower
- * that is still writing them to a slow disk does not have to receive them again.
+ * Sends an empty append after the appends in flight, if there are any. A follower that lacks them rejects it. A
+ * follower that is still writing them to a slow disk does not have to receive them again.
  */
 export function tryQueryInFlight(s: RaftState, to: NodeId, progress: FollowerProgress): boolean {
   if (progress.state !== 'replicate' || progress.appendsInFlight === 0 || progress.next < s.log.first) return false;

@@ -6,7 +6,9 @@ import type { RaftSettings } from '../raft/types.js';
 
 /** One window is in flight to a follower, and the leader meanwhile writes the next one to its own disk. */
 const APPEND_WINDOWS_MAX = 2;
-/** A proposal is tracked in parts of this size, so that the space of its first entries is reused before the last commit. */
+/**
+ * A proposal is tracked in parts of this size, so that the space of its first entries is reused before the last commit.
+ */
 const PART_BYTES = 64 << 10;
 
 interface Part {

@@ -390,7 +390,9 @@ export class CommandHandler {
       this.#proposeOrPark(last);
   }
 
-  /** Retries the parked and waiting commands. Called when a Raft group advances, a deadline passes or a leadership ends. */
+  /**
+   * Retries the parked and waiting commands. Called when a Raft group advances, a deadline passes or a leadership ends.
+   */
   retry(): void {
     const now = this.#host.now();
     this.#retryParked(now);

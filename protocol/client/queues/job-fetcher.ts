@@ -145,7 +145,8 @@ export class JobFetcher<Job> {
   #submit(jobs: FinishedJob<Job>[], limit: number, isLegacy: boolean, prefetches: boolean): Promise<WorkerTask<Job>[]> {
     const { connection, target } = this.#context;
     const wait_ms = limit === 0 ? 0 : prefetches ? PREFETCH_TIMES_MS.longPoll : LONG_POLL_MS;
-    // A timeout requeues the jobs of a late response, so it must not be shorter than the time for which they are reserved.
+    // A timeout requeues the jobs of a late response, so it must not be shorter than the time for which they are
+    // reserved.
     const timeout_ms = timeoutWithWait(
       undefined,
       Math.max(connection.settings.timeout_ms, CONFIRMATION_MS_MAX),

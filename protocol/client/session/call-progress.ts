@@ -1,4 +1,6 @@
-/** The progress of one command: its stage, its sequence number and its attempt in flight. Only this class changes them. */
+/**
+ * The progress of one command: its stage, its sequence number and its attempt in flight. Only this class changes them.
+ */
 import type { Link, LinkRequest } from '../links/link.js';
 import type { Attempt } from './flow-window.js';
 

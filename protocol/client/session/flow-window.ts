@@ -60,7 +60,9 @@ export class FlowWindow {
     this.#bytesInFlight -= bytes;
   }
 
-  /** `isLimiting` is true if calls are waiting for the window. An unused limit must not grow, because it is untested. */
+  /**
+   * `isLimiting` is true if calls are waiting for the window. An unused limit must not grow, because it is untested.
+   */
   onExecuted({ number, bytes, sent_ms }: Attempt, now_ms: number, isLimiting: boolean): void {
     const latency_ms = now_ms - sent_ms;
     this.#latency_ms = Math.max(latency_ms, this.#latency_ms + (latency_ms - this.#latency_ms) * LATENCY_DECAY);

@@ -129,7 +129,10 @@ export class CommandPipeline {
     return this.#isOverloaded && this.#flow.lastResponse_ms > started_ms ? OVERLOAD : undefined;
   }
 
-  /** Estimates how long the unsent calls and further `bytes` would take. Returns 0 unless the lane was overloaded lately. */
+  /**
+   * Estimates how long the unsent calls and further `bytes` would take. Returns 0 unless the lane was overloaded
+   * lately.
+   */
   estimateBacklog_ms(bytes: number): number {
     const isKnown = this.#timers.now() - this.#overloadedAt_ms < CAPACITY_MEMORY_MS;
     return isKnown ? this.#flow.timeFor(this.sendQueue.bytes + bytes) : 0;
@@ -141,7 +144,9 @@ export class CommandPipeline {
     this.route.recordSuccess(link, term);
   }
 
-  /** Adapts the window to a response. The outcome of a pending command does not count, because it has waited by design. */
+  /**
+   * Adapts the window to a response. The outcome of a pending command does not count, because it has waited by design.
+   */
   recordResponseTime({ lastAttempt }: Call): void {
     const isLimiting = this.#limitedSince_ms < Number.POSITIVE_INFINITY;
     if (this.#isOverloaded) this.#overloadedAt_ms = this.#timers.now();

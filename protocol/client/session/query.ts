@@ -40,8 +40,8 @@ export interface QuerySpec {
   /** If true, an attempt without a response is retried only on the same node process, which can deduplicate it. */
   readonly atMostOnce?: boolean;
   /**
-   * Called if the timeout ends while an attempt is in flight. If it returns true, the timeout starts again. A query that
-   * its owner would repeat needs this, or a node that is always slower than the timeout could never complete it.
+   * Called if the timeout ends while an attempt is in flight. If it returns true, the timeout starts again. A query
+   * that its owner would repeat needs this, or a node that is always slower than the timeout could never complete it.
    */
   shouldKeepWaiting?(link: Link, elapsed_ms: number): boolean;
   buildMessage(correlation: number, deadline_ms: number): WireMessage;

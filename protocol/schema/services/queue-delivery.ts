@@ -31,8 +31,8 @@ import { QUEUE_NAMING, QUEUE_WRITE_ACCESS, queueOrDefault, queuePrefix } from '.
 import { command, read } from './service.js';
 
 /**
- * A delivery that its worker has not confirmed within this time is requeued, because a worker that blocks its event loop
- * cannot receive the message.
+ * A delivery that its worker has not confirmed within this time is requeued, because a worker that blocks its event
+ * loop cannot receive the message.
  */
 export const CONFIRMATION_MS_MAX = 30_000;
 

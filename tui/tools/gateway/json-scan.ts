@@ -46,7 +46,10 @@ export function scanJson(text: string, items_max: number): number {
   return items;
 }
 
-/** Returns the length of `text` if the string does not end. A search is many times faster than a loop over its characters. */
+/**
+ * Returns the length of `text` if the string does not end. A search is many times faster than a loop over its
+ * characters.
+ */
 function findClosingQuote(text: string, start: number): number {
   for (let at = text.indexOf('"', start + 1); at >= 0; at = text.indexOf('"', at + 1)) {
     let backslashes = 0;

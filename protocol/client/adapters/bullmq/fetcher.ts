@@ -47,8 +47,8 @@ const WAIT_MS_PER_BACKEND = 12;
 const SCHEDULING_MS_MAX = 1000;
 const SCHEDULING_POLL_MS = 10;
 /**
- * The jobs of a later response must not start, because the cluster may redeliver them before their confirmation arrives.
- * The margin is small, because a slow disk can delay every response by three syncs.
+ * The jobs of a later response must not start, because the cluster may redeliver them before their confirmation
+ * arrives. The margin is small, because a slow disk can delay every response by three syncs.
  */
 const RESPONSE_MS_MAX = CONFIRMATION_MS_MAX - 3000;
 
