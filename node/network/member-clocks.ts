@@ -1,7 +1,7 @@
 /**
  * Derives the wall-clock time from the clocks of all members, so that a single wrong clock has no effect. Each clock is
  * sampled periodically. Between samples, and while a link is down, its time is extrapolated with this node's monotonic
- * clock. A slow response is discarded, because its time may be stale.
+ * clock. A slow response only corrects that extrapolation, because its time may be stale.
  */
 import type { WrongClocks } from '../../protocol/schema/node-state.js';
 import { quorumTime } from '../raft/quorum.js';
@@ -18,6 +18,8 @@ const ROUND_TRIP_MS_MAX = 500;
 const STARTUP_WAIT_MS = 3000;
 /** A clock that moves more than this between two samples was set, because drift alone moves it less. */
 const CLOCK_JUMP_THRESHOLD_MS = 1000;
+/** The local wall clock was set if it has moved against the monotonic clock by more than this fraction of the time. */
+const DRIFT_FRACTION_MAX = 0.1;
 
 /** Clocks this close count as equal. It is half of the permitted time error of 1 s; sampling can cause the rest. */
 const CLOCK_TOLERANCE_MS = 500;
@@ -46,6 +48,8 @@ export class MemberClocks {
   readonly #host: MemberClocksHost;
   /** Each member's wall-clock time minus this node's monotonic time, in ms. */
   readonly #offsetByMember = new Map<string, number>();
+  /** When each clock was last sampled, and the local clock's offset at that time. */
+  readonly #lastSampleByMember = new Map<string, { readonly at: number; readonly localOffset: number }>();
   /** When to sample each clock next: the local clock, and those of connected members that support `clock_ask`. */
   readonly #nextSampleAt = new Map<string, number>();
   #earliestSampleAt = Number.NEGATIVE_INFINITY;
@@ -72,6 +76,7 @@ export class MemberClocks {
   onTimeResponse(member: string, sent: number, wall: number): void {
     const now = this.#host.now();
     if (now - sent <= ROUND_TRIP_MS_MAX) this.#recordSample(member, wall, now);
+    else this.#correctDrift(member, wall, now - sent, now);
   }
 
   onIterationEnd(now: number): void {
@@ -135,6 +140,19 @@ export class MemberClocks {
     this.#host.requestTime(member, Math.floor(now));
   }
 
+  /**
+   * On a congested link every response is slow, and the extrapolation would drift without a limit. The local wall clock
+   * shows that drift even if its time is wrong. The response proves only that the time is within its round trip.
+   */
+  #correctDrift(member: string, wall: number, roundTrip_ms: number, now: number): void {
+    const offset = this.#offsetByMember.get(member);
+    const last = this.#lastSampleByMember.get(member);
+    if (offset === undefined || last === undefined) return;
+    const drift_ms = this.#host.wall() - now - last.localOffset;
+    const estimate = now + offset + (Math.abs(drift_ms) <= DRIFT_FRACTION_MAX * (now - last.at) ? drift_ms : 0);
+    this.#recordSample(member, Math.min(Math.max(estimate, wall), wall + roundTrip_ms), now);
+  }
+
   #scheduleSample(member: string, at: number): void {
     if (at === Number.POSITIVE_INFINITY) this.#nextSampleAt.delete(member);
     else this.#nextSampleAt.set(member, at);
@@ -146,6 +164,7 @@ export class MemberClocks {
     const offset = wall - now;
     this.#scheduleSample(member, now + SAMPLE_INTERVAL_MS);
     this.#offsetByMember.set(member, offset);
+    this.#lastSampleByMember.set(member, { at: now, localOffset: this.#host.wall() - now });
     this.#agreements = new WeakMap();
     if (previous === undefined || Math.abs(offset - previous) > CLOCK_JUMP_THRESHOLD_MS) this.#host.onClockJump();
   }

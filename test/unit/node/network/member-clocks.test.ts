@@ -175,6 +175,21 @@ describe('tracking of member clocks', () => {
     expect(clocks.majorityWallTime(threeVoters)).to.equal(WALL_TIME_MS + 600);
   });
 
+  it('follows the clocks of the other members although every response is late and the monotonic clock drifts', () => {
+    for (const member of ['n2', 'n3']) {
+      clocks.onLinkUp(member);
+      clocks.onTimeResponse(member, 1000, WALL_TIME_MS);
+    }
+    // The true time advances by 5 s while the monotonic clock advances by 5.2 s.
+    for (let round = 1; round <= 20; round++) {
+      advance(5200);
+      wallOffset -= 200;
+      const sent = 1000 + round * 5200 - 2000;
+      for (const member of ['n2', 'n3']) clocks.onTimeResponse(member, sent, WALL_TIME_MS + round * 5000 - 100);
+    }
+    expect(clocks.majorityWallTime(threeVoters)).to.equal(WALL_TIME_MS + 100_000);
+  });
+
   it('detects a change of the local wall clock', () => {
     wallOffset = HOUR_MS;
     advance(5000);
