@@ -15,13 +15,13 @@ import { until } from '../../support/until.js';
 describe('the tests and their helpers', () => {
   const PROC_ACCESS = /['"`]\/proc\b| \/proc\/|\breadProcFile\(/;
   const LINUX_CONDITION = /\bLINUX\b|platform [!=]== 'linux'|canRun\('unshare'/;
-  /** This test only passes the path to a stub. */
-  const EXEMPT = 'unit/protocol/platform/memory-limit.';
+  /** These files only pass the path to a stub. */
+  const EXEMPT = /^(unit\/protocol\/platform\/memory-limit|support\/processes\/substitute-cgroup)\./;
 
   it('read /proc only in files that check for Linux', () => {
     const root = join(projectRoot(), 'test');
     const unguarded = readdirSync(root, { encoding: 'utf8', recursive: true })
-      .filter((path) => /^support\/.*\.ts$|\.test\.ts$/.test(path) && !path.startsWith(EXEMPT))
+      .filter((path) => /^support\/.*\.ts$|\.test\.ts$/.test(path) && !EXEMPT.test(path))
       .filter((path) => {
         const source = readFileSync(join(root, path), 'utf8');
         return PROC_ACCESS.test(source) && !LINUX_CONDITION.test(source);
