@@ -82,6 +82,23 @@ export interface Requester {
   traceOf(correlation: number): RequestTrace | undefined;
 }
 
+/** Wraps `client` so that each response passes through `replace`. */
+export function replaceResponse(client: Requester, replace: (response: WireMessage) => WireMessage): Requester {
+  return {
+    number: client.number,
+    user: client.user,
+    respond: (response) => client.respond(replace(response)),
+    flushIfIdle: () => client.flushIfIdle(),
+    queueLargeResponse: (begin) => client.queueLargeResponse(begin),
+    queueLargeValue: (value, send) => client.queueLargeValue(value, send),
+    chargeWaiting: (correlation, bytes) => client.chargeWaiting?.(correlation, bytes),
+    reportDelay: (correlation) => client.reportDelay?.(correlation),
+    push: (pushed) => client.push(pushed),
+    startTrace: (correlation, traced) => client.startTrace(correlation, traced),
+    traceOf: (correlation) => client.traceOf(correlation),
+  };
+}
+
 /** True if a response that contains `value` must go through `queueLargeValue`. */
 export function isLargeValue(value: unknown): value is Buffer {
   return Buffer.isBuffer(value) && value.length >= LARGE_VALUE_BYTES_MIN;

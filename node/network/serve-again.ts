@@ -1,5 +1,5 @@
 /** Repeats a read whose large result the node has discarded, because the client had not read its earlier output. */
-import type { Requester } from './client.js';
+import { type Requester, replaceResponse } from './client.js';
 
 /**
  * Calls `serve` once the connection has capacity, with a requester that never defers the response again. `serve` must
@@ -8,18 +8,13 @@ import type { Requester } from './client.js';
 export function serveAgain(client: Requester, serve: (client: Requester) => void): void {
   client.queueLargeResponse((done) =>
     serve({
-      number: client.number,
-      user: client.user,
+      ...replaceResponse(client, (response) => response),
       respond(response) {
         client.respond(response);
         done();
       },
-      flushIfIdle: () => client.flushIfIdle(),
       queueLargeResponse: (produce) => produce(() => {}),
       queueLargeValue: (_value, send) => send(),
-      push: (message) => client.push(message),
-      startTrace: (correlation, trace) => client.startTrace(correlation, trace),
-      traceOf: (correlation) => client.traceOf(correlation),
     }),
   );
 }

@@ -17,11 +17,10 @@ import {
 } from '../../protocol/schema/services/queue-batches.js';
 import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
 import { validateArgument } from '../engine/validate.js';
-import { type Requester, toFailureFields } from '../network/client.js';
+import { type Requester, replaceResponse, toFailureFields } from '../network/client.js';
 import type { Replica } from '../replicas/replica.js';
 import { NO_SUCH_QUEUE, NOT_BATCHABLE } from '../services/queues/extensions/batches.js';
 import { isReleasingOwnHold } from './hold-release.js';
-import { replaceResponse } from './rejection.js';
 import { checkArgumentVersion } from './version-check.js';
 
 const BATCH_OPERATION = OPERATIONS['queue.batch'];

@@ -7,7 +7,7 @@ import type { ConcordError } from '../../protocol/errors.js';
 import { ERROR_RESULT, OPERATIONS } from '../../protocol/schema/operations.js';
 import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
-import { type Requester, toFailureFields } from '../network/client.js';
+import { type Requester, replaceResponse, toFailureFields } from '../network/client.js';
 
 const LANE_VOID = { operation: OPERATIONS['lane.void'].number, body: encode([]) };
 
@@ -31,23 +31,6 @@ export function replaceVoidError(client: Requester, error: ConcordError): Reques
   return replaceResponse(client, (response) =>
     rejectionCodeOf(response) === 'VOID' ? ({ ...response, result } as WireMessage) : response,
   );
-}
-
-/** Wraps `client` so that each response passes through `replace`. */
-export function replaceResponse(client: Requester, replace: (response: WireMessage) => WireMessage): Requester {
-  return {
-    number: client.number,
-    user: client.user,
-    respond: (response) => client.respond(replace(response)),
-    flushIfIdle: () => client.flushIfIdle(),
-    queueLargeResponse: (begin) => client.queueLargeResponse(begin),
-    queueLargeValue: (value, send) => client.queueLargeValue(value, send),
-    chargeWaiting: (correlation, bytes) => client.chargeWaiting?.(correlation, bytes),
-    reportDelay: (correlation) => client.reportDelay?.(correlation),
-    push: (pushed) => client.push(pushed),
-    startTrace: (correlation, traced) => client.startTrace(correlation, traced),
-    traceOf: (correlation) => client.traceOf(correlation),
-  };
 }
 
 /** Returns the error code if a state machine has rejected the command, and undefined for any other response. */
