@@ -125,6 +125,7 @@ describe('flow control on a shard with slow disks', () => {
     const countOf = (code: string) => codes.filter((other) => other === code).length;
     expect(countOf('ok'), 'successes in the last 10 s').to.be.above(60);
     expect(countOf('TIMEOUT')).to.be.below(countOf('ok') / 2);
+    expect(countOf('OVERLOADED'), 'immediate refusals').to.be.above(countOf('TIMEOUT'));
     await cluster.advance(5000);
     await cluster.result(bystander.cache().set('small', 1));
   });
