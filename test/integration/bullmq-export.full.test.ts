@@ -114,7 +114,7 @@ describeIf({ 'redis-server': hasRedis() }, 'concord export bullmq', function () 
     await move(runImport);
     await open('redis').obliterate();
     await open('redis').add('unrelated', {});
-    expect((await runExport({ dryRun: true })).notes.join()).to.contain('another server or database');
+    expect((await runExport({ dryRun: true })).problems[0]?.reason).to.contain('another server or database');
     expect(await runExport({ prepare: true, replace: true, yes: true }).catch(String)).to.contain(
       'nothing was changed',
     );
@@ -131,7 +131,7 @@ describeIf({ 'redis-server': hasRedis() }, 'concord export bullmq', function () 
 
   it('copies jobs of all states after two interruptions, and Redis continues their flow and ids', async () => {
     await addAllStates('concord');
-    await runExport({ prepare: true });
+    await open('concord').pause();
     for (const step of ['copying', 'comparing'])
       expect(await runExport({}, (text) => text.startsWith(step) && expect.fail('killed')).catch(String)).to.contain(
         'killed',
@@ -185,11 +185,13 @@ describeIf({ 'redis-server': hasRedis() }, 'concord export bullmq', function () 
     expect([await waitingNames('redis'), await open('redis').isPaused()]).to.deep.equal([['new'], false]);
   });
 
-  it('refuses any job on Redis if Concord has no ledger of an import', async () => {
-    await Promise.all([open('redis').add('old', {}), open('concord').add('new', {})]);
-    expect(await runExport({ prepare: true }).catch(String)).to.contain('still has its earlier jobs');
+  it('keeps the jobs on Redis if nothing was imported, and changes an id that both sides have generated', async () => {
+    const { id } = await open('concord').add('new', 'new');
+    await connection.set(`${prefix}:a:id`, Number(id) - 1);
+    await open('redis').add('old', 'old');
     await move(runExport, REPLACE);
-    expect(await waitingNames('redis')).to.deep.equal(['new']);
+    expect(await waitingNames('redis')).to.deep.equal(['old', 'new']);
+    expect((await open('redis').getJob(`concord-${id}`))?.name).to.equal('new');
   });
 
   it('refuses to import into the outdated jobs of a queue that 0.5.0 had imported', async () => {

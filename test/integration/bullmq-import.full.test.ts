@@ -8,8 +8,8 @@ import type { Redis } from 'ioredis';
 import { createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { formatReport } from '../../tui/cli/import-mode.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { formatReport } from '../../tui/tools/import/format-report.js';
 import { importQueues } from '../../tui/tools/import/import-queues.js';
 import { type CopyOptions, redactRedisUrls } from '../../tui/tools/import/options.js';
 import { connectRedis, parseRedisUrl } from '../../tui/tools/import/redis-connection.js';
@@ -127,7 +127,7 @@ describe('concord import bullmq', function () {
   });
 
   it('names a job that the cluster rejects, and copies its neighbours', async () => {
-    const { problems } = await run({ ...ONE_JOB, 'a:wait': ['1', '2'], 'a:2': jobHash({ priority: 2 ** 22 }) });
+    const { problems } = await run({ ...ONE_JOB, 'a:wait': ['1', '2'], 'a:2': jobHash(), 'a:de:': '2' });
     expect([problems.map(({ key }) => key), await open().count()]).to.deep.equal([[`${prefix}:a:2`], 1]);
   });
 
@@ -136,7 +136,7 @@ describe('concord import bullmq', function () {
   });
 
   it('accepts a flow with an active child in a dry run on a running queue', async () => {
-    const keys = { ...flow(), 'a:meta': {}, 'a:wait': [], 'a:active': ['1'] };
+    const keys = { ...flow(), 'a:meta': {}, 'a:wait': [], 'a:active': ['1'], 'a:1:lock': 'token' };
     expect((await run(keys, { dryRun: true })).problems).to.deep.equal([]);
   });
 
@@ -167,7 +167,7 @@ describe('concord import bullmq', function () {
   it('names a repeatable job of BullMQ 5, and a custom id that Concord already has', async () => {
     await open().add('other', {}, { jobId: 'x' });
     const text = formatReport('import', await run({ 'a:repeat': ['old', DUE], 'a:wait': ['x'], 'a:x': jobHash() }));
-    expect(text).to.contain('a:repeat:old: BullMQ 6 cannot').and.contain('a:x: Concord has a different job');
+    expect(text).to.contain('a:repeat:old: BullMQ 6 cannot').and.contain('a:x: this job on Concord is a duplicate');
   });
 
   it('copies only new jobs after the imported ones have left the queue', async () => {
@@ -185,7 +185,7 @@ describe('concord import bullmq', function () {
 
   it('refuses a queue that is running or missing, or was resumed during an unfinished import', async () => {
     expect(await run({ 'a:meta': {} }).catch(String)).to.contain('a is not paused');
-    expect(await run({ 'a:active': ['1'] }).catch(String)).to.contain('a has active jobs');
+    expect(await run({ 'a:active': ['1'], 'a:1:lock': 'token' }).catch(String)).to.contain('a has active jobs');
     expect(await run({ 'a:events': [] }, { prefix: 'bull' }).catch(String)).to.contain(`other prefixes: ${prefix}`);
     await interrupt(ONE_JOB, 'copying');
     await open().resume();
@@ -206,10 +206,31 @@ describe('concord import bullmq', function () {
     expect(await open().count()).to.equal(1);
   });
 
-  it('reserves the ids before it reads the jobs', async () => {
-    await interrupt({ ...ONE_JOB, 'a:id': '51' }, 'reading');
+  it('reserves the ids before it copies the jobs', async () => {
+    await interrupt({ ...ONE_JOB, 'a:id': '51' }, 'copying');
     expect(Number((await open().add('job', {})).id)).to.be.above(51);
     expect((await run(ONE_JOB)).queues[0]?.changed_ids).to.deep.equal({});
+  });
+
+  it('changes an id that Concord issues while the import reads the jobs', async () => {
+    const redis = new RedisKeys(prefix, ONE_JOB);
+    const call = redis.call.bind(redis);
+    let adding: Promise<unknown> | undefined;
+    redis.call = async (command, key) => {
+      if (key === `${prefix}:a:1`)
+        adding ??= open()
+          .add('new', {})
+          .then((job) => job.remove());
+      await adding;
+      return await call(command, key);
+    };
+    const report = await importQueues(
+      redis,
+      async () => cluster,
+      { prefix },
+      () => {},
+    );
+    expect(report.queues[0]?.changed_ids).to.deep.equal({ 1: 'redis-1' });
   });
 
   it('does not copy a job again that a killed import of 0.5.0 has renamed', async () => {
@@ -309,10 +330,11 @@ describe('concord import bullmq', function () {
   });
 
   it('continues a scheduler at its next run if the application has upserted it on Concord', async () => {
-    await run(SCHEDULER, { prepare: true });
+    const keys = { ...SCHEDULER, 'a:meta': { paused: '1' } };
+    await run(keys, { prepare: true });
     for (const _ of ['one process', 'another']) await open().upsertJobScheduler('s', { every: 60_000, limit: 9 });
-    await interrupt(SCHEDULER, 'copying');
-    expect(await run(SCHEDULER)).to.deep.include({ problems: [], notes: [] });
+    await interrupt(keys, 'copying');
+    expect(await run(keys)).to.deep.include({ problems: [], notes: [] });
     expect((await open().getJobs()).map(({ id }) => id)).to.deep.equal([`repeat:s:${DUE}`]);
     expect(await open().getJobScheduler('s')).to.include({ iterationCount: 4, next: DUE });
   });

@@ -1,98 +1,93 @@
 /** The subcommands `concord import` and `concord export`: they copy BullMQ queues, and print the report. */
 import { ConcordError } from '../../protocol/errors.js';
+import { adaptSuggestions } from '../commands/runtime/suggestions.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import { EXIT } from '../line-mode/exit-code.js';
 import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
-import { escapeHidden, formatName } from '../syntax/format-value.js';
-import type { CopyReport } from '../tools/import/copy-queues.js';
+import { onSignals } from '../platform/control-flow.js';
+import { shouldOutliveTerminal } from '../platform/nohup.js';
+import { escapeHidden } from '../syntax/format-value.js';
+import { tagOf } from '../tools/import/concord-queue.js';
 import { exportQueues } from '../tools/import/export-queues.js';
+import { describeNextStep, formatFailure, formatReport } from '../tools/import/format-report.js';
+import { ImportError } from '../tools/import/import-error.js';
 import { importQueues } from '../tools/import/import-queues.js';
-import type { CopyOptions } from '../tools/import/options.js';
+import { lockMove } from '../tools/import/move-lock.js';
+import { type CopyOptions, formatCopyCommand } from '../tools/import/options.js';
 import type { Verb } from '../tools/import/queue-ends.js';
 import { connectRedis } from '../tools/import/redis-connection.js';
-import { runAndReport } from './run-and-report.js';
+import type { CopyReport } from '../tools/import/report.js';
+import { reportFailure, runAndReport } from './run-and-report.js';
+
+type Options = GlobalOptions & CopyOptions;
 
 const PROGRESS_INTERVAL_MS = 1000;
-const LISTED_ITEMS_MAX = 20;
+const SILENCE_MS_MAX = 5000;
 
-export function runCopy(verb: Verb, url: string, options: GlobalOptions & CopyOptions): Promise<number> {
+export async function runCopy(verb: Verb, url: string, options: Options): Promise<number> {
+  const interruption = new AbortController();
+  const stopListening = onSignals(['SIGINT', 'SIGTERM', 'SIGHUP'], (signal) => {
+    if (signal === 'SIGHUP' && shouldOutliveTerminal()) return;
+    void standardError().writeLine('interrupted: ending this step safely');
+    const message = `the ${verb} was interrupted`;
+    interruption.abort(new ImportError('CANCELLED', message, 'It is safe to repeat the command.', { definite: true }));
+  });
+  const toCommand = (flags?: readonly string[]) => formatCopyCommand(verb, url, options, flags);
+  let report: CopyReport;
+  try {
+    report = await runStep(verb, url, options, interruption.signal).finally(stopListening);
+  } catch (error) {
+    const code = await reportFailure(`${verb} bullmq`, error, options, standardOutput());
+    const lines = formatFailure(verb, error, toCommand);
+    if (!options.json) for (const line of lines) await standardError().writeLine(escapeHidden(adaptSuggestions(line)));
+    return interruption.signal.aborted ? EXIT.interrupted : code;
+  }
+  const next = describeNextStep(verb, report, toCommand);
+  return await runAndReport(
+    `${verb} bullmq`,
+    options,
+    standardOutput(),
+    () => Promise.resolve({ ...report, next: adaptSuggestions(next) }),
+    () => `${formatReport(verb, report)}\nnext: ${escapeHidden(next)}`,
+    ({ problems }) => (problems.length > 0 ? EXIT.failed : EXIT.ok),
+  );
+}
+
+async function runStep(verb: Verb, url: string, options: Options, interruption: AbortSignal): Promise<CopyReport> {
+  if (options.readonly && !options.dryRun)
+    throw new ConcordError('NOT_ALLOWED', `with --readonly, ${verb} needs --dry-run`);
+  let lockLoss: AbortSignal | undefined;
+  let awaited = 'Redis or Concord';
+  const silence = setInterval(
+    () => void standardError().writeLine(`still waiting for ${awaited}`),
+    SILENCE_MS_MAX,
+  ).unref();
   let printedAt_ms = Number.NEGATIVE_INFINITY;
-  function printProgress(text: string): void {
+  function onProgress(text: string): void {
+    for (const signal of [interruption, lockLoss]) signal?.throwIfAborted();
+    silence.refresh();
     if (performance.now() - printedAt_ms < PROGRESS_INTERVAL_MS) return;
     printedAt_ms = performance.now();
     void standardError().writeLine(escapeHidden(text));
   }
-  async function run(): Promise<CopyReport> {
-    if (options.readonly && !options.dryRun)
-      throw new ConcordError('NOT_ALLOWED', `with --readonly, ${verb} needs --dry-run`);
-    const handle = createClusterHandle(options);
-    const redis = await connectRedis(url, process.cwd());
-    try {
-      if (verb === 'export') return await exportQueues(redis, await handle.context.cluster(), options, printProgress);
-      // A dry run must not start a local cluster.
-      const connect = options.dryRun && options.connect.length === 0 ? undefined : () => handle.context.cluster();
-      return await importQueues(redis, connect, options, printProgress);
-    } finally {
-      redis.close();
-      await handle.close();
-    }
+  const handle = createClusterHandle(options);
+  const redis = await connectRedis(url, process.cwd());
+  async function connect() {
+    const cluster = await handle.context.cluster();
+    awaited = 'the end of another import or export';
+    if (!options.dryRun) lockLoss = await lockMove(cluster, tagOf(options.prefix ?? 'bull', redis.db), interruption);
+    awaited = 'Redis or Concord';
+    return cluster;
   }
-  const format = (report: CopyReport) => formatReport(verb, report);
-  return runAndReport(`${verb} bullmq`, options, standardOutput(), run, format, ({ problems }) =>
-    problems.length > 0 ? EXIT.failed : EXIT.ok,
-  );
-}
-
-export function formatReport(verb: Verb, report: CopyReport): string {
-  const { dry_run, prepared, queues, problems, left_behind, paused, notes } = report;
-  const [source, target] = verb === 'import' ? ['Redis', 'Concord'] : ['Concord', 'Redis'];
-  const toResume = (name: string) => (verb === 'import' ? `\`queue ${formatName(name)} resume\`` : "BullMQ's resume()");
-  let outcome = `${source} and ${target} agree; keep the ${source} queues paused, or their jobs run twice`;
-  if (problems.length > 0)
-    outcome = `the ${verb} is incomplete: fix the problems and repeat it, or resume the ${target} queues as they are`;
-  if (prepared)
-    outcome = `both sides are paused: restart the application on ${target}, and then ${verb} without --prepare`;
-  const lines = [
-    ...queues.flatMap(({ name, target, jobs, schedulers, changed_ids }) => {
-      const counts = Object.entries({ ...jobs, schedulers }).map((entry) => entry.join(' '));
-      const ids = formatRanges(Object.keys(changed_ids).map(Number));
-      const summary = `${name} -> ${target}: ${prepared ? 'prepared' : counts.join(', ')}`;
-      return [summary, ...(ids ? [`  ids that become redis-<id>: ${ids}`] : [])];
-    }),
-    ...notes.map((note) => `note: ${note}`),
-    ...formatLeftBehind(left_behind),
-    ...problems.map(({ key, reason }) => `problem: ${key}: ${reason}`),
-    ...paused.map((name) =>
-      prepared
-        ? `${name} was paused before, and will stay paused after the ${verb}`
-        : `${name} stays paused: resume it with ${toResume(name)}`,
-    ),
-    dry_run ? 'dry run: nothing was copied' : outcome,
-  ];
-  return lines.map((line) => escapeHidden(line)).join('\n');
-}
-
-function formatLeftBehind(items: CopyReport['left_behind']): string[] {
-  const keysByReason = new Map<string, string[]>();
-  for (const { key, reason } of items) if (!keysByReason.get(reason)?.push(key)) keysByReason.set(reason, [key]);
-  return Array.from(keysByReason, ([reason, keys]) => `left behind: ${formatList(keys, keys.length)}: ${reason}`);
-}
-
-function formatList(items: readonly string[], total: number): string {
-  const shown = items.slice(0, LISTED_ITEMS_MAX).join(', ');
-  return items.length > LISTED_ITEMS_MAX ? `${shown} and more (--json lists all ${total})` : shown;
-}
-
-function formatRanges(ids: number[]): string {
-  const ranges: number[][] = [];
-  for (const id of ids.sort((a, b) => a - b)) {
-    const last = ranges.at(-1);
-    if (last?.at(-1) === id - 1) last[1] = id;
-    else ranges.push([id]);
+  try {
+    if (verb === 'export') return await exportQueues(redis, await connect(), { ...options, interruption }, onProgress);
+    // A dry run must not start a local cluster.
+    const isOffline = options.dryRun && options.connect.length === 0;
+    return await importQueues(redis, isOffline ? undefined : connect, { ...options, interruption }, onProgress);
+  } finally {
+    clearInterval(silence);
+    redis.close();
+    await handle.close();
   }
-  return formatList(
-    ranges.map((range) => range.join('-')),
-    ids.length,
-  );
 }

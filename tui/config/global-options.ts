@@ -157,7 +157,7 @@ function parseAddresses(text: string): string[] {
   return list;
 }
 
-function parseTimeout(text: string): number {
+export function parseTimeout(text: string): number {
   const ms = parseWaitTime(text);
   if (ms === undefined || ms === 0) throw new InvalidArgumentError('Expected a duration such as 200ms, 5s, 2m or 1h.');
   return ms;

@@ -2,7 +2,13 @@
 import { clipText } from '../../../protocol/encoding/fields.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { BullMQJobFields } from '../../../protocol/schema/services/bullmq.js';
+import { toPairs } from '../../../protocol/schema/primitives/named-values.js';
+import {
+  BULLMQ_JOB,
+  BULLMQ_PRIORITY_MAX,
+  type BullMQJob,
+  type BullMQJobFields,
+} from '../../../protocol/schema/services/bullmq.js';
 import type { BullMQState, JobBody } from '../../../protocol/schema/services/bullmq-format.js';
 import type { OpenChildPolicy } from '../../../protocol/schema/services/flows.js';
 import { JOB_UPDATE_SERVICE } from '../../../protocol/schema/services/job-updates.js';
@@ -33,11 +39,13 @@ const toLines = (log: readonly string[]) =>
   );
 
 export function policyOf(job: Job | undefined): OpenChildPolicy {
-  const parent = JSON.parse(job?.hash['parent'] ?? 'null');
+  const parent = JSON.parse(job?.hash['parent'] || 'null');
   return POLICIES.find(([flag]) => parent?.[flag])?.[1] ?? 'wait';
 }
 
-export function checkJob({ id, hash, log, children }: Job, prefix: string): string | { shortened: string } | undefined {
+/** @throws if the job is corrupt, or has a value that the cluster would reject */
+export function checkJob(job: Job, prefix: string): string | { shortened: string } | undefined {
+  const { id, hash, log, children } = job;
   const { data = '', returnvalue = '', progress, failedReason, stacktrace } = hash;
   const sizes: (readonly [subject: string, text: string | undefined, bytes_max: number])[] = [
     ['its id', id, JOB_KEY_BYTES_MAX],
@@ -50,6 +58,9 @@ export function checkJob({ id, hash, log, children }: Job, prefix: string): stri
       return `${subject} has ${Buffer.byteLength(text)} bytes (maximum: ${bytes_max}): shrink or remove the job on Redis`;
   const foreign = children.find(({ key }) => !key.startsWith(`${prefix}:`));
   if (foreign !== undefined) return `its child ${foreign.key} has another prefix`;
+  if (Number(hash['priority']) > BULLMQ_PRIORITY_MAX)
+    return `its priority is above ${BULLMQ_PRIORITY_MAX}: lower it with changePriority()`;
+  BULLMQ_JOB.check(toAddition(job));
   const saved = toSavedAttempts(hash);
   const shortened = [
     ...(toLines(log).join('\n') === log.join('\n') ? [] : ['log']),
@@ -64,11 +75,20 @@ export function toBody({ hash: { name = '', data = '{}', timestamp, rjk }, opts 
   return encodeValue({ ...body, ...(rjk && { repeatJobKey: rjk }) });
 }
 
-export function toNativeName({ hash: { name = '' } }: Job): string {
+export const toWire = (fields: BullMQJobFields) => toPairs<BullMQJob[3][number]>(fields);
+
+export const toAddition = (job: Job, fields?: BullMQJobFields): BullMQJob => [
+  toBody(job),
+  toNativeName(job),
+  job.id,
+  toWire({ ...toFields(job), ...fields }),
+];
+
+function toNativeName({ hash: { name = '' } }: Job): string {
   return name.length <= LIMITS.name_length_max && QUEUE_NAMING.isValid(name) ? name : '';
 }
 
-export function toFields({ state, due, hash, opts, log, dedup }: Job): BullMQJobFields {
+function toFields({ state, due, hash, opts, log, dedup }: Job): BullMQJobFields {
   const [timestamp = 0, started = 0, finished = 0, priority, delay] = [
     'timestamp',
     'processedOn',
@@ -117,7 +137,7 @@ function toSavedAttempts({ atm, attemptsMade, ats, stc, failedReason, stacktrace
     retriedAfter: processedOn ? -1 : undefined,
     failedReason: failedReason && clipText(failedReason, REASON_LENGTH_MAX),
     stacktrace: stacktrace && `[${keepNewest(stacks, VALUE_BYTES_MAX - 2).join()}]`,
-    progress,
+    progress: progress || undefined,
     processedBy: pb,
   } satisfies { [Name in keyof BullMQState]: BullMQState[Name] | undefined };
 }

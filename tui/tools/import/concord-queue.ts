@@ -5,7 +5,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import {
-  BULLMQ_STATES,
+  type BullMQJobState,
   CHILDREN_RESULT,
   INVENTORY_RESULT,
   LIST_RESULT,
@@ -13,7 +13,7 @@ import {
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
 import { CHILD_STANDINGS } from '../../../protocol/schema/services/flows.js';
-import type { CopiedState, CopyRecord, Hash, ListedJob, QueueEnd, QueueStatus } from './queue-ends.js';
+import type { CopiedState, CopyRecord, Hash, ListedJob, QueueEnd, QueueStatus, SourceMarker } from './queue-ends.js';
 import { mapInBatches } from './queue-ends.js';
 
 export interface ConcordServer {
@@ -49,6 +49,7 @@ export class ConcordQueue implements QueueEnd {
   readonly handle: Queue;
   readonly cache: Cache;
   readonly recordKey: string;
+  readonly markerKey: string;
 
   constructor(server: ConcordServer, prefix: string, name: string) {
     this.server = server;
@@ -58,16 +59,16 @@ export class ConcordQueue implements QueueEnd {
     this.handle = server.cluster.queue(this.label);
     this.cache = server.cluster.cache();
     this.recordKey = bullMQKeyOf(this.label, 'meta', 'import');
+    this.markerKey = bullMQKeyOf(this.label, 'meta', 'moved');
   }
 
   async readStatus(): Promise<QueueStatus> {
     const status = fromPairs(await this.read('bullmq.status', []));
-    const { paused = false, counts = [], concurrency, window: [count, left_ms] = [0, 0, 0] } = status;
+    const { paused = false, concurrency, window: [count, left_ms] = [0, 0, 0] } = status;
     const expires = Date.now() + left_ms;
     const { fields } = (await this.cache.get<{ fields?: Hash }>(bullMQKeyOf(this.label, 'meta'), CALL_OPTIONS)) ?? {};
     return {
       isPaused: paused,
-      activeCount: counts[BULLMQ_STATES.indexOf('active')] ?? 0,
       limits: { concurrency: concurrency?.toString(), max: fields?.['max'], duration: fields?.['duration'] },
       window: { count, expires },
     };
@@ -82,11 +83,19 @@ export class ConcordQueue implements QueueEnd {
   }
 
   async listIds(state: CopiedState): Promise<ListedJob[]> {
-    const jobs: ListedJob[] = [];
+    return (await this.#list(state)).map((id) => ({ id, state }));
+  }
+
+  listActiveIds(): Promise<string[]> {
+    return this.#list('active');
+  }
+
+  async #list(state: BullMQJobState): Promise<string[]> {
+    const jobs: string[] = [];
     let cursor: number[] = [];
     do {
       const page = LIST_RESULT.toFields(await this.read('bullmq.list', [state, [['cursor', cursor]]]));
-      jobs.push(...page.jobIds.map((id) => ({ id, state })));
+      jobs.push(...page.jobIds);
       ({ cursor } = page);
     } while (cursor.length > 0);
     return jobs;
@@ -105,6 +114,10 @@ export class ConcordQueue implements QueueEnd {
 
   readRecord(): Promise<CopyRecord | undefined> {
     return this.cache.get<CopyRecord>(this.recordKey, CALL_OPTIONS);
+  }
+
+  readMarker(): Promise<SourceMarker | undefined> {
+    return this.cache.get<SourceMarker>(this.markerKey, CALL_OPTIONS);
   }
 
   async readLedger(): Promise<string[]> {

@@ -10,22 +10,16 @@ import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import { BULLMQ_SERVICE, INVENTORY_RESULT } from '../../../protocol/schema/services/bullmq.js';
 import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
-import { CALL_OPTIONS, ConcordQueue, describeServer } from './concord-queue.js';
-import { ImportError } from './import-error.js';
-import type { Child, DedupId, Job, ListedJob, OnProgress, Problems, Source } from './queue-ends.js';
+import { CALL_OPTIONS, ConcordQueue } from './concord-queue.js';
+import type { Child, DedupId, Job, ListedJob, OnProgress, Problems, Reasons, Source } from './queue-ends.js';
 import { chunksOf, keyOf, mapInBatches } from './queue-ends.js';
 
 type Details = ResultOf<'bullmq.inventory'>[1][number];
 
 const JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 
-/** Returns the selected queues of a prefix, and the other tags that have queues. @throws ConcordError */
-export async function findConcordQueues(
-  cluster: Cluster,
-  tag: string,
-  prefix: string,
-  selected: readonly string[] | undefined,
-) {
+/** Returns the names of a prefix's queues, and the other tags that have queues. */
+export async function findConcordQueues(cluster: Cluster, tag: string) {
   const all = (await cluster.queues(CALL_OPTIONS)).map(({ name }) => name);
   const names = new Set(all.flatMap((name) => (name.startsWith(tag) ? [name.slice(tag.length)] : [])));
   // An empty queue can have nothing but its cache keys.
@@ -34,30 +28,14 @@ export async function findConcordQueues(
       names.add(key.slice(tag.length, key.indexOf(':', tag.length)));
   const found = [...names].filter((name) => !name.includes(':')).sort();
   const tags = new Set(all.flatMap((name) => (name.startsWith(tag) ? [] : (/^\{.+?\}/.exec(name) ?? []))));
-  const otherTags = [...tags].slice(0, 10).join(', ');
-  const missing = selected?.find((name) => !found.includes(name));
-  if (found.length === 0 || missing !== undefined)
-    throw new ImportError(
-      'INVALID',
-      `Concord has no BullMQ queue ${tag}${missing ?? '*'} (queues: ${found.join(', ') || 'none'}; other tags: ${otherTags || 'none'})`,
-      'Check the database number in the URL, --prefix and --queue.',
-    );
-  const chosen = found.filter((name) => selected?.includes(name) ?? true);
-  const server = await describeServer(cluster, tag, chosen[0] ?? '');
-  if (!server.isCurrent)
-    throw new ImportError('UNKNOWN_COMMAND', 'the export needs nodes of 0.6.0 or later', 'Upgrade all nodes first.');
-  return { otherTags, queues: chosen.map((name) => new ConcordSource(server, prefix, name)) };
+  return { found, otherTags: [...tags].slice(0, 10).join(', ') };
 }
 
-class ConcordSource extends ConcordQueue implements Source {
+export class ConcordSource extends ConcordQueue implements Source {
   async readJobs(listed: readonly ListedJob[], problems: Problems, onProgress: OnProgress): Promise<Job[]> {
     const jobs: Job[] = [];
     for (const chunk of chunksOf(listed, JOBS_MAX)) {
-      const inventory = await this.read(
-        'bullmq.inventory',
-        chunk.map(({ id }) => id),
-      );
-      const { details } = INVENTORY_RESULT.toFields(inventory);
+      const details = await this.#readDetails(chunk);
       const read = await Promise.all(chunk.map((job, i) => this.#readJob(job, details[i] as Details, problems)));
       jobs.push(...read.flat());
       onProgress(jobs.length, listed.length);
@@ -65,7 +43,7 @@ class ConcordSource extends ConcordQueue implements Source {
     return jobs;
   }
 
-  async readDedupIds(jobs: readonly Job[], leftBehind: Problems): Promise<DedupId[]> {
+  async readDedupIds(jobs: readonly Job[], { leftBehind }: Reasons): Promise<DedupId[]> {
     const toKey = (id: string) => bullMQKeyOf(this.label, 'deduplication', id);
     const start = toKey('');
     const idByKey = new Map(
@@ -96,6 +74,17 @@ class ConcordSource extends ConcordQueue implements Source {
     return (await this.keysFrom(bullMQKeyOf(this.label, 'metrics'))).length > 0;
   }
 
+  async #readDetails(jobs: readonly ListedJob[]): Promise<readonly Details[]> {
+    // Nodes of 0.5.0 are only a target, whose due times are not needed. Any of their jobs can have children.
+    if (!this.server.isCurrent) return jobs.map(() => [0, 1, false]);
+    return INVENTORY_RESULT.toFields(
+      await this.read(
+        'bullmq.inventory',
+        jobs.map(({ id }) => id),
+      ),
+    ).details;
+  }
+
   async #readJob({ id }: ListedJob, [due, childCount, hasSuccessor]: Details, problems: Problems): Promise<Job[]> {
     const key = keyOf(this, id);
     const stored = await readJob(this, id, ['body', 'saved', 'result', 'log']);
@@ -107,7 +96,10 @@ class ConcordSource extends ConcordQueue implements Source {
       return [];
     }
     if (hasSuccessor)
-      problems.set(`${key}:next`, 'this successor of keepLastIfActive is not a job yet: add it again on Redis');
+      problems.set(
+        `${key}:next`,
+        'this successor of keepLastIfActive is not a job yet: let its predecessor end, or remove that job',
+      );
     const [body, savedBytes, result = null, log] = parts;
     const saved = decodeSavedState(savedBytes);
     const json = toJobJson(id, parseBody(body && decodeBody(body), stored.name), state, failures, saved);

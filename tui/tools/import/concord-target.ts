@@ -1,12 +1,9 @@
 /** Writes a BullMQ queue on Concord. */
 
 import { randomUUID } from 'node:crypto';
-import { parseBody } from '../../../protocol/client/admin/bullmq-codec.js';
-import { decodeBody } from '../../../protocol/encoding/body-value.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { fromPairs, toPairs } from '../../../protocol/schema/primitives/named-values.js';
 import {
   BULLMQ_SERVICE,
   type BullMQJob,
@@ -15,11 +12,13 @@ import {
 } from '../../../protocol/schema/services/bullmq.js';
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
+import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queue-settings.js';
 import { checkCapacity } from './concord-capacity.js';
-import { checkJob, policyOf, toBody, toFields, toNativeName } from './concord-jobs.js';
-import { CALL_OPTIONS, ConcordQueue } from './concord-queue.js';
-import type { CopyRecord, Job, OnProgress, Problems, QueueStatus, Target } from './queue-ends.js';
-import { mapInBatches } from './queue-ends.js';
+import { checkJob, policyOf, toAddition, toWire } from './concord-jobs.js';
+import { CALL_OPTIONS } from './concord-queue.js';
+import { ConcordSource } from './concord-source.js';
+import type { CopyRecord, Hash, Job, LimitName, OnProgress, Problems, SourceMarker, Target } from './queue-ends.js';
+import { mapInBatches, toCount } from './queue-ends.js';
 
 /** An item of `bullmq.add`, and the key of the job that it belongs to. */
 type Addition = readonly [key: string, item: BullMQJob];
@@ -27,9 +26,8 @@ type Addition = readonly [key: string, item: BullMQJob];
 const WRITE_OPTIONS = { ...CALL_OPTIONS, durability: 'quorum' } as const;
 const JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 const COMMAND_BYTES_MAX = 256 << 10;
-const toWire = (fields: BullMQJobFields) => toPairs<BullMQJob[3][number]>(fields);
 
-export class ConcordTarget extends ConcordQueue implements Target {
+export class ConcordTarget extends ConcordSource implements Target {
   /** Nodes of 0.5.0 can neither reserve ids nor import completed jobs. */
   async readIssuedId(): Promise<number> {
     return this.server.isCurrent ? ((await this.readInventory()).issued_id ?? 0) : Number.MAX_SAFE_INTEGER;
@@ -44,13 +42,6 @@ export class ConcordTarget extends ConcordQueue implements Target {
     return checkCapacity(this.label, this.server.isCurrent ? await this.readInventory() : {}, jobs, earlier, isRepeat);
   }
 
-  async findJob(id: string) {
-    const { state, parts: [body] = [] } = fromPairs(await this.read('bullmq.job', [id, ['body']]));
-    if (state === undefined) return undefined;
-    const { timestamp, data } = parseBody(body && decodeBody(body));
-    return { state, data, timestamp: String(timestamp) };
-  }
-
   async reserveIds(lastId: number): Promise<void> {
     if (this.server.isCurrent) await this.command('bullmq.reserve', [['last_id', lastId]]);
   }
@@ -59,8 +50,7 @@ export class ConcordTarget extends ConcordQueue implements Target {
     const additions = await mapInBatches(jobs, async (job): Promise<Addition> => {
       // The source has accepted the job, so a newer holder of its deduplication id must not drop it.
       const isTaken = job.dedup !== undefined && (await this.findDedupHolder(job.dedup)) !== undefined;
-      const fields = toFields(isTaken ? { ...job, dedup: undefined } : job);
-      return [job.key, [toBody(job), toNativeName(job), job.id, toWire(fields)]];
+      return [job.key, toAddition(isTaken ? { ...job, dedup: undefined } : job)];
     });
     await this.#add(additions, problems, onProgress);
   }
@@ -82,6 +72,9 @@ export class ConcordTarget extends ConcordQueue implements Target {
     await this.#add(additions.flat(), problems);
     await mapInBatches(parents, async (parent) => {
       if (problems.has(parent.key)) return;
+      const { missing: refused } = await this.#findMissingChildren(parent);
+      if (refused.length === 0) return;
+      await this.#adoptChildren(parent, refused, jobs, problems);
       const { missing } = await this.#findMissingChildren(parent);
       if (missing.length > 0) problems.set(parent.key, `it lacks ${missing.length} of its children on Concord`);
     });
@@ -96,36 +89,46 @@ export class ConcordTarget extends ConcordQueue implements Target {
       await this.cache.set(bullMQKeyOf(this.label, 'deduplication', id), jobId, { ...WRITE_OPTIONS, expire_ms });
   }
 
-  async addLimits({ concurrency, max, duration }: QueueStatus['limits']): Promise<void> {
-    if (concurrency && !(await this.handle.settings({}, CALL_OPTIONS)).concurrency)
-      await this.handle.settings({ concurrency: Math.max(1, Number(concurrency)) }, CALL_OPTIONS);
-    if (max && duration) await this.#changeMetadata((fields) => ({ max, duration, ...fields }));
+  async writeLimit(name: LimitName, { concurrency, max, duration }: Hash = {}): Promise<void> {
+    if (name === 'rate')
+      await this.#changeMetadata(({ max: _max, duration: _duration, ...fields }) =>
+        max && duration ? { ...fields, max, duration } : fields,
+      );
+    else {
+      const count = Math.min(toCount(concurrency) ?? 1, QUEUE_SETTINGS.concurrency.default);
+      await this.handle.settings({ concurrency: concurrency ? count : 0 }, CALL_OPTIONS);
+    }
   }
 
   async addWindow(count: number, left_ms: number): Promise<void> {
     if (this.server.isCurrent) await this.command('bullmq.reserve', [['window', [count, left_ms]]]);
   }
 
-  async removeJobs(ids: readonly string[]): Promise<void> {
-    await mapInBatches(ids, async (id) => {
-      let cursor: number[] = [];
-      do
-        ({ cursor } = CHANGE_RESULT.toFields(
-          await this.command('bullmq.change', [id, 'remove', [['cursor', cursor]]]),
-        ));
-      while (cursor.length > 0);
-    });
+  async removeJobs(ids: readonly string[], onProgress: OnProgress): Promise<void> {
+    await mapInBatches(
+      ids,
+      async (id) => {
+        let cursor: number[] = [];
+        do
+          ({ cursor } = CHANGE_RESULT.toFields(
+            await this.command('bullmq.change', [id, 'remove', [['cursor', cursor]]]),
+          ));
+        while (cursor.length > 0);
+      },
+      onProgress,
+    );
   }
 
   async removeScheduler(id: string): Promise<void> {
     await this.command('bullmq.schedule', [id, 'remove', []]);
   }
 
-  async removeSettings(): Promise<void> {
-    await this.handle.settings({ concurrency: 0 }, CALL_OPTIONS);
-    await this.#changeMetadata(({ max: _max, duration: _duration, ...fields }) => fields);
-    await this.command('bullmq.manage', ['limit', []]);
-    await this.cache.deleteMany(await this.keysFrom(bullMQKeyOf(this.label, 'deduplication')), WRITE_OPTIONS);
+  async removeDedupId(id: string): Promise<void> {
+    await this.cache.delete(bullMQKeyOf(this.label, 'deduplication', id), WRITE_OPTIONS);
+  }
+
+  async writeMarker(marker: SourceMarker): Promise<void> {
+    await this.cache.set(this.markerKey, marker, WRITE_OPTIONS);
   }
 
   async removeLedger(): Promise<void> {
@@ -146,6 +149,25 @@ export class ConcordTarget extends ConcordQueue implements Target {
       (meta) => ({ ...meta, fields: change(meta?.fields ?? {}) }),
       WRITE_OPTIONS,
     );
+  }
+
+  /** A child that has outlasted an earlier copy of its parent is still linked to that copy. Adding it again relinks it. */
+  async #adoptChildren(parent: Job, children: Job['children'], jobs: ReadonlyMap<string, Job>, problems: Problems) {
+    const additions: Addition[] = [];
+    for (const [i, { key, standing }] of children.entries()) {
+      const child = jobs.get(key);
+      if (child === undefined || standing !== 'unprocessed' || !(await this.isUnfinished(key))) return;
+      const [queue, id] = this.locate(key);
+      const link = JSON.stringify({ ...JSON.parse(child.hash['parent'] ?? '{}'), id: parent.id });
+      const fields = {
+        queue,
+        parent: [this.label, parent.id, policyOf(child), link],
+        expected: i === children.length - 1,
+        children: undefined,
+      } satisfies BullMQJobFields;
+      additions.push([parent.key, toAddition({ ...child, id }, fields)]);
+    }
+    await this.#add(additions, problems);
   }
 
   async #findMissingChildren({ id, children }: Job) {

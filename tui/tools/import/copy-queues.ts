@@ -1,274 +1,209 @@
-/** The steps of an import or export, and its report. */
-import { setTimeout as sleep } from 'node:timers/promises';
+/** The steps of an import or export. Each plans first, so that a refusal changes nothing. */
+import { onAbort } from '../../../protocol/client/session/abort.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { ImportError } from './import-error.js';
-import type { CopyOptions } from './options.js';
-import type { Findings, QueuePlan } from './plan.js';
-import { excludeBrokenFlows, planQueue, renameJob, toTargetId } from './plan.js';
-import type { Excess, Job, OnProgress, Problems, Source, Verb } from './queue-ends.js';
-import { COPIED_STATES, keyOf, listJobs } from './queue-ends.js';
-import type { TargetQueue } from './target-queue.js';
+import { withTimeout } from '../../platform/control-flow.js';
+import { checkCapacities, describePlan, planCopies } from './copy-plans.js';
+import { ImportError, MoveError } from './import-error.js';
+import { ACTIVE_WAIT_MS, type CopyOptions } from './options.js';
+import { itemOf } from './pairs.js';
+import { cancelMove, describeActivity, finishMove, PATIENCE_MS, pauseSources, undoPauses } from './pauses.js';
+import { createFindings, type Findings } from './plan.js';
+import type { BySide, Problems, Target, Verb } from './queue-ends.js';
+import { keyOf, listJobs, mapInBatches, UNFINISHED_STATES } from './queue-ends.js';
+import { type Copy, type Progress, writeCopies } from './queue-writer.js';
+import type { RedisKeyIndex } from './redis-keys.js';
+import type { RedisServer } from './redis-queues.js';
+import { checkCancellation, checkOutdated, findRefusal, type Refusal } from './refusals.js';
+import { type CopyReport, readActiveQueues, summarize, toReport } from './report.js';
+import { TargetQueue } from './target-queue.js';
 
-export type CopyReport = ReturnType<typeof toReport>;
-type Progress = (step: string, source: Source) => OnProgress;
-type Copy = readonly [queue: TargetQueue, plan: QueuePlan];
+export interface Move {
+  readonly verb: Verb;
+  readonly ends: readonly BySide<Target>[];
+  readonly options: CopyOptions;
+  readonly notes: readonly string[];
+  readonly redis: RedisServer;
+  readonly keys: RedisKeyIndex;
+  /** Interrupts the step if it throws. */
+  onProgress(text: string): void;
+}
 
-const ACTIVE_POLL_MS = 200;
+interface Outcome {
+  readonly copies: readonly Copy[];
+  readonly findings: Findings;
+}
 
-export const createFindings = (notes: string[] = []): Findings => ({
-  problems: new Map(),
-  leftBehind: new Map(),
-  notes,
-});
+const INTERRUPTION_GRACE_MS = 2000;
 
 export const toProgress =
-  (onProgress: (text: string) => void): Progress =>
+  (onProgress: Move['onProgress']): Progress =>
   (step, { name }) =>
   (count, total) =>
     onProgress(`${step} ${name}: ${count} of ${total} jobs`);
 
-/** Notes the queues whose jobs can still change. @throws ConcordError WRONG_STATE, unless the call copies nothing */
-export async function checkSources(verb: Verb, sources: readonly Source[], options: CopyOptions, notes: string[]) {
-  if (options.prepare && !options.dryRun) return;
-  const reasons = (await Promise.all(sources.map(describeActivity))).flatMap((text) => text ?? []);
-  if (reasons.length > 0 && !options.dryRun)
-    throw new ImportError('WRONG_STATE', `nothing was copied: ${reasons.join('; ')}`, `Then repeat the ${verb}.`);
-  notes.push(...reasons);
-}
-
-export async function copyQueues(
-  verb: Verb,
-  queues: readonly TargetQueue[],
-  options: CopyOptions,
-  findings: Findings,
-  onProgress: (text: string) => void,
-): Promise<CopyReport> {
-  checkUnrelated(verb, queues, options, findings.notes);
-  checkOutdated(verb, queues, options, findings.notes);
-  if (!options.dryRun) for (const queue of queues) await queue.reserveIds();
-  if (options.prepare && !options.dryRun) {
-    await prepare(queues, onProgress);
-    const paused = queues.flatMap(({ target, record }) => (record.wasPaused ? [target.label] : []));
-    const summaries = queues.map(({ source, target }) =>
-      summarize({ source, jobs: [], schedulers: [] }, target.label, 0, findings),
+/** @throws MoveError */
+export async function copyQueues(move: Move): Promise<CopyReport> {
+  const { options, ends } = move;
+  const { dryRun = false, prepare = false, cancel = false } = options;
+  try {
+    const queues = await mapInBatches(ends, (pair) => TargetQueue.load(pair, prepare));
+    const step = cancel ? cancelStep : dryRun ? checkStep : copyStep;
+    const { copies, findings } = await step(move, queues);
+    const active = await readActiveQueues(ends);
+    const running = active[move.verb === 'import' ? 'concord' : 'redis'];
+    const staysPaused = ({ record, target }: TargetQueue) =>
+      prepare ? record.wasPaused : !running?.includes(target.name);
+    return toReport(
+      options,
+      copies.map((copy) => summarize(copy, copy.queue.target.label, findings)),
+      findings,
+      {
+        paused: dryRun || cancel ? [] : queues.filter(staysPaused).map(({ target }) => target.label),
+        active,
+        needs_replace: dryRun && copies.some((copy) => checkOutdated(copy, {})),
+        was_moved:
+          copies.length > 0 &&
+          copies.every(({ queue, ran }) => queue.last?.holder === 'target' && ran.target && !ran.source),
+      },
     );
-    return toReport(options, summaries, findings, paused);
+  } catch (error) {
+    const cause = error instanceof ConcordError ? error : new ConcordError('INTERNAL', String(error));
+    throw new MoveError(cause, await readActiveQueues(ends, PATIENCE_MS));
   }
-  const progress = toProgress(onProgress);
-  const copies: Copy[] = [];
-  for (const queue of queues)
-    copies.push([queue, await planQueue(queue.source, queue.target, findings, progress('reading', queue.source))]);
-  await checkPlans(copies, findings);
-  const paused: string[] = [];
-  const tooLarge = await checkCapacity(copies, findings);
-  if (!options.dryRun) {
-    if (tooLarge.length > 0)
-      throw new ImportError('QUEUE_FULL', `nothing was copied: ${tooLarge.join('; ')}`, `Then repeat the ${verb}.`);
-    await copyPlans(verb, copies, findings, progress).catch((error: unknown) => {
-      if (error instanceof ConcordError)
-        error.message += `; the ${queues[0]?.target.system} queues stay paused until you repeat the ${verb}`;
-      throw error;
-    });
-    for (const queue of queues)
-      if (findings.problems.size > 0 || !(await queue.resume())) paused.push(queue.target.label);
-  }
-  const summaries = copies.map(([{ target, record }, plan]) =>
-    summarize(plan, target.label, record.issuedId, findings),
-  );
-  return toReport(options, summaries, findings, paused);
 }
 
-async function describeActivity(source: Source): Promise<string | undefined> {
-  const { isPaused, activeCount } = await source.readStatus();
-  if (!isPaused)
-    return `queue ${source.name} is not paused on ${source.system}: run the step --prepare before the copy, or select other queues with --queue`;
-  return activeCount === 0
-    ? undefined
-    : `queue ${source.name} has active jobs on ${source.system} (${activeCount}): keep a worker running until they have ended`;
+/** An interruption ends `work` at its next progress report. If a server holds that up, this stops waiting for it. */
+function unlessInterrupted<T>(work: Promise<T>, { interruption }: CopyOptions): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const giveUp = () =>
+      void withTimeout<unknown>(work, INTERRUPTION_GRACE_MS, () => reject(interruption?.reason)).catch(reject);
+    if (interruption?.aborted) giveUp();
+    void work.then(resolve, reject).then(onAbort(interruption, giveUp));
+  });
 }
 
-/** Only the first steps of an export check this, because afterwards the application adds its own jobs to the target. */
-function checkUnrelated(verb: Verb, queues: readonly TargetQueue[], options: CopyOptions, notes: string[]): void {
-  const names = queues.flatMap(({ target, outdated }) => (outdated.isUnrelated ? [target.label] : []));
-  if (verb !== 'export' || names.length === 0) return;
-  const reason = `Redis has jobs in ${names.join(', ')}, but none that the import has copied, so it can be another server or database`;
-  if (options.dryRun) notes.push(reason);
-  else if (options.prepare)
-    throw new ImportError(
-      'WRONG_STATE',
-      `nothing was changed: ${reason}`,
-      'Check the URL. If it is correct, pause those Redis queues and import their jobs first.',
-    );
-}
-
-function checkOutdated(verb: Verb, queues: readonly TargetQueue[], options: CopyOptions, notes: string[]): void {
-  const contents = queues
-    .filter(({ hasOutdatedJobs }) => hasOutdatedJobs)
-    .map(({ target, outdated: { jobIds, schedulerIds } }) => [
-      `queue ${target.label} on ${target.system}`,
-      `jobs (${jobIds.length}) and schedulers (${schedulerIds.length})`,
-    ]);
-  const reasons = contents.map(([queue, counts]) => `${queue} still has its earlier ${counts}`);
-  if (options.dryRun) notes.push(...reasons.map((reason) => `${reason}, which --replace --yes deletes`));
-  if (options.dryRun || reasons.length === 0) return;
-  if (options.replace && options.yes) {
-    notes.push(...contents.map(([queue, counts]) => `deleted the earlier ${counts} of ${queue}`));
-    return;
-  }
-  throw new ImportError(
-    options.replace ? 'CONFIRM' : 'WRONG_STATE',
-    `nothing was changed: ${reasons.join('; ')}, which would run again`,
-    `To delete them, repeat the ${verb} with --replace --yes.`,
-  );
-}
-
-/** The records distinguish the user's pauses from these, so all of them precede the first pause of a source. */
-async function prepare(queues: readonly TargetQueue[], onProgress: (text: string) => void): Promise<void> {
-  for (const queue of queues) await queue.prepare();
-  for (const { source } of queues) await source.setPaused(true);
-  for (const { source } of queues)
-    for (;;) {
-      const { activeCount: count } = await source.readStatus();
-      if (count === 0) break;
-      onProgress(`waiting for the active jobs of ${source.name} (${count}), which need a worker on ${source.system}`);
-      await sleep(ACTIVE_POLL_MS);
-    }
-}
-
-async function checkPlans(copies: readonly Copy[], { problems, notes }: Findings): Promise<void> {
-  for (const [{ record, target }, plan] of copies) {
-    if (record.issuedId === 0) continue;
-    const ids = new Set(plan.listed.map(({ id }) => id));
-    plan.jobs = plan.jobs.filter(({ id, key }) => {
-      const newId = toTargetId(id, record.issuedId);
-      if (newId !== id && ids.has(newId)) problems.set(key, `another job has its new id ${newId}`);
-      return !problems.has(key);
-    });
-    const cause =
-      record.issuedId === Number.MAX_SAFE_INTEGER
-        ? 'is on nodes before 0.6.0'
-        : 'was in use before its ids were reserved';
-    notes.push(`${target.label} ${cause}, so an id that your application has stored can name another job`);
-  }
-  await excludeBrokenFlows(
-    copies.map(([, plan]) => plan),
-    problems,
-  );
-}
-
-/** Returns the limits that prevent the copy. */
-async function checkCapacity(copies: readonly Copy[], findings: Findings): Promise<string[]> {
-  const reasons: string[] = [];
-  let earlier: Job[] = [];
-  for (const [queue, plan] of copies) {
-    const jobs = queue.selectJobs(plan);
-    const isRepeat = queue.record.isCopying || queue.hasOutdatedJobs;
-    reasons.push(...noteExcesses(plan.source, await queue.target.checkCapacity(jobs, earlier, isRepeat), findings));
-    earlier = earlier.concat(jobs);
-  }
-  return reasons;
-}
-
-export function noteExcesses(
-  source: Source,
-  excesses: readonly Excess[],
-  { problems, leftBehind }: Findings,
-): string[] {
-  const fatal = excesses.flatMap(({ text, isFatal }) => (isFatal ? [text] : []));
-  if (fatal.length > 0) problems.set(keyOf(source, 'meta'), fatal.join('; '));
-  for (const { text, isFatal } of excesses) if (!isFatal) leftBehind.set(keyOf(source, 'completed'), text);
-  return fatal;
-}
-
-async function copyPlans(verb: Verb, copies: readonly Copy[], findings: Findings, progress: Progress): Promise<void> {
-  const { problems, notes } = findings;
-  const starts = copies.flatMap(([{ source, record }]) =>
-    record.issuedId > 0 ? [[keyOf(source, ''), record.issuedId] as const] : [],
-  );
-  const renameKey = (key: string) => {
-    const [start = '', issuedId = 0] = starts.find(([other]) => key.startsWith(other)) ?? [];
-    return start + toTargetId(key.slice(start.length), issuedId);
+async function plan({ options, notes, onProgress }: Move, queues: readonly TargetQueue[]): Promise<Outcome> {
+  const findings = createFindings(notes);
+  return {
+    findings,
+    copies: await unlessInterrupted(planCopies(queues, options, findings, toProgress(onProgress)), options),
   };
-  const rename = ({ record }: TargetQueue, jobs: Job[]) =>
-    starts.length === 0 ? jobs : jobs.map((job) => renameJob(job, record.issuedId, renameKey));
-  for (const [queue] of copies) {
-    await queue.prepare();
-    await queue.mark({ isCopying: true });
+}
+
+function refuse(results: readonly (Refusal | undefined)[]): void {
+  const refusals = results.flatMap((refusal) => refusal ?? []);
+  if (refusals.length === 0) return;
+  throw new ImportError(
+    refusals[0]?.code ?? 'WRONG_STATE',
+    `nothing was changed: ${refusals.map(({ reason }) => reason).join('; ')}`,
+    [...new Set(refusals.map(({ remedy }) => remedy))].join(' '),
+    { nextSteps: refusals[0]?.nextSteps ?? [] },
+  );
+}
+
+async function planOrRefuse(move: Move, queues: readonly TargetQueue[]): Promise<Outcome> {
+  const { copies, findings } = await plan(move, queues);
+  refuse(copies.map((copy) => findRefusal(copy, move.options) ?? checkOutdated(copy, move.options)));
+  const tooLarge = await checkCapacities(copies, findings);
+  if (tooLarge.length > 0)
+    throw new ImportError('QUEUE_FULL', `nothing was copied: ${tooLarge.join('; ')}`, `Then repeat the ${move.verb}.`);
+  return { copies, findings };
+}
+
+async function checkStep(move: Move, queues: readonly TargetQueue[]): Promise<Outcome> {
+  const { copies, findings } = await plan(move, queues);
+  await checkCapacities(copies, findings);
+  for (const copy of copies) {
+    const refusal = findRefusal(copy, move.options);
+    if (refusal) findings.problems.set(keyOf(copy.source, '*'), `${refusal.reason}. ${refusal.remedy}`);
+    else findings.notes.push(...describePlan(copy, false), ...[checkOutdated(copy, {})?.reason ?? []].flat());
   }
-  const copied = new Set<string>();
-  for (const [queue, plan] of copies) {
-    const { source, target } = queue;
-    const selected = queue.selectJobs(plan);
-    const earlier = plan.jobs.length - selected.length;
-    if (earlier > 0) notes.push(`${target.label}: skipped the jobs that an earlier ${verb} has copied (${earlier})`);
-    const jobs = rename(queue, await queue.copySchedulers(plan, selected, notes));
-    await target.addJobs(jobs, problems, progress('copying', source));
-    await queue.copySettings(plan);
-    for (const key of await queue.compare(jobs, findings, progress('comparing', source))) copied.add(key);
+  return { copies, findings };
+}
+
+async function cancelStep(move: Move, queues: readonly TargetQueue[]): Promise<Outcome> {
+  // The application cannot have moved before --prepare has succeeded, so the jobs of such a queue need no check.
+  const { copies } = await plan(
+    move,
+    queues.filter(({ last }) => last?.holder !== 'target' || !last.record.isPreparing),
+  );
+  refuse(copies.map(checkCancellation));
+  for (const queue of queues)
+    if (queue.last?.holder === 'target' && !queue.last.record.isCancelled) await cancelMove(queue);
+  return { copies: [], findings: createFindings() };
+}
+
+async function copyStep(move: Move, queues: readonly TargetQueue[]): Promise<Outcome> {
+  const { prepare = false } = move.options;
+  const activities = await mapInBatches(queues, ({ source }) => describeActivity(source));
+  const remedy = 'Run the step --prepare first, or select other queues with --queue.';
+  if (!prepare)
+    refuse(
+      activities.map((reason) => (reason === undefined ? undefined : { reason, remedy, nextSteps: [['--prepare']] })),
+    );
+  let outcome = await planOrRefuse(move, queues);
+  if (prepare && outcome.findings.problems.size > 0) return outcome;
+  let isWriting = true;
+  const copying = pauseAndCopy(move, outcome, activities.some(Boolean)).finally(() => {
+    isWriting = false;
+  });
+  try {
+    outcome = await unlessInterrupted(copying, move.options);
+  } catch (error) {
+    await move.redis.reconnect?.();
+    await undoPauses(queues, prepare, isWriting);
+    throw error;
   }
-  const jobs = new Map(copies.flatMap(([, plan]) => plan.jobs.map((job) => [renameKey(job.key), job] as const)));
-  for (const [queue, plan] of copies) {
-    // A parent from an earlier copy can have got further children on the source.
-    const parents = plan.jobs.flatMap((job) => {
-      const children = job.children.filter(({ key }) => copied.has(job.key) || copied.has(key));
-      const isComplete = [job, ...children].every(({ key }) => !problems.has(key));
-      const isPresent = job.state !== 'completed' || copied.has(job.key);
-      return children.length > 0 && isComplete && isPresent ? [{ ...job, children }] : [];
-    });
-    await queue.target.attachChildren(rename(queue, parents), jobs, problems);
+  if (outcome.findings.problems.size > 0) await undoPauses(queues, prepare);
+  else await mapInBatches(queues, (queue) => (prepare ? queue.mark({ isPreparing: false }) : finishMove(queue)));
+  return outcome;
+}
+
+async function pauseAndCopy(move: Move, first: Outcome, wasSourceRunning: boolean): Promise<Outcome> {
+  const { prepare = false, wait = ACTIVE_WAIT_MS } = move.options;
+  const queues = first.copies.map(({ queue }) => queue);
+  const issuedIds = queues.map(({ issuedId }) => issuedId);
+  // The records distinguish the user's pauses from the move's, so all of them precede the first pause.
+  for (const { queue, pairs, ran } of first.copies) {
+    const needed = pairs.filter((pair) => queue.last?.holder === 'target' || pair.winner === undefined || itemOf(pair));
+    await queue.begin(
+      needed.flatMap(({ entry }) => entry ?? []),
+      ran,
+      prepare,
+    );
   }
-  for (const [queue, plan] of copies) await queue.writeLedger(plan, findings);
-  for (const [, plan] of copies) await findChanges(verb, plan, problems);
+  move.options.interruption?.throwIfAborted();
+  if (prepare) await pauseSources(queues, wait, move.onProgress);
+  await mapInBatches(queues, ({ target }) => target.setPaused(true));
+  const isOutdated =
+    wasSourceRunning ||
+    queues.some(({ issuedId }, i) => issuedId !== issuedIds[i]) ||
+    first.copies.some(({ queue, contents }) => !queue.states.target.isPaused && contents.target.items.size > 0);
+  if (isOutdated) await move.keys.scan();
+  const outcome = isOutdated ? await planOrRefuse(move, queues) : first;
+  const { copies, findings } = outcome;
+  if (prepare && findings.problems.size > 0) return outcome;
+  await writeCopies(copies, findings, toProgress(move.onProgress));
+  for (const copy of copies) {
+    findings.notes.push(...describePlan(copy, true));
+    const activity = await describeActivity(copy.source);
+    if (activity !== undefined)
+      findings.problems.set(keyOf(copy.source, 'meta'), `${activity}: repeat the step --prepare`);
+    if (!prepare) await findChanges(move.verb, copy, findings.problems);
+  }
+  return outcome;
 }
 
 /** A pause does not stop producers. Retention can remove completed jobs at any time. */
-async function findChanges(verb: Verb, { source, listed }: QueuePlan, problems: Problems): Promise<void> {
-  const activity = await describeActivity(source);
-  if (activity !== undefined) problems.set(keyOf(source, 'meta'), activity);
-  const gone = new Set(listed.flatMap(({ id, state }) => (state === 'completed' ? [] : [id])));
-  for (const { id } of await listJobs(
-    source,
-    COPIED_STATES.filter((state) => state !== 'completed'),
-  ))
-    if (!gone.delete(id))
-      problems.set(keyOf(source, id), `it was added during the ${verb}: stop the producers on ${source.system}`);
-  for (const id of gone)
-    problems.set(keyOf(source, id), `it left its ${source.system} queue during the ${verb}: remove its copy`);
-}
-
-export function summarize(
-  { source, jobs, schedulers }: Pick<QueuePlan, 'source' | 'jobs' | 'schedulers'>,
-  target: string,
-  issuedId: number,
-  { problems }: Findings,
-) {
-  const copied = jobs.filter(({ key }) => !problems.has(key));
-  const counts: Record<string, number> = {};
-  for (const { state } of copied) counts[state] = (counts[state] ?? 0) + 1;
-  const changes = copied.map(({ id }) => [id, toTargetId(id, issuedId)] as const).filter(([id, newId]) => id !== newId);
-  return {
-    name: source.label,
-    target,
-    jobs: counts,
-    schedulers: schedulers.length,
-    changed_ids: Object.fromEntries(changes),
+async function findChanges(verb: Verb, { source, contents, pairs }: Copy, problems: Problems): Promise<void> {
+  const report = (id: string, change: string) => {
+    const key = keyOf(source, id);
+    if (!problems.has(key))
+      problems.set(key, `${change} during the ${verb}: stop the processes that use ${source.system}`);
   };
-}
-
-export function toReport(
-  { dryRun = false, prepare = false }: CopyOptions,
-  queues: ReturnType<typeof summarize>[],
-  { problems, leftBehind, notes }: Findings,
-  paused: string[],
-) {
-  const toList = (reasons: Problems) => Array.from(reasons, ([key, reason]) => ({ key, reason }));
-  return {
-    dry_run: dryRun,
-    prepared: prepare && !dryRun,
-    queues,
-    problems: toList(problems),
-    left_behind: toList(leftBehind),
-    paused,
-    notes,
-  };
+  const gone = new Set(contents.source.listed.flatMap(({ id, state }) => (state === 'completed' ? [] : [id])));
+  for (const { id } of await listJobs(source, UNFINISHED_STATES)) if (!gone.delete(id)) report(id, 'it was added');
+  for (const id of gone) report(id, 'it was removed');
+  for (const { source: item, winner, targetId } of pairs)
+    if (item && winner === undefined && !contents.target.busyIds.has(targetId)) report(item.id, 'its flow changed');
 }

@@ -1,15 +1,15 @@
 /** Finds the two ends of an export. */
 import type { Cluster } from '../../../protocol/client/types.js';
-import { tagOf } from './concord-queue.js';
+import { describeServer, tagOf } from './concord-queue.js';
 import { findConcordQueues } from './concord-source.js';
-import type { CopyReport } from './copy-queues.js';
-import { checkSources, copyQueues, createFindings } from './copy-queues.js';
+import { ConcordTarget } from './concord-target.js';
+import { copyQueues } from './copy-queues.js';
 import { ImportError } from './import-error.js';
 import type { CopyOptions } from './options.js';
+import { RedisKeyIndex } from './redis-keys.js';
 import type { RedisServer } from './redis-queues.js';
-import { scanKeys } from './redis-queues.js';
 import { RedisTarget } from './redis-target.js';
-import { TargetQueue } from './target-queue.js';
+import type { CopyReport } from './report.js';
 
 export async function exportQueues(
   redis: RedisServer,
@@ -17,33 +17,32 @@ export async function exportQueues(
   options: CopyOptions,
   onProgress: (text: string) => void,
 ): Promise<CopyReport> {
-  const { prefix = 'bull', prepare = false } = options;
+  const { prefix = 'bull', queue: selected } = options;
   if (redis.encodedNames === undefined)
     throw new ImportError('USAGE', 'the export needs BullMQ 6', "Run it in the application's directory.");
-  const { queues: sources, otherTags } = await findConcordQueues(
-    cluster,
-    tagOf(prefix, redis.db),
-    prefix,
-    options.queue,
-  );
-  const findings = createFindings();
-  await checkSources('export', sources, options, findings.notes);
+  const tag = tagOf(prefix, redis.db);
+  const { found, otherTags } = await findConcordQueues(cluster, tag);
+  const missing = selected?.find((name) => !found.includes(name));
+  if (found.length === 0 || missing !== undefined)
+    throw new ImportError(
+      'INVALID',
+      `Concord has no BullMQ queue ${tag}${missing ?? '*'} (queues: ${found.join(', ') || 'none'}; other tags: ${otherTags || 'none'})`,
+      'Check the database number in the URL, --prefix and --queue.',
+    );
+  const names = found.filter((name) => selected?.includes(name) ?? true);
+  const server = await describeServer(cluster, tag, names[0] ?? '');
+  if (!server.isCurrent)
+    throw new ImportError('UNKNOWN_COMMAND', 'the export needs nodes of 0.6.0 or later', 'Upgrade all nodes first.');
+  const keys = new RedisKeyIndex(redis, prefix);
+  await keys.scan();
+  const notes: string[] = [];
   if (otherTags)
-    findings.notes.push(
-      `Concord has queues with other tags, and each BullMQ prefix needs its own export: ${otherTags}`,
-    );
-  const { keysByQueue } = await scanKeys(redis, prefix);
-  const queues: TargetQueue[] = [];
-  for (const source of sources) {
-    const target = new RedisTarget(redis, prefix, source.name, keysByQueue.get(source.name) ?? new Set());
-    queues.push(await TargetQueue.load(source, target, 'export', prepare));
-  }
-  const others = [...keysByQueue].filter(
-    ([name, keys]) => keys.has('meta') && !sources.some((source) => source.name === name),
-  );
-  if (others.length > 0 && options.queue === undefined)
-    findings.notes.push(
-      `these queues exist only on Redis, and stay as they are: ${others.map(([name]) => name).join(', ')}`,
-    );
-  return await copyQueues('export', queues, options, findings, onProgress);
+    notes.push(`Concord has queues with other tags, and each BullMQ prefix needs its own export: ${otherTags}`);
+  const others = selected ? [] : keys.queueNames.filter((name) => !found.includes(name));
+  if (others.length > 0) notes.push(`these queues exist only on Redis, and stay as they are: ${others.join(', ')}`);
+  const ends = names.map((name) => ({
+    source: new ConcordTarget(server, prefix, name),
+    target: new RedisTarget(redis, prefix, name, keys),
+  }));
+  return await copyQueues({ verb: 'export', ends, options, notes, onProgress, redis, keys });
 }

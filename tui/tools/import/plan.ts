@@ -1,110 +1,95 @@
-/** Reads what a source queue holds, and finds what cannot be copied. */
-import { GENERATED_ID } from '../../../protocol/schema/services/bullmq.js';
-import type { Job, OnProgress, Problems, Source, Target } from './queue-ends.js';
-import { keyOf, listJobs, mapInBatches, toCount } from './queue-ends.js';
+/** Reads both sides of a queue, and plans the changes of the target. Planning changes nothing. */
+import { tryOr } from '../../platform/control-flow.js';
+import { type Contents, readContents } from './contents.js';
+import { resolveDuplicates } from './duplicates.js';
+import type { CopyOptions } from './options.js';
+import { type History, type Pair, pairItems } from './pairs.js';
+import type { BySide, Job, OnProgress, Reasons, Source, Target } from './queue-ends.js';
+import { keyOf } from './queue-ends.js';
+import { alignSchedulers } from './scheduler-pairs.js';
 
-export type QueuePlan = Awaited<ReturnType<typeof planQueue>>;
-
-export interface Findings {
-  /** What the user must fix. The target queues stay paused until then. */
-  readonly problems: Problems;
-  /** What the target will lack, although the copy succeeds. */
-  readonly leftBehind: Problems;
+export interface Findings extends Reasons {
   readonly notes: string[];
 }
 
+export interface QueuePlan {
+  readonly source: Source;
+  readonly contents: BySide<Contents>;
+  readonly pairs: readonly Pair[];
+  readonly ran: BySide<boolean>;
+}
+
+const JSON_FIELDS = ['parent', 'progress', 'stacktrace'];
+
+export const createFindings = (notes: readonly string[] = []): Findings => ({
+  problems: new Map(),
+  leftBehind: new Map(),
+  notes: [...notes],
+});
+
+export const jobsToCopy = (pairs: readonly Pair[]): Job[] =>
+  pairs.flatMap(({ source, winner }) => (winner === 'source' && source?.job) || []);
+
+export async function readSource(source: Source, findings: Findings, onProgress: OnProgress): Promise<Contents> {
+  const contents = await readContents(source, findings, onProgress);
+  for (const { id, state } of contents.listed) if (state === 'completed') leaveBehind(keyOf(source, id), findings);
+  return contents;
+}
+
+/** A completed job does not run again, so its problem does not hold up the copy. */
+export function leaveBehind(key: string, { problems, leftBehind }: Findings): void {
+  const reason = problems.get(key);
+  if (reason !== undefined) leftBehind.set(key, reason);
+  problems.delete(key);
+}
+
 export async function planQueue(
-  source: Source,
-  target: Pick<Target, 'checkJob' | 'system'>,
-  { problems, leftBehind }: Findings,
-  onProgress: OnProgress,
-) {
-  const { isPaused } = await source.readStatus();
-  const listed = await listJobs(source);
-  const schedulers = await source.readSchedulers(problems);
-  const stored = await source.readJobs(listed, problems, onProgress);
-  const dedupIds = await source.readDedupIds(stored, leftBehind);
-  const heldIds = new Map(dedupIds.flatMap(({ id, jobId, expires }) => (expires ? [] : [[jobId, id] as const])));
+  ends: { readonly source: Source; readonly target: Pick<Target, 'checkJob' | 'system'> },
+  contents: BySide<Contents>,
+  history: History & { readonly wasTargetRunning: boolean },
+  { keep, replace, yes }: CopyOptions,
+  findings: Findings,
+): Promise<QueuePlan> {
+  const { source, target } = ends;
+  const { problems, leftBehind } = findings;
+  const { pairs, ran } = pairItems(contents, history);
+  for (const pair of pairs) {
+    // An absence deletes a pending job only if the source is evidently the side in use, and was not just cleaned up.
+    const canReplace = pair.entry?.origin === 'source' ? pair.source || ran.source : !history.wasTargetRunning;
+    if (!pair.isDisputed || !(keep || (replace && yes && canReplace))) continue;
+    pair.winner = keep ? 'target' : 'source';
+    pair.isDisputed = false;
+  }
+  alignSchedulers(pairs, { ...history, ran }, Date.now());
   const check = (job: Job) => {
     if (problems.has(keyOf(source, `repeat:${job.hash['rjk']}`))) return 'its repeatable job is not copied';
+    const corrupt = JSON_FIELDS.find(
+      (field) => tryOr(() => JSON.parse(job.hash[field] || '0'), undefined) === undefined,
+    );
+    if (corrupt !== undefined) return `its field ${corrupt} is not JSON: correct that field, or remove the job`;
     try {
-      JSON.parse(job.hash['parent'] ?? 'null');
       return target.checkJob(job);
     } catch (error) {
-      return `it is corrupt: ${(error as Error).message}`;
+      return `it has an invalid value (${(error as Error).message}): remove it`;
     }
   };
-  const jobs = stored.flatMap((job): Job[] => {
-    const verdict = check(job);
-    if (typeof verdict === 'string') {
-      (job.state === 'completed' ? leftBehind : problems).set(job.key, verdict);
-      return [];
+  for (const pair of pairs) {
+    const job = pair.winner === 'source' ? pair.source?.job : undefined;
+    const verdict = job && check(job);
+    if (job === undefined || verdict === undefined) continue;
+    if (typeof verdict !== 'string')
+      leftBehind.set(job.key, `the part of its ${verdict.shortened} that exceeds ${target.system}'s limit`);
+    else if (job.state === 'completed') {
+      leftBehind.set(job.key, verdict);
+      // An earlier copy of the job must still be deleted.
+      Object.assign(pair, { source: undefined, isPartial: false });
+    } else {
+      problems.set(job.key, verdict);
+      pair.winner = undefined;
     }
-    if (verdict) leftBehind.set(job.key, `the part of its ${verdict.shortened} that exceeds ${target.system}'s limit`);
-    const isReady = job.state === 'waiting' || job.state === 'prioritized';
-    const state = isReady ? (toCount(job.hash['priority']) ? 'prioritized' : 'waiting') : job.state;
-    return [{ ...job, state, dedup: heldIds.get(job.id) }];
-  });
+  }
+  resolveDuplicates(pairs, contents, ends, leftBehind);
   leftBehind.set(keyOf(source, 'events'), 'the past events of QueueEvents');
   if (await source.hasMetrics()) leftBehind.set(keyOf(source, 'metrics'), 'the counts of getMetrics()');
-  return { source, isPaused, listed, jobs, dedupIds, schedulers };
-}
-
-/** The target has generated the ids up to `issuedId` itself, so another job can have such an id or have had it. */
-export const toTargetId = (id: string, issuedId: number) =>
-  GENERATED_ID.test(id) && Number(id) <= issuedId ? `redis-${id}` : id;
-
-/** Gives a job and its links to other jobs their ids on the target. `renameKey` does that for the key of any job. */
-export function renameJob(job: Job, issuedId: number, renameKey: (key: string) => string): Job {
-  const renameLink = <T extends { id: string }>(link: T, queueKey: string): T => ({
-    ...link,
-    id: renameKey(`${queueKey}:${link.id}`).slice(queueKey.length + 1),
-  });
-  const { hash, opts } = job;
-  const parent = JSON.parse(hash['parent'] ?? 'null');
-  return {
-    ...job,
-    id: toTargetId(job.id, issuedId),
-    opts: opts.parent ? { ...opts, parent: renameLink(opts.parent, opts.parent.queue) } : opts,
-    hash: {
-      ...hash,
-      parent: parent ? JSON.stringify(renameLink(parent, parent.queueKey)) : undefined,
-      parentKey: hash['parentKey'] && renameKey(hash['parentKey']),
-      defa: hash['defa']?.replace(/(?<=^child ).*(?= failed$)/s, renameKey),
-    },
-    children: job.children.map((child) => ({ ...child, key: renameKey(child.key) })),
-  };
-}
-
-/** A part of a flow would wait forever or run too early, so a flow is copied completely or not at all. */
-export async function excludeBrokenFlows(plans: readonly QueuePlan[], problems: Problems): Promise<void> {
-  const all = plans.flatMap((plan) => plan.jobs);
-  const jobs = new Map(all.flatMap((job) => (job.state === 'completed' ? [] : [[job.key, job] as const])));
-  const pendingOf = (job: Job) =>
-    job.children.flatMap(({ key, standing }) => (standing === 'unprocessed' ? [key] : []));
-  // In a dry run, a job of a running queue can be active, or can have completed while its flow was read.
-  const running = plans.flatMap(({ source, isPaused }) => (isPaused ? [] : [keyOf(source, '')]));
-  const isMissing = (key: string) =>
-    !jobs.has(key) && (problems.has(key) || !running.some((start) => key.startsWith(start)));
-  const causes = new Map<string, string>();
-  for (const { source, jobs: own } of plans)
-    await mapInBatches(own, async (job) => {
-      if (!jobs.has(job.key)) return;
-      const missing = pendingOf(job).find(isMissing);
-      if (missing !== undefined) causes.set(job.key, missing);
-      const { parentKey } = job.hash;
-      if (parentKey !== undefined && isMissing(parentKey) && (await source.isUnfinished(parentKey)))
-        causes.set(job.key, parentKey);
-    });
-  // The loop also visits the entries that it adds.
-  for (const [key, cause] of causes) {
-    problems.set(
-      key,
-      `its flow needs ${cause}, which is not copied: copy all queues of a flow together, within one prefix`,
-    );
-    const job = jobs.get(key) as Job;
-    for (const other of [job.hash['parentKey'] ?? '', ...job.children.map((child) => child.key)])
-      if (jobs.has(other) && !causes.has(other)) causes.set(other, cause);
-  }
-  for (const plan of plans) plan.jobs = plan.jobs.filter(({ key }) => !causes.has(key));
+  return { source, contents, pairs, ran };
 }

@@ -5,6 +5,11 @@ import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-f
 import { createBatchMapper } from '../../../protocol/util/batches.js';
 
 export type Verb = 'import' | 'export';
+export type Side = 'source' | 'target';
+export type BySide<T> = Readonly<Record<Side, T>>;
+export type LimitName = (typeof LIMIT_NAMES)[number];
+/** The names of the queues whose workers get jobs, on each system. Null if a system did not respond. */
+export type ActiveQueues = Readonly<Record<'redis' | 'concord', string[] | null> & { neither: string[] }>;
 export type Hash = Readonly<Record<string, string | undefined>>;
 export type CopiedState = Exclude<BullMQJobState, 'active'>;
 /** Reasons, by BullMQ's key of a job, scheduler or queue. */
@@ -13,6 +18,17 @@ export type OnProgress = (count: number, total: number) => void;
 
 /** Delayed jobs are last, so that one that becomes due during the copy does not overtake the waiting jobs. */
 export const COPIED_STATES = ['waiting', 'prioritized', 'waiting-children', 'completed', 'failed', 'delayed'] as const;
+/** A failed job can be retried, and its parent can be waiting for that. */
+export const UNFINISHED_STATES = COPIED_STATES.filter((state) => state !== 'completed');
+export const LIMIT_NAMES = ['concurrency', 'rate'] as const;
+export const SIDES = ['source', 'target'] as const;
+
+export interface Reasons {
+  /** What the user must fix before the move can end. */
+  readonly problems: Problems;
+  /** What the target will lack, although the copy succeeds. */
+  readonly leftBehind: Problems;
+}
 
 export interface ListedJob {
   readonly id: string;
@@ -50,7 +66,6 @@ export interface DedupId {
 
 export interface QueueStatus {
   readonly isPaused: boolean;
-  readonly activeCount: number;
   readonly limits: Partial<Record<'concurrency' | 'max' | 'duration', string | undefined>>;
   /** The jobs that count against the rate limit until the Unix time `expires`. */
   readonly window: { readonly count: number; readonly expires: number };
@@ -60,7 +75,7 @@ export interface QueueStatus {
 export interface CopyRecord {
   /** True if the pause is the user's own, and so outlasts the copy. */
   readonly wasPaused: boolean;
-  /** True while the queue can have copied jobs that the ledger lacks. */
+  /** True while the queue can have incomplete copies, so that it must not run. */
   readonly isCopying: boolean;
   readonly isDone?: boolean;
   readonly id?: string;
@@ -68,7 +83,20 @@ export interface CopyRecord {
   readonly follows?: string | undefined;
   /** The target had generated the job ids up to this one before the copy, so the source's jobs cannot keep those. */
   readonly issuedId?: number;
+  /** The ledger's rounds that were written completely. */
+  readonly rounds?: readonly number[];
+  /** The sides that are known to have been resumed since the last copy. */
+  readonly ran?: BySide<boolean>;
+  /** True if the source has got a marker with this record's id. */
+  readonly isMarked?: boolean;
+  readonly hasPausedSource?: boolean;
+  /** True from the pause of the source until `--prepare` succeeds. Until then, the application must not move. */
+  readonly isPreparing?: boolean;
+  readonly isCancelled?: boolean;
 }
+
+/** What a source remembers of its move: the target's record, and in `follows` the id of its own record at that time. */
+export type SourceMarker = Pick<CopyRecord, 'id' | 'follows' | 'wasPaused'>;
 
 export interface QueueEnd {
   readonly system: 'Redis' | 'Concord';
@@ -80,9 +108,10 @@ export interface QueueEnd {
   /** Returns the highest job id that the queue can have generated. */
   readLastId(): Promise<number>;
   listIds(state: CopiedState): Promise<ListedJob[]>;
+  listActiveIds(): Promise<string[]>;
   readSchedulers(problems: Problems): Promise<StoredScheduler[]>;
   readRecord(): Promise<CopyRecord | undefined>;
-  /** Returns the jobs, schedulers and limits that a copy has brought to this queue. */
+  readMarker(): Promise<SourceMarker | undefined>;
   readLedger(): Promise<string[]>;
   setPaused(isPaused: boolean): Promise<void>;
 }
@@ -90,35 +119,37 @@ export interface QueueEnd {
 export interface Source extends QueueEnd {
   /** Omits the jobs that are gone, and adds what it cannot read to `problems`. */
   readJobs(listed: readonly ListedJob[], problems: Problems, onProgress: OnProgress): Promise<Job[]>;
-  readDedupIds(jobs: readonly Job[], leftBehind: Problems): Promise<DedupId[]>;
+  readDedupIds(jobs: readonly Job[], reasons: Reasons): Promise<DedupId[]>;
   /** True if a job of any queue exists and has not completed. */
   isUnfinished(key: string): Promise<boolean>;
   hasMetrics(): Promise<boolean>;
 }
 
 /** Every change is idempotent, so that a copy can be repeated after it was killed. */
-export interface Target extends QueueEnd {
+export interface Target extends Source {
   /** Returns the value for `CopyRecord.issuedId`. */
   readIssuedId(): Promise<number>;
   /** Returns why the target cannot store the job, or `{ shortened }` if it would cut off a part of it. */
   checkJob(job: Job): string | { shortened: string } | undefined;
-  /** Returns the limits that the jobs would exceed. With `isRepeat`, the queue can already have some of them. */
+  /** Returns the limits that the jobs would exceed. With `isRepeat`, they replace the jobs that the queue has. */
   checkCapacity(jobs: readonly Job[], earlier: readonly Job[], isRepeat: boolean): Promise<Excess[]>;
-  findJob(id: string): Promise<{ state: BullMQJobState; timestamp: string; data: string } | undefined>;
   reserveIds(lastId: number): Promise<void>;
   /** Skips the ids that the queue already has. */
   addJobs(jobs: readonly Job[], problems: Problems, onProgress: OnProgress): Promise<void>;
   /** `jobs` has the jobs of all queues, by key. */
   attachChildren(parents: readonly Job[], jobs: ReadonlyMap<string, Job>, problems: Problems): Promise<void>;
   writeScheduler(scheduler: StoredScheduler): Promise<void>;
-  /** Like `addLimits` and `addWindow`, keeps a value that the queue already has. */
+  /** Like `addWindow`, keeps a value that the queue already has. */
   addDedupId(id: string, jobId: string, expire_ms: number): Promise<void>;
-  addLimits(limits: QueueStatus['limits']): Promise<void>;
+  /** Without `fields`, removes the limit. */
+  writeLimit(name: LimitName, fields: Hash | undefined): Promise<void>;
   addWindow(count: number, left_ms: number): Promise<void>;
-  removeJobs(ids: readonly string[]): Promise<void>;
+  /** `ids` must be in the order of `listJobs`. */
+  removeJobs(ids: readonly string[], onProgress: OnProgress): Promise<void>;
   removeScheduler(id: string): Promise<void>;
-  /** Removes the limits, the rate limiter's window and the expiring deduplication ids. */
-  removeSettings(): Promise<void>;
+  /** Removes a deduplication id that expires. */
+  removeDedupId(id: string): Promise<void>;
+  writeMarker(marker: SourceMarker): Promise<void>;
   removeLedger(): Promise<void>;
   writeRecord(record: CopyRecord): Promise<void>;
   appendToLedger(entries: readonly string[]): Promise<void>;
@@ -134,8 +165,9 @@ const CONCURRENT_CALLS = 250;
 
 export const keyOf = ({ prefix, name }: QueueEnd, end: string) => `${prefix}:${name}:${end}`;
 
-/** Distinguishes a job from a later one with the same id. */
-export const identityOf = (id: string, timestamp: string | undefined) => `${toCount(timestamp) ?? 0} ${id}`;
+export const otherSide = (side: Side): Side => (side === 'source' ? 'target' : 'source');
+
+export const swapSides = <T>({ source, target }: BySide<T>): BySide<T> => ({ source: target, target: source });
 
 export const toCount = (text: string | undefined) => Math.max(0, Math.trunc(Number(text))) || undefined;
 

@@ -2,11 +2,12 @@
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import type { Redis } from 'ioredis';
-import { tryOr } from '../../platform/control-flow.js';
+import { pollUntil, tryOr, withTimeout } from '../../platform/control-flow.js';
 import { ImportError } from './import-error.js';
 import type { RedisServer } from './redis-queues.js';
 
 const TIMEOUT_MS = 60_000;
+const RECONNECT_MS = { total: 10_000, interval: 250 };
 
 /** @throws ConcordError USAGE, which does not repeat the URL, because it can have a password */
 export function parseRedisUrl(text: string, defaultPassword = '') {
@@ -48,29 +49,43 @@ export async function connectRedis(url: string, directory: string): Promise<Redi
   const { Job, Queue, createRedisBackend, optsEncodeMap } = load(bullmq);
   const Client = load(resolveLibrary('ioredis', bullmq));
   const redis: Redis = new Client({ ...options, lazyConnect: true, retryStrategy: null, commandTimeout: TIMEOUT_MS });
+  // Each open Queue listens on the connection.
+  redis.setMaxListeners(0);
   // A failed call reports only that the connection is closed.
   let cause: Error | undefined;
   redis.on('error', (error) => {
     cause ??= error;
   });
   const close = () => void (redis.status === 'end' || redis.disconnect());
-  const fail = (error: Error): never => {
-    close();
+  const fail = (error: Error, hint = 'Check that Redis is running, and repeat the command.'): never => {
     const { message } = cause ?? error;
     const reason = options.password ? message.replaceAll(options.password, '***') : message;
-    throw new ImportError(
-      'INVALID',
-      `cannot use Redis at ${options.host}:${options.port} (${reason})`,
-      'Check the URL and REDIS_PASSWORD, and repeat the command.',
-    );
+    throw new ImportError('INVALID', `cannot use Redis at ${options.host}:${options.port} (${reason})`, hint);
   };
-  await redis.connect().catch(fail);
-  // With its option `db`, ioredis would stay in database 0 if the number is invalid.
-  if (db > 0) await redis.select(db).catch(fail);
+  async function connect(): Promise<void> {
+    cause = undefined;
+    await redis.connect();
+    // With its option `db`, ioredis would stay in database 0 if the number is invalid.
+    if (db > 0) await redis.select(db);
+  }
+  await connect().catch((error: Error) => {
+    close();
+    fail(error, 'Check the URL and REDIS_PASSWORD, and repeat the command.');
+  });
+  const isConnected = () =>
+    (redis.status === 'end' ? connect() : withTimeout(redis.ping(), RECONNECT_MS.interval, () => 'PONG')).then(
+      () => true,
+      () => false,
+    );
   return {
     db,
     close,
-    call: (command, ...args) => redis.call(command, args.flat()).catch(fail) as Promise<never>,
+    reconnect: () => pollUntil(isConnected, RECONNECT_MS.total, RECONNECT_MS.interval),
+    call: (command, ...args) =>
+      redis.call(command, args.flat()).catch((error: Error) => {
+        const hasWrongType = command !== 'eval' && error.message.startsWith('WRONGTYPE');
+        fail(error, hasWrongType ? `BullMQ cannot use the key ${args[0]} either: delete or rename it.` : undefined);
+      }) as Promise<never>,
     async withQueue(prefix, name, use) {
       // The preload can be in NODE_OPTIONS, so the default backend can be Concord.
       const queue = new Queue(name, { prefix, connection: redis, skipMetasUpdate: true }, createRedisBackend);

@@ -1,7 +1,7 @@
 /** Reads the keys of BullMQ 5 and 6. BullMQ's getters lack due times and deduplication ids, and some of them write. */
 import type { JobsOptions, Queue } from 'bullmq';
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
-import { ImportError } from './import-error.js';
+import { tryOr } from '../../platform/control-flow.js';
 import type {
   Child,
   CopiedState,
@@ -13,13 +13,16 @@ import type {
   OnProgress,
   Problems,
   QueueStatus,
+  Reasons,
   Source,
+  SourceMarker,
 } from './queue-ends.js';
 import { keyOf, mapInBatches } from './queue-ends.js';
+import type { RedisDatabase, RedisKeyIndex } from './redis-keys.js';
 
-export interface RedisServer {
-  readonly db: number;
-  call<T = string[]>(command: string, ...args: (string | number | readonly (string | number)[])[]): Promise<T>;
+export interface RedisServer extends RedisDatabase {
+  /** Tries to replace a lost connection. Only an undo can continue on it, because Redis can have lost writes. */
+  reconnect?(): Promise<unknown>;
   /** Runs a call of the application's BullMQ. */
   withQueue(prefix: string, name: string, use: (queue: Queue) => Promise<unknown>): Promise<void>;
   decodeOptions(json: string | undefined): JobsOptions;
@@ -31,43 +34,7 @@ export const SCORES_PER_MS = 4096;
 /** The record is a field of the queue's metadata, so that `obliterate()` deletes it. The ledger counts only with it. */
 export const RECORD_FIELD = 'concord:copy';
 export const LEDGER_KEY = 'concord:ledger';
-
-/** Returns the ends of each queue's keys, and the other prefixes that have queues. */
-export async function scanKeys(redis: RedisServer, prefix: string) {
-  const keysByQueue = new Map<string, Set<string>>();
-  const prefixes = new Set<string>();
-  let cursor = '0';
-  do {
-    const [next, keys] = await redis.call<[string, string[]]>('scan', cursor, 'COUNT', 5000);
-    cursor = next;
-    for (const key of keys) {
-      const other = /^(.+):[^:]+:events$/.exec(key)?.[1];
-      if (other !== undefined && other !== prefix) prefixes.add(other);
-      if (!key.startsWith(`${prefix}:`)) continue;
-      const [name = '', ...rest] = key.slice(prefix.length + 1).split(':');
-      keysByQueue.set(name, (keysByQueue.get(name) ?? new Set<string>()).add(rest.join(':')));
-    }
-  } while (cursor !== '0');
-  return { keysByQueue, otherPrefixes: [...prefixes].slice(0, 10).join(', ') };
-}
-
-/** Returns the selected queues of a prefix, and the other prefixes that have queues. @throws ConcordError INVALID */
-export async function findRedisQueues(redis: RedisServer, prefix: string, selected: readonly string[] | undefined) {
-  const { keysByQueue, otherPrefixes } = await scanKeys(redis, prefix);
-  const found = [...keysByQueue].flatMap(([name, keys]) => (keys.has('meta') ? [name] : [])).sort();
-  const missing = selected?.find((name) => !found.includes(name));
-  if (found.length === 0 || missing !== undefined)
-    throw new ImportError(
-      'INVALID',
-      `database ${redis.db} of Redis has no BullMQ queue ${prefix}:${missing ?? '*'} (queues: ${found.join(', ') || 'none'}; other prefixes: ${otherPrefixes || 'none'})`,
-      'Check the URL, --prefix and --queue.',
-    );
-  const names = found.filter((name) => selected?.includes(name) ?? true);
-  return {
-    otherPrefixes,
-    queues: names.map((name) => new RedisQueue(redis, prefix, name, keysByQueue.get(name) as Set<string>)),
-  };
-}
+export const MARKER_FIELD = 'concord:moved';
 
 export class RedisQueue implements Source {
   readonly system = 'Redis';
@@ -75,19 +42,23 @@ export class RedisQueue implements Source {
   readonly prefix: string;
   readonly name: string;
   readonly label: string;
-  /** The ends of the queue's keys. Most jobs have neither a log nor children, so this saves five calls for each. */
-  readonly #keys: ReadonlySet<string>;
+  readonly #index: RedisKeyIndex;
 
-  constructor(redis: RedisServer, prefix: string, name: string, keys: ReadonlySet<string>) {
+  constructor(redis: RedisServer, prefix: string, name: string, index: RedisKeyIndex) {
     this.redis = redis;
     this.prefix = prefix;
     this.name = name;
     this.label = name;
-    this.#keys = keys;
+    this.#index = index;
+  }
+
+  /** The ends of the queue's keys at the last scan. All parts of a job that it lacks are read. */
+  get keys(): Set<string> {
+    return this.#index.endsOf(this.name);
   }
 
   #idsAfter(start: string): string[] {
-    return [...this.#keys].filter((key) => key.startsWith(start)).map((key) => key.slice(start.length));
+    return [...this.keys].filter((key) => key.startsWith(start)).map((key) => key.slice(start.length));
   }
 
   #readHash(end: string): Promise<Hash> {
@@ -99,7 +70,6 @@ export class RedisQueue implements Source {
     const count = Number(await this.redis.call('get', keyOf(this, 'limiter')));
     return {
       isPaused: Boolean(paused),
-      activeCount: (await this.#readList('active')).length,
       limits: { concurrency, max, duration },
       window: { count, expires: Date.now() + (await this.redis.call<number>('pttl', keyOf(this, 'limiter'))) },
     };
@@ -112,14 +82,39 @@ export class RedisQueue implements Source {
   async listIds(state: CopiedState): Promise<ListedJob[]> {
     // BullMQ 5 moves the waiting jobs of a paused queue to another list.
     if (state === 'waiting')
-      return [...(await this.#readList('wait')), ...(await this.#readList('paused'))]
+      return [
+        ...(await this.#readList('wait')),
+        ...(await this.#readList('paused')),
+        ...(await this.#listActive(false)),
+      ]
         .reverse()
         .map((id) => ({ id, state }));
     return (await this.#readScores(state)).map(([id, score]) => ({
       id,
       state,
-      due: state === 'delayed' ? Math.floor(score / SCORES_PER_MS) : undefined,
+      due:
+        state === 'delayed'
+          ? Math.min(Math.max(1, Math.floor(score / SCORES_PER_MS)), Number.MAX_SAFE_INTEGER)
+          : undefined,
     }));
+  }
+
+  listActiveIds(): Promise<string[]> {
+    return this.#listActive(true);
+  }
+
+  /** An active job without a lock has stalled. The next worker would requeue it, so it counts as waiting. */
+  async #listActive(isLocked: boolean): Promise<string[]> {
+    const ids = await this.#readList('active');
+    const locks = await mapInBatches(ids, (id) => this.redis.call<number>('exists', keyOf(this, `${id}:lock`)));
+    // A job that has ended meanwhile has no lock either.
+    const remaining = new Set(isLocked || ids.length === 0 ? ids : await this.#readList('active'));
+    return ids.filter((id, i) => (locks[i] === 1) === isLocked && remaining.has(id));
+  }
+
+  async readMarker(): Promise<SourceMarker | undefined> {
+    const text = (await this.#readHash('meta'))[MARKER_FIELD];
+    return text === undefined ? undefined : JSON.parse(text);
   }
 
   async readRecord(): Promise<CopyRecord | undefined> {
@@ -136,24 +131,19 @@ export class RedisQueue implements Source {
   }
 
   async readJobs(listed: readonly ListedJob[], problems: Problems, onProgress: OnProgress): Promise<Job[]> {
-    for (const id of this.#idsAfter('dn:'))
-      problems.set(
-        keyOf(this, `dn:${id}`),
-        'this successor of keepLastIfActive is not a job yet: add it again on Concord',
-      );
     const read = async (job: ListedJob): Promise<Job[]> => {
       const {
         hash: { opts, ...hash },
         log,
         children,
-      } = await this.#readJob(job.id);
+      } = await this.#readJob(job);
       // A list can have markers, and the ids of deleted jobs.
-      if (hash['timestamp'] === undefined) return [];
+      if (hash['timestamp'] === undefined && hash['data'] === undefined) return [];
       const key = keyOf(this, job.id);
       try {
-        return [{ ...job, key, hash, log, children, opts: this.redis.decodeOptions(opts) }];
+        return [{ ...job, key, hash: { data: '{}', ...hash }, log, children, opts: this.redis.decodeOptions(opts) }];
       } catch (error) {
-        problems.set(key, (error as Error).message);
+        problems.set(key, `its options are corrupt (${(error as Error).message}): remove it`);
         return [];
       }
     };
@@ -163,7 +153,8 @@ export class RedisQueue implements Source {
   async readSchedulers(problems: Problems): Promise<StoredScheduler[]> {
     const schedulers = await mapInBatches(await this.#readScores('repeat'), async ([id, next]) => {
       const hash = await this.#readHash(`repeat:${id}`);
-      if (hash['ic'] !== undefined) return [this.#toScheduler(id, next, hash)];
+      const scheduler = hash['ic'] && tryOr(() => this.#toScheduler(id, next, hash), undefined);
+      if (scheduler) return [scheduler];
       problems.set(
         keyOf(this, `repeat:${id}`),
         'BullMQ 6 cannot run this repeatable job: remove it, and use upsertJobScheduler()',
@@ -183,8 +174,21 @@ export class RedisQueue implements Source {
     ]);
   }
 
-  async readDedupIds(): Promise<DedupId[]> {
-    const ids = await mapInBatches(this.#idsAfter('de:'), async (id) => {
+  async readDedupIds(jobs: readonly Job[], { problems }: Reasons): Promise<DedupId[]> {
+    const activeIds = new Set(await this.listActiveIds());
+    await mapInBatches(this.#idsAfter('dn:'), async (id) => {
+      // The successor becomes a job when its active predecessor ends.
+      const key = keyOf(this, `dn:${id}`);
+      if (activeIds.has(await this.redis.call<string>('get', keyOf(this, `de:${id}`)))) return;
+      if ((await this.redis.call<number>('exists', key)) === 1)
+        problems.set(
+          key,
+          'this successor of keepLastIfActive is not a job yet: let its predecessor end, or delete this key',
+        );
+    });
+    // A job can be newer than the scan.
+    const all = new Set([...this.#idsAfter('de:'), ...jobs.flatMap(({ hash }) => hash['deid'] ?? [])]);
+    const ids = await mapInBatches([...all], async (id) => {
       const jobId = await this.redis.call<string | null>('get', keyOf(this, `de:${id}`));
       const ttl_ms = await this.redis.call<number>('pttl', keyOf(this, `de:${id}`));
       return jobId === null ? [] : [{ id, jobId, expires: ttl_ms === -1 ? undefined : Date.now() + ttl_ms }];
@@ -201,8 +205,9 @@ export class RedisQueue implements Source {
     return Promise.resolve(this.#idsAfter('metrics:').length > 0);
   }
 
-  async #readJob(id: string) {
-    const has = (part: string) => !this.#keys.has(id) || this.#keys.has(`${id}:${part}`);
+  async #readJob({ id, state }: ListedJob) {
+    // A scan can miss some keys of a parent that is added meanwhile.
+    const has = (part: string) => state === 'waiting-children' || !this.keys.has(id) || this.keys.has(`${id}:${part}`);
     const children: Child[] = [];
     for (const [part, standing] of [
       ['processed', 'processed'],

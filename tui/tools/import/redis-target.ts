@@ -4,9 +4,19 @@
  */
 import type { JobsOptions } from 'bullmq';
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
-import type { CopyRecord, Excess, Job, OnProgress, Problems, QueueStatus, Target } from './queue-ends.js';
+import type {
+  CopyRecord,
+  Excess,
+  Hash,
+  Job,
+  LimitName,
+  OnProgress,
+  Problems,
+  SourceMarker,
+  Target,
+} from './queue-ends.js';
 import { COPIED_STATES, chunksOf, keyOf, mapInBatches } from './queue-ends.js';
-import { LEDGER_KEY, RECORD_FIELD, RedisQueue, SCORES_PER_MS } from './redis-queues.js';
+import { LEDGER_KEY, MARKER_FIELD, RECORD_FIELD, RedisQueue, SCORES_PER_MS } from './redis-queues.js';
 
 type Command = readonly (string | number)[];
 
@@ -25,7 +35,21 @@ const RAISE = `
 if tonumber(redis.call('GET', KEYS[1]) or 0) >= tonumber(ARGV[1]) then return 0 end
 redis.call('SET', KEYS[1], ARGV[1])
 return ARGV[2] and redis.call('PEXPIRE', KEYS[1], ARGV[2]) or 1`;
-const JOB_KEY_ENDS = ['', ':logs', ':dependencies', ':processed', ':failed', ':unsuccessful'];
+/** Deletes jobs. The arguments are the start of the queue's keys, and the job ids. */
+const REMOVE_JOBS = `
+local start = ARGV[1]
+for i = 2, #ARGV do
+  local id, count = ARGV[i], 0
+  local key = start .. id
+  local dedup = redis.call('HGET', key, 'deid')
+  dedup = dedup and start .. 'de:' .. dedup
+  if dedup and redis.call('GET', dedup) == id and redis.call('PTTL', dedup) == -1 then redis.call('DEL', dedup) end
+  redis.call('DEL', key, key .. ':logs', key .. ':dependencies', key .. ':processed', key .. ':failed', key .. ':unsuccessful')
+  for _, set in ipairs({'${COPIED_STATES.slice(1).join("', '")}'}) do count = count + redis.call('ZREM', start .. set, id) end
+  for _, list in ipairs({'active', 'paused', 'wait'}) do
+    if count == 0 then count = redis.call('LREM', start .. list, -1, id) end
+  end
+end`;
 const SCORES_PER_PRIORITY = 2 ** 32;
 /** A job with such an id would take the place of one of its queue's own keys. */
 const QUEUE_KEY_ENDS = [
@@ -45,7 +69,7 @@ const IDS_PER_COMMAND = 1000;
 const JOB_BYTES = 300;
 
 export class RedisTarget extends RedisQueue implements Target {
-  /** Redis's earlier jobs are gone once the export starts, so every job can keep its id. */
+  /** The application uses Concord's ids, so only a job whose id is taken gets another one. */
   readIssuedId(): Promise<number> {
     return Promise.resolve(0);
   }
@@ -66,17 +90,6 @@ export class RedisTarget extends RedisQueue implements Target {
     const total = earlier.concat(jobs).reduce((sum, job) => sum + bytesOf(job), isRepeat ? 0 : used);
     const text = `Redis would need about ${total} bytes (maximum: ${max}): raise its maxmemory, or remove jobs on Concord`;
     return total > max ? [{ text, isFatal: true }] : [];
-  }
-
-  async findJob(id: string) {
-    const [timestamp, data] = await this.redis.call<(string | null)[]>('hmget', keyOf(this, id), 'timestamp', 'data');
-    if (!timestamp) return undefined;
-    // Searching a list takes too long. The delayed jobs are first, because only they can leave their state.
-    for (const state of ['delayed', 'completed', 'failed', 'prioritized', 'waiting-children'] as const)
-      if ((await this.redis.call('zscore', keyOf(this, state), id)) !== null)
-        return { state, timestamp, data: data ?? '{}' };
-    const state = (await this.redis.call<number>('exists', keyOf(this, `${id}:lock`))) ? 'active' : 'waiting';
-    return { state, timestamp, data: data ?? '{}' } as const;
   }
 
   async reserveIds(lastId: number): Promise<void> {
@@ -100,7 +113,10 @@ export class RedisTarget extends RedisQueue implements Target {
       return ['ZADD', keyOf(this, state), score, id];
     };
     const add = (job: Job) => {
-      const { id, key, hash, opts, log, dedup } = job;
+      const { id, hash, opts, log, dedup } = job;
+      const key = keyOf(this, id);
+      if (log.length > 0 || job.children.length > 0) this.keys.delete(id);
+      else this.keys.add(id);
       return this.#run(key, [
         ['HSET', key, ...toArguments({ ...hash, opts: this.#encodeOptions(opts) })],
         ...(log.length > 0 ? [['RPUSH', `${key}:logs`, ...log]] : []),
@@ -113,8 +129,9 @@ export class RedisTarget extends RedisQueue implements Target {
 
   async attachChildren(parents: readonly Job[]): Promise<void> {
     const now = Date.now();
-    const commands = parents.flatMap(({ key: parent, children }) =>
+    const commands = parents.flatMap(({ id, children }) =>
       children.map(({ key, standing, result = '' }): Command => {
+        const parent = keyOf(this, id);
         if (standing === 'unprocessed') return ['SADD', `${parent}:dependencies`, key];
         if (standing === 'failed') return ['ZADD', `${parent}:unsuccessful`, now, key];
         return ['HSET', `${parent}:${standing === 'processed' ? 'processed' : 'failed'}`, key, result];
@@ -129,6 +146,7 @@ export class RedisTarget extends RedisQueue implements Target {
       opts: opts === '{}' ? undefined : this.#encodeOptions(JSON.parse(opts)),
     };
     await this.#run(undefined, [
+      ['DEL', keyOf(this, `repeat:${id}`)],
       ['HSET', keyOf(this, `repeat:${id}`), ...toArguments({ ...fields, ...template })],
       ['ZADD', keyOf(this, 'repeat'), next, id],
     ]);
@@ -138,11 +156,11 @@ export class RedisTarget extends RedisQueue implements Target {
     await this.redis.call('set', keyOf(this, `de:${id}`), jobId, 'PX', expire_ms, 'NX');
   }
 
-  async addLimits({ concurrency, max, duration }: QueueStatus['limits']): Promise<void> {
-    const { limits: own } = await this.readStatus();
-    await this.redis.withQueue(this.prefix, this.name, async (queue) => {
-      if (concurrency && !own.concurrency) await queue.setGlobalConcurrency(Number(concurrency));
-      if (max && duration && !own.max) await queue.setGlobalRateLimit(Number(max), Number(duration));
+  writeLimit(name: LimitName, { concurrency, max, duration }: Hash = {}): Promise<void> {
+    return this.redis.withQueue(this.prefix, this.name, (queue) => {
+      if (name === 'rate')
+        return max ? queue.setGlobalRateLimit(Number(max), Number(duration)) : queue.removeGlobalRateLimit();
+      return concurrency ? queue.setGlobalConcurrency(Number(concurrency)) : queue.removeGlobalConcurrency();
     });
   }
 
@@ -151,41 +169,26 @@ export class RedisTarget extends RedisQueue implements Target {
   }
 
   /** BullMQ's `remove()` searches the waiting list for each job, and releases the parents of removed children. */
-  async removeJobs(ids: readonly string[]): Promise<void> {
-    if (ids.length === 0) return;
-    const removed = new Set(ids);
-    const held = (await this.readDedupIds()).filter(
-      ({ jobId, expires }) => expires === undefined && removed.has(jobId),
-    );
-    await mapInBatches(held, ({ id }) => this.redis.call('del', keyOf(this, `de:${id}`)));
-    // The ids stay listed until the jobs are gone, so that a repeat finds them.
-    for (const chunk of chunksOf(ids, IDS_PER_COMMAND)) {
-      await this.redis.call(
-        'del',
-        chunk.flatMap((id) => JOB_KEY_ENDS.map((end) => keyOf(this, id + end))),
-      );
-      for (const state of COPIED_STATES)
-        if (state !== 'waiting') await this.redis.call('zrem', keyOf(this, state), chunk);
-    }
-    for (const list of ['wait', 'paused']) {
-      const oldestFirst = (await this.redis.call('lrange', keyOf(this, list), 0, -1)).reverse();
-      await mapInBatches(
-        oldestFirst.filter((id) => removed.has(id)),
-        (id) => this.redis.call('lrem', keyOf(this, list), -1, id),
-      );
+  async removeJobs(ids: readonly string[], onProgress: OnProgress): Promise<void> {
+    for (const [i, chunk] of chunksOf(ids, IDS_PER_COMMAND).entries()) {
+      await this.redis.call('eval', REMOVE_JOBS, 0, keyOf(this, ''), chunk);
+      onProgress(i * IDS_PER_COMMAND + chunk.length, ids.length);
     }
   }
 
   removeScheduler(id: string): Promise<void> {
-    return this.redis.withQueue(this.prefix, this.name, (queue) => queue.removeJobScheduler(id));
+    return this.#run(undefined, [
+      ['ZREM', keyOf(this, 'repeat'), id],
+      ['DEL', keyOf(this, `repeat:${id}`)],
+    ]);
   }
 
-  async removeSettings(): Promise<void> {
-    const expiring = (await this.readDedupIds()).flatMap(({ id, expires }) =>
-      expires === undefined ? [] : [`de:${id}`],
-    );
-    await mapInBatches([...expiring, 'limiter'], (end) => this.redis.call('del', keyOf(this, end)));
-    await this.redis.call('hdel', keyOf(this, 'meta'), 'concurrency', 'max', 'duration');
+  async removeDedupId(id: string): Promise<void> {
+    await this.redis.call('del', keyOf(this, `de:${id}`));
+  }
+
+  async writeMarker(marker: SourceMarker): Promise<void> {
+    await this.redis.call('hset', keyOf(this, 'meta'), MARKER_FIELD, JSON.stringify(marker));
   }
 
   async removeLedger(): Promise<void> {

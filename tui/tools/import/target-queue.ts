@@ -1,269 +1,185 @@
 /**
- * The copy of one queue. While the target is paused, job ids prevent duplicates. Afterwards a job can run and be
- * removed, so a ledger on the target lists what was copied. BullMQ's `obliterate()` deletes the record and the ledger.
+ * The stored state of one queue's move. The target has a record and a ledger, and the source has a marker with the
+ * record's id. A move in the other direction takes the ledger over. BullMQ's `obliterate()` deletes a side's state.
  */
 import { randomUUID } from 'node:crypto';
-import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
-import { ImportError } from './import-error.js';
-import type { Findings, QueuePlan } from './plan.js';
-import { toTargetId } from './plan.js';
-import type { CopyRecord, Job, OnProgress, Source, Target, Verb } from './queue-ends.js';
-import { chunksOf, identityOf, listJobs, mapInBatches, toCount } from './queue-ends.js';
+import { decodeLedger, type Entry, encodeEntry, reverseEntry } from './ledger.js';
+import type { History } from './pairs.js';
+import type { BySide, CopyRecord, Side, Target } from './queue-ends.js';
+import { chunksOf, otherSide, swapSides } from './queue-ends.js';
 
 /** The ids that stay free for the producers that still use the source. */
 const ID_MARGIN = 10_000_000;
-const LEDGER_ENTRIES_PER_WRITE = 500;
-const SETTINGS_ENTRY = 'limits';
-const SCHEDULER_ENTRY = 'scheduler ';
-const PENDING_STATES = ['waiting', 'prioritized', 'delayed'] as const;
+const LEDGER_ENTRIES_PER_WRITE = 400;
+const CONCURRENT_LEDGER_WRITES = 8;
+const NEITHER = { source: false, target: false };
 
-/** What the target still has from before the queue moved to the source. Its jobs would run a second time. */
-interface Outdated {
-  readonly jobIds: readonly string[];
-  readonly schedulerIds: readonly string[];
-  readonly hasSettings: boolean;
-  /** True if the target has jobs, but none of those that have moved. It is then probably another queue of that name. */
-  readonly isUnrelated?: boolean;
-}
+type EndState = Awaited<ReturnType<typeof readEnd>>;
 
-/** A repeated copy has a ledger. A first copy can find outdated contents. */
-interface Earlier {
-  readonly ledger?: readonly string[];
-  readonly outdated?: Outdated | undefined;
-}
-
-const NOTHING_OUTDATED: Outdated = { jobIds: [], schedulerIds: [], hasSettings: false };
-
-const schedulerIdOf = (jobId: string) => /^repeat:(.*):\d+$/s.exec(jobId)?.[1] ?? '';
-const entryOf = ({ id, hash }: Job) => identityOf(id, hash['timestamp']);
-
-export class TargetQueue {
-  readonly source: Source;
-  readonly target: Target;
+/** The queue's last move, in that move's own direction. */
+interface LastMove extends ReturnType<typeof decodeLedger> {
+  /** The side that was its target. */
+  readonly holder: Side;
   readonly record: CopyRecord & { readonly issuedId: number };
-  readonly outdated: Outdated;
-  readonly #ledger: ReadonlySet<string>;
-  /** False until the target has the record. */
-  #isRecorded: boolean;
+}
 
-  private constructor(source: Source, target: Target, record: TargetQueue['record'], earlier: Earlier) {
-    this.source = source;
-    this.target = target;
+async function readEnd(end: Target) {
+  const [record, marker, { isPaused }] = await Promise.all([end.readRecord(), end.readMarker(), end.readStatus()]);
+  // A marker is obsolete once its queue has been a target again.
+  return { record, marker: marker?.follows === record?.id ? marker : undefined, isPaused };
+}
+
+async function readLastMove(ends: BySide<Target>, states: BySide<EndState>): Promise<LastMove | undefined> {
+  const { source, target } = states;
+  const isReturn = source.record?.id !== undefined && source.record.follows === target.record?.id;
+  for (const holder of isReturn ? (['source'] as const) : (['target', 'source'] as const)) {
+    const lines = await ends[holder].readLedger();
+    // Release 0.5.0 deleted its record at the end, and changed all generated ids.
+    const isReleased = lines.some((line) => !line.startsWith('['));
+    const stored = states[holder].record ?? (isReleased && { wasPaused: false, isCopying: false, isDone: true });
+    if (!stored) continue;
+    const issuedId =
+      states[holder].record?.issuedId ??
+      Math.max(await ends[otherSide(holder)].readLastId(), await ends[holder].readIssuedId());
+    const record = { ...stored, issuedId };
+    return { holder, record, ...decodeLedger(lines, record) };
+  }
+  return undefined;
+}
+
+/** True if the user has paused the queue. A pause of the side that a move has left, or not yet reached, is the move's. */
+function isPausedByUser(last: LastMove | undefined, { source, target }: BySide<EndState>, isPreparing: boolean) {
+  const isOwnPause = source.isPaused && isPreparing;
+  if (last === undefined)
+    return (isOwnPause && (source.marker?.wasPaused ?? true)) || (target.isPaused && !target.marker);
+  const { holder, record } = last;
+  if (!source.isPaused)
+    return holder === 'target' && target.isPaused && record.wasPaused && record.hasPausedSource === true;
+  if (!record.isDone && !record.isCancelled) return record.wasPaused && target.isPaused;
+  return (record.isDone ? holder : otherSide(holder)) === 'source' ? isOwnPause : target.isPaused;
+}
+
+export class TargetQueue implements History {
+  readonly source: Target;
+  readonly target: Target;
+  /** What this command has found. */
+  readonly states: BySide<EndState>;
+  readonly last: LastMove | undefined;
+  record: CopyRecord & { readonly id: string; readonly issuedId: number };
+  entries: readonly Entry[];
+  #lastRound: number;
+  #keyCount = 0;
+
+  private constructor(
+    ends: BySide<Target>,
+    states: BySide<EndState>,
+    last: LastMove | undefined,
+    record: TargetQueue['record'],
+  ) {
+    this.source = ends.source;
+    this.target = ends.target;
+    this.states = states;
+    this.last = last;
     this.record = record;
-    this.outdated = earlier.outdated ?? NOTHING_OUTDATED;
-    this.#ledger = new Set(earlier.ledger);
-    this.#isRecorded = earlier.ledger !== undefined;
+    this.entries = last?.holder === 'source' ? last.entries.map(reverseEntry) : (last?.entries ?? []);
+    this.#lastRound = last?.lastRound ?? 0;
   }
 
-  /**
-   * Reads what earlier copies have left on both ends, and changes nothing. With `isPreparing`, a pause of the source
-   * is the user's own. @throws ConcordError WRONG_STATE
-   */
-  static async load(source: Source, target: Target, verb: Verb, isPreparing: boolean): Promise<TargetQueue> {
-    const [stored, origin, { isPaused }] = await Promise.all([
-      target.readRecord(),
-      source.readRecord(),
-      target.readStatus(),
-    ]);
-    const isSuperseded = origin?.id !== undefined && origin.follows === stored?.id;
-    const ledger = isSuperseded ? [] : await target.readLedger();
-    if (!isSuperseded && (stored !== undefined || ledger.length > 0)) {
-      if (stored?.isCopying && !isPaused)
-        throw new ImportError(
-          'WRONG_STATE',
-          `queue ${target.label} was resumed on ${target.system} during an unfinished ${verb}, so a job that has run and was removed would run again`,
-          `To accept that, pause the queue and repeat the ${verb}.`,
-        );
-      // Release 0.5.0 has changed all generated ids.
-      const issuedId = stored?.issuedId ?? Math.max(await source.readLastId(), await target.readIssuedId());
-      const wasPaused = isPaused && (stored === undefined || stored.isDone === true || stored.wasPaused);
-      const record = { id: randomUUID(), isCopying: false, ...stored, issuedId, wasPaused, isDone: false };
-      return new TargetQueue(source, target, record, { ledger });
-    }
-    const arrived = await source.readLedger();
-    const isReturn = origin !== undefined || arrived.length > 0;
-    // An unfinished copy in the other direction has paused the source itself.
-    const isSourcePaused =
-      (await source.readStatus()).isPaused && (origin && !origin.isDone ? origin.wasPaused : isPreparing);
-    const issuedId = isReturn ? 0 : await target.readIssuedId();
-    const wasPaused = isSourcePaused || (isPaused && !isReturn);
-    const record = {
-      id: randomUUID(),
-      ...(origin?.id && { follows: origin.id }),
-      issuedId,
-      wasPaused,
-      isCopying: false,
-    };
-    // `obliterate()` on Concord deletes the ledger, so without one any job on Redis can be an imported one.
-    const outdated = isReturn
-      ? await findOutdated(target, arrived)
-      : verb === 'export'
-        ? await listAll(target)
-        : undefined;
-    return new TargetQueue(source, target, record, { outdated });
+  /** Reads what earlier copies have left on both ends, and changes nothing. */
+  static async load(ends: BySide<Target>, isPreparing: boolean): Promise<TargetQueue> {
+    const [source, target] = await Promise.all([readEnd(ends.source), readEnd(ends.target)]);
+    const states = { source, target };
+    const last = await readLastMove(ends, states);
+    const repeated = last?.holder === 'target' ? last.record : undefined;
+    const storedRan = repeated ? (repeated.ran ?? NEITHER) : swapSides(last?.record.ran ?? NEITHER);
+    const hasRun = (side: Side) =>
+      storedRan[side] ||
+      (last?.holder === side && last.record.isDone === true) ||
+      (!states[side].isPaused && Boolean(last?.entries.length));
+    const isContinued = repeated !== undefined && !repeated.isDone && !repeated.isCancelled;
+    // A new id makes the target's own marker obsolete.
+    const id = (target.marker === undefined && repeated?.id) || randomUUID();
+    const follows = repeated?.follows ?? source.record?.id;
+    return new TargetQueue(ends, states, last, {
+      id,
+      ...(follows !== undefined && { follows }),
+      issuedId: repeated?.issuedId ?? (last ? 0 : await ends.target.readIssuedId()),
+      wasPaused: isPausedByUser(last, states, isPreparing),
+      isCopying: repeated?.isCopying ?? false,
+      rounds: repeated?.rounds ?? [],
+      ran: { source: hasRun('source'), target: hasRun('target') },
+      isMarked: source.marker?.id === id,
+      hasPausedSource: !source.isPaused || (isContinued && repeated.hasPausedSource === true),
+      isPreparing: !source.isPaused || (isContinued && repeated.isPreparing === true),
+    });
   }
 
-  get hasOutdatedJobs(): boolean {
-    return this.outdated.jobIds.length + this.outdated.schedulerIds.length > 0;
+  get ran(): BySide<boolean> {
+    return this.record.ran ?? NEITHER;
   }
 
-  /** Keeps the target from issuing an id of the source. Unlike `prepare`, it disturbs no running application. */
-  async reserveIds(): Promise<void> {
+  get issuedId(): number {
+    return this.record.issuedId;
+  }
+
+  get lastOrigin(): Side {
+    return otherSide(this.last?.holder ?? 'target');
+  }
+
+  /** The side that is not the queue which the last move came from: it was emptied, or is another server's. */
+  get replacedSide(): Side | undefined {
+    const { last, lastOrigin, states } = this;
+    return last?.record.isMarked && states[lastOrigin].marker?.id !== last.record.id ? lastOrigin : undefined;
+  }
+
+  /** True if `side` has handed its jobs over to a queue that the other side is not, or no longer. */
+  hasMovedElsewhere(side: Side): boolean {
+    const { marker, isPaused } = this.states[side];
+    return isPaused && marker !== undefined && marker.id !== this.states[otherSide(side)].record?.id;
+  }
+
+  /** Stores the record, with `entries` as the ledger. It disturbs no running application. */
+  async begin(entries: readonly Entry[], ran: BySide<boolean>, isPreparing: boolean): Promise<void> {
+    const isRepeat = this.last?.holder === 'target';
+    const kept = new Set(entries);
+    const dropped = this.entries.flatMap((entry) => (kept.has(entry) ? [] : [{ ...entry, kind: '' }]));
+    // Until the target has the new record, the source's ledger counts.
+    if (!isRepeat) await this.target.removeLedger();
+    const issuedId = this.last ? this.issuedId : await this.target.readIssuedId();
+    await this.commit(isRepeat ? dropped : entries, { ran, issuedId });
+    this.entries = entries;
     // The reservation hides which ids the target has issued, so the record with that figure comes first.
-    if (!this.hasOutdatedJobs) await this.#begin();
     await this.target.reserveIds((await this.source.readLastId()) + ID_MARGIN);
+    // Without --prepare, the source can be read-only.
+    if (!isPreparing) return;
+    const { id, wasPaused } = this.record;
+    const follows = this.states.source.record?.id;
+    await this.source.writeMarker({ id, wasPaused, ...(follows !== undefined && { follows }) });
+    if (!this.record.isMarked) await this.mark({ isMarked: true });
   }
 
-  /** Makes the target safe for the application, by deleting its outdated jobs and pausing it. */
-  async prepare(): Promise<void> {
-    if (this.hasOutdatedJobs) await this.target.setPaused(true);
-    await this.#begin();
-    // The record precedes the pause, so that a repeat does not take that pause for the user's own.
-    await this.mark({ isCopying: this.record.isCopying });
-    await this.target.setPaused(true);
+  createEntryKey(): string {
+    return `${this.#lastRound + 1}.${(this.#keyCount++).toString(36)}`;
   }
 
-  /** The record comes last, because it stops a repeat from deleting anything. */
-  async #begin(): Promise<void> {
-    if (this.#isRecorded) return;
-    const { target, outdated } = this;
-    for (const id of outdated.schedulerIds) await target.removeScheduler(id);
-    await target.removeJobs(outdated.jobIds);
-    if (outdated.hasSettings) await target.removeSettings();
-    await target.removeLedger();
-    await target.writeRecord(this.record);
-    this.#isRecorded = true;
+  /** Writes one round of entries. */
+  async append(entries: readonly Entry[]): Promise<void> {
+    const round = ++this.#lastRound;
+    const lines = entries.map((entry) => encodeEntry(entry, round));
+    for (const chunks of chunksOf(chunksOf(lines, LEDGER_ENTRIES_PER_WRITE), CONCURRENT_LEDGER_WRITES))
+      await Promise.all(chunks.map((chunk) => this.target.appendToLedger(chunk)));
   }
 
-  /** Returns the jobs that no earlier copy has finished copying. */
-  selectJobs({ jobs }: QueuePlan): Job[] {
-    return jobs.filter((job) => !this.#ledger.has(entryOf(job)));
+  /** Writes settled entries, which take effect together with `change`. */
+  async commit(entries: readonly Entry[], change: Partial<CopyRecord>): Promise<void> {
+    await this.append(entries);
+    const { rounds = [] } = this.record;
+    await this.mark({ ...change, rounds: entries.length > 0 ? [...rounds, this.#lastRound] : rounds });
   }
 
-  /** Returns the jobs without those of the schedulers that the target keeps. */
-  async copySchedulers({ schedulers }: QueuePlan, jobs: Job[], notes: string[]): Promise<Job[]> {
-    const { target } = this;
-    const missing = schedulers.filter(({ id }) => !this.#ledger.has(SCHEDULER_ENTRY + id));
-    if (missing.length === 0) return jobs;
-    const pendingIds = new Map<string, string[]>(missing.map(({ id }) => [id, []]));
-    for (const { id } of await listJobs(target, PENDING_STATES)) pendingIds.get(schedulerIdOf(id))?.push(id);
-    const ownById = new Map((await target.readSchedulers(new Map())).map((own) => [own.id, own]));
-    // If the copy to the source never got as far as its ledger, the target's schedulers are the originals.
-    const origin = await this.source.readRecord();
-    const isUndo = origin !== undefined && !origin.isDone && (await this.source.readLedger()).length === 0;
-    const [originals, replaced] = [new Set<string>(), new Set<string>()];
-    await mapInBatches(missing, async (scheduler) => {
-      const { id, next, ic, offset } = scheduler;
-      const own = ownById.get(id);
-      if (own !== undefined && isUndo && (await target.findJob(`repeat:${id}:${own.next}`))) {
-        originals.add(id);
-        return;
-      }
-      if (own !== undefined && !(await this.#canContinue(own, scheduler))) {
-        notes.push(`${target.label} keeps its own scheduler ${id}`);
-        const jobId = `repeat:${id}:${next}`;
-        if (next > Date.now() || (await target.findJob(jobId))) replaced.add(jobId);
-        return;
-      }
-      // An application upserts its schedulers when it starts. The runs that this has added would be additional ones.
-      if (own !== undefined) await target.removeScheduler(id);
-      await target.removeJobs(pendingIds.get(id) ?? []);
-      await target.writeScheduler({ ...(own ?? scheduler), next, ic, ...(offset !== undefined && { offset }) });
-    });
-    return jobs.filter(({ id }) => !replaced.has(id) && !originals.has(schedulerIdOf(id)));
+  async mark(change: Partial<CopyRecord>): Promise<void> {
+    const record = { ...this.record, ...change };
+    await this.target.writeRecord(record);
+    this.record = record;
   }
-
-  /** True if the target's scheduler has the times of the source's, and has not run on the target. */
-  async #canContinue(own: StoredScheduler, { id, every, pattern, tz, next, ic }: StoredScheduler): Promise<boolean> {
-    if (own.every !== every || own.pattern !== pattern || own.tz !== tz) return false;
-    if (own.next === next && own.ic === ic) return true;
-    const { state = 'waiting' } = (await this.target.findJob(`repeat:${id}:${own.next}`)) ?? {};
-    // A killed copy can have written the source's iteration count.
-    return (own.ic === 1 || (this.record.isCopying && own.ic === ic)) && PENDING_STATES.some((name) => name === state);
-  }
-
-  /** Copies the limits and the expiring deduplication ids, except those that the target already has. */
-  async copySettings({ dedupIds }: QueuePlan): Promise<void> {
-    await mapInBatches(dedupIds, async ({ id, jobId, expires = 0 }) => {
-      const expire_ms = expires - Date.now();
-      if (expire_ms > 0) await this.target.addDedupId(id, toTargetId(jobId, this.record.issuedId), expire_ms);
-    });
-    if (this.#ledger.has(SETTINGS_ENTRY)) return;
-    const { limits, window } = await this.source.readStatus();
-    await this.target.addLimits(limits);
-    const left_ms = window.expires - Date.now();
-    if (window.count > 0 && left_ms > 0) await this.target.addWindow(window.count, left_ms);
-  }
-
-  /** A completed job does not run again, so the copy can end without it. Returns the keys of the others. */
-  async compare(jobs: readonly Job[], { problems, leftBehind }: Findings, onProgress: OnProgress): Promise<string[]> {
-    const { source, target } = this;
-    const compareJob = async ({ id, key, state, hash }: Job) => {
-      const found = await target.findJob(id);
-      const isSame = toCount(found?.timestamp) === toCount(hash['timestamp']) && found?.data === (hash['data'] ?? '{}');
-      const other = `${target.system} has a different job with the id ${id}`;
-      if (state === 'completed' && !isSame) {
-        leftBehind.set(key, problems.get(key) ?? (found ? other : `the limits of ${target.system} have dropped it`));
-        problems.delete(key);
-        return [];
-      }
-      const isDue = state === 'delayed' && (found?.state === 'waiting' || found?.state === 'prioritized');
-      if (problems.has(key)) return [key];
-      if (found && !isSame) problems.set(key, `${other}: remove one of the two`);
-      else if (found?.state !== state && !isDue)
-        problems.set(
-          key,
-          `it is ${state} on ${source.system}, but ${found?.state ?? 'missing'} on ${target.system}: remove the outdated job`,
-        );
-      return [key];
-    };
-    return (await mapInBatches(jobs, compareJob, onProgress)).flat();
-  }
-
-  async writeLedger({ jobs, schedulers }: QueuePlan, { problems }: Findings): Promise<void> {
-    // A repeat removes the runs of a scheduler that the ledger lacks, so the schedulers precede their jobs.
-    const entries = [
-      ...schedulers.map(({ id }) => SCHEDULER_ENTRY + id),
-      ...jobs.flatMap((job) => (problems.has(job.key) ? [] : [entryOf(job)])),
-      SETTINGS_ENTRY,
-    ].filter((entry) => !this.#ledger.has(entry));
-    for (const chunk of chunksOf(entries, LEDGER_ENTRIES_PER_WRITE)) await this.target.appendToLedger(chunk);
-    await this.mark({ isCopying: false });
-  }
-
-  /** Returns false for a queue that the user has paused, which stays paused. */
-  async resume(): Promise<boolean> {
-    if (!this.record.wasPaused) await this.target.setPaused(false);
-    await this.mark({ isCopying: false, isDone: true });
-    return !this.record.wasPaused;
-  }
-
-  mark(change: Pick<CopyRecord, 'isCopying' | 'isDone'>): Promise<void> {
-    return this.target.writeRecord({ ...this.record, ...change });
-  }
-}
-
-/** `arrived` is the source's ledger. A job that is not in it never reached the source, so it must stay. */
-async function findOutdated(target: Target, arrived: readonly string[]): Promise<Outdated> {
-  const entries = new Set(arrived);
-  const ids = new Set(arrived.map((entry) => entry.slice(entry.indexOf(' ') + 1)));
-  const listed = await listJobs(target);
-  const candidates = listed.filter(({ id }) => ids.has(id));
-  const jobIds = await mapInBatches(candidates, async ({ id }) => {
-    const found = await target.findJob(id);
-    // A killed removal can have left the id without its job.
-    return found === undefined || entries.has(identityOf(id, found.timestamp)) ? [id] : [];
-  });
-  const schedulerIds = (await target.readSchedulers(new Map())).flatMap(({ id }) =>
-    entries.has(SCHEDULER_ENTRY + id) ? [id] : [],
-  );
-  const haveJobsMoved = arrived.some((entry) => entry !== SETTINGS_ENTRY && !entry.startsWith(SCHEDULER_ENTRY));
-  const isUnrelated = haveJobsMoved && listed.length > 0 && jobIds.every(({ length }) => length === 0);
-  return { jobIds: jobIds.flat(), schedulerIds, hasSettings: entries.has(SETTINGS_ENTRY), isUnrelated };
-}
-
-async function listAll(target: Target): Promise<Outdated> {
-  const jobIds = (await listJobs(target)).map(({ id }) => id);
-  const schedulerIds = (await target.readSchedulers(new Map())).map(({ id }) => id);
-  return { jobIds, schedulerIds, hasSettings: jobIds.length > 0 };
 }

@@ -14,10 +14,13 @@ export class RedisKeys implements RedisServer {
     this.values = { 'a:meta': { paused: '1' }, ...values };
   }
 
-  async call<T>(command: string, key: unknown = ''): Promise<T> {
+  async call<T>(command: string, key: unknown = '', field: unknown = '', value: unknown = ''): Promise<T> {
     if (command === 'scan') return ['0', Object.keys(this.values).map((end) => `${this.prefix}:${end}`)] as T;
     if (command === 'pttl') return (/:(expiring|limiter)$/.test(String(key)) ? 3_600_000 : -1) as T;
-    return (this.values[String(key).slice(this.prefix.length + 1)] ?? (command === 'hgetall' ? {} : [])) as T;
+    const stored = this.values[String(key).slice(this.prefix.length + 1)];
+    if (command === 'exists') return Number(stored !== undefined) as T;
+    if (command === 'hset') Object.assign(stored as object, { [String(field)]: value });
+    return (stored ?? (command === 'hgetall' ? {} : [])) as T;
   }
 
   async withQueue(_prefix: string, name: string, use: (queue: Queue) => Promise<unknown>): Promise<void> {
