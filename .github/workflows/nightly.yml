@@ -21,7 +21,7 @@ jobs:
           - python models timing gateway drills
           - versions packages upgrade
           - machines alerts
-          - properties differential oracle
+          - properties differential oracle moves
           - simulator:draws simulator:fixed
           - simulator:new
           - mutations

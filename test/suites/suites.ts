@@ -126,6 +126,13 @@ export const SUITES: readonly Suite[] = [
     minutes: 60,
   },
   {
+    name: 'moves',
+    command: 'node dist/test/moves/main.js',
+    args: ['--seeds', '200', '--first', NEW_SEED],
+    needs: [redis],
+    minutes: 30,
+  },
+  {
     name: 'simulator:draws',
     command: `sh -c 'for n; do SIMULATOR_UNUSED_DRAWS=$n npx mocha ${SIMULATOR_TESTS} || exit; done' sh`,
     args: ['1', '2', '3'],

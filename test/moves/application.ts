@@ -1,0 +1,172 @@
+/** The model's application. It makes random calls on either side, and knows how often each of its jobs must run. */
+import assert from 'node:assert/strict';
+import type { Job, JobsOptions } from 'bullmq';
+import type { RandomChoices } from '../differential/random-choices.js';
+import type { System } from './copier.js';
+import type { Queues } from './servers.js';
+
+export const QUEUE_NAMES = ['a', 'b'] as const;
+export const otherSystem = (system: System): System => (system === 'redis' ? 'concord' : 'redis');
+
+const DAY_MS = 86_400_000;
+const KINDS = ['plain', 'plain', 'plain', 'prioritized', 'delayed', 'jobId', 'deduplicated'] as const;
+
+export interface ModelJob {
+  readonly name: string;
+  readonly queue: string;
+  readonly kind: (typeof KINDS)[number] | 'flow';
+  readonly addedOn: System;
+  readonly children: readonly ModelJob[];
+  runs: number;
+  updates: number;
+  isRemoved: boolean;
+  /** True if the user has done something after which the job can run twice, or despite its removal. */
+  isExcused: boolean;
+}
+
+export class Application {
+  readonly jobs = new Map<string, ModelJob>();
+  readonly #queues: Queues;
+  readonly #random: RandomChoices;
+  readonly #trace: string[];
+  /** Each job gets its own timestamp, so that a seed does not depend on the speed of the machine. */
+  #timestamp = Date.now();
+  #hasScheduler = false;
+
+  constructor(queues: Queues, random: RandomChoices, trace: string[]) {
+    this.#queues = queues;
+    this.#random = random;
+    this.#trace = trace;
+  }
+
+  async add(system: System): Promise<void> {
+    await this.#send(system, this.#create(system, this.#random.pick(KINDS)));
+  }
+
+  /** Adds a job again whose id or deduplication id must suppress that. */
+  async repeat(system: System, isShared: (job: ModelJob) => boolean): Promise<void> {
+    const job = this.#random.pick([...this.jobs.values()].filter(isKeyed));
+    if (job === undefined) return;
+    // A side that is running cannot know of a job that no copy has brought there.
+    if (!isShared(job) && !(await this.#queues.on(system, job.queue).isPaused())) job.isExcused = true;
+    await this.#send(system, job);
+  }
+
+  async addFlow(system: System): Promise<void> {
+    const parent = this.#create(system, 'flow', [this.#create(system, 'flow'), this.#create(system, 'flow')]);
+    const toNode = ({ name, queue }: ModelJob) => ({ name, queueName: queue, data: {}, opts: this.#commonOptions() });
+    this.#trace.push(`${system}: add the flow ${[parent, ...parent.children].map(({ name }) => name)}`);
+    await this.#queues.flowsOn(system).add({ ...toNode(parent), children: parent.children.map(toNode) });
+  }
+
+  async upsertScheduler(system: System): Promise<void> {
+    this.#trace.push(`${system}: upsert the scheduler`);
+    await this.#queues.on(system).upsertJobScheduler('s', { every: DAY_MS, startDate: this.#timestamp++ + DAY_MS });
+    this.#hasScheduler = true;
+  }
+
+  /** Removes or updates a pending job. Unless `isBinding`, the change can be lost. */
+  async change(system: System, isBinding: boolean): Promise<void> {
+    const [stored, job] =
+      this.#random.pick((await this.listPending(system)).filter(([, other]) => !isKeyed(other))) ?? [];
+    if (stored === undefined || job === undefined) return;
+    const removes = this.#random.chance(0.6);
+    this.#trace.push(`${system}: ${removes ? 'remove' : 'update'} ${job.name}`);
+    await (removes ? stored.remove() : stored.updateData({ updates: ++job.updates }));
+    for (const changed of removes ? [job, ...job.children] : [job]) {
+      changed.isRemoved ||= removes;
+      changed.isExcused ||= !isBinding;
+    }
+  }
+
+  /** Runs the next job of each queue. Returns false if there was none. */
+  async work(system: System): Promise<boolean> {
+    let hasWorked = false;
+    for (const name of QUEUE_NAMES) {
+      const stored = await this.#queues.fetch(system, name);
+      if (stored === undefined) continue;
+      const job = this.jobs.get(stored.name) as ModelJob;
+      this.#trace.push(`${system}: run ${job.name}`);
+      assertCanRun(job);
+      for (const { name: child, runs, isRemoved } of job.children)
+        assert(runs > 0 || isRemoved, `a parent runs before its child: ${job.name}, ${child}`);
+      job.runs++;
+      if (job.kind !== 'flow' && this.#random.chance(0.2))
+        await stored.moveToFailed(new Error('failed'), 'token', false);
+      else await stored.moveToCompleted(1, 'token', false);
+      hasWorked = true;
+    }
+    return hasWorked;
+  }
+
+  /** Each queue's waiting jobs are first, in their order. */
+  async listPending(system: System): Promise<(readonly [Job, ModelJob])[]> {
+    const lists = await Promise.all(
+      QUEUE_NAMES.map((name) =>
+        this.#queues.on(system, name).getJobs(['waiting', 'prioritized', 'delayed', 'waiting-children'], 0, -1, true),
+      ),
+    );
+    const pending = lists.flat().flatMap((stored) => {
+      const job = this.jobs.get(stored.name);
+      return job ? [[stored, job] as const] : [];
+    });
+    // The ids of a flow are random, and decide the order of parents.
+    const rankOf = ({ name, children }: ModelJob) => (children.length > 0 ? Number.parseInt(name, 10) : 0);
+    return pending.sort(([, a], [, b]) => rankOf(a) - rankOf(b));
+  }
+
+  /** Checks that `system` has exactly the jobs that must still run. */
+  async checkComplete(system: System): Promise<void> {
+    const seen = new Set<ModelJob>();
+    for (const [stored, job] of await this.listPending(system)) {
+      assertCanRun(job);
+      assert(job.isExcused || !seen.has(job), `a job is pending twice: ${job.name}`);
+      if (job.updates === 1 && job.kind !== 'flow' && !job.isExcused)
+        assert(stored.data.updates === 1, `an update is lost: ${job.name}`);
+      seen.add(job);
+    }
+    for (const job of this.jobs.values())
+      assert(seen.has(job) || job.runs > 0 || job.isRemoved, `a job is lost: ${job.name}`);
+    const queue = this.#queues.on(system);
+    const runs = (await queue.getDelayed()).flatMap(({ id, name }) => (name === 's' ? [id] : []));
+    const next = (await queue.getJobScheduler('s'))?.next;
+    assert.deepEqual(runs, this.#hasScheduler ? [`repeat:s:${next}`] : [], `the scheduler has wrong runs: ${runs}`);
+  }
+
+  async runAll(system: System): Promise<void> {
+    for (const [stored, { kind }] of await this.listPending(system)) if (kind === 'delayed') await stored.promote();
+    while (await this.work(system));
+    for (const { name, runs, isRemoved } of this.jobs.values())
+      assert(runs > 0 || isRemoved, `a job never runs: ${name}`);
+  }
+
+  #create(addedOn: System, kind: ModelJob['kind'], children: ModelJob[] = []): ModelJob {
+    const queue = this.#random.pick(QUEUE_NAMES);
+    const name = `${this.jobs.size}${queue}-${kind}`;
+    const job = { name, queue, kind, addedOn, children, runs: 0, updates: 0, isRemoved: false, isExcused: false };
+    this.jobs.set(name, job);
+    return job;
+  }
+
+  #commonOptions() {
+    return { timestamp: this.#timestamp++, removeOnComplete: this.#random.chance(0.5) };
+  }
+
+  async #send(system: System, { name, queue, kind }: ModelJob): Promise<void> {
+    const options: Partial<Record<typeof kind, JobsOptions>> = {
+      prioritized: { priority: 5 },
+      delayed: { delay: DAY_MS },
+      jobId: { jobId: name, removeOnComplete: false },
+      deduplicated: { deduplication: { id: name, ttl: DAY_MS }, removeOnComplete: false },
+    };
+    const { id } = await this.#queues.on(system, queue).add(name, {}, { ...this.#commonOptions(), ...options[kind] });
+    this.#trace.push(`${system}: add ${name} (${id})`);
+  }
+}
+
+const isKeyed = ({ kind }: ModelJob) => kind === 'jobId' || kind === 'deduplicated';
+
+function assertCanRun({ name, runs, isRemoved, isExcused }: ModelJob): void {
+  assert(isExcused || runs === 0, `a job runs twice: ${name}`);
+  assert(isExcused || !isRemoved, `a removed job runs: ${name}`);
+}
