@@ -72,6 +72,7 @@ async function runStep(verb: Verb, url: string, options: Options, interruption: 
     void standardError().writeLine(escapeHidden(text));
   }
   const handle = createClusterHandle(options);
+  handle.needsKeepaliveThread = true;
   const redis = await connectRedis(url, process.cwd());
   async function connect() {
     const cluster = await handle.context.cluster();

@@ -1,6 +1,7 @@
 /** Connects the CLI or TUI to its cluster on first use: locally through the supervisor, or else by address. */
 
 import { connect } from '../../protocol/client/index.js';
+import { createKeepaliveHandle } from '../../protocol/client/keepalive/thread.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import { createLoginEnv, type LoginSource } from '../config/login.js';
@@ -74,6 +75,8 @@ const LOCAL_CONNECT_TIMEOUT_MS = 30_000;
 export class ClusterHandle {
   readonly context: CommandContext;
   readonly loginEnv: ReturnType<typeof createLoginEnv>;
+  /** Set before connecting, by a command that can block its event loop for seconds while it holds a lock. */
+  needsKeepaliveThread = false;
   readonly #options: ClusterHandleOptions;
   readonly #supervisor = new Lazy(() => this.#attachSupervisor());
   readonly #cluster = new Lazy(() => this.#connect());
@@ -155,8 +158,8 @@ export class ClusterHandle {
       nodes,
       follow,
       timeout_ms,
-      // Passing `env` disables the keepalive thread. That is safe: the CLI never blocks its event loop for long.
-      env: this.loginEnv.env,
+      // Passing `env` disables the keepalive thread, which most commands do not need.
+      env: this.needsKeepaliveThread ? { ...this.loginEnv.env, deputy: createKeepaliveHandle } : this.loginEnv.env,
       ...(cluster === '' ? {} : { cluster }),
       ...(clientId === '' ? {} : { clientId }),
     };
