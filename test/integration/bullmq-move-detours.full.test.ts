@@ -14,6 +14,9 @@ import { describeIf } from '../support/conditional-tests.js';
 
 const PREPARE = { prepare: true };
 const REPLACE = { replace: true, yes: true };
+/** Blocks the event loop for longer than a session's TTL, as planning a very large copy does. */
+const BLOCK_ON_SIGUSR2 =
+  'data:text/javascript,process.on("SIGUSR2", () => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 12000))';
 const DIRECTIONS = [
   ['redis', 'concord'],
   ['concord', 'redis'],
@@ -68,7 +71,13 @@ describeIf({ 'redis-server': hasRedis() }, 'detours of a BullMQ move', function 
       '--connect',
       servers.nodes.addresses.join(),
     ];
-    const child = spawn(process.execPath, [join(projectRoot(), 'dist/tui/main.js'), ...args, ...flags]);
+    const child = spawn(process.execPath, [
+      '--import',
+      BLOCK_ON_SIGUSR2,
+      join(projectRoot(), 'dist/tui/main.js'),
+      ...args,
+      ...flags,
+    ]);
     let output = '';
     const waiting = new Promise<void>((resolve) => {
       for (const stream of [child.stdout, child.stderr])
@@ -222,6 +231,13 @@ describeIf({ 'redis-server': hasRedis() }, 'detours of a BullMQ move', function 
     expect(await work('redis')).to.deep.equal(['never imported']);
   });
 
+  it('records deduplication ids that exceed one cache value together', async () => {
+    const ids = Array.from({ length: 100 }, (_, i) => String(i).padEnd(16_000, 'x'));
+    for (const id of ids) await queues.on('redis').add('job', {}, { deduplication: { id, ttl: 3_600_000 } });
+    await move('concord');
+    expect(await queues.on('concord').getDeduplicationJobId(ids[99] as string)).to.equal('100');
+  });
+
   it('copies a stalled job, and ignores the ids of deleted jobs', async () => {
     await add('redis', 'stalled', 'deleted', 'waiting');
     await queues.fetch('redis');
@@ -252,12 +268,13 @@ describeIf({ 'redis-server': hasRedis() }, 'detours of a BullMQ move', function 
     }
   });
 
-  it('refuses a second command during --prepare, and resumes Redis after SIGINT', async () => {
+  it('refuses a second command while --prepare blocks its event loop, and resumes Redis after SIGINT', async () => {
     await add('redis', 'stuck');
     await queues.fetch('redis');
     await servers.connection.persist(keyOf('1:lock'));
     const first = startImport('--prepare', '--wait', '3m');
     await first.waiting;
+    first.child.kill('SIGUSR2');
     const second = await startImport('--cancel').ended;
     first.child.kill('SIGINT');
     const { code, output } = await first.ended;

@@ -151,7 +151,7 @@ export class ConcordTarget extends ConcordSource implements Target {
     );
   }
 
-  /** A child that has outlasted an earlier copy of its parent is still linked to that copy. Adding it again relinks it. */
+  /** A child can still be linked to a deleted copy of its parent. Adding the child again replaces that link. */
   async #adoptChildren(parent: Job, children: Job['children'], jobs: ReadonlyMap<string, Job>, problems: Problems) {
     const additions: Addition[] = [];
     for (const [i, { key, standing }] of children.entries()) {

@@ -1,4 +1,4 @@
-/** Lets one command at a time move the queues of a prefix. Two would take each other's changes for the application's. */
+/** Lets one command at a time move a prefix's queues. Two would take each other's changes for the application's. */
 import type { Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { CALL_OPTIONS } from './concord-queue.js';

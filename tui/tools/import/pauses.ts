@@ -40,7 +40,7 @@ export async function pauseSources(
   }
 }
 
-/** Resumes the source unless the user has paused the queue. The copies stay on the paused target, for the next attempt. */
+/** Resumes the source unless the user has paused the queue. The copies stay on the paused target. */
 export async function cancelMove(queue: TargetQueue): Promise<void> {
   const resumes = queue.record.hasPausedSource || !queue.record.wasPaused;
   // The source comes first, because the target can be what has failed.

@@ -1,6 +1,6 @@
 /**
- * Carries out the plans on the paused target. The ledger announces each change before it is made, so after a kill at any
- * point, a copy in either direction can tell these changes from the application's.
+ * Carries out the plans on the paused target. The ledger announces each change before it is made, so after a kill at
+ * any point, a copy in either direction can tell these changes from the application's.
  */
 import { type Item, toJobItem } from './contents.js';
 import { indexPairs, renameJob, withCurrentChildren } from './flows.js';

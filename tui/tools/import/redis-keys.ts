@@ -1,4 +1,4 @@
-/** The keys of one BullMQ prefix on Redis. Most jobs have neither a log nor children, so this saves five calls for each. */
+/** The Redis keys of one prefix. Most jobs have neither a log nor children, so this saves five calls for each. */
 import { getOrInsert } from '../../../protocol/util/maps.js';
 import { ImportError } from './import-error.js';
 

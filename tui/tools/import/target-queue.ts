@@ -10,7 +10,8 @@ import { chunksOf, otherSide, swapSides } from './queue-ends.js';
 
 /** The ids that stay free for the producers that still use the source. */
 const ID_MARGIN = 10_000_000;
-const LEDGER_ENTRIES_PER_WRITE = 400;
+/** On Concord, each write is one cache value. A deduplication id can have 16 KiB. */
+const LEDGER_WRITE_MAX = { entries: 400, bytes: 512 << 10 };
 const CONCURRENT_LEDGER_WRITES = 8;
 const NEITHER = { source: false, target: false };
 
@@ -47,7 +48,7 @@ async function readLastMove(ends: BySide<Target>, states: BySide<EndState>): Pro
   return undefined;
 }
 
-/** True if the user has paused the queue. A pause of the side that a move has left, or not yet reached, is the move's. */
+/** True if the user has paused the queue. The move itself pauses the side that it has left, or not yet reached. */
 function isPausedByUser(last: LastMove | undefined, { source, target }: BySide<EndState>, isPreparing: boolean) {
   const isOwnPause = source.isPaused && isPreparing;
   if (last === undefined)
@@ -166,7 +167,9 @@ export class TargetQueue implements History {
   async append(entries: readonly Entry[]): Promise<void> {
     const round = ++this.#lastRound;
     const lines = entries.map((entry) => encodeEntry(entry, round));
-    for (const chunks of chunksOf(chunksOf(lines, LEDGER_ENTRIES_PER_WRITE), CONCURRENT_LEDGER_WRITES))
+    const longest = lines.reduce((bytes, line) => Math.max(bytes, Buffer.byteLength(line)), 1);
+    const linesPerWrite = Math.min(LEDGER_WRITE_MAX.entries, Math.ceil(LEDGER_WRITE_MAX.bytes / longest));
+    for (const chunks of chunksOf(chunksOf(lines, linesPerWrite), CONCURRENT_LEDGER_WRITES))
       await Promise.all(chunks.map((chunk) => this.target.appendToLedger(chunk)));
   }
 
