@@ -108,11 +108,11 @@ describe('flow control on a shard with slow disks', () => {
     const client = await connect('writer');
     const bystander = await connect('bystander');
     await cluster.result(client.cache().set('first', 0));
-    slowDisks(250);
+    slowDisks(400);
     const codes: string[] = [];
     for (let step = 0; step < 250; step++) {
       if (step === 150) codes.length = 0;
-      for (let i = 0; i < 6; i++)
+      for (let i = 0; i < 14; i++)
         client
           .cache()
           .set(`key-${step}-${i}`, JOB)
