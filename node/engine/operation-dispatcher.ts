@@ -19,6 +19,7 @@ interface RegisteredOperation {
   readonly name: string;
   readonly kind: OperationKind;
   readonly since: number | undefined;
+  readonly isUnlogged: true | undefined;
   readonly nameRule: Operation<unknown, unknown>['nameRule'];
   readonly operation: Operation<unknown, unknown>;
   readonly handle: (argument: unknown, request: OperationRequest, at: Instant, effects: Effects) => Outcome;
@@ -43,6 +44,7 @@ export class OperationDispatcher {
           name,
           kind: operation.kind,
           since: operation.since,
+          isUnlogged: operation.isUnlogged,
           nameRule: operation.nameRule,
           operation,
           handle: handlers[name] as RegisteredOperation['handle'],
@@ -51,7 +53,7 @@ export class OperationDispatcher {
         });
   }
 
-  find(number: number): Pick<RegisteredOperation, 'kind' | 'since'> | undefined {
+  find(number: number): Pick<RegisteredOperation, 'kind' | 'since' | 'isUnlogged'> | undefined {
     return this.#operationsByNumber.get(number);
   }
 

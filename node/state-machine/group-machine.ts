@@ -544,7 +544,8 @@ export class GroupMachine {
   }
 
   #execute(envelope: Envelope, at: Position, isFenced: boolean): Outcome {
-    const { since = 1, kind = 'command' } = this.#operations.find(envelope.operation) ?? {};
+    const { since = 1, kind = 'command', isUnlogged } = this.#operations.find(envelope.operation) ?? {};
+    if (isUnlogged) return rejection('UNKNOWN_COMMAND');
     if (at.version !== undefined && since > at.version) return rejection('UNKNOWN_COMMAND');
     // Fenced reads go through the log like writes: a value read before the token is recorded could still change.
     // The dispatcher passes the envelope to command handlers without a type check.

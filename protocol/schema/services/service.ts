@@ -62,6 +62,11 @@ export interface Operation<A, R, F extends OperationKind = OperationKind, L exte
   readonly result: Field<R>;
   /** The log entry version that introduced the operation (node/docs/design/storage.md, "Formats"). */
   readonly since: number;
+  /**
+   * True for a read that was added without a new log entry version. In a log entry, as with a fencing token, it fails
+   * with `UNKNOWN_COMMAND`, because it does so on the replicas that do not know it.
+   */
+  readonly isUnlogged?: true;
   /** The log entry version that introduced the newest part of an argument, if that can be later than `since`. */
   argumentSince?(argument: A): number;
   /** The name of the operation that replaces this one. Nodes still serve this one for clients of earlier releases. */
