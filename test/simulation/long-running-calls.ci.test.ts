@@ -16,6 +16,8 @@ const LONG_RUNNING_OPERATIONS = Object.entries(OPERATIONS)
   .filter(([, { lasting, subscription }]) => lasting !== undefined || subscription !== undefined)
   // The library sends this subscription only to older nodes, from the code that the cases of `queue.follow` run.
   .filter(([name]) => name !== 'queue.events')
+  // The case of `line.bind` opens this subscription.
+  .filter(([name]) => name !== 'line.unbound')
   .map(([name]) => name as OperationName);
 const CASES = LONG_RUNNING_OPERATIONS.flatMap((operation) => Object.entries(casesOf(operation)));
 

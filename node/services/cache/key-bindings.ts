@@ -1,5 +1,6 @@
 /** Records which session each ephemeral key is bound to, and which keys must be deleted because it has ended. */
 import { either, oneOf, u53 } from '../../../protocol/encoding/fields.js';
+import { ChangeFeed } from '../../engine/change-feed.js';
 import { countBySession } from '../../engine/session-holds.js';
 import { indexBy } from '../../engine/tables/indexes.js';
 import { plainRow } from '../../engine/tables/stored-table.js';
@@ -14,6 +15,8 @@ type Binding = number | 'released' | 'recalling';
 const NO_SESSION = 0;
 
 export class KeyBindings {
+  /** Reports each session that loses a key, as an item of the empty name. */
+  readonly feed = new ChangeFeed();
   readonly countBySession: ReadonlyMap<number, number>;
   readonly #table: Table<string, Binding>;
   readonly #keysBySession: ReadonlyIndex<readonly [number, string], Binding>;
@@ -27,6 +30,9 @@ export class KeyBindings {
     this.#keysBySession = indexBy(this.#table, tupleKey('number', 'string'), (key, binding) =>
       binding === 'recalling' ? undefined : [binding === 'released' ? NO_SESSION : binding, key],
     );
+    this.#table.observe((_, previous, binding) => {
+      if (typeof previous === 'number' && previous !== binding) this.feed.report('', previous);
+    });
   }
 
   get size(): number {

@@ -2,6 +2,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import { writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { KEY_SERVICE } from '../../../protocol/schema/services/key-operations.js';
+import type { ChangeFeed } from '../../engine/change-feed.js';
 import type { HoldClaim, HoldScan } from '../../engine/claims.js';
 import { hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import {
@@ -30,13 +31,17 @@ export class KeyService implements GroupService<typeof KEY_SERVICE> {
     'line.ttl': (_, ...rest) => this.#arbiter.request(toLineRequest['line.ttl'](), ...rest),
     'line.bind': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.bind'](argument), ...rest),
     'line.binding': (_, { name }) => result(encode(this.#bindings.sessionOf(name))),
+    'line.unbound': ({ session, keys }) =>
+      result(encode(keys.filter((key) => !this.#bindings.isBoundTo(key, session)))),
   };
+  readonly changes: ChangeFeed;
   readonly #arbiter: LineArbiter;
   readonly #bindings: KeyBindings;
 
   constructor(arbiter: LineArbiter) {
     this.#arbiter = arbiter;
     this.#bindings = arbiter.directory.bindings;
+    this.changes = this.#bindings.feed;
   }
 
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {

@@ -6,7 +6,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { decodeCacheValue, encodeCacheValue } from '../../coherence/wire.js';
 import { ConcordError } from '../../errors.js';
-import { CallbackTimer } from '../../platform/timer-heap.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { COORDINATION_GROUP, type RequestDestination } from '../../schema/routing.js';
 import { LINE_STATUS } from '../../schema/services/cache.js';
@@ -16,15 +15,12 @@ import { responseValue } from '../session/results.js';
 import { Retrier } from '../session/retrier.js';
 import type { CallOptions } from '../session/types.js';
 import { CACHE_OPTIONS } from './options.js';
+import type { RegistrationMonitor } from './registration-monitor.js';
 import type { KeyRegistration, RegisterOptions } from './watch-types.js';
-
-/** The cluster deletes the key without notice if the user loses the write permission, so the client checks for it. */
-const CHECK_INTERVAL_MS = 3000;
-/** A client with more long-running calls than this, such as thousands of workers, checks proportionally less often. */
-const CHECKS_PER_INTERVAL_MAX = 250;
 
 export interface RegisteredKey {
   readonly shard: RequestDestination;
+  readonly monitor: RegistrationMonitor;
   /** Writes the key as an ephemeral key, or deletes it if `value` is null. Returns the key's new version. */
   write(value: Buffer | null, ifVersion: number | undefined, options: CallOptions | undefined): Promise<number>;
   onClosed(): void;
@@ -36,7 +32,6 @@ export class Registration<T> implements KeyRegistration<T> {
   readonly #target: RegisteredKey;
   readonly #call: LongRunningCall;
   readonly #retrier: Retrier;
-  readonly #checkTimer = new CallbackTimer(() => void this.#check());
   readonly #refused = new AbortController();
   /** The value to write in a new session. Null if the registration has no key to delete. */
   #value: Buffer | null = null;
@@ -100,7 +95,7 @@ export class Registration<T> implements KeyRegistration<T> {
 
   /** Writes the key again until that succeeds. Even FORBIDDEN is retried, because a permission can be given back. */
   restore(): void {
-    this.#connection.timers.clear(this.#checkTimer);
+    this.#target.monitor.delete(this);
     this.#afterLastWrite(async () => {
       if (!this.#isClosed && this.#value !== null) await this.#writeIfOwn(this.#value, undefined);
       this.#retrier.onSuccess();
@@ -111,8 +106,8 @@ export class Registration<T> implements KeyRegistration<T> {
     if (error.code !== 'CLOSED' && !this.#isClosed) this.#retrier.schedule(error, () => this.restore());
   }
 
-  /** Reports if the key is gone. Each successful write starts the checks, and a report ends them. */
-  async #check(): Promise<void> {
+  /** Reports if the key is gone. Each successful write starts the monitoring, and a report ends it. */
+  async check(): Promise<void> {
     const { session } = this.#connection;
     const [sessionId, version] = [session.info.id, this.#version];
     try {
@@ -137,13 +132,11 @@ export class Registration<T> implements KeyRegistration<T> {
       if (error.code === 'CONFLICT' && error.details['version'] === 0 && session.info.id === sessionId)
         return this.#call.report(missingKeyError(this.key), 'has lost its key');
     }
-    this.#scheduleCheck();
+    this.#monitor();
   }
 
-  #scheduleCheck(): void {
-    const { timers, longRunningCalls } = this.#connection;
-    const intervals = Math.ceil(longRunningCalls.active.size / CHECKS_PER_INTERVAL_MAX);
-    if (!this.#isClosed) timers.setAligned(this.#checkTimer, intervals * CHECK_INTERVAL_MS);
+  #monitor(): void {
+    if (!this.#isClosed) this.#target.monitor.add(this);
   }
 
   #onRefused(error: ConcordError): void {
@@ -157,7 +150,7 @@ export class Registration<T> implements KeyRegistration<T> {
     this.#target.onClosed();
     this.#call.close();
     this.#retrier.cancel();
-    this.#connection.timers.clear(this.#checkTimer);
+    this.#target.monitor.delete(this);
   }
 
   /** Writes the key only if it is missing or this registration wrote it last. @throws ConcordError CONFLICT */
@@ -178,7 +171,7 @@ export class Registration<T> implements KeyRegistration<T> {
       this.#version = await this.#target.write(value, ifVersion, options);
       this.#value = value;
       this.#uncertainValues.clear();
-      this.#scheduleCheck();
+      this.#monitor();
     } catch (error) {
       if (value !== null && error instanceof ConcordError && !error.definite) {
         this.#value = value;

@@ -14,6 +14,7 @@ import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import { LINE_STATUS } from '../../schema/services/cache.js';
 import { INCREMENT_RESULT } from '../../schema/services/key-operations.js';
+import { getOrInsert } from '../../util/maps.js';
 import {
   checkFunction,
   checkName,
@@ -37,6 +38,7 @@ import { KeyExistenceProbe } from './key-probe.js';
 import { type RegisteredKey, Registration } from './key-registration.js';
 import { BufferedKeyWatch, type StreamedWatch, type WatchQuota } from './key-watch.js';
 import { CACHE_OPTIONS } from './options.js';
+import { RegistrationMonitor } from './registration-monitor.js';
 import type { ShardWatchOwner } from './shard-watch.js';
 import type {
   Cache,
@@ -62,6 +64,7 @@ export class RemoteCache<T> implements Cache<T> {
   readonly #updates: UpdateBatcher;
   readonly #increments: IncrementBatcher;
   readonly #registrations = new Set<Registration<T>>();
+  readonly #monitorByGroup = new Map<string, RegistrationMonitor>();
   readonly #watches = new Set<ShardWatchOwner>();
   #lastWatchId = 0;
   /** A random ID with which node caches deduplicate this client's writes. 0 before the first write. */
@@ -137,8 +140,11 @@ export class RemoteCache<T> implements Cache<T> {
   async register(key: string, value: T, options?: RegisterOptions): Promise<KeyRegistration<T>> {
     checkName('the key', key);
     const { onError } = checkOptions(CACHE_OPTIONS.register.check(options));
+    const shard = this.#shardFor(key);
+    const { group } = shard;
     const target: RegisteredKey = {
-      shard: this.#shardFor(key),
+      shard,
+      monitor: getOrInsert(this.#monitorByGroup, group, () => new RegistrationMonitor(this.#connection, group)),
       write: async (bytes, ifVersion, callOptions) => {
         const name = bytes === null ? 'line.write' : 'line.bind';
         const change = [bytes, 0, toVersionCondition(ifVersion)] as const;

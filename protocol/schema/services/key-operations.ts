@@ -1,17 +1,20 @@
 /** Declares counters, expiry changes and ephemeral keys. Each command waits for its key as `line.write` does. */
 
-import { between, named, orNull, tuple, u53 } from '../../encoding/fields.js';
-import { ranged } from '../primitives/bounds.js';
+import { between, list, named, orNull, text, tuple, u53 } from '../../encoding/fields.js';
+import { LIMITS } from '../../limits.js';
+import { identifier, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
 import { readAccess, writeAccess } from '../primitives/permissions.js';
 import { CONDITION, EXPIRY, KEY_NAMING, NEW_VALUE } from './cache.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
-import { command, read, scaledLimit } from './service.js';
+import { command, limit, read, scaledLimit } from './service.js';
 
 const SAFE_INTEGER = named('integer', between(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER));
 const increment = ranged('by', SAFE_INTEGER, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
 const KEY_WRITE_ACCESS = { fromName: (name: string) => writeAccess('key', name) };
+const checked_keys_max = limit(256, 'Keys in one `line.unbound`.');
+const CHECKED_KEYS = list(text(LIMITS.name_length_max), checked_keys_max.value);
 
 export const INCREMENT_RESULT = params(
   param('version', u53, 'the new version'),
@@ -23,6 +26,7 @@ export const KEY_SERVICE = {
   home: 'shard',
   limits: {
     ephemeral_keys_max: scaledLimit(20_000, 'Keys of a shard that are bound to a session. At the limit: `KEY_LIMIT`.'),
+    checked_keys_max,
   },
   metrics: {
     cache_ephemeral_keys: limitedGauge('keys', ['group'], 'Keys of the shard that are bound to a session.'),
@@ -86,6 +90,24 @@ export const KEY_SERVICE = {
       description:
         'Returns the session to which an ephemeral key is bound. Argument: `[]`. Result: the session ID, 0 if the key is being deleted because its session has ended, or nil if the key is not ephemeral.',
       text: (_, name) => `binding of ${name}`,
+    }),
+    'line.unbound': read(253, {
+      since: 7,
+      isUnlogged: true,
+      needs: ({ keys }) => keys.map((key) => readAccess('key', key)),
+      argument: params(
+        param('session', identifier('session', u53), 'the ID of the session'),
+        param('keys', CHECKED_KEYS, 'keys of one shard'),
+      ),
+      result: CHECKED_KEYS,
+      subscription: {
+        topic: ({ session }) => ({ name: '', item: session }),
+        next: (fields, unbound) => (unbound.length === 0 ? fields : undefined),
+        isEmpty: () => true,
+      },
+      description:
+        'Returns those of the given keys that are not bound to a session. As a subscription, it sends nothing until there is such a key, and then ends. Nodes before 0.7.0 fail with `UNKNOWN_COMMAND`, and so does a request with a fencing token. Result: `[key...]`.',
+      text: ({ session, keys }) => `check ${keys.length} keys of session ${session}`,
     }),
   },
 } as const;

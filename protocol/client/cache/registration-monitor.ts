@@ -1,0 +1,76 @@
+/**
+ * Notices when a client's registered keys in one shard are deleted, as they are if the user loses the write permission.
+ * One subscription covers many keys, and is silent while all of them are bound to the session. If the subscription
+ * fails, as on a node before 0.7.0, each registration checks its own key once per interval.
+ */
+import { ConcordError } from '../../errors.js';
+import { CallbackTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
+import type { RequestDestination } from '../../schema/routing.js';
+import { KEY_SERVICE } from '../../schema/services/key-operations.js';
+import type { ClusterConnection } from '../session/connection.js';
+import type { Subscription } from '../session/subscriptions.js';
+
+/** The subscriptions are replaced at most this often, so that many registrations and closes share one request. */
+const CHECK_INTERVAL_MS = 3000;
+/** A client with more long-running calls than this, such as thousands of workers, checks proportionally less often. */
+const CHECKS_PER_INTERVAL_MAX = 250;
+const KEYS_PER_SUBSCRIPTION_MAX = KEY_SERVICE.limits.checked_keys_max.value;
+
+export interface MonitoredKey {
+  readonly key: string;
+  /** Called if the key may be gone. The monitor has then dropped it. Must not reject. */
+  check(): Promise<void>;
+}
+
+export class RegistrationMonitor {
+  readonly #connection: ClusterConnection;
+  readonly #shard: RequestDestination;
+  readonly #registrations = new Set<MonitoredKey>();
+  readonly #subscriptions: Subscription[] = [];
+  readonly #timer = new CallbackTimer(() => this.#resubscribe());
+
+  constructor(connection: ClusterConnection, group: string) {
+    this.#connection = connection;
+    this.#shard = { group, name: '' };
+  }
+
+  add(registration: MonitoredKey): void {
+    if (this.#registrations.has(registration)) return;
+    this.#registrations.add(registration);
+    this.#schedule();
+  }
+
+  delete(registration: MonitoredKey): void {
+    this.#registrations.delete(registration);
+    if (this.#registrations.size === 0) this.#unsubscribe();
+  }
+
+  #schedule(): void {
+    const { timers, longRunningCalls } = this.#connection;
+    const intervals = Math.ceil(longRunningCalls.active.size / CHECKS_PER_INTERVAL_MAX);
+    if (this.#timer.slot === UNSET_SLOT) timers.setAligned(this.#timer, intervals * CHECK_INTERVAL_MS);
+  }
+
+  #unsubscribe(): void {
+    this.#connection.timers.clear(this.#timer);
+    for (const subscription of this.#subscriptions.splice(0)) subscription.close();
+  }
+
+  #resubscribe(): void {
+    this.#unsubscribe();
+    const remaining = [...this.#registrations];
+    while (remaining.length > 0) this.#subscribe(remaining.splice(0, KEYS_PER_SUBSCRIPTION_MAX));
+  }
+
+  #subscribe(registrations: readonly MonitoredKey[]): void {
+    const { subscriptions, session } = this.#connection;
+    const keys = registrations.map(({ key }) => key);
+    const onEnd = (outcome: readonly string[] | ConcordError) => {
+      this.#schedule();
+      const suspects = new Set(outcome instanceof ConcordError ? keys : outcome);
+      for (const registration of registrations)
+        if (suspects.has(registration.key) && this.#registrations.delete(registration)) void registration.check();
+    };
+    this.#subscriptions.push(subscriptions.open(this.#shard, 'line.unbound', [session.info.id, keys], { onEnd }));
+  }
+}
