@@ -4,7 +4,7 @@
  */
 
 /** The longest time that a command is held if its session sends no other command, in ms. */
-const HOLD_MS = 20;
+const HOLD_MS = 50;
 /** Limits the commands that share a log entry, so that the entry fits a frame even with the largest next command. */
 const LIST_BYTES_MAX = 8 << 10;
 const TOTAL_BYTES_MAX = 4 << 20;

@@ -96,7 +96,7 @@ describe("a worker's commands", () => {
   });
 
   describe('confirmation', () => {
-    it('is logged alone after 20 ms if the session sends no other command', async () => {
+    it('is logged alone after 50 ms if the session sends no other command', async () => {
       await produce(1);
       let startedAt = 0;
       await startWorker(() => {
@@ -104,7 +104,7 @@ describe("a worker's commands", () => {
         return NEVER;
       });
       await cluster.until(() => startedAt > 0, STEP_TIMEOUT_MS);
-      await cluster.advance(15);
+      await cluster.advance(45);
       expect(commandsSince(startedAt)).to.deep.equal([]);
       await cluster.advance(50);
       expect(commandsSince(startedAt)).to.deep.equal(['confirm ']);
