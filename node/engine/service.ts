@@ -11,6 +11,11 @@ import type { ChangeFeed } from './change-feed.js';
 import type { InternalEntry } from './log-entries.js';
 import type { WorkBudget } from './tables/work-budget.js';
 
+/** A worker's waiting command. `others` is true if further commands wait for the same queue. */
+export interface Wakeup extends CommandId {
+  readonly others: boolean;
+}
+
 export interface LogPosition {
   readonly index: number;
   readonly term: number;
@@ -223,6 +228,8 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
   applyInternalEntry?(entry: InternalEntry, at: Position, effects: Effects): boolean;
   /** Predicts the recalls that a proposed command will cause, so that they can be sent before it is committed. */
   predictNotices?(command: ProposedCommand): readonly CacheNotice[];
+  /** Predicts the worker that a proposed command will notify of a job, so that its fetch can share the commit. */
+  predictWakeup?(command: ProposedCommand): Wakeup | undefined;
   /**
    * Removes these commands from the service's wait queues; the caller responds to them. The service must remove all of
    * them before it serves other waiters, so that none of them is served because another was removed.

@@ -51,6 +51,7 @@ export interface Requester {
   readonly user?: string | undefined;
   readonly address?: string;
   readonly origin?: ClientOrigin | undefined;
+  readonly acceptsWakeups?: boolean;
   respond(message: WireMessage): void;
   /** Flushes responses now if no other request is in flight. Otherwise they leave when the loop iteration ends. */
   flushIfIdle(): void;

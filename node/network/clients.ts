@@ -48,6 +48,7 @@ export class ClientConnection implements Requester {
   readonly budget: ConnectionBudget;
   /** True if the client has asked for `delayed` messages. */
   acceptsDelayReports = false;
+  acceptsWakeups = false;
   #session = 0;
   /** True if a byte budget has paused the reading since the last keepalive arrived. */
   #hasPaused = false;

@@ -11,6 +11,7 @@ import { accept, type Connection } from '../../protocol/wire/connection.js';
 import {
   FEATURE_FLOW,
   FEATURE_VERSIONS,
+  FEATURE_WAKEUP,
   type MessageOf,
   PROTOCOL_VERSION,
   type WireMessage,
@@ -252,6 +253,7 @@ export class NodeNetwork {
               claimed_address: findClaim(hello.features, 'proxied'),
             });
             client.acceptsDelayReports = hello.features.includes(FEATURE_FLOW);
+            client.acceptsWakeups = hello.features.includes(FEATURE_WAKEUP);
             if (login !== null) this.#idleTimeout.start();
             this.#handlers.onClientConnected(client);
           }

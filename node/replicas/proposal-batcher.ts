@@ -20,6 +20,8 @@ const FAST_DISK_COMMANDS_MIN = 6;
 const LATE_COMMANDS_FRACTION = 1 / 8;
 /** Maximum number of batches that are proposed without waiting after a wasted wait. */
 const SKIPPED_WAITS_MAX = 256;
+/** How long a lone command waits for the fetch of the worker that it has woken. A round trip in a region is shorter. */
+const EXPECTED_COMMAND_MS = 3;
 
 export interface LeaderLoad {
   readonly commands: number;
@@ -46,8 +48,20 @@ export class ProposalBatcher {
   /** The number of batches that skip waiting after a wasted wait. */
   #skipsPerWastedWait = 0;
   #skipsLeft = 0;
+  #expectedUntil = 0;
+
+  /** Makes a batch of one command wait briefly for a second one. */
+  expectCommand(now: number): void {
+    this.#expectedUntil = now + EXPECTED_COMMAND_MS;
+  }
 
   shouldWait({ commands, bytes, inFlight, isSyncing, isDiskFast }: LeaderLoad, now: number): boolean {
+    if (commands === 1 && now < this.#expectedUntil) {
+      this.waitUntil = this.#expectedUntil;
+      return true;
+    }
+    // The pair says nothing about concurrency, and must not make the next lone command wait.
+    if (commands === 2 && this.#expectedUntil > 0) return false;
     this.#targetSize = Math.max(this.#targetSize, commands + inFlight);
     if (this.#filledBatchSize > 0 && commands > this.#filledBatchSize * LATE_COMMANDS_FRACTION) this.#onWastedWait();
     if (commands >= this.#targetSize) {
@@ -69,6 +83,7 @@ export class ProposalBatcher {
 
   onProposed(now: number): void {
     this.#hasWaited = false;
+    this.#expectedUntil = 0;
     this.#proposedAt = now;
     this.#lastProgressAt = Number.POSITIVE_INFINITY;
     this.waitUntil = Number.POSITIVE_INFINITY;

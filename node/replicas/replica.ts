@@ -317,6 +317,15 @@ export class Replica {
     if (this.raft.isLeader && this.#isRunning()) this.#cacheNotifier.notify(this.#machine.predictNotices(command));
   }
 
+  /** Lets an idle worker fetch the job of a proposed command at once. A wrong prediction only costs an empty fetch. */
+  wakeWorkerEarly(command: ProposedCommand): void {
+    const wakeup = this.raft.isLeader && this.#isRunning() ? this.#machine.predictWakeup(command) : undefined;
+    const client = wakeup && this.#connections.get(wakeup.session);
+    if (wakeup === undefined || !client?.acceptsWakeups) return;
+    client.push({ kind: 'wakeup', group: this.raft.id, ...wakeup });
+    if (this.#proposalQueue.length === 1) this.#batcher.expectCommand(this.#host.now());
+  }
+
   /**
    * Calls `done` once a read that arrives now can be served, or with OVERLOADED, DEADLINE or NOT_LEADER if it cannot be
    * confirmed. A read that is not urgent waits for the next regular heartbeat round.

@@ -315,6 +315,7 @@ export class CommandHandler {
     if (requiredIndex < 0) return requiredIndex === REJECTED_INDEX;
     if (requiredIndex === 0) {
       replica.recallLinesEarly(this.#mustPeek(command) ? { ...envelope, ...LINE_PEEK } : envelope);
+      replica.wakeWorkerEarly(envelope);
       return true;
     }
     if (this.#parked.length >= PARKED_MAX || this.parkedBytes + bytes.length > PARKED_BYTES_MAX)

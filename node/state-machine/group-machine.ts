@@ -30,6 +30,7 @@ import {
   rejection,
   result,
   type UnplannedSchedule,
+  type Wakeup,
 } from '../engine/service.js';
 import type { CheckpointView } from '../engine/tables/checkpoint-view.js';
 import { numberRow } from '../engine/tables/stored-table.js';
@@ -96,6 +97,7 @@ export class GroupMachine {
   readonly #idle_ms_max: number;
   readonly #operations: OperationDispatcher;
   readonly #reservations: Reservations | undefined;
+  readonly #wakingService: GroupService | undefined;
   /** Defined only in group `c`, which stores the sessions. */
   readonly #sessionService: SessionService | undefined;
   readonly #lanes: Lanes;
@@ -136,6 +138,7 @@ export class GroupMachine {
     this.#idle_ms_max = Math.min(...services.map(({ idle_ms_max }) => idle_ms_max ?? Number.POSITIVE_INFINITY));
     this.#operations = new OperationDispatcher([this.#laneOperations, ...services]);
     this.#reservations = services.find(({ reservations }) => reservations !== undefined)?.reservations;
+    this.#wakingService = services.find(({ predictWakeup }) => predictWakeup !== undefined);
     this.#sessionService = sessionTable;
     this.#lanes = new Lanes(tables, limits, () => this.rules.version);
     this.fences = fences;
@@ -284,6 +287,10 @@ export class GroupMachine {
       if (notices !== undefined) return notices;
     }
     return [];
+  }
+
+  predictWakeup(command: ProposedCommand): Wakeup | undefined {
+    return this.#wakingService?.predictWakeup?.(command);
   }
 
   /**

@@ -24,7 +24,7 @@ import { QueueService } from './queues/queue.js';
 import { listQueues } from './queues/queue-listing.js';
 import type { FlowJob, FlowResult, Queue, QueueSummary } from './queues/types.js';
 import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
-import type { CommandPolicy } from './session/call.js';
+import type { CommandPolicy, WaitListeners } from './session/call.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { ConnectionMonitor } from './session/connection-monitor.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
@@ -48,6 +48,8 @@ import type { Cluster } from './types.js';
 export class Client implements Cluster {
   readonly clientId: string;
   readonly files: Files;
+  /** Shows the BullMQ backend that `command` calls its `listeners`, unlike the client of an older copy of the library. */
+  readonly hasWaitListeners = true;
   readonly #connection: ClusterConnection;
   readonly #monitor: ConnectionMonitor;
   readonly #observers: NodeObservers;
@@ -123,12 +125,13 @@ export class Client implements Cluster {
     return this.#queues.targetOf(queue).group;
   }
 
-  /** `isUrgent` (see `CommandPolicy`) is used by the BullMQ backend, and not part of the public `Cluster`. */
+  /** `isUrgent` and `listeners` are used by the BullMQ backend, and not part of the public `Cluster`. */
   command<N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
     options?: OperationOptions,
     isUrgent = false,
+    listeners?: WaitListeners,
   ): Promise<CallResponse> {
     if (name === 'session.open' || name === 'lane.void' || name === 'lane.confirm')
       return Promise.reject(
@@ -141,7 +144,8 @@ export class Client implements Cluster {
       CLUSTER_OPTIONS.command.check(options);
       const destination = this.#destinationOf(name, options?.key ?? options?.queue);
       // The caller can crash in the handler of a job, which counts as a failure only if the job's arrival is confirmed.
-      const policy = { isUnbatched: true, isUrgent, confirmsEagerly: name === 'queue.work' || name === 'bullmq.work' };
+      const confirmsEagerly = name === 'queue.work' || name === 'bullmq.work';
+      const policy = { isUnbatched: true, isUrgent, confirmsEagerly, ...listeners };
       const run = () =>
         name === 'queue.dequeue'
           ? this.#connection.compatibility.call(destination, 'queue.take', argument as [number], options, fullResponse)

@@ -241,6 +241,12 @@ export const MESSAGES = {
     ok: flag,
     result: bytes(LIMITS.frame_bytes_max),
   }),
+  /**
+   * The leader has received a job that will probably end this waiting `bullmq.work`, so the worker can fetch already.
+   * The command still waits until its `outcome`. `others` is true if further commands wait for the queue. Sent only to
+   * clients with the feature `wakeup:1`.
+   */
+  wakeup: message(36, 'node', { group, session: u53, lane: u53, others: flag }),
   /** The response to `keepalive`, `admin` and `subscribe`. */
   answer: message(25, 'node', { correlation, value: any }),
   /** The next result of a subscription, which stays open. */
@@ -451,3 +457,5 @@ export function messageFromArray(value: unknown): WireMessage {
 export const FEATURE_VERSIONS = 'versions:1';
 /** A feature of `hello` that asks a node for `delayed` messages. */
 export const FEATURE_FLOW = 'flow:1';
+/** In a client's hello: the client understands `wakeup`. */
+export const FEATURE_WAKEUP = 'wakeup:1';

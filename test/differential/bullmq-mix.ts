@@ -397,6 +397,7 @@ class BullMQClients {
     this.#send('bullmq.list', queue, [this.#random.pick(BULLMQ_STATES), [['offset', 1]]]);
     this.#send('bullmq.schedulers', queue, [0, 10, false]);
     this.#send('bullmq.inventory', queue, [job, 'k1']);
+    this.#send('bullmq.expiring', queue, [[queue, ''], this.#random.pick([0, 60_000])]);
     this.#send('bullmq.values', queue, ['scheduler', '']);
     this.#send('queue.children', queue, [job, 0, 10]);
     this.#send('queue.why', queue, [['id', job]]);

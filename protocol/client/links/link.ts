@@ -54,7 +54,12 @@ const FEATURE_BY_REQUEST_KIND: { readonly [K in WireMessage['kind']]?: 'life' | 
 export type NodeResponse = MessageOf<'reply'> | MessageOf<'failure'> | MessageOf<'pending'> | MessageOf<'answer'>;
 
 /** Messages that a node sends without a request. */
-export type PushMessage = MessageOf<'leaders'> | MessageOf<'outcome'> | MessageOf<'status'> | MessageOf<'recalls'>;
+export type PushMessage =
+  | MessageOf<'leaders'>
+  | MessageOf<'outcome'>
+  | MessageOf<'wakeup'>
+  | MessageOf<'status'>
+  | MessageOf<'recalls'>;
 
 /** A request on a link. Each send ends in `onResponse` or `onLost`, unless the sender calls `Link.forget`. */
 export interface LinkRequest {
@@ -466,6 +471,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
         return;
       case 'leaders':
       case 'outcome':
+      case 'wakeup':
       case 'status':
       case 'recalls':
         if (!this.#isClosed) this.#owner.onPush(this, message);

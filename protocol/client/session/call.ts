@@ -37,6 +37,8 @@ export interface CommandPolicy {
   readonly confirmsEagerly?: boolean | undefined;
   /** Called each time that the leader reports that the command has run and is waiting. */
   readonly onPending?: (() => void) | undefined;
+  /** Called if the leader expects to end the command's wait. `hasOthers`: further commands wait for the same queue. */
+  readonly onWakeup?: ((hasOthers: boolean) => void) | undefined;
   /** If true, the command is valid in any session, and is resent in the next session even if it may have run. */
   readonly spansSessions?: boolean | undefined;
   /** If true, the command gets its own log entry even if it could be part of a batch. */
@@ -44,6 +46,8 @@ export interface CommandPolicy {
   /** If true, the command overtakes the other unsent commands of an overloaded lane. Default: true for job handling. */
   readonly isUrgent?: boolean | undefined;
 }
+
+export type WaitListeners = Pick<CommandPolicy, 'onPending' | 'onWakeup'>;
 
 /** Policy for an ack or another decision about a delivery: the command is resent until the cluster responds. */
 export const ACK_POLICY: CommandPolicy = { mustRun: true, spansSessions: true };
@@ -116,6 +120,7 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
   readonly spansSessions: boolean;
   readonly isUrgent: boolean;
   readonly onPending: (() => void) | undefined;
+  readonly onWakeup: CommandPolicy['onWakeup'];
   /** True if the command's messages stay reserved until confirmed. They are requeued if the call is abandoned. */
   readonly reservesMessages: boolean;
   /** True if a message, lock or permit that arrives after the call was abandoned is released. */
@@ -161,6 +166,7 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
     this.mustRun = spec.mustRun === true;
     this.confirmsEagerly = spec.confirmsEagerly === true;
     this.onPending = spec.onPending;
+    this.onWakeup = spec.onWakeup;
     this.spansSessions = spec.spansSessions === true;
     this.isUrgent = spec.isUrgent ?? JOB_HANDLING_OPERATIONS.has(spec.operation);
     this.reservesMessages = MESSAGE_RESERVING_OPERATIONS.has(spec.operation);

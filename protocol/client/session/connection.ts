@@ -170,6 +170,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         mustRun: policy?.mustRun,
         confirmsEagerly: policy?.confirmsEagerly,
         onPending: policy?.onPending,
+        onWakeup: policy?.onWakeup,
         spansSessions: policy?.spansSessions,
         isUnbatched: policy?.isUnbatched,
         isUrgent: policy?.isUrgent,
@@ -306,6 +307,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   onPush(link: Link, push: PushMessage): void {
     if (push.kind === 'outcome') this.#laneByGroup.get(push.group)?.onOutcome(push, link);
+    else if (push.kind === 'wakeup') this.#laneByGroup.get(push.group)?.onWakeup(push);
     else if (push.kind === 'leaders' && this.links.shards > 0) this.#connecting?.resolve();
   }
 

@@ -167,6 +167,7 @@ export class Lane implements BatchingLane {
     // A handler is about to start and may block the event loop, so earlier calls must not wait for the iteration's end.
     if (this.#batcher.close()) this.trySend();
     this.#unsequenced.send(spec);
+    this.flush();
   }
 
   /** Writes the commands that were sent so far to the leader's socket, instead of at the end of the loop iteration. */
@@ -291,6 +292,10 @@ export class Lane implements BatchingLane {
     this.#pipeline.sendReady();
   }
 
+  onWakeup({ session, lane, others }: MessageOf<'wakeup'>): void {
+    if (session === this.#pipeline.sessionId) this.#pipeline.pendingBySequence.get(lane)?.onWakeup?.(others);
+  }
+
   /** Confirms received results. Resolves when all commands have responses, or if the Raft group is unreachable. */
   drain(): Promise<void> {
     if (this.#batcher.close()) this.trySend();
@@ -408,7 +413,10 @@ export class Lane implements BatchingLane {
       this.#onMessagesReserved(call, response);
       return;
     }
-    this.#complete(call);
+    // A worker's next command follows its empty wait at once, and the leader logs both in one entry.
+    const isEmptyWait = call.stage === 'pending' && WORK_OPERATIONS.includes(call.operation) && isEmptyResult(value);
+    this.#complete(call, isEmptyWait);
+    if (isEmptyWait) this.#unsequenced.send(buildConfirmation([call.sequence]));
     if (!(value instanceof ConcordError)) {
       call.resolve(response);
     } else if (value.code === 'VOID' && call.rejection !== undefined) {

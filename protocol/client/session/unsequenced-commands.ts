@@ -38,7 +38,6 @@ export class UnsequencedCommands {
     this.#pipeline = pipeline;
   }
 
-  /** Writes the command to the leader's socket before it returns, if the leader is connected. */
   send(spec: UnsequencedSpec): void {
     const command: UnsequencedCommand = {
       spec,
@@ -49,7 +48,6 @@ export class UnsequencedCommands {
     };
     this.#uncommitted.add(command);
     this.#transmit(command);
-    command.link?.flush();
   }
 
   /** Sends the current leader each command that it does not have yet. */

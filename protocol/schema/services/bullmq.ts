@@ -19,7 +19,7 @@ import type { ValuesByName } from '../primitives/named-values.js';
 import { fromPairs, namedFields } from '../primitives/named-values.js';
 import { param, params } from '../primitives/params.js';
 import type { AccessRequirement } from '../primitives/permissions.js';
-import { writeAccess } from '../primitives/permissions.js';
+import { readAccess, writeAccess } from '../primitives/permissions.js';
 import { type BullMQKeyKind, bullMQKeyOf } from './bullmq-format.js';
 import { formatCounted } from './command-format.js';
 import { CHILD_STANDINGS, OPEN_CHILD_POLICIES } from './flows.js';
@@ -489,6 +489,20 @@ export const BULLMQ_SERVICE = {
       }),
       description: `Returns the figures of a BullMQ queue. \`counts\` has the states ${BULLMQ_STATES.join(', ')}; with \`due_in_ms\`, it omits the delayed jobs that are due later. \`window\` is \`[jobs in the limiter's window, ms until it ends, global limit or 0]\`. \`holder\` is the job that has the deduplication id \`dedup\`.`,
       text: (_, queue) => `${queuePrefix(queue)}bullmq status`,
+    }),
+    'bullmq.expiring': read(61, {
+      ...READ,
+      since: 7,
+      isUnlogged: true,
+      needs: ({ queues }) => queues.map((queue) => readAccess('queue', queueOrDefault(queue))),
+      argument: params(
+        param('queues', list(name, JOBS_MAX), 'the queues to check, which must be in one shard'),
+        param('within_ms', quantity('within_ms', u32), 'how far to look ahead'),
+      ),
+      result: list(flag, JOBS_MAX),
+      description:
+        'Finds the BullMQ queues that need a stalled check. Result: for each queue, false if none of its locks has expired or expires within `within_ms`. The read examines a limited number of active jobs, and returns true for a queue with further ones. Nodes before 0.7.0 fail with `UNKNOWN_COMMAND`, and so does a request with a fencing token.',
+      text: ({ queues }) => `bullmq expiring locks of ${formatCounted(queues.length, 'queue')}`,
     }),
     'bullmq.children': read(55, {
       ...READ,

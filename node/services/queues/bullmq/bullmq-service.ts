@@ -2,7 +2,7 @@
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
+import { BULLMQ_JOB, BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
 import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
 import { readArgument } from '../../../engine/fast-codec.js';
 import type {
@@ -13,6 +13,8 @@ import type {
   Handlers,
   Outcome,
   Position,
+  ProposedCommand,
+  Wakeup,
 } from '../../../engine/service.js';
 import { rejection, result } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
@@ -26,7 +28,7 @@ import { adoptQueue } from '../successors/new-jobs.js';
 import { Attempts } from './attempts.js';
 import { BulkCalls } from './bulk-calls.js';
 import { JobChanges } from './job-changes.js';
-import { readChildren, readJob, readList, readStatus } from './job-reads.js';
+import { readChildren, readExpiring, readJob, readList, readStatus } from './job-reads.js';
 import { JobSchedulers } from './job-schedulers.js';
 import { JobUploads } from './job-uploads.js';
 import { KeyListings } from './key-listings.js';
@@ -73,10 +75,24 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
       'bullmq.job': withQueueName((argument, queue, now) => readJob(jobs, queue, argument, now)),
       'bullmq.list': withQueueName((argument, queue) => readList(jobs, queue, argument)),
       'bullmq.status': withQueueName((argument, queue, now) => readStatus(jobs, queue, argument, now)),
+      'bullmq.expiring': (argument, _query, now) => readExpiring(jobs, argument, now),
       'bullmq.schedulers': withQueueName((argument, queue, now) => listings.listSchedulers(queue, argument, now)),
       'bullmq.values': withQueueName((argument, queue) => listings.listValues(queue, argument)),
       'bullmq.children': withQueueName((argument, queue, now) => readChildren(jobs, queue, argument, now)),
     };
+  }
+
+  predictWakeup({ operation, name, body }: ProposedCommand): Wakeup | undefined {
+    if (operation !== OPERATIONS['bullmq.add'].number) return undefined;
+    const { consumers } = this.jobs.queues;
+    const waiter = consumers.findNextNotified(name);
+    if (waiter === undefined) return undefined;
+    const isReady = ({ id, fields }: ReturnType<typeof BULLMQ_JOB.toFields>) => {
+      const { queue = name, due, children, dedup } = fromPairs(fields);
+      return queue === name && (due ?? children ?? dedup ?? this.jobs.find(name, id)) === undefined;
+    };
+    if (!readArgument('bullmq.add', body)?.jobs.some((job) => isReady(BULLMQ_JOB.toFields(job)))) return undefined;
+    return { session: waiter.session, lane: waiter.lane, others: consumers.waiterCountOf(name) > 1 };
   }
 
   watchedSessions(): Iterable<number> {

@@ -2,11 +2,12 @@
 
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { ArgumentOf, FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
 import { BULLMQ_STATES } from '../../../../protocol/schema/services/bullmq.js';
 import { CHILD_STANDINGS } from '../../../../protocol/schema/services/flows.js';
+import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { fillPage, ResponsePage } from '../../../engine/paging.js';
@@ -23,6 +24,8 @@ import type { StoredJobs } from './stored-jobs.js';
 const PAGE_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** How many jobs one listing skips. Following the link of a finished job can read the state store. */
 const SKIPPED_MAX = { queued: 20_000, finished: 2000 };
+/** How many active jobs one `bullmq.expiring` examines. A busier queue can afford its stalled checks. */
+const EXAMINED_LOCKS_MAX = 2000;
 /** The reason with which the native rules fail a parent. */
 const CHILD_FAILURE = /^child (\d+) of queue /;
 
@@ -139,4 +142,23 @@ function* childrenFrom(jobs: StoredJobs, parent: JobKey, from: number, now: Inst
     bytes += child.result?.length ?? 0;
     yield child;
   }
+}
+
+/** Returns for each queue whether a stalled check within `within_ms` could find a job. */
+export function readExpiring(
+  jobs: StoredJobs,
+  { queues, within_ms }: FieldsOf<'bullmq.expiring'>,
+  now: Instant,
+): Outcome {
+  const later = { ...now, time: now.time + within_ms };
+  let examinable = EXAMINED_LOCKS_MAX;
+  const isExpiring = (queue: string) => {
+    const count = countInState(jobs.lifecycle, queue, 'active');
+    if (count === 0 || count > examinable) return count > 0;
+    examinable -= count;
+    for (const [, id] of listState(jobs.lifecycle, queue, 'active', [], false))
+      if (!jobs.isLocked(queue, id, now) || !jobs.isLocked(queue, id, later)) return true;
+    return false;
+  };
+  return encodeResult(queues.map((queue) => isExpiring(queueOrDefault(queue))));
 }

@@ -131,6 +131,13 @@ export class Consumers implements JobFeature, Reservations {
     return this.#waiters.lengthOf(queue);
   }
 
+  /** Returns the queue's first waiter, if the next job will only notify it. */
+  findNextNotified(queue: string): CommandId | undefined {
+    const waiter = this.#waiters.first(queue);
+    const isNotified = waiter !== undefined && this.#requestOf(waiter).mode === CONSUME_MODES.notify;
+    return isNotified && availableConcurrency(this.#lifecycle, queue) > 0 ? waiter : undefined;
+  }
+
   /** True if workers wait, but quarantines would keep all of them from receiving `job` even if it were ready. */
   areWaitersReserved(queue: string, job: DeliveryRank): boolean {
     const { quarantine, partitions } = this.#lifecycle;
