@@ -5,11 +5,13 @@
 import { createRequire } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { compileFunction } from 'node:vm';
-import type { BackendFactory } from 'bullmq';
+import type * as BullMQ from 'bullmq';
 import type { BullMQBackendOptions, createFactory } from '../../../protocol/client/adapters/bullmq/factory.js';
 import type { BullMQLibrary } from '../../../protocol/client/adapters/bullmq/failures.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import * as errors from '../../../protocol/errors.js';
+import { getOrInsert } from '../../../protocol/util/maps.js';
+import type { SimulatedCluster } from '../cluster.js';
 import type { SimulatedProcess } from '../time.js';
 import type { FeatureContext } from './context.js';
 
@@ -22,15 +24,16 @@ class ConnectionClosedError extends Error {
   }
 }
 
-let bundle: string | undefined;
+const bundles = new Map<string, string>();
+const pathOf = (file: string) => fileURLToPath(new URL(`../../../protocol/${file}`, import.meta.url));
 
 /** The client's errors must keep their class. The backend gets a client, so it does not need `connect()`. */
-function bundleBackend(): string {
+function bundle(entry: string): string {
   const { buildSync }: typeof import('esbuild') = require('esbuild');
-  const pathOf = (file: string) => fileURLToPath(new URL(`../../../protocol/${file}`, import.meta.url));
   const { outputFiles } = buildSync({
-    entryPoints: [pathOf('client/adapters/bullmq/factory.js')],
+    entryPoints: [entry],
     external: [pathOf('errors.js'), pathOf('client/index.js')],
+    packages: 'external',
     bundle: true,
     format: 'cjs',
     platform: 'node',
@@ -52,16 +55,32 @@ function createTimers(process: SimulatedProcess) {
     return timer;
   };
   const cancel = (timer?: { cancel(): void }) => timer?.cancel();
-  const setImmediate = (task: () => void) => process.defer(task);
+  const setImmediate = (task: () => void) => {
+    process.defer(task);
+    return {};
+  };
   return { setTimeout, setInterval, setImmediate, clearTimeout: cancel, clearInterval: cancel };
 }
 
 /** Like `createBullMQBackend(client, options)` in the client's process. */
 export function loadBackend(
-  { cluster }: FeatureContext,
+  { cluster }: Pick<FeatureContext, 'cluster'>,
   client: Cluster,
   options: BullMQBackendOptions,
-): BackendFactory {
+): BullMQ.BackendFactory {
+  const entry = pathOf('client/adapters/bullmq/factory.js');
+  const library = { ConnectionClosedError, UnrecoverableError: Error } as BullMQLibrary;
+  return load<{ createFactory: typeof createFactory }>(cluster, client, entry).createFactory(library, client, options);
+}
+
+/** Returns BullMQ itself in the client's process, with the backend as its default. */
+export function loadBullMQ(cluster: SimulatedCluster, client: Cluster): typeof BullMQ {
+  const library = load<typeof BullMQ>(cluster, client, require.resolve('bullmq'));
+  library.setDefaultBackendFactory(loadBackend({ cluster }, client, {}));
+  return library;
+}
+
+function load<Exports>(cluster: SimulatedCluster, client: Cluster, entry: string): Exports {
   const process = cluster.processOf(client.clientId);
   const performance = { now: () => process.now() };
   const globals = {
@@ -92,15 +111,15 @@ export function loadBackend(
       randomUUID: () => String(random.uint32()).padStart(36, '0'),
     },
   };
-  const module = { exports: {} as { createFactory: typeof createFactory } };
+  const module = { exports: {} as Exports };
   const names = {
     ...globals,
     globalThis: Object.setPrototypeOf(globals, globalThis),
     module,
+    exports: module.exports,
     require: (name: string) => modules[name.replace(/^\..*\//, '')] ?? require(name),
   };
-  bundle ??= bundleBackend();
-  compileFunction(bundle, Object.keys(names))(...Object.values(names));
-  const library = { ConnectionClosedError, UnrecoverableError: Error } as BullMQLibrary;
-  return module.exports.createFactory(library, client, options);
+  const source = getOrInsert(bundles, entry, () => bundle(entry));
+  compileFunction(source, Object.keys(names))(...Object.values(names));
+  return module.exports;
 }

@@ -12,7 +12,10 @@ import type { BullMQSettlement, FetchFields } from '../../../schema/services/bul
 import { workerIdOf } from '../../../schema/services/bullmq-format.js';
 import { CONFIRMATION_MS_MAX } from '../../../schema/services/queue-delivery.js';
 import { JOB_DELIVERY } from '../../../schema/services/queue-fields.js';
+import type { Client } from '../../cluster.js';
+import { onAbort } from '../../session/abort.js';
 import { hasCode } from './failures.js';
+import { IdleWait } from './idle-wait.js';
 import type { NativeQueue } from './native-queue.js';
 import { type Batcher, COMMAND_JOBS_MAX } from './pipeline.js';
 import { WorkerSlots } from './slots.js';
@@ -41,8 +44,12 @@ const { setImmediate, setTimeout } = globalThis;
  * is ready, so a process whose event loop is blocked holds no job.
  */
 const DELIVERING_WAIT_MS = 50;
-/** Each wait costs log entries, so the waits of a process with thousands of workers last longer than `drainDelay`. */
-const WAIT_MS_PER_BACKEND = 12;
+const NOTIFYING_WAIT_MS = 12 * 3_600_000;
+/**
+ * While other workers wait, a worker that has got a lone job waits again only after this time. If the job ends sooner,
+ * its settlement starts the wait. The leader holds the job's confirmation for longer, so either command carries it.
+ */
+const DEFERRED_WAIT_MS = 40;
 /** BullMQ adds a scheduler's next job before it asks for another job. Fetched jobs wait for that for up to this time. */
 const SCHEDULING_MS_MAX = 1000;
 const SCHEDULING_POLL_MS = 10;
@@ -83,7 +90,14 @@ export class Fetcher {
   readonly #received: Delivered[] = [];
   /** True if a response of this event loop iteration had fewer jobs than requested. */
   #isQueueEmpty = false;
+  /** True if the last jobs have probably emptied the queue, so that their settlement should also wait. */
+  #expectsEmptyQueue = false;
   #areJobsFrequent = false;
+  readonly #idleWait = new IdleWait();
+  /** Set from the end of an idle period until the next fetch. `hasOthers`: further workers are waiting. */
+  #wakeup: { readonly hasOthers: boolean } | undefined;
+  #canDeferWait = false;
+  #hasTimedOut = false;
   #hasReturnedLate = false;
   #schedulingUntil_ms = 0;
 
@@ -110,32 +124,80 @@ export class Fetcher {
     });
   }
 
-  /** Resolves when a job may be ready. */
+  /** Resolves when a job may be ready, or after `idle_ms`. */
   async wait(idle_ms: number, signal: AbortSignal): Promise<void> {
     if (this.#received.length > 0) return;
     this.#isQueueEmpty = false;
+    if (this.#idleWait.isNotified || signal.aborted) return;
     this.#slots.onQueueEmpty();
-    const { client, timeout_ms } = this.#queue.shared;
-    const started_ms = performance.now();
-    const fields =
-      this.#areJobsFrequent && !this.#isManual
-        ? { most: this.#slots.countToFetch(started_ms), wait_ms: DELIVERING_WAIT_MS }
-        : {
-            most: 1,
-            wait_ms: Math.max(idle_ms, this.#isManual ? 0 : WAIT_MS_PER_BACKEND * client.userCount),
-            token: '',
-          };
-    const response = await this.#queue.command('bullmq.work', this.#toArgument([], fields), {
-      timeout_ms: timeout_ms + fields.wait_ms,
-      signal,
-    });
+    this.#idleWait.ensure(this.#startWait, this.#canDeferWait && !this.#areJobsFrequent ? DEFERRED_WAIT_MS : 0);
+    this.#canDeferWait = false;
+    await this.#idleWait.listen(idle_ms, signal);
+    this.#hasTimedOut = this.#idleWait.isQuiet;
+    if (this.#hasTimedOut) setImmediate(() => this.consumeTimeout());
+  }
+
+  /** Returns true for the fetch with which BullMQ follows a wait in which nothing has happened. */
+  consumeTimeout(): boolean {
+    const hasTimedOut = this.#hasTimedOut;
+    this.#hasTimedOut = false;
+    return hasTimedOut;
+  }
+
+  /** BullMQ's wait gets the error. */
+  readonly #startWait = (): void => void this.#sendWait([], 1, () => {}).catch(() => {});
+
+  /** Runs the settlements and waits for jobs for `wanted` slots. Calls `onPending` if the queue has none. */
+  async #sendWait(settlements: BullMQSettlement[], wanted: number, onPending: () => void): Promise<void> {
+    const idleWait = this.#idleWait;
+    const sent_ms = performance.now();
+    const isDelivering = this.#areJobsFrequent && !this.#isManual;
+    const fields = isDelivering
+      ? { most: wanted - 1 + this.#slots.countToFetch(sent_ms), wait_ms: DELIVERING_WAIT_MS }
+      : { most: 1, wait_ms: NOTIFYING_WAIT_MS, token: '' };
+    const command = idleWait.begin(settlements.length > 0 ? 'settling' : 'sent');
+    const forget = onAbort(this.#queue.options.signal, () => command.controller.abort());
+    const options = { timeout_ms: this.#queue.options.timeout_ms + fields.wait_ms, signal: command.controller.signal };
+    let response: ResultOf<'bullmq.work'>;
+    try {
+      // A further `await` would let the response of a later fetch overtake this one.
+      response = await this.#queue.command('bullmq.work', this.#toArgument(settlements, fields), options, {
+        onPending: () => {
+          idleWait.onPending(command);
+          onPending();
+        },
+        onWakeup: (hasOthers) => {
+          this.#wakeup = { hasOthers };
+          idleWait.notify();
+        },
+      });
+    } catch (error) {
+      idleWait.end(command, error);
+      throw error;
+    } finally {
+      forget();
+    }
+    idleWait.end(command);
     const jobs = typeof response === 'number' ? [] : response;
-    this.#areJobsFrequent = jobs.length > 0 || performance.now() - started_ms < DELIVERING_WAIT_MS;
-    if (jobs.length === 0) return;
-    this.#receive(jobs, fields.most, started_ms);
-    this.#awaitTakers();
+    const hasWaited = command.stage === 'pending';
+    this.#areJobsFrequent = jobs.length > 0 || performance.now() - sent_ms < DELIVERING_WAIT_MS;
+    if (jobs.length > 0) {
+      this.#receive(jobs, fields.most, sent_ms);
+      this.#expectsEmptyQueue = hasWaited || this.#isQueueEmpty;
+      this.#awaitTakers();
+      idleWait.wake();
+      if (hasWaited || settlements.length === 0) this.#storeWorkerName(jobs);
+    } else if (isDelivering && hasWaited && !this.#areJobsFrequent) {
+      if (idleWait.hasListeners) idleWait.ensure(this.#startWait, 0);
+    } else {
+      if (hasWaited) this.#wakeup ??= { hasOthers: false };
+      idleWait.notify();
+    }
+  }
+
+  /** A waiting command does not store its worker's name. The job need not wait for this write. */
+  #storeWorkerName(jobs: readonly Delivered[]): void {
     const { worker } = this.#options();
-    // A waiting command does not store its worker's name. The job need not wait for this write.
     for (const { id, delivery } of worker ? jobs.map(JOB_DELIVERY.toFields) : [])
       this.#queue
         .command('queue.update', [
@@ -148,6 +210,7 @@ export class Fetcher {
 
   /** Returns the jobs that BullMQ has not asked for yet, including those of a command in flight. */
   async interrupt(): Promise<void> {
+    this.#idleWait.cancel();
     const untilSent = () => this.#queue.pipeline.awaitChanges().catch(() => {});
     const returned = untilSent().then(() => {
       this.#return(this.#received.splice(0));
@@ -222,6 +285,8 @@ export class Fetcher {
     const isFilling = manualToken === undefined && tokens.length > 0 && settlements.length < requests.length;
     const most = tokens.length + (isFilling ? this.#slots.countToFetch(sent_ms) - 1 : 0);
     try {
+      if (tokens.length > 0 && !isFilling && manualToken === undefined && this.#canSettleAndWait)
+        return await this.#settleAndWait(requests, settlements, tokens.length);
       const jobs = await this.#queue.command(
         'bullmq.work',
         this.#toArgument(settlements, { most, token: manualToken }),
@@ -229,6 +294,7 @@ export class Fetcher {
       const now_ms = performance.now();
       const isOwn = typeof jobs !== 'number' && manualToken === undefined;
       if (isOwn) this.#receive(jobs, most, sent_ms);
+      if (most > 0) this.#onFetched(isOwn && jobs.length > 0);
       for (const { endedToken = '', token, signal, resolve } of requests) {
         this.#slots.onEnded(endedToken, now_ms);
         if (isOwn) resolve(token === undefined || signal?.aborted ? 0 : this.#take(token));
@@ -236,10 +302,37 @@ export class Fetcher {
       }
       if (isOwn) this.#awaitTakers();
     } catch (error) {
+      if (tokens.length > 0) this.#idleWait.onFetched();
       // One lock or result can fail the whole command, so each job gets a command of its own.
       if (requests.length > 1 && hasCode(error, 'WRONG_STATE', 'NO_SPACE', 'INVALID'))
         await Promise.all(requests.map((request) => this.#send([request])));
       else for (const { reject } of requests) reject(error);
+    }
+  }
+
+  #onFetched(hasJobs: boolean): void {
+    this.#idleWait.onFetched();
+    this.#expectsEmptyQueue = this.#isQueueEmpty || this.#wakeup !== undefined;
+    this.#canDeferWait = hasJobs && this.#wakeup?.hasOthers === true;
+    this.#wakeup = undefined;
+  }
+
+  get #canSettleAndWait(): boolean {
+    const { hasCommand, isNotified } = this.#idleWait;
+    if (!this.#expectsEmptyQueue || hasCommand || isNotified || this.#isManual) return false;
+    return (this.#queue.cluster as Partial<Client>).hasWaitListeners === true;
+  }
+
+  /** Resolves when the settlements have run. The command can wait on, and BullMQ's next wait then adopts it. */
+  async #settleAndWait(requests: readonly Request[], settlements: BullMQSettlement[], wanted: number): Promise<void> {
+    await new Promise<void>((resolve, reject) => this.#sendWait(settlements, wanted, resolve).then(resolve, reject));
+    this.#canDeferWait = false;
+    const now_ms = performance.now();
+    for (const { endedToken = '', token, resolve } of requests) {
+      this.#slots.onEnded(endedToken, now_ms);
+      // Without a job, BullMQ would emit `drained`. The attempt has ended, so a failed fetch must not fail it.
+      if (token !== undefined && this.#idleWait.isNotified) this.#enqueue({ token, resolve, reject: () => resolve(0) });
+      else resolve(token === undefined ? 0 : this.#take(token));
     }
   }
 

@@ -9,6 +9,7 @@ import type { ChangeFields } from '../../../schema/services/bullmq.js';
 import type { BullMQKeyKind } from '../../../schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../schema/services/bullmq-format.js';
 import type { Client } from '../../cluster.js';
+import type { WaitListeners } from '../../session/call.js';
 import type { Cache, Cluster, Queue } from '../../types.js';
 import type { Connection } from './connection.js';
 import { unsupported } from './failures.js';
@@ -105,10 +106,17 @@ export class NativeQueue {
     name: N,
     argument: ArgumentOf<N>,
     options = this.options,
+    listeners?: WaitListeners,
   ): Promise<ResultOf<N>> {
     // On Redis, a worker has its own connection, so its calls never wait behind the jobs that its process adds.
     const { isWorker } = this.connection;
-    const response = await (this.cluster as Client).command(name, argument, { ...options, queue: this.name }, isWorker);
+    const response = await (this.cluster as Client).command(
+      name,
+      argument,
+      { ...options, queue: this.name },
+      isWorker,
+      listeners,
+    );
     return response.value as ResultOf<N>;
   }
 

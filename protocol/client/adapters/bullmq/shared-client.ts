@@ -45,10 +45,6 @@ export class SharedClient {
     this.clusterKey = 'queue' in source ? source.clientId : source.nodes.toSorted().join();
   }
 
-  get userCount(): number {
-    return this.#users.size;
-  }
-
   get isOwned(): boolean {
     return this.#options !== undefined;
   }

@@ -15,9 +15,12 @@ export class WorkerSlots {
     this.#concurrency = Math.ceil(concurrency);
   }
 
-  /** Unless its jobs end quickly, a worker takes a burst in growing steps, so that other workers get their share. */
+  /**
+   * Unless its jobs end quickly, a worker takes a burst in growing steps, so that other workers get their share. It
+   * starts with two jobs, because getting only one shows that the queue is empty.
+   */
   countToFetch(now_ms: number): number {
-    const share = Math.max(this.#burst / 2, this.#endedCountAt(now_ms));
+    const share = Math.max(2, this.#burst / 2, this.#endedCountAt(now_ms));
     return Math.max(1, Math.min(this.#concurrency - this.#busyTokens.size, Math.floor(share)));
   }
 

@@ -25,6 +25,7 @@ import type { JobMetrics } from './metrics.js';
 import type { NativeQueue } from './native-queue.js';
 import type { ClientRegistration } from './registration.js';
 import type { Retries } from './retries.js';
+import { StalledCheck } from './stalled-check.js';
 
 /** The fields that BullMQ stores after a failed attempt. `tm` is the telemetry metadata. */
 type FailureFields = { readonly failedReason?: string; readonly stacktrace?: string; readonly tm?: string };
@@ -69,6 +70,7 @@ export function createWorkerMethods(
     limiter:
       options.limiter?.max === undefined ? undefined : [toMs(options.limiter.max), toMs(options.limiter.duration)],
   }));
+  const stalledCheck = new StalledCheck(queue, options.stalledInterval ?? 30_000, lock_ms());
   const stalledIds: string[] = [];
   let publishedId: string | undefined;
   const keyOf = (jobId: string) => `${queue.name}:${jobId}`;
@@ -162,6 +164,7 @@ export function createWorkerMethods(
   return {
     async moveToActive(token) {
       const fetch = async (signal?: AbortSignal) => {
+        if (fetcher.consumeTimeout()) return 0;
         await whenReady();
         return await fetcher.fetch(String(token ?? ANY_TOKEN), signal);
       };
@@ -179,6 +182,7 @@ export function createWorkerMethods(
     },
     disconnectBlocking() {
       retries.interrupt();
+      stalledCheck.stop();
       return fetcher.interrupt();
     },
 
@@ -247,10 +251,7 @@ export function createWorkerMethods(
       return jobIds.filter((_, i) => results[i] === 0);
     },
     /** The cluster itself requeues the jobs of an ended session. The worker that receives such a job reports it. */
-    moveStalledJobsToWait: async () => [
-      ...(await queue.manage('stalled', { state: 'active' })).jobIds,
-      ...stalledIds.splice(0),
-    ],
+    moveStalledJobsToWait: async () => [...(await stalledCheck.run()), ...stalledIds.splice(0)],
   } satisfies Partial<IQueueBackend>;
 }
 

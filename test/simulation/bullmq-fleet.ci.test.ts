@@ -1,0 +1,210 @@
+/** Counts what BullMQ workers cost while they wait and for a lone job, and tests what a long wait must still notice. */
+// BullMQ's dependencies define globals, which must exist before the first test.
+import 'bullmq';
+import type { Job, Processor, Queue, WorkerOptions } from 'bullmq';
+import { expect } from 'chai';
+import { explainEntry } from '../../node/state-machine/explain.js';
+import type { SimulatedCluster } from './cluster.js';
+import { loadBullMQ } from './features/bullmq-backend-loader.js';
+import { leaderOf, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
+
+const OPTIONS = { connection: {} };
+/** Long enough for each worker to have registered and to wait. */
+const SETTLE_MS = 2000;
+const JOB_INTERVAL_MS = 300;
+const JOBS = 10;
+
+describe('a fleet of BullMQ workers', () => {
+  let cluster: SimulatedCluster;
+  let queue: Queue;
+  let started: string[];
+  let errors: string[];
+
+  beforeEach(async () => {
+    cluster = await startCluster();
+    [started, errors] = [[], []];
+    queue = new (await startProcess('producer')).Queue('q0', OPTIONS);
+    await cluster.result(queue.waitUntilReady());
+  });
+  afterEach(() => expect(errors).to.deep.equal([]));
+
+  async function startProcess(name: string) {
+    return loadBullMQ(cluster, await cluster.result(cluster.client(name)));
+  }
+
+  /** Starts a process with a worker on each of `queues` queues, and returns the first worker. */
+  async function startWorkers(name: string, options: Partial<WorkerOptions> = {}, job_ms = 20, queues = 1) {
+    const { Worker } = await startProcess(name);
+    const processor: Processor = async () => {
+      started.push(name);
+      if (job_ms > 0) await new Promise<void>((resolve) => cluster.processOf(name).after(job_ms, resolve));
+    };
+    const [first] = Array.from({ length: queues }, (_, i) =>
+      new Worker(`q${i}`, processor, { ...OPTIONS, ...options }).on('error', ({ message }) => errors.push(message)),
+    );
+    await cluster.advance(SETTLE_MS);
+    return first as InstanceType<typeof Worker>;
+  }
+
+  const add = (): Promise<Job> => cluster.result(queue.add('job', {}));
+  /** The nodes' own caches send `line.watch`. */
+  const countReads = () =>
+    cluster.ids
+      .flatMap((id) => cluster.node(id).groups.readCounts.rows())
+      .filter(({ operation }) => operation !== 'line.watch')
+      .reduce((sum, { count }) => sum + count, 0);
+  const countCommits = () => cluster.replica(leaderOf(cluster), 's0')?.counts.entriesPerProposal.count ?? 0;
+
+  async function costOf(action: () => Promise<unknown>) {
+    const before = { index: cluster.raftChecker.committed('s0'), reads: countReads(), commits: countCommits() };
+    await action();
+    const entries = cluster.raftChecker.entries('s0').filter(({ at }) => at.index > before.index);
+    return {
+      entries: entries.map(({ entry }) => explainEntry(entry).command),
+      reads: countReads() - before.reads,
+      commits: countCommits() - before.commits,
+    };
+  }
+
+  async function addLoneJobs(): Promise<void> {
+    for (let i = 0; i < JOBS; i++) {
+      await add();
+      await cluster.advance(JOB_INTERVAL_MS);
+    }
+  }
+
+  describe('while it is idle', () => {
+    it('writes no log entry, and reads once per process and stalled interval', async () => {
+      for (const name of ['a', 'b']) await startWorkers(name, { concurrency: 5 }, 20, 30);
+      const { entries, reads } = await costOf(() => cluster.advance(120_000));
+      expect({ entries, reads }).to.deep.equal({ entries: [], reads: 2 * 4 });
+    });
+
+    it('writes no log entry for a worker that fetches manually', async () => {
+      const worker = new (await startProcess('a')).Worker('q0', null, OPTIONS);
+      let calls = 0;
+      const fetching = (async () => {
+        for (; ; calls++) if (await worker.getNextJob('token')) return;
+      })();
+      await cluster.advance(SETTLE_MS);
+      expect((await costOf(() => cluster.advance(60_000))).entries).to.deep.equal([]);
+      expect(calls).to.be.within(12, 14);
+      await add();
+      await cluster.result(fetching);
+    });
+
+    it('requeues a stalled job at the first check after its lock has expired', async () => {
+      const stuck = new (await startProcess('stuck')).Worker('q0', null, { ...OPTIONS, lockDuration: 50_000 });
+      const job = await add();
+      await cluster.result(stuck.getNextJob('token'));
+      const stalled: string[] = [];
+      (await startWorkers('a', {}, 20, 3)).on('stalled', (id) => stalled.push(id));
+      await cluster.advance(55_000);
+      expect(started).to.deep.equal([]);
+      await cluster.advance(5000);
+      expect([stalled, started]).to.deep.equal([[job.id], ['a']]);
+    });
+  });
+
+  describe('with a lone job', () => {
+    const cases = [
+      { workers: 1, concurrency: 1, job_ms: 20, entries: 3, commits: 2 },
+      { workers: 1, concurrency: 5, job_ms: 0, entries: 3, commits: 2 },
+      { workers: 1, concurrency: 5, job_ms: 20, entries: 4, commits: 3 },
+      { workers: 3, concurrency: 5, job_ms: 20, entries: 3, commits: 2 },
+      { workers: 3, concurrency: 5, job_ms: 200, entries: 4, commits: 3 },
+      { workers: 3, concurrency: 1, job_ms: 200, entries: 4, commits: 3 },
+    ];
+    for (const { workers, concurrency, job_ms, entries, commits } of cases)
+      it(`needs ${entries} entries in ${commits} commits (${workers} workers, concurrency ${concurrency}, ${job_ms} ms)`, async () => {
+        for (let i = 0; i < workers; i++) await startWorkers(`w${i}`, { concurrency }, job_ms);
+        // A worker publishes its id with its first job.
+        await addLoneJobs();
+        const cost = await costOf(addLoneJobs);
+        expect(started).to.have.length(2 * JOBS);
+        expect(cost.entries, cost.entries.slice(0, 10).join('; ')).to.have.length(entries * JOBS);
+        expect(cost.commits).to.equal(commits * JOBS);
+      });
+
+    it('needs 2 entries per job while jobs follow each other closely', async () => {
+      await startWorkers('a', {}, 0);
+      const addJobs = async () => {
+        for (let i = 0; i < JOBS; i++) await add().then(() => cluster.advance(20));
+      };
+      await addJobs();
+      expect((await costOf(addJobs)).entries).to.have.length(2 * JOBS);
+    });
+
+    it('does not fetch for a delayed job or a duplicate', async () => {
+      await startWorkers('a');
+      const { entries } = await costOf(async () => {
+        await cluster.result(queue.add('job', {}, { jobId: 'later', delay: 60_000 }));
+        await cluster.result(queue.add('job', {}, { jobId: 'later' }));
+        await cluster.advance(JOB_INTERVAL_MS);
+      });
+      expect(entries).to.have.length(2);
+    });
+  });
+
+  describe('after a long wait', () => {
+    const faults = {
+      'blocks its event loop': () => cluster.processOf('a').blockEventLoop(),
+      'is killed': () => cluster.killClient('a'),
+    };
+    for (const [fault, inject] of Object.entries(faults))
+      it(`runs a job on the second worker if the first ${fault}`, async () => {
+        for (const name of ['a', 'b']) await startWorkers(name);
+        await cluster.advance(20_000);
+        inject();
+        await add();
+        await cluster.advance(JOB_INTERVAL_MS + 100);
+        expect(started).to.deep.equal(['b']);
+      });
+
+    it('passes over a worker that was paused without waiting for it', async () => {
+      const first = await startWorkers('a');
+      await startWorkers('b');
+      await cluster.result(first.pause(true));
+      await cluster.advance(6000);
+      await add();
+      await cluster.advance(100);
+      expect(started).to.deep.equal(['b']);
+    });
+
+    it('obeys a global rate limit that was set during the wait', async () => {
+      for (const name of ['a', 'b', 'c']) await startWorkers(name);
+      await cluster.result(queue.setGlobalRateLimit(1, 60_000));
+      await addLoneJobs();
+      expect(started).to.have.length(1);
+    });
+
+    it('runs a job after a failover, which costs one entry per worker', async () => {
+      await startWorkers('a', {}, 20, 30);
+      const before = cluster.raftChecker.committed('s0');
+      cluster.kill(leaderOf(cluster));
+      await cluster.advance(STEP_TIMEOUT_MS);
+      expect(cluster.raftChecker.committed('s0') - before).to.be.below(40);
+      await add();
+      await cluster.advance(100);
+      expect(started).to.deep.equal(['a']);
+    });
+
+    it('emits `drained` only after the last job of a backlog', async () => {
+      const counts: number[] = [];
+      (await startWorkers('a')).on('drained', () => counts.push(started.length));
+      await cluster.result(queue.addBulk(Array.from({ length: JOBS }, () => ({ name: 'job', data: {} }))));
+      await cluster.advance(SETTLE_MS);
+      expect(counts).to.deep.equal([JOBS]);
+    });
+
+    it('keeps the result of a job whose worker is closed while the settlement is in flight', async () => {
+      const worker = await startWorkers('a');
+      const job = await add();
+      await cluster.until(() => started.length > 0, STEP_TIMEOUT_MS);
+      await cluster.advance(20.1);
+      await cluster.result(worker.close());
+      expect(await cluster.result(job.getState())).to.equal('completed');
+      expect(await cluster.result((await add()).getState())).to.equal('waiting');
+    });
+  });
+});
