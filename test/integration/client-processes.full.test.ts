@@ -84,6 +84,43 @@ describe('an application process that uses the library', function () {
     },
   );
 
+  it('shares one keepalive thread among short-lived clients, and then frees the thread and the library', async () => {
+    const outfile = join(cluster.folder, 'reloaded.cjs');
+    await build({ entryPoints: [LIBRARY_PATH], outfile, bundle: true, platform: 'node' });
+    const program = new ChildProgram(
+      '--expose-gc',
+      '--eval',
+      `const threads = { started: 0, ended: 0 };
+      process.on('worker', (thread) => {
+        threads.started++;
+        thread.on('exit', () => threads.ended++);
+      });
+      const pause = () => new Promise((resolve) => setTimeout(resolve, 50));
+      async function loadAndUse() {
+        const module = { exports: {} };
+        const source = fs.readFileSync(${JSON.stringify(outfile)}, 'utf8');
+        vm.compileFunction(source, ['module', 'require'])(module, require);
+        const { connect } = module.exports;
+        const use = async () => {
+          const cluster = await connect(${connectOptions()});
+          await cluster.lock('reloaded').acquire();
+          return cluster;
+        };
+        await (await use()).close();
+        while (threads.ended < 1) await pause();
+        for (let i = 0; i < 3; i++) await (await use()).close();
+        return new WeakRef(connect);
+      }
+      loadAndUse().then(async (library) => {
+        do await pause().then(() => gc());
+        while (library.deref() !== undefined || threads.ended < threads.started);
+        console.log('threads:', threads.started);
+      });`,
+    );
+    await program.waitForOutput('threads:');
+    expect(program.lines).to.deep.equal(['threads: 2']);
+  });
+
   it('warns once and keeps working if the keepalive thread cannot be started', async () => {
     const program = new ChildProgram(
       '--input-type=module',

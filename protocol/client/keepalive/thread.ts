@@ -1,4 +1,5 @@
-/** Starts the keepalive thread, a worker thread that all clients of this process share. */
+/** Starts and stops the keepalive thread, a worker thread that all clients of this process share. */
+import timers from 'node:timers';
 import { URL } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import { machineUptimeMs } from '../../platform/clock.js';
@@ -7,10 +8,20 @@ import type { KeepaliveMessage } from './thread-program.js';
 import { THREAD_SOURCE } from './thread-source.js';
 
 const { emitWarning } = process;
+// An application's tests may replace the timer functions with fakes.
+const { setTimeout, clearTimeout } = timers;
 
-/** The shared keepalive thread: undefined until it is needed, and null if it could not start or has failed. */
+/**
+ * The thread stops after this time without a session, because Jest loads the library again for each test file. Clients
+ * that follow each other sooner share one thread.
+ */
+const IDLE_MS_MAX = 2000;
+
+/** The shared keepalive thread: undefined while it is not needed, and null if it could not start or has failed. */
 let keepaliveThread: Worker | null | undefined;
 let clientCount = 0;
+const clientsWithSession = new Set<number>();
+let idleTimer: NodeJS.Timeout | undefined;
 
 /** Returns a new client's handle to the keepalive thread. The thread starts when a session first needs renewal. */
 export function createKeepaliveHandle(): KeepaliveThread {
@@ -20,8 +31,18 @@ export function createKeepaliveHandle(): KeepaliveThread {
     keep(session) {
       if (keepaliveThread === undefined) keepaliveThread = startThread();
       keepaliveThread?.postMessage([clientNumber, session] satisfies KeepaliveMessage);
+      if (session === null) clientsWithSession.delete(clientNumber);
+      else clientsWithSession.add(clientNumber);
+      clearTimeout(idleTimer);
+      if (clientsWithSession.size === 0) idleTimer = setTimeout(stopThread, IDLE_MS_MAX).unref();
     },
   };
+}
+
+function stopThread(): void {
+  if (!keepaliveThread) return;
+  void keepaliveThread.terminate();
+  keepaliveThread = undefined;
 }
 
 /** The keepalive thread needs neither the application's Node.js options nor its environment variables. */
