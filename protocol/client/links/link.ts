@@ -4,7 +4,7 @@ import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { Backoff } from '../../platform/backoff.js';
 import type { Env, Timer } from '../../platform/env.js';
-import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
+import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../wire/connection.js';
 import type { MessageOf, WireMessage } from '../../wire/messages.js';
 import { RequestTable } from './request-table.js';
@@ -32,6 +32,10 @@ const IDLE_CHECKS_MAX = 3;
 const SLOW_LINK_IDLE_FACTOR = 3;
 /** If an idle check runs this late, this process was paused, so the silence does not count against the node. */
 const PAUSE_THRESHOLD_MS = 500;
+/** After a long pause of this process, a connection is dropped if it receives nothing for this long. */
+const PROBE_TIMEOUT_MS = 300;
+/** Differs from the id of the idle checks' pings, whose response can date from before the pause. */
+const PROBE_CORRELATION_ID = 1;
 
 /** Above this many unsent bytes, new requests wait, because a node disconnects a client that buffers too much. */
 const SEND_BUFFER_BYTES_MAX = LIMITS.outgoing_bytes_pause;
@@ -80,6 +84,8 @@ export interface LinkOwner {
   /** Returns the address of a node that can relay to the link's member, or ''. Each `attempt` picks the next one. */
   relayAddress(link: Link, attempt: number): string;
   connectedLink(node: string): Link | undefined;
+  /** True if the links must be probed after this process has not run for `pause_ms`. */
+  needsProbeAfter(pause_ms: number): boolean;
   /** Validates a node's handshake response. Returns the error with which to refuse the node, or undefined. */
   checkWelcome(welcome: MessageOf<'welcome'>): ConcordError | undefined;
   /** Called after the handshake. Returns false if the node already has a connection, which closes the new link. */
@@ -121,6 +127,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   readonly #backoff: Backoff;
   readonly #redialTimer = new CallbackTimer(() => this.connect());
   readonly #idleTimer = new CallbackTimer(() => this.#checkIdle());
+  readonly #probeTimer = new CallbackTimer(() => this.#checkProbe(), false);
   readonly #directTimeoutTimer = new CallbackTimer(() => {
     if (!this.#isQueuedAtNode) this.drop(`no response within ${DIRECT_CONNECT_TIMEOUT_MS / 1000} s`);
   }, false);
@@ -146,6 +153,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #hasNewMessage = false;
   /** Bytes received as of the last idle check. Part of a long message also shows that the node is alive. */
   #receivedBytes = 0;
+  #receivedBytesAtProbe = 0;
   #idleChecks = 0;
   readonly #idleChecks_max: number;
 
@@ -334,11 +342,44 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     if (this.#isClosed) this.#stopIfIdle();
   }
 
-  /** If the send buffer is full, returns false and calls `onDrain` when it drains, unless the connection closes. */
+  /**
+   * If the send buffer is full or the connection is being probed, returns false and calls `onDrain` when that ends,
+   * unless the connection closes.
+   */
   hasCapacity(onDrain: () => void): boolean {
-    if (this.#drainCallbacks.size === 0 && (this.#connection?.pendingBytes ?? 0) < SEND_BUFFER_BYTES_MAX) return true;
+    // A process that wakes can make calls before its overdue timers fire.
+    this.#probeIfPaused();
+    const isFull = this.#drainCallbacks.size > 0 || (this.#connection?.pendingBytes ?? 0) >= SEND_BUFFER_BYTES_MAX;
+    if (!isFull && !this.#isProbing) return true;
     this.#drainCallbacks.add(onDrain);
     return false;
+  }
+
+  get #isProbing(): boolean {
+    return this.#probeTimer.slot !== UNSET_SLOT;
+  }
+
+  /**
+   * A firewall can have dropped the connection of a frozen process without notice. A command that was written to it
+   * would be in doubt, and could not be resent in the next session.
+   */
+  #probeIfPaused(): void {
+    const pause_ms = this.#timers.now() - this.#idleTimer.at_ms;
+    if (pause_ms <= PAUSE_THRESHOLD_MS || !this.#isUp || this.#isProbing) return;
+    if (!this.#owner.needsProbeAfter(pause_ms)) return;
+    this.send({ kind: 'ping', correlation: PROBE_CORRELATION_ID });
+    this.#awaitProbe();
+  }
+
+  #awaitProbe(): void {
+    this.#receivedBytesAtProbe = this.#connection?.receivedBytes ?? 0;
+    this.#timers.set(this.#probeTimer, PROBE_TIMEOUT_MS);
+  }
+
+  /** The response to the probe can be behind other data, in either direction. */
+  #checkProbe(): void {
+    if (this.isSlow || this.#connection?.receivedBytes !== this.#receivedBytesAtProbe) this.#awaitProbe();
+    else this.drop('the node did not respond after this process was paused');
   }
 
   hasFeature(name: 'life' | 'appends' | 'batches' | 'receipts' | 'subscriptions'): boolean {
@@ -469,6 +510,11 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       case 'delayed':
         this.#requests.get(message.correlation)?.onDelayed?.();
         return;
+      case 'pong':
+        if (message.correlation !== PROBE_CORRELATION_ID) return;
+        this.#timers.clear(this.#probeTimer);
+        this.onDrain(connection);
+        return;
       case 'leaders':
       case 'outcome':
       case 'wakeup':
@@ -499,6 +545,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#isUp = false;
     this.lastFailure = wasUp ? reason : (this.#directFailure ?? reason);
     this.#timers.clear(this.#idleTimer);
+    this.#timers.clear(this.#probeTimer);
     if (wasUp && this.#timers.now() - this.#upSince_ms >= STABLE_CONNECTION_MS) this.#backoff.reset();
     const elapsed_ms = wasUp ? 0 : this.#timers.now() - this.#dialedAt_ms;
     if (!this.#isClosed) this.#timers.set(this.#redialTimer, this.#backoff.nextDelayMs() - elapsed_ms);
@@ -513,6 +560,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       this.drop('reconnecting to refresh the cluster information');
       return;
     }
+    this.#probeIfPaused();
     const wasPaused = this.#timers.now() - this.#idleTimer.at_ms > PAUSE_THRESHOLD_MS;
     const receivedBytes = this.#connection?.receivedBytes ?? 0;
     if (this.#hasNewMessage || receivedBytes !== this.#receivedBytes) this.#idleChecks = 0;

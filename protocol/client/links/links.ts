@@ -14,6 +14,8 @@ import type { Member } from './member.js';
 
 /** Allows two links per member, because a client can know both a seed address and the member's own address. */
 const LINKS_MAX = 2 * LIMITS.members_max;
+/** Without a session, the links are probed after the process has not run for this long. */
+const PROBE_AFTER_PAUSE_MS = 5000;
 const NO_LINKS: ReadonlySet<Link> = new Set();
 const NO_GROUPS: readonly string[] = [];
 const NO_SECRET = Buffer.alloc(0);
@@ -41,6 +43,8 @@ export interface SendBlocker {
 }
 
 export class LinkPool implements LinkOwner {
+  /** The session that uses these links, if any. */
+  session: { readonly isOpen: boolean; readonly leaseRemaining_ms: number } | undefined;
   readonly #env: Env;
   readonly #timers: TimerHeap;
   readonly #watchers: LinksWatcher[] = [];
@@ -252,6 +256,11 @@ export class LinkPool implements LinkOwner {
       .map(({ dialRoute }) => dialRoute.address);
     const relays = [...new Set([...direct, ...this.#seeds.filter((address) => !memberAddresses.has(address))])];
     return relays[attempt % relays.length] ?? '';
+  }
+
+  /** A lease outlasts a blocked event loop, whose acks must not wait for a probe, but not a frozen process. */
+  needsProbeAfter(pause_ms: number): boolean {
+    return this.session?.isOpen ? this.session.leaseRemaining_ms <= 0 : pause_ms > PROBE_AFTER_PAUSE_MS;
   }
 
   buildHello(to: string): MessageOf<'hello'> {

@@ -63,6 +63,7 @@ export class Session {
   #leaseEnd_ms = 0;
   #state: SessionInfo['state'] = 'none';
   #expiryCheckState: 'none' | 'asked' | 'unanswered' = 'none';
+  #expiryCheckCount = 0;
 
   constructor(queries: Queries, settings: SessionSettings, keepaliveThread?: KeepaliveThread) {
     this.queries = queries;
@@ -70,6 +71,13 @@ export class Session {
     this.keepaliveBridge = new KeepaliveBridge(keepaliveThread, queries, settings.ttl_ms);
     this.#settings = settings;
     this.#timers = queries.timers;
+    queries.links.session = this;
+    queries.links.watch(this);
+  }
+
+  /** An expiry check can have failed for want of a link. The commands that a new link releases need another one. */
+  onLinkUp(): void {
+    this.#expiryCheckState = 'none';
   }
 
   watch(watcher: SessionWatcher): void {
@@ -107,10 +115,11 @@ export class Session {
   canSend(now_ms?: number): boolean {
     if (this.hasValidLease(now_ms) || this.#expiryCheckState === 'unanswered') return true;
     if (this.#expiryCheckState === 'asked') return false;
-    if (this.queries.links.leaderLink(COORDINATION_GROUP) === undefined) return true;
+    if (this.queries.links.leaderOf(COORDINATION_GROUP) === '') return true;
     this.#expiryCheckState = 'asked';
+    const check = ++this.#expiryCheckCount;
     this.#sendKeepalive(EXPIRY_CHECK_TIMEOUT_MS, () => {
-      if (this.#expiryCheckState !== 'asked') return;
+      if (this.#expiryCheckState !== 'asked' || check !== this.#expiryCheckCount) return;
       this.#expiryCheckState = 'unanswered';
       for (const watcher of this.#watchers) watcher.onSessionReady?.();
     });
