@@ -7,9 +7,16 @@ import { findMerge, listRedisAddresses } from './redis-servers.js';
 import type { ClientUser } from './shared-client.js';
 import type { SharedState } from './shared-state.js';
 
+// An application's tests may replace the global with a fake.
+const { setImmediate } = globalThis;
+
 /** A failover ends sooner than this. */
 const OUTAGE_AFTER_MS = 3000;
 const REPORT_INTERVAL_MS = 10_000;
+/** Over 11 days. The client accepts no infinite timeout, and a worker adds the duration of its waits to this one. */
+export const TIMEOUT_MS_MAX = 1_000_000_000;
+/** Limits the memory of a handler that does not await its calls in an outage. Further calls fail. */
+export const WORKER_CALLS_MAX = 100_000;
 const REPLACED_TEXT = 'the cluster was replaced, as by a restore, and later calls use the new cluster';
 
 const isRefused = (problem: unknown) => hasCode(problem, 'WRONG_CLUSTER', 'LOGIN_FAILED');
@@ -35,6 +42,8 @@ export function parseRedisOptions(connection: unknown): RedisOptions {
 }
 
 interface Waiter {
+  /** The call's position in the order of calls, which a repeated call keeps. */
+  readonly position: number;
   /** A call needs only a connected client, which then waits for a leader itself. */
   readonly needsLeader: boolean;
   left_ms: number;
@@ -60,11 +69,17 @@ export class Connection implements ClientUser {
   readonly #queue: string;
   readonly #onError: (error: unknown) => void;
   readonly #waiters = new Set<Waiter>();
+  /** The waits of `awaitUnlessOutage`. */
+  readonly #watches = new Set<{ left_ms: number; end(): void }>();
   /** Cancels the requests of all calls. */
   #requests = createController();
   #state: 'open' | 'closing' | 'closed' = 'open';
   #problem_ms = 0;
+  /** For how long calls have been in flight without any of them ending, although the cluster seems available. */
+  #stalled_ms = 0;
   #callCount = 0;
+  #lastPosition = 0;
+  #isCheckScheduled = false;
   #onIdle = () => {};
 
   constructor(
@@ -85,6 +100,16 @@ export class Connection implements ClientUser {
 
   get signal(): AbortSignal {
     return this.#requests.signal;
+  }
+
+  /** The timeout of a request. While a command waits in the client, its resends take effect only once. */
+  get timeout_ms(): number {
+    return this.#outlastsOutages ? TIMEOUT_MS_MAX : this.shared.timeout_ms;
+  }
+
+  /** A failed call of a worker would fail its job, or end the process if the handler does not await it. */
+  get #outlastsOutages(): boolean {
+    return this.isWorker && !this.shared.hasTimeout && this.#state !== 'closed';
   }
 
   get problem(): ConcordError | undefined {
@@ -134,25 +159,51 @@ export class Connection implements ClientUser {
 
   /** Starts `call` once there is a client, in the order of the calls. `close` waits for it. */
   async track<T>(call: () => Promise<T>, needsLeader = false): Promise<T> {
+    if (this.#callCount >= WORKER_CALLS_MAX && this.#outlastsOutages && this.problem !== undefined)
+      throw new ConcordError('OVERLOADED', `${WORKER_CALLS_MAX} calls are already waiting: await the calls of a job`);
     this.#callCount++;
+    const position = ++this.#lastPosition;
     try {
-      return await this.#start(call, needsLeader);
+      for (let result = this.#start(call, needsLeader, position); ; result = this.#wait(call, needsLeader, position))
+        try {
+          return await result;
+        } catch (error) {
+          if (!this.#canRepeat(error)) throw error;
+          // The session's jobs are ready again, so its calls must precede the worker's next fetch.
+          if (error.code === 'SESSION_EXPIRED') this.#scheduleCheck();
+        }
     } catch (error) {
       throw await this.explain(error);
     } finally {
+      this.#stalled_ms = 0;
       if (--this.#callCount === 0) this.#onIdle();
     }
   }
 
   /** Like `track`, but `close` cancels the call. The methods of a job still work after its queue has closed. */
   run<T>(call: () => Promise<T>, needsLeader = false): Promise<T> {
-    return this.#state === 'closed' ? this.track(call, needsLeader) : this.#start(call, needsLeader);
+    if (this.#state === 'closed') return this.track(call, needsLeader);
+    return this.#start(call, needsLeader, ++this.#lastPosition);
+  }
+
+  /** Resolves when `work` has ended, during an outage, or after the timeout, which a worker's requests do not have. */
+  async awaitUnlessOutage(work: Promise<unknown>): Promise<void> {
+    if (this.problem !== undefined) return;
+    await new Promise<void>((resolve) => {
+      const watch = { left_ms: this.shared.timeout_ms, end: () => resolve(void this.#watches.delete(watch)) };
+      this.#watches.add(watch);
+      work.then(watch.end, watch.end);
+    });
   }
 
   check(elapsed_ms: number): void {
     const { problem } = this;
     this.#problem_ms = problem === undefined ? 0 : this.#problem_ms + elapsed_ms;
     const isOutage = this.#problem_ms >= OUTAGE_AFTER_MS;
+    for (const watch of this.#watches) {
+      watch.left_ms -= elapsed_ms;
+      if (isOutage || watch.left_ms <= 0) watch.end();
+    }
     const { cluster, replacing } = this.shared.client;
     if ((isOutage && this.failsFast) || (cluster && isRefused(problem))) this.#requests.abort();
     else if (this.signal.aborted) this.#requests = createController();
@@ -160,17 +211,23 @@ export class Connection implements ClientUser {
     const isClosed = problem?.code === 'CLOSED';
     const givesUp = !isUnavailable(problem) || isClosed || (isOutage && this.failsFast);
     const isClosingInOutage = isOutage && this.#state !== 'open';
-    for (const waiter of this.#waiters) {
+    for (const waiter of [...this.#waiters].sort((a, b) => a.position - b.position)) {
       waiter.left_ms -= elapsed_ms;
-      const canStart = this.#canStart(waiter.needsLeader);
+      // An earlier waiter can have changed `this.problem`, by opening a session.
+      const canStart = problem === undefined || this.#canStart(waiter.needsLeader);
       const isAbandoned = isClosingInOutage && (waiter.needsLeader || cluster === undefined);
       if (!canStart && !givesUp && !isAbandoned && waiter.left_ms > 0) continue;
-      this.#waiters.delete(waiter);
+      // A call that has started can have checked the waiters again.
+      if (!this.#waiters.delete(waiter)) continue;
       if (canStart) waiter.start();
       else waiter.reject(problem);
     }
     const isDue = elapsed_ms > 0 && this.#problem_ms % REPORT_INTERVAL_MS === OUTAGE_AFTER_MS;
     if (isDue && !isClosed && this.#state === 'open') this.#onError(problem);
+    this.#stalled_ms = problem === undefined && this.#callCount > 0 ? this.#stalled_ms + elapsed_ms : 0;
+    if (this.#stalled_ms < this.shared.timeout_ms || !this.#outlastsOutages) return;
+    this.#onError(new ConcordError('TIMEOUT', `no response within ${this.#stalled_ms} ms; the worker keeps waiting`));
+    this.#stalled_ms = 0;
   }
 
   /** Resolves when no tracked call is in flight. */
@@ -199,24 +256,51 @@ export class Connection implements ClientUser {
     for (const { reject } of this.#waiters)
       reject(new ConcordError('CLOSED', 'the queue was closed', { definite: true }));
     this.#waiters.clear();
+    for (const { end } of this.#watches) end();
     const isReachable = this.problem === undefined;
     const detached = client.detach(this);
     if (isReachable) await detached;
   }
 
-  #canStart(needsLeader: boolean): boolean {
-    return needsLeader ? this.problem === undefined : this.shared.client.acceptsCalls;
+  /**
+   * A call that was in flight when its session ended can take effect twice, as after a reconnection to Redis. Other
+   * errors come from an earlier call in the pipeline, or from `check`, which abandons calls of a closing worker.
+   */
+  #canRepeat(error: unknown): error is ConcordError {
+    if (!this.#outlastsOutages || !isUnavailable(error) || hasCode(error, 'CLOSED', 'CANCELLED')) return false;
+    return this.#state === 'open' || hasCode(error, 'SESSION_EXPIRED');
   }
 
-  #start<T>(call: () => Promise<T>, needsLeader: boolean): Promise<T> {
-    const { client, timeout_ms, connectTimeout_ms } = this.shared;
+  /** Lets all calls that fail together become waiters first, so that they restart in order. */
+  #scheduleCheck(): void {
+    if (this.#isCheckScheduled) return;
+    this.#isCheckScheduled = true;
+    setImmediate(() => {
+      this.#isCheckScheduled = false;
+      this.check(0);
+    });
+  }
+
+  #canStart(needsLeader: boolean): boolean {
+    if (needsLeader) return this.problem === undefined;
+    // A worker's calls would fill the shard's pipelines, in which the calls of a queue wait without a timeout.
+    return this.shared.client.acceptsCalls && !(this.#outlastsOutages && this.#problem_ms >= OUTAGE_AFTER_MS);
+  }
+
+  #start<T>(call: () => Promise<T>, needsLeader: boolean, position: number): Promise<T> {
+    const { client } = this.shared;
     client.attach(this);
     if (this.signal.aborted) this.check(0);
     if (this.signal.aborted && client.replacing === undefined) return Promise.reject(this.problem);
-    if (this.#canStart(needsLeader)) return call();
-    const left_ms = client.cluster === undefined ? connectTimeout_ms : timeout_ms;
+    const isBehindWaiters = this.#outlastsOutages && this.#waiters.size > 0;
+    return this.#canStart(needsLeader) && !isBehindWaiters ? call() : this.#wait(call, needsLeader, position);
+  }
+
+  #wait<T>(call: () => Promise<T>, needsLeader: boolean, position: number): Promise<T> {
+    const { client, hasTimeout } = this.shared;
+    const left_ms = hasTimeout || client.cluster !== undefined ? this.timeout_ms : Number.POSITIVE_INFINITY;
     return new Promise((resolve, reject) =>
-      this.#waiters.add({ needsLeader, left_ms, reject, start: () => resolve(tryAsync(call)) }),
+      this.#waiters.add({ position, needsLeader, left_ms, reject, start: () => resolve(tryAsync(call)) }),
     );
   }
 }

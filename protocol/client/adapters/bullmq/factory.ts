@@ -19,7 +19,7 @@ export interface BullMQBackendOptions {
   readonly priority?: (priority: number) => number;
   /**
    * How long a call waits for an unavailable cluster, in milliseconds, before it fails with BullMQ's
-   * `ConnectionClosedError`. Default: 30,000, and no limit until the first connection.
+   * `ConnectionClosedError`. Default: 30,000, but no limit for a worker and its jobs, or until the first connection.
    */
   readonly timeout_ms?: number;
 }
@@ -58,7 +58,7 @@ export function createFactory(
     adds: new AddBatcher(),
     mapPriority: priority,
     timeout_ms: given_ms || DEFAULT_TIMEOUT_MS,
-    connectTimeout_ms: given_ms || Number.POSITIVE_INFINITY,
+    hasTimeout: given_ms > 0,
     locks: new Map(),
     warnOnce(text) {
       if (warnings.has(text) || warnings.size === WARNINGS_MAX) return;

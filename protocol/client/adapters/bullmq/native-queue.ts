@@ -59,7 +59,7 @@ export class NativeQueue {
   }
 
   get options(): Options {
-    return { timeout_ms: this.shared.timeout_ms, signal: this.connection.signal };
+    return { timeout_ms: this.connection.timeout_ms, signal: this.connection.signal };
   }
 
   get writeOptions(): Options & { readonly durability: 'quorum' } {

@@ -1,7 +1,7 @@
 /** The Concord client of a factory's backends. It detects outages. An owned client connects on demand, and after a restore. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError } from '../../../errors.js';
-import { routeQueue } from '../../../schema/routing.js';
+import { COORDINATION_GROUP, routeQueue } from '../../../schema/routing.js';
 import type { Client } from '../../cluster.js';
 import { connect } from '../../index.js';
 import type { Cluster, ConnectOptions } from '../../types.js';
@@ -62,8 +62,9 @@ export class SharedClient {
     if (state === 'closed') return new ClientClosedError();
     if (state !== 'connected') return error;
     if (this.#route?.name !== queue) this.#route = routeQueue(queue, cluster.groups.length - 1);
+    const group = cluster.session.state === 'opening' ? COORDINATION_GROUP : this.#route.group;
     // The application's client can come from an older copy of the library.
-    return (cluster as Partial<Client>).findSendBlocker?.(this.#route.group);
+    return (cluster as Partial<Client>).findSendBlocker?.(group);
   }
 
   attach(user: ClientUser): void {

@@ -19,8 +19,8 @@ export interface SharedState {
   readonly adds: AddBatcher;
   readonly mapPriority: ((priority: number) => number) | undefined;
   readonly timeout_ms: number;
-  /** How long a call waits for the first connection. */
-  readonly connectTimeout_ms: number;
+  /** False if `timeout_ms` is the default, which applies neither to workers nor to the first connection. */
+  readonly hasTimeout: boolean;
   /** By job key. A job that any `Queue` of the process has loaded can be settled with the worker's token. */
   readonly locks: Map<string, JobLock>;
   warnOnce(text: string): void;
