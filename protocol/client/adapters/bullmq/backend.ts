@@ -110,8 +110,7 @@ export function createBackend(
     await worker.disconnectBlocking();
     if (borrowed !== undefined) return;
     if (!force) await connection.drain();
-    const flushed = metrics.flush();
-    await Promise.all([connection.problem ?? flushed, registration.close()]);
+    await Promise.all([connection.awaitUnlessOutage(metrics.flush()), registration.close()]);
     await connection.close();
   }
 

@@ -216,7 +216,7 @@ export class Fetcher {
       this.#return(this.#received.splice(0));
       return untilSent();
     });
-    if (this.#queue.connection.problem === undefined) await returned;
+    await this.#queue.connection.awaitUnlessOutage(returned);
   }
 
   #receive(jobs: readonly Delivered[], requested: number, sent_ms: number): void {
