@@ -7,6 +7,7 @@ import { expect } from 'chai';
 import { build } from 'esbuild';
 import { projectRoot } from '../mutations/project-files.js';
 import { CertifiedCluster } from '../support/processes/certified-cluster.js';
+import { LinkProxy } from '../support/processes/link-proxy.js';
 
 const ROOT = projectRoot();
 const PRELOAD = 'concord-client/bullmq/register';
@@ -48,6 +49,16 @@ const FILES = {
       await worker.close();
     }
     await queue.close();`,
+  'app/timeout.cjs': `const { Worker } = require('bullmq');
+    const worker = new Worker('mail', null, ${OPTIONS}).on('error', () => {});
+    worker.getNextJob('token').catch(({ name }) => console.log(name)).then(() => worker.close());`,
+  'app/variable.cjs': 'module.exports = async () => process.env.CONCORD_BULLMQ_TIMEOUT_MS;',
+  'app/sandbox-variable.cjs': `const { Queue, Worker } = require('bullmq');
+    const queue = new Queue('variables', ${OPTIONS});
+    queue.add('read', {}).then(() => queue.close());
+    const options = { ...${OPTIONS}, workerForkOptions: { env: {} } };
+    const worker = new Worker('variables', require.resolve('./variable.cjs'), options);
+    worker.on('completed', (job, value) => worker.close().then(() => console.log(value)));`,
   'app/load.cjs': "require('bullmq');",
   'old/package.json': JSON.stringify({ name: 'bullmq', version: '5.80.0' }),
   'old/dist/cjs/classes/queue-base.js': '',
@@ -131,6 +142,26 @@ describe('the BullMQ preload', function () {
     expect(stderr).to.include('set CONCORD_NODES');
     expect(failed).to.equal(true);
   });
+
+  it("fails a worker's call after CONCORD_BULLMQ_TIMEOUT_MS", async () => {
+    const silent = await LinkProxy.open(certified.cluster.addresses[0] ?? '');
+    silent.mode = 'silent';
+    const env = { CONCORD_NODES: silent.address, CONCORD_BULLMQ_TIMEOUT_MS: '500' };
+    const result = await run(['-r', PRELOAD, 'app/timeout.cjs'], env).finally(() => silent.close());
+    expect(result).to.deep.equal(success('ConnectionClosedError\n'));
+  });
+
+  it('passes CONCORD_BULLMQ_TIMEOUT_MS to a sandbox with its own env', async () => {
+    const result = await run(['-r', PRELOAD, 'app/sandbox-variable.cjs'], { CONCORD_BULLMQ_TIMEOUT_MS: '60000' });
+    expect(result).to.deep.equal(success('60000\n'));
+  });
+
+  for (const value of ['30s', '0', '1000000001'])
+    it(`fails if CONCORD_BULLMQ_TIMEOUT_MS is ${value}`, async () => {
+      const { failed, stderr } = await run(['--import', PRELOAD, 'exit.cjs'], { CONCORD_BULLMQ_TIMEOUT_MS: value });
+      expect(stderr).to.include(`must be a number of milliseconds from 1 to 1000000000, got "${value}"`);
+      expect(failed).to.equal(true);
+    });
 
   it('fails if the application loads BullMQ 5', async () => {
     const { failed, stderr } = await run(['--import', PRELOAD, 'old/dist/cjs/classes/queue-base.js']);

@@ -1,14 +1,15 @@
 /**
  * The preload `concord-client/bullmq/register`, which makes Concord the default backend of every copy of BullMQ that
- * the process loads. It reads CONCORD_NODES and CONCORD_SECRET.
+ * the process loads. It reads CONCORD_NODES, CONCORD_SECRET and CONCORD_BULLMQ_TIMEOUT_MS.
  */
 import { basename } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
 import type { ConnectOptions } from '../types.js';
+import { TIMEOUT_MS_MAX } from './bullmq/connection.js';
 import { createFactory } from './bullmq/factory.js';
 import { type CopyListener, loadCopy, watchCopies } from './bullmq/preload/copies.js';
 import { pinNodeOptions, preloadSandboxes } from './bullmq/preload/inheritance.js';
-import { emitStoreWarning, throwInvalid } from './key-space.js';
+import { describeValue, emitStoreWarning, throwInvalid } from './key-space.js';
 
 const REGISTERED = Symbol.for('concord.bullmq.register');
 /** Programs that inherit NODE_OPTIONS, but only start the application. */
@@ -33,11 +34,20 @@ const isInTestContext = !(basename instanceof Function);
 function readConnectOptions(): ConnectOptions {
   const nodes = process.env['CONCORD_NODES']?.match(/[^\s,]+/g);
   const secret = process.env['CONCORD_SECRET'];
+  const timeout = process.env['CONCORD_BULLMQ_TIMEOUT_MS']?.trim();
   if (!nodes)
     throwInvalid(
       "Concord's BullMQ preload has no cluster address: set CONCORD_NODES to host:port,... before Node.js starts",
     );
-  return { nodes, ...(secret ? { secret } : {}) };
+  return { nodes, ...(secret ? { secret } : {}), ...(timeout ? { timeout_ms: parseTimeout(timeout) } : {}) };
+}
+
+function parseTimeout(text: string): number {
+  const timeout_ms = Number(text);
+  if (/^\d+$/.test(text) && timeout_ms > 0 && timeout_ms <= TIMEOUT_MS_MAX) return timeout_ms;
+  return throwInvalid(
+    `CONCORD_BULLMQ_TIMEOUT_MS must be a number of milliseconds from 1 to ${TIMEOUT_MS_MAX}, got ${describeValue(text)}`,
+  );
 }
 
 /** Warns synchronously, because `process.emitWarning()` prints nothing while the process exits. */

@@ -46,12 +46,13 @@ export function preloadSandboxes(prototype: Sandbox, location: string): void {
 
 function extendOptions(options: StartOptions, location: string): StartOptions {
   const { execArgv, env, ...others } = options;
-  const { CONCORD_NODES, CONCORD_SECRET = '' } = process.env;
+  const { CONCORD_NODES, CONCORD_SECRET = '', CONCORD_BULLMQ_TIMEOUT_MS = '' } = process.env;
+  const variables = { CONCORD_NODES, CONCORD_SECRET, CONCORD_BULLMQ_TIMEOUT_MS };
   return {
     ...others,
     ...(execArgv && { execArgv: addPreload(execArgv, location) }),
     // The symbol is SHARE_ENV.
-    ...(env && { env: typeof env === 'symbol' ? env : { CONCORD_NODES, CONCORD_SECRET, ...env } }),
+    ...(env && { env: typeof env === 'symbol' ? env : { ...variables, ...env } }),
   };
 }
 
