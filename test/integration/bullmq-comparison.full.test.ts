@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { tryOr } from '../../tui/platform/control-flow.js';
-import { ARRIVAL_LOADS } from '../bench/bullmq/arrival-loads.js';
+import { ARRIVAL_LOADS, CALL_LOADS } from '../bench/bullmq/arrival-loads.js';
 import { SYSTEM_IDS } from '../bench/bullmq/systems.js';
 import { THROUGHPUT_LOADS } from '../bench/bullmq/throughput-loads.js';
 import { canRun, describeIf, LINUX } from '../support/conditional-tests.js';
@@ -15,7 +15,7 @@ import { until } from '../support/until.js';
 
 const PROGRAM = fileURLToPath(new URL('../bench/bullmq/main.js', import.meta.url));
 const START_TIMEOUT_MS = 120_000;
-const QUICK = ['--seconds', '0.05', '--warm-up', '0'];
+const QUICK = ['--seconds', '0.05', '--warm-up', '0', '--instances', '2', '--queues', '2', '--fleet-seconds', '1'];
 
 describe('comparison with BullMQ', () => {
   function runWithoutInstalledServers(systems: string) {
@@ -86,10 +86,13 @@ describe('comparison with BullMQ', () => {
         const ratio = excludes ? '([\\d.]+|-)' : '[\\d.]+';
         expect(output.stdout).to.match(new RegExp(`^\\| ${title} \\| ${rates}( \\| ${ratio}){6} \\|$`, 'm'));
       }
-      for (const { title } of ARRIVAL_LOADS)
+      for (const { title } of [...ARRIVAL_LOADS, ...CALL_LOADS])
         expect(output.stdout).to.match(
           new RegExp(`^\\| ${title}( \\| [\\d,.]+ / [\\d,.]+){${SYSTEM_IDS.length}} \\|$`, 'm'),
         );
+      expect(output.stdout).to.match(/^\| 20 jobs\/s: log entries per job \| [1-9][\d.]*( \| -){3} \|$/m);
+      for (const title of ['Idle: server CPU, ms/s', '20 jobs/s: median ms from add to handler'])
+        expect(output.stdout).to.match(new RegExp(`^\\| ${title}( \\| [\\d,.]+){4} \\|$`, 'm'));
       await expectNoServersOrData();
     });
 

@@ -1,5 +1,5 @@
 /** Runs the loads on any backend of BullMQ, with default settings except for the retention of completed jobs. */
-import { type BackendFactory, type IQueueBackend, type Job, Queue, QueueEvents, Worker } from 'bullmq';
+import { type BackendFactory, FlowProducer, type IQueueBackend, type Job, Queue, QueueEvents, Worker } from 'bullmq';
 import {
   type BenchJob,
   type BenchQueue,
@@ -19,7 +19,7 @@ export function createBullmqSystem<Connection>(
   connection: Connection,
   onError: (error: Error) => void,
 ): JobSystem {
-  const backend: BackendFactory = (name, options, role) => createBackend(name, { ...options, connection }, role);
+  const backend = bindConnection(createBackend, connection);
   return {
     async openQueue(name, results) {
       const queue = new BullmqQueue(backend, name, results, onError);
@@ -27,6 +27,13 @@ export function createBullmqSystem<Connection>(
       return queue;
     },
   };
+}
+
+export function bindConnection<Connection>(
+  createBackend: BackendFactory<IQueueBackend, Connection>,
+  connection: Connection,
+): BackendFactory {
+  return (name, options, role) => createBackend(name, { ...options, connection }, role);
 }
 
 /** BullMQ requires this option, although the backend factory supplies the connection. */
@@ -39,6 +46,7 @@ class BullmqQueue implements BenchQueue {
   /** Only a producer that awaits results reads the queue's events, because reading them costs server time. */
   readonly #events: QueueEvents<unknown, IQueueBackend> | null;
   readonly #workers: Worker<BenchJob, unknown, string, IQueueBackend>[] = [];
+  #flows: FlowProducer<IQueueBackend> | undefined;
 
   constructor(backend: BackendFactory, name: string, results: ResultMode, onError: (error: Error) => void) {
     const removeOnComplete = results === 'dropped' || { age: RESULT_RETENTION_MS / 1000 };
@@ -69,6 +77,17 @@ class BullmqQueue implements BenchQueue {
     return this.#queue.addBulk(jobs.map((data) => ({ name: JOB_NAME, data })));
   }
 
+  async addForReading(job: BenchJob): Promise<() => Promise<unknown>> {
+    const { id = '' } = await this.#queue.add(JOB_NAME, job);
+    return () => this.#queue.getJob(id);
+  }
+
+  addFlow(parent: BenchJob, children: readonly BenchJob[]): Promise<unknown> {
+    const toNode = (data: BenchJob) => ({ name: JOB_NAME, queueName: this.#queue.name, data });
+    this.#flows ??= new FlowProducer({ connection }, this.#backend).on('error', this.#onError);
+    return this.#flows.add({ ...toNode(parent), children: children.map(toNode) });
+  }
+
   async addAndWait(job: BenchJob): Promise<void> {
     if (this.#events === null) throw new Error(`queue ${this.#queue.name} was not opened for awaited results`);
     const added = await this.#queue.add(JOB_NAME, job);
@@ -84,6 +103,7 @@ class BullmqQueue implements BenchQueue {
   async close(): Promise<void> {
     await Promise.all(this.#workers.map((worker) => worker.close()));
     await this.#events?.close();
+    await this.#flows?.close();
     await this.#queue.obliterate({ force: true });
     await this.#queue.close();
   }

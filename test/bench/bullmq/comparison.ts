@@ -1,11 +1,13 @@
 /** Warms up the systems, and measures the selected loads on each of them. */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { withTimeout } from '../../../tui/platform/control-flow.js';
 import { measureInTurns } from '../comparisons.js';
 import type { Latency } from './arrival-loads.js';
+import { FLEET_TITLE, Fleet, type FleetResult, type FleetSettings } from './fleet.js';
 import type { BenchQueue, JobSystem } from './job-system.js';
 import type { Load, LoadRun } from './load.js';
 import type { ComparisonOptions } from './options.js';
-import { formatLatencyTable, formatThroughputTable, type LoadResults } from './report.js';
+import { formatFleetTable, formatLatencyTable, formatThroughputTable, type LoadResults } from './report.js';
 import type { SystemId } from './systems.js';
 
 /**
@@ -15,6 +17,9 @@ import type { SystemId } from './systems.js';
 const WARM_UP_MEASUREMENTS = 30;
 /** A measurement that takes this long has stalled, for example because a job was lost. */
 const MEASUREMENT_TIMEOUT_MS = 120_000;
+const FLEET_WARM_UP_JOBS_PER_SECOND = 250;
+/** The part of its duration for which an idle measurement first lets the work of earlier jobs end. */
+const FLEET_SETTLE_FRACTION = 0.1;
 
 export class Comparison {
   readonly #systems: ReadonlyMap<SystemId, JobSystem>;
@@ -44,7 +49,11 @@ export class Comparison {
     }
     const latencies: LoadResults<Latency>[] = [];
     for (const load of this.#options.arrivalLoads) latencies.push(await this.#measureLoad(load));
+    const calls: LoadResults<Latency>[] = [];
+    for (const load of this.#options.callLoads) calls.push(await this.#measureLoad(load));
     return [
+      ...(this.#options.fleet ? await this.#measureFleets(this.#options.fleet) : []),
+      ...(calls.length > 0 ? [formatLatencyTable(this.#systemIds, calls, 'Call to response')] : []),
       ...(throughputs.length > 0 ? [formatThroughputTable(this.#systemIds, throughputs)] : []),
       ...(latencies.length > 0 ? [formatLatencyTable(this.#systemIds, latencies)] : []),
     ];
@@ -56,8 +65,8 @@ export class Comparison {
 
   async #warmUp(): Promise<void> {
     this.#onProgress('Warming up');
-    const { throughputLoads, arrivalLoads, seconds } = this.#options;
-    const loads: readonly Load<unknown>[] = [...throughputLoads, ...arrivalLoads];
+    const { throughputLoads, arrivalLoads, callLoads, seconds } = this.#options;
+    const loads: readonly Load<unknown>[] = [...throughputLoads, ...arrivalLoads, ...callLoads];
     const runs = Math.ceil(WARM_UP_MEASUREMENTS / loads.length);
     const duration_ms = (WARM_UP_MEASUREMENTS * seconds * 1000) / (loads.length * runs);
     for (const load of loads)
@@ -85,6 +94,48 @@ export class Comparison {
       this.#measure(load, system, { duration_ms, seed: run + 1 }),
     );
     return { title: load.title, runs };
+  }
+
+  /** The fleets of all systems stay open, so that their runs can alternate. Returns no table if no system has a fleet. */
+  async #measureFleets(settings: FleetSettings): Promise<string[]> {
+    const { runs, warmUpJobs } = this.#options;
+    const fleets = new Map<SystemId, Fleet>();
+    for (const [system, { fleetHost }] of this.#systems) if (fleetHost) fleets.set(system, new Fleet(fleetHost));
+    const systems = [...fleets.keys()];
+    const measureJobs = (system: SystemId, count: number, rate: number, seed: number) => {
+      const timeout_ms = (count / rate) * 1000 + MEASUREMENT_TIMEOUT_MS;
+      return withTimeout((fleets.get(system) as Fleet).measureJobs(count, rate, seed), timeout_ms, () => {
+        throw new Error(`the fleet did not finish ${count} jobs on ${system} within ${timeout_ms / 1000} s`);
+      });
+    };
+    for (const [system, fleet] of fleets) {
+      this.#onProgress(`Warming up: ${FLEET_TITLE} on ${system}`);
+      await fleet.open(settings);
+      if (warmUpJobs > 0) await measureJobs(system, warmUpJobs, FLEET_WARM_UP_JOBS_PER_SECOND, 0);
+    }
+    const runsByRate = new Map<number, LoadResults<FleetResult>['runs']>();
+    for (const rate of systems.length > 0 ? settings.rates : []) {
+      this.#onProgress(`Measuring: ${FLEET_TITLE} at ${rate} jobs/s`);
+      const count = Math.ceil((rate * settings.seconds) / 2);
+      const measure = (system: SystemId, run: number) => measureJobs(system, count, rate, run + 1);
+      runsByRate.set(
+        rate,
+        await (rate === 0 ? this.#measureIdleFleets(fleets, settings) : measureInTurns(systems, runs, measure)),
+      );
+    }
+    for (const fleet of fleets.values()) await fleet.close();
+    return runsByRate.size > 0 ? [formatFleetTable(systems, settings, runsByRate)] : [];
+  }
+
+  /** Each system has its own servers, so all idle fleets are measured at the same time. */
+  async #measureIdleFleets(fleets: ReadonlyMap<SystemId, Fleet>, { seconds }: FleetSettings) {
+    await sleep(FLEET_SETTLE_FRACTION * seconds * 1000);
+    const measure = async ([system, fleet]: [SystemId, Fleet]) => {
+      const results: FleetResult[] = [];
+      while (results.length < this.#options.runs) results.push(await fleet.measureIdle(seconds));
+      return [system, results] as const;
+    };
+    return Object.fromEntries(await Promise.all([...fleets].map(measure)));
   }
 
   /** Does not close the load's queues after a failure, because the servers are then stopped. */

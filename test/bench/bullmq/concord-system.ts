@@ -15,18 +15,22 @@ export function createConcordSystem(client: Cluster): JobSystem {
       const queue = client.queue<BenchJob>(name);
       // Either request also connects the client to the queue's leader before the measurement starts.
       await (results === 'dropped' ? queue.counts() : queue.settings({ keep_ms: RESULT_RETENTION_MS }));
-      return new ConcordQueue(queue);
+      return new ConcordQueue(client, name);
     },
   };
 }
 
 class ConcordQueue implements BenchQueue {
+  readonly #client: Cluster;
+  readonly #name: string;
   readonly #queue: Queue<BenchJob>;
   readonly #shutdown = new AbortController();
   readonly #workers: Promise<unknown>[] = [];
 
-  constructor(queue: Queue<BenchJob>) {
-    this.#queue = queue;
+  constructor(client: Cluster, name: string) {
+    this.#client = client;
+    this.#name = name;
+    this.#queue = client.queue(name);
   }
 
   add(job: BenchJob): Promise<unknown> {
@@ -39,6 +43,16 @@ class ConcordQueue implements BenchQueue {
 
   addMany(jobs: readonly BenchJob[]): Promise<unknown> {
     return this.#queue.produceMany(jobs);
+  }
+
+  async addForReading(job: BenchJob): Promise<() => Promise<unknown>> {
+    await this.add(job);
+    return () => this.#queue.peek({ n: 1 });
+  }
+
+  addFlow(parent: BenchJob, children: readonly BenchJob[]): Promise<unknown> {
+    const toNode = (body: BenchJob) => ({ queue: this.#name, body });
+    return this.#client.flow({ ...toNode(parent), children: children.map(toNode) });
   }
 
   async addAndWait(job: BenchJob): Promise<void> {

@@ -3,6 +3,7 @@ import { median } from '../../../tui/tools/bench/measurement/results.js';
 import { formatMarkdownTable } from '../../support/report.js';
 import { formatMeasurement, formatRatio } from '../comparisons.js';
 import type { Latency } from './arrival-loads.js';
+import type { FleetResult, FleetSettings } from './fleet.js';
 import { SYSTEM_TITLES, type SystemId } from './systems.js';
 
 export interface LoadResults<Result> {
@@ -31,11 +32,38 @@ export function formatThroughputTable(systems: readonly SystemId[], loads: reado
   );
 }
 
-export function formatLatencyTable(systems: readonly SystemId[], loads: readonly LoadResults<Latency>[]): string {
+export function formatLatencyTable(
+  systems: readonly SystemId[],
+  loads: readonly LoadResults<Latency>[],
+  subject = 'Arrival to handler',
+): string {
   const formatCell = (runs: readonly Latency[]) =>
     (['p50_ms', 'p99_ms'] as const).map((key) => formatMeasurement(median(runs.map((run) => run[key])))).join(' / ');
   return formatMarkdownTable(
-    ['Arrival to handler, p50 / p99 in ms', ...systems.map((system) => SYSTEM_TITLES[system])],
+    [`${subject}, p50 / p99 in ms`, ...systems.map((system) => SYSTEM_TITLES[system])],
     loads.map(({ title, runs }) => [title, ...systems.map((system) => formatCell(runs[system] ?? []))]),
   );
+}
+
+export function formatFleetTable(
+  systems: readonly SystemId[],
+  { instances, queues }: FleetSettings,
+  runsByRate: ReadonlyMap<number, LoadResults<FleetResult>['runs']>,
+): string {
+  const rows = [...runsByRate].flatMap(([rate, runs]) => {
+    const toRow = (title: string, key: keyof FleetResult) => [
+      `${rate === 0 ? 'Idle' : `${rate} jobs/s`}: ${title}`,
+      ...systems.map((system) => {
+        const values = (runs[system] ?? []).flatMap((run) => run[key] ?? []);
+        return values.length === 0 ? '-' : formatMeasurement(median(values));
+      }),
+    ];
+    return [
+      toRow(`log entries per ${rate === 0 ? 'second' : 'job'}`, 'entries'),
+      toRow('server CPU, ms/s', 'cpu_ms_per_s'),
+      ...(rate === 0 ? [] : [toRow('median ms from add to handler', 'p50_ms')]),
+    ];
+  });
+  const title = `Fleet of ${instances} instances with ${queues} queues each`;
+  return formatMarkdownTable([title, ...systems.map((system) => SYSTEM_TITLES[system])], rows);
 }

@@ -5,10 +5,11 @@ import type { Cluster } from '../../../protocol/client/index.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { ServerProcesses } from '../../../tui/tools/bench/compare/server-processes.js';
 import { SYNC_EVERY_WRITE, startRedis } from '../../support/processes/redis.js';
-import { createBullmqSystem } from './bullmq-system.js';
+import { bindConnection, createBullmqSystem } from './bullmq-system.js';
 import { createConcordSystem } from './concord-system.js';
 import type { JobSystem } from './job-system.js';
 import { PostgresServers } from './postgres-servers.js';
+import { readConcordUsage, readProcessUsage } from './server-usage.js';
 import type { SystemId } from './systems.js';
 
 export class BenchServers {
@@ -35,16 +36,28 @@ export class BenchServers {
 
   async #startSystem(id: SystemId, onError: (error: Error) => void): Promise<JobSystem> {
     const startOnRedis = async (args: readonly string[], replicaCount = 0) => {
-      const { address } = await startRedis(this.#redisProcesses, id, args, replicaCount);
-      return createBullmqSystem(createRedisBackend, address, onError);
+      const { address, pid, replicaPids } = await startRedis(this.#redisProcesses, id, args, replicaCount);
+      const fleetHost = {
+        createInstance: () => bindConnection(createRedisBackend, address),
+        readUsage: async () => readProcessUsage([pid, ...replicaPids]),
+        onError,
+      };
+      return { ...createBullmqSystem(createRedisBackend, address, onError), fleetHost };
     };
     switch (id) {
       case 'concord':
         return createConcordSystem(await this.#connectToConcord(3));
       case 'concord-single':
         return createConcordSystem(await this.#connectToConcord(1));
-      case 'bullmq-concord':
-        return createBullmqSystem(createBullMQBackend(await this.#connectToConcord(3)), {}, onError);
+      case 'bullmq-concord': {
+        const client = await this.#connectToConcord(3);
+        const fleetHost = {
+          createInstance: () => createBullMQBackend({ nodes: client.members.map(({ address }) => address) }),
+          readUsage: () => readConcordUsage(client),
+          onError,
+        };
+        return { ...createBullmqSystem(createBullMQBackend(client), {}, onError), fleetHost };
+      }
       case 'bullmq-postgres':
         this.#postgres = new PostgresServers();
         return createBullmqSystem(createPostgresBackend, await this.#postgres.start(onError), onError);

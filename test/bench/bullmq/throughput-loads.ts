@@ -6,6 +6,7 @@ import { JOB, JOB_RESULT, type Load, type LoadRun } from './load.js';
 
 const CONCURRENT_REQUESTS = 64;
 const PRIORITY = 5;
+const FLOW_CHILDREN = [JOB, JOB, JOB];
 const BACKLOG_BATCH_SIZE = 1000;
 
 export interface ThroughputLoad extends Load<number> {
@@ -18,6 +19,7 @@ export const THROUGHPUT_LOADS: readonly ThroughputLoad[] = [
   { title: 'Add, 64 concurrent requests', measure: (run) => addConcurrently(run, 1) },
   { title: 'Add with ID and priority, 64 concurrent requests', measure: addWithOptions },
   { title: 'Add to 16 queues, 64 concurrent requests', measure: (run) => addConcurrently(run, 16) },
+  { title: 'Add flows of 4 jobs, 64 concurrent requests', measure: addFlows },
   { title: 'Work, concurrency 1', isSequential: true, measure: (run) => drainBacklog(run, 2000, { concurrency: 1 }) },
   {
     title: 'Work, concurrency 1 with prefetch',
@@ -55,6 +57,14 @@ async function addWithOptions(run: LoadRun): Promise<number> {
   let nextId = 0;
   const add = () => queue.addWithOptions(JOB, `order-${nextId++}`, PRIORITY);
   return await repeatCalls(run, createRequests(CONCURRENT_REQUESTS, add));
+}
+
+async function addFlows(run: LoadRun): Promise<number> {
+  const queue = await run.openQueue('dropped');
+  const add = () => queue.addFlow(JOB, FLOW_CHILDREN);
+  // The first flow is not measured, because it opens a connection.
+  await add();
+  return (1 + FLOW_CHILDREN.length) * (await repeatCalls(run, createRequests(CONCURRENT_REQUESTS, add)));
 }
 
 async function addAndWait(run: LoadRun, requestCount: number): Promise<number> {

@@ -19,7 +19,7 @@ export interface RedisAddress {
 export interface RedisPrimary {
   readonly address: RedisAddress;
   readonly pid: number;
-  readonly replicaCount: number;
+  readonly replicaPids: readonly number[];
 }
 
 /** Resolves when all replicas receive the primary's writes. Every server gets `args`. */
@@ -45,17 +45,17 @@ export async function startRedis(
   // By default, a primary waits 5 s for further replicas before it sends its data.
   const { addresses, pids } = await start(id, 1, ['--repl-diskless-sync-delay', '0']);
   const address = parseAddress(addresses[0] ?? '');
-  if (replicaCount > 0) {
-    await start(`${id}-replica`, replicaCount, ['--replicaof', address.host, `${address.port}`]);
-    await waitForInfo(address, 'replication', new RegExp(`(state=online.*){${replicaCount}}`, 's'));
-  }
-  return { address, pid: pids[`${id}1`] as number, replicaCount };
+  const pid = pids[`${id}1`] as number;
+  if (replicaCount === 0) return { address, pid, replicaPids: [] };
+  const replicas = await start(`${id}-replica`, replicaCount, ['--replicaof', address.host, `${address.port}`]);
+  await waitForInfo(address, 'replication', new RegExp(`(state=online.*){${replicaCount}}`, 's'));
+  return { address, pid, replicaPids: Object.values(replicas.pids) };
 }
 
 /** Resolves when each Sentinel knows the other Sentinels and all replicas. Two of the three are a quorum. */
 export async function startSentinels(
   processes: ServerProcesses,
-  { address: primary, replicaCount }: RedisPrimary,
+  { address: primary, replicaPids }: RedisPrimary,
   downAfter_ms?: number,
 ): Promise<RedisAddress[]> {
   const { addresses } = await processes.start({
@@ -77,7 +77,7 @@ export async function startSentinels(
   });
   const sentinels = addresses.map((address) => parseAddress(address));
   for (const sentinel of sentinels)
-    await waitForInfo(sentinel, 'sentinel', new RegExp(`slaves=${replicaCount},sentinels=${SENTINEL_COUNT}`));
+    await waitForInfo(sentinel, 'sentinel', new RegExp(`slaves=${replicaPids.length},sentinels=${SENTINEL_COUNT}`));
   return sentinels;
 }
 

@@ -1,6 +1,6 @@
 /** Tests that the loads of the comparison with BullMQ make the calls that their titles name. */
 import { expect } from 'chai';
-import { planArrivals } from '../../bench/bullmq/arrival-loads.js';
+import { CALL_LOADS, planArrivals } from '../../bench/bullmq/arrival-loads.js';
 import { Comparison } from '../../bench/bullmq/comparison.js';
 import type { BenchQueue, ResultMode, WorkerSettings } from '../../bench/bullmq/job-system.js';
 import { JOB, type LoadRun } from '../../bench/bullmq/load.js';
@@ -12,6 +12,7 @@ class RecordingQueue implements BenchQueue {
   readonly results: ResultMode;
   readonly deduplicationIds: string[] = [];
   added = 0;
+  reads = 0;
   worker: WorkerSettings | null = null;
 
   constructor(results: ResultMode) {
@@ -21,6 +22,8 @@ class RecordingQueue implements BenchQueue {
   add = async () => this.added++;
   addAndWait = this.add;
   addWithOptions = async (_job: unknown, id: string) => this.deduplicationIds.push(id);
+  addForReading = async () => async () => this.reads++;
+  addFlow = async (_parent: unknown, children: readonly unknown[]) => (this.added += 1 + children.length);
   addMany = async () => {};
   close = async () => {};
 
@@ -51,6 +54,24 @@ describe('loads of the BullMQ comparison', () => {
   it('gives each job its own deduplication ID, so that no job is dropped as a duplicate', async () => {
     const [queue] = await runOnce('Add with ID and priority, 64 concurrent requests');
     expect(new Set(queue?.deduplicationIds).size).to.equal(64);
+  });
+
+  it('adds flows of 4 jobs with 64 requests, after one flow that is not measured', async () => {
+    const [queue] = await runOnce('Add flows of 4 jobs, 64 concurrent requests');
+    expect(queue?.added).to.equal(4 * 65);
+  });
+
+  it('makes the same number of calls with and without reads, and reads in half of the mixed calls', async () => {
+    const counts: number[][] = [];
+    for (const load of CALL_LOADS) {
+      const queue = new RecordingQueue('dropped');
+      await load.measure({ duration_ms: 10, seed: 1, openQueue: async () => queue });
+      counts.push([queue.added, queue.reads]);
+    }
+    expect(counts).to.deep.equal([
+      [6, 0],
+      [3, 3],
+    ]);
   });
 
   const WORK_LOADS: readonly (readonly [title: string, results: ResultMode, worker: WorkerSettings])[] = [

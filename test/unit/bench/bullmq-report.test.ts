@@ -1,7 +1,7 @@
 /** Tests the options, the order of measurements and the tables of the comparison with BullMQ. */
 import { expect } from 'chai';
 import { parseOptions } from '../../bench/bullmq/options.js';
-import { formatLatencyTable, formatThroughputTable } from '../../bench/bullmq/report.js';
+import { formatFleetTable, formatLatencyTable, formatThroughputTable } from '../../bench/bullmq/report.js';
 import { SYSTEM_IDS } from '../../bench/bullmq/systems.js';
 import { formatRatio, measureInTurns } from '../../bench/comparisons.js';
 
@@ -15,7 +15,9 @@ describe('options of the BullMQ comparison', () => {
   });
 
   it('lists the loads if the pattern matches none', () => {
-    expect(() => parseOptions(['--only', 'locks'])).to.throw(/matches no load.*\n {2}Add, one at a time\n/);
+    expect(() => parseOptions(['--only', 'locks'])).to.throw(
+      /matches no load.*\n {2}Fleet\n(.*\n){2} {2}Add, one at a time\n/,
+    );
   });
 
   it('selects systems by name, in the order of the columns', () => {
@@ -33,6 +35,10 @@ describe('options of the BullMQ comparison', () => {
     '--seconds=1s',
     '--warm-up=-1',
     '--warm-up=',
+    '--instances=0',
+    '--queues=0',
+    '--rates=0,',
+    '--fleet-seconds=0',
     '--systems=',
     '--systems=concord,etcd',
   ])
@@ -79,6 +85,23 @@ describe('tables of the BullMQ comparison', () => {
       '| Jobs per second | BullMQ on Concord | BullMQ on PostgreSQL | On Concord ÷ on PostgreSQL |',
       '|---|---|---|---|',
       '| Add | 9,000 | 3,000 | 3.0 |',
+    ]);
+  });
+
+  it('shows the median figures of the fleet for each rate, and a dash for a figure that a system lacks', () => {
+    const fleet = { instances: 2, queues: 3, rates: [20], seconds: 1 };
+    const runs = {
+      'bullmq-concord': [1, 2, 9].map((n) => ({ entries: n, cpu_ms_per_s: 100 * n, p50_ms: 3 * n })),
+      'bullmq-redis': [{ entries: undefined, cpu_ms_per_s: 50, p50_ms: 4 }],
+    };
+    expect(
+      formatFleetTable(['bullmq-concord', 'bullmq-redis'], fleet, new Map([[20, runs]]))
+        .split('\n')
+        .slice(2),
+    ).to.deep.equal([
+      '| 20 jobs/s: log entries per job | 2 | - |',
+      '| 20 jobs/s: server CPU, ms/s | 200 | 50 |',
+      '| 20 jobs/s: median ms from add to handler | 6 | 4 |',
     ]);
   });
 
