@@ -13,7 +13,7 @@ const { setImmediate } = globalThis;
 /** A failover ends sooner than this. */
 const OUTAGE_AFTER_MS = 3000;
 const REPORT_INTERVAL_MS = 10_000;
-/** Over 11 days. The client accepts no infinite timeout, and a worker adds the duration of its waits to this one. */
+/** Over 11 days. The client accepts no infinite timeout. */
 export const TIMEOUT_MS_MAX = 1_000_000_000;
 /** Limits the memory of a handler that does not await its calls in an outage. Further calls fail. */
 export const WORKER_CALLS_MAX = 100_000;

@@ -14,6 +14,7 @@ import { CONFIRMATION_MS_MAX } from '../../../schema/services/queue-delivery.js'
 import { JOB_DELIVERY } from '../../../schema/services/queue-fields.js';
 import type { Client } from '../../cluster.js';
 import { onAbort } from '../../session/abort.js';
+import { TIMEOUT_MS_MAX } from './connection.js';
 import { hasCode } from './failures.js';
 import { IdleWait } from './idle-wait.js';
 import type { NativeQueue } from './native-queue.js';
@@ -37,7 +38,7 @@ interface Request {
 }
 
 // An application's tests may replace the globals with fakes.
-const { setImmediate, setTimeout } = globalThis;
+const { setImmediate, setTimeout, clearTimeout } = globalThis;
 
 /**
  * While jobs arrive within this time, a wait delivers them, which saves a commit. Any longer wait only reports that a job
@@ -156,13 +157,19 @@ export class Fetcher {
       ? { most: wanted - 1 + this.#slots.countToFetch(sent_ms), wait_ms: DELIVERING_WAIT_MS }
       : { most: 1, wait_ms: NOTIFYING_WAIT_MS, token: '' };
     const command = idleWait.begin(settlements.length > 0 ? 'settling' : 'sent');
-    const forget = onAbort(this.#queue.options.signal, () => command.controller.abort());
-    const options = { timeout_ms: this.#queue.options.timeout_ms + fields.wait_ms, signal: command.controller.signal };
+    const { controller } = command;
+    const { timeout_ms, signal } = this.#queue.options;
+    const forget = onAbort(signal, () => controller.abort());
+    // The timeout applies to the settlements, and not to the wait after them.
+    const timeOut = () => controller.abort(new ConcordError('TIMEOUT', `no response within ${timeout_ms} ms`));
+    const timer = settlements.length > 0 ? setTimeout(timeOut, timeout_ms) : undefined;
+    const options = { timeout_ms: TIMEOUT_MS_MAX, signal: controller.signal };
     let response: ResultOf<'bullmq.work'>;
     try {
       // A further `await` would let the response of a later fetch overtake this one.
       response = await this.#queue.command('bullmq.work', this.#toArgument(settlements, fields), options, {
         onPending: () => {
+          clearTimeout(timer);
           idleWait.onPending(command);
           onPending();
         },
@@ -173,8 +180,9 @@ export class Fetcher {
       });
     } catch (error) {
       idleWait.end(command, error);
-      throw error;
+      throw hasCode(controller.signal.reason, 'TIMEOUT') ? controller.signal.reason : error;
     } finally {
+      clearTimeout(timer);
       forget();
     }
     idleWait.end(command);
