@@ -4,6 +4,7 @@ import 'bullmq';
 import type { Job, Processor, Queue, WorkerOptions } from 'bullmq';
 import { expect } from 'chai';
 import { explainEntry } from '../../node/state-machine/explain.js';
+import { runFleetUnderFaults } from './bullmq-fleet-faults.js';
 import type { SimulatedCluster } from './cluster.js';
 import { loadBullMQ } from './features/bullmq-backend-loader.js';
 import { leaderOf, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
@@ -197,6 +198,24 @@ describe('a fleet of BullMQ workers', () => {
       expect(counts).to.deep.equal([JOBS]);
     });
 
+    it("fails a settlement after the user's timeout, although its command would wait for longer", async () => {
+      const { Worker } = loadBullMQ(cluster, await cluster.result(cluster.client('a')), { timeout_ms: 1000 });
+      let outcome = '';
+      new Worker(
+        'q0',
+        async (job, token = '') => {
+          for (const id of cluster.ids) cluster.network.block('a', id);
+          await job.moveToCompleted('done', token, true).catch(({ message }: Error) => (outcome = message));
+          await new Promise(() => {});
+        },
+        OPTIONS,
+      );
+      await cluster.advance(SETTLE_MS);
+      await add();
+      await cluster.advance(1500);
+      expect(outcome).to.include('may have taken effect: no response within 1000 ms');
+    });
+
     it('keeps the result of a job whose worker is closed while the settlement is in flight', async () => {
       const worker = await startWorkers('a');
       const job = await add();
@@ -207,4 +226,8 @@ describe('a fleet of BullMQ workers', () => {
       expect(await cluster.result((await add()).getState())).to.equal('waiting');
     });
   });
+});
+
+describe('a fleet of BullMQ workers under faults', () => {
+  for (const seed of [1, 2]) it(`leaves no job waiting (seed ${seed})`, () => runFleetUnderFaults(seed));
 });

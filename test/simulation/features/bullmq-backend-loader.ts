@@ -74,9 +74,13 @@ export function loadBackend(
 }
 
 /** Returns BullMQ itself in the client's process, with the backend as its default. */
-export function loadBullMQ(cluster: SimulatedCluster, client: Cluster): typeof BullMQ {
+export function loadBullMQ(
+  cluster: SimulatedCluster,
+  client: Cluster,
+  options: BullMQBackendOptions = {},
+): typeof BullMQ {
   const library = load<typeof BullMQ>(cluster, client, require.resolve('bullmq'));
-  library.setDefaultBackendFactory(loadBackend({ cluster }, client, {}));
+  library.setDefaultBackendFactory(loadBackend({ cluster }, client, options));
   return library;
 }
 
