@@ -7,7 +7,8 @@ import { Retrier } from '../session/retrier.js';
 import type { CallResponse } from '../session/types.js';
 import type { LockEvent } from './types.js';
 
-const POLL_WAIT_MS = 60_000;
+/** A day, because each poll that ends without an event costs log entries. */
+const POLL_WAIT_MS = 86_400_000;
 /** The client never times out a lock event poll, because waiting is free and another poll would have to follow. */
 const POLL_TIMEOUT_MS = 2 ** 31 - 1;
 /** Short, because the client learns of a revoked lock only from a poll. */

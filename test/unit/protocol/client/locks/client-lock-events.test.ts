@@ -81,12 +81,14 @@ describe('client lock events', () => {
     expect(pollCount()).to.equal(0);
     const locks = [await acquire('a'), await acquire('b')];
     await env.pass(10 * 60_000);
-    expect(pollCount()).to.be.within(10, 11);
+    expect(pollCount()).to.equal(1);
     await env.result(Promise.all(locks.map((lock) => lock.release())));
-    await env.pass(60_000);
-    const before = pollCount();
+    // An event ends the poll in flight, which would otherwise wait for a day.
+    await acquire('c');
+    revoke('c');
+    await env.until(() => events.length === 1);
     await env.pass(10 * 60_000);
-    expect(pollCount()).to.equal(before);
+    expect(pollCount()).to.equal(1);
     const reacquired = await acquire('a');
     await env.pass(100);
     revoke('a');
