@@ -49,6 +49,12 @@ describe('workers of the HTTP gateway', function () {
     expect((await post('killed', 'consume', { wait_ms: 20_000 })).jobs[0]).to.include({ body: 1, failures: 0 });
   });
 
+  it("logs no entry per poll of a queue's only worker", async () => {
+    const index = await logIndexOf('lone');
+    for (let i = 0; i < 30; i++) expect((await post('lone', 'consume', { wait_ms: 20 })).jobs).to.deep.equal([]);
+    expect((await logIndexOf('lone')) - index).to.be.below(15);
+  });
+
   it('logs no entry per idle poll, and gives each waiting worker one job', async () => {
     const times = <T>(run: (index: number) => T) => Array.from({ length: 100 }, (_, index) => run(index));
     const waiting = times(() => post('idle', 'consume', { wait_ms: 100_000 }));

@@ -18,9 +18,12 @@ import { getOrInsert } from '../../../protocol/util/maps.js';
 
 /** The waits that equal long polls share. Each wait can serve one poll per commit. */
 const SHARED_WAITS_MAX = 8;
-const SHARED_WAIT_MS = 300_000;
+/** A day, because each wait that ends without a job costs log entries. */
+const SHARED_WAIT_MS = 86_400_000;
 /** Lets the cluster end a shared wait before the client does. Each poll has its own timeout. */
 const SHARED_TIMEOUT_MS = 2 * SHARED_WAIT_MS;
+/** A poll that arrives within this time after an empty one is taken to be the same worker's next poll. */
+const REPEAT_MS = 500;
 
 export type Jobs = readonly DeliveryFields[];
 
@@ -31,7 +34,17 @@ export function receiptOf(job: DeliveryFields): DeliveryKey {
 
 interface Poll {
   readonly onError: OperationOptions['onError'];
+  readonly isRepeat: boolean;
   end(outcome: Jobs | Error): void;
+}
+
+/**
+ * The time between an empty poll and the next one. A wait that no poll needs can take a job and must then return it, so
+ * a wait is kept only for a worker that has already repeated a poll.
+ */
+interface Gap {
+  readonly keepsWait: boolean;
+  readonly timer: NodeJS.Timeout;
 }
 
 export class JobWaits {
@@ -80,14 +93,16 @@ interface PollHost {
   onIdle(polls: SharedPolls): void;
 }
 
-/** Long polls with equal requests, which are served in order of arrival. There are never more waits than polls. */
+/** Long polls with equal requests, which are served in order of arrival. A wait starts only for a poll. */
 class SharedPolls {
   readonly #host: PollHost;
   readonly #polls = new Set<Poll>();
   /** The polls whose `wait_ms` has passed. They end once the cluster has reported that it has no job for them. */
   readonly #duePolls = new Set<Poll>();
+  readonly #gaps = new Set<Gap>();
   readonly #waits = new Set<AbortController>();
   readonly #unansweredWaits = new Set<AbortController>();
+  #keptWaitCount = 0;
 
   constructor(host: PollHost) {
     this.#host = host;
@@ -95,8 +110,11 @@ class SharedPolls {
 
   add(wait_ms: number, { timeout_ms = SHARED_TIMEOUT_MS, signal, onError }: OperationOptions): Promise<Jobs> {
     return new Promise((resolve, reject) => {
+      const [gap] = this.#gaps;
+      if (gap !== undefined) this.#closeGap(gap);
       const poll: Poll = {
         onError,
+        isRepeat: gap !== undefined,
         end: (outcome) => {
           this.#polls.delete(poll);
           this.#duePolls.delete(poll);
@@ -128,15 +146,35 @@ class SharedPolls {
 
   #update(): void {
     const isQueueEmpty = this.#waits.size > this.#unansweredWaits.size;
-    if (isQueueEmpty) for (const poll of this.#duePolls) poll.end([]);
+    if (isQueueEmpty)
+      for (const poll of this.#duePolls) {
+        poll.end([]);
+        this.#openGap(poll.isRepeat);
+      }
     const count = Math.min(this.#polls.size, SHARED_WAITS_MAX);
     while (this.#waits.size < count) this.#startWait();
     // The oldest wait receives the next job, so cancelling the newest is least likely to undo a delivery.
-    for (const wait of [...this.#waits].slice(count)) {
+    for (const wait of [...this.#waits].slice(count + this.#keptWaitCount)) {
       this.#forget(wait);
       wait.abort();
     }
-    if (count === 0) this.#host.onIdle(this);
+    if (count + this.#gaps.size === 0) this.#host.onIdle(this);
+  }
+
+  #openGap(keepsWait: boolean): void {
+    const onTimeout = () => {
+      this.#closeGap(gap);
+      this.#update();
+    };
+    const gap: Gap = { keepsWait, timer: setTimeout(onTimeout, REPEAT_MS).unref() };
+    this.#gaps.add(gap);
+    this.#keptWaitCount += Number(keepsWait);
+  }
+
+  #closeGap(gap: Gap): void {
+    clearTimeout(gap.timer);
+    this.#gaps.delete(gap);
+    this.#keptWaitCount -= Number(gap.keepsWait);
   }
 
   #startWait(): void {

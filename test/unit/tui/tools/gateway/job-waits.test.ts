@@ -57,6 +57,33 @@ describe('the waits for jobs of the HTTP gateway', () => {
     expect(outcome).to.deep.equal([]);
   });
 
+  describe('of a worker that repeats its poll', () => {
+    const pollEmptyQueue = async (times: number) => {
+      for (let i = 0; i < times; i++) {
+        const outcome = poll(1);
+        requests.at(-1)?.onPending?.();
+        expect(await outcome).to.deep.equal([]);
+      }
+    };
+    const cancellations = () => requests.map(({ signal }) => signal?.aborted);
+
+    it('are one wait from the second poll on, which ends when the polls stop', async () => {
+      await pollEmptyQueue(20);
+      expect(cancellations()).to.deep.equal([true, false]);
+      await until('the wait is cancelled', () => cancellations().every(Boolean));
+    });
+
+    it('return a job that arrives between two polls, and start again with the next poll', async () => {
+      await pollEmptyQueue(2);
+      requests[1]?.end(jobs(1));
+      await nextTurn();
+      expect(requests.slice(2).map(({ name }) => name)).to.deep.equal(['queue.return']);
+      const outcome = poll();
+      requests[3]?.end(jobs(1));
+      expect(await outcome).to.deep.equal(jobs(1));
+    });
+  });
+
   it('cancels the wait of a poll that has ended, and returns a job that arrives anyway', async () => {
     const outcome = poll();
     requests[0]?.end(jobs(1));
