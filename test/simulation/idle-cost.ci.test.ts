@@ -1,5 +1,7 @@
 /** Tests that waiting causes neither log entries nor reads, and that the waiting calls still notice their events. */
 import { expect } from 'chai';
+import { PREFETCH_TIMES_MS } from '../../protocol/client/queues/prefetched-jobs.js';
+import type { WorkOptions } from '../../protocol/client/queues/types.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { patch } from '../support/stub.js';
 import { DisruptedCluster, ErrorLog } from './long-running-fixture.js';
@@ -108,5 +110,91 @@ describe('the cost of waiting', () => {
       const read = client.read('line.unbound', [1, ['k']], { group: 's0', fence });
       expect((await expectFailure(cluster, read)).code).to.equal('UNKNOWN_COMMAND');
     });
+  });
+
+  describe('of workers', () => {
+    let handled: unknown[];
+    const work = (
+      name: string,
+      options: Partial<WorkOptions> = {},
+      handler = (job: unknown): unknown => void handled.push(job),
+    ) =>
+      client.queue(name).work(handler, { signals: false, onFailure: ({ error }) => errors.onError(error), ...options });
+    const produce = (job = 'job') => run(cluster.operator.queue('name7').produce(job));
+    beforeEach(() => {
+      handled = [];
+    });
+
+    for (const options of [{}, { concurrency: 5 }, { prefetch: 16 }])
+      it(`is zero with the options ${JSON.stringify(options)}, and a job then runs on its first delivery`, async () => {
+        const deliveries: number[] = [];
+        many((name) =>
+          client.queue(name).work((_, task) => void deliveries.push(task.deliveries), { signals: false, ...options }),
+        );
+        await cluster.advance(PREFETCH_TIMES_MS.longPoll);
+        await expectNoIdleCost();
+        await produce();
+        await cluster.advance(1000);
+        expect(deliveries).to.deep.equal([1]);
+      });
+
+    it('is two entries for a lone job: the add, and one command that confirms, acknowledges and waits', async () => {
+      void work('name7');
+      await produce();
+      await cluster.advance(SETTLE_MS);
+      expect(await costOf(SETTLE_MS, produce)).to.deep.equal({ entries: 2, reads: 0 });
+    });
+
+    it('lets no job go to a worker whose handler has blocked the event loop for over 30 s', async () => {
+      const stuck = await cluster.result(cluster.client('stuck', { ttl_ms: 60_000 }));
+      const options = { signals: false, concurrency: 2, onFailure() {} };
+      await run(stuck.queue('name7').settings({ visibility_ms: 600_000 }));
+      stuck.queue('name7').work(() => new Promise(() => {}), options);
+      await produce('first');
+      await cluster.advance(1000);
+      cluster.processOf('stuck').blockEventLoop();
+      void work('name7');
+      await cluster.advance(31_000);
+      await produce('second');
+      await cluster.advance(1000);
+      expect(handled).to.deep.equal(['second']);
+    });
+  });
+
+  it('is zero for the leaders, candidates and observers of elections', async () => {
+    for (const candidate of [client, await cluster.connectAsAnn()])
+      many(
+        (name) =>
+          void candidate
+            .election(name)
+            .campaign(1, { onError: errors.onError })
+            .catch(() => {}),
+      );
+    await run(Promise.all(many((name) => client.election(name).observe({ onError: errors.onError }).ready)));
+    await expectNoIdleCost();
+  });
+
+  it('is zero for the holders of locks, who still learn of a revocation', async () => {
+    const [lock] = await run(Promise.all(many((name) => client.lock(name).acquire())));
+    await expectNoIdleCost();
+    await cluster.grant([['read', 'all', '*']]);
+    await cluster.until(() => lock?.signal.aborted === true, SETTLE_MS);
+  });
+
+  it('is zero for watches', async () => {
+    await run(Promise.all(many((name) => client.cache().watch(name, { onError: errors.onError }).ready)));
+    await expectNoIdleCost();
+  });
+
+  it('is zero for job event listeners and waits for results', async () => {
+    const listen = async (name: string) => {
+      const queue = client.queue(name);
+      await queue.settings({ keep_ms: 2 * IDLE_MS });
+      await queue.listen(() => {}, { onError: errors.onError });
+      const { id } = await queue.produce('job');
+      queue.awaitResult(id, { wait_ms: 2 * IDLE_MS }).catch(errors.onError);
+    };
+    await run(Promise.all(many(listen)));
+    await expectNoIdleCost();
   });
 });

@@ -67,7 +67,7 @@ describe("a worker's commands", () => {
       await cluster.advance(200);
       expect(commandsSince(before)).to.deep.equal([
         'jobs: produce 0',
-        'jobs: ack 1.1, consume --n 64 --wait 30s (with confirmation)',
+        'jobs: ack 1.1, consume --n 64 --wait 24h (with confirmation)',
       ]);
     });
 

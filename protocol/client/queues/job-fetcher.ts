@@ -15,7 +15,10 @@ import type { DeliveryFields, QueueContext } from './delivery.js';
 import { PREFETCH_TIMES_MS } from './prefetched-jobs.js';
 import type { WorkerTask } from './worker-task.js';
 
+/** The wait while handlers run. If one blocks the event loop for longer, no more jobs go to its worker. */
 const LONG_POLL_MS = 30_000;
+/** The wait of an idle worker is a day, because each wait that ends without a job costs log entries. */
+const IDLE_WAIT_MS = 86_400_000;
 const JOBS_PER_COMMAND_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** No more results are added to a command once they have this total size, which keeps it below the request limit. */
 const RESULT_BYTES_MAX = 256 << 10;
@@ -28,6 +31,8 @@ export interface FinishedJob<Job> {
 
 export interface JobFetcherHost<Job> {
   canPrefetch(): boolean;
+  /** True if no handler is running, and no prefetched job is left to start. */
+  isIdle(): boolean;
   /** Returns how many more jobs the worker can accept now, with or without prefetching. */
   freeCapacity(prefetches: boolean): number;
   createTask(message: DeliveryFields): WorkerTask<Job>;
@@ -56,6 +61,8 @@ export class JobFetcher<Job> {
   #jobsInFlight: FinishedJob<Job>[] | undefined;
   /** True while a command requests jobs. It can wait for them after its first response. */
   #isFetching = false;
+  /** True if the last wait ended without a job. */
+  #wasQueueEmpty = false;
 
   constructor(context: QueueContext, host: JobFetcherHost<Job>, visibility_ms: number) {
     this.#context = context;
@@ -85,7 +92,8 @@ export class JobFetcher<Job> {
     if (this.isStopped || this.#jobsInFlight !== undefined) return;
     const isLegacy = this.#isLegacy();
     if (isLegacy) this.#ackSeparately(this.#unsentJobs);
-    const prefetches = this.#host.canPrefetch() && !isLegacy;
+    // The age of a prefetched job counts from its request, so the long wait of an idle worker cannot prefetch.
+    const prefetches = this.#host.canPrefetch() && !isLegacy && !(this.#wasQueueEmpty && this.#host.isIdle());
     const limit = this.#isFetching ? 0 : Math.min(this.#host.freeCapacity(prefetches), JOBS_PER_COMMAND_MAX);
     if (limit > 0 || this.#unsentJobs.length > 0 || probes) void this.#run(Math.max(limit, 0), isLegacy, prefetches);
   }
@@ -127,6 +135,7 @@ export class JobFetcher<Job> {
     this.#isFetching ||= limit > 0;
     try {
       const tasks = await this.#submit(jobs, limit, isLegacy, prefetches);
+      if (limit > 0) this.#wasQueueEmpty = tasks.length === 0;
       if (!signal.aborted) this.#host.onAccepted();
       this.#onAcked(jobs);
       if (prefetches) this.#host.onPrefetched(tasks, requestedAt_ms);
@@ -144,7 +153,8 @@ export class JobFetcher<Job> {
 
   #submit(jobs: FinishedJob<Job>[], limit: number, isLegacy: boolean, prefetches: boolean): Promise<WorkerTask<Job>[]> {
     const { connection, target } = this.#context;
-    const wait_ms = limit === 0 ? 0 : prefetches ? PREFETCH_TIMES_MS.longPoll : LONG_POLL_MS;
+    const longPoll_ms = this.#host.isIdle() && !isLegacy ? IDLE_WAIT_MS : LONG_POLL_MS;
+    const wait_ms = limit === 0 ? 0 : prefetches ? PREFETCH_TIMES_MS.longPoll : longPoll_ms;
     // A timeout requeues the jobs of a late response, so it must not be shorter than the time for which they are
     // reserved.
     const timeout_ms = timeoutWithWait(

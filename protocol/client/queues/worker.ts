@@ -109,6 +109,7 @@ export class QueueWorker<Job> implements ControlledWorker {
     const visibility_ms = visibilityForJobTimeout(jobTimeout_ms);
     const host: JobFetcherHost<Job> = {
       canPrefetch: () => this.#prefetch > 0 && !this.#isPrefetchPaused,
+      isIdle: () => this.#running.size + this.#prefetched.size === 0,
       freeCapacity: (prefetches) => this.#freeCapacity(prefetches),
       createTask: (message) => new WorkerTask<Job>(context, acks, message, jobTimeout_ms),
       onDelivered: (tasks) => this.#onDelivered(tasks),
