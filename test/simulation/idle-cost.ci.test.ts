@@ -61,6 +61,12 @@ describe('the cost of waiting', () => {
       await expectNoIdleCost();
     });
 
+    it('is zero for long keys, and keeps the connections open', async () => {
+      const padding = '€'.repeat(100);
+      await run(Promise.all(many((key) => client.cache().register(key + padding, 1, { onError: errors.onError }))));
+      await expectNoIdleCost();
+    });
+
     it('is one subscription per 256 keys after a failover, which still reports a deleted key', async () => {
       await register();
       await cluster.advance(SETTLE_MS);

@@ -4,6 +4,7 @@
  * fails, as on a node before 0.7.0, each registration checks its own key once per interval.
  */
 import { ConcordError } from '../../errors.js';
+import { LIMITS } from '../../limits.js';
 import { CallbackTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { KEY_SERVICE } from '../../schema/services/key-operations.js';
@@ -15,6 +16,9 @@ const CHECK_INTERVAL_MS = 3000;
 /** A client with more long-running calls than this, such as thousands of workers, checks proportionally less often. */
 const CHECKS_PER_INTERVAL_MAX = 250;
 const KEYS_PER_SUBSCRIPTION_MAX = KEY_SERVICE.limits.checked_keys_max.value;
+/** A node closes the connection if a subscription's argument exceeds `light_bytes_max`. The rest is for the session. */
+const KEY_BYTES_MAX = LIMITS.light_bytes_max - 16;
+const STRING_HEADER_BYTES = 3;
 
 export interface MonitoredKey {
   readonly key: string;
@@ -58,8 +62,18 @@ export class RegistrationMonitor {
 
   #resubscribe(): void {
     this.#unsubscribe();
-    const remaining = [...this.#registrations];
-    while (remaining.length > 0) this.#subscribe(remaining.splice(0, KEYS_PER_SUBSCRIPTION_MAX));
+    let batch: MonitoredKey[] = [];
+    let bytes = 0;
+    for (const registration of this.#registrations) {
+      const keyBytes = STRING_HEADER_BYTES + Buffer.byteLength(registration.key);
+      if (batch.length === KEYS_PER_SUBSCRIPTION_MAX || bytes + keyBytes > KEY_BYTES_MAX) {
+        this.#subscribe(batch);
+        [batch, bytes] = [[], 0];
+      }
+      batch.push(registration);
+      bytes += keyBytes;
+    }
+    if (batch.length > 0) this.#subscribe(batch);
   }
 
   #subscribe(registrations: readonly MonitoredKey[]): void {
