@@ -90,6 +90,13 @@ describe('the cost of waiting', () => {
       expect(errors.codes).to.deep.equal(['CONFLICT']);
     });
 
+    it('includes no check of the keys that the close of their client deletes', async () => {
+      await register();
+      await cluster.advance(SETTLE_MS);
+      expect((await costOf(SETTLE_MS, () => run(client.close()))).reads).to.equal(0);
+      expect(errors.codes).to.deep.equal([]);
+    });
+
     it('is zero for the other keys after the permission for one is revoked', async () => {
       await run(client.cache().register('other', 1, { onError: errors.onError }));
       await register();

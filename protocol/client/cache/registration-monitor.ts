@@ -49,6 +49,12 @@ export class RegistrationMonitor {
     if (this.#registrations.size === 0) this.#unsubscribe();
   }
 
+  /** Called when the client closes, which deletes all its keys. */
+  clear(): void {
+    this.#registrations.clear();
+    this.#unsubscribe();
+  }
+
   #schedule(): void {
     const { timers, longRunningCalls } = this.#connection;
     const intervals = Math.ceil(longRunningCalls.active.size / CHECKS_PER_INTERVAL_MAX);

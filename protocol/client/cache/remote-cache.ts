@@ -251,6 +251,7 @@ export class RemoteCache<T> implements Cache<T> {
   onClosing(): void {
     this.flushIncrements();
     this.#registrations.clear();
+    for (const monitor of this.#monitorByGroup.values()) monitor.clear();
     for (const watch of this.#watches) watch.onError(abandonedQueryError('CLOSED', true));
     this.#updates.close();
   }
