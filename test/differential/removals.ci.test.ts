@@ -39,7 +39,7 @@ describe('a replica that is rebuilt while removed in-flight jobs block their mes
     send('queue.keep', [1000]);
     let removed = 0;
     for (let round = 0; round < 20; round++) {
-      send('queue.line', [`g${round}`, ['x', 'y'].map((id) => [encode(0), 0, 9, `${id}${round}`, 0])]);
+      send('queue.line', [`g${round}`, ['x', 'y'].map((id) => [encode(0), 0, 9, `${id}${round}`, 0] as const)]);
       const [[id = 0] = []] = (send('queue.consume', [3, 0, 500, false]) ?? []) as number[][];
       if (send('queue.discard', [id]) === 'taken') removed++;
       if (random.chance(0.3)) send('queue.clear', ['taken', 0]);

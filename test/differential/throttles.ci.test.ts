@@ -37,7 +37,7 @@ describe('a replica that is rebuilt while a queue and its message groups are thr
         ...{ group_rate: random.pick([0, 1, 1, 2]), group_rate_period_ms: random.pick([500, 1000, 60_000]) },
       };
       send('queue.configure', [Object.entries(settings)] as never);
-      send('queue.line', [`g${round % 8}`, ['', ''].map((dedup) => [encode(0), 0, 9, dedup, 0])]);
+      send('queue.line', [`g${round % 8}`, ['', ''].map((dedup) => [encode(0), 0, 9, dedup, 0] as const)]);
       for (const [id = 0, , delivery = 0] of (send('queue.consume', [3, 0, 500, false]) ?? []) as number[][]) {
         const [state] = (send('queue.throttle', [id, delivery, random.pick([0, 300]), random.chance(0.7)]) ?? []) as [
           string?,

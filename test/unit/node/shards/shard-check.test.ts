@@ -39,7 +39,7 @@ describe('shard ownership check for a request', () => {
   it('rejects an ack whose follow-up message belongs to another shard', () => {
     const { number: operation } = OPERATIONS['queue.ack'];
     const ackError = (...to: string[]) => {
-      const body = encodeArgument('queue.ack', [[[1, 1]], to.map((name) => [name, Buffer.alloc(0), 0, 4])]);
+      const body = encodeArgument('queue.ack', [[[1, 1]], to.map((name) => [name, Buffer.alloc(0), 0, 4] as const)]);
       return checkShard({ group: 's3', operation, name: 'jobs{a}', body }, 32, () => 0)?.message;
     };
     expect([ackError(), ackError('done{a}', 'jobs{a}')]).to.deep.equal([undefined, undefined]);

@@ -432,7 +432,7 @@ describe('a work queue', () => {
   it('acknowledges a message and produces its follow-up messages atomically', () => {
     const { ask, produce, consume, states } = createQueueShard({ messages_max: 2 });
     const ack = (id: number, ...to: string[]) =>
-      ask(WORKER_A, 'queue.ack', [[[id, 1]], to.map((name) => [name, encode('result'), 0, 4])]);
+      ask(WORKER_A, 'queue.ack', [[[id, 1]], to.map((name) => [name, encode('result'), 0, 4] as const)]);
     produce('a');
     consume(WORKER_A);
     expect(ack(1, 'done', 'done', 'done')).to.equal('QUEUE_FULL');
