@@ -38,6 +38,8 @@ const FEATURE_BATCHES = 'batches:1';
 const FEATURE_PONGS = 'receipts:1';
 /** Advertises to clients that this node supports the messages for subscriptions. */
 const FEATURE_SUBSCRIPTIONS = 'subscriptions:1';
+/** Advertises to clients that this node accepts `ORDER_FENCE`, and grants no line for which `isUncachedKey` is true. */
+const FEATURE_ORDER = 'order:1';
 /** The lowest connection limit, however few file descriptors there are: enough for all members and some clients. */
 const CONNECTIONS_MIN = LIMITS.members_max + 16;
 /**
@@ -325,6 +327,7 @@ export class NodeNetwork {
       ...(outdated === '' ? [FEATURE_BATCHES] : []),
       FEATURE_PONGS,
       FEATURE_SUBSCRIPTIONS,
+      FEATURE_ORDER,
       ...(features.includes(FEATURE_VERSIONS) ? this.#versionFeatures() : []),
     ];
   }

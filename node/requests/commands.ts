@@ -2,6 +2,7 @@
 
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
+import { isUncachedKey } from '../../protocol/schema/services/bullmq-format.js';
 import { CACHE_SESSION_TTL_MS, GIVEN_LINE } from '../../protocol/schema/services/cache.js';
 import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
@@ -500,11 +501,13 @@ export class CommandHandler {
   /**
    * True for a `line.take` that must not be granted. A cache that misses a recall serves its copy until its lease ends,
    * so a writer would wait for the session's whole TTL. Only group `c` stores the TTL, so the shard cannot decide this.
+   * Some keys of BullMQ are never granted, whatever the TTL.
    */
-  #mustPeek({ operation, session, replica }: PendingCommand): boolean {
+  #mustPeek({ operation, session, replica, bytes }: PendingCommand): boolean {
     return (
       operation === LINE_TAKE &&
-      (this.#groups.sessions.find(session)?.ttl_ms ?? 0) > CACHE_SESSION_TTL_MS &&
+      ((this.#groups.sessions.find(session)?.ttl_ms ?? 0) > CACHE_SESSION_TTL_MS ||
+        isUncachedKey(decodeEnvelope(bytes).name)) &&
       replica.findOutdatedMember(LINE_PEEK_SINCE) === ''
     );
   }

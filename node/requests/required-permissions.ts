@@ -10,6 +10,7 @@ import {
   readAccess,
   writeAccess,
 } from '../../protocol/schema/primitives/permissions.js';
+import { ORDER_FENCE } from '../../protocol/schema/services/bullmq-format.js';
 import { decodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import type { RequestDescription } from '../network/client.js';
@@ -89,7 +90,8 @@ function operationAccess(operation: number, body: Buffer, name: string, fence: s
   const declared = findOperation(operation);
   if (declared === undefined) return { description: `operation ${operation}`, needs: OPERATE_ACCESS, principal: null };
   const needs = declared.operation.needs(body, name);
-  const lock = fence === '' ? undefined : (parseFence(fence)?.lock ?? '');
+  const onlyOrders = fence === ORDER_FENCE && (declared.name.startsWith('bullmq.') || declared.name === 'line.read');
+  const lock = fence === '' || onlyOrders ? undefined : (parseFence(fence)?.lock ?? '');
   return {
     description: declared.name,
     needs: lock === undefined ? needs : [...needs, writeAccess('lock', lock)],

@@ -68,6 +68,20 @@ export function bullMQKeyOf(queue: string, kind: BullMQKeyKind, id = ''): string
     : start + hashIfLonger(escapeText(id), LIMITS.name_length_max - start.length);
 }
 
+/**
+ * True for the key of a scheduler or of a deduplication id. No cache gets a copy of these keys, so that the commands
+ * that write them do not wait, and later commands cannot overtake them.
+ */
+export function isUncachedKey(key: string): boolean {
+  return /^\{[^}]+\}[^:]+:(?:scheduler|deduplication):/.test(key);
+}
+
+/**
+ * Sends a read through the log, which orders it with the commands of its session and keeps its result for a retry. The
+ * token is never stale, and belongs to no lock.
+ */
+export const ORDER_FENCE = `concord.bullmq-order:${Number.MAX_SAFE_INTEGER}`;
+
 /** Returns the id of the worker that has generated a lock token, or undefined for a token of the application. */
 export function workerIdOf(token: string): string | undefined {
   return /^[0-9a-f-]{36}:\d{1,16}$/.test(token) ? token.slice(0, 36) : undefined;

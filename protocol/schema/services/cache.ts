@@ -256,7 +256,7 @@ export const CACHE_SERVICE = {
       malformedMessage: 'invalid argument for line.take: expected [mode, backup], with a mode of 1 to 3',
       result: tuple(u53, u32, record, session),
       description:
-        "Acquires a cache line: the right of the sending cache to keep a copy of a key. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. `grant` is 0 in every mode if the session's TTL is above 2,500 ms, and in mode 3 if the key is watched or bound to a session. The cache must then send its writes through the log. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
+        "Acquires a cache line: the right of the sending cache to keep a copy of a key. Mode 1 requests a shared copy, and mode 3 exclusive ownership. Mode 2 requests ownership if no other cache holds the line, and otherwise a shared copy. Result: `[grant, state, record, backup]`. `grant` is a number that identifies this hold, `state` is 1 (shared) or 2 (exclusive), and `record` has the value and its version. If `grant` is 0, the cache holds nothing and must not keep the value. `grant` is 0 in every mode if the session's TTL is above 2,500 ms or the key is that of a BullMQ scheduler or deduplication id, and in mode 3 if the key is watched or bound to a session. The cache must then send its writes through the log. If other caches must first relinquish the line, the leader responds with `pending` and sends the result later.",
       text: ({ mode }, name) => `take ${name} ${stateLetterOf(TAKE_MODE, mode)}`,
       summary: ({ mode }, name) =>
         `cache requests ${name} ${mode === TAKE_MODE.X ? 'to write it (exclusive)' : 'to read it'}`,
@@ -269,7 +269,7 @@ export const CACHE_SERVICE = {
       argument: tuple(),
       result: tuple(u53, u32, record, session),
       description:
-        'Reads a cache key like `line.take` in mode 1, but grants no cache line. The leader logs it in place of a `line.take` whose session has a TTL above 2,500 ms. Argument: `[]`. Result: `[0, 1, record, 0]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
+        'Reads a cache key like `line.take` in mode 1, but grants no cache line. The leader logs it in place of a `line.take` whose session has a TTL above 2,500 ms, or whose key is that of a BullMQ scheduler or deduplication id. Argument: `[]`. Result: `[0, 1, record, 0]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: (_, name) => `peek ${name}`,
       summary: (_, name) => `read ${name} without caching it`,
     }),

@@ -12,6 +12,7 @@ import {
   parsePermissions,
 } from '../../../../protocol/schema/primitives/permissions.js';
 import type { BullMQJobFields } from '../../../../protocol/schema/services/bullmq.js';
+import { ORDER_FENCE } from '../../../../protocol/schema/services/bullmq-format.js';
 import { packPermissions } from '../../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import { encodeEnvelope } from '../../../../protocol/wire/envelope.js';
@@ -153,6 +154,16 @@ const ACCESS_MATRIX: [label: string, message: WireMessage, row: string][] = [
   [
     'raising the fencing token of a lock',
     commandRequest('queue.enqueue', [Buffer.from('1')], { about: 'jobs', fence: 'deploy:99' }),
+    '. . . . x x .',
+  ],
+  [
+    'ordering a BullMQ read with its fence',
+    commandRequest('bullmq.status', [], { about: 'jobs', fence: ORDER_FENCE }),
+    'x x . x x x .',
+  ],
+  [
+    "using BullMQ's fence for another read",
+    commandRequest('queue.size', [], { about: 'jobs', fence: ORDER_FENCE }),
     '. . . . x x .',
   ],
   ["reading a node's status", adminRequest('status'), '. . . x x x .'],
