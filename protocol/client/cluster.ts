@@ -121,6 +121,12 @@ export class Client implements Cluster {
     return blocker && new ConcordError(blocker.code, blocker.message, blocker);
   }
 
+  /** True if all connected nodes have the feature `order`. Not part of the public `Cluster`. */
+  get keepsBullMQOrder(): boolean {
+    const links = this.#connection.links.all.filter((link) => link.isUp);
+    return links.length > 0 && links.every((link) => link.hasFeature('order'));
+  }
+
   groupOf(queue = DEFAULT_QUEUE): string {
     return this.#queues.targetOf(queue).group;
   }
