@@ -7,6 +7,7 @@ import {
   type Pipeline,
   Pipelines,
 } from '../../../protocol/client/adapters/bullmq/pipeline.js';
+import type { Client } from '../../../protocol/client/cluster.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
@@ -19,6 +20,8 @@ const TAG = '{bull}';
 const TAGS = range(32).map((i) => `{p${i}}`);
 const NEIGHBOUR_TAG = TAGS.find((tag) => shardOf(tag) === shardOf(TAG)) as string;
 const DISTANT_TAG = TAGS.find((tag) => shardOf(tag) !== shardOf(TAG)) as string;
+const createPipelines = (keepsBullMQOrder: boolean) =>
+  new Pipelines({ cluster: stub<Client>({ groups: GROUPS, keepsBullMQOrder }) });
 
 describe('the pipeline of a BullMQ connection', () => {
   let pipelines: Pipelines;
@@ -27,7 +30,7 @@ describe('the pipeline of a BullMQ connection', () => {
   let running: Map<string, (error?: unknown) => void>;
 
   beforeEach(() => {
-    pipelines = new Pipelines({ cluster: stub<Cluster>({ groups: GROUPS }) });
+    pipelines = createPipelines(true);
     pipeline = pipelines.of({}, TAG);
     running = new Map();
   });
@@ -72,6 +75,32 @@ describe('the pipeline of a BullMQ connection', () => {
       ['exclusive 6'],
       [],
     ]);
+  });
+
+  /** Makes the calls while another one runs, and returns the positions of those that then run together. */
+  async function listPhases(orders: readonly Order[], bytes = 0): Promise<string[]> {
+    void call('exclusive', 'first');
+    for (const [i, order] of orders.entries()) void pipeline.run(order, () => start(`${i}`), bytes);
+    const phases: string[] = [];
+    while (running.size > 0) phases.push((await end([...running.keys()])).join(''));
+    return phases.slice(0, -1);
+  }
+
+  it('overlaps commands with the queries before a change, but not with the last query', async () => {
+    expect(await listPhases(['command', 'query', 'keyed', 'query', 'command', 'query'])).to.eql(['01234', '5']);
+  });
+
+  it('overlaps no query and no keyed call with a change if a node lacks the feature', async () => {
+    pipeline = createPipelines(false).of({}, TAG);
+    expect(await listPhases(['command', 'command', 'query', 'keyed', 'keyed'])).to.eql(['01', '2', '3', '4']);
+  });
+
+  it('starts no query beside a change that can send further commands', async () => {
+    expect(await listPhases(['change', 'query', 'command'])).to.eql(['0', '12']);
+  });
+
+  it('overlaps up to 1 MiB of jobs', async () => {
+    expect(await listPhases(Array(6).fill('keyed'), 256 << 10)).to.eql(['0123', '45']);
   });
 
   it("lets only the changes of other jobs overtake a worker's read", async () => {

@@ -27,7 +27,7 @@ interface Part {
 /** A job's other fields repeat parts of its body, and stay within the room that a command has to spare. */
 export const bytesOf = ([body]: BullMQJob) => body.length + 256;
 
-const sendAlone = (queue: TargetQueue, jobs: BullMQJob[]) => queue.command('bullmq.add', [Date.now(), jobs, []]);
+export const sendAlone = (queue: TargetQueue, jobs: BullMQJob[]) => queue.command('bullmq.add', [Date.now(), jobs, []]);
 
 export class AddBatcher {
   #iterationEnd: Promise<void> | undefined;

@@ -14,7 +14,7 @@ import { createJobMethods } from './jobs.js';
 import { createBulkMethods, createListingMethods } from './listings.js';
 import { METHOD_RULES, type MethodName, type MethodRule } from './method-table.js';
 import { JobMetrics } from './metrics.js';
-import { NativeQueue } from './native-queue.js';
+import { OrderedQueue } from './ordered-queue.js';
 import { createProducer } from './producer.js';
 import { ClientRegistration, listClients } from './registration.js';
 import { Retries } from './retries.js';
@@ -67,7 +67,7 @@ export function createBackend(
     if (emitter.listenerCount('error') > 0) emitter.emit('error', toBullMQError(shared.library, error, false));
   };
   const connection = borrowed ?? openConnection(shared, options, role, onError);
-  const queue = new NativeQueue(connection, prefix, name);
+  const queue = new OrderedQueue(connection, prefix, name);
   if (name !== '') connection.checkServer(queue.name);
   const metrics = new JobMetrics(queue, options.metrics?.maxDataPoints ?? 0, onError);
   const registration = new ClientRegistration(queue);
@@ -193,14 +193,23 @@ export function createBackend(
     },
   };
   const rethrow = (error: unknown) => Promise.reject(toBullMQError(shared.library, error));
-  function runInOrder({ order, subjectAt = 0 }: MethodRule, args: unknown[], call: () => Promise<unknown>) {
-    if (role === 'worker') {
-      // The argument is a job, or the id of a job or scheduler.
-      const subject = Object(args[subjectAt]).id ?? args[subjectAt];
-      if (order === 'read') return queue.pipeline.readBeside(subject, call);
-      queue.pipeline.awaitReadsOf(subject);
-    }
-    return order === undefined ? call() : queue.pipeline.run(order, call);
+  function runInOrder(rule: MethodRule, args: unknown[], call: () => Promise<unknown>) {
+    const { order, subjectAt = 0, continuesIn } = rule;
+    const { pipeline } = queue;
+    // The argument is a job, or the id of a job or scheduler.
+    const subject = Object(args[subjectAt]).id ?? args[subjectAt];
+    const isRead = order === 'read' || order === 'query';
+    pipeline.awaitRemovalOf(subject);
+    if (isRead && role === 'worker') return pipeline.readBeside(subject, call);
+    // A new job cannot change an existing one.
+    if (!isRead && !rule.adds) pipeline.awaitReadsOf(subject);
+    if (order === undefined) return call();
+    const result = isRead
+      ? pipeline.run(rule.isOneRequest?.(...args) === false ? 'read' : order, (overlaps) =>
+          overlaps ? queue.readInLog(call) : call(),
+        )
+      : pipeline.run(order, call);
+    return continuesIn === undefined ? result : pipeline[continuesIn].during(subject, result);
   }
   const guarded = Object.fromEntries(
     Object.entries(methods).map(([name, method]: [string, (...args: never[]) => Promise<unknown>]) => {

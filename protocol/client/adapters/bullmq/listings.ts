@@ -10,6 +10,8 @@ import { nextChunk, resolveRange } from './native-queue.js';
 
 const PAGE_MAX = 1000;
 
+export const isOnFirstPage = (start: number, end: number) => start >= 0 && end >= 0 && end < PAGE_MAX;
+
 export function createListingMethods(queue: NativeQueue) {
   async function getCounts(types: readonly string[], delayedBefore?: number): Promise<number[]> {
     const { counts = [] } = await queue.status({
@@ -19,7 +21,8 @@ export function createListingMethods(queue: NativeQueue) {
   }
 
   async function listRange(state: BullMQJobState, start: number, end: number, isAscending: boolean): Promise<string[]> {
-    const [total = Number.MAX_SAFE_INTEGER] = start === 0 && end >= -1 ? [] : await getCounts([state]);
+    const needsTotal = !(start === 0 && end >= -1) && !isOnFirstPage(start, end);
+    const [total = Number.MAX_SAFE_INTEGER] = needsTotal ? await getCounts([state]) : [];
     const [first, count] = resolveRange(start, end, total);
     // A range is read from the nearer end.
     const isMirrored = first > total - first - count;

@@ -1,6 +1,8 @@
 /** Declares how each method of BullMQ's backend interface is ordered, and what it does in an outage. */
 import type { IQueueBackend } from 'bullmq';
-import type { Order } from './pipeline.js';
+import { isOnFirstPage } from './listings.js';
+import { COMMAND_JOBS_MAX, type Order } from './pipeline.js';
+import { isNativeField } from './settings.js';
 
 export type MethodName = Exclude<
   {
@@ -19,10 +21,18 @@ export interface MethodRule {
   readonly outage?: 'fail' | 'retry';
   /** The position of the argument that names the call's job. Default: 0. */
   readonly subjectAt?: number;
+  readonly adds?: true;
+  /** If this returns false for the arguments of a `query`, the call is a `read`. */
+  readonly isOneRequest?: (...args: unknown[]) => boolean;
+  /** The pipeline's record of the call, if a large job or flow can make the call send further requests. */
+  readonly continuesIn?: 'reads' | 'removals';
 }
 
 const READ = { order: 'read', outage: 'fail' } as const;
 const CHANGE = { order: 'change', outage: 'fail' } as const;
+const QUERY = { order: 'query', outage: 'fail' } as const;
+const COMMAND = { order: 'command', outage: 'fail' } as const;
+const KEYED = { order: 'keyed', outage: 'fail' } as const;
 const EXCLUSIVE = { order: 'exclusive', outage: 'fail' } as const;
 const BULK = { order: 'bulk', outage: 'fail' } as const;
 /** The call joins a batch. */
@@ -31,7 +41,7 @@ const BATCHED = { outage: 'fail' } as const;
 const UNORDERED = {} as const;
 
 export const METHOD_RULES: Readonly<Record<MethodName, MethodRule>> = {
-  addJob: BATCHED,
+  addJob: { ...BATCHED, adds: true },
   addJobs: BATCHED,
   // A flow enters the pipeline of its own prefix.
   addFlow: { outage: 'fail' },
@@ -44,26 +54,26 @@ export const METHOD_RULES: Readonly<Record<MethodName, MethodRule>> = {
   moveToWaitingChildren: BATCHED,
   moveJobFromActiveToWait: BATCHED,
   retryJob: BATCHED,
-  extendLock: CHANGE,
+  extendLock: COMMAND,
   extendLocks: CHANGE,
   moveStalledJobsToWait: { order: 'change', outage: 'retry' },
 
-  updateData: CHANGE,
-  updateProgress: CHANGE,
-  addLog: CHANGE,
-  clearLogs: CHANGE,
-  changeDelay: CHANGE,
-  changePriority: CHANGE,
-  promote: CHANGE,
-  retryFinishedJob: CHANGE,
-  remove: CHANGE,
+  updateData: COMMAND,
+  updateProgress: COMMAND,
+  addLog: COMMAND,
+  clearLogs: COMMAND,
+  changeDelay: COMMAND,
+  changePriority: COMMAND,
+  promote: COMMAND,
+  retryFinishedJob: COMMAND,
+  remove: { ...COMMAND, continuesIn: 'removals' },
   removeUnprocessedChildren: CHANGE,
-  removeChildDependency: CHANGE,
-  removeDeduplicationKey: EXCLUSIVE,
-  deleteDeduplicationKey: EXCLUSIVE,
-  addJobScheduler: EXCLUSIVE,
-  updateJobSchedulerNextMillis: CHANGE,
-  removeJobScheduler: EXCLUSIVE,
+  removeChildDependency: COMMAND,
+  removeDeduplicationKey: KEYED,
+  deleteDeduplicationKey: KEYED,
+  addJobScheduler: KEYED,
+  updateJobSchedulerNextMillis: COMMAND,
+  removeJobScheduler: KEYED,
 
   retryFinishedJobs: BULK,
   promoteJobs: BULK,
@@ -72,39 +82,39 @@ export const METHOD_RULES: Readonly<Record<MethodName, MethodRule>> = {
   trimEvents: BULK,
   // Redis drains a queue in one step, so a later job must survive.
   drain: EXCLUSIVE,
-  pause: CHANGE,
+  pause: COMMAND,
   setQueueMeta: EXCLUSIVE,
   removeQueueMetaFields: EXCLUSIVE,
-  setRateLimit: CHANGE,
-  removeRateLimitKey: CHANGE,
+  setRateLimit: COMMAND,
+  removeRateLimitKey: COMMAND,
   publishEvent: CHANGE,
 
-  getJobData: READ,
-  getState: READ,
-  isJobInState: { ...READ, subjectAt: 1 },
+  getJobData: { ...QUERY, continuesIn: 'reads' },
+  getState: QUERY,
+  isJobInState: { ...QUERY, subjectAt: 1 },
   // It follows the earlier changes. BullMQ calls it some time after `waitUntilFinished()`, so no call must wait for it.
   isFinished: { outage: 'retry' },
-  getJobLogs: READ,
-  getDeduplicationJobId: READ,
-  getCounts: READ,
-  getCountsPerPriority: READ,
-  getRanges: READ,
-  getDependencyCounts: READ,
+  getJobLogs: QUERY,
+  getDeduplicationJobId: QUERY,
+  getCounts: QUERY,
+  getCountsPerPriority: { ...QUERY, isOneRequest: (priorities) => Object(priorities).length <= COMMAND_JOBS_MAX },
+  getRanges: { ...QUERY, isOneRequest: (_, start = 0, end = 1) => isOnFirstPage(Number(start), Number(end)) },
+  getDependencyCounts: QUERY,
   getDependencies: READ,
   getProcessedChildrenValues: READ,
   getIgnoredChildrenFailures: READ,
   paginate: READ,
-  getJobScheduler: READ,
-  getJobSchedulerData: READ,
+  getJobScheduler: QUERY,
+  getJobSchedulerData: QUERY,
   getJobSchedulersRange: READ,
   getJobSchedulersCount: READ,
-  isJobScheduler: READ,
+  isJobScheduler: QUERY,
   getQueueMeta: READ,
-  getQueueMetaField: READ,
+  getQueueMetaField: { ...QUERY, isOneRequest: isNativeField },
   getQueueMetaFields: READ,
-  hasQueueMetaField: READ,
-  isMaxed: READ,
-  getRateLimitTtl: READ,
+  hasQueueMetaField: { ...QUERY, isOneRequest: isNativeField },
+  isMaxed: QUERY,
+  getRateLimitTtl: QUERY,
   getMetrics: READ,
   getClientList: READ,
 

@@ -6,6 +6,7 @@ import { ConcordError } from '../../../errors.js';
 import { routeQueue } from '../../../schema/routing.js';
 import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
 import { getOrInsert } from '../../../util/maps.js';
+import type { Client } from '../../cluster.js';
 import { tryAsync } from '../../session/arguments.js';
 import { hasCode, isUnavailable } from './failures.js';
 import type { SharedClient } from './shared-client.js';
@@ -17,12 +18,23 @@ import type { SharedClient } from './shared-client.js';
  * - An `exclusive` call runs alone. It can need several requests, or its command can wait for a cached key.
  * - A `bulk` call is exclusive until it calls `endBulkTurn`. Later calls then run between its pages.
  */
-export type Order = 'read' | 'change' | 'exclusive' | 'bulk';
+type Turn = 'read' | 'change' | 'exclusive' | 'bulk';
+
+/**
+ * The further orders choose their turn when they start. They share the turn `change` with each other, unless the nodes
+ * lack the feature `order`, or a call of the order `change` runs, which can send further commands.
+ * - A `command` call sends one command. It always has the turn `change`.
+ * - A `keyed` call sends one command, which can wait for a cached key on older nodes. Otherwise it is `exclusive`.
+ * - A `query` call is one read, which goes through the log if a change waits for it. Otherwise it is a `read`.
+ */
+export type Order = Turn | 'command' | 'keyed' | 'query';
 
 export const COMMAND_BYTES_MAX = 256 << 10;
 export const COMMAND_JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 /** The client and the nodes reject too many concurrent requests. */
 const RUNNING_CALLS_MAX = { shard: 512, total: 8192 };
+/** A large burst of jobs must wait here, where no timeout runs and no other connection waits behind it. */
+const OVERLAPPING_BYTES_MAX = 1 << 20;
 
 interface Rejectable {
   reject(error: unknown): void;
@@ -34,14 +46,18 @@ export interface Batcher<Item extends Rejectable> {
   bytesOf(item: Item): number;
   /** Resolves when the batch has waited long enough for further items. A later call ends this wait. */
   untilDue(): Promise<unknown>;
+  /** True if an `exclusive` batch can be sent like a `keyed` call. The pipeline asks only if another call waits. */
+  canOverlap?(items: Item[]): boolean;
   /** Settles each item. A rejection goes to the items that are left. */
-  send(items: Item[]): Promise<void>;
+  send(items: Item[], overlaps: boolean): Promise<void>;
 }
 
 interface Call extends Rejectable {
   readonly order: Order;
   readonly isBeside?: true;
-  start(): Promise<unknown>;
+  /** The size of a call that adds jobs. */
+  bytes: number;
+  start(overlaps: boolean): Promise<unknown>;
   resolve?(value: unknown): void;
   readonly batch?: Batch;
   next?: Call;
@@ -51,7 +67,6 @@ interface Batch {
   readonly batcher: Batcher<never>;
   readonly items: Rejectable[];
   readonly followers: (() => void)[];
-  bytes: number;
   isDue?: boolean;
 }
 
@@ -60,6 +75,26 @@ interface Shard {
   freeSlots: number;
   /** The pipelines that wait for a slot. They take turns. */
   readonly blocked: Set<Pipeline>;
+}
+
+const isRead = ({ order }: Call) => order === 'read' || order === 'query';
+
+/** The jobs or schedulers of some unfinished calls. */
+class Subjects {
+  readonly #counts = new Map<unknown, number>();
+
+  has(subject: unknown): boolean {
+    return this.#counts.has(subject);
+  }
+
+  during<T>(subject: unknown, call: Promise<T>): Promise<T> {
+    this.#counts.set(subject, (this.#counts.get(subject) ?? 0) + 1);
+    return call.finally(() => {
+      const count = this.#counts.get(subject) as number;
+      if (count === 1) this.#counts.delete(subject);
+      else this.#counts.set(subject, count - 1);
+    });
+  }
 }
 
 export class Pipelines {
@@ -81,7 +116,9 @@ export class Pipelines {
       shard ??= this.#shardOf(tag);
       return shard ?? this.#unknownShard;
     };
-    return getOrInsert(byTag, tag, () => new Pipeline(findShard));
+    // The application's client can come from an older copy of the library.
+    const keepsOrder = () => (this.#client.cluster as Partial<Client> | undefined)?.keepsBullMQOrder === true;
+    return getOrInsert(byTag, tag, () => new Pipeline(findShard, keepsOrder));
   }
 
   #shardOf(tag: string): Shard | undefined {
@@ -98,21 +135,31 @@ export class Pipeline {
    * Only the `bulk` call that has the turn finds a function here.
    */
   endBulkTurn: (() => Promise<void>) | undefined;
+  /** The reads whose requests a later change of the same subject could overtake. */
+  readonly reads = new Subjects();
+  /** The removal of a large flow takes several commands, which a later call for the same job could overtake. */
+  readonly removals = new Subjects();
   readonly #findShard: () => Shard;
+  readonly #keepsOrder: () => boolean;
   #first: Call | undefined;
   #last: Call | undefined;
   #runningCount = 0;
-  #runningOrder: Order = 'read';
+  #runningTurn: Turn = 'read';
+  #runningBytes = 0;
+  /** Counts the running calls of the order `change`. */
+  #runningChangeCount = 0;
+  /** Counts the waiting calls that are not reads. */
+  #waitingWriteCount = 0;
   #lastChange: Promise<unknown> = Promise.resolve();
-  /** For each subject, the last read of `readBeside` that has not ended. */
-  readonly #readsBySubject = new Map<unknown, Promise<unknown>>();
 
-  constructor(findShard: () => Shard) {
+  constructor(findShard: () => Shard, keepsOrder: () => boolean) {
     this.#findShard = findShard;
+    this.#keepsOrder = keepsOrder;
   }
 
-  run<T>(order: Order, start: () => Promise<T>): Promise<T> {
-    return new Promise((resolve, reject) => this.#push({ order, start, resolve, reject }));
+  /** `overlaps` is true if the call has the turn `change`. */
+  run<T>(order: Order, start: (overlaps: boolean) => Promise<T>, bytes = 0): Promise<T> {
+    return new Promise((resolve, reject) => this.#push({ order, bytes, start, resolve, reject }));
   }
 
   /** Resolves when the earlier changes have ended. */
@@ -130,29 +177,36 @@ export class Pipeline {
   readBeside<T>(subject: unknown, read: () => Promise<T>): Promise<T> {
     const start = () => this.#lastChange.then(read);
     const result = new Promise<T>((resolve, reject) =>
-      this.#push({ order: 'change', isBeside: true, start, resolve, reject }),
+      this.#push({ order: 'change', isBeside: true, bytes: 0, start, resolve, reject }),
     );
-    const forget = () => this.#readsBySubject.get(subject) === ended && this.#readsBySubject.delete(subject);
-    const ended: Promise<unknown> = Promise.allSettled([result, this.#readsBySubject.get(subject)]).then(forget);
-    this.#readsBySubject.set(subject, ended);
-    return ended.then(() => result);
+    return this.reads.during(subject, result);
   }
 
   awaitReadsOf(subject: unknown): void {
-    if (this.#readsBySubject.has(subject)) this.#push({ order: 'exclusive', start: async () => {}, reject() {} });
+    if (this.reads.has(subject)) this.#pushBarrier();
+  }
+
+  awaitRemovalOf(jobId: unknown): void {
+    if (this.removals.has(jobId)) this.#pushBarrier();
+  }
+
+  #pushBarrier(): void {
+    this.#push({ order: 'exclusive', bytes: 0, start: async () => {}, reject() {} });
   }
 
   /** Adds `item` to the last call, if that is a waiting batch with space for it. */
   join<Item extends Rejectable>(batcher: Batcher<Item>, item: Item): void {
     const bytes = batcher.bytesOf(item);
-    const open = this.#last?.batch;
-    if (open?.batcher === batcher && open.items.length < COMMAND_JOBS_MAX && open.bytes + bytes <= COMMAND_BYTES_MAX) {
+    const last = this.#last;
+    const open = last?.batch;
+    const fits = last !== undefined && last.bytes + bytes <= COMMAND_BYTES_MAX;
+    if (fits && open?.batcher === batcher && open.items.length < COMMAND_JOBS_MAX) {
       open.items.push(item);
-      open.bytes += bytes;
+      last.bytes += bytes;
       return;
     }
     const items = [item];
-    const batch: Batch = { batcher, items, followers: [], bytes };
+    const batch: Batch = { batcher, items, followers: [] };
     const resolve = () => {
       for (const follow of batch.followers) follow();
     };
@@ -160,18 +214,22 @@ export class Pipeline {
       for (const { reject } of items) reject(error);
       resolve();
     };
-    this.#push({ order: batcher.order, start: () => batcher.send(items), resolve, reject, batch });
+    const start = (overlaps: boolean) => batcher.send(items, overlaps);
+    this.#push({ order: batcher.order, bytes, start, resolve, reject, batch });
   }
 
   #push(call: Call): void {
     if (this.#last === undefined) this.#first = call;
     else this.#last.next = call;
     this.#last = call;
+    if (!isRead(call)) this.#waitingWriteCount++;
     this.#advance();
   }
 
   #advance(): void {
-    for (let call = this.#first; call !== undefined && this.#hasTurn(call); call = this.#first) {
+    for (let call = this.#first; call !== undefined; call = this.#first) {
+      const turn = this.#chooseTurn(call);
+      if (!this.#hasTurn(call, turn)) return;
       const shard = this.#findShard();
       if (shard.freeSlots === 0) {
         shard.blocked.add(this);
@@ -179,12 +237,38 @@ export class Pipeline {
       }
       this.#first = call.next;
       if (this.#first === undefined) this.#last = undefined;
-      this.#start(call, shard);
+      if (!isRead(call)) this.#waitingWriteCount--;
+      this.#start(call, turn, shard);
     }
   }
 
-  #hasTurn({ order, batch, next }: Call): boolean {
-    const canOverlap = order === this.#runningOrder && (order === 'read' || order === 'change');
+  #chooseTurn({ order, bytes, batch, next }: Call): Turn {
+    switch (order) {
+      case 'command':
+        return 'change';
+      case 'keyed':
+        return this.#canOverlap(bytes) ? 'change' : 'exclusive';
+      case 'query': {
+        // The change must wait for the running reads anyway.
+        const isReading = this.#runningCount > 0 && this.#runningTurn === 'read';
+        return this.#waitingWriteCount > 0 && !isReading && this.#canOverlap(0) ? 'change' : 'read';
+      }
+      case 'exclusive':
+        // The last batch delays no call, and grows while it waits.
+        return next && this.#canOverlap(bytes) && batch?.batcher.canOverlap?.(batch.items as never[])
+          ? 'change'
+          : order;
+      default:
+        return order;
+    }
+  }
+
+  #canOverlap(bytes: number): boolean {
+    return this.#runningChangeCount === 0 && this.#runningBytes + bytes <= OVERLAPPING_BYTES_MAX && this.#keepsOrder();
+  }
+
+  #hasTurn({ batch, next }: Call, turn: Turn): boolean {
+    const canOverlap = turn === this.#runningTurn && (turn === 'read' || turn === 'change');
     if (this.#runningCount > 0 && !canOverlap) return false;
     if (batch === undefined || next !== undefined) return true;
     if (batch.isDue === undefined) {
@@ -197,16 +281,20 @@ export class Pipeline {
     return batch.isDue;
   }
 
-  #start(call: Call, shard: Shard): void {
+  #start(call: Call, turn: Turn, shard: Shard): void {
     shard.freeSlots--;
     this.#runningCount++;
-    this.#runningOrder = call.order;
+    this.#runningTurn = turn;
+    this.#runningBytes += call.bytes;
+    if (call.order === 'change') this.#runningChangeCount++;
     let hasTurn = true;
     const endTurn = () => {
       if (!hasTurn) return;
       hasTurn = false;
       this.endBulkTurn = undefined;
       this.#runningCount--;
+      this.#runningBytes -= call.bytes;
+      if (call.order === 'change') this.#runningChangeCount--;
       shard.freeSlots++;
       for (const pipeline of shard.blocked) {
         if (shard.freeSlots === 0) break;
@@ -221,7 +309,7 @@ export class Pipeline {
         endTurn();
         await waiting;
       };
-    const ended = tryAsync(call.start).then(
+    const ended = tryAsync(() => call.start(turn === 'change')).then(
       (value) => {
         call.resolve?.(value);
         endTurn();
@@ -234,7 +322,7 @@ export class Pipeline {
         endTurn();
       },
     );
-    if (call.order === 'change' && !call.isBeside) this.#lastChange = ended;
+    if (turn === 'change' && !call.isBeside) this.#lastChange = ended;
   }
 
   #rejectWaiting({ code, message }: ConcordError): void {
@@ -242,5 +330,6 @@ export class Pipeline {
     for (; this.#first !== undefined; this.#first = this.#first.next)
       this.#first.reject(new ConcordError(code, text, { definite: true }));
     this.#last = undefined;
+    this.#waitingWriteCount = 0;
   }
 }

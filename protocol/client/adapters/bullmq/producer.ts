@@ -3,13 +3,14 @@ import { randomInt } from 'node:crypto';
 import type { IQueueBackend, JobJson, JobsOptions } from 'bullmq';
 import { clipText } from '../../../encoding/fields.js';
 import { encodeValue } from '../../../encoding/user-value.js';
+import { ConcordError } from '../../../errors.js';
 import { toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQJob, BullMQJobFields } from '../../../schema/services/bullmq.js';
 import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
 import type { JobBody } from '../../../schema/services/bullmq-format.js';
 import type { OpenChildPolicy } from '../../../schema/services/flows.js';
 import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queue-model.js';
-import { bytesOf, type Verdict } from './add-batcher.js';
+import { bytesOf, sendAlone, type Verdict } from './add-batcher.js';
 import type { Connection } from './connection.js';
 import { hasCode, isUnavailable, toRefusalError } from './failures.js';
 import { checkSize, DATA_BYTES_MAX, toMs, toNativeName, toPlacement, toReference } from './job-format.js';
@@ -20,6 +21,8 @@ type FlowEntry = Parameters<IQueueBackend['addFlow']>[0][number];
 
 interface Addition {
   readonly job: BullMQJob;
+  /** True if the job can end a command for another reason than a lack of room. */
+  readonly isSpecial: boolean;
   resolve(verdict: Verdict): void;
   reject(error: unknown): void;
 }
@@ -27,16 +30,23 @@ interface Addition {
 const TEXT_BYTES_MAX = BULLMQ_SERVICE.limits.bullmq_text_length_max.value;
 /** The backend of 0.4.0 reads the ids of children from their parent's body, and its flows had up to this many jobs. */
 const LISTED_CHILDREN_MAX = 1000;
+/** With more of these jobs, one command and a wait for its response cost less than a command for each. */
+const SPECIAL_JOBS_MAX = 32;
 
 export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob' | 'addJobs' | 'addFlow'> {
   const batcher: Batcher<Addition> = {
     order: 'exclusive',
     bytesOf: ({ job }) => bytesOf(job),
     untilDue: () => queue.shared.adds.untilIterationEnd(),
-    send: (additions) => sendAll(queue, additions),
+    canOverlap: (additions) => additions.filter(({ isSpecial }) => isSpecial).length <= SPECIAL_JOBS_MAX,
+    send: (additions, overlaps) => (overlaps ? sendOnce : sendAll)(queue, additions),
   };
-  const add = (job: BullMQJob) =>
-    new Promise<Verdict>((resolve, reject) => queue.pipeline.join(batcher, { job, resolve, reject }));
+  function add(job: BullMQJob, { id, parent, opts }: JobJson): Promise<Verdict> {
+    const isSpecial = Boolean(parent || opts.deduplication);
+    queue.pipeline.awaitRemovalOf(id);
+    if (parent) queue.pipeline.awaitRemovalOf(parent.id);
+    return new Promise((resolve, reject) => queue.pipeline.join(batcher, { job, isSpecial, resolve, reject }));
+  }
 
   function toJobId(verdict: Verdict, { parentKey }: JobJson): string {
     if (typeof verdict === 'number') throw toRefusalError(verdict, { parentKey, command: 'addJob' });
@@ -44,12 +54,13 @@ export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob'
   }
 
   return {
-    addJob: async (job, jobId) => toJobId(await add(toWire(queue, job, jobId)), job),
+    addJob: async (job, jobId) => toJobId(await add(toWire(queue, job, jobId), job), job),
     async addJobs(entries, onJobAdded) {
       // A job beyond a limit rejects all of the jobs, before any of them is added.
       const jobs = entries.map(({ job, jobId }) => toWire(queue, job, jobId));
       const adding = jobs.map(async (job, index) => {
-        const jobId = toJobId(await add(job), entries[index]?.job as JobJson);
+        const json = entries[index]?.job as JobJson;
+        const jobId = toJobId(await add(job, json), json);
         onJobAdded?.(index, jobId);
         return jobId;
       });
@@ -58,9 +69,12 @@ export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob'
     },
     async addFlow(entries) {
       if (entries[0] === undefined) return [];
-      const { connection, shared } = queue;
-      const pipeline = shared.pipelines.of(connection, connection.tagOf(entries[0].prefix));
-      const verdicts = await pipeline.run('exclusive', () => addFlows(connection, entries));
+      const flows = toFlows(queue.connection, entries);
+      const { pipeline } = flows.queue;
+      const order = flows.first.length === entries.length ? 'keyed' : 'exclusive';
+      const bytes = flows.first.reduce((sum, job) => sum + bytesOf(job), 0);
+      for (const { jobId } of entries) pipeline.awaitRemovalOf(jobId);
+      const verdicts = await pipeline.run(order, () => addFlows(entries, flows), bytes);
       return verdicts.map((verdict) => [null, typeof verdict === 'number' ? -verdict : verdict]);
     },
   };
@@ -81,8 +95,36 @@ async function sendAll(queue: NativeQueue, additions: readonly Addition[]): Prom
   }
 }
 
-/** Adds all flows or none. Each entry follows that of its parent. */
-async function addFlows(connection: Connection, entries: readonly FlowEntry[]): Promise<Verdict[]> {
+/** Sends all jobs at once and resends none, because later commands are already in flight by then. */
+async function sendOnce(queue: NativeQueue, additions: readonly Addition[]): Promise<void> {
+  const parts: Addition[][] = [];
+  for (const [i, addition] of additions.entries()) {
+    if (i === 0 || addition.isSpecial || additions[i - 1]?.isSpecial) parts.push([]);
+    parts.at(-1)?.push(addition);
+  }
+  const sendPart = async (part: readonly Addition[]) => {
+    try {
+      const jobs = part.map(({ job }) => job);
+      const verdicts = await sendAlone(queue, jobs);
+      for (const [i, verdict] of verdicts.entries()) part[i]?.resolve(verdict);
+      if (verdicts.length < part.length) throw createFullError(queue.name);
+    } catch (error) {
+      for (const { reject } of part) reject(error);
+      return error;
+    }
+    return undefined;
+  };
+  const outage = (await Promise.all(parts.map(sendPart))).find(isUnavailable);
+  if (outage !== undefined) throw outage;
+}
+
+function createFullError(queue: string): ConcordError {
+  const message = `queue ${queue} or its shard is full: process or remove jobs first, or raise the queue's limits`;
+  return new ConcordError('QUEUE_FULL', message, { definite: true, details: { queue } });
+}
+
+/** Returns the entries' jobs, and those that fit into the first command. Each entry follows that of its parent. */
+function toFlows(connection: Connection, entries: readonly FlowEntry[]) {
   const { prefix, queueName } = entries[0] as FlowEntry;
   const queue = new NativeQueue(connection, prefix, queueName);
   const childrenByKey = new Map<string | undefined, [string, string][]>();
@@ -95,13 +137,21 @@ async function addFlows(connection: Connection, entries: readonly FlowEntry[]): 
     return { job, jobId, children, fields: { expected, queue: queue.nativeNameOf(`${prefix}:${queueName}`) } };
   });
   const jobs = nodes.map(({ job, jobId, fields, children }) => toWire(queue, job, jobId, fields, children));
-  const first = nextChunk(jobs, 0, bytesOf);
+  return { queue, jobs, first: nextChunk(jobs, 0, bytesOf) };
+}
+
+/** Adds all flows or none. */
+async function addFlows(
+  entries: readonly FlowEntry[],
+  { queue, jobs, first }: ReturnType<typeof toFlows>,
+): Promise<Verdict[]> {
   // A staged job has no result, so a later job that can be deduplicated starts another command. It has no parent.
   const end = [...entries, undefined].findIndex(
     (entry, i) => i >= first.length && (entry?.jobData.opts.deduplication ?? !entry),
   );
   const verdicts = await commitFlows(queue, first, jobs.slice(first.length, end));
-  const rest = end < entries.length ? await addFlows(connection, entries.slice(end)) : [];
+  const others = entries.slice(end);
+  const rest = others.length > 0 ? await addFlows(others, toFlows(queue.connection, others)) : [];
   return entries.map(({ jobId }, i) => verdicts[i] ?? rest[i - end] ?? jobId);
 }
 

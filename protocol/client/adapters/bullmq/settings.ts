@@ -29,6 +29,8 @@ const KEEP_ALL = {
   keep_dead_ms: 0,
 };
 
+export const isNativeField = (field: unknown) => field === 'paused' || field === 'concurrency';
+
 const readMetadata = async (queue: NativeQueue) =>
   (await queue.cache.get<Metadata>(queue.keyOf('meta'), queue.options)) ?? {};
 const changeMetadata = (queue: NativeQueue, change: (metadata: Metadata) => Metadata) =>
@@ -83,8 +85,7 @@ export function createSettingsMethods(queue: NativeQueue) {
   }
 
   async function getQueueMetaField(field: string): Promise<string | null> {
-    const isNative = field === 'paused' || field === 'concurrency';
-    return (await (isNative ? readNativeFields() : getQueueMeta()))[field] ?? null;
+    return (await (isNativeField(field) ? readNativeFields() : getQueueMeta()))[field] ?? null;
   }
 
   return {
