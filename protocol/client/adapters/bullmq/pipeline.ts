@@ -49,7 +49,7 @@ export interface Batcher<Item extends Rejectable> {
   /** True if an `exclusive` batch can be sent like a `keyed` call. The pipeline asks only if another call waits. */
   canOverlap?(items: Item[]): boolean;
   /** Settles each item. A rejection goes to the items that are left. */
-  send(items: Item[], overlaps: boolean): Promise<void>;
+  send(items: Item[], overlaps?: boolean): Promise<void>;
 }
 
 interface Call extends Rejectable {
