@@ -97,6 +97,15 @@ describe('the round trips of concurrent BullMQ calls', () => {
     expect(Object(cluster.command).mock.callCount()).to.equal(2);
   });
 
+  it('take no detour through a follower for a read', async () => {
+    await using three = await startTestCluster({ nodes: 3 });
+    const client = await three.connect();
+    for (const queue of range(8).map((i) => `{p${i}}mail`)) {
+      const { node } = await client.command('bullmq.add', [0, [], []], { queue });
+      expect((await client.read('bullmq.status', [], { queue })).node).to.equal(node);
+    }
+  });
+
   it('show each read exactly the changes before it', async () => {
     const counts = range(20).map(() => Promise.all([add(), app.queue.getWaitingCount()]).then(([, count]) => count));
     expect(await Promise.all(counts)).to.eql(range(20).map((i) => i + 1));

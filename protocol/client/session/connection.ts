@@ -196,7 +196,9 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
       const resolved = this.checkCall(options);
       const body = encodeRequestBody(name, 'read', argument);
       const operation = OPERATIONS[name].number;
-      const kind = { hasEffect: false, responseKind: 'reply', group: destination.group } as const;
+      // BullMQ's later changes wait for its reads, and a follower would first have to catch up with the leader.
+      const prefersLeader = name.startsWith('bullmq.');
+      const kind = { hasEffect: false, responseKind: 'reply', group: destination.group, prefersLeader } as const;
       const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) => ({
         kind: 'read',
         correlation,

@@ -33,6 +33,8 @@ export interface QuerySpec {
   /** The Raft group that the query is addressed to, or '' for none. */
   readonly group: string;
   readonly needsLeader: boolean;
+  /** If true, the query tries the leader first, although any node can serve it. */
+  readonly prefersLeader?: boolean | undefined;
   /** If false, the query fails on a redirect or a missing route instead of retrying on another node. */
   readonly followsRedirects: boolean;
   /** True if the query changes state, so that its outcome is unknown if the response is lost. */
@@ -328,7 +330,8 @@ export class Query implements HeapTimer, LinkRequest {
     if (this.#isBoundToInstance()) return ifUntried(links.connectedLink(this.#lastNode));
     if (node !== '') return ifUntried(links.connectedLink(node));
     if (!this.#spec.needsLeader) {
-      const preferred = ifUntried(links.connectedLink(this.#leaderHint)) ?? ifUntried(links.readLink(group));
+      const first = this.#spec.prefersLeader ? links.leaderLink(group) : links.readLink(group);
+      const preferred = ifUntried(links.connectedLink(this.#leaderHint)) ?? ifUntried(first);
       return preferred ?? links.firstAvailable(this.#triedLinks);
     }
     const leader = links.leaderLink(group);

@@ -12,7 +12,7 @@ import { QUEUED_CALLS_MAX } from './send-queue.js';
 import type { CallResponse } from './types.js';
 
 /** A query's properties, and the kind of response message that it expects. */
-export type QueryKind = Pick<QuerySpec, 'hasEffect' | 'group' | 'atMostOnce'> & {
+export type QueryKind = Pick<QuerySpec, 'hasEffect' | 'group' | 'atMostOnce' | 'prefersLeader'> & {
   readonly responseKind: 'reply' | 'answer';
 };
 
@@ -40,6 +40,7 @@ export function runQuery(
         node,
         group: kind.group,
         needsLeader: false,
+        prefersLeader: kind.prefersLeader,
         followsRedirects,
         hasEffect: kind.hasEffect,
         atMostOnce: kind.atMostOnce === true,
