@@ -2,6 +2,7 @@
 import type { ArgumentOf, OperationName } from '../../../schema/operations.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import { ORDER_FENCE } from '../../../schema/services/bullmq-format.js';
+import type { WaitListeners } from '../../session/call.js';
 import { NativeQueue } from './native-queue.js';
 
 export class OrderedQueue extends NativeQueue {
@@ -51,11 +52,16 @@ export class OrderedQueue extends NativeQueue {
     return changing;
   }
 
-  override command<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: NativeQueue['options']) {
+  override command<N extends OperationName>(
+    name: N,
+    argument: ArgumentOf<N>,
+    options?: NativeQueue['options'],
+    listeners?: WaitListeners,
+  ) {
     if (name === 'bullmq.change') {
       const [job, action, fields] = argument as ArgumentOf<'bullmq.change'>;
       if (action === 'remove' && fields.some(([field]) => field === 'cursor')) this.#largeFlows.add(job);
     }
-    return super.command(name, argument, options);
+    return super.command(name, argument, options, listeners);
   }
 }
