@@ -241,11 +241,7 @@ export const MESSAGES = {
     ok: flag,
     result: bytes(LIMITS.frame_bytes_max),
   }),
-  /**
-   * The leader has received a job that will probably end this waiting `bullmq.work`, so the worker can fetch already.
-   * The command still waits until its `outcome`. `others` is true if further commands wait for the queue. Sent only to
-   * clients with the feature `wakeup:1`.
-   */
+  /** A job will probably end this waiting `bullmq.work`. Sent only to clients with the feature `wakeup:1`. */
   wakeup: message(36, 'node', { group, session: u53, lane: u53, others: flag }),
   /** The response to `keepalive`, `admin` and `subscribe`. */
   answer: message(25, 'node', { correlation, value: any }),
