@@ -7,6 +7,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { findOperation } from '../../protocol/schema/operations.js';
 import type { SubscriptionRules, Topic } from '../../protocol/schema/services/service.js';
+import { getOrInsert } from '../../protocol/util/maps.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { ChangeFeed } from '../engine/change-feed.js';
 import type { Outcome } from '../engine/service.js';
@@ -26,6 +27,10 @@ import { TopicIndex } from './topic-index.js';
 const SERVE_BUDGET_MS = 5;
 /** How long a subscription can wait for a majority to confirm the leader. */
 const BARRIER_WAIT_MS_MAX = 5000;
+/** From this many subscribers of a topic on, a socket write for each costs more than the change itself. */
+const CROWD_MIN = 8;
+/** How long a crowd's page can wait for a further change, if its read allows that. */
+const CROWD_WAIT_MS = 50;
 
 type OpenMessage = MessageOf<'subscription_open'>;
 
@@ -71,12 +76,15 @@ interface Subscription {
    */
   barrierIndex: number;
   hasRequestedReadIndex: boolean;
+  /** True if the last change has affected a crowd, and the subscription has not waited for `CROWD_WAIT_MS` yet. */
+  mayWait: boolean;
 }
 
 /** The result of one read for a subscription. `next` is undefined if the subscription ends with `outcome`. */
 interface Page {
   readonly outcome: Outcome;
   readonly isEmpty: boolean;
+  readonly canWait?: boolean | undefined;
   readonly next: { readonly argument: unknown; readonly body: Buffer } | undefined;
 }
 
@@ -91,6 +99,8 @@ export class SubscriptionTable {
   readonly #affected = new Set<ReadonlySet<Subscription>>();
   /** The subscriptions that must be read, in the order in which they are served. */
   readonly #due = new Set<Subscription>();
+  /** The monotonic time at which each postponed page must be sent. The earliest comes first. */
+  readonly #postponed = new Map<Subscription, number>();
 
   constructor(groups: Groups, host: SubscriptionHost) {
     this.#groups = groups;
@@ -99,6 +109,11 @@ export class SubscriptionTable {
 
   get size(): number {
     return this.#size;
+  }
+
+  /** Returns the monotonic time at which `serve` must send a postponed page, or Infinity. */
+  deadline(): number {
+    return this.#postponed.values().next().value ?? Number.POSITIVE_INFINITY;
   }
 
   /** Opens a subscription whose permissions were checked, or sends the reason why it cannot be opened. */
@@ -133,8 +148,18 @@ export class SubscriptionTable {
   serve(): void {
     if (this.#size === 0) return;
     for (const source of this.#sources.values()) this.#endIfOutdated(source);
-    for (const subscriptions of this.#affected) for (const subscription of subscriptions) this.#due.add(subscription);
+    for (const subscriptions of this.#affected)
+      for (const subscription of subscriptions) {
+        subscription.mayWait = subscriptions.size >= CROWD_MIN;
+        this.#due.add(subscription);
+      }
     this.#affected.clear();
+    for (const [subscription, dueAt] of this.#postponed) {
+      if (dueAt > this.#host.now()) break;
+      this.#postponed.delete(subscription);
+      subscription.mayWait = false;
+      this.#due.add(subscription);
+    }
     if (this.#due.size === 0) return;
     const deadline = this.#host.now() + SERVE_BUDGET_MS;
     const sharedPages = new Map<string, Page>();
@@ -178,6 +203,7 @@ export class SubscriptionTable {
       argument,
       barrierIndex: replica.raft.log.last + 1,
       hasRequestedReadIndex: false,
+      mayWait: false,
     });
     return undefined;
   }
@@ -259,6 +285,7 @@ export class SubscriptionTable {
     source.topics.delete(topic, subscription);
     this.#count(subscriber, -1);
     this.#due.delete(subscription);
+    this.#postponed.delete(subscription);
     if (source.subscriptions.size > 0) return;
     source.feed.observer = undefined;
     this.#sources.delete(source.feed);
@@ -290,7 +317,12 @@ export class SubscriptionTable {
       this.#fail(subscription, this.#host.reportException(findOperation(request.operation)?.name ?? 'a read', error));
       return;
     }
-    const { outcome, isEmpty, next } = page;
+    const { outcome, isEmpty, canWait, next } = page;
+    if (!isEmpty && canWait && subscription.mayWait) {
+      getOrInsert(this.#postponed, subscription, () => this.#host.now() + CROWD_WAIT_MS);
+      return;
+    }
+    this.#postponed.delete(subscription);
     if (!isEmpty && source.replica.applied < subscription.barrierIndex) {
       if (!subscription.hasRequestedReadIndex) source.unconfirmed.push(subscription);
       subscription.hasRequestedReadIndex = true;
@@ -341,7 +373,12 @@ function readPage({ source, rules, request, argument }: Subscription): Page {
   const result = decode(outcome.bytes);
   const next = rules.next(argument, result);
   if (next === undefined) return { outcome, isEmpty: false, next: undefined };
-  return { outcome, isEmpty: rules.isEmpty(argument, result), next: { argument: next, body: encode(next) } };
+  return {
+    outcome,
+    isEmpty: rules.isEmpty(argument, result),
+    canWait: rules.canWait?.(result),
+    next: { argument: next, body: encode(next) },
+  };
 }
 
 function limitError(limit: number, scope: string): ConcordError {

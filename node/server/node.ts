@@ -342,7 +342,7 @@ export class Node {
 
   // Send messages and write entries first, so that peers and the disk work while this node applies committed entries.
   #advanceGroups(now: number, isMaintenanceDue: boolean): number {
-    const { placement, stateStorage, commands } = this.#subsystems;
+    const { placement, stateStorage, commands, subscriptions } = this.#subsystems;
     const haveMembersChanged = isMaintenanceDue && this.#maintainBeforeProposing(now);
     this.groups.propose(now);
     const output = this.groups.takeOutput();
@@ -364,7 +364,7 @@ export class Node {
       this.files.poll();
       if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.onIterationEnd(now);
     }
-    this.#subsystems.subscriptions.serve();
+    subscriptions.serve();
     commands.retry();
     if (isMaintenanceDue) this.#maintainAfterApplying(now);
     else if (changes.length > 0) this.#subsystems.loop.wake();
@@ -372,7 +372,13 @@ export class Node {
     if (hasProgress) this.#subsystems.status.markChanged();
     const isMaintained = this.groups.changeCount === this.#maintainedChangeCount;
     const maintenanceDeadline = isMaintained ? this.#maintenanceDueAt : this.#maintenanceDeadline();
-    return Math.min(maintenanceDeadline, stateStorage.poll(), commands.deadline(), this.groups.deadline());
+    return Math.min(
+      maintenanceDeadline,
+      stateStorage.poll(),
+      commands.deadline(),
+      subscriptions.deadline(),
+      this.groups.deadline(),
+    );
   }
 
   /** Returns the monotonic time until which loop iterations can skip the maintenance tasks. */

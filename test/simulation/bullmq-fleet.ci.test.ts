@@ -77,6 +77,8 @@ describe('a fleet of BullMQ workers', () => {
   describe('while it is idle', () => {
     it('writes no log entry, and reads once per process and stalled interval', async () => {
       for (const name of ['a', 'b']) await startWorkers(name, { concurrency: 5 }, 20, 30);
+      // The registrations subscribe after their first interval.
+      await cluster.advance(2 * SETTLE_MS);
       const { entries, reads } = await costOf(() => cluster.advance(120_000));
       expect({ entries, reads }).to.deep.equal({ entries: [], reads: 2 * 4 });
     });
@@ -144,6 +146,34 @@ describe('a fleet of BullMQ workers', () => {
         await cluster.advance(JOB_INTERVAL_MS);
       });
       expect(entries).to.have.length(2);
+    });
+  });
+
+  describe('with listeners', () => {
+    /** Returns the events that one of the listeners has emitted 10 ms, 30 ms and 70 ms after a job was added. */
+    async function eventsOverTime(listeners: number, job_ms: number): Promise<string[]> {
+      const { QueueEvents } = await startProcess('listeners');
+      const [first] = Array.from({ length: listeners }, () => new QueueEvents('q0', OPTIONS));
+      await startWorkers('a', {}, job_ms);
+      await addLoneJobs();
+      const events: string[] = [];
+      for (const name of ['waiting', 'active', 'completed'] as const) first?.on(name, () => events.push(name));
+      await add();
+      const seen: string[] = [];
+      for (const ms of [10, 20, 40]) seen.push(await cluster.advance(ms).then(() => events.splice(0).join()));
+      return seen;
+    }
+
+    it('sends each event at once to a few', async () => {
+      expect(await eventsOverTime(7, 20)).to.deep.equal(['waiting,active', 'completed', '']);
+    });
+
+    it("sends all of a short job's events in one page to a crowd", async () => {
+      expect(await eventsOverTime(8, 20)).to.deep.equal(['', 'waiting,active,completed', '']);
+    });
+
+    it("does not keep a crowd waiting for a long job's end", async () => {
+      expect(await eventsOverTime(8, 200)).to.deep.equal(['', '', 'waiting,active']);
     });
   });
 

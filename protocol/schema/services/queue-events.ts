@@ -29,6 +29,8 @@ export const EVENT_ROW = params(
   param('key', text(JOB_KEY_BYTES_MAX), 'the key of the job, or `""`'),
 );
 
+const STARTING_EVENTS: ReadonlySet<string> = new Set(['added', 'ready', 'taken']);
+
 export const EVENT_OPERATIONS = {
   'queue.progress': command(101, {
     since: 3,
@@ -70,6 +72,10 @@ export const EVENT_OPERATIONS = {
       isEmpty(argument, page) {
         const { missed, more, events = [] } = fromPairs(page);
         return fromPairs(argument).continues === true && !missed && !more && events.length === 0;
+      },
+      canWait(page) {
+        const { missed, more, events = [] } = fromPairs(page);
+        return !missed && !more && events.every((row) => STARTING_EVENTS.has(EVENT_ROW.toFields(row).event));
       },
     },
     description: `Returns the events of a queue that follow a cursor, and as a subscription sends each further event. Argument: \`after\`: an event number (default: the last event, or with \`job\` the start of the retained events). \`job\`: selects the events of one job. \`lifecycle\`: includes the lifecycle events, which the queue must record. \`continues\`: omits the first page of a subscription if it is empty. Result: \`last\`: the cursor for the next read. \`missed\`: the number of events that were discarded before this read. \`more\`: further events exist. \`events\`: \`[[event number, job ID or 0, event, ms ago, value, job name or "", job key or ""]...]\`. The events and values are those of \`queue.events\`, and the lifecycle events \`${JOB_EVENTS.slice(STATUS_EVENTS.length).join('`, `')}\`. The value of \`delayed\` is the delay in ms. A client must ignore events that it does not know. Fails as \`queue.events\` does.`,

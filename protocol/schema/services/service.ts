@@ -46,6 +46,8 @@ export interface SubscriptionRules<A, R> {
   next(argument: A, result: R): A | undefined;
   /** True if a result that is not final has nothing new. The leader does not send it, and waits for a change. */
   isEmpty(argument: A, result: R): boolean;
+  /** True if a further change usually follows soon. On a topic with many subscribers, the leader briefly waits for it. */
+  canWait?(result: R): boolean;
 }
 
 /** A command or read with the argument type `A` and the result type `R`, each encoded as one MessagePack value. */
@@ -146,6 +148,7 @@ function createOperation<L extends Field<unknown>, R>(
     ...(staged && { staged: (value) => staged(toFields(value)) }),
     ...(subscription && {
       subscription: {
+        ...subscription,
         topic: (value, name) => subscription.topic(toFields(value), name),
         next: (value, result) => toWire(subscription.next(toFields(value), result)),
         isEmpty: (value, result) => subscription.isEmpty(toFields(value), result),
