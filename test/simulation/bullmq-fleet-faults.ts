@@ -89,7 +89,7 @@ export async function runFleetUnderFaults(seed: number): Promise<void> {
   for (let round = 0; round < ROUNDS; round++) {
     const calls: unknown[] = [];
     const [begin, end] = [dice.below(STEPS), dice.below(STEPS)].sort((a, b) => a - b);
-    let undo = (): unknown => {};
+    let undo: () => unknown = () => {};
     for (let step = 0; step < STEPS; step++) {
       calls.push(addSome());
       // The disturbance can fall between the commands of a job.
@@ -98,7 +98,7 @@ export async function runFleetUnderFaults(seed: number): Promise<void> {
       await cluster.advance(dice.pick([0, 20, 100, 600]));
       if (step === end) calls.push(undo());
     }
-    await cluster.result(Promise.all(calls), RECOVERY_MS);
+    await cluster.result(Promise.all(calls));
     for (let waited_ms = 0; (await countUnfinished()) > 0; waited_ms += 500) {
       expect(waited_ms, `jobs are stuck in round ${round}`).to.be.below(RECOVERY_MS);
       await cluster.advance(500);

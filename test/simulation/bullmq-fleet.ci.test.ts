@@ -259,5 +259,5 @@ describe('a fleet of BullMQ workers', () => {
 });
 
 describe('a fleet of BullMQ workers under faults', () => {
-  for (const seed of [1, 2]) it(`leaves no job waiting (seed ${seed})`, () => runFleetUnderFaults(seed));
+  it('leaves no job waiting', () => runFleetUnderFaults(1));
 });

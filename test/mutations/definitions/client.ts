@@ -236,7 +236,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source:
       'a message that was delivered to two processes, one of which blocked its event loop immediately on receiving it',
     edits: [
-      { file: 'protocol/client/session/unsequenced-commands.ts', before: '    command.link?.flush();\n', after: '' },
+      { file: 'protocol/client/session/lane.ts', before: 'send(spec);\n    this.flush();\n', after: 'send(spec);\n' },
     ],
     caughtBy: {
       file: 'test/simulation/unconfirmed-deliveries.ci.test.ts',

@@ -4,7 +4,7 @@ import { NOTIFICATION_TIMEOUT_MS } from '../../../../../node/services/queues/con
 import { LIMITS } from '../../../../../protocol/limits.js';
 import { fromPairs } from '../../../../../protocol/schema/primitives/named-values.js';
 import { bullMQJob, settlement } from '../../../../support/services/bullmq-jobs.js';
-import { BullMQShard, NOW } from '../../../../support/services/bullmq-shard.js';
+import { BullMQShard, NOW, QUEUE } from '../../../../support/services/bullmq-shard.js';
 
 function withIdleWorkers(count: number): BullMQShard {
   const shard = new BullMQShard();
@@ -58,5 +58,40 @@ describe('a returned BullMQ job', () => {
     shard.send('bullmq.work', [NOW, returns, [['limiter', [3, 1000]]]]);
     expect(shard.pass().list('waiting')).to.eql(['b', 'c', 'd']);
     expect(fromPairs(shard.send('bullmq.status', [])).window?.[0]).to.equal(1);
+  });
+});
+
+describe('the read of expiring locks', () => {
+  const LOCK_MS = 1000;
+  function withActiveJobs(batches: number): BullMQShard {
+    const shard = new BullMQShard();
+    for (let i = 0; i < batches; i++) {
+      shard.add(...Array.from({ length: 250 }, () => bullMQJob('')));
+      shard.send('bullmq.work', [
+        NOW,
+        [],
+        [
+          ['most', 250],
+          ['lock_ms', LOCK_MS],
+        ],
+      ]);
+    }
+    // The next command confirms the last delivery, which starts its locks.
+    shard.settle();
+    return shard;
+  }
+  const read = (shard: BullMQShard, within_ms: number) => shard.send('bullmq.expiring', [[QUEUE, 'other'], within_ms]);
+
+  it('reports a queue only if a lock ends within the given time', () => {
+    const shard = withActiveJobs(1);
+    expect([read(shard, LOCK_MS / 2), read(shard, LOCK_MS)]).to.eql([
+      [false, false],
+      [true, false],
+    ]);
+    expect(read(shard.pass(LOCK_MS), 0)).to.eql([true, false]);
+  });
+
+  it('reports a queue with more active jobs than it examines', () => {
+    expect([8, 9].map((batches) => read(withActiveJobs(batches), 0)[0])).to.eql([false, true]);
   });
 });
