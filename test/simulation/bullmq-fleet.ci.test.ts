@@ -246,6 +246,16 @@ describe('a fleet of BullMQ workers', () => {
       expect(outcome).to.include('may have taken effect: no response within 1000 ms');
     });
 
+    it('closes at the start of an outage without fetching again', async () => {
+      const worker = await startWorkers('a');
+      worker.removeAllListeners('error').on('error', () => {});
+      for (const id of cluster.ids) cluster.kill(id);
+      await cluster.advance(200);
+      let isClosed = false;
+      void worker.close().then(() => (isClosed = true));
+      await cluster.until(() => isClosed, STEP_TIMEOUT_MS);
+    });
+
     it('keeps the result of a job whose worker is closed while the settlement is in flight', async () => {
       const worker = await startWorkers('a');
       const job = await add();

@@ -175,7 +175,7 @@ export function createWorkerMethods(
     },
     async waitForJob(timeout_s) {
       const hasEnded = await retries.run((signal) =>
-        queue.connection.run(() => fetcher.wait(toVisibility(timeout_s * 1000), signal).then(() => true)),
+        queue.connection.run(() => fetcher.wait(toVisibility(timeout_s * 1000), signal).then(() => !signal.aborted)),
       );
       // A time in the future keeps an interrupted worker from fetching another job.
       return hasEnded ? null : { member: '', score: Number.POSITIVE_INFINITY };
