@@ -81,6 +81,16 @@ describe('the cost of waiting', () => {
       expect(errors.codes).to.deep.equal(['CONFLICT']);
     });
 
+    it('does not delay the report of a second deletion for a client with many keys', async () => {
+      await register();
+      await run(Promise.all(many((key) => client.cache().register(`${key}b`, 1))));
+      await cluster.advance(SETTLE_MS);
+      for (let i = 1; i <= 4; i++) {
+        await run(cluster.operator.cache().delete(`name${i}`));
+        await cluster.until(() => errors.codes.length === i, 3100);
+      }
+    });
+
     it('is one check if one key is deleted, and none if a key is updated or closed', async () => {
       const [updated, closed] = await register();
       await cluster.advance(SETTLE_MS);

@@ -13,7 +13,7 @@ import type { Subscription } from '../session/subscriptions.js';
 
 /** The subscriptions are replaced at most this often, so that many registrations and closes share one request. */
 const CHECK_INTERVAL_MS = 3000;
-/** A client with more long-running calls than this, such as thousands of workers, checks proportionally less often. */
+/** A client with more long-running calls than this, such as thousands of workers, polls proportionally less often. */
 const CHECKS_PER_INTERVAL_MAX = 250;
 const KEYS_PER_SUBSCRIPTION_MAX = KEY_SERVICE.limits.checked_keys_max.value;
 /** A node closes the connection if a subscription's argument exceeds `light_bytes_max`. The rest is for the session. */
@@ -55,9 +55,9 @@ export class RegistrationMonitor {
     this.#unsubscribe();
   }
 
-  #schedule(): void {
+  #schedule(isPolling = false): void {
     const { timers, longRunningCalls } = this.#connection;
-    const intervals = Math.ceil(longRunningCalls.active.size / CHECKS_PER_INTERVAL_MAX);
+    const intervals = isPolling ? Math.ceil(longRunningCalls.active.size / CHECKS_PER_INTERVAL_MAX) : 1;
     if (this.#timer.slot === UNSET_SLOT) timers.setAligned(this.#timer, intervals * CHECK_INTERVAL_MS);
   }
 
@@ -86,7 +86,7 @@ export class RegistrationMonitor {
     const { subscriptions, session } = this.#connection;
     const keys = registrations.map(({ key }) => key);
     const onEnd = (outcome: readonly string[] | ConcordError) => {
-      this.#schedule();
+      this.#schedule(outcome instanceof ConcordError);
       const suspects = new Set(outcome instanceof ConcordError ? keys : outcome);
       for (const registration of registrations)
         if (suspects.has(registration.key) && this.#registrations.delete(registration)) void registration.check();
