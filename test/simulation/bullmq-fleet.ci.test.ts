@@ -149,6 +149,13 @@ describe('a fleet of BullMQ workers', () => {
     });
   });
 
+  it('starts a backlog in growing steps, also while a new worker publishes its id', async () => {
+    await cluster.result(queue.addBulk(Array.from({ length: 100 }, () => ({ name: 'job', data: {} }))));
+    const { entries } = await costOf(() => startWorkers('a', { concurrency: 100 }, 60_000));
+    expect(started).to.have.length(100);
+    expect(entries.filter((entry) => entry.includes('fetch')).length).to.be.at.most(12);
+  });
+
   describe('with listeners', () => {
     /** Returns the events that one of the listeners has emitted 10 ms, 30 ms and 70 ms after a job was added. */
     async function eventsOverTime(listeners: number, job_ms: number): Promise<string[]> {

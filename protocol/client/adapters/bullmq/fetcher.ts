@@ -125,6 +125,11 @@ export class Fetcher {
     });
   }
 
+  /** Keeps the other fetched jobs, because BullMQ gets the last one, and so asks for the next, up to `delay_ms` later. */
+  onStartDelayed(delay_ms: number): void {
+    this.#schedulingUntil_ms = performance.now() + delay_ms + SCHEDULING_MS_MAX;
+  }
+
   /** Resolves when a job may be ready, or after `idle_ms`. */
   async wait(idle_ms: number, signal: AbortSignal): Promise<void> {
     if (this.#received.length > 0) return;

@@ -79,9 +79,11 @@ export function createWorkerMethods(
     if (typeof job !== 'object') return job ? [undefined, undefined, job] : [];
     const [id, body, delivery, failures, propertyList = []] = job;
     const { name, key: jobId = String(id), state, failed_child } = fromPairs(propertyList) as Properties;
+    const workerId = workerIdOf(token);
+    if (state === null || (workerId !== undefined && publishedId === undefined))
+      fetcher.onStartDelayed(PUBLISH_WAIT_MS);
     // A large state is not delivered with its job.
     const saved = decodeSavedState(state === null ? (await readJob(queue, jobId, ['saved']))?.parts[0] : state);
-    const workerId = workerIdOf(token);
     if (workerId !== undefined) {
       locks.set(keyOf(jobId), { token, id, delivery });
       // The next job repeats a failed call, or continues to wait for a slow one.
