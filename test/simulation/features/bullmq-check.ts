@@ -10,7 +10,8 @@ import { stub } from '../../support/stub.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { CompletedCommand, LogPoint } from './command-replay.js';
 
-export const QUEUES = { jobs: '{bull}jobs', limited: '{bull}limited', scheduled: '{bull}scheduled' } as const;
+/** Because of the colon in `scheduled`, caches can hold its keys, as they can all keys under a leader of 0.6.0. */
+export const QUEUES = { jobs: '{bull}jobs', limited: '{bull}limited', scheduled: '{bull}scheduled:cached' } as const;
 export const SCHEDULER_ID = 'tick';
 
 export function ensure(condition: unknown, violation: string): asserts condition {
