@@ -275,6 +275,24 @@ describe('a fleet of BullMQ workers', () => {
   });
 });
 
+describe('a BullMQ worker of a single node', () => {
+  it("starts after the leader has rejected the client's subscription while it loaded its state", async () => {
+    const cluster = await startCluster({ nodeIds: ['n1'] });
+    const client = await cluster.result(cluster.client('a'));
+    await cluster.result(client.cache().register('key', 1, { onError() {} }));
+    const replica = cluster.replica('n1', 's0');
+    replica?.suspend(replica.machine);
+    // The registration subscribes in this time.
+    await cluster.advance(4000);
+    replica?.resume(replica.applied);
+    let isReady = false;
+    new (loadBullMQ(cluster, client).Worker)('q0', null, OPTIONS)
+      .on('error', () => {})
+      .on('ready', () => (isReady = true));
+    await cluster.until(() => isReady, STEP_TIMEOUT_MS);
+  });
+});
+
 describe('a fleet of BullMQ workers under faults', () => {
   it('leaves no job waiting', () => runFleetUnderFaults(1));
 });

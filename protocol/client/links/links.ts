@@ -3,7 +3,7 @@
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import type { ClientIdentity, Env } from '../../platform/env.js';
-import type { TimerHeap } from '../../platform/timer-heap.js';
+import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { FOREIGN_SECRET } from '../../tls/dialer.js';
 import { withClaim } from '../../wire/client-claims.js';
 import type { CloseReason } from '../../wire/connection.js';
@@ -16,6 +16,8 @@ import type { Member } from './member.js';
 const LINKS_MAX = 2 * LIMITS.members_max;
 /** Without a session, the links are probed after the process has not run for this long. */
 const PROBE_AFTER_PAUSE_MS = 5000;
+/** A leader that has rejected a request, as it does while it loads its state, is trusted again after this time. */
+const LEADER_RECHECK_MS = 1000;
 const NO_LINKS: ReadonlySet<Link> = new Set();
 const NO_GROUPS: readonly string[] = [];
 const NO_SECRET = Buffer.alloc(0);
@@ -53,6 +55,9 @@ export class LinkPool implements LinkOwner {
   readonly #clientId: string;
   readonly #idleChecks_max: number | undefined;
   readonly #leaders = new LeaderTable();
+  /** Each node's latest report of the leaders. A node sends another one only if the leaders change. */
+  readonly #reportByLink = new WeakMap<Link, MessageOf<'leaders'>['groups']>();
+  readonly #recheckTimer = new CallbackTimer(() => this.#restoreLeaders());
   /** Raft groups for which some node has reported that it has no replica. */
   readonly #groupsNotOnAllNodes = new Set<string>();
   #shards = 0;
@@ -240,11 +245,21 @@ export class LinkPool implements LinkOwner {
     const { leader, address } = parseLeaderHint(details);
     if (leader !== '' && address !== '' && !this.#addressByMember.has(leader)) this.#addMember(leader, address);
     this.#leaders.recordRedirect(group, link.node, leader);
+    if (this.leaderOf(group) === '' && this.#recheckTimer.slot === UNSET_SLOT)
+      this.#timers.set(this.#recheckTimer, LEADER_RECHECK_MS);
+  }
+
+  /** Without this, a client whose calls wait for a leader would never learn that the same leader works again. */
+  #restoreLeaders(): void {
+    for (const link of this.#links.filter(({ isUp }) => isUp))
+      for (const [group, term, leader] of this.#reportByLink.get(link) ?? [])
+        if (leader === link.node && this.leaderOf(group) === '') this.recordLeader(group, term, link);
   }
 
   /** Flushes all queued messages and closes every link permanently. */
   stop(): void {
     this.#isClosed = true;
+    this.#timers.clear(this.#recheckTimer);
     for (const link of [...this.#links]) link.stop();
   }
 
@@ -358,6 +373,7 @@ export class LinkPool implements LinkOwner {
     // A node without a cluster map may have lost its data, and then reports the number of shards of a new cluster.
     if (this.#shards === 0 || (map > 0 && shards > 0)) this.#shards = shards;
     this.#applyMembers(members, map);
+    this.#reportByLink.set(link, groups);
     for (const [group, term, leader] of groups) {
       if (!this.#leaders.recordLeader(group, term, leader, link.node)) continue;
       changed.push(group);
