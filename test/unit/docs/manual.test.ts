@@ -51,7 +51,10 @@ function anchorsOf(page: string): string[] {
 /** Returns the rows of the table whose first column has the title `firstColumn`, with their cells by column title. */
 function readTable(page: string, firstColumn: string): Record<string, string>[] {
   const blocks = readProjectFile(page).split('\n\n');
-  const table = blocks.find((block) => block.startsWith(`| ${firstColumn} |`)) ?? '';
+  return parseTable(blocks.find((block) => block.startsWith(`| ${firstColumn} |`)) ?? '');
+}
+
+function parseTable(table: string): Record<string, string>[] {
   const [titles = [], _rule, ...rows] = table.split('\n').map((line) => line.slice(2, -2).split(' | '));
   return rows.map((cells) => Object.fromEntries(cells.map((cell, index) => [titles[index], cell])));
 }
@@ -89,17 +92,19 @@ describe('manual', () => {
     expect(versions?.map(Number)).to.deep.equal([NEWEST_ENTRY_VERSION, NEWEST_ENTRY_VERSION + 1]);
   });
 
-  it("quotes the benchmark page's ratios for each load in the README", () => {
-    const measured = readTable(BENCHMARK_PAGE, 'Jobs per second');
+  it("quotes the benchmark page's results for each load in the README", () => {
+    const tables = readProjectFile(BENCHMARK_PAGE).split('\n\n');
+    const measured = tables.filter((block) => block.startsWith('| ')).flatMap(parseTable);
     const quoted = readTable('README.md', 'Load');
     expect(quoted).to.not.be.empty;
     for (const row of quoted) {
-      const source = measured.find((other) => other['Jobs per second'] === row['Load']) ?? {};
+      // The README appends the unit in parentheses.
+      const title = row['Load']?.replace(/ \(.*\)$/, '');
+      const source = measured.find((other) => Object.values(other)[0] === title) ?? {};
       expect(row).to.deep.equal({
-        Load: source['Jobs per second'],
-        'BullMQ on Concord ÷ three Redis servers': source['On Concord ÷ 2 replicas'],
-        'BullMQ on Concord ÷ one Redis': source['On Concord ÷ synced'],
-        'Native API ÷ one Redis': source['3 nodes ÷ synced'],
+        Load: row['Load'],
+        'BullMQ on Concord': source['BullMQ on Concord'],
+        'BullMQ on Redis': source['BullMQ on Redis, synced, 2 replicas'],
       });
     }
   });
