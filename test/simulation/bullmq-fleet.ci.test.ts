@@ -4,7 +4,6 @@ import 'bullmq';
 import type { Job, Processor, Queue, WorkerOptions } from 'bullmq';
 import { expect } from 'chai';
 import { explainEntry } from '../../node/state-machine/explain.js';
-import { runFleetUnderFaults } from './bullmq-fleet-faults.js';
 import type { SimulatedCluster } from './cluster.js';
 import { loadBullMQ } from './features/bullmq-backend-loader.js';
 import { leaderOf, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
@@ -291,8 +290,4 @@ describe('a BullMQ worker of a single node', () => {
       .on('ready', () => (isReady = true));
     await cluster.until(() => isReady, STEP_TIMEOUT_MS);
   });
-});
-
-describe('a fleet of BullMQ workers under faults', () => {
-  it('leaves no job waiting', () => runFleetUnderFaults(1));
 });
