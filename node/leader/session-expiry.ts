@@ -34,8 +34,8 @@ export class SessionExpirer {
   readonly #mayHoldKeepalive: KeepaliveHoldCheck | undefined;
   /** On the leader: the cluster time of each session's last keepalive. */
   readonly #renewedAtBySession = new Map<number, number>();
-  /** Sessions for which this leader has acknowledged at least one keepalive. */
-  readonly #renewedSessions = new Set<number>();
+  /** The arrival time of the last keepalive that this leader has acknowledged. A client's lease counts from it. */
+  readonly #acknowledgedAtBySession = new Map<number, number>();
   /**
    * The cluster time at which each session's expiry was proposed. Keepalives no longer renew such a session. Its client
    * is notified only once the expiry is applied, because a proposal can be lost.
@@ -74,7 +74,7 @@ export class SessionExpirer {
       else if (this.#isClosing(session)) done(new ConcordError('RETRY', `session ${session} is being closed`));
       else {
         this.#renewedAtBySession.set(session, Math.max(arrivedAt, this.#renewedAtBySession.get(session) ?? 0));
-        this.#renewedSessions.add(session);
+        this.#acknowledgedAtBySession.set(session, arrivedAt);
         done(null);
       }
     };
@@ -88,10 +88,8 @@ export class SessionExpirer {
   // Until this leader acknowledges a keepalive, the client does not know if its session is alive, and may be waiting.
   #isUrgent(session: number): boolean {
     const { ttl_ms = 0 } = this.#userDirectory.sessions.find(session) ?? {};
-    return (
-      !this.#renewedSessions.has(session) ||
-      (this.idleTimeOf(session) ?? ttl_ms) >= ttl_ms * URGENT_KEEPALIVE_TTL_FRACTION
-    );
+    const acknowledgedAt = this.#acknowledgedAtBySession.get(session) ?? Number.NEGATIVE_INFINITY;
+    return this.#replica.time - acknowledgedAt >= ttl_ms * URGENT_KEEPALIVE_TTL_FRACTION;
   }
 
   /** Returns the cluster time in ms since a session's last keepalive, or undefined if this node does not track it. */
@@ -116,7 +114,7 @@ export class SessionExpirer {
   onSessionsChanged(ended: readonly number[]): void {
     for (const session of ended) {
       this.#renewedAtBySession.delete(session);
-      this.#renewedSessions.delete(session);
+      this.#acknowledgedAtBySession.delete(session);
       this.#expiryProposedAt.delete(session);
     }
     // This runs for every entry of the coordination group, so use the entry's time instead of reading the clock.
@@ -188,7 +186,7 @@ export class SessionExpirer {
     if (!this.#isTracking) return;
     this.#isTracking = false;
     this.#renewedAtBySession.clear();
-    this.#renewedSessions.clear();
+    this.#acknowledgedAtBySession.clear();
     this.#expiryProposedAt.clear();
     this.#nextCheckAt = Number.POSITIVE_INFINITY;
   }

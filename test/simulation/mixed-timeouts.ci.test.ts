@@ -1,4 +1,4 @@
-/** Tests that nodes with different election timeouts work together. */
+/** Tests that nodes with different or unusual election timeouts work together. */
 import { expect } from 'chai';
 import { makeLeader, startCluster } from './scenario-helpers.js';
 
@@ -23,4 +23,18 @@ describe('nodes with different election timeouts', () => {
         expect(terms(), `${leader} leads`).to.deep.equal(before);
       }
     });
+});
+
+describe('nodes whose heartbeat interval exceeds the TTL of a session', () => {
+  it('keeps the lease of an idle client valid', async () => {
+    const cluster = await startCluster({ raft: { election_ms: 60_000, heartbeat_ms: 6000 } });
+    const client = await cluster.result(cluster.client('a', { ttl_ms: 2500 }));
+    await cluster.result(client.queue().enqueue('first'));
+    const states = new Set<string>();
+    for (let step = 0; step < 200; step++) {
+      await cluster.advance(100);
+      states.add(client.session.state);
+    }
+    expect([...states]).to.deep.equal(['open']);
+  });
 });
