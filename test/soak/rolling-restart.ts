@@ -60,13 +60,15 @@ export async function runRollingRestart(
       const startedAt = performance.now();
       await node.stop();
       const stoppedAt = performance.now();
+      const duringStop = takeSlowestCall(loads);
       await node.start();
       await waitUntilCaughtUp(client, node.id);
       const readyAt = performance.now();
-      report(
-        `${node.id}: stopped in ${formatSeconds(stoppedAt - startedAt)}, ready ${formatSeconds(readyAt - stoppedAt)} later`,
-      );
+      const duringStart = takeSlowestCall(loads);
       await sleep(RESTART_INTERVAL_MS);
+      report(
+        `${node.id}: stopped in ${formatSeconds(stoppedAt - startedAt)} (${duringStop}), ready ${formatSeconds(readyAt - stoppedAt)} later (${duringStart}), then ${takeSlowestCall(loads)}`,
+      );
     }
   await Promise.all(loads.map((load) => load.stop()));
   report(`peak RssAnon ${memory}`);
@@ -75,6 +77,13 @@ export async function runRollingRestart(
     observed: `${formatCount(latencies.count)} calls, the longest ${formatSeconds(latencies.max_ms)}${failures.length === 0 ? '' : `, ${failures.length} failed: ${failures[0]}`}`,
     passed: failures.length === 0 && latencies.max_ms <= LATENCY_MS_MAX,
   }));
+}
+
+/** Describes the slowest call that has ended since the last use of this function. */
+function takeSlowestCall(loads: readonly RepeatedCall[]): string {
+  const { name, recentMax_ms } = loads.reduce((a, b) => (b.recentMax_ms > a.recentMax_ms ? b : a));
+  for (const load of loads) load.recentMax_ms = 0;
+  return `slowest call: ${name}, ${formatSeconds(recentMax_ms)}`;
 }
 
 async function fillCluster(
@@ -110,6 +119,7 @@ class RepeatedCall {
   readonly name: string;
   readonly latencies = new LatencyHistogram();
   readonly failures: string[] = [];
+  recentMax_ms = 0;
   #isStopped = false;
   readonly #loopsDone: Promise<void>;
 
@@ -120,7 +130,9 @@ class RepeatedCall {
       while (!this.#isStopped) {
         const startedAt = performance.now();
         await call(n++).catch((error: Error) => this.failures.push(error.message));
-        this.latencies.record(performance.now() - startedAt);
+        const latency_ms = performance.now() - startedAt;
+        this.latencies.record(latency_ms);
+        this.recentMax_ms = Math.max(this.recentMax_ms, latency_ms);
         await sleep(CALL_INTERVAL_MS);
       }
     };
