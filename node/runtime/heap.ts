@@ -17,11 +17,14 @@ const SMALL_HEAP_FRACTION = 1 / 2;
 /** A node counts as busy while its event loop utilization exceeds this fraction. */
 const BUSY_LOOP_UTILIZATION = 1 / 5;
 /** Allowed heap growth between garbage collections, as a percentage of live data. */
-const HEAP_GROWTH_PERCENT = { idle: 30, busy: 300 } as const;
+const HEAP_GROWTH_PERCENT = { idle: 30, busy: 200 } as const;
 /** A busy node allows faster heap growth only while its heap is smaller than this. */
 const FAST_GROWTH_HEAP_BYTES_MAX = 64 << 20;
-/** The most garbage that the faster growth can leave in the heap. */
-export const FAST_GROWTH_GARBAGE_BYTES = (FAST_GROWTH_HEAP_BYTES_MAX * HEAP_GROWTH_PERCENT.busy) / 100;
+/** Buffers that a collection has freed leave gaps in malloc's memory, which stay resident. */
+const FRAGMENTATION_BYTES = 64 << 20;
+/** The most memory that the garbage of the faster growth can occupy. */
+export const FAST_GROWTH_GARBAGE_BYTES =
+  (FAST_GROWTH_HEAP_BYTES_MAX * HEAP_GROWTH_PERCENT.busy) / 100 + FRAGMENTATION_BYTES;
 
 /** Must be called before compiling any code, because the V8 code cache is valid only for identical flags. */
 export function limitHeapGrowth(): void {
