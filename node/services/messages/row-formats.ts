@@ -67,7 +67,8 @@ export class BodiesRow {
   readonly count: number;
   /** All message bodies concatenated, as a slice of the row. */
   readonly bodies: Buffer;
-  readonly #rowBytes: Buffer;
+  /** A restart reads the header of every message, and a Buffer's methods would validate each offset. */
+  readonly #rowView: DataView;
 
   /** @throws Error if `value` is not a valid bodies row in a supported format */
   constructor(value: Buffer) {
@@ -76,7 +77,7 @@ export class BodiesRow {
     const start = BODIES_HEADER_BYTES + count * MESSAGE_HEADER_BYTES;
     if (count === 0 || start > value.length) throw new Error('a row of messages is truncated');
     this.count = count;
-    this.#rowBytes = value;
+    this.#rowView = new DataView(value.buffer, value.byteOffset, start);
     this.bodies = value.subarray(start);
     let bytes = 0;
     for (let slot = 0; slot < count; slot++) {
@@ -89,11 +90,11 @@ export class BodiesRow {
   }
 
   idOffsetAt(slot: number): number {
-    return this.#rowBytes.readUInt32LE(BODIES_HEADER_BYTES + slot * UINT32_BYTES);
+    return this.#rowView.getUint32(BODIES_HEADER_BYTES + slot * UINT32_BYTES, true);
   }
 
   bodyLengthAt(slot: number): number {
-    return this.#rowBytes.readUInt32LE(BODIES_HEADER_BYTES + (this.count + slot) * UINT32_BYTES);
+    return this.#rowView.getUint32(BODIES_HEADER_BYTES + (this.count + slot) * UINT32_BYTES, true);
   }
 }
 
