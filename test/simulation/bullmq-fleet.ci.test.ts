@@ -6,6 +6,7 @@ import { expect } from 'chai';
 import { explainEntry } from '../../node/state-machine/explain.js';
 import type { SimulatedCluster } from './cluster.js';
 import { loadBullMQ } from './features/bullmq-backend-loader.js';
+import { ALL_PERMISSIONS, DisruptedCluster, ErrorLog, REPORT_LIMIT_MS, secretOf } from './long-running-fixture.js';
 import { leaderOf, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
 const OPTIONS = { connection: {} };
@@ -271,6 +272,26 @@ describe('a fleet of BullMQ workers', () => {
       expect(await cluster.result(job.getState())).to.equal('completed');
       expect(await cluster.result((await add()).getState())).to.equal('waiting');
     });
+  });
+});
+
+describe('an idle BullMQ worker whose permission is revoked', () => {
+  it('reports the error, runs no job, and resumes when the permission returns', async () => {
+    const cluster = await DisruptedCluster.open();
+    const identity = { user: 'ann', secret: () => Buffer.from(secretOf('ann')), trust: null };
+    const { Worker } = loadBullMQ(cluster, await cluster.result(cluster.client('a', {}, identity)));
+    const queue = new (loadBullMQ(cluster, cluster.operator).Queue)('q0', OPTIONS);
+    const errors = new ErrorLog();
+    let runs = 0;
+    new Worker('q0', async () => runs++, OPTIONS).on('error', errors.onError);
+    await cluster.advance(60_000);
+    await cluster.grant([['write', 'key', '*']]);
+    await cluster.until(() => errors.codes.length > 0, REPORT_LIMIT_MS);
+    await cluster.result(queue.add('job', {}));
+    await cluster.advance(REPORT_LIMIT_MS);
+    expect([errors.distinctCodes, runs]).to.deep.equal([['FORBIDDEN'], 0]);
+    await cluster.grant(ALL_PERMISSIONS);
+    await cluster.until(() => runs === 1, 60_000);
   });
 });
 
