@@ -317,7 +317,7 @@ export class Replica {
     if (this.raft.isLeader && this.#isRunning()) this.#cacheNotifier.notify(this.#machine.predictNotices(command));
   }
 
-  /** Lets an idle worker fetch the job of a proposed command at once. A wrong prediction only costs an empty fetch. */
+  /** Lets an idle worker fetch the job of a proposed command early. A wrong prediction only costs an empty fetch. */
   wakeWorkerEarly(command: ProposedCommand): void {
     const wakeup = this.raft.isLeader && this.#isRunning() ? this.#machine.predictWakeup(command) : undefined;
     const client = wakeup && this.#connections.get(wakeup.session);

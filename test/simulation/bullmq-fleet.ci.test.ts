@@ -171,7 +171,7 @@ describe('a fleet of BullMQ workers', () => {
       return seen;
     }
 
-    it('sends each event at once to a few', async () => {
+    it('sends each event immediately to a few', async () => {
       expect(await eventsOverTime(7, 20)).to.deep.equal(['waiting,active', 'completed', '']);
     });
 

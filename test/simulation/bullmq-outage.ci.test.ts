@@ -119,7 +119,7 @@ describe('a BullMQ worker in an outage', () => {
     await startJob();
     cutOffClient();
     await cluster.advance(10_000);
-    // More calls than a shard runs at once.
+    // More calls than a shard runs concurrently.
     const logs = Promise.all(Array.from({ length: 600 }, () => outcomeOf(worker.addLog('a', 'line'))));
     expect(await cluster.result(outcomeOf(queue.pause(true)))).to.include('cluster is unavailable');
     cluster.network.heal();

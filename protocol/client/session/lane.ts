@@ -413,7 +413,7 @@ export class Lane implements BatchingLane {
       this.#onMessagesReserved(call, response);
       return;
     }
-    // A worker's next command follows its empty wait at once, and the leader logs both in one entry.
+    // A worker's next command follows its empty wait immediately, and the leader logs both in one entry.
     const isEmptyWait = call.stage === 'pending' && WORK_OPERATIONS.includes(call.operation) && isEmptyResult(value);
     this.#complete(call, isEmptyWait);
     if (isEmptyWait) this.#unsequenced.send(buildConfirmation([call.sequence]));

@@ -95,7 +95,7 @@ async function sendAll(queue: NativeQueue, additions: readonly Addition[]): Prom
   }
 }
 
-/** Sends all jobs at once and resends none, because later commands are already in flight by then. */
+/** Sends all jobs concurrently and resends none, because later commands are already in flight by then. */
 async function sendOnce(queue: NativeQueue, additions: readonly Addition[]): Promise<void> {
   const parts: Addition[][] = [];
   for (const [i, addition] of additions.entries()) {
