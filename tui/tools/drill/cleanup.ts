@@ -98,10 +98,12 @@ export async function awaitRecovery(
   signal: AbortSignal,
 ): Promise<string | null> {
   const deadline = clock.now() + RECOVERY_TIMEOUT_MS;
-  for (;;) {
+  // A node that has just resumed can report a link that is about to close, so a second observation must agree.
+  for (let wasRecovered = false; ; ) {
     const problem = findRecoveryProblem(await cluster.observe(), nodes);
-    if (problem === null || signal.aborted) return null;
-    if (clock.now() >= deadline) return `${problem} after ${RECOVERY_TIMEOUT_MS / 1000} s`;
+    if ((problem === null && wasRecovered) || signal.aborted) return null;
+    wasRecovered = problem === null;
+    if (problem !== null && clock.now() >= deadline) return `${problem} after ${RECOVERY_TIMEOUT_MS / 1000} s`;
     await clock.sleep(POLL_INTERVAL_MS, signal);
   }
 }
