@@ -6,6 +6,7 @@ import { expect } from 'chai';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
+import { waitUntilCaughtUp } from '../soak/ready.js';
 import { TestCertificateAuthority } from '../support/certificate-authority.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { expectRejection } from '../support/processes/local-cluster.js';
@@ -85,14 +86,16 @@ describe('a cluster whose nodes have TLS certificates', () => {
         await until(`round ${round}`, () => reloadCounts().every((count) => count === round + 1));
         await waitForCommands();
       }
+      // The first client has only the old certificate, so it could not connect to a restarted leader.
+      isDone = true;
+      expect(await loadResult).to.be.above(10);
       // Restart n3, so that its links are established with the new certificates.
       await cluster.kill('n3');
       await cluster.start('n3');
-      await waitForCommands();
-      isDone = true;
-      expect(await loadResult).to.be.above(10);
       const later = await cluster.client({ env: envWith(next) });
-      expect(await later.queue('load').size()).to.equal(await loadResult);
+      await later.queue('load').produce(commands);
+      await waitUntilCaughtUp(later, 'n3');
+      expect(await later.queue('load').size()).to.equal(commands + 1);
     } finally {
       isDone = true;
     }
