@@ -37,6 +37,8 @@ export const MEMBERSHIP_FAULTS = {
     const members = activeMembers(context);
     const id = pickNodeFrom(context, members);
     const survives = (other: string) => other !== id && isReliable(context, other);
+    // A member whose removal is in flight still counts as staying, so the check below would overestimate the survivors.
+    if (context.isOperatorBusy()) return noCleanup;
     // The remaining members must be able to take over the shards of the members that leave.
     if (members.length < MEMBERS_MIN || !hasQuorumInAllGroups(cluster, survives)) return noCleanup;
     cluster.retire(id);

@@ -4,6 +4,7 @@
  */
 import { expect } from 'chai';
 import type { SimulatedCluster } from './cluster.js';
+import { MEMBERSHIP_FAULTS } from './membership-faults.js';
 import type { SimulationOptions } from './nodes.js';
 import { findPlacementProblem, hasQuorumAfterLeave } from './placement-checks.js';
 import {
@@ -17,6 +18,8 @@ import {
   startCluster,
   waitForConvergence,
 } from './scenario-helpers.js';
+import { Dice } from './seed-config.js';
+import { generateSeedConfig } from './seed-run.js';
 
 const SHARD_COUNT = 4;
 const REPLICA_COUNT = 3;
@@ -166,6 +169,26 @@ describe('membership changes', () => {
     cluster.retire('n1');
     cluster.retire('n6');
     expect(hasQuorumAfterLeave(cluster, 'n4', isHealthy)).to.equal(false);
+    await load.stop();
+  });
+
+  it("loses no member for good while the operator's request to remove a member is in flight", async () => {
+    const { cluster, load } = await startUnderLoad({ nodeIds: ['n1', 'n2', 'n3', 'n4'] });
+    await waitForPlacement(cluster, 'n1', 'n2', 'n3', 'n4');
+    const countLostAfterFault = (isBusy: boolean) => {
+      MEMBERSHIP_FAULTS['a member is lost for good']({
+        cluster,
+        config: { ...generateSeedConfig(1), corruptibleNode: '' },
+        dice: new Dice(cluster.streams.get('fault')),
+        clients: () => [],
+        faultEventCount: () => 0,
+        after: () => {},
+        sendOperatorRequest: () => {},
+        isOperatorBusy: () => isBusy,
+      });
+      return cluster.ids.filter((id) => cluster.isRetired(id)).length;
+    };
+    expect([true, false].map(countLostAfterFault)).to.deep.equal([0, 1]);
     await load.stop();
   });
 
