@@ -39,6 +39,13 @@ const DIRTY_MEMORY_FRACTION = 1 / 16;
 const REPLAY_BYTES_MIN = 64 << 10;
 const IDLE_CHECKPOINT_DELAY_MS = 5000;
 const BUSY_CHECKPOINT_INTERVAL_MS = 10_000;
+/**
+ * A large state store takes seconds to load, which leaves a restart less time for the log. Its checkpoints are
+ * therefore due sooner. That would waste CPU time on a small store, whose rows are often deleted within seconds.
+ */
+const LARGE_STORE_BYTES = 128 << 20;
+const LARGE_STORE_REPLAY_BYTES = 1 << 20;
+const LARGE_STORE_INTERVAL_MS = 2000;
 /** On a nearly full disk, a changed group is checkpointed this often, because only that frees deleted rows. */
 const LOW_SPACE_CHECKPOINT_INTERVAL_MS = 1000;
 /** Above this fraction of the log budget, a checkpoint is due for the group that pins the oldest segment. */
@@ -369,8 +376,8 @@ export class Checkpoints {
         }
       } else {
         hasChanges = true;
-        const replay_max = now > begun.at + BUSY_CHECKPOINT_INTERVAL_MS ? REPLAY_BYTES_MIN : REPLAY_BYTES_MAX;
-        const isReplayTooLong = replayBytes > Math.min(replay_max, log_budget * REPLAY_LOG_FRACTION);
+        const isReplayTooLong =
+          replayBytes > log_budget * REPLAY_LOG_FRACTION || this.#slowsRestart(replayBytes, now - begun.at);
         if (isReplayTooLong && this.#canBegin(replica)) return replica;
         observed = { applied: replica.appliedBytes, dirty: replica.machine.dirtyBytes, at: now };
         this.#byteCountsByGroup.set(id, observed);
@@ -385,6 +392,14 @@ export class Checkpoints {
     // Recheck all groups next time: a blocked group may be ready by then, and the dirtiest will have fewer dirty rows.
     this.#byteCountsByGroup.clear();
     return dirtiest;
+  }
+
+  /** True if an active group would replay too much, `elapsed_ms` after its last checkpoint began. */
+  #slowsRestart(replayBytes: number, elapsed_ms: number): boolean {
+    if (replayBytes > (elapsed_ms > BUSY_CHECKPOINT_INTERVAL_MS ? REPLAY_BYTES_MIN : REPLAY_BYTES_MAX)) return true;
+    if (replayBytes <= LARGE_STORE_REPLAY_BYTES || elapsed_ms <= LARGE_STORE_INTERVAL_MS) return false;
+    const { fileBytes, unusedBytes, pinnedBytes = 0 } = this.#store.usage();
+    return fileBytes - unusedBytes - pinnedBytes > LARGE_STORE_BYTES;
   }
 
   /** If the disk is short of space, returns the changed replica whose last checkpoint is the oldest. */

@@ -162,3 +162,30 @@ describe('checkpoints under light, steady load', () => {
     expect(checkpointIndex()).to.be.at.least(entryCount);
   });
 });
+
+describe('checkpoints under heavy load', () => {
+  /** Returns the number of checkpoints during 8 s in which the log grows by 1 MB/s, but the state does not grow. */
+  async function countCheckpoints(backlogMegabytes: number): Promise<number> {
+    const cluster = await startCluster({ nodeIds: ['n1'] });
+    const client = await cluster.result(cluster.client('a'));
+    const body = Buffer.alloc(250_000);
+    for (let i = 0; i < 4 * backlogMegabytes; i++) await cluster.result(client.queue('backlog').enqueue(body));
+    await cluster.advance(7000);
+    const indexes = new Set<number | undefined>();
+    for (let i = 0; i < 32; i++) {
+      indexes.add(cluster.machine('n1').checkpoint('s0')?.index);
+      await cluster.result(client.queue().enqueue(body));
+      await cluster.result(client.queue().dequeue());
+      await cluster.advance(250);
+    }
+    return indexes.size - 1;
+  }
+
+  it('writes a checkpoint every 2 s if the state store is large', async () => {
+    expect(await countCheckpoints(140)).to.be.within(3, 5);
+  });
+
+  it('writes a checkpoint only every 10 s if the state store is small', async () => {
+    expect(await countCheckpoints(1)).to.be.at.most(1);
+  });
+});
