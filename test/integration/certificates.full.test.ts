@@ -57,7 +57,7 @@ describe('a cluster whose nodes have TLS certificates', () => {
   });
 
   it('reloads rotated certificates, including from a new CA, without a failed command', async () => {
-    const client = await cluster.client({ env: envWith(authority.issueNodeCertificate('concord.example')) });
+    let client = await cluster.client({ env: envWith(authority.issueNodeCertificate('concord.example')) });
     let isDone = false;
     let commands = 0;
     const waitForCommands = () => {
@@ -87,15 +87,16 @@ describe('a cluster whose nodes have TLS certificates', () => {
         await waitForCommands();
       }
       // The first client has only the old certificate, so it could not connect to a restarted leader.
-      isDone = true;
-      expect(await loadResult).to.be.above(10);
+      client = await cluster.client({ env: envWith(next) });
+      await waitForCommands();
       // Restart n3, so that its links are established with the new certificates.
       await cluster.kill('n3');
       await cluster.start('n3');
-      const later = await cluster.client({ env: envWith(next) });
-      await later.queue('load').produce(commands);
-      await waitUntilCaughtUp(later, 'n3');
-      expect(await later.queue('load').size()).to.equal(commands + 1);
+      await waitForCommands();
+      isDone = true;
+      expect(await loadResult).to.be.above(10);
+      await waitUntilCaughtUp(client, 'n3');
+      expect(await client.queue('load').size()).to.equal(commands);
     } finally {
       isDone = true;
     }
