@@ -128,7 +128,8 @@ export function createBackend(
     async isFinished(jobId) {
       await queue.pipeline.awaitChanges();
       // A pipeline of their own limits the number of these reads.
-      return await shared.pipelines.of(jobMethods, queue.tag).run('read', () => jobMethods.isFinished(jobId));
+      const reads = shared.pipelines.of(jobMethods, queue.tag, connection.isWorker);
+      return await reads.run('read', () => jobMethods.isFinished(jobId));
     },
     async waitUntilReady() {
       // BullMQ calls this before each completion.

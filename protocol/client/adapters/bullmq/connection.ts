@@ -282,9 +282,7 @@ export class Connection implements ClientUser {
   }
 
   #canStart(needsLeader: boolean): boolean {
-    if (needsLeader) return this.problem === undefined;
-    // A worker's calls would fill the shard's pipelines, in which the calls of a queue wait without a timeout.
-    return this.shared.client.acceptsCalls && !(this.#outlastsOutages && this.#problem_ms >= OUTAGE_AFTER_MS);
+    return needsLeader ? this.problem === undefined : this.shared.client.acceptsCalls;
   }
 
   #start<T>(call: () => Promise<T>, needsLeader: boolean, position: number): Promise<T> {

@@ -40,7 +40,7 @@ export class NativeQueue {
     this.qualifiedName = `${prefix}:${name}`;
     this.tag = connection.tagOf(prefix);
     this.name = this.tag + name;
-    this.pipeline = this.shared.pipelines.of(connection, this.tag);
+    this.pipeline = this.shared.pipelines.of(connection, this.tag, connection.isWorker);
   }
 
   /** @throws ConcordError CLOSED */

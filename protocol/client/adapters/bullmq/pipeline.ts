@@ -31,8 +31,11 @@ export type Order = Turn | 'command' | 'keyed' | 'query';
 
 export const COMMAND_BYTES_MAX = 256 << 10;
 export const COMMAND_JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
-/** The client and the nodes reject too many concurrent requests. */
-const RUNNING_CALLS_MAX = { shard: 512, total: 8192 };
+/**
+ * The client and the nodes reject too many concurrent requests. Workers and queues have these limits separately: a
+ * worker's calls outlast an outage, and a queue's call that waited for their slots would never reach its timeout.
+ */
+const RUNNING_CALLS_MAX = { shard: 512, total: 4096 };
 /** A large burst of jobs must wait here, where no timeout runs and no other connection waits behind it. */
 const OVERLAPPING_BYTES_MAX = 1 << 20;
 
@@ -108,12 +111,12 @@ export class Pipelines {
     this.#client = client;
   }
 
-  of(connection: object, tag: string): Pipeline {
+  of(connection: object, tag: string, isWorker = false): Pipeline {
     const byTag = this.#byConnection.get(connection) ?? new Map<string, Pipeline>();
     this.#byConnection.set(connection, byTag);
     let shard: Shard | undefined;
     const findShard = () => {
-      shard ??= this.#shardOf(tag);
+      shard ??= this.#shardOf(tag, isWorker);
       return shard ?? this.#unknownShard;
     };
     // The application's client can come from an older copy of the library.
@@ -121,11 +124,12 @@ export class Pipelines {
     return getOrInsert(byTag, tag, () => new Pipeline(findShard, keepsOrder));
   }
 
-  #shardOf(tag: string): Shard | undefined {
+  #shardOf(tag: string, isWorker: boolean): Shard | undefined {
     if (this.#client.cluster === undefined) return undefined;
     const count = this.#client.cluster.groups.length - 1;
     const freeSlots = Math.min(RUNNING_CALLS_MAX.shard, Math.floor(RUNNING_CALLS_MAX.total / count));
-    return getOrInsert(this.#shards, routeQueue(tag, count).group, () => ({ freeSlots, blocked: new Set() }));
+    const key = `${routeQueue(tag, count).group} ${isWorker}`;
+    return getOrInsert(this.#shards, key, () => ({ freeSlots, blocked: new Set() }));
   }
 }
 
