@@ -115,16 +115,27 @@ describe('a BullMQ worker in an outage', () => {
     expect(await cluster.result(outcomeOf(worker.updateProgress('a', 1)))).to.include('cluster is unavailable');
   });
 
-  it("keeps waiting while a Queue's call fails after the default timeout", async () => {
-    await startJob();
-    cutOffClient();
-    await cluster.advance(10_000);
-    // More calls than a shard runs concurrently.
-    const logs = Promise.all(Array.from({ length: 600 }, () => outcomeOf(worker.addLog('a', 'line'))));
-    expect(await cluster.result(outcomeOf(queue.pause(true)))).to.include('cluster is unavailable');
-    cluster.network.heal();
-    expect(new Set(await cluster.result(logs))).to.deep.equal(new Set(['ok']));
-  });
+  for (const [when, delay_ms] of Object.entries({ before: 0, after: 10_000 }))
+    it(`lets a Queue's call time out behind its own calls from ${when} it noticed the outage`, async () => {
+      await startJob();
+      cutOffClient();
+      await cluster.advance(delay_ms);
+      // More calls than a shard runs concurrently.
+      const logs = Promise.all(Array.from({ length: 600 }, () => outcomeOf(worker.addLog('a', 'line'))));
+      expect(await cluster.result(outcomeOf(queue.pause(true)))).to.include('cluster is unavailable');
+      cluster.network.heal();
+      expect(new Set(await cluster.result(logs))).to.deep.equal(new Set(['ok']));
+    });
+
+  for (const [effect, delay_ms] of Object.entries({ 'may have taken effect': 0, 'had no effect': 10_000 }))
+    it(`says once that a Queue's call ${effect}`, async () => {
+      await startJob({ timeout_ms: 2000 });
+      cutOffClient();
+      await cluster.advance(delay_ms);
+      const message = await cluster.result(outcomeOf(queue.pause(true)));
+      expect(message).to.include(`the call ${effect}`);
+      expect(message.match(/effect/g)).to.have.length(1);
+    });
 
   it('rejects a call if the maximum number of calls is waiting', async () => {
     await startJob();

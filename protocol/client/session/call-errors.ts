@@ -60,6 +60,12 @@ const ABANDON_MESSAGES = {
   CLOSED: 'the client was closed before the response arrived',
 } as const;
 
+/** Returns the error's message without its closing statement of the effect, for a caller that words it itself. */
+export function withoutCallEffect({ message, definite }: ConcordError): string {
+  const effect = `; ${describeCallEffect(definite, false)}`;
+  return message.endsWith(effect) ? message.slice(0, -effect.length) : message;
+}
+
 function describeCallEffect(definite: boolean, releasesLateResult: boolean): string {
   if (definite) return 'it did not take effect';
   return releasesLateResult ? 'any message, lock or permit that arrives later is released' : 'it may have taken effect';
