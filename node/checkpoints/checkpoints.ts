@@ -5,7 +5,7 @@
 
 import { DurationHistogram, Histogram } from '../../protocol/util/histogram.js';
 import type { CheckpointView } from '../engine/tables/checkpoint-view.js';
-import type { StateStore, StoreTransaction } from '../environment/state-store.js';
+import { occupiedBytes, type StateStore, type StoreTransaction } from '../environment/state-store.js';
 import type { GroupId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import type { CheckpointPhase } from '../snapshots/live-reader.js';
@@ -398,8 +398,7 @@ export class Checkpoints {
   #slowsRestart(replayBytes: number, elapsed_ms: number): boolean {
     if (replayBytes > (elapsed_ms > BUSY_CHECKPOINT_INTERVAL_MS ? REPLAY_BYTES_MIN : REPLAY_BYTES_MAX)) return true;
     if (replayBytes <= LARGE_STORE_REPLAY_BYTES || elapsed_ms <= LARGE_STORE_INTERVAL_MS) return false;
-    const { fileBytes, unusedBytes, pinnedBytes = 0 } = this.#store.usage();
-    return fileBytes - unusedBytes - pinnedBytes > LARGE_STORE_BYTES;
+    return occupiedBytes(this.#store.usage()) > LARGE_STORE_BYTES;
   }
 
   /** If the disk is short of space, returns the changed replica whose last checkpoint is the oldest. */

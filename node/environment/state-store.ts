@@ -42,6 +42,11 @@ export interface StoreUsage {
   readonly heldBytes?: number;
 }
 
+/** Returns the size of the pages that hold rows. */
+export function occupiedBytes({ fileBytes, unusedBytes, pinnedBytes = 0 }: StoreUsage): number {
+  return fileBytes - unusedBytes - pinnedBytes;
+}
+
 /** An open state store. Reads are synchronous, and return only flushed rows. */
 export interface StateStore {
   /** Returns the latest flushed checkpoint metadata of each Raft group. */

@@ -8,7 +8,7 @@ import { Backoff } from '../../protocol/platform/backoff.js';
 import type { OutgoingSnapshotState } from '../../protocol/schema/node-state.js';
 import { type MessageOf, SNAPSHOT_STATE, type WireMessage } from '../../protocol/wire/messages.js';
 import { forEachPackedRow } from '../environment/packed-rows.js';
-import type { StateStore } from '../environment/state-store.js';
+import { occupiedBytes, type StateStore } from '../environment/state-store.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import { type CheckpointMetadata, encodeCheckpointMetadata } from '../storage/checkpoint-metadata.js';
 import { SnapshotChunker } from './chunks.js';
@@ -132,8 +132,7 @@ export class SnapshotSender {
   progressOf(group: GroupId): OutgoingSnapshotState[] {
     const transfers = [...this.#transfersByKey.values()].filter((transfer) => transfer.group === group);
     return transfers.map(({ to, sentBytes, startedAt }) => {
-      const { fileBytes, unusedBytes, pinnedBytes = 0 } = this.#store.usage();
-      const store_bytes = fileBytes - unusedBytes - pinnedBytes;
+      const store_bytes = occupiedBytes(this.#store.usage());
       return { to, bytes: sentBytes, store_bytes, since_ms: Math.round(this.#host.now() - startedAt) };
     });
   }
