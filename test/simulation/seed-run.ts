@@ -510,6 +510,8 @@ class SeedRun {
   #drawQuorum(): string[] {
     const cluster = this.#cluster;
     let remaining = cluster.ids.filter((id) => id !== this.#config.corruptibleNode && !cluster.isRetired(id));
+    if (!hasQuorumInAllGroups(cluster, (id) => remaining.includes(id)))
+      cluster.note(`liveness: the faults have left no quorum of every Raft group among ${remaining.join()}`);
     for (;;) {
       const smaller = remaining
         .map((id) => remaining.filter((other) => other !== id))
