@@ -48,6 +48,8 @@ describe('a node that is started by hand', function () {
       await founder.waitForText(text);
     await founder.waitForText('n2 joined the cluster');
     await joiner.waitForText('follows n1 in');
+    // The summary compares periodic samples, so it reports only the loss of a connection that it has seen.
+    await founder.waitForText('connected to n2');
     joiner.sendKeys('\u0003');
     expect(await joiner.exited).to.equal(0);
     expect(joiner.text()).to.match(/stopping \(SIGINT\)\n\S+ stopped$/m);
