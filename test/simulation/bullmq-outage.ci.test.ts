@@ -116,7 +116,7 @@ describe('a BullMQ worker in an outage', () => {
   });
 
   for (const [when, delay_ms] of Object.entries({ before: 0, after: 10_000 }))
-    it(`lets a Queue's call time out behind its own calls from ${when} it noticed the outage`, async () => {
+    it(`lets a Queue's call time out if the worker made 600 calls ${when} it noticed the outage`, async () => {
       await startJob();
       cutOffClient();
       await cluster.advance(delay_ms);
@@ -128,7 +128,7 @@ describe('a BullMQ worker in an outage', () => {
     });
 
   for (const [effect, delay_ms] of Object.entries({ 'may have taken effect': 0, 'had no effect': 10_000 }))
-    it(`says once that a Queue's call ${effect}`, async () => {
+    it(`reports only once that a Queue's call ${effect}`, async () => {
       await startJob({ timeout_ms: 2000 });
       cutOffClient();
       await cluster.advance(delay_ms);
