@@ -2,7 +2,7 @@
 
 import { breakDownLatency } from '../../protocol/schema/latency-breakdown.js';
 import type { SlowWait } from '../../protocol/schema/node-state.js';
-import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { traitsOf } from '../../protocol/schema/operations.js';
 import type { EntryTimes } from '../raft/view.js';
 
 export interface SlowCommandRecord {
@@ -21,14 +21,8 @@ export interface SlowCommandRecord {
 
 const REPORTED_WAITS_MAX = 3;
 
-/** Housekeeping commands of clients and caches, for which no application waits. */
-const HOUSEKEEPING_PATTERN = /^(?:session|lane)\.|^lock\.news$|^queue\.start$|^line\.(?:watch|give|recover|save)$/;
-const FOREGROUND_OPERATIONS: ReadonlySet<number> = new Set(
-  Object.entries(OPERATIONS).flatMap(([name, { number }]) => (HOUSEKEEPING_PATTERN.test(name) ? [] : [number])),
-);
-
 export function isForegroundOperation(operation: number): boolean {
-  return FOREGROUND_OPERATIONS.has(operation);
+  return !traitsOf(operation).isHousekeeping;
 }
 
 /**

@@ -3,7 +3,7 @@
  * client upload the command again, together with all that it has sent since.
  */
 import { ConcordError } from '../../protocol/errors.js';
-import { OPERATIONS } from '../../protocol/schema/operations.js';
+import { OPERATIONS, traitsOf } from '../../protocol/schema/operations.js';
 import { type BatchedCommand, decodeBatch, VOID_COMMAND } from '../../protocol/schema/services/queue-batches.js';
 import { decodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { Requester } from '../network/client.js';
@@ -18,16 +18,6 @@ const REPORTED_BACKLOG_FRACTION = 1 / 2;
 const DISK_POLL_INTERVAL_MS = 20;
 /** Checkpoints can be blocked, and a command that waited longer would hold up the deletions of its session. */
 const DISK_WAIT_MS_MAX = 5000;
-
-/**
- * The operations whose deadline also passes while they wait here. Clients send other commands, such as acks, with a
- * fixed deadline and repeat them until they have run, so a deadline would only multiply those.
- */
-const ADDING_OPERATIONS: ReadonlySet<number> = new Set(
-  (['queue.enqueue', 'queue.enqueue_many', 'queue.produce', 'queue.line', 'queue.add', 'bullmq.add'] as const).map(
-    (name) => OPERATIONS[name].number,
-  ),
-);
 
 export interface AdmittedCommand {
   readonly client: Requester;
@@ -110,10 +100,11 @@ export class AdmissionControl<C extends AdmittedCommand> {
   }
 }
 
+/** Clients repeat other commands, such as acks, until they have run, so dropping those would only multiply them. */
 function onlyAddsJobs({ operation, body }: BatchedCommand): boolean {
-  if (operation !== OPERATIONS['queue.batch'].number) return ADDING_OPERATIONS.has(operation);
+  if (operation !== OPERATIONS['queue.batch'].number) return traitsOf(operation).addsJobs === true;
   const [, commands = []] = decodeBatch(body) ?? [];
-  return commands.every(([, member]) => ADDING_OPERATIONS.has(member) || member === VOID_COMMAND.operation);
+  return commands.every(([, member]) => traitsOf(member).addsJobs || member === VOID_COMMAND.operation);
 }
 
 function lateError({ raft }: Replica, waited_ms: number): ConcordError {

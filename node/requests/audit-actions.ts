@@ -1,12 +1,6 @@
 /** Decides which requests are audited, and describes them without secrets, hashes or message bodies. */
 import { decode } from '../../protocol/encoding/codec.js';
-import {
-  DEFAULT_QUEUE,
-  type DeclaredOperation,
-  findOperation,
-  OPERATIONS,
-  type OperationName,
-} from '../../protocol/schema/operations.js';
+import { DEFAULT_QUEUE, type DeclaredOperation, findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../protocol/schema/primitives/permissions.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
@@ -23,22 +17,10 @@ export interface AuditAction {
   readonly isRoutine: boolean;
 }
 
-/** Operations that are audited although they do not always need the `operate` permission. */
-const EXTRA_AUDITED_OPERATIONS: readonly OperationName[] = [
-  'queue.purge',
-  'queue.clear',
-  'session.open',
-  'session.close',
-];
-/** Operations that nodes send continuously or at each start. */
-const ROUTINE_OPERATIONS: ReadonlySet<OperationName> = new Set(['file.holds', 'session.open']);
-
 const AUDITED_OPERATIONS: ReadonlySet<number> = new Set(
-  Object.entries(OPERATIONS)
-    .filter(
-      ([name, { needs }]) => EXTRA_AUDITED_OPERATIONS.includes(name as OperationName) || alwaysNeedsOperator(needs),
-    )
-    .map(([, { number }]) => number),
+  Object.values(OPERATIONS)
+    .filter(({ audit, needs }) => audit !== undefined || alwaysNeedsOperator(needs))
+    .map(({ number }) => number),
 );
 
 /** The arguments of admin requests that can be logged as the target, in order of preference. */
@@ -90,7 +72,7 @@ function describeOperation(request: Pick<Envelope, 'operation' | 'name' | 'body'
   // Only `secrets` shows whether `user.set` revokes the user's earlier secrets, so the audit log includes it.
   const kept = action === 'user.set' ? readArgument(action, request.body)?.secrets : undefined;
   const suffix = kept === undefined ? '' : ` (earlier secrets kept: up to ${kept})`;
-  return { action, target, detail: text + suffix, request: requestId, isRoutine: ROUTINE_OPERATIONS.has(action) };
+  return { action, target, detail: text + suffix, request: requestId, isRoutine: operation.audit === 'if forbidden' };
 }
 
 function describeAdmin({ word: command, argument }: MessageOf<'admin'>): AuditAction {

@@ -4,7 +4,7 @@
  * the leader checks the hold. `lock.release` and `line.give` can do neither, and need no permission.
  */
 
-import { findOperation, type OperationName } from '../../protocol/schema/operations.js';
+import { findOperation, traitsOf } from '../../protocol/schema/operations.js';
 import { DEFAULT_QUEUE } from '../../protocol/schema/services/queue-model.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import { readArgument } from '../engine/fast-codec.js';
@@ -13,23 +13,9 @@ import { ShardQueueService } from '../services/queues/queues.js';
 import { SemaphoreService } from '../services/semaphores/semaphores.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 
-/** Release 0.2.0 of the client retries these operations until they consume their sequence number. */
-const RELEASING_OPERATIONS: ReadonlySet<OperationName | undefined> = new Set<OperationName>([
-  'queue.ack',
-  'queue.finish',
-  'queue.nack',
-  'queue.return',
-  'queue.fail',
-  'queue.reject',
-  'lock.release',
-  'lock.convert',
-  'sem.release',
-  'line.give',
-]);
-
 /** A rejection of an operation that can end a hold must consume its sequence number (see `encodeLaneVoid`). */
 export function canReleaseHold(operation: number): boolean {
-  return RELEASING_OPERATIONS.has(findOperation(operation)?.name);
+  return traitsOf(operation).releasesHold === true;
 }
 
 /** True if the command only releases or downgrades something that its session holds in the state of `machine`. */

@@ -90,7 +90,7 @@ function operationAccess(operation: number, body: Buffer, name: string, fence: s
   const declared = findOperation(operation);
   if (declared === undefined) return { description: `operation ${operation}`, needs: OPERATE_ACCESS, principal: null };
   const needs = declared.operation.needs(body, name);
-  const onlyOrders = fence === ORDER_FENCE && (declared.name.startsWith('bullmq.') || declared.name === 'line.read');
+  const onlyOrders = fence === ORDER_FENCE && declared.operation.isOrdered;
   const lock = fence === '' || onlyOrders ? undefined : (parseFence(fence)?.lock ?? '');
   return {
     description: declared.name,

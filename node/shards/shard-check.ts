@@ -8,15 +8,6 @@ import { hasFollowUps } from '../../protocol/schema/services/queue-delivery.js';
 import { QUEUE_NAMING } from '../../protocol/schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
 
-const ENQUEUE_OPERATIONS: ReadonlySet<number> = new Set([
-  QUEUE_SERVICE.operations['queue.enqueue'].number,
-  QUEUE_SERVICE.operations['queue.produce'].number,
-  QUEUE_SERVICE.operations['queue.enqueue_many'].number,
-]);
-const QUEUE_LIST_OPERATIONS: ReadonlySet<number> = new Set([
-  QUEUE_SERVICE.operations['queue.list'].number,
-  QUEUE_SERVICE.operations['queue.list_scoped'].number,
-]);
 const ACK_OPERATION = QUEUE_SERVICE.operations['queue.ack'];
 const COMMIT_OPERATION = JOB_SERVICE.operations['queue.commit'];
 
@@ -37,7 +28,7 @@ export function checkShard(
   messageCountOf: (queue: string) => number,
 ): ConcordError | undefined {
   const { service, operation: declared } = findOperation(operation) ?? {};
-  if (QUEUE_LIST_OPERATIONS.has(operation)) return undefined;
+  if (declared?.listsShard) return undefined;
   if (service !== QUEUE_SERVICE && declared?.nameRule !== QUEUE_NAMING) {
     // A request without a name refers to the shard itself.
     if (name === '' || service?.home !== 'shard') return undefined;
@@ -49,8 +40,7 @@ export function checkShard(
   }
   const destination = routeQueue(name, shardCount);
   if (destination.group === group) return body && checkFollowUps(destination, operation, body, shardCount);
-  if (service === QUEUE_SERVICE && !ENQUEUE_OPERATIONS.has(operation) && messageCountOf(destination.name) > 0)
-    return undefined;
+  if (service === QUEUE_SERVICE && !declared?.addsJobs && messageCountOf(destination.name) > 0) return undefined;
   const details = { queue: destination.name, group: destination.group };
   return new ConcordError('INVALID', `queue ${destination.name} belongs to shard ${destination.group}, not ${group}`, {
     details,

@@ -1,5 +1,7 @@
 /** Counts requests by operation and outcome. */
 import { findOperation } from '../../protocol/schema/operations.js';
+import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
+import { KEY_SERVICE } from '../../protocol/schema/services/key-operations.js';
 
 export const REQUEST_OUTCOMES = { done: 0, refused: 1, pending: 2, failed: 3, unknown: 4 } as const;
 export type RequestOutcomeCode = (typeof REQUEST_OUTCOMES)[keyof typeof REQUEST_OUTCOMES];
@@ -8,12 +10,12 @@ export type RequestOutcomeCode = (typeof REQUEST_OUTCOMES)[keyof typeof REQUEST_
 const OPERATIONS_MAX = 256;
 const OUTCOME_COUNT = Object.keys(REQUEST_OUTCOMES).length;
 
-/** Protocol overhead that no application requested: clients' bookkeeping, and the commands of the nodes' caches. */
-const OVERHEAD_OPERATION_PATTERN = /^(?:session|lane|line)\.|^lock\.news$/;
+/** Omits the protocol overhead that no application requested: housekeeping, and the commands of the nodes' caches. */
 const APPLICATION_OPERATIONS: readonly number[] = Array.from({ length: OPERATIONS_MAX }, (_, number) => number).filter(
   (number) => {
-    const name = findOperation(number)?.name;
-    return name !== undefined && !OVERHEAD_OPERATION_PATTERN.test(name);
+    const declared = findOperation(number);
+    if (declared === undefined || declared.operation.isHousekeeping) return false;
+    return declared.service !== CACHE_SERVICE && declared.service !== KEY_SERVICE;
   },
 );
 

@@ -4,6 +4,7 @@ import { LIMITS } from '../limits.js';
 import type { Decoded } from './primitives/params.js';
 import type { Operation, ServiceDeclaration } from './services/service.js';
 import { mergeDeclarations, SERVICES } from './services/services.js';
+import type { OperationTraits } from './services/traits.js';
 
 export { DEFAULT_QUEUE } from './services/queue-model.js';
 
@@ -40,4 +41,9 @@ const OPERATIONS_BY_NUMBER = new Map<number, DeclaredOperation>(
 
 export function findOperation(number: number): DeclaredOperation | undefined {
   return OPERATIONS_BY_NUMBER.get(number);
+}
+
+/** An unknown operation has no traits. */
+export function traitsOf(number: number): OperationTraits {
+  return findOperation(number)?.operation ?? {};
 }

@@ -7,7 +7,7 @@ import type { FieldValue } from '../../encoding/fields.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError, type ErrorDetails } from '../../errors.js';
 import { checkJobValueSize } from '../../schema/job-results.js';
-import type { ArgumentOf, OperationName } from '../../schema/operations.js';
+import { type ArgumentOf, OPERATIONS } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import { formatReceipt } from '../../schema/receipt.js';
 import type { RequestDestination } from '../../schema/routing.js';
@@ -46,8 +46,6 @@ const OPTION_NAMES = {
 };
 /** Unlike an ack, a release with changes is not idempotent, so it is not resent in the next session. */
 const RELEASE_POLICY: CommandPolicy = { mustRun: true };
-
-const RETURNING_OPERATIONS: readonly OperationName[] = ['queue.nack', 'queue.fail', 'queue.reject', 'queue.throttle'];
 
 /** A delivered message in wire format: [id, body, delivery, failures, properties if it has any]. */
 export type DeliveryFields = FieldValue<QueueOperations['queue.work']['result']>[number];
@@ -496,7 +494,7 @@ export class Delivery<Job> implements Message<Job> {
   ): Promise<T> {
     const { connection, target } = this.#context;
     if (name !== 'queue.extend') this.beforeSettling();
-    if (RETURNING_OPERATIONS.includes(name)) this.beforeReturning(name === 'queue.reject');
+    if (OPERATIONS[name].returnsJob) this.beforeReturning(name === 'queue.reject');
     const reply = connection.compatibility.call(
       target,
       name,

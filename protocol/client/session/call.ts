@@ -3,7 +3,7 @@
 import { decode, encode } from '../../encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { type HeapTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
-import { findOperation, OPERATIONS } from '../../schema/operations.js';
+import { findOperation, OPERATIONS, traitsOf } from '../../schema/operations.js';
 import type { TraceHop } from '../../schema/trace-data.js';
 import { encodeEnvelope } from '../../wire/envelope.js';
 import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
@@ -72,34 +72,6 @@ export const INTERNAL_COMMAND_DEADLINE_MS = 5000;
 const VOID_OPERATION = OPERATIONS['lane.void'].number;
 const VOID_BODY = encode([]);
 const EMPTY_BODY = Buffer.alloc(0);
-const MESSAGE_RESERVING_OPERATIONS: ReadonlySet<number> = new Set([
-  OPERATIONS['queue.take'].number,
-  OPERATIONS['queue.consume'].number,
-  OPERATIONS['queue.work'].number,
-  OPERATIONS['bullmq.work'].number,
-]);
-
-/** These operations work off a queue's backlog, so they must not starve behind the commands that add to it. */
-const JOB_HANDLING_OPERATIONS: ReadonlySet<number> = new Set(
-  (
-    [
-      'queue.work',
-      'queue.consume',
-      'queue.start',
-      'queue.ack',
-      'queue.finish',
-      'queue.commit',
-      'queue.nack',
-      'queue.return',
-      'queue.fail',
-      'queue.reject',
-      'queue.extend',
-      'queue.progress',
-      'queue.update',
-      'lane.confirm',
-    ] as const
-  ).map((name) => OPERATIONS[name].number),
-);
 
 /** The state of one command. Only the call's lane modifies its fields. */
 export class Call extends CallProgress implements HeapTimer, LinkRequest {
@@ -168,8 +140,9 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
     this.onPending = spec.onPending;
     this.onWakeup = spec.onWakeup;
     this.spansSessions = spec.spansSessions === true;
-    this.isUrgent = spec.isUrgent ?? JOB_HANDLING_OPERATIONS.has(spec.operation);
-    this.reservesMessages = MESSAGE_RESERVING_OPERATIONS.has(spec.operation);
+    const { handlesJobs = false, reservesMessages = false } = traitsOf(spec.operation);
+    this.isUrgent = spec.isUrgent ?? handlesJobs;
+    this.reservesMessages = reservesMessages;
     this.releasesLateResult = this.reservesMessages || (spec.onLateResult !== undefined && !this.mustRun);
     this.started_ms = started_ms;
     this.node = options.node;

@@ -13,11 +13,6 @@ import type { CallOptions, CallResponse } from './types.js';
 const REJECTION_TTL_MS = 10_000;
 /** The log entry version of release 0.3.0, whose nodes are the first with the handshake feature `subscriptions`. */
 const SUBSCRIPTIONS_VERSION = 4;
-/**
- * Frequent operations that are not sent again until their rejection has expired. All others are tried on each call,
- * because their fallbacks lose something, and a new leader can reject an operation for a moment.
- */
-const FREQUENT_OPERATIONS: ReadonlySet<OperationName> = new Set(['queue.take', 'queue.missing']);
 
 type Send = <T, N extends OperationName>(
   destination: RequestDestination,
@@ -96,19 +91,19 @@ export class Compatibility {
 
   /** Runs a command or a read, or its fallback if the cluster does not support it. */
   readonly call: Send = (destination, name, argument, options, toResult, policy) => {
-    const { kind, since } = OPERATIONS[name];
+    const { kind, since, keepsFallback } = OPERATIONS[name];
     const send = () =>
       this.#transport[kind === 'read' ? 'readAt' : 'runAt'](destination, name, argument, options, toResult, policy);
     if (FALLBACKS[name] === undefined) return send();
     // A command needs the support of all members, and a read only that of the node that serves it.
     const isUnsupported = kind === 'command' && since >= SUBSCRIPTIONS_VERSION && this.hasNodeBefore030;
-    if (isUnsupported || (FREQUENT_OPERATIONS.has(name) && this.isRejected(name)))
+    if (isUnsupported || (keepsFallback && this.isRejected(name)))
       return this.translate(destination, name, argument, options, toResult, policy);
     const remainingOptions = this.startDeadline(options);
     return send().catch((error: unknown) => {
       if (!isUnknownCommand(error)) throw error;
       // The deletion of a queue asks whether its fallback has run.
-      if (FREQUENT_OPERATIONS.has(name) || name === 'queue.empty') this.onRejected(name);
+      if (keepsFallback || name === 'queue.empty') this.onRejected(name);
       return this.translate(destination, name, argument, remainingOptions(), toResult, policy);
     });
   };

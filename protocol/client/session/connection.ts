@@ -33,17 +33,6 @@ import type { CallOptions, CallResponse } from './types.js';
 export const DRAIN_TIMEOUT_MS = 3000;
 const DRAIN_POLL_INTERVAL_MS = 5;
 const SESSION_CLOSE_TIMEOUT_MS = 1000;
-/** Operations that acquire a message, lock, permit or ephemeral key, which the application loses if the session ends. */
-const ACQUIRING_OPERATIONS: ReadonlySet<OperationName> = new Set([
-  'queue.take',
-  'queue.dequeue',
-  'queue.consume',
-  'queue.work',
-  'bullmq.work',
-  'lock.acquire',
-  'sem.acquire',
-  'line.bind',
-]);
 /** A node that refuses a connection with one of these codes will also refuse every retry. */
 const FATAL_CONNECT_CODES: ReadonlySet<ErrorCode> = new Set([
   'VERSION',
@@ -159,7 +148,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     return tryAsync(() => {
       const resolved = this.checkCall(options, policy?.spansSessions);
       const body = encodeRequestBody(name, kind, argument);
-      if (ACQUIRING_OPERATIONS.has(name)) this.session.keepaliveBridge.activate();
+      if (OPERATIONS[name].needsKeepalive) this.session.keepaliveBridge.activate();
       // List each field, because V8 uses a slow path for an object literal with a spread in the middle.
       const spec: CommandSpec = {
         operation: OPERATIONS[name].number,
@@ -195,9 +184,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     return tryAsync(() => {
       const resolved = this.checkCall(options);
       const body = encodeRequestBody(name, 'read', argument);
-      const operation = OPERATIONS[name].number;
-      // BullMQ's later changes wait for its reads, and a follower would first have to catch up with the leader.
-      const prefersLeader = name.startsWith('bullmq.');
+      const { number: operation, isOrdered: prefersLeader = false } = OPERATIONS[name];
       const kind = { hasEffect: false, responseKind: 'reply', group: destination.group, prefersLeader } as const;
       const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) => ({
         kind: 'read',

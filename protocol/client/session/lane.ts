@@ -5,7 +5,7 @@
 
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
-import { OPERATIONS } from '../../schema/operations.js';
+import { traitsOf } from '../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { hashedPart } from '../../schema/shards.js';
 import type { MessageOf } from '../../wire/messages.js';
@@ -38,7 +38,6 @@ import { UnsequencedCommands, type UnsequencedSpec } from './unsequenced-command
 const PENDING_COMMANDS_MAX = 16_384;
 /** A call with more than this time left, which is the default timeout, counts as waiting. */
 const LONG_WAIT_MS = 5000;
-const WORK_OPERATIONS = [OPERATIONS['queue.work'].number, OPERATIONS['bullmq.work'].number];
 
 /** A lane lives as long as the client. Its sequence numbers restart with each session. */
 export class Lane implements BatchingLane {
@@ -414,7 +413,8 @@ export class Lane implements BatchingLane {
       return;
     }
     // A worker's next command follows its empty wait immediately, and the leader logs both in one entry.
-    const isEmptyWait = call.stage === 'pending' && WORK_OPERATIONS.includes(call.operation) && isEmptyResult(value);
+    const isEmptyWait =
+      call.stage === 'pending' && traitsOf(call.operation).isWorkLoop === true && isEmptyResult(value);
     this.#complete(call, isEmptyWait);
     if (isEmptyWait) this.#unsequenced.send(buildConfirmation([call.sequence]));
     if (!(value instanceof ConcordError)) {
@@ -479,14 +479,14 @@ export class Lane implements BatchingLane {
    * again, which can sustain the overload that has caused the backoff.
    */
   #canConfirmNow({ operation }: Call): boolean {
-    return WORK_OPERATIONS.includes(operation) ? this.#pipeline.canSendAfterBackoff : this.#pipeline.canSendNow;
+    return traitsOf(operation).isWorkLoop ? this.#pipeline.canSendAfterBackoff : this.#pipeline.canSendNow;
   }
 
   #confirmNow({ operation, sequence }: Call, hasWaited: boolean): void {
     // Any command confirms the responses up to `confirmedUpTo`, except those of commands that had to wait.
     const sequences = hasWaited || sequence > this.#pipeline.window.confirmedUpTo ? [sequence] : [];
     // A Raft group that has run `queue.work` also supports unsequenced commands.
-    if (WORK_OPERATIONS.includes(operation)) this.sendUnsequenced(buildConfirmation(sequences));
+    if (traitsOf(operation).isWorkLoop) this.sendUnsequenced(buildConfirmation(sequences));
     else {
       this.#unconfirmed.confirmNow(sequences);
       this.flush();

@@ -247,8 +247,8 @@ function accessToList(queue: string, kind: BullMQKeyKind): AccessRequirement[] {
   return [{ level: 'read', kind: 'key', name: bullMQKeyOf(queueOrDefault(queue), kind), isPrefix: true }];
 }
 
-const WRITE = { since: 6, nameRule: QUEUE_NAMING, needs: QUEUE_WRITE_ACCESS } as const;
-const READ = { since: 6, nameRule: QUEUE_NAMING, needs: QUEUE_READ_ACCESS } as const;
+const WRITE = { since: 6, isOrdered: true, nameRule: QUEUE_NAMING, needs: QUEUE_WRITE_ACCESS } as const;
+const READ = { since: 6, isOrdered: true, nameRule: QUEUE_NAMING, needs: QUEUE_READ_ACCESS } as const;
 const REFUSED =
   "If BullMQ's rules refuse the call, it fails with `WRONG_STATE` and the detail `refusal`, which is BullMQ's error code without its sign.";
 const WAITS =
@@ -324,6 +324,7 @@ export const BULLMQ_SERVICE = {
   operations: {
     'bullmq.add': command(41, {
       ...WRITE,
+      addsJobs: true,
       lasting: ['wait'],
       grows: true,
       needs: ({ jobs }, queue) => accessToAdd(jobs, queue),
@@ -356,6 +357,9 @@ export const BULLMQ_SERVICE = {
     }),
     'bullmq.work': command(43, {
       ...WRITE,
+      reservesMessages: true,
+      isWorkLoop: true,
+      needsKeepalive: true,
       lasting: ['wait', 'hold'],
       argument: params(
         NOW,

@@ -274,6 +274,8 @@ export const CACHE_SERVICE = {
       summary: (_, name) => `read ${name} without caching it`,
     }),
     'line.give': command(81, {
+      releasesHold: true,
+      isHousekeeping: true,
       since: 2,
       // Relinquishing a cache line affects and reveals only a hold of the caller's own session.
       needs: (lines) =>
@@ -296,6 +298,7 @@ export const CACHE_SERVICE = {
       summary: (lines) => summarizeGive(lines.map(GIVEN_LINE.toFields)),
     }),
     'line.recover': command(82, {
+      isHousekeeping: true,
       since: 2,
       needs: ({ records }) => records.map(([key]) => writeAccess('key', key)),
       argument: params(OWNER, param('last', flag, 'end the recovery'), RECORDS),
@@ -308,6 +311,7 @@ export const CACHE_SERVICE = {
         `backup replica writes back ${formatCounted(records.length, 'key')} of ended cache session ${owner}`,
     }),
     'line.save': command(88, {
+      isHousekeeping: true,
       since: 3,
       needs: ({ records }) => records.map(([key]) => writeAccess('key', key)),
       argument: params(OWNER, RECORDS),
@@ -320,6 +324,7 @@ export const CACHE_SERVICE = {
         `backup replica writes back ${formatCounted(records.length, 'key')} of unreachable cache session ${owner}`,
     }),
     'line.reclaim': command(154, {
+      isHousekeeping: true,
       since: 4,
       needs: OPERATE_ACCESS,
       argument: tuple(session, flag),
@@ -365,6 +370,7 @@ export const CACHE_SERVICE = {
         `write ${name} ${formatMsgpack(value)} --if-version ${version}, keeping its expiry`,
     }),
     'line.read': command(84, {
+      isOrdered: true,
       lasting: ['wait'],
       since: 2,
       nameRule: KEY_NAMING,
@@ -377,6 +383,7 @@ export const CACHE_SERVICE = {
       text: (_, name) => `read ${name}`,
     }),
     'line.watch': read(85, {
+      isHousekeeping: true,
       since: 2,
       needs: ([session]) => [{ session }],
       argument: tuple(session),

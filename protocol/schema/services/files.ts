@@ -243,6 +243,7 @@ export const FILE_SERVICE = {
       text: ({ path, version }) => `revert ${path} ${version}`,
     }),
     'file.holds': command(116, {
+      audit: 'if forbidden',
       since: 2,
       needs: OPERATE_ACCESS,
       argument: tuple(node, version, list(version, limits.missing_max.value)),

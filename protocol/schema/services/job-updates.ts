@@ -67,6 +67,7 @@ export const JOB_UPDATE_SERVICE = {
   metrics: {},
   operations: {
     'queue.update': command(226, {
+      handlesJobs: true,
       since: 5,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,

@@ -58,6 +58,7 @@ export const JOB_SERVICE = {
   },
   operations: {
     'queue.add': command(200, {
+      addsJobs: true,
       since: 4,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
@@ -74,6 +75,7 @@ export const JOB_SERVICE = {
       },
     }),
     'queue.spawn': command(47, {
+      handlesJobs: true,
       since: 6,
       nameRule: QUEUE_NAMING,
       needs: ({ jobs }, name) => accessToQueues(name, jobs),
@@ -91,6 +93,7 @@ export const JOB_SERVICE = {
         `${queuePrefix(queue)}add ${formatCounted(jobs.length, 'child job')} to job ${id}`,
     }),
     'queue.commit': command(199, {
+      handlesJobs: true,
       since: 4,
       nameRule: QUEUE_NAMING,
       needs: ({ jobs }, name) => accessToQueues(name, jobs),

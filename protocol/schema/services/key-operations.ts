@@ -67,6 +67,7 @@ export const KEY_SERVICE = {
       text: (_, name) => `ttl ${name}`,
     }),
     'line.bind': command(233, {
+      needsKeepalive: true,
       lasting: ['wait', 'hold'],
       since: 4,
       needs: KEY_WRITE_ACCESS,

@@ -36,6 +36,7 @@ export const LANE_SERVICE = {
   },
   operations: {
     'lane.void': command(3, {
+      isHousekeeping: true,
       since: 1,
       needs: NO_PERMISSION,
       argument: tuple(),
@@ -47,6 +48,8 @@ export const LANE_SERVICE = {
       summary: (_argument, _name, lane) => `cancel the session's command ${lane}, unless it has finished`,
     }),
     'lane.confirm': command(4, {
+      handlesJobs: true,
+      isHousekeeping: true,
       since: 1,
       unsequenced: true,
       needs: NO_PERMISSION,

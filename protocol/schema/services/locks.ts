@@ -271,6 +271,7 @@ export const LOCK_SERVICE = {
   },
   operations: {
     'lock.acquire': command(32, {
+      needsKeepalive: true,
       lasting: ['wait', 'hold'],
       since: 1,
       needs: ({ locks }) => locks.map(([lock]) => writeAccess('lock', lock)),
@@ -284,6 +285,7 @@ export const LOCK_SERVICE = {
       summary: (request) => formatAcquire(request, modeWord),
     }),
     'lock.release': command(33, {
+      releasesHold: true,
       since: 1,
       // No permission is needed, because a release affects and reveals only a hold of the caller's own session.
       needs: NO_PERMISSION,
@@ -298,6 +300,7 @@ export const LOCK_SERVICE = {
         `release ${lock}${token === 0 ? '' : ` --token ${token}`}${times > 1 ? ` ${times} times` : ''}${formatOwner(owner)}`,
     }),
     'lock.convert': command(34, {
+      releasesHold: true,
       lasting: ['wait', 'hold'],
       since: 1,
       // Converting to shared mode needs no permission, because it can only weaken the caller's own hold.
@@ -353,6 +356,7 @@ export const LOCK_SERVICE = {
       text: ({ lock, number }) => `release lease ${number} of ${lock}`,
     }),
     'lock.news': command(36, {
+      isHousekeeping: true,
       lasting: ['wait'],
       since: 1,
       needs: NO_PERMISSION,

@@ -55,6 +55,7 @@ export const QUEUE_STATUS = params(
 );
 
 const LIST_QUEUES = read(31, {
+  listsShard: true,
   since: 2,
   nameRule: QUEUE_NAMING,
   needs: READ_ALL_ACCESS,
@@ -86,6 +87,7 @@ export const PEEKED_MESSAGE = params(
 
 export const CORE_OPERATIONS = {
   'queue.enqueue': command(16, {
+    addsJobs: true,
     since: 1,
     needs: QUEUE_WRITE_ACCESS,
     grows: true,
@@ -98,6 +100,7 @@ export const CORE_OPERATIONS = {
     text: ([value], queue) => `${queuePrefix(queue)}enqueue(${formatMsgpack(value)})`,
   }),
   'queue.enqueue_many': command(109, {
+    addsJobs: true,
     since: 4,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
@@ -109,6 +112,7 @@ export const CORE_OPERATIONS = {
     text: ([bodies], queue) => `${queuePrefix(queue)}enqueue ${bodies.length} messages`,
   }),
   'queue.produce': command(20, {
+    addsJobs: true,
     since: 2,
     needs: QUEUE_WRITE_ACCESS,
     grows: true,
@@ -128,6 +132,7 @@ export const CORE_OPERATIONS = {
     },
   }),
   'queue.line': command(108, {
+    addsJobs: true,
     since: 3,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
@@ -230,6 +235,7 @@ export const CORE_OPERATIONS = {
     text: ({ most }, queue) => `${queuePrefix(queue)}redrive ${most || 'all'}`,
   }),
   'queue.clear': command(139, {
+    audit: 'always',
     since: 4,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
@@ -247,6 +253,7 @@ export const CORE_OPERATIONS = {
     text: ({ state }, queue) => `${queuePrefix(queue)}purge${state === '' ? '' : ` ${state}`}`,
   }),
   'queue.empty': command(207, {
+    audit: 'always',
     since: 5,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,

@@ -74,6 +74,7 @@ export const TAKEN_MESSAGE = params(MESSAGE_ID, BODY);
 
 export const DELIVERY_OPERATIONS = {
   'queue.dequeue': command(17, {
+    needsKeepalive: true,
     lasting: ['wait'],
     since: 1,
     supersededBy: 'queue.take',
@@ -87,6 +88,9 @@ export const DELIVERY_OPERATIONS = {
     text: formatDequeue,
   }),
   'queue.take': command(19, {
+    reservesMessages: true,
+    needsKeepalive: true,
+    keepsFallback: true,
     lasting: ['wait'],
     since: 2,
     nameRule: QUEUE_NAMING,
@@ -99,6 +103,9 @@ export const DELIVERY_OPERATIONS = {
     text: formatDequeue,
   }),
   'queue.consume': command(21, {
+    handlesJobs: true,
+    reservesMessages: true,
+    needsKeepalive: true,
     lasting: ['wait', 'hold'],
     since: 2,
     nameRule: QUEUE_NAMING,
@@ -116,6 +123,10 @@ export const DELIVERY_OPERATIONS = {
       `${queuePrefix(queue)}consume${most === 1 ? '' : ` --n ${most}`}${formatMsFlag('wait', wait_ms)}${formatMsFlag('visibility', visibility_ms)}${auto_ack ? ' --auto-ack' : ''}`,
   }),
   'queue.work': command(185, {
+    handlesJobs: true,
+    reservesMessages: true,
+    isWorkLoop: true,
+    needsKeepalive: true,
     lasting: ['wait', 'hold'],
     since: 4,
     nameRule: QUEUE_NAMING,
@@ -138,6 +149,8 @@ export const DELIVERY_OPERATIONS = {
     },
   }),
   'queue.start': command(186, {
+    handlesJobs: true,
+    isHousekeeping: true,
     since: 4,
     unsequenced: true,
     nameRule: QUEUE_NAMING,
@@ -150,6 +163,8 @@ export const DELIVERY_OPERATIONS = {
     summary: ({ receipts }, queue) => `${queuePrefix(queue)}worker starts ${formatReceipts(receipts)} (prefetched)`,
   }),
   'queue.ack': command(22, {
+    handlesJobs: true,
+    releasesHold: true,
     since: 2,
     needs: ({ follow_ups }, name) =>
       [name, ...follow_ups.map(([queue]) => queue)].map((queueName) => writeAccess('queue', queueOrDefault(queueName))),
@@ -165,6 +180,8 @@ export const DELIVERY_OPERATIONS = {
     },
   }),
   'queue.finish': command(100, {
+    handlesJobs: true,
+    releasesHold: true,
     since: 3,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
@@ -175,6 +192,9 @@ export const DELIVERY_OPERATIONS = {
     text: ({ id, delivery }, queue) => `${queuePrefix(queue)}ack ${id}.${delivery}`,
   }),
   'queue.nack': command(23, {
+    handlesJobs: true,
+    returnsJob: true,
+    releasesHold: true,
     since: 2,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
@@ -186,6 +206,9 @@ export const DELIVERY_OPERATIONS = {
       `${queuePrefix(queue)}nack ${id}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`}${release ? ' --release' : ''}`,
   }),
   'queue.return': command(206, {
+    handlesJobs: true,
+    returnsJob: true,
+    releasesHold: true,
     since: 5,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
@@ -197,6 +220,9 @@ export const DELIVERY_OPERATIONS = {
     summary: ({ receipts }, queue) => `${queuePrefix(queue)}requeue ${formatReceipts(receipts)} (not started)`,
   }),
   'queue.fail': command(96, {
+    handlesJobs: true,
+    returnsJob: true,
+    releasesHold: true,
     since: 3,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
@@ -208,6 +234,7 @@ export const DELIVERY_OPERATIONS = {
       `${queuePrefix(queue)}nack ${id}.${delivery}${delay_ms === null ? '' : ` --delay ${formatExactMs(delay_ms)}`} ${JSON.stringify(reason)}`,
   }),
   'queue.extend': command(24, {
+    handlesJobs: true,
     since: 2,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
@@ -219,6 +246,9 @@ export const DELIVERY_OPERATIONS = {
       `${queuePrefix(queue)}extend ${id}.${delivery}${visibility_ms === 0 ? '' : ` ${formatExactMs(visibility_ms)}`}${sessionless ? ' (sessionless)' : ''}`,
   }),
   'queue.reject': command(25, {
+    handlesJobs: true,
+    returnsJob: true,
+    releasesHold: true,
     since: 2,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,
@@ -240,6 +270,7 @@ export const DELIVERY_OPERATIONS = {
     text: (_, queue) => `${queuePrefix(queue)}queue.deliverable`,
   }),
   'queue.missing': read(141, {
+    keepsFallback: true,
     since: 4,
     nameRule: QUEUE_NAMING,
     // This read needs write permission, so that a worker that has lost it learns that its messages are lost too.

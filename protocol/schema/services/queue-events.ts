@@ -33,6 +33,7 @@ const STARTING_EVENTS: ReadonlySet<string> = new Set(['added', 'ready', 'taken']
 
 export const EVENT_OPERATIONS = {
   'queue.progress': command(101, {
+    handlesJobs: true,
     since: 3,
     nameRule: QUEUE_NAMING,
     needs: QUEUE_WRITE_ACCESS,

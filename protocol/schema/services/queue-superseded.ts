@@ -77,6 +77,7 @@ export const SUPERSEDED_OPERATIONS = {
     text: ([rate], queue) => formatSettings({ rate }, queue),
   }),
   'queue.purge': command(27, {
+    audit: 'always',
     since: 2,
     supersededBy: 'queue.clear',
     nameRule: QUEUE_NAMING,

@@ -49,6 +49,8 @@ export const QUEUE_THROTTLE_SERVICE = {
   },
   operations: {
     'queue.throttle': command(216, {
+      handlesJobs: true,
+      returnsJob: true,
       since: 4,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,

@@ -27,6 +27,7 @@ export function scopedListing<A, R, L extends Field<A>>(
   listing: Operation<A, R, 'read'> & { readonly argument: L },
 ) {
   const operation = read(number, {
+    ...(listing.listsShard && { listsShard: true }),
     since: 4,
     needs: ({ patterns }) => patterns.map((pattern) => patternReadAccess(kind, pattern)),
     argument: params(

@@ -49,6 +49,7 @@ export const SEMAPHORE_SERVICE = {
       text: ({ name, limit }) => `sem ${name} set ${limit}`,
     }),
     'sem.acquire': command(49, {
+      needsKeepalive: true,
       lasting: ['wait', 'hold'],
       since: 1,
       needs: ({ name }) => [writeAccess('sem', name)],
@@ -61,6 +62,7 @@ export const SEMAPHORE_SERVICE = {
         `sem ${name} acquire ${permits}${formatMsFlag('wait', wait_ms)}${formatOwner(owner)}`,
     }),
     'sem.release': command(50, {
+      releasesHold: true,
       since: 1,
       needs: ({ name }) => [writeAccess('sem', name)],
       argument: params(OWNER, NAME, PERMITS),

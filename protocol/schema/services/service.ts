@@ -7,6 +7,7 @@ import type { Field, FieldValue } from '../../encoding/fields.js';
 import type { MetricDeclaration, MetricKind } from '../primitives/metric.js';
 import { type Decoded, decoderOf, hasParams } from '../primitives/params.js';
 import type { AccessRequirement, AccessRule } from '../primitives/permissions.js';
+import type { OperationTraits } from './traits.js';
 
 /** A `command` goes through the Raft log. A `read` is served after obtaining a read index. */
 export type OperationKind = 'command' | 'read';
@@ -51,7 +52,8 @@ export interface SubscriptionRules<A, R> {
 }
 
 /** A command or read with the argument type `A` and the result type `R`, each encoded as one MessagePack value. */
-export interface Operation<A, R, F extends OperationKind = OperationKind, L extends Field<A> = Field<A>> {
+export interface Operation<A, R, F extends OperationKind = OperationKind, L extends Field<A> = Field<A>>
+  extends OperationTraits {
   readonly number: number;
   readonly kind: F;
   /** The rule for the name in the envelope. Absent if the operation does not use that name. */

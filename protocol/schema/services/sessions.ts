@@ -34,6 +34,8 @@ export const SESSION_SERVICE = {
   },
   operations: {
     'session.open': command(1, {
+      isHousekeeping: true,
+      audit: 'if forbidden',
       since: 1,
       // Node caches hold each other's unflushed writes, so an ordinary client must not impersonate a node's cache.
       needs: ([name], marker) =>
@@ -46,6 +48,8 @@ export const SESSION_SERVICE = {
       text: ([name, ttl_ms]) => `open session ${name} ${formatExactMs(ttl_ms)}`,
     }),
     'session.close': command(2, {
+      isHousekeeping: true,
+      audit: 'always',
       since: 1,
       needs: ({ session }) => [{ session }],
       argument: params(param('session', identifier('session', u53), 'the ID of the session')),
@@ -56,6 +60,7 @@ export const SESSION_SERVICE = {
       text: ({ session }) => `close session ${session}`,
     }),
     'session.list': read(5, {
+      isHousekeeping: true,
       since: 1,
       needs: READ_ALL_ACCESS,
       argument: tuple(),
