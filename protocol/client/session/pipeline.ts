@@ -183,6 +183,11 @@ export class CommandPipeline {
     else if (call.stage === 'numbered') this.#nextSequenceToSend = Math.min(this.#nextSequenceToSend, call.sequence);
   }
 
+  /** True if a pending call is about to be sent again. */
+  isResendDue(call: Call): boolean {
+    return this.#resends.has(call);
+  }
+
   /** Replaces an abandoned call with the no-op command `lane.void`, which consumes its sequence number. */
   voidCall(call: Call): void {
     call.convertToNoop();
