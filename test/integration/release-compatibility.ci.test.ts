@@ -17,7 +17,8 @@ import { testContentsOfRelease020 } from '../support/released/contents-0.2.0.js'
 import { testContentsOfRelease030 } from '../support/released/contents-0.3.0.js';
 import { testContentsOfRelease040 } from '../support/released/contents-0.4.0.js';
 import { testContentsOfRelease050 } from '../support/released/contents-0.5.0.js';
-import { testBackupOfRelease060 } from '../support/released/contents-0.6.0.js';
+import { testArchiveOfRelease060, testBackupOfRelease060 } from '../support/released/contents-0.6.0.js';
+import { testBackupOfRelease070 } from '../support/released/contents-0.7.0.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
 const [LEFT_ARROW, CTRL_D] = ['\u001b[D', '\u0004'];
@@ -115,12 +116,17 @@ describe('the data directories of release 0.5.0', () => {
   testContentsOfRelease050(useArchivedCluster('5c185bb0'));
 });
 
+describe('the data directories of release 0.6.0', () => {
+  testArchiveOfRelease060(useArchivedCluster('49d5bfd0'));
+});
+
 for (const { version, commit, testContents } of [
   { version: '0.2.0', commit: '1c86feaa', testContents: testContentsOfRelease020 },
   { version: '0.3.0', commit: '9ab543ee', testContents: testContentsOfRelease030 },
   { version: '0.4.0', commit: 'ba19ee70', testContents: testContentsOfRelease040 },
   { version: '0.5.0', commit: '5c185bb0', testContents: testContentsOfRelease050 },
   { version: '0.6.0', commit: '49d5bfd0', testContents: testBackupOfRelease060 },
+  { version: '0.7.0', commit: 'dd4cb750', testContents: testBackupOfRelease070 },
 ]) {
   describe(`the backup of release ${version}`, () => {
     testContents(useRestoredCluster(commit));
@@ -153,6 +159,12 @@ describe('the recording of release 0.5.0', () => {
 describe('the recording of release 0.6.0', () => {
   it('replays a failover with its nodes and command output, and rewinds', async () => {
     await replayRecording('49d5bfd0', ['n1 ★', 'n2 ✖', 'n3 ●', 'term 2', 'dequeue'], '› size');
+  });
+});
+
+describe('the recording of release 0.7.0', () => {
+  it('replays a failover with its nodes and command output, and rewinds', async () => {
+    await replayRecording('dd4cb750', ['n1 ★', 'n2 ✖', 'n3 ●', 'term 3', 'dequeue'], '› size');
   });
 });
 

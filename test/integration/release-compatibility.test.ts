@@ -3,8 +3,8 @@
  * `test/released` are in `release-compatibility.ci.test.ts`.
  */
 import { useArchivedCluster } from '../support/released/clusters.js';
-import { testArchiveOfRelease060 } from '../support/released/contents-0.6.0.js';
+import { testArchiveOfRelease070 } from '../support/released/contents-0.7.0.js';
 
-describe('the data directories of release 0.6.0', () => {
-  testArchiveOfRelease060(useArchivedCluster('49d5bfd0'));
+describe('the data directories of release 0.7.0', () => {
+  testArchiveOfRelease070(useArchivedCluster('dd4cb750'));
 });
