@@ -1,8 +1,8 @@
-/** Global mocha setup: enables source maps in stack traces, and makes an unhandled rejection fail the current test. */
+/** Global mocha setup: isolates the environment, enables source maps, and makes an unhandled rejection fail a test. */
 import { config } from 'chai';
 import fc from 'fast-check';
+import { isolateEnvironment } from './support/isolated-environment.js';
 import { printOmissions } from './support/omitted-tests.js';
-import { chooseTempRoot } from './support/temp-root.js';
 
 /** A simulation is limited by its number of events. This timeout only ends a test that hangs outside a simulation. */
 const SIMULATION_HANG_MS = 1_800_000;
@@ -17,11 +17,8 @@ config.useProxy = false;
 fc.configureGlobal({ seed: Number(process.env['PROPERTY_SEED'] ?? 1) });
 
 process.setSourceMapsEnabled(true);
-process.env['TMPDIR'] = chooseTempRoot();
-// Keep the tests from connecting to the developer's own cluster.
-delete process.env['CONCORD_CONNECT'];
-// With this variable, each process that the tests start would spend 0.2 s on parsing certificates.
-delete process.env['NODE_EXTRA_CA_CERTS'];
+isolateEnvironment(process.env);
+process.umask(0o022);
 
 // Fail the test if the library, the CLI or a test passes an option that a call ignores.
 process.on('warning', (warning: NodeJS.ErrnoException) => {

@@ -150,7 +150,9 @@ describe('the concord-client package', function () {
     const repository = join(directory, 'repository');
     const built = join(repository, 'dist', 'concord-client');
     mkdirSync(built, { recursive: true });
-    const git = (...args: string[]) => execFileSync('git', args, { cwd: repository, encoding: 'utf8' }).trim();
+    // The user's configuration could sign commits or run hooks.
+    const env = { ...process.env, GIT_CONFIG_GLOBAL: '/dev/null' };
+    const git = (...args: string[]) => execFileSync('git', args, { cwd: repository, env, encoding: 'utf8' }).trim();
     git('init', '--quiet');
     writeFileSync(join(repository, '.gitignore'), 'dist\n');
     git('add', '.');

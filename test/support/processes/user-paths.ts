@@ -1,5 +1,11 @@
-/** A program that prints its user's socket path for a data directory with a long name, and the default directory. */
-import { resolveConfigFile, resolveDataDirectory } from '../../../tui/supervisor/locate.js';
+/**
+ * A program that becomes the user with the given UID. It then prints the socket path for a data directory with a long
+ * name, and the data directory of the given configuration file.
+ */
+import { resolveDataDirectory } from '../../../tui/supervisor/locate.js';
 import { chooseSocketPath } from '../../../tui/supervisor/socket-path.js';
 
-console.log(chooseSocketPath(`/${'x'.repeat(100)}`), await resolveDataDirectory(resolveConfigFile(null), null));
+const [uid, configFile = ''] = process.argv.slice(2);
+// The modules are loaded by now, so the user needs access to neither Node.js nor the checkout.
+process.setuid?.(Number(uid));
+console.log(chooseSocketPath(`/${'x'.repeat(100)}`), await resolveDataDirectory(configFile, null));

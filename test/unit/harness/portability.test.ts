@@ -2,12 +2,22 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  symlinkSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { projectRoot } from '../../mutations/project-files.js';
 import { canRun, describeIf, LINUX } from '../../support/conditional-tests.js';
+import { isolateEnvironment } from '../../support/isolated-environment.js';
 import { findProcesses, inspectProcess, readResidentBytes } from '../../support/processes/process-table.js';
 import { chooseTempRoot } from '../../support/temp-root.js';
 import { until } from '../../support/until.js';
@@ -78,6 +88,18 @@ for (const [source, platform, requirements] of [
       expect([inspectProcess(pid, platform), findProcesses(marker, platform)]).to.deep.equal([undefined, []]);
     });
   });
+
+describe("the tests' environment", () => {
+  it("has none of the user's settings, but keeps the variables of npm and of the tests", () => {
+    const kept = { PATH: '/bin', HOME: '/home/ann', npm_config_registry: 'mirror', PROPERTY_SEED: '2' };
+    const removed = { CONCORD_SECRET: 's', FORCE_COLOR: '1', CI: '1', LC_ALL: 'C', NODE_OPTIONS: '--no-warnings' };
+    const env = { ...kept, ...removed, TERM: 'dumb', TZ: 'Asia/Kolkata', XDG_CONFIG_HOME: tmpdir() };
+    isolateEnvironment(env);
+    expect(env).to.include({ ...kept, TERM: 'xterm-256color', TZ: 'UTC' });
+    expect(env).not.to.have.any.keys(Object.keys(removed));
+    expect(existsSync(env.XDG_CONFIG_HOME)).to.equal(false);
+  });
+});
 
 describe("the tests' temporary directory", () => {
   let directory: string;
