@@ -1,6 +1,16 @@
 /** Encodes and decodes the log entries that a state machine applies: one kind byte, followed by a payload. */
 import { decode, encode } from '../../protocol/encoding/codec.js';
-import { bytes as bytesField, flag, list, orNull, text, tuple, u32, u53 } from '../../protocol/encoding/fields.js';
+import {
+  bytes as bytesField,
+  type Field,
+  flag,
+  list,
+  orNull,
+  text,
+  tuple,
+  u32,
+  u53,
+} from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Permission } from '../../protocol/schema/primitives/permissions.js';
 import { PERMISSION_LIST, packPermissions, unpackPermissions } from '../../protocol/schema/services/users.js';
@@ -151,6 +161,24 @@ const PLACEMENT_PAYLOAD = list(
 );
 const SETTLED_PAYLOAD = list(tuple(groupIdField, u53), LIMITS.shards_max);
 const REMOVAL_PAYLOAD = list(tuple(nodeIdField, u53), LIMITS.members_max);
+
+/** The MessagePack payloads of each kind of entry. A test compares them with those of each release. */
+export const ENTRY_PAYLOADS: Partial<Record<keyof typeof ENTRY_KINDS, readonly Field<unknown>[]>> = {
+  sweep: [SWEEP_PAYLOAD],
+  expire: [EXPIRE_PAYLOAD],
+  fences: [FENCES_PAYLOAD],
+  date: [TIMESTAMP, TIMESTAMP_WITH_SPREAD],
+  plan: [PLAN_PAYLOAD],
+  wallPlan: [WALL_PLAN_PAYLOAD],
+  revoke: [REVOKE_PAYLOAD],
+  combinedCommand: [COMBINED_PAYLOAD],
+  pressure: [PRESSURE_PAYLOAD],
+  found: [BOOTSTRAP_PAYLOAD],
+  place: [PLACEMENT_PAYLOAD],
+  settled: [SETTLED_PAYLOAD],
+  gone: [REMOVAL_PAYLOAD],
+};
+
 const TICK_ENTRY: DecodedEntry = { kind: 'tick' };
 const DIGEST_ENTRY: DecodedEntry = { kind: 'digest' };
 

@@ -34,7 +34,8 @@ export type FieldBound =
       readonly min: number;
       readonly max: number;
       readonly code: ErrorCode;
-      readonly note?: string;
+      /** The handler treats a higher number as this one. */
+      readonly clamp_max?: number | undefined;
     }
   | { readonly kind: 'value'; readonly name: string; readonly decoded_max: number };
 

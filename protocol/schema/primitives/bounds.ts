@@ -22,7 +22,7 @@ export const identifier = (name: string, field: Field<number>): Field<number> =>
 
 /** Declares a count that the operation's handler clamps to `max`. */
 export const clamped = (name: string, field: Field<number>, max: number, min = 0): Field<number> =>
-  withFullRange(name, field, `treated as at most ${max}`, min);
+  withFullRange(name, field, max, min);
 
 /** Declares a count or duration that needs no limit: it costs no work or memory, and its sums cannot overflow. */
 export const quantity = (name: string, field: Field<number>): Field<number> => withFullRange(name, field);
@@ -35,7 +35,7 @@ export function decodableBytes(name: string, max: number, decoded_max: number): 
   return { ...bytes(max), bound: { kind: 'value', name, decoded_max } };
 }
 
-function withFullRange(name: string, field: Field<number>, note = '', lowest = 0): Field<number> {
+function withFullRange(name: string, field: Field<number>, clamp_max?: number, lowest = 0): Field<number> {
   const { min, max } = field.shape as Extract<FieldShape, { kind: 'integer' }>;
-  return { ...field, bound: { kind: 'range', name, min: Math.max(min, lowest), max, code: 'INVALID', note } };
+  return { ...field, bound: { kind: 'range', name, min: Math.max(min, lowest), max, code: 'INVALID', clamp_max } };
 }

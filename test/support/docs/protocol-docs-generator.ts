@@ -208,7 +208,8 @@ function formatType({ typeName, shape, bound }: Field<unknown>): string {
     return typeName === bound.name ? typeName : `${bound.name}: ${typeName}${rule}`;
   }
   if (bound !== undefined) {
-    const { name, min, max, note } = bound;
+    const { name, min, max, clamp_max } = bound;
+    const note = clamp_max === undefined ? '' : `treated as at most ${clamp_max}`;
     const type = INTEGER_TYPES_BY_MAX.get(max);
     const range = min === 0 && type !== undefined ? type : `${min} to ${max}`;
     return `${name}: ${shape?.kind === 'text' ? 'text of ' : ''}${range}${note ? ` (${note})` : ''}`;

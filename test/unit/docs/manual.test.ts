@@ -2,8 +2,8 @@
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
-import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { projectRoot } from '../../mutations/project-files.js';
+import { unreleasedEntryVersion } from '../../operations/released-schema.js';
 import { canRun, itIf } from '../../support/conditional-tests.js';
 import { withDeclaredValues } from '../../support/docs/declared-values.js';
 
@@ -87,9 +87,14 @@ describe('manual', () => {
     });
   }
 
-  it('uses the newest entry and row versions in the recipe for a job option', () => {
-    const versions = readProjectFile('node/docs/design/queues.md').match(/(?<=\{ since: )\d+/g);
-    expect(versions?.map(Number)).to.deep.equal([NEWEST_ENTRY_VERSION, NEWEST_ENTRY_VERSION + 1]);
+  it('uses the unreleased entry and row versions in its recipes', () => {
+    const versionsIn = (page: string) =>
+      readProjectFile(page)
+        .match(/(?<=\bsince: )\d+/g)
+        ?.map(Number);
+    const version = unreleasedEntryVersion();
+    expect(versionsIn('.github/CONTRIBUTING.md')).to.deep.equal([version]);
+    expect(versionsIn('node/docs/design/queues.md')).to.deep.equal([version, version + 1]);
   });
 
   it("quotes the benchmark page's results for each load in the README", () => {
