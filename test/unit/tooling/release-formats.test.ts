@@ -11,6 +11,7 @@ import { FORMAT_VERSION as SEGMENT_VERSION } from '../../../node/storage/segment
 import { STORE_FORMAT_VERSION } from '../../../node/storage/store-format.js';
 import { FORMAT_VERSION as BACKUP_VERSION } from '../../../protocol/backup/backup-format.js';
 import { FORMAT_VERSION as RECORDING_VERSION } from '../../../tui/screen/recording/recording-file.js';
+import { listReleasedSchemas, readSchema } from '../../operations/released-schema.js';
 import { listRecordedReleases } from '../../replay/fixture.js';
 
 const CURRENT_FORMATS = {
@@ -28,7 +29,7 @@ const CURRENT_FORMATS = {
 type FormatName = keyof typeof CURRENT_FORMATS;
 
 /** Update both constants at a release, and at no other time. */
-const LATEST_RELEASE = '0.6.0';
+const LATEST_RELEASE = '0.7.0';
 const RELEASED_FORMATS: Record<FormatName, number> = {
   entries: 7,
   rows: 8,
@@ -50,6 +51,11 @@ describe('the stored formats', () => {
   it('are compared with the latest release that has a golden replay', () => {
     expect(listRecordedReleases().at(-1)).to.equal(LATEST_RELEASE);
     expect(compareVersions(currentRelease(), LATEST_RELEASE), 'the version in package.json').to.be.at.least(0);
+  });
+
+  it("include the record of the latest release's operations", () => {
+    expect(listReleasedSchemas()).to.include(LATEST_RELEASE);
+    expect(readSchema(LATEST_RELEASE).version).to.equal(RELEASED_FORMATS.entries);
   });
 
   it("advance by at most one version, and only if the package's minor version is newer than the latest release", () => {
