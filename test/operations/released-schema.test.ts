@@ -47,6 +47,11 @@ const BREAKING_ARGUMENTS: ArgumentChanges = {
 
 const COMPATIBLE_ARGUMENTS: ArgumentChanges = {
   'a parameter with a newer version': [params(A), params(A, added(RELEASED + 1))],
+  'a nested parameter with a newer version': [
+    list(orNull(params(A)), 9),
+    list(orNull(params(A, added(RELEASED + 1))), 9),
+  ],
+  'a named field with a newer version': [namedFields({ a: u32 }), namedFields({ b: added(RELEASED + 1), a: u32 })],
   'reordered named fields': [namedFields({ a: u32, b: flag }), namedFields({ b: flag, a: u32 })],
   'names for the positions of a plain tuple': [tuple(u32, u32), params(A, B)],
   'another help text': [params(A), params({ ...A, help: 'other' })],
@@ -77,6 +82,11 @@ describe('the comparison with the operations of a release', () => {
     it(`reports a change of an operation's \`${trait}\``, () => {
       expect(findChanges(schemaAt(RELEASED, declare(u32)), declare(u32, { [trait]: value }))).not.to.be.empty;
     });
+
+  it('accepts a new choice for which the leader requires a newer version', () => {
+    const changed = declare(oneOf('a', 'b'), { argumentSince: (choice) => (choice === 'b' ? RELEASED + 1 : 0) });
+    expect(findChanges(schemaAt(RELEASED, declare(oneOf('a'))), changed)).to.deep.equal([]);
+  });
 
   it('accepts changes of traits on which no log entry depends', () => {
     const changed = declare(u32, { description: 'other', supersededBy: 'other', lasting: ['wait'] });

@@ -141,7 +141,7 @@ const JOB_FIELDS = namedFields({
   keep_last: flag,
   history: HISTORY,
   failure: text(20_000),
-  result: opaqueBytes('result', LIMITS.body_bytes_max),
+  result: { ...opaqueBytes('result', LIMITS.body_bytes_max), since: 7 },
   record: tuple(count, oneOf('unprocessed', 'processed', 'ignored', 'failed'), flag),
 });
 export const BULLMQ_JOB = params(
@@ -240,9 +240,6 @@ function accessToAdd(jobs: readonly BullMQJob[], name: string): AccessRequiremen
   return [...Array.from(queues, (queue) => writeAccess('queue', queue)), ...keys.map((key) => writeAccess('key', key))];
 }
 
-const jobsSince = (jobs: readonly BullMQJob[]) =>
-  jobs.some((job) => BULLMQ_JOB.toFields(job).fields.some(([field]) => field === 'result')) ? 7 : 6;
-
 function accessToList(queue: string, kind: BullMQKeyKind): AccessRequirement[] {
   return [{ level: 'read', kind: 'key', name: bullMQKeyOf(queueOrDefault(queue), kind), isPrefix: true }];
 }
@@ -333,7 +330,6 @@ export const BULLMQ_SERVICE = {
         param('jobs', JOBS, 'the jobs to add'),
         param('options', namedFields({ atomic: flag, staged: tuple(upload, count) }), 'the options of the command'),
       ),
-      argumentSince: ({ jobs }) => jobsSince(jobs),
       result: list(either(jobId, u32), JOBS_MAX),
       description: `Adds BullMQ jobs. A job with \`children\` waits until that many \`expected\` children have been attached and have ended. The fields from \`dedup\` to \`keep_last\` are BullMQ's deduplication options. An imported job has \`history\`, and starts as failed if it also has a \`failure\`, or as completed if it has a \`result\`. Its custom job id can be a number that \`bullmq.reserve\` has reserved. An item with \`record\`, which is \`[position, standing, whether the parent must fail]\`, adds no job: it appends an imported child to \`parent\`, and its body is that child's result. \`staged\` is \`[upload, number of jobs]\`, and commits the jobs of \`bullmq.stage\` after these. Result: for each job, the job id that holds it, or the number of a refusal. Without \`atomic\`, the result can end early, and the client must resend the other jobs. ${WAITS}`,
       text: ({ jobs }, queue) => `${queuePrefix(queue)}bullmq add ${jobs.length}`,
@@ -347,7 +343,6 @@ export const BULLMQ_SERVICE = {
         param('upload', upload, 'a number that the client chooses'),
         param('jobs', orNull(JOBS), 'the jobs to store'),
       ),
-      argumentSince: ({ jobs }) => jobsSince(jobs ?? []),
       result: u53,
       description:
         'Stores a part of a flow that is too large for one `bullmq.add`. The end of the session, or nil in place of the jobs, discards an upload that was not committed. Result: the number of its jobs that have not been added yet.',

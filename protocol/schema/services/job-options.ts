@@ -127,15 +127,6 @@ const OPTIONS_PER_JOB_MAX = 32;
 // The annotation keeps the compiler from repeating all of `JOB_OPTIONS` in the declaration of each operation.
 export const JOB_OPTION_LIST: Field<JobOptionEntry[]> = namedValues(JOB_OPTIONS, OPTIONS_PER_JOB_MAX);
 
-/** Returns the log entry version that introduced the newest option of the jobs, whose last field is their options. */
-export function jobOptionsSince(jobs: readonly (readonly [...unknown[], readonly JobOptionEntry[]])[]): number {
-  let since = 0;
-  for (const job of jobs)
-    for (const [name] of job.at(-1) as readonly JobOptionEntry[])
-      since = Math.max(since, (JOB_OPTIONS[name] as JobOptionDeclaration).since ?? 0);
-  return since;
-}
-
 export function describeJobOptions(): string {
   return Object.entries(JOB_OPTIONS)
     .map(([name, { typeName, help }]) => `\`${name}\` (${typeName}): ${help}.`)

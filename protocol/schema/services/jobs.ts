@@ -8,7 +8,7 @@ import { param, params } from '../primitives/params.js';
 import { writeAccess } from '../primitives/permissions.js';
 import { formatCounted, formatMsgpack } from './command-format.js';
 import { HEADER_LIMITS } from './job-headers.js';
-import { describeJobOptions, formatJobOptions, JOB_OPTION_LIST, jobOptionsSince } from './job-options.js';
+import { describeJobOptions, formatJobOptions, JOB_OPTION_LIST } from './job-options.js';
 import { WORK_ACK } from './queue-delivery.js';
 import { BODY, id, RECEIPT, TARGET_QUEUE } from './queue-fields.js';
 import { DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
@@ -64,7 +64,6 @@ export const JOB_SERVICE = {
       needs: QUEUE_WRITE_ACCESS,
       grows: true,
       argument: params(param('jobs', list(params(BODY, OPTIONS), batchLimit.value), 'the jobs to add')),
-      argumentSince: ({ jobs }) => jobOptionsSince(jobs),
       result: ADD_RESULTS,
       description: `Adds jobs to a queue atomically, each with its own options. Result: \`[id, status]\` for each job. For a duplicate, the ID is that of the existing job. If a unique job replaced a job or waits for one, its result is \`[id, status, ID of the replaced job or 0, ID of the job that it waits for or 0]\`. Options: ${describeJobOptions()}`,
       text: ({ jobs }, queue) => {
@@ -99,7 +98,6 @@ export const JOB_SERVICE = {
       needs: ({ jobs }, name) => accessToQueues(name, jobs),
       grows: true,
       argument: params(param('acks', list(WORK_ACK, batchLimit.value), 'the finished jobs'), NEW_JOBS),
-      argumentSince: ({ jobs }) => jobOptionsSince(jobs),
       result: COMMIT_RESULT,
       description:
         'Acknowledges messages of a queue and adds jobs to any queues of the same shard, all or nothing. Result: `[[status of each ack, as in queue.ack...], [[id, status] of each job...]]`. Fails with `STALE_RECEIPT` if a message was redelivered, with `NOT_FOUND` if it is gone, and with `INVALID` if a queue is in another shard.',

@@ -4,6 +4,7 @@
  */
 import { decode } from '../../encoding/codec.js';
 import type { Field, FieldValue } from '../../encoding/fields.js';
+import { hasNewerPart, versionOfValue } from '../primitives/field-versions.js';
 import type { MetricDeclaration, MetricKind } from '../primitives/metric.js';
 import { type Decoded, decoderOf, hasParams } from '../primitives/params.js';
 import type { AccessRequirement, AccessRule } from '../primitives/permissions.js';
@@ -71,7 +72,10 @@ export interface Operation<A, R, F extends OperationKind = OperationKind, L exte
    * with `UNKNOWN_COMMAND`, because it does so on the replicas that do not know it.
    */
   readonly isUnlogged?: true;
-  /** The log entry version that introduced the newest part of an argument, if that can be later than `since`. */
+  /**
+   * The log entry version that introduced the newest part of an argument, if that can be later than `since`. It derives
+   * from the `since` of the argument's fields, so declare it only for a new value of a released field.
+   */
   argumentSince?(argument: A): number;
   /** The name of the operation that replaces this one. Nodes still serve this one for clients of earlier releases. */
   readonly supersededBy?: string;
@@ -134,9 +138,7 @@ function createOperation<L extends Field<unknown>, R>(
   const { argument } = spec;
   const toFields = decoderOf(argument);
   const toWire = (fields: unknown) => (fields && hasParams(argument) ? argument.toTuple(fields as never) : fields);
-  const positionsSince = hasParams(argument) ? argument.params.map(({ since = 0 }) => since) : [];
-  const sinceOf = (value: unknown) =>
-    Math.max(argumentSince?.(toFields(value)) ?? 0, positionsSince[(value as unknown[]).length - 1] ?? 0);
+  const sinceOf = (value: unknown) => Math.max(argumentSince?.(toFields(value)) ?? 0, versionOfValue(argument, value));
   return {
     number,
     kind,
@@ -146,7 +148,7 @@ function createOperation<L extends Field<unknown>, R>(
       return 'fromName' in needs ? [needs.fromName(name)] : needs;
     },
     ...rest,
-    ...((argumentSince || positionsSince.some((since) => since > spec.since)) && { argumentSince: sinceOf }),
+    ...((argumentSince || hasNewerPart(argument, spec.since)) && { argumentSince: sinceOf }),
     ...(staged && { staged: (value) => staged(toFields(value)) }),
     ...(subscription && {
       subscription: {

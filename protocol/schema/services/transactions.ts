@@ -7,7 +7,6 @@ import { limitedGauge } from '../primitives/metric.js';
 import { type Decoded, param, params } from '../primitives/params.js';
 import { type AccessRequirement, readAccess, writeAccess } from '../primitives/permissions.js';
 import { EXPIRY, KEY, KEY_CONDITION, KEY_NAMING, VALUE } from './cache.js';
-import { jobOptionsSince } from './job-options.js';
 import { ADD_RESULTS, ADDRESSED_JOBS } from './jobs.js';
 import { JOB_RESULT, RECEIPT } from './queue-fields.js';
 import { DEFAULT_QUEUE } from './queue-model.js';
@@ -86,7 +85,6 @@ export const TRANSACTION_SERVICE = {
       grows: addsData,
       nameRule: KEY_NAMING,
       argument: TRANSACTION,
-      argumentSince: ({ jobs }) => jobOptionsSince(jobs),
       result: tuple(list(u53, KEYS_MAX), ADD_RESULTS),
       description:
         'Checks conditions on cache keys, and then writes keys, acknowledges messages and adds jobs, all or nothing. All keys and queues must have the same hashed part as the name in the envelope, which is normally a shared `{tag}`. Result: `[[version of each written key...], [[id, status] of each job...]]`. Fails with `CONFLICT` and the details `key`, `version` and `value` if a condition does not hold, and with the errors of `queue.commit`. If the transaction has several conditions and no changes, the detail `snapshot` can list `[key, value or nil, version or 0]` for all of them. If caches must first relinquish keys, the leader responds with `pending` and sends the result later.',
