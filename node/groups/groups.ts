@@ -58,6 +58,7 @@ export interface GroupsHost
       | 'findOutdatedMember'
       | 'integrity'
       | 'isDiskSlow'
+      | 'onWaitsDropped'
     >,
     StateMachinesHost,
     LeaderTasksHost {

@@ -14,6 +14,8 @@ export interface IntegrityHost {
   now(): number;
   /** Signals that the node's status may have changed, or that the next loop iteration has work. */
   notifyChanged(): void;
+  /** Sends the leaders of the Raft groups to all clients. */
+  announceLeaders(): void;
   logEvent(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   /** Returns the connected members whose release supports the integrity messages. */
   peers(): NodeId[];

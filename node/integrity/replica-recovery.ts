@@ -292,6 +292,8 @@ export class ReplicaRecovery {
     this.#recoveries.delete(replica.raft.id);
     if (storage.isIdle(replica)) storage.snapshotReceiver.cancelRebuild(replica.raft.id);
     replica.restart();
+    // A client that the stopped leader has rejected knows no leader.
+    if (replica.raft.isLeader) this.#host.announceLeaders();
     this.#host.notifyChanged();
   }
 }

@@ -92,6 +92,8 @@ export interface ReplicaHost extends PendingReadsHost {
   /** Returns a member that is not known to support log entries of `version`, or '' if there is none. */
   findOutdatedMember(raft: RaftGroup, version: number): string;
   onApplied(replica: Replica, applied: ApplyResult): void;
+  /** Called when the replica no longer pushes outcomes and recalls to `clients`, which must request them again. */
+  onWaitsDropped?(replica: Replica, clients: Iterable<Requester>): void;
   readonly integrity?: IntegrityHooks | undefined;
   readonly self: string;
   /** Returns the round-trip time to a member, in ms. */
@@ -442,8 +444,8 @@ export class Replica {
   #failAllWaiters(error: ConcordError): void {
     for (const waiter of this.#waiters.clear()) this.#rejectWaiter(waiter, error);
     this.backlog.clear();
-    this.#connections.clear();
-    this.#cacheNotifier.clear();
+    const clients = new Set([...this.#connections.clear(), ...this.#cacheNotifier.clear()]);
+    if (clients.size > 0) this.#host.onWaitsDropped?.(this, clients);
     this.#isTickInFlight = false;
   }
 

@@ -21,7 +21,10 @@ export class SessionConnections {
     for (const [session, current] of this.#clients) if (current.number === client.number) this.#clients.delete(session);
   }
 
-  clear(): void {
+  /** Returns the connections that it has removed. */
+  clear(): Requester[] {
+    const clients = [...this.#clients.values()];
     this.#clients.clear();
+    return clients;
   }
 }

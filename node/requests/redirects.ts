@@ -1,7 +1,8 @@
 /** Routes clients to the right node: lists the members and leaders, and builds redirect errors. */
 import { ConcordError } from '../../protocol/errors.js';
-import type { WireMessage } from '../../protocol/wire/messages.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { Groups } from '../groups/groups.js';
+import type { Requester } from '../network/client.js';
 import type { NodeNetwork } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';
 
@@ -36,12 +37,31 @@ export class Redirects {
   }
 
   /** Builds the `leaders` message, which is pushed to each client when it connects and whenever the content changes. */
-  leadersMessage(): WireMessage {
+  leadersMessage(): MessageOf<'leaders'> {
     const groups = [...this.#groups.replicas()]
       .filter((replica) => this.#groups.isMemberOf(replica))
       .map(({ raft: { id, term, leader } }): [string, number, string] => [id, term, leader]);
     const { shards } = this.#network;
     return { kind: 'leaders', members: this.members(), groups, shards, map: this.#mapVersion };
+  }
+
+  announceLeaders(): void {
+    const leaders = this.leadersMessage();
+    for (const client of this.#network.clients.all()) client.push(leaders);
+  }
+
+  /**
+   * Makes `clients` resend their waits. A client of any release does that after a change of leader, so the node reports
+   * the end of its leadership. A stopped replica keeps its role, and therefore reports a new start in the same term.
+   */
+  announceDroppedWaits({ raft }: Replica, clients: Iterable<Requester>): void {
+    const current = this.leadersMessage();
+    const groups = current.groups.filter(([id]) => id !== raft.id);
+    groups.push([raft.id, raft.term, '']);
+    for (const client of clients) {
+      client.push({ ...current, groups });
+      if (raft.isLeader) client.push(current);
+    }
   }
 
   /** Builds the redirect for a Raft group of which this node is not a member, from the cluster map. */

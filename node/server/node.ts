@@ -410,8 +410,7 @@ export class Node {
   }
 
   #announceLeaders(): void {
-    const leaders = this.#subsystems.redirects.leadersMessage();
-    for (const client of this.#subsystems.network.clients.all()) client.push(leaders);
+    this.#subsystems.redirects.announceLeaders();
   }
 
   #scheduleFlush(connection: Connection): void {
