@@ -4,12 +4,14 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { BullMQKeyKind } from '../../../schema/services/bullmq-format.js';
 import { getOrInsert } from '../../../util/maps.js';
 import type { KeyRegistration } from '../../types.js';
-import { isUnavailable } from './failures.js';
+import { hasCode, isUnavailable } from './failures.js';
 import type { NativeQueue } from './native-queue.js';
 import type { RegisteredClient } from './settings.js';
 
 /** After this time, the deletion of the key continues in the background. */
 const CLOSE_WAIT_MS = 1000;
+/** The backoff before a key that was refused or deleted is registered again. */
+const RETRY_MS = { first: 1000, max: 60_000 };
 
 export class ClientRegistration {
   readonly #queue: NativeQueue;
@@ -51,15 +53,33 @@ export class ClientRegistration {
   /** Jobs run without the key, so a refusal is only a warning. */
   #register(kind: BullMQKeyKind, id: string, value: unknown, consequence: string): Promise<unknown> {
     const { cache, shared, name } = this.#queue;
-    return getOrInsert(this.#keys, kind, () =>
-      cache
-        .register(this.#queue.keyOf(kind, id), value, { timeout_ms: shared.timeout_ms, onError() {} })
-        .catch((error: Error) => {
-          if (!isUnavailable(error)) return void shared.warnOnce(`queue ${name} ${consequence}: ${error.message}`);
+    let attempt: Promise<KeyRegistration | undefined>;
+    const retryAfter = async (delay_ms: number) => {
+      const previous = attempt;
+      await (await previous)?.close().catch(() => {});
+      await sleep(delay_ms, 0, { ref: false });
+      if (this.#isClosed || this.#keys.get(kind) !== previous) return;
+      attempt = write().catch((error: unknown) => {
+        if (!hasCode(error, 'CLOSED')) void retryAfter(Math.min(2 * delay_ms, RETRY_MS.max));
+        return undefined;
+      });
+      this.#keys.set(kind, attempt);
+    };
+    // A registration leaves a deleted key to its owner. A brief revocation of the permission also deletes the key.
+    const onError = (error: unknown) => hasCode(error, 'CONFLICT') && retryAfter(RETRY_MS.first);
+    const write = (): Promise<KeyRegistration> =>
+      cache.register(this.#queue.keyOf(kind, id), value, { timeout_ms: shared.timeout_ms, onError });
+    return getOrInsert(this.#keys, kind, () => {
+      attempt = write().catch((error: Error) => {
+        if (isUnavailable(error)) {
           this.#keys.delete(kind);
           throw error;
-        }),
-    );
+        }
+        shared.warnOnce(`queue ${name} ${consequence}: ${error.message}`);
+        return void retryAfter(RETRY_MS.first);
+      });
+      return attempt;
+    });
   }
 }
 
