@@ -27,19 +27,15 @@ export class ConfigErrors {
   }
 
   /**
-   * `message` names the settings, as in `peers.n2: ...`, and gets the line of the first one that is in the file.
+   * The error gets the line of the first of `settings` that is in the file. A setting can be a path, as in `peers.n2`.
    * `origins` are the sources of the invalid values, as in `ResolvedConfig`.
    */
-  add(message: string, origins: readonly string[] = []): void {
+  add(message: string, settings: readonly string[], origins: readonly string[] = []): void {
     const places = origins
       .filter((origin) => origin !== 'default')
-      .map((origin) => {
-        if (origin === this.#file) return origin;
-        if (origin.startsWith('--')) return 'command line';
-        return message.includes(origin) ? 'environment' : origin;
-      });
+      .map((origin) => (origin !== this.#file && origin.startsWith('--') ? 'command line' : origin));
     const isInFile = origins.length === 0 || origins.includes(this.#file ?? '');
-    const paths = message.split(/[^\w.-]+/).map((word) => word.split('.'));
+    const paths = settings.map((setting) => setting.split('.'));
     const path = isInFile ? paths.find(([name]) => this.#parsed.document.has(name)) : undefined;
     const position = path === undefined ? NO_POSITION : this.#parsed.locateKey(path);
     const isShared = places.some((place) => place !== this.#file);

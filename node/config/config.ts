@@ -28,7 +28,6 @@ import { LIMITS } from '../../protocol/limits.js';
 import { formatAddress, isAddress, isLoopback, parseAddress } from '../../protocol/platform/address.js';
 import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import { defaultShardCount } from '../../protocol/schema/shards.js';
-import { ownValue } from '../../protocol/util/records.js';
 import { decodeTextFile } from '../../protocol/util/text-decoding.js';
 import { ConfigErrors, toConfigError } from './config-errors.js';
 import { resolvePath } from './setting-paths.js';
@@ -116,9 +115,11 @@ function combineSources(
   for (const name of Object.keys(fileSettings))
     if (name !== 'version' && !Object.hasOwn(SETTINGS, name)) errors.addUnknownSetting(name);
   if (fileSettings['version'] === String(CONFIG_FILE_VERSION))
-    errors.add(`version: write ${CONFIG_FILE_VERSION} without quotes`);
+    errors.add(`version: write ${CONFIG_FILE_VERSION} without quotes`, ['version']);
   else if ((fileSettings['version'] ?? CONFIG_FILE_VERSION) !== CONFIG_FILE_VERSION)
-    errors.add(`version: must be ${CONFIG_FILE_VERSION}: run the version of Concord that this file was written for`);
+    errors.add(`version: must be ${CONFIG_FILE_VERSION}: run the version of Concord that this file was written for`, [
+      'version',
+    ]);
 
   const values: Partial<Record<SettingName, unknown>> = {};
   const origins: Partial<Record<SettingName, string>> = {};
@@ -135,29 +136,39 @@ function combineSources(
       }
     }
     const problem = value instanceof Error ? value.message : validateSetting(setting, value);
-    if (problem !== null) errors.add(`${name}${problem.startsWith('.') ? '' : ': '}${problem}`, [origin]);
+    if (problem !== null) {
+      const [path, message] =
+        typeof problem === 'string' ? [name, problem] : [`${name}.${problem.key}`, problem.message];
+      // A parse error names its variable itself.
+      const place = value instanceof Error && origin === toEnvVarName(name) ? 'environment' : origin;
+      errors.add(`${path}: ${message}`, [path], [place]);
+    }
     values[name] = value;
     origins[name] = origin;
   }
   const config = { ...values, supervisor_fd: parseSupervisorFd(flags.get('keeper-fd')) } as NodeConfig;
-  // A conflict message names each setting involved, so the origins can be derived from its text.
-  const addConflict = (text: string) =>
+  const addConflict: ConflictReporter = (names, message) =>
     errors.add(
-      text,
-      text.split(/\W+/).flatMap((token) => ownValue(origins as Record<string, string>, token) ?? []),
+      message,
+      names,
+      names.flatMap((name) => origins[name] ?? []),
     );
   // `copies` is the name of the setting `replicas` in releases up to 0.2.0.
   const replicas = origins.replicas === 'default' ? config.copies : config.replicas;
   if (origins.copies !== 'default' && config.copies !== replicas)
-    addConflict(`copies: conflicts with its newer name replicas, which is ${replicas}: remove copies`);
-  if (typeof config.listen === 'string' && isAddress(config.listen)) checkExposure(config).forEach(addConflict);
+    addConflict(
+      ['copies', 'replicas'],
+      `copies: conflicts with its newer name replicas, which is ${replicas}: remove copies`,
+    );
+  if (typeof config.listen === 'string' && isAddress(config.listen)) checkExposure(config, addConflict);
   // Conflicts between settings can be checked only if each setting is valid.
-  if (errors.isEmpty) findConflicts(config).forEach(addConflict);
+  if (errors.isEmpty) checkConflicts(config, addConflict);
   const advertise = errors.isEmpty ? resolveAdvertise(config, addresses) : '';
   if (advertise === null) {
     const choices = advertiseChoices(config.listen, addresses).join(', ');
     errors.add(
       `advertise: set it to the address at which other machines reach this node: ${choices || 'this machine has no external address'}`,
+      ['advertise'],
     );
   }
   if (!errors.isEmpty) return errors.all;
@@ -328,34 +339,36 @@ function configError(path: string | undefined, message: string): ConcordError {
   return new ConcordError('BAD_CONFIG', `${path ?? 'command line'}: ${message}`);
 }
 
-function findConflicts(config: NodeConfig): string[] {
+type ConflictReporter = (settings: readonly SettingName[], message: string) => void;
+
+function checkConflicts(config: NodeConfig, report: ConflictReporter): void {
   const { heartbeat_ms, election_ms, segment_bytes, log_budget, cert, key, ca, insecure } = config;
   const files = [cert, key, ca].filter((path) => path !== '');
   const problem = validatePeers(config);
-  return [
-    ...(problem === null ? [] : [`peers: ${problem}`]),
-    ...(config.http === config.listen ? ['http: must use a different port than listen'] : []),
-    ...(heartbeat_ms * 3 > election_ms ? ['heartbeat_ms must be at most a third of election_ms'] : []),
-    ...(segment_bytes * LOG_SEGMENTS_MIN > log_budget
-      ? [`log_budget must be at least ${LOG_SEGMENTS_MIN} times segment_bytes`]
-      : []),
-    ...(files.length === 1 || files.length === 2
-      ? ['cert, key and ca must be set together: set all three, or none']
-      : []),
-    ...(cert !== '' && insecure
-      ? ['insecure: cannot be combined with cert, which enables authentication; remove one of the two']
-      : []),
-  ];
+  if (problem !== null) report(['peers', 'join'], `peers: ${problem}`);
+  if (config.http === config.listen) report(['http', 'listen'], 'http: must use a different port than listen');
+  if (heartbeat_ms * 3 > election_ms)
+    report(['heartbeat_ms', 'election_ms'], 'heartbeat_ms must be at most a third of election_ms');
+  if (segment_bytes * LOG_SEGMENTS_MIN > log_budget)
+    report(['log_budget', 'segment_bytes'], `log_budget must be at least ${LOG_SEGMENTS_MIN} times segment_bytes`);
+  if (files.length === 1 || files.length === 2)
+    report(['cert', 'key', 'ca'], 'cert, key and ca must be set together: set all three, or none');
+  if (cert !== '' && insecure)
+    report(
+      ['insecure', 'cert'],
+      'insecure: cannot be combined with cert, which enables authentication; remove one of the two',
+    );
 }
 
 /** Without certificates there is no authentication, so a node may listen only on loopback unless `insecure` is set. */
-function checkExposure({ listen, cert, insecure }: NodeConfig): string[] {
-  if (cert || insecure || isLoopback(listen)) return [];
+function checkExposure({ listen, cert, insecure }: NodeConfig, report: ConflictReporter): void {
+  if (cert || insecure || isLoopback(listen)) return;
   const remedy =
     'run `concord-node setup` to create them, or pass --insecure to give full access to any client that can reach the port';
-  return [
+  report(
+    ['listen', 'cert', 'key', 'ca', 'insecure'],
     `listen: ${listen} is reachable by other machines. Without cert, key and ca, a node listens only on loopback: ${remedy}`,
-  ];
+  );
 }
 
 /** True if any process that can reach /metrics could also list the queues as an unauthenticated client. */

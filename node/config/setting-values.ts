@@ -53,8 +53,11 @@ export function parseSetting(setting: SettingDeclaration, input: string | undefi
   }
 }
 
-/** Returns an error message, or null if the value is valid. An error in a map entry starts with its key: `.n2: ...`. */
-export function validateSetting(setting: SettingDeclaration, value: unknown): string | null {
+/** Returns an error message, or null if the value is valid. An error in a map entry also has the entry's key. */
+export function validateSetting(
+  setting: SettingDeclaration,
+  value: unknown,
+): string | { key: string; message: string } | null {
   const { kind, min = 0, max = Number.MAX_SAFE_INTEGER } = setting;
   if (value === undefined) return 'is required';
   if (value === '' && setting.default === '') return null;
@@ -74,7 +77,7 @@ export function validateSetting(setting: SettingDeclaration, value: unknown): st
       if (!(value instanceof Map)) return 'must be a map with one "name: host:port" entry per node';
       for (const [name, address] of value) {
         const problem = NODE_ID_PATTERN.test(String(name)) ? validateAddress(address) : `must be ${NODE_ID_RULE}`;
-        if (problem !== null) return `.${name}: ${problem}`;
+        if (problem !== null) return { key: name, message: problem };
       }
       return null;
     default:

@@ -148,7 +148,7 @@ export class Bootstrap {
     // Check for lost data first, because the only surviving members may be missing from this node's settings.
     const knowsOtherIncarnation = peer.bootstrapped && peer.recorded !== '' && peer.recorded !== own.incarnation;
     if (!hasMembersDigest(own) && knowsOtherIncarnation && own.cluster === clusterName(peer.cluster))
-      return { action: 'stop', error: unknownMemberError(lostDataMessage(own.node, peer.recorded, own.incarnation)) };
+      return { action: 'stop', error: incarnationError(own.node, peer.recorded, own.incarnation) };
     if (!expected.includes(peer.id))
       return rejectPeer(
         'UNKNOWN_MEMBER',
@@ -157,7 +157,7 @@ export class Bootstrap {
     if (clusterName(own.cluster) !== clusterName(peer.cluster)) return rejectWrongCluster(own, peer);
     const known = ownValue(own.members, peer.id) ?? '';
     if (hasMembersDigest(own) && known !== peer.incarnation)
-      return rejectPeer('UNKNOWN_MEMBER', lostDataMessage(peer.id, known, peer.incarnation));
+      return { action: 'refuse', error: incarnationError(peer.id, known, peer.incarnation) };
     if (!hasMembersDigest(peer)) return this.#advancePhase(withPeer(own, peer));
     if (hasMembersDigest(own) && own.cluster !== peer.cluster) {
       const shards = this.#findShardCount(own, peer.cluster);
@@ -166,7 +166,7 @@ export class Bootstrap {
     if (peer.recorded === '')
       return rejectPeer('UNKNOWN_MEMBER', `${peer.id} belongs to a cluster that does not include ${own.node}`);
     if (peer.recorded !== own.incarnation)
-      return { action: 'stop', error: unknownMemberError(lostDataMessage(own.node, peer.recorded, own.incarnation)) };
+      return { action: 'stop', error: incarnationError(own.node, peer.recorded, own.incarnation) };
     this.#peerStatus.set(peer.id, { cluster: peer.cluster, bootstrapped: peer.bootstrapped });
     return this.#advancePhase(withPeer(own, peer));
   }
@@ -267,10 +267,7 @@ function rejectPeer(code: 'UNKNOWN_MEMBER' | 'WRONG_CLUSTER', message: string): 
   return { action: 'refuse', error: new ConcordError(code, message) };
 }
 
-function unknownMemberError(message: string): ConcordError {
-  return new ConcordError('UNKNOWN_MEMBER', message);
-}
-
-function lostDataMessage(id: string, expected: string, actual: string): string {
-  return `${id} connected as incarnation ${actual} instead of ${expected}: its data directory was lost or replaced`;
+function incarnationError(id: string, expected: string, actual: string): ConcordError {
+  const message = `${id} connected as incarnation ${actual} instead of ${expected}: its data directory was lost or replaced`;
+  return new ConcordError('UNKNOWN_MEMBER', message, { details: { data_lost: true } });
 }

@@ -59,7 +59,7 @@ async function recoverCluster(args: readonly string[]): Promise<void> {
   (output.isStandardOutput ? process.stderr : process.stdout).write(report);
 }
 
-/** Test-restores a backup, and prints a summary of its contents as JSON. */
+/** Test-restores a backup, and prints a summary of its contents, or a `RestoreFailure`, as JSON. */
 async function verifyBackup(args: readonly string[]): Promise<void> {
   const program = new Command('concord-node verify-backup')
     .description(
@@ -68,7 +68,15 @@ async function verifyBackup(args: readonly string[]): Promise<void> {
     .argument('<file>', 'the backup; - for standard input')
     .argument('<directory>', 'an empty directory to restore into');
   const [from = '', data = ''] = parseArguments(program, args).args;
-  process.stdout.write(`${JSON.stringify(await trialRestore(createRealEnvironment(), from, data))}\n`);
+  const print = (result: object) => process.stdout.write(`${JSON.stringify(result)}\n`);
+  try {
+    print(await trialRestore(createRealEnvironment(), from, data));
+  } catch (error) {
+    const details =
+      error instanceof ConcordError ? error.details : isOutOfSpace(error as FileError) && { cause: 'space' };
+    print({ problem: (error as Error).message, ...details });
+    throw error;
+  }
 }
 
 function parseArguments(program: Command, args: readonly string[]): Command {

@@ -4,10 +4,16 @@
  */
 import { randomBytes } from 'node:crypto';
 import { type FileHandle, open, unlink } from 'node:fs/promises';
-import { type BackupRecord, readBackupRecords } from '../../protocol/backup/backup-format.js';
+import {
+  ArchiveError,
+  type BackupRecord,
+  type RestoreFailure,
+  readBackupRecords,
+} from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isStandardInput } from '../../protocol/platform/standard-paths.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
+import { type FileError, isOutOfSpace } from '../environment/callbacks.js';
 
 const READ_BUFFER_BYTES = 1 << 20;
 
@@ -32,11 +38,16 @@ export class BackupSource {
     try {
       yield* readBackupRecords(buffers);
     } catch (error) {
-      if (error instanceof ConcordError) throw new ConcordError('LOCAL_FILE', `${this.displayName}: ${error.message}`);
+      if (error instanceof ConcordError)
+        throw this.createError(error.message, error instanceof ArchiveError ? { cause: 'archive' } : error.details);
       throw new ConcordError('LOCAL_FILE', `${this.displayName} cannot be read: ${describeSystemError(error)}`);
     } finally {
       await buffers.return();
     }
+  }
+
+  createError(problem: string, failure: RestoreFailure): ConcordError {
+    return new ConcordError('LOCAL_FILE', `${this.displayName}: ${problem}`, { details: { ...failure, problem } });
   }
 
   async close(): Promise<void> {
@@ -75,9 +86,9 @@ export class BackupSource {
   }
 
   async *#copyToSpoolFile(buffers: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
-    const throwSpoolError = (error: unknown): never => {
+    const throwSpoolError = (error: FileError): never => {
       const reason = `cannot store a temporary copy in ${this.#spoolDirectory}: ${describeSystemError(error)}`;
-      throw new ConcordError('LOCAL_FILE', reason);
+      throw new ConcordError('LOCAL_FILE', reason, { details: isOutOfSpace(error) ? { cause: 'space' } : {} });
     };
     const path = `${this.#spoolDirectory}/.backup-${randomBytes(6).toString('hex')}`;
     const copy = await open(path, 'ax+', 0o600).catch(throwSpoolError);

@@ -53,7 +53,7 @@ export function explainLostData(error: Error, location: NodeIdAndDirectory & Pic
     const advice = `${location.data} belongs to the removed node: to join again under a new ID, start with an empty volume (in Kubernetes, delete the pod's PersistentVolumeClaim and then the pod)`;
     return new ConcordError('REMOVED', `${error.message}. ${advice}`, { details: error.details });
   }
-  const isLost = error.code === 'NAME_TAKEN' || (error.code === 'UNKNOWN_MEMBER' && /was lost/.test(error.message));
+  const isLost = error.code === 'NAME_TAKEN' || error.details['data_lost'] === true;
   return isLost ? lostDataError(location, `the cluster rejects it (${error.message})`) : error;
 }
 

@@ -106,8 +106,10 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
       // If the cleanup fails too, the restore marker remains, and the first error is the one to report.
       await discardRestore(files, data).catch(() => {});
       if (!isOutOfSpace(error as FileError)) throw error;
-      throw startError(
+      throw new ConcordError(
+        'START_FAILED',
         `the backup does not fit in ${data} (${(error as Error).message}). Nothing was restored: add disk space, then retry`,
+        { details: { cause: 'space' } },
       );
     }
     await fromCallback<void>((done) => writeIdentity(files, data, identity, done));
@@ -144,10 +146,7 @@ async function verifyArchive(source: BackupSource): Promise<BackupSummary> {
     present.length !== expected.length ||
     !expected.every((group) => present.includes(group))
   )
-    throw new ConcordError(
-      'LOCAL_FILE',
-      `${source.displayName}: the backup is incomplete: some Raft groups are missing`,
-    );
+    throw source.createError('the backup is incomplete: some Raft groups are missing', { cause: 'archive' });
   return { shards: shards ?? 0, coordination: lastGroup.metadata, missingShards, date };
 }
 

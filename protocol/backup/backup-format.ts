@@ -67,7 +67,13 @@ export interface BackupContents {
   readonly missing_chunks: number;
 }
 
-export const ARCHIVE_ERROR_PREFIX = 'the backup ';
+/** The output of a failed `concord-node verify-backup`, and the details of a failed restore. */
+export interface RestoreFailure {
+  /** `archive`: the backup is invalid or incomplete. `space`: the disk is full. */
+  readonly cause?: 'archive' | 'space';
+  /** The error's message without the name of the backup. */
+  readonly problem?: string;
+}
 
 /** The error for an invalid or incomplete backup. Its hint replaces the usual LOCAL_FILE hint about paths. */
 export class ArchiveError extends ConcordError {
@@ -180,7 +186,7 @@ function describeOtherFormat(header: Buffer): string {
 }
 
 function invalidArchive(problem: string): ConcordError {
-  return new ArchiveError(`${ARCHIVE_ERROR_PREFIX}${problem}`);
+  return new ArchiveError(`the backup ${problem}`);
 }
 
 class ByteStreamReader {

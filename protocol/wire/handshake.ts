@@ -9,6 +9,7 @@ import {
   type SenderRole,
   type WireMessage,
 } from './messages.js';
+import { translateError } from './released-texts.js';
 
 export type ConnectionRole = 'client' | 'peer';
 
@@ -64,8 +65,8 @@ export function isAllowedAfterHello(kind: MessageName, sender: SenderRole): bool
 }
 
 /** Converts a `refused` message to an error. An unknown code becomes INTERNAL, and is kept in the message text. */
-export function errorFromRefused(message: MessageOf<'refused'>): ConcordError {
-  const details = toErrorDetails(message.details);
-  if (isErrorCode(message.code)) return new ConcordError(message.code, message.message, { details });
-  return new ConcordError('INTERNAL', `${message.code}: ${message.message}`, { details });
+export function errorFromRefused(refused: MessageOf<'refused'>): ConcordError {
+  const { code, message, details } = translateError({ ...refused, details: toErrorDetails(refused.details) });
+  if (isErrorCode(code)) return new ConcordError(code, message, { details });
+  return new ConcordError('INTERNAL', `${code}: ${message}`, { details });
 }

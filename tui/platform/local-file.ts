@@ -140,5 +140,8 @@ function ignoreNoPipeReader(error: NodeJS.ErrnoException): undefined {
 
 function toWriteError(file: string, error: unknown, suffix: string): unknown {
   if (error instanceof ConcordError) return error;
-  return new ConcordError('LOCAL_FILE', `${file} cannot be written: ${describeSystemError(error)}${suffix}`);
+  const details = { system_code: (error as NodeJS.ErrnoException).code ?? null };
+  return new ConcordError('LOCAL_FILE', `${file} cannot be written: ${describeSystemError(error)}${suffix}`, {
+    details,
+  });
 }

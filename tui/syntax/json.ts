@@ -4,15 +4,13 @@
  */
 import { LIMITS } from '../../protocol/limits.js';
 import { isLossless, parseJsonNumber } from './number.js';
-import { quoteTruncated, usageError } from './usage-error.js';
+import { quoteTruncated, unclosedError, usageError } from './usage-error.js';
 
 export interface JsonReadResult {
   readonly value: unknown;
   readonly end: number;
 }
 
-export const UNCLOSED_QUOTE_MESSAGE = 'missing closing quote';
-export const UNCLOSED_BRACKET_MESSAGE = 'missing closing bracket';
 export const TYPOGRAPHIC_QUOTE_MESSAGE = 'typographic quotes do not delimit a string: use straight quotes (")';
 
 /** An opening quote at the start or a closing quote at the end. A final ’ alone is an apostrophe. */
@@ -51,7 +49,7 @@ export function parseJson(text: string): unknown {
 function readString(line: string, at: number): JsonReadResult {
   let end = at + 1;
   while (line[end] !== line[at]) {
-    if (end >= line.length) throw usageError(UNCLOSED_QUOTE_MESSAGE, at);
+    if (end >= line.length) throw unclosedError('quote', at);
     end += line[end] === '\\' ? 2 : 1;
   }
   end++;
@@ -119,7 +117,7 @@ function readKey(line: string, at: number): { name: string; end: number } {
   } else {
     name = matchAt(BARE_TOKEN, line, at);
     end = at + name.length;
-    if (name === '') throw usageError(at >= line.length ? UNCLOSED_BRACKET_MESSAGE : 'expected an object key', at);
+    if (name === '') throw at >= line.length ? unclosedError('bracket', at) : usageError('expected an object key', at);
     if (TYPOGRAPHIC_QUOTE.test(name) || name.startsWith('`')) throw usageError(TYPOGRAPHIC_QUOTE_MESSAGE, at);
   }
   if (name === '__proto__') throw usageError('__proto__ is not allowed as an object key', at);
@@ -133,7 +131,7 @@ function readScalar(line: string, at: number): JsonReadResult {
   if (number !== undefined) return { value: requireExactNumber(text, number, at), end };
   const value = readLiteral(text);
   if (value !== undefined) return { value, end };
-  if (text === '') throw usageError(at >= line.length ? UNCLOSED_BRACKET_MESSAGE : 'expected a value', at);
+  if (text === '') throw at >= line.length ? unclosedError('bracket', at) : usageError('expected a value', at);
   if (TYPOGRAPHIC_QUOTE.test(text)) throw usageError(TYPOGRAPHIC_QUOTE_MESSAGE, at);
   throw usageError(`a string inside brackets must be quoted: write ${quoteTruncated(text)} with its quotes`, at);
 }
@@ -148,7 +146,7 @@ function requireExactNumber(text: string, number: number, at: number): number {
 }
 
 function unexpectedCharError(line: string, at: number, open: number, expected: string): Error {
-  if (at >= line.length) return usageError(UNCLOSED_BRACKET_MESSAGE, open);
+  if (at >= line.length) return unclosedError('bracket', open);
   return usageError(`expected ${expected}`, at);
 }
 

@@ -3,8 +3,8 @@
  * Never throws: an incomplete or invalid line yields the tokens so far and the error, as completion requires.
  */
 import { ConcordError } from '../../protocol/errors.js';
-import { readJson, UNCLOSED_BRACKET_MESSAGE, UNCLOSED_QUOTE_MESSAGE } from './json.js';
-import { usageError } from './usage-error.js';
+import { readJson } from './json.js';
+import { unclosedError, usageError } from './usage-error.js';
 
 export interface Token {
   /** The characters as typed, including any quotes or brackets. */
@@ -81,9 +81,9 @@ export function splitInlineFlag(text: string): { readonly name: string; readonly
 
 /** Returns what is still open at the end of a line that has no other error. A parenthesis counts as a bracket. */
 export function findUnclosed(line: string): 'quote' | 'bracket' | null {
-  const message = lex(line).error?.message;
-  if (message === UNCLOSED_QUOTE_MESSAGE) return 'quote';
-  return message === UNCLOSED_BRACKET_MESSAGE || message === UNCLOSED_CALL_MESSAGE ? 'bracket' : null;
+  const unclosed = lex(line).error?.details['unclosed'];
+  if (unclosed === undefined) return null;
+  return unclosed === 'quote' ? 'quote' : 'bracket';
 }
 
 interface MutableLexedLine {
@@ -103,8 +103,6 @@ const LEADING_TAG = /^\{[^{}"]+\}/;
 const INLINE_FLAG = /^--([a-z][a-z-]*)=/;
 /** A word such as '90s, unless a later quote could close it, or a tab shows that a string is being pasted. */
 const LEADING_APOSTROPHE = /'[\p{L}\p{N}][^'\t]*$/uy;
-
-const UNCLOSED_CALL_MESSAGE = 'missing closing parenthesis';
 
 function scanLine(line: string, result: MutableLexedLine): void {
   let at = skipSpace(line, 0);
@@ -135,13 +133,13 @@ function scanCallArguments(line: string, open: number, result: MutableLexedLine)
     return at + 1;
   }
   for (;;) {
-    if (at >= line.length) throw usageError(UNCLOSED_CALL_MESSAGE, open);
+    if (at >= line.length) throw unclosedError('parenthesis', open);
     const token = readToken(line, at, CALL_TOKEN);
     if (token === null) throw usageError('expected a value', at);
     result.argumentTokens.push(token);
     result.state = 'comma';
     at = skipSpace(line, token.end);
-    if (at >= line.length) throw usageError(UNCLOSED_CALL_MESSAGE, open);
+    if (at >= line.length) throw unclosedError('parenthesis', open);
     if (line[at] === ')') {
       result.state = 'closed';
       return at + 1;

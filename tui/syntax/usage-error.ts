@@ -13,6 +13,10 @@ export function usageError(message: string, position: number, hints: UsageErrorH
   });
 }
 
+export function unclosedError(unclosed: 'quote' | 'bracket' | 'parenthesis', position: number): ConcordError {
+  return new ConcordError('USAGE', `missing closing ${unclosed}`, { details: { position, unclosed } });
+}
+
 export function unknownCommandError(
   command: string,
   position: number,

@@ -2,8 +2,9 @@
  * Sends the increments of one key in one event loop iteration as one write of their sum. Each call gets the value that
  * the counter would have had after it, if the calls had run one after another.
  */
-import { ConcordError } from '../../errors.js';
+import type { ConcordError } from '../../errors.js';
 import { createRejecter } from '../session/async-stack.js';
+import { copyError } from '../session/call-errors.js';
 import type { IterationEnd } from '../session/iteration-end.js';
 import type { Counter, Durability } from './types.js';
 
@@ -63,7 +64,7 @@ export class IncrementBatcher {
         },
         (error: ConcordError) => {
           // Create a separate error for each call, so that its stack trace shows the caller.
-          for (const { resolve } of calls) createRejecter(resolve)(new ConcordError(error.code, error.message, error));
+          for (const { resolve } of calls) createRejecter(resolve)(copyError(error));
         },
       );
   };

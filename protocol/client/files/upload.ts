@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { FILE_SERVICE } from '../../schema/services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
+import { callError, problemOf } from '../session/call-errors.js';
 import type { ChunkClient, ChunkOptions } from './chunk-client.js';
 import { CHUNK_BYTES, computeRootHash, hashChunk, splitIntoChunks, untilAborted } from './chunks.js';
 import { ResumableSha256 } from './resumable-sha256.js';
@@ -171,10 +172,10 @@ export class FileUpload {
 /** Marks an upload error as definite, because chunks without a commit do not change any file. */
 function toDefiniteError(error: unknown): unknown {
   if (!(error instanceof ConcordError) || error.definite) return error;
-  const { code, message, details } = error;
+  const { code, details } = error;
   if (code === 'CLOSED')
     return new ConcordError(code, 'the client was closed before the file was stored', { definite: true });
-  return new ConcordError(code === 'TIMEOUT' ? 'DEADLINE' : code, message, { definite: true, details });
+  return callError(code === 'TIMEOUT' ? 'DEADLINE' : code, { isDefinite: true }, problemOf(error), details);
 }
 
 export function fileTooBigError(actualSize: string): ConcordError {

@@ -8,6 +8,7 @@ import type { RequestDestination } from '../../schema/routing.js';
 import { PRIORITY } from '../../schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { createRejecter } from '../session/async-stack.js';
+import { copyError } from '../session/call-errors.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseNumber, responseValue } from '../session/results.js';
 import type { CallOptions } from '../session/types.js';
@@ -138,7 +139,7 @@ export class EnqueueBatcher {
       if (retriesEach || isUnknownCommand(error))
         this.#sendSingle(target, body, remainingOptions()).then(resolve, reject);
       // Create a separate error for each call, so that its stack trace shows the caller.
-      else reject(new ConcordError(error.code, error.message, error));
+      else reject(copyError(error));
     }
   }
 }

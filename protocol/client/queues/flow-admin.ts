@@ -3,6 +3,7 @@
 import { ConcordError } from '../../errors.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { JOB_ERROR, JOB_ROW } from '../../schema/services/job-admin.js';
+import { isChildRemoval } from '../../wire/released-texts.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
 import { readChildPages } from './child-pages.js';
@@ -13,9 +14,6 @@ interface FlowAttributes {
   readonly parent?: { readonly queue: string; readonly id: number; readonly onDead: string };
   readonly children?: { readonly pending: number };
 }
-
-/** The end of the reason with which a shard fails the parent of a removed child. */
-const REMOVED_CHILD_REASON = ' was removed, was purged or expired';
 
 /** One call of `retryFlow()` or `cancelFlow()`. All queues of a flow are in the shard of `target`. */
 export class FlowAdmin {
@@ -36,7 +34,7 @@ export class FlowAdmin {
 
   async retry(id: number): Promise<number> {
     const { levels, parentsOfRemoved } = await this.#readFlow(id);
-    await this.#checkParents(parentsOfRemoved, 0, (reason) => reason.endsWith(REMOVED_CHILD_REASON));
+    await this.#checkParents(parentsOfRemoved, 0, isChildRemoval);
     const childrenFirst = levels.reverse().flat();
     const count = await this.#compatibility.request(this.#target, 'queue.retry_many', [childrenFirst], this.#options);
     // If a parent was already dead when its child was removed, only the retry shows whether it needs that child.

@@ -23,6 +23,7 @@ import {
   describeValue,
   throwInvalid,
 } from '../session/arguments.js';
+import { problemOf } from '../session/call-errors.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
 import { checkAfter, checkOptionalPriority, parseListingOptions } from './arguments.js';
@@ -212,7 +213,7 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
 /** The error of a later page must not claim that the whole call had no effect. */
 export function rethrowWithCount(error: unknown, count: number): never {
   if (count === 0 || !(error instanceof ConcordError)) throw error;
-  const message = `the call stopped after it had changed ${count} of the jobs: ${error.message}`;
+  const message = `the call stopped after it had changed ${count} of the jobs: ${problemOf(error)}`;
   throw new ConcordError(error.code, message, { definite: false, details: { ...error.details, count } });
 }
 

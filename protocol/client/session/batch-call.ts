@@ -3,7 +3,7 @@ import { CODES, ConcordError, isErrorCode } from '../../errors.js';
 import { OPERATIONS } from '../../schema/operations.js';
 import { type BatchFailure, encodeBatch, VOID_COMMAND } from '../../schema/services/queue-batches.js';
 import { Call, type CallOwner, type Carrier } from './call.js';
-import { withSubject } from './call-errors.js';
+import { copyError, withSubject } from './call-errors.js';
 import { fullResponse } from './results.js';
 import { errorFromWire } from './retry-policy.js';
 import type { CallResponse } from './types.js';
@@ -122,7 +122,7 @@ export class BatchCall extends Call implements Carrier {
     if (this.#batchOwner.trySendSeparately(this, error)) return;
     for (const member of this.#takeMembers()) {
       // Create a separate error for each call, so that its stack trace shows the caller.
-      member.reject(new ConcordError(error.code, error.message, error));
+      member.reject(copyError(error));
       this.#batchOwner.finishMember(member);
     }
   }

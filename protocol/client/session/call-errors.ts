@@ -1,5 +1,5 @@
 /** Builds the errors of calls that end without a response, including whether the command may have taken effect. */
-import { ConcordError, type ErrorDetails } from '../../errors.js';
+import { ConcordError, type ErrorCode, type ErrorDetails } from '../../errors.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
 import type { SendBlocker } from '../links/links.js';
 import type { AbandonReason, Call } from './call.js';
@@ -11,21 +11,51 @@ export function abandonedCallError(
   elapsed_ms: number,
   blocker: SendBlocker | undefined,
 ): ConcordError {
-  const definite = call.isDefinite;
   // Include the error code of a node's rejection, even if an earlier attempt of the command may have run.
   const details = call.rejection === undefined ? withheldDetails(call) : { refused: call.rejection.code };
-  if (reason !== 'DEADLINE')
-    return new ConcordError(reason, formatCallError(call, ABANDON_MESSAGES[reason]), { definite, details });
+  if (reason !== 'DEADLINE') return callError(reason, call, ABANDON_MESSAGES[reason], details);
   const within = `within ${Math.round(elapsed_ms)} ms`;
   const problem =
     call.withheldMessage === undefined
       ? 'no response'
       : 'the client received a message but did not return it, because it could not renew its session';
-  if (!definite) return new ConcordError('TIMEOUT', formatCallError(call, `${problem} ${within}`), { details });
-  if (blocker === undefined)
-    return new ConcordError('DEADLINE', formatCallError(call, `the call was not started ${within}`));
+  if (!call.isDefinite) return callError('TIMEOUT', call, `${problem} ${within}`, details);
+  if (blocker === undefined) return callError('DEADLINE', call, `the call was not started ${within}`);
   const message = `${blocker.message}; retried for ${Math.round(elapsed_ms)} ms`;
-  return new ConcordError(blocker.code, formatCallError(call, message), { details: blocker.details });
+  return callError(blocker.code, call, message, blocker.details);
+}
+
+/** The message of each error from `callError`, without its statement of the effect. */
+const problems = new WeakMap<ConcordError, string>();
+
+/** Builds an error whose message has the call's subject, the problem, and whether the call took effect. */
+export function callError(
+  code: ErrorCode,
+  {
+    subject = '',
+    isDefinite,
+    releasesLateResult = false,
+  }: Pick<Call, 'isDefinite'> & Partial<Pick<Call, 'subject' | 'releasesLateResult'>>,
+  problem: string,
+  details: ErrorDetails = {},
+): ConcordError {
+  const text = withSubject(subject, problem);
+  const message = `${text}; ${describeCallEffect(isDefinite, releasesLateResult)}`;
+  const error = new ConcordError(code, message, { definite: isDefinite, details });
+  problems.set(error, text);
+  return error;
+}
+
+/** Returns what failed, but not the effect. Quote this in an error whose own effect can differ from that of `error`. */
+export function problemOf(error: ConcordError): string {
+  return problems.get(error) ?? error.message;
+}
+
+/** Copies an error for one of several callers, so that each gets its own stack trace. */
+export function copyError(error: ConcordError): ConcordError {
+  const copy = new ConcordError(error.code, error.message, error);
+  problems.set(copy, problemOf(error));
+  return copy;
 }
 
 /** Formats an error message with the call's subject, the problem, and whether the call took effect. */
@@ -47,24 +77,18 @@ export function withSubject(subject: string, problem: string): string {
 
 /** Rejects in a later event loop iteration. Otherwise a caller that retries at once would block the calls in flight. */
 export function rejectAsOverloaded(timers: TimerHeap, problem: string): Promise<never> {
-  const error = new ConcordError('OVERLOADED', `${problem}; ${describeCallEffect(true, false)}`);
+  const error = callError('OVERLOADED', { isDefinite: true }, problem);
   return new Promise((_, reject) => timers.defer(() => reject(error)));
 }
 
 export function abandonedQueryError(reason: keyof typeof ABANDON_MESSAGES, definite: boolean): ConcordError {
-  return new ConcordError(reason, `${ABANDON_MESSAGES[reason]}; ${describeCallEffect(definite, false)}`, { definite });
+  return callError(reason, { isDefinite: definite }, ABANDON_MESSAGES[reason]);
 }
 
 const ABANDON_MESSAGES = {
   CANCELLED: 'the call was cancelled',
   CLOSED: 'the client was closed before the response arrived',
 } as const;
-
-/** Returns the error's message without its closing statement of the effect, for a caller that words it itself. */
-export function withoutCallEffect({ message, definite }: ConcordError): string {
-  const effect = `; ${describeCallEffect(definite, false)}`;
-  return message.endsWith(effect) ? message.slice(0, -effect.length) : message;
-}
 
 function describeCallEffect(definite: boolean, releasesLateResult: boolean): string {
   if (definite) return 'it did not take effect';

@@ -12,7 +12,7 @@ import type { MessageOf, WireMessage } from '../../wire/messages.js';
 import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { LinkPool } from '../links/links.js';
 import { subjectOf } from './call.js';
-import { abandonedQueryError, formatCallError, withSubject } from './call-errors.js';
+import { abandonedQueryError, callError, copyError, problemOf, withSubject } from './call-errors.js';
 import type { HopTracer } from './hop-tracer.js';
 import { errorFromFailure, retryActionFor } from './retry-policy.js';
 
@@ -178,10 +178,12 @@ export class Query implements HeapTimer, LinkRequest {
 
   /** Fails the query with `error`, marked as definite unless the query may have had an effect. */
   #fail(error: ConcordError): void {
-    const { code, message, details } = error;
+    const { code, details } = error;
     const definite = this.#isDefinite;
     this.#end();
-    this.#spec.onFailure(new ConcordError(code, message, { definite, details }));
+    this.#spec.onFailure(
+      error.definite === definite ? copyError(error) : new ConcordError(code, problemOf(error), { definite, details }),
+    );
   }
 
   fire(): void {
@@ -194,13 +196,7 @@ export class Query implements HeapTimer, LinkRequest {
     }
     const problem = `no response${node === '' ? '' : ` from ${node}`} within ${elapsed_ms} ms`;
     const subject = subjectOfQuery(this.#spec.buildMessage(0, 0));
-    if (!this.#isDefinite)
-      this.#fail(
-        new ConcordError(
-          'TIMEOUT',
-          formatCallError({ subject, isDefinite: false, releasesLateResult: false }, problem),
-        ),
-      );
+    if (!this.#isDefinite) this.#fail(callError('TIMEOUT', { subject, isDefinite: false }, problem));
     else
       this.#fail(
         this.#lastRejection ?? this.#routingError() ?? new ConcordError('DEADLINE', withSubject(subject, problem)),
@@ -270,7 +266,7 @@ export class Query implements HeapTimer, LinkRequest {
     const { timers, links } = this.#queries;
     const lostReason = this.#isBoundToInstance() ? this.#outcomeLostReason() : '';
     if (lostReason !== '') {
-      this.#fail(new ConcordError('TIMEOUT', `${lostReason}; the call may have taken effect`));
+      this.#fail(callError('TIMEOUT', { isDefinite: false }, lostReason));
       return;
     }
     const link = this.#chooseLink();

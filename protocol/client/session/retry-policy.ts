@@ -3,6 +3,7 @@ import { decode } from '../../encoding/codec.js';
 import { CODES, ConcordError, type ErrorCode, isErrorCode, toErrorDetails } from '../../errors.js';
 import { ERROR_RESULT, findOperation } from '../../schema/operations.js';
 import type { MessageOf } from '../../wire/messages.js';
+import { translateError } from '../../wire/released-texts.js';
 
 /**
  * `elsewhere`: retry on another node. `again`: retry after a backoff. `ended`: the session has ended. `forgotten`: it
@@ -37,19 +38,6 @@ const PERMANENT_ERROR_CODES: ReadonlySet<ErrorCode> = new Set(['FORBIDDEN', 'INV
  */
 const RELEASE_OPERATIONS_VERSION = 2;
 
-/** A node requires the `operate` permission for an operation that it does not know, and names it by its number. */
-const UNKNOWN_OPERATION_PATTERN = /^operation \d+$/;
-
-/** Messages of UNKNOWN_COMMAND that name neither the cause nor the remedy. The last one comes from release 0.2.0. */
-const GENERIC_UNKNOWN_COMMAND_MESSAGES: ReadonlySet<string> = new Set([
-  '',
-  CODES.UNKNOWN_COMMAND.meaning,
-  'The node does not know this command, or a member does not.',
-]);
-
-/** How a node rejects a job option of a later release. The client sends only options that it has validated. */
-const UNKNOWN_OPTION_MESSAGE = 'expected [name, value] with a known name';
-
 /** True if even a `mustRun` command must fail with `code`, because retrying it would block its lane. */
 export function isPermanentError(code: ErrorCode, operation: number): boolean {
   if (code === 'UNKNOWN_COMMAND') return (findOperation(operation)?.operation.since ?? 1) > RELEASE_OPERATIONS_VERSION;
@@ -66,25 +54,17 @@ export function isSequenceUnused(code: string): boolean {
 
 /** Converts a `failure` message to an error. An unknown code becomes INTERNAL and is included in the error's text. */
 export function errorFromFailure(failure: MessageOf<'failure'>): ConcordError {
-  if (failure.code === 'FORBIDDEN' && UNKNOWN_OPERATION_PATTERN.test(String(Object(failure.details).operation)))
-    return errorFromWire('UNKNOWN_COMMAND', '', undefined);
   return errorFromWire(failure.code, failure.message, failure.details, failure.definite);
 }
 
 /** Builds an error from its wire fields. If `definite` is omitted, the error code's default applies. */
-export function errorFromWire(code: string, message: string, details: unknown, definite?: boolean): ConcordError {
-  if (code === 'UNKNOWN_COMMAND' && GENERIC_UNKNOWN_COMMAND_MESSAGES.has(message))
-    return new ConcordError(code, 'a node runs an older release that does not support this request: upgrade all nodes');
-  if (code === 'INVALID' && message.endsWith(UNKNOWN_OPTION_MESSAGE))
-    return new ConcordError(
-      'UNKNOWN_COMMAND',
-      'a node runs an older release that does not support an option of this job: upgrade all nodes',
-    );
-  const isKnown = isErrorCode(code);
-  const errorCode: ErrorCode = isKnown ? code : 'INTERNAL';
-  return new ConcordError(errorCode, isKnown ? message || CODES[errorCode].meaning : `${code}: ${message}`, {
-    definite: definite ?? CODES[errorCode].definite,
-    details: toErrorDetails(details),
+export function errorFromWire(wireCode: string, text: string, data: unknown, definite?: boolean): ConcordError {
+  const { code, message, details } = translateError({ code: wireCode, message: text, details: toErrorDetails(data) });
+  if (!isErrorCode(code))
+    return new ConcordError('INTERNAL', `${code}: ${message}`, { definite: definite ?? false, details });
+  return new ConcordError(code, message || CODES[code].meaning, {
+    definite: definite ?? CODES[code].definite,
+    details,
   });
 }
 

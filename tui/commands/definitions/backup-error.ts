@@ -1,5 +1,6 @@
 /** The errors of `backup`. The default hints of their codes concern other commands, and would mislead here. */
 import { SLOW_BACKUP_ADVICE } from '../../../protocol/backup/backup-requests.js';
+import { problemOf } from '../../../protocol/client/session/call-errors.js';
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../../protocol/errors.js';
 
 /** Errors with these codes already state their outcome and the next step. */
@@ -21,7 +22,7 @@ export class BackupError extends ConcordError {
 /** Adds to the error of a backup that has begun what its destination now contains, and the next step. */
 export function explainFailure(error: unknown, destinationState: string): unknown {
   if (!(error instanceof ConcordError) || SELF_EXPLAINING_CODES.has(error.code)) return error;
-  const { code, message, details } = error;
+  const { code, details } = error;
   const { reason } = details;
   if (typeof reason === 'string')
     return new BackupError(
@@ -32,5 +33,5 @@ export function explainFailure(error: unknown, destinationState: string): unknow
     );
   const hint =
     error instanceof BackupError ? error.hint : 'Run the backup again. If it fails again, run `concord health`.';
-  return new BackupError(code, `${message}. ${destinationState}`, hint, details);
+  return new BackupError(code, `${problemOf(error)}. ${destinationState}`, hint, details);
 }

@@ -5,6 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ProbeResponse } from '../../../protocol/backup/backup-requests.js';
 import type { Cluster, Receipt } from '../../../protocol/client/index.js';
+import { problemOf } from '../../../protocol/client/session/call-errors.js';
 import { ConcordError, isUnavailable } from '../../../protocol/errors.js';
 import type { CommandCall } from '../../connection/command-call.js';
 import { formatDuration } from '../../format/format.js';
@@ -55,7 +56,7 @@ export class BackupRequester {
         if (failureDeadline.hasPassedAfterFailure())
           throw new BackupError(
             error.code,
-            `the backup of ${group} could not begin: ${error.message}`,
+            `the backup of ${group} could not begin: ${problemOf(error)}`,
             SLOW_CLUSTER_HINT,
           );
       }
@@ -108,7 +109,7 @@ export class BackupRequester {
         if (now >= giveUpAt)
           throw new BackupError(
             'DEADLINE',
-            `cannot back up, because the leader of ${group} does not respond: ${result.message}`,
+            `cannot back up, because the leader of ${group} does not respond: ${problemOf(result)}`,
             SLOW_CLUSTER_HINT,
             { group },
           );

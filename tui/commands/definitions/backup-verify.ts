@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { ARCHIVE_ERROR_PREFIX, ArchiveError, type BackupContents } from '../../../protocol/backup/backup-format.js';
+import { ArchiveError, type BackupContents, type RestoreFailure } from '../../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { isStandardInput } from '../../../protocol/platform/standard-paths.js';
 import { describeSystemError } from '../../../protocol/platform/system-error.js';
@@ -15,8 +15,6 @@ import { NODE_PROGRAM } from '../../supervisor/attach.js';
 
 /** The child inherits the opened backup, because a path such as /dev/fd/63 is invalid in another process. */
 const INHERITED_FD_PATH = '/dev/fd/3';
-const ERROR_PREFIX = 'concord-node verify-backup: ';
-const OUT_OF_SPACE_PATTERN = /ENOSPC|EDQUOT|no space|disk is full|quota/i;
 
 /** @throws ConcordError LOCAL_FILE if the backup does not restore */
 export async function verifyBackup(file: string, call: CommandCall): Promise<BackupContents> {
@@ -84,15 +82,14 @@ async function restoreInChild(
     if (readError !== undefined)
       throw new ConcordError('LOCAL_FILE', `${file} cannot be read: ${describeSystemError(readError)}`);
     if (code === 0) return JSON.parse(json) as BackupContents;
-    const reason = errors
-      .trim()
-      .replace(ERROR_PREFIX, '')
-      .replace(/^(\/dev\/fd\/3|standard input): /, '');
+    // A child that has crashed prints no JSON.
+    const { cause, problem = errors.trim() || `the trial ended with ${signal ?? code}` }: RestoreFailure = JSON.parse(
+      json || '{}',
+    );
     const name = isStandardInput(file) ? 'standard input' : file;
-    if (reason.startsWith(ARCHIVE_ERROR_PREFIX)) throw new ArchiveError(`${name} does not restore: ${reason}`);
-    const problem = reason || `the trial ended with ${signal ?? code}`;
+    if (cause === 'archive') throw new ArchiveError(`${name} does not restore: ${problem}`);
     // An operator who reads that a backup does not restore may delete it.
-    if (signal === 'SIGKILL' || OUT_OF_SPACE_PATTERN.test(reason))
+    if (signal === 'SIGKILL' || cause === 'space')
       throw new ArchiveError(
         `${name} could not be verified: ${problem}`,
         `The backup may be intact. Verify it again with enough memory, and more space in ${tmpdir()} (set TMPDIR to change it).`,

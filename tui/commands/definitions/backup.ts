@@ -192,9 +192,7 @@ async function createFileTarget(file: string, force: boolean, call: CommandCall)
     write: (pieces) =>
       savePrivateFile(() => Readable.from(pieces, { objectMode: false }), destination, options).catch(
         (error: unknown) => {
-          const isPipeError =
-            destination.existing?.isFIFO() && error instanceof ConcordError && error.code === 'LOCAL_FILE';
-          throw isPipeError && /EPIPE|broken pipe/i.test(error.message)
+          throw error instanceof ConcordError && error.details['system_code'] === 'EPIPE'
             ? new ArchiveError(error.message, CLOSED_PIPE_HINT)
             : error;
         },

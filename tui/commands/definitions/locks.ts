@@ -1,5 +1,6 @@
 /** CLI commands for locks. */
 import { type Cluster, type Lock, type LockMode, WAIT_MS } from '../../../protocol/client/index.js';
+import { problemOf } from '../../../protocol/client/session/call-errors.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
@@ -296,8 +297,8 @@ export const LOCK_COMMANDS = {
       const receipt = await cluster.command('lock.revoke', [lock, after], call.callOptions(call.node));
       const [burnt, holders] = receipt.value as ResultOf<'lock.revoke'>;
       const { fence: _, ...options } = call.callOptions(call.node);
-      const found = await cluster.read('lock.find', [lock], options).catch(({ code, message }: ConcordError) => {
-        throw new ConcordError(code, `revoked ${lock}, but cannot check that it is free: ${message}`, {
+      const found = await cluster.read('lock.find', [lock], options).catch((error: ConcordError) => {
+        throw new ConcordError(error.code, `revoked ${lock}, but cannot check that it is free: ${problemOf(error)}`, {
           definite: false,
         });
       });

@@ -15,6 +15,7 @@ import {
 import { POSITIONAL_OPTIONS } from '../../../protocol/client/queues/produce.js';
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import { ack, type Settlement } from '../../../protocol/client/queues/settlements.js';
+import { problemOf } from '../../../protocol/client/session/call-errors.js';
 import type {
   CallOptions,
   Cluster,
@@ -173,7 +174,7 @@ export async function acknowledge(
 
 function partialAckError(error: ConcordError, rows: readonly { readonly receipt: string }[]): ConcordError {
   const done = rows.map(({ receipt }) => receipt);
-  const message = `${error.message}; these receipts were acknowledged: ${done.join(' ')}`;
+  const message = `${problemOf(error)}; these receipts were acknowledged: ${done.join(' ')}`;
   return new ConcordError(error.code, message, { definite: false, details: { ...error.details, done } });
 }
 

@@ -204,7 +204,7 @@ async function changeUser(
 
 /** Until all nodes run 0.3.0, a cluster rejects the `backup` permission as a malformed argument. */
 function explainUnknownPermission(error: unknown, permissions: readonly Permission[]): unknown {
-  const isMalformed = error instanceof ConcordError && error.message.includes('user.set has other arguments');
+  const isMalformed = error instanceof ConcordError && error.details['malformed'] === true;
   if (!isMalformed || !permissions.some(({ level }) => level === 'backup')) return error;
   return new ConcordError('UNKNOWN_COMMAND', 'the `backup` permission needs release 0.3.0 on all nodes: upgrade them');
 }

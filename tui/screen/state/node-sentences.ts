@@ -1,5 +1,6 @@
 /** Derives the sentences of a node's pane by comparing two consecutive views of that node. Pure. */
 import type { Ballot, Campaign, ReplicaHistory } from '../../../protocol/schema/node-state.js';
+import { translateStepDown } from '../../../protocol/wire/released-texts.js';
 import type { Tone } from '../../format/tone.js';
 import { describeFaults } from '../../health/fault-text.js';
 import { formatList } from '../../syntax/names.js';
@@ -167,7 +168,7 @@ function describeCause({ term, cause, previous_leader }: Campaign): GroupSentenc
 }
 
 function describeStepDown(reason: string): string {
-  return reason === '' ? 'stepped down' : `stepped down: ${reason.replace(/^a candidate of /, 'a candidate is in ')}`;
+  return reason === '' ? 'stepped down' : `stepped down: ${translateStepDown(reason)}`;
 }
 
 /** A granted pre-vote is omitted, because the vote follows it. A refused one explains why no election begins. */

@@ -1,6 +1,7 @@
 /** Remembers what a drill has done to the cluster, and derives the actions that undo that and nothing else. */
 import { isDeepStrictEqual } from 'node:util';
 import type { Fault } from '../../../protocol/schema/node-state.js';
+import { isInjectedStop } from '../../../protocol/wire/released-texts.js';
 import type { ParsedCommand } from '../../commands/parser/command-lookup.js';
 import type { Reply } from '../../commands/runtime/reply.js';
 import { isLeaving } from '../../health/status-rows.js';
@@ -154,7 +155,7 @@ function isOnItsWayOut(now: ClusterObservation, node: string): boolean {
 function hasThrown(now: ClusterObservation, node: string): boolean {
   const state = stateOf(now, node);
   if (state === null || state.faults?.some(({ fault }) => fault === 'throw')) return false;
-  return Object.values(state.groups).some(({ stopped }) => stopped?.error.includes('injected exception'));
+  return Object.values(state.groups).some(({ stopped }) => stopped != null && isInjectedStop(stopped));
 }
 
 /** A node heals either whole links or everything, so the faults that must stay are injected again. */

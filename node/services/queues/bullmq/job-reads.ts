@@ -10,6 +10,7 @@ import { CHILD_STANDINGS } from '../../../../protocol/schema/services/flows.js';
 import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
 import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queue-settings.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { isChildFailure } from '../../../../protocol/wire/released-texts.js';
 import { fillPage, ResponsePage } from '../../../engine/paging.js';
 import type { Instant, Outcome } from '../../../engine/service.js';
 import { encodeResult } from '../commands/commands.js';
@@ -26,8 +27,6 @@ const PAGE_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 const SKIPPED_MAX = { queued: 20_000, finished: 2000 };
 /** How many active jobs one `bullmq.expiring` examines. A busier queue can afford its stalled checks. */
 const EXAMINED_LOCKS_MAX = 2000;
-/** The reason with which the native rules fail a parent. */
-const CHILD_FAILURE = /^child (\d+) of queue /;
 
 export function readJob(
   jobs: StoredJobs,
@@ -58,9 +57,9 @@ export function readJob(
 }
 
 function findFailedChild(jobs: StoredJobs, parent: JobKey, reason: string, now: Instant): [string, string] | undefined {
-  if (!CHILD_FAILURE.test(reason)) return undefined;
+  if (!isChildFailure(reason)) return undefined;
   for (const { queue, id, key } of childrenFrom(jobs, parent, 0, now))
-    if (reason.startsWith(`child ${id} of queue ${queue} `)) return [queue, key];
+    if (isChildFailure(reason, { queue, id })) return [queue, key];
   return undefined;
 }
 

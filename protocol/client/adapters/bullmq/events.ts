@@ -2,6 +2,7 @@
 import type { StreamReadRaw } from 'bullmq';
 import { ConcordError } from '../../../errors.js';
 import { fromPairs } from '../../../schema/primitives/named-values.js';
+import { isChildFailure } from '../../../wire/released-texts.js';
 import type { Cluster, JobEvent, LifecycleEvent } from '../../types.js';
 import { hasCode } from './failures.js';
 import { FinishWaits } from './finish-waits.js';
@@ -185,7 +186,7 @@ export class EventStream {
 
   /** The event's own reason must do if the job is gone, or cannot be read now. */
   async #reasonOf(jobId: string, reason: string): Promise<string> {
-    if (reason.length !== CLIPPED_REASON_LENGTH && !/^child \d+ of queue /.test(reason)) return reason;
+    if (reason.length !== CLIPPED_REASON_LENGTH && !isChildFailure(reason)) return reason;
     return (await getJobData(this.#queue, jobId).catch(() => undefined))?.failedReason ?? reason;
   }
 }

@@ -2,7 +2,7 @@
 import type * as BullMQ from 'bullmq';
 import { ConcordError, type ErrorCode } from '../../../errors.js';
 import { REFUSALS } from '../../../schema/services/bullmq.js';
-import { withoutCallEffect } from '../../session/call-errors.js';
+import { problemOf } from '../../session/call-errors.js';
 
 export type BullMQLibrary = Pick<typeof BullMQ, 'ConnectionClosedError' | 'UnrecoverableError'>;
 
@@ -33,7 +33,7 @@ export function toBullMQError(library: BullMQLibrary, error: unknown, isCall = t
     );
   if (!isUnavailable(error) || error instanceof ClientClosedError) return error;
   const outcome = error.definite ? 'had no effect' : 'may have taken effect';
-  const detail = isCall ? `, and the call ${outcome}: ${withoutCallEffect(error)}` : `: ${error.message}`;
+  const detail = isCall ? `, and the call ${outcome}: ${problemOf(error)}` : `: ${error.message}`;
   const message = `the Concord cluster is unavailable${detail}`;
   return Object.assign(new library.ConnectionClosedError(message, error), { code: 'ECONNREFUSED' });
 }

@@ -8,6 +8,7 @@ import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
 import { getOrInsert } from '../../../util/maps.js';
 import type { Client } from '../../cluster.js';
 import { tryAsync } from '../../session/arguments.js';
+import { problemOf } from '../../session/call-errors.js';
 import { hasCode, isUnavailable } from './failures.js';
 import type { SharedClient } from './shared-client.js';
 
@@ -329,10 +330,10 @@ export class Pipeline {
     if (turn === 'change' && !call.isBeside) this.#lastChange = ended;
   }
 
-  #rejectWaiting({ code, message }: ConcordError): void {
-    const text = `it waited for an earlier call, which failed (${message})`;
+  #rejectWaiting(error: ConcordError): void {
+    const text = `it waited for an earlier call, which failed (${problemOf(error)})`;
     for (; this.#first !== undefined; this.#first = this.#first.next)
-      this.#first.reject(new ConcordError(code, text, { definite: true }));
+      this.#first.reject(new ConcordError(error.code, text, { definite: true }));
     this.#last = undefined;
     this.#waitingWriteCount = 0;
   }

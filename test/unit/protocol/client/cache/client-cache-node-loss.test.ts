@@ -42,7 +42,7 @@ describe('a client cache write to a node that dies', () => {
     fake.node('n1').kill();
     const { error, ms } = await settled();
     expect(error).to.include({ code: 'TIMEOUT', definite: false });
-    expect(error.message).to.contain('which no longer accepts connections; the call may have taken effect');
+    expect(error.message).to.contain('which no longer accepts connections; it may have taken effect');
     expect(ms).to.be.below(500);
     expect([countWritesAt('n2'), countWritesAt('n3')]).to.deep.equal([0, 0]);
   });
