@@ -10,10 +10,10 @@ import { CACHE_SERVICE } from '../../protocol/schema/services/cache.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { readArgument } from '../engine/fast-codec.js';
 import { ENTRY_KINDS, encodeTickEntry } from '../engine/log-entries.js';
-import { RULES_V4, RULES_V5, RULES_V6, RULES_V7 } from '../engine/rules.js';
+import { RULES_V4 } from '../engine/rules.js';
 import type { LogPosition, Outcome, ProposedCommand, ReadStep } from '../engine/service.js';
 import { isLargeValue, type Requester, sendFailure } from '../network/client.js';
-import { type EntryBatch, forEachEntry, lastIndexOf } from '../raft/entry-batch.js';
+import { type EntryBatch, forEachEntry, lastIndexOf, NEWEST_ENTRY_VERSION } from '../raft/entry-batch.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { Proposal } from '../raft/types.js';
 import { explainEntry, operationNameOf } from '../state-machine/explain.js';
@@ -768,7 +768,7 @@ export class Replica {
     const reading = this.#sampleClock();
     // The timestamp entry also switches the Raft group to the newest rules version.
     const rules = this.#machine.rules.version;
-    const isSwitchDue = rules < RULES_V7 && rules < (this.#newestSupportedRules() ?? 0);
+    const isSwitchDue = rules < NEWEST_ENTRY_VERSION && rules < (this.#newestSupportedRules() ?? 0);
     if (!isTickDue && !isSwitchDue && !this.#timestamps.isEntryNeeded(reading)) return undefined;
     if (this.findOutdatedMember(TIMESTAMPS_VERSION) === '') return reading;
     this.#timestamps.onEntryOmitted();
@@ -776,7 +776,9 @@ export class Replica {
   }
 
   #newestSupportedRules(): number | undefined {
-    return [RULES_V7, RULES_V6, RULES_V5, RULES_V4].find((version) => this.findOutdatedMember(version) === '');
+    for (let version = NEWEST_ENTRY_VERSION; version >= RULES_V4; version--)
+      if (this.findOutdatedMember(version) === '') return version;
+    return undefined;
   }
 }
 
