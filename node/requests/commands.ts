@@ -2,7 +2,6 @@
 
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
-import { isUncachedKey } from '../../protocol/schema/services/bullmq-format.js';
 import { CACHE_SESSION_TTL_MS, GIVEN_LINE } from '../../protocol/schema/services/cache.js';
 import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
@@ -21,11 +20,13 @@ import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 import type { Admission } from '../storage/disk-reserve.js';
 import { AdmissionControl } from './admission.js';
 import { screenBatch } from './batch-screening.js';
+import { isUncachedKey } from './bullmq-keys.js';
 import { findCronProblem, readCronSchedule } from './cron-check.js';
 import { HeldCommands } from './held-commands.js';
 import { canReleaseHold, isReleasingOwnHold } from './hold-release.js';
 import { withLeaderHint } from './redirects.js';
 import { encodeLaneVoid, encodeUnfencedLaneVoid, replaceVoidError } from './rejection.js';
+import { checkReservedLock } from './reserved-lock.js';
 import { canUseSpace, type SpaceUse, spaceUseOf } from './space-use.js';
 import { checkArgumentVersion, outdatedMemberError } from './version-check.js';
 import { WorkBudget } from './work-budget.js';
@@ -159,6 +160,7 @@ export class CommandHandler {
     const invalid =
       validateArgument(envelope.operation, envelope.body) ??
       checkArgumentVersion(replica, envelope.operation, envelope.body) ??
+      checkReservedLock(envelope) ??
       this.#checkSchedule(envelope, replica);
     if (invalid === undefined && envelope.operation === QUEUE_BATCH)
       this.#acceptBatch(client, message, envelope, replica, denial);
@@ -507,7 +509,7 @@ export class CommandHandler {
     return (
       operation === LINE_TAKE &&
       ((this.#groups.sessions.find(session)?.ttl_ms ?? 0) > CACHE_SESSION_TTL_MS ||
-        isUncachedKey(decodeEnvelope(bytes).name)) &&
+        (!replica.suspended && isUncachedKey(replica.machine, decodeEnvelope(bytes).name))) &&
       replica.findOutdatedMember(LINE_PEEK_SINCE) === ''
     );
   }

@@ -4,6 +4,7 @@ import { type FieldsOf, findOperation, OPERATIONS, type OperationName } from '..
 import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
 import type { BullMQSettlement } from '../../protocol/schema/services/bullmq.js';
 import { SETTLEMENT } from '../../protocol/schema/services/bullmq.js';
+import { parseBullMQKey, parseBullMQQueue } from '../../protocol/schema/services/bullmq-format.js';
 import type { JobUpdate } from '../../protocol/schema/services/job-updates.js';
 import type { BatchedCommand } from '../../protocol/schema/services/queue-batches.js';
 import { WORK_ACK } from '../../protocol/schema/services/queue-delivery.js';
@@ -16,6 +17,8 @@ import { toCount } from '../services/queues/bullmq/stored-jobs.js';
 import { stateNameAt } from '../services/queues/core/state-names.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import { advancesScheduler } from '../services/transactions/run-transaction.js';
+import type { GroupMachine } from '../state-machine/group-machine.js';
+import { isDeclaredQueue } from './bullmq-keys.js';
 
 /**
  * `none`: the command adds no data. `essential`: it adds the least that lets a job end, so it can be delayed but is
@@ -28,10 +31,8 @@ export type SpaceUse = (typeof SPACE_USES)[number];
 const ESSENTIAL_BYTES_MAX = 1024;
 /** BullMQ saves a changed delay or priority in the state of a waiting job. */
 const WAITING_STATE_BYTES_MAX = 64;
-/** The cache keys that a BullMQ worker must write to start, and to run jobs. They are in the shard of their queue. */
-const WORKER_KEY = /^(\{.+?\}[^:]+):(meta|client|worker|metrics|scheduler):/;
 
-type Rule<A> = (argument: A, name: string, queues: ShardQueueService) => SpaceUse;
+type Rule<A> = (argument: A, name: string, queues: ShardQueueService, machine: GroupMachine) => SpaceUse;
 type Ack = { readonly id: number; readonly result?: Buffer | null };
 type NamedValues = readonly (readonly [name: string, value: Buffer | null])[];
 
@@ -65,9 +66,9 @@ const RULES: { readonly [N in OperationName]?: Rule<FieldsOf<N>> } = {
   'line.update': classifyKey,
   'line.bind': classifyKey,
   'transaction.commit': classifyTransaction,
-  'queue.batch': ([names, commands], _, queues) =>
+  'queue.batch': ([names, commands], _name, _queues, machine) =>
     largestOf(
-      commands.map(([queue, operation, body]) => classify({ operation, name: names[queue] ?? '', body }, queues)),
+      commands.map(([queue, operation, body]) => classify({ operation, name: names[queue] ?? '', body }, machine)),
     ),
 };
 const OPERATIONS_WITH_RULES = new Set(Object.keys(RULES).map((name) => OPERATIONS[name as OperationName].number));
@@ -78,15 +79,16 @@ export function canUseSpace({ operation, body }: BatchedCommand): boolean {
 }
 
 export function spaceUseOf(command: BatchedCommand, { machine, suspended }: Pick<Replica, 'machine' | 'suspended'>) {
-  return classify(command, suspended ? undefined : machine.service(ShardQueueService));
+  return classify(command, suspended ? undefined : machine);
 }
 
-function classify({ operation, name, body }: BatchedCommand, queues: ShardQueueService | undefined): SpaceUse {
+function classify({ operation, name, body }: BatchedCommand, machine: GroupMachine | undefined): SpaceUse {
   const declared = findOperation(operation);
   if (declared === undefined) return 'none';
   const rule = RULES[declared.name] as Rule<unknown> | undefined;
   const argument = rule && readArgument(declared.name, body);
-  if (rule && argument && queues) return rule(argument, name || DEFAULT_QUEUE, queues);
+  const queues = machine?.service(ShardQueueService);
+  if (rule && argument && machine && queues) return rule(argument, name || DEFAULT_QUEUE, queues, machine);
   return declared.operation.grows(body) ? 'new' : 'none';
 }
 
@@ -159,12 +161,21 @@ function classifyChange(
   return action === 'delay' || action === 'priority' || action === 'retry' ? 'finishing' : 'none';
 }
 
-function classifyKey({ value }: { readonly value: Buffer | null }, key: string, queues: ShardQueueService): SpaceUse {
+/** A BullMQ worker must write cache keys of its queue to start, and to run jobs. */
+function classifyKey(
+  { value }: { readonly value: Buffer | null },
+  key: string,
+  queues: ShardQueueService,
+  machine: GroupMachine,
+): SpaceUse {
   if (value === null) return 'none';
-  const [prefix, queue] = WORKER_KEY.exec(key) ?? [];
+  const { queue, kind, suffix } = parseBullMQKey(key) ?? {};
+  if (queue === undefined || kind === 'deduplication') return 'new';
   const { messages, settings } = queues.lifecycle;
-  if (queue === undefined || (!messages.find(queue)?.size && settings.get(queue) === QUEUE_DEFAULTS)) return 'new';
-  return key === prefix ? classifyJobData(value.length) : 'finishing';
+  if (!messages.find(queue)?.size && settings.get(queue) === QUEUE_DEFAULTS) return 'new';
+  if (kind === 'meta' && suffix === '') return classifyJobData(value.length);
+  // With the default prefix, the CLI and the gateway add BullMQ jobs to a queue that no backend has declared yet.
+  return parseBullMQQueue(queue)?.hasDefaultPrefix || isDeclaredQueue(machine, queue) ? 'finishing' : 'new';
 }
 
 function classifyTransaction(transaction: Transaction, _: string, queues: ShardQueueService): SpaceUse {

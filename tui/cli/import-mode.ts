@@ -1,5 +1,6 @@
 /** The subcommands `concord import` and `concord export`: they copy BullMQ queues, and print the report. */
 import { ConcordError } from '../../protocol/errors.js';
+import { bullMQTagOf } from '../../protocol/schema/services/bullmq-format.js';
 import { adaptSuggestions } from '../commands/runtime/suggestions.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import { EXIT } from '../line-mode/exit-code.js';
@@ -8,7 +9,6 @@ import { standardError, standardOutput } from '../line-mode/standard-streams.js'
 import { onSignals } from '../platform/control-flow.js';
 import { shouldOutliveTerminal } from '../platform/nohup.js';
 import { escapeHidden } from '../syntax/format-value.js';
-import { tagOf } from '../tools/import/concord-queue.js';
 import { exportQueues } from '../tools/import/export-queues.js';
 import { describeNextStep, formatFailure, formatReport } from '../tools/import/format-report.js';
 import { ImportError } from '../tools/import/import-error.js';
@@ -77,7 +77,8 @@ async function runStep(verb: Verb, url: string, options: Options, interruption: 
   async function connect() {
     const cluster = await handle.context.cluster();
     awaited = 'the end of another import or export';
-    if (!options.dryRun) lockLoss = await lockMove(cluster, tagOf(options.prefix ?? 'bull', redis.db), interruption);
+    if (!options.dryRun)
+      lockLoss = await lockMove(cluster, bullMQTagOf(options.prefix ?? 'bull', redis.db), interruption);
     awaited = 'Redis or Concord';
     return cluster;
   }

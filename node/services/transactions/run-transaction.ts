@@ -1,6 +1,7 @@
 /** Runs a transaction whose keys no cache blocks. Every check precedes the first change. */
 import { isConditionMet } from '../../../protocol/coherence/cache-write.js';
 import { encode } from '../../../protocol/encoding/codec.js';
+import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
 import {
   type KeySnapshot,
   TRANSACTION_SERVICE,
@@ -27,7 +28,7 @@ export function keyAccessOf({ checks, writes }: Transaction): KeyAccess {
 export function advancesScheduler({ checks, jobs }: Transaction): boolean {
   const [queue] = jobs[0] ?? [];
   if (jobs.length !== 1) return false;
-  const prefix = `${queue}:scheduler:`;
+  const prefix = queue + bullMQKeyOf('', 'scheduler');
   return checks.some(([key, [kind, expected]]) => (kind === 'value' || expected > 0) && key.startsWith(prefix));
 }
 

@@ -2,7 +2,7 @@
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
-import { bullMQKeyOf } from '../../schema/services/bullmq-format.js';
+import { bullMQKeyOf, parseBullMQQueue } from '../../schema/services/bullmq-format.js';
 import type { CallOptions, Cluster } from '../types.js';
 import { readQueuePage } from './queue-pages.js';
 
@@ -22,8 +22,9 @@ export async function unlessCode<T>(request: Promise<T>, ...codes: ErrorCode[]):
 
 /** Sends requests only for a name that starts with a tag other than BullMQ's default prefix. */
 export async function isBullMQQueue(cluster: Cluster, name: string, callOptions: CallOptions = {}): Promise<boolean> {
-  if (!/^\{.+\}[^:]+$/.test(name)) return false;
-  if (/^\{bull(@\d+)?\}/.test(name)) return true;
+  const parsed = parseBullMQQueue(name);
+  if (parsed === undefined) return false;
+  if (parsed.hasDefaultPrefix) return true;
   const { fence: _fence, onReceipt: _onReceipt, trace: _trace, ...options } = callOptions;
   const settings = await unlessCode(cluster.queue(name).settings(undefined, options), 'FORBIDDEN', 'UNKNOWN_COMMAND');
   if (settings?.reposition && settings.max_deliver === 0 && !settings.quarantine) return true;

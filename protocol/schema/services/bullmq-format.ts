@@ -58,7 +58,39 @@ export interface StoredScheduler {
   readonly endDate?: number | undefined;
 }
 
-export type BullMQKeyKind = 'scheduler' | 'deduplication' | 'meta' | 'metrics' | 'client' | 'worker';
+const KEY_KINDS = ['scheduler', 'deduplication', 'meta', 'metrics', 'client', 'worker'] as const;
+export type BullMQKeyKind = (typeof KEY_KINDS)[number];
+
+export interface BullMQKey {
+  readonly queue: string;
+  readonly kind: BullMQKeyKind;
+  /** The escaped or hashed id. */
+  readonly suffix: string;
+}
+
+/** A prefix can contain braces and colons. BullMQ allows no colon in a queue's own name. */
+const QUEUE_PATTERN = /^(\{.+?\})[^:]+$/;
+const KEY_PATTERN = new RegExp(`^(\\{.+?\\}[^:]+):(${KEY_KINDS.join('|')}):`);
+const DEFAULT_TAG_PATTERN = /^\{bull(?:@\d+)?\}$/;
+
+/** Returns the start of the native names of the queues with a prefix, in the Redis database `db`. */
+export function bullMQTagOf(prefix: string, db: number): string {
+  return db === 0 ? `{${prefix}}` : `{${prefix}@${db}}`;
+}
+
+/** Returns undefined if no BullMQ queue can have this native name. A native queue can have any name. */
+export function parseBullMQQueue(
+  queue: string,
+): { readonly tag: string; readonly hasDefaultPrefix: boolean } | undefined {
+  const tag = QUEUE_PATTERN.exec(queue)?.[1];
+  return tag === undefined ? undefined : { tag, hasDefaultPrefix: DEFAULT_TAG_PATTERN.test(tag) };
+}
+
+/** Reverses `bullMQKeyOf`. An application's key can have the same form, so the caller must check the queue. */
+export function parseBullMQKey(key: string): BullMQKey | undefined {
+  const [start, queue = '', kind] = KEY_PATTERN.exec(key) ?? [];
+  return start === undefined ? undefined : { queue, kind: kind as BullMQKeyKind, suffix: key.slice(start.length) };
+}
 
 /** Returns a cache key of a queue. Without `id`, the result is the start of all keys of that kind. */
 export function bullMQKeyOf(queue: string, kind: BullMQKeyKind, id = ''): string {
@@ -68,19 +100,13 @@ export function bullMQKeyOf(queue: string, kind: BullMQKeyKind, id = ''): string
     : start + hashIfLonger(escapeText(id), LIMITS.name_length_max - start.length);
 }
 
-/**
- * True for the key of a scheduler or of a deduplication id. No cache gets a copy of these keys, so that the commands
- * that write them do not wait, and later commands cannot overtake them.
- */
-export function isUncachedKey(key: string): boolean {
-  return /^\{[^}]+\}[^:]+:(?:scheduler|deduplication):/.test(key);
-}
+export const ORDER_LOCK = 'concord.bullmq-order';
 
 /**
  * Sends a read through the log, which orders it with the commands of its session and keeps its result for a retry. The
- * token is never stale, and belongs to no lock.
+ * token is never stale, and its lock cannot be acquired.
  */
-export const ORDER_FENCE = `concord.bullmq-order:${Number.MAX_SAFE_INTEGER}`;
+export const ORDER_FENCE = `${ORDER_LOCK}:${Number.MAX_SAFE_INTEGER}`;
 
 /** Returns the id of the worker that has generated a lock token, or undefined for a token of the application. */
 export function workerIdOf(token: string): string | undefined {

@@ -1,9 +1,10 @@
 /** The browser's list of the schedules of all queues, and the details of each. */
 
-import { unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
+import { isBullMQQueue, unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
 import { decodeSchedule } from '../../../protocol/client/queues/schedules.js';
 import type { Schedule } from '../../../protocol/client/types.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
 import { formatExactMs } from '../../../protocol/schema/services/command-format.js';
 import { formatAge } from '../../format/format.js';
 import type { Collection, ListItem, ListRequest } from './collection.js';
@@ -69,8 +70,8 @@ async function readBullMQSchedulers(
   queue: string,
   after: string,
 ): Promise<ListItem[]> {
-  if (!queue.startsWith('{')) return [];
-  const prefix = `${queue}:scheduler:`;
+  if (!(await isBullMQQueue(cluster, queue, options))) return [];
+  const prefix = bullMQKeyOf(queue, 'scheduler');
   for (let cursor: string | undefined = after; cursor !== undefined; ) {
     const read = cluster.read('line.keys', [prefix, cursor, pageRows], { ...options, group: cluster.groupOf(queue) });
     // The prefix is INVALID if it is longer than any key.

@@ -27,8 +27,6 @@ export interface ConcordServer {
 export const CALL_OPTIONS = { timeout_ms: 30_000 };
 const PAGE_MAX = 1000;
 
-export const tagOf = (prefix: string, db: number) => `{${prefix}${db > 0 ? `@${db}` : ''}}`;
-
 /** `name` is any queue that the user can read. */
 export async function describeServer(cluster: Cluster, tag: string, name: string): Promise<ConcordServer> {
   try {

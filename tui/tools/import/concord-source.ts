@@ -9,7 +9,7 @@ import { decodeResult } from '../../../protocol/schema/job-results.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import { BULLMQ_SERVICE, INVENTORY_RESULT } from '../../../protocol/schema/services/bullmq.js';
-import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
+import { bullMQKeyOf, parseBullMQKey, parseBullMQQueue } from '../../../protocol/schema/services/bullmq-format.js';
 import { CALL_OPTIONS, ConcordQueue } from './concord-queue.js';
 import type { Child, DedupId, Job, ListedJob, OnProgress, Problems, Reasons, Source } from './queue-ends.js';
 import { chunksOf, keyOf, mapInBatches } from './queue-ends.js';
@@ -23,11 +23,12 @@ export async function findConcordQueues(cluster: Cluster, tag: string) {
   const all = (await cluster.queues(CALL_OPTIONS)).map(({ name }) => name);
   const names = new Set(all.flatMap((name) => (name.startsWith(tag) ? [name.slice(tag.length)] : [])));
   // An empty queue can have nothing but its cache keys.
-  for await (const key of cluster.cache().keys(tag, CALL_OPTIONS))
-    if (/^[^:]+:(meta|scheduler|deduplication):/.test(key.slice(tag.length)))
-      names.add(key.slice(tag.length, key.indexOf(':', tag.length)));
+  for await (const key of cluster.cache().keys(tag, CALL_OPTIONS)) {
+    const { queue = '', kind } = parseBullMQKey(key) ?? {};
+    if (kind === 'meta' || kind === 'scheduler' || kind === 'deduplication') names.add(queue.slice(tag.length));
+  }
   const found = [...names].filter((name) => !name.includes(':')).sort();
-  const tags = new Set(all.flatMap((name) => (name.startsWith(tag) ? [] : (/^\{.+?\}/.exec(name) ?? []))));
+  const tags = new Set(all.flatMap((name) => (name.startsWith(tag) ? [] : (parseBullMQQueue(name)?.tag ?? []))));
   return { found, otherTags: [...tags].slice(0, 10).join(', ') };
 }
 

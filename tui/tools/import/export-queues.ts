@@ -1,6 +1,7 @@
 /** Finds the two ends of an export. */
 import type { Cluster } from '../../../protocol/client/types.js';
-import { describeServer, tagOf } from './concord-queue.js';
+import { bullMQTagOf } from '../../../protocol/schema/services/bullmq-format.js';
+import { describeServer } from './concord-queue.js';
 import { findConcordQueues } from './concord-source.js';
 import { ConcordTarget } from './concord-target.js';
 import { copyQueues } from './copy-queues.js';
@@ -20,7 +21,7 @@ export async function exportQueues(
   const { prefix = 'bull', queue: selected } = options;
   if (redis.encodedNames === undefined)
     throw new ImportError('USAGE', 'the export needs BullMQ 6', "Run it in the application's directory.");
-  const tag = tagOf(prefix, redis.db);
+  const tag = bullMQTagOf(prefix, redis.db);
   const { found, otherTags } = await findConcordQueues(cluster, tag);
   const missing = selected?.find((name) => !found.includes(name));
   if (found.length === 0 || missing !== undefined)

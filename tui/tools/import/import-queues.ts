@@ -1,9 +1,10 @@
 /** Finds the two ends of an import. */
 import type { Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { bullMQTagOf } from '../../../protocol/schema/services/bullmq-format.js';
 import { checkCapacity } from './concord-capacity.js';
 import { checkJob } from './concord-jobs.js';
-import { describeServer, tagOf } from './concord-queue.js';
+import { describeServer } from './concord-queue.js';
 import { findConcordQueues } from './concord-source.js';
 import { ConcordTarget } from './concord-target.js';
 import type { Contents } from './contents.js';
@@ -35,7 +36,7 @@ export async function importQueues(
   onProgress: (text: string) => void,
 ): Promise<CopyReport> {
   const { prefix = 'bull', dryRun = false } = options;
-  const tag = tagOf(prefix, redis.db);
+  const tag = bullMQTagOf(prefix, redis.db);
   const keys = new RedisKeyIndex(redis, prefix);
   await keys.scan();
   const names = keys.selectQueues(options.queue);

@@ -1,5 +1,6 @@
 /** What a Redis connection is to one queue, worker or listener: its database, its readiness and its calls in flight. */
 import { ConcordError } from '../../../errors.js';
+import { bullMQTagOf } from '../../../schema/services/bullmq-format.js';
 import { onAbort } from '../../session/abort.js';
 import { tryAsync } from '../../session/arguments.js';
 import { ClientClosedError, hasCode, isUnavailable, unsupported } from './failures.js';
@@ -118,7 +119,7 @@ export class Connection implements ClientUser {
 
   /** Returns the start of the native names of a prefix's queues. */
   tagOf(prefix: string): string {
-    return this.db === 0 ? `{${prefix}}` : `{${prefix}@${this.db}}`;
+    return bullMQTagOf(prefix, this.db);
   }
 
   /** Warns if this process has opened the same native queue for another Redis server. */

@@ -7,7 +7,7 @@ import type { ValuesByName } from '../../../schema/primitives/named-values.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { ChangeFields } from '../../../schema/services/bullmq.js';
 import type { BullMQKeyKind } from '../../../schema/services/bullmq-format.js';
-import { bullMQKeyOf } from '../../../schema/services/bullmq-format.js';
+import { bullMQKeyOf, ORDER_FENCE } from '../../../schema/services/bullmq-format.js';
 import type { Client } from '../../cluster.js';
 import type { WaitListeners } from '../../session/call.js';
 import type { Cache, Cluster, Queue } from '../../types.js';
@@ -84,6 +84,12 @@ export class NativeQueue {
 
   keyOf(kind: BullMQKeyKind, id?: string): string {
     return bullMQKeyOf(this.name, kind, id);
+  }
+
+  /** Reads a key through the log. A cached copy would make the command that writes the key wait, and lose its order. */
+  readUncached<T>(key: string): Promise<T | undefined> {
+    const { keepsBullMQOrder } = this.cluster as Partial<Client>;
+    return this.cache.get<T>(key, keepsBullMQOrder ? { ...this.options, fence: ORDER_FENCE } : this.options);
   }
 
   async valuesOf<T>(kind: ArgumentOf<'bullmq.values'>[0]): Promise<T[]> {

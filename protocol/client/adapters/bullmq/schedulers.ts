@@ -15,7 +15,7 @@ const PAGE_MAX = 1000;
 const toOptional = (value: number | undefined) => toMs(value ?? 0) || undefined;
 
 export function createSchedulerMethods(queue: NativeQueue) {
-  const read = (id: string) => queue.cache.get<StoredScheduler>(queue.keyOf('scheduler', String(id)), queue.options);
+  const read = (id: string) => queue.readUncached<StoredScheduler>(queue.keyOf('scheduler', String(id)));
   const send = (id: string, action: ArgumentOf<'bullmq.schedule'>[1], fields: SchedulerFields) =>
     queue.command('bullmq.schedule', [String(id), action, toPairs<ArgumentOf<'bullmq.schedule'>[2][number]>(fields)]);
 
@@ -43,7 +43,7 @@ export function createSchedulerMethods(queue: NativeQueue) {
 
   async function toIdAndTime([suffix, next]: readonly [string, number]): Promise<string[]> {
     const id = isHash(suffix)
-      ? (await queue.cache.get<StoredScheduler>(queue.keyOf('scheduler') + suffix, queue.options))?.id
+      ? (await queue.readUncached<StoredScheduler>(queue.keyOf('scheduler') + suffix))?.id
       : unescapeText(suffix);
     return id === undefined ? [] : [id, String(next)];
   }
