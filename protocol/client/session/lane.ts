@@ -333,6 +333,14 @@ export class Lane implements BatchingLane {
     this.#pipeline.sendReady();
   }
 
+  #recordReplySize({ operation, sequence, reservesMessages }: Call, { result }: MessageOf<'reply'>): void {
+    // A delivery stays in its queue, and is not cached.
+    if (reservesMessages) return;
+    const { responses } = this.#pipeline.window;
+    responses.onReply(operation, result.length);
+    if (responses.needsConfirmation) this.#unconfirmed.addDelivery(sequence);
+  }
+
   onLost(call: Call): void {
     call.tracer?.recordLoss(call.hop);
     call.markInDoubt();
@@ -395,6 +403,7 @@ export class Lane implements BatchingLane {
       this.#onFailure(call, value, link);
       return;
     }
+    if (reply.kind === 'reply') this.#recordReplySize(call, reply);
     this.#pipeline.recordSuccess(call, link, term);
     // Recording the success may have revealed a new leader and resent all calls, including this one. Abandon that
     // attempt, because a late rejection of it would free a sequence number that is already used. The extra attempt does

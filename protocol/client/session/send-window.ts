@@ -1,8 +1,10 @@
 /** A sliding window of a lane's commands that await a response. It spans up to `LIMITS.window_max` sequence numbers. */
 import { LIMITS } from '../../limits.js';
 import type { Call } from './call.js';
+import { ResponseBudget } from './response-budget.js';
 
 export class SendWindow {
+  readonly responses: ResponseBudget = new ResponseBudget(this);
   readonly #ring: (Call | undefined)[] = new Array<Call | undefined>(LIMITS.window_max).fill(undefined);
   #firstSequence = 1;
   #nextSequence = 1;

@@ -40,7 +40,7 @@ export class UnconfirmedOutcomes {
     this.#scheduleConfirm();
   }
 
-  /** Records a response with messages. The next command confirms it implicitly, or `lane.confirm` if none follows. */
+  /** Records a delivery or a large response. The next command confirms it implicitly, or `lane.confirm` if none follows. */
   addDelivery(sequence: number): void {
     this.#deliverySequences.add(sequence);
     this.#scheduleConfirm();

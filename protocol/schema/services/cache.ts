@@ -371,6 +371,7 @@ export const CACHE_SERVICE = {
     }),
     'line.read': command(84, {
       isOrdered: true,
+      readsValue: true,
       lasting: ['wait'],
       since: 2,
       nameRule: KEY_NAMING,

@@ -25,6 +25,8 @@ export interface OperationTraits {
    * goes to the leader, because later commands wait for it, and a follower would first have to catch up.
    */
   readonly isOrdered?: true;
+  /** The command is a read of a stored value, so its response can be large. */
+  readonly readsValue?: true;
   /** The read lists all queues of the shard that receives it, whichever name the request has. */
   readonly listsShard?: true;
   /** Clients and caches send the operation on their own behalf, and no application waits for it. */
