@@ -255,7 +255,9 @@ export class CommandPipeline {
     return undefined;
   }
 
-  #fitsFlow({ isUrgent, body }: Call): boolean {
+  #fitsFlow(call: Call): boolean {
+    if (!this.window.responses.hasRoomFor(call)) return false;
+    const { isUrgent, body } = call;
     return this.#flow.isOpen || (isUrgent && body.length <= LIMITS.light_bytes_max);
   }
 
@@ -284,6 +286,7 @@ export class CommandPipeline {
       this.sendQueue.remove(call);
       if (call instanceof BatchCall && call.isTrial) this.#trialBatch = call;
     }
+    this.window.responses.onSent(call);
     if (!this.#resends.delete(call)) this.#nextSequenceToSend = call.sequence + 1;
     this.abandonAttempt(call);
     call.confirmedUpTo = this.window.confirmedUpTo;
