@@ -1,5 +1,6 @@
 /** Tests how a node uses its boot IDs to distinguish an outdated copy of its data directory from the newest copy. */
 import { expect } from 'chai';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import {
   BOOT_IDS_MAX,
   bootIdsAfterRollback,
@@ -24,7 +25,7 @@ describe('boot IDs of a node', () => {
   it('are numbered, and only the most recent are kept', () => {
     const many = bootIdsAfterStarts(BOOT_IDS_MAX + 5);
     expect(many).to.have.length(BOOT_IDS_MAX);
-    expect(many[0]).to.match(/^6-[0-9a-f]{8}-7$/);
+    expect(many[0]).to.match(new RegExp(`^6-[0-9a-f]{8}-${NEWEST_ENTRY_VERSION}$`));
   });
 
   it('do not mark the newest copy of the data directory as outdated, however many starts a peer has missed', () => {
@@ -52,7 +53,7 @@ describe('boot IDs of a node', () => {
   });
 
   it('encode the log entry format version that the node supports, which defaults to 2 for older releases', () => {
-    expect([lastSeenBootId, '7-12345678'].map(versionOfBootId)).to.deep.equal([7, 2]);
+    expect([lastSeenBootId, '7-12345678'].map(versionOfBootId)).to.deep.equal([NEWEST_ENTRY_VERSION, 2]);
   });
 
   it('are not treated as outdated if they restart from 1 because an older release has used the data directory', () => {
