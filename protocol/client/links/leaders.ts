@@ -25,12 +25,13 @@ export class LeaderTable {
   /**
    * Records that `node` leads `group` in `term`. Returns true if waiting calls should retry. Confirming a leader that
    * is known from a redirect starts no new epoch. A report of no leader ('') is trusted only from the leader itself,
-   * because another node may just have lost contact with it.
+   * because another node may just have lost contact with it. The leader's report counts in any term, because
+   * another node's report of its re-election can overtake it.
    */
   recordLeader(group: string, term: number, node: string, reporter: string): boolean {
     const known = this.#leaderByGroup.get(group);
     if (node === '') {
-      if (known === undefined || known.node !== reporter || term < known.term) return false;
+      if (known === undefined || known.node !== reporter) return false;
       known.node = '';
       known.isHint = false;
       return true;

@@ -131,6 +131,16 @@ describe('client leader tracking', () => {
     expect(leaders.leaderOf('s0')).to.equal('');
   });
 
+  it("starts an epoch if the report of a hinted leader's re-election overtakes that of its step-down", () => {
+    const leaders = new LeaderTable();
+    leaders.recordRedirect('s0', 'n1', 'n2');
+    const first = leaders.epoch('s0');
+    leaders.recordLeader('s0', 7, 'n2', 'n3');
+    leaders.recordLeader('s0', 6, '', 'n2');
+    leaders.recordLeader('s0', 7, 'n2', 'n2');
+    expect(leaders.epoch('s0')).to.equal(first + 1);
+  });
+
   it('follows a redirect hint only from the node that it considers the leader', () => {
     const leaders = new LeaderTable();
     leaders.recordLeader('s0', 5, 'n1', 'n1');
