@@ -36,6 +36,7 @@ export interface MetricSources extends StatusSources {
   readonly commands: CommandHandler;
   readonly reads: ReadHandler;
   readonly subscriptions: { readonly size: number };
+  readonly waits: { readonly repairCount: number };
   readonly loop: { readonly iterationDurations: Histogram };
   readonly groupCommit: GroupCommit;
   readonly files: NodeFiles;
@@ -54,6 +55,7 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
   metrics.addHistogram('turn_seconds', {}, sources.loop.iterationDurations);
   addRequestMetrics(metrics, sources);
   metrics.addWithLimit('subscriptions', {}, LIMITS.node_subscriptions_max, () => sources.subscriptions.size);
+  metrics.add('wait_repairs_total', {}, () => sources.waits.repairCount);
   for (const replica of sources.groups.replicas()) {
     addReplicaMetrics(metrics, replica, sources.options.raft, sources.network.connections_max);
     metrics.add('voters_to_spare', { group: replica.raft.id }, () => failureTolerance(replica, sources));

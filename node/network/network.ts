@@ -40,6 +40,8 @@ const FEATURE_PONGS = 'receipts:1';
 const FEATURE_SUBSCRIPTIONS = 'subscriptions:1';
 /** Advertises to clients that this node accepts `ORDER_FENCE`, and grants no line for which `isUncachedKey` is true. */
 const FEATURE_ORDER = 'order:1';
+/** Advertises to clients that this node supports `waits_verify` and `waits_lost`. */
+const FEATURE_WAITS = 'waits:1';
 /** The lowest connection limit, however few file descriptors there are: enough for all members and some clients. */
 const CONNECTIONS_MIN = LIMITS.members_max + 16;
 /**
@@ -328,6 +330,7 @@ export class NodeNetwork {
       FEATURE_PONGS,
       FEATURE_SUBSCRIPTIONS,
       FEATURE_ORDER,
+      FEATURE_WAITS,
       ...(features.includes(FEATURE_VERSIONS) ? this.#versionFeatures() : []),
     ];
   }

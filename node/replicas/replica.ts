@@ -462,6 +462,15 @@ export class Replica {
     return this.#pausedUntil > now ? Math.min(deadline, this.#pausedUntil) : deadline;
   }
 
+  /** True if the command still waits, and `client` is the connection that gets its outcome. */
+  willPushOutcome(client: Requester, session: number, lane: number): boolean {
+    return this.#connections.has(session, client) && this.#rebuildResponse(session, lane)?.form === 'pending';
+  }
+
+  willPushRecalls(client: Requester, session: number): boolean {
+    return this.#cacheNotifier.has(session, client);
+  }
+
   /** Stops sending outcomes and recalls to a closed connection. */
   detach(client: Requester): void {
     this.#connections.detach(client);

@@ -8,6 +8,10 @@ export class SessionConnections {
     return this.#clients.get(session);
   }
 
+  has(session: number, client: Requester): boolean {
+    return this.get(session)?.number === client.number;
+  }
+
   /** Keeps the newest connection, because a command from an older connection can be read after one from a newer one. */
   add(session: number, client: Requester): void {
     if (client.number >= (this.get(session)?.number ?? 0)) this.#clients.set(session, client);

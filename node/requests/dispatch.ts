@@ -19,12 +19,14 @@ import { isMonitoring, requiredAccessOf } from './required-permissions.js';
 import { scopeListing } from './scoped-listing.js';
 import type { SessionAddresses } from './session-addresses.js';
 import { pushFailure, type SubscriptionTable } from './subscriptions.js';
+import type { WaitVerification } from './wait-verification.js';
 
 export interface RequestHandlers {
   readonly groups: Groups;
   readonly commands: CommandHandler;
   readonly reads: ReadHandler;
   readonly subscriptions: SubscriptionTable;
+  readonly waits: WaitVerification;
   readonly admin: AdminHandler;
   readonly audit: AuditLog;
   readonly sessionAddresses: SessionAddresses;
@@ -85,6 +87,7 @@ export function serveRequest(handlers: RequestHandlers, client: ClientConnection
   // Subscriptions have their own limits. As requests in flight, they would use up the client's share while they wait.
   if (message.kind === 'subscription_open') openSubscription(handlers, client, message);
   else if (message.kind === 'subscription_close') handlers.subscriptions.close(client, message.correlation);
+  else if (message.kind === 'waits_lost') handlers.waits.repair(client);
   else admitRequest(handlers, client, message);
 }
 
@@ -191,6 +194,9 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
       client.onKeepalive();
       handlers.sessionAddresses.record(message.session, client);
       handlers.renewalGate.admit(message.session, () => reads.keepalive(client, message));
+      break;
+    case 'waits_verify':
+      handlers.waits.verify(client, message);
       break;
     case 'admin':
       admin.handle(handlers.audit.watchRequest(client, message), message);

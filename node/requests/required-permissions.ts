@@ -75,6 +75,7 @@ function decodeRequiredAccess(message: WireMessage): RequestDescription {
     case 'file_append':
       return needs(writeAccess('file', message.path));
     case 'keepalive':
+    case 'waits_verify':
       return needs({ session: message.session });
     case 'subscribe':
       return needs(...READ_ALL_ACCESS);

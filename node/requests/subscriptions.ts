@@ -125,6 +125,10 @@ export class SubscriptionTable {
     if (error !== undefined) pushFailure(client, request.correlation, error);
   }
 
+  has(client: ClientConnection, correlation: number): boolean {
+    return this.#subscribers.get(client)?.byCorrelation.has(correlation) === true;
+  }
+
   close(client: ClientConnection, correlation: number): void {
     const subscription = this.#subscribers.get(client)?.byCorrelation.get(correlation);
     if (subscription !== undefined) this.#remove(subscription);

@@ -36,11 +36,12 @@ const CACHE_DRAIN_MS_MAX = 500;
 const MAINTENANCE_DELAY_MS_MAX = 50;
 
 export class Node {
-  /** The Raft groups. Public for tests and the simulator, like `integrity`, `cache` and `files`. */
+  /** The Raft groups. Public for tests and the simulator, like `integrity`, `cache`, `files` and `waits`. */
   readonly groups: Groups;
   readonly integrity: IntegrityManager;
   readonly cache: NodeCache;
   readonly files: NodeFiles;
+  readonly waits: Subsystems['waits'];
   readonly metrics: MetricsRegistry;
   readonly #subsystems: Subsystems;
   readonly #requestContext: RequestHandlers;
@@ -80,6 +81,7 @@ export class Node {
     this.integrity = subsystems.integrity;
     this.cache = subsystems.cache;
     this.files = subsystems.files;
+    this.waits = subsystems.waits;
     this.metrics = subsystems.metrics;
     this.#requestContext = {
       ...subsystems,

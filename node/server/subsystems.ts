@@ -49,6 +49,7 @@ import { Redirects } from '../requests/redirects.js';
 import { requiredAccessOf } from '../requests/required-permissions.js';
 import { SessionAddresses } from '../requests/session-addresses.js';
 import { SubscriptionTable } from '../requests/subscriptions.js';
+import { WaitVerification } from '../requests/wait-verification.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
 import type { DataFileGuard } from '../storage/data-file-guard.js';
 import { CompactedError } from '../storage/errors.js';
@@ -107,6 +108,7 @@ export class Subsystems {
   readonly commands: CommandHandler;
   readonly reads: ReadHandler;
   readonly subscriptions: SubscriptionTable;
+  readonly waits: WaitVerification;
   readonly admin: AdminHandler;
   readonly status: StatusFeed;
   readonly cache: NodeCache;
@@ -180,6 +182,7 @@ export class Subsystems {
     this.commands = this.#createCommands();
     this.reads = new ReadHandler(this.groups, this, env.scheduler);
     this.subscriptions = new SubscriptionTable(this.groups, this);
+    this.waits = new WaitVerification(this.groups, this.subscriptions, this.now);
     this.admin = this.#createAdmin();
     this.status = new StatusFeed(
       () => buildNodeState(this),

@@ -128,4 +128,6 @@ export interface Env {
   readonly random: Random;
   /** The operating system user that a client reports to nodes for their audit logs. Default: none. */
   readonly osUser?: string | undefined;
+  /** How often a client verifies its waits, in ms. The simulator's runs need a shorter interval. Default: 60,000. */
+  readonly verifyWaits_ms?: number | undefined;
 }

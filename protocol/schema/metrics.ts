@@ -185,6 +185,11 @@ export const METRICS = {
     [],
     'Stopped replicas on this node that were rebuilt from the state of another node.',
   ),
+  wait_repairs_total: counter(
+    'repairs',
+    [],
+    'Connections that were reset because their client found that this node had lost a waiting command or a subscription. Each repair indicates a bug.',
+  ),
   internal_errors_total: counter(
     'errors',
     [],

@@ -41,6 +41,8 @@ function message<const F extends Record<string, Field<unknown>>>(
 
 export const SKIPPED_ENTRIES_MAX = 512;
 export const OVERDUE_SESSIONS_MAX = 10_000;
+/** With this many IDs, `waits_verify` is still a light request. */
+export const VERIFIED_WAITS_MAX = 256;
 
 const id = text(LIMITS.id_length_max);
 const group = text(LIMITS.group_length_max);
@@ -201,6 +203,20 @@ export const MESSAGES = {
   }),
   /** Closes the subscription with this correlation ID, if it is still open. There is no response. */
   subscription_close: message(33, 'client', { correlation }),
+  /**
+   * Returns the first of `ids` for which the node would push nothing to this connection, or nil. The IDs are sequence
+   * numbers of pending commands, correlation IDs of subscriptions, or [0] for a cache's recalls. Only for nodes with
+   * the feature `waits`.
+   */
+  waits_verify: message(37, 'client', {
+    correlation,
+    group,
+    session: u53,
+    type: oneOf('command', 'subscription', 'recalls'),
+    ids: list(u53, VERIFIED_WAITS_MAX),
+  }),
+  /** Reports that `waits_verify` has found a lost wait. The node counts a repair, and closes the connection. */
+  waits_lost: message(38, 'client', {}),
 
   // Messages from a node to a client.
   /** The leader of each Raft group ('' if none), sent after the welcome and on every change. `shards` is constant. */
@@ -243,7 +259,7 @@ export const MESSAGES = {
   }),
   /** A job will probably end this waiting `bullmq.work`. Sent only to clients with the feature `wakeup:1`. */
   wakeup: message(36, 'node', { group, session: u53, lane: u53, others: flag }),
-  /** The response to `keepalive`, `admin` and `subscribe`. */
+  /** The response to `keepalive`, `admin`, `subscribe` and `waits_verify`. */
   answer: message(25, 'node', { correlation, value: any }),
   /** The next result of a subscription, which stays open. */
   subscription_page: message(34, 'node', { correlation, result: bytes(LIMITS.frame_bytes_max) }),

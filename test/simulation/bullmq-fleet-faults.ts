@@ -4,6 +4,7 @@
  */
 import type { Worker, WorkerOptions } from 'bullmq';
 import { expect } from 'chai';
+import { SEEDED_VERIFY_WAITS_MS } from './cluster.js';
 import { loadBullMQ } from './features/bullmq-backend-loader.js';
 import { leaderOf, startCluster } from './scenario-helpers.js';
 import { Dice } from './seed-config.js';
@@ -16,7 +17,7 @@ const RECOVERY_MS = 60_000;
 const LONE_JOB_MS = 1000;
 
 export async function runFleetUnderFaults(seed: number): Promise<void> {
-  const cluster = await startCluster({}, seed);
+  const cluster = await startCluster({ verifyWaits_ms: SEEDED_VERIFY_WAITS_MS }, seed);
   const dice = new Dice(cluster.streams.get('fleet'));
   const startProcess = async (name: string, options = {}) =>
     loadBullMQ(cluster, await cluster.result(cluster.client(name, { ttl_ms: 3000 })), options);

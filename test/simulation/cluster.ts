@@ -12,14 +12,20 @@ import { connect } from '../../protocol/client/index.js';
 import { createRenewer } from '../../protocol/client/keepalive/renewer.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import type { ClientIdentity, Network } from '../../protocol/platform/env.js';
+import { InvariantViolation } from './invariant-violation.js';
 import { SimulatedNodes } from './nodes.js';
 import type { SimulatedProcess } from './time.js';
+
+/** The `verifyWaits_ms` of seeded runs, in which few waits last as long as the real interval. */
+export const SEEDED_VERIFY_WAITS_MS = 1000;
 
 export class SimulatedCluster extends SimulatedNodes {
   /** Called after each event in which a node's process ran. */
   onNodeActivity: (node: Node, id: string) => void = () => {};
   /** Called after each event in which a client's process ran. */
   onClientActivity: (name: string) => void = () => {};
+  /** If true, the test makes a node lose waits, so a repair does not fail it. */
+  allowsWaitRepairs = false;
   readonly #clientProcesses = new Map<string, SimulatedProcess>();
   readonly #connectedClients = new Map<string, Client>();
 
@@ -34,6 +40,7 @@ export class SimulatedCluster extends SimulatedNodes {
         scheduler: process,
         network: this.#networkOf(process, identity),
         random: this.streams.get(`client ${name}`),
+        verifyWaits_ms: this.options.verifyWaits_ms,
         deputy: () => {
           const thread = process.addThread();
           const sendCommand = createRenewer({ scheduler: thread, network: this.#networkOf(thread, identity) });
@@ -130,6 +137,8 @@ export class SimulatedCluster extends SimulatedNodes {
         continue;
       }
       this.raftChecker.checkNode(name, node);
+      if (node.waits.repairCount > 0 && !this.allowsWaitRepairs)
+        throw new InvariantViolation(`${name} has lost a wait without notifying its client`);
       this.onNodeActivity(node, name);
     }
     recentlyRunProcesses.length = 0;

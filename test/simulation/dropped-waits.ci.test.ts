@@ -1,6 +1,7 @@
-/** Tests that clients learn it when a leader drops their waits. Each test ends before the waits are first verified. */
+/** Tests that clients learn it when a leader drops their waits. */
 import { expect } from 'chai';
 import { CACHE_SESSION_TTL_MS } from '../../protocol/schema/services/cache.js';
+import { SEEDED_VERIFY_WAITS_MS } from './cluster.js';
 import { WAIT_CASES } from './lasting-cases.js';
 import { collectWarnings, ErrorLog, REPORT_LIMIT_MS } from './long-running-fixture.js';
 import { makeLeader, startCluster } from './scenario-helpers.js';
@@ -9,7 +10,7 @@ import { SoftwareFaults } from './software-faults.js';
 const SETTLE_MS = 1500;
 
 async function start(nodeIds: string[]): Promise<SoftwareFaults> {
-  const cluster = await startCluster({ nodeIds, injectsBugs: true });
+  const cluster = await startCluster({ nodeIds, injectsBugs: true, verifyWaits_ms: SEEDED_VERIFY_WAITS_MS });
   return new SoftwareFaults(cluster, await cluster.result(cluster.client('culprit')));
 }
 

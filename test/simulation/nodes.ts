@@ -54,6 +54,8 @@ export interface SimulationOptions {
   readonly compare_ms?: number;
   /** If true, the test injects bugs, so a stopped or diverged replica does not fail it. Default: false. */
   readonly injectsBugs?: boolean;
+  /** How often clients and the nodes' caches verify their waits, in ms. Default: that of a real client. */
+  readonly verifyWaits_ms?: number;
   /** If true, the nodes run the quorum probe, as they do when they serve HTTP. Default: false. */
   readonly probesQuorum?: boolean;
   /** Approximate latency of a disk call, in ms. */
@@ -320,7 +322,10 @@ export class SimulatedNodes extends SimulatedEnvironment {
     machine.exitError = null;
     this.note(`${id} starts`);
     this.network.onPowerOn(id);
-    const env = machine.createEnvironment(process, this.network, this.streams.get(`node ${id}`));
+    const env = {
+      ...machine.createEnvironment(process, this.network, this.streams.get(`node ${id}`)),
+      verifyWaits_ms: this.options.verifyWaits_ms,
+    };
     const options = {
       id,
       cluster: CLUSTER_NAME,

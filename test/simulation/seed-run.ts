@@ -16,7 +16,7 @@ import { COORDINATION_GROUP, routeQueue } from '../../protocol/schema/routing.js
 import { encodeEnvelope } from '../../protocol/wire/envelope.js';
 import { CacheWorkload } from './cache-workload.js';
 import { CheckpointChecker } from './checkpoint-checker.js';
-import { SimulatedCluster } from './cluster.js';
+import { SEEDED_VERIFY_WAITS_MS, SimulatedCluster } from './cluster.js';
 import type { FaultName } from './cluster-faults.js';
 import { BackupWorkload } from './features/backup-workload.js';
 import { BatchWorkload } from './features/batch-workload.js';
@@ -236,7 +236,7 @@ export async function runSeed(
 ): Promise<SeedResult> {
   const drawn = generateSeedConfig(seed, work);
   const config = { ...drawn, scheduledFaults: [...drawn.scheduledFaults, ...schedule] };
-  const cluster = new SimulatedCluster(seed, config);
+  const cluster = new SimulatedCluster(seed, { ...config, verifyWaits_ms: SEEDED_VERIFY_WAITS_MS });
   if (config.wrongClockError_ms !== undefined) cluster.machine(config.astray).clockError_ms = config.wrongClockError_ms;
   onCreated?.(cluster);
   const { stackTraceLimit } = Error;

@@ -37,6 +37,7 @@ import type { HopTracer } from '../session/hop-tracer.js';
 import type { Lane } from '../session/lane.js';
 import type { Session } from '../session/session.js';
 import type { SessionInfo } from '../session/types.js';
+import type { Wait } from '../session/wait-verifier.js';
 import { RecallWatch } from './recall-watch.js';
 import { TakeWindow } from './take-window.js';
 
@@ -390,6 +391,10 @@ export class CacheHost<R> implements ClientService {
 
   onLeaderChanged(group: string): void {
     this.#recallWatchByShard.get(group)?.ensureSubscribed();
+  }
+
+  *listWaits(): Iterable<Wait> {
+    for (const watch of this.#recallWatchByShard.values()) yield* watch.listWaits();
   }
 
   // ---- execution of the controller's actions

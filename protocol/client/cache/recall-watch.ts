@@ -7,6 +7,7 @@ import { CallbackTimer } from '../../platform/timer-heap.js';
 import type { Link } from '../links/link.js';
 import { type Queries, Query } from '../session/query.js';
 import { decodeReply } from '../session/retry-policy.js';
+import type { Wait } from '../session/wait-verifier.js';
 
 const SUBSCRIBE_TIMEOUT_MS = 2000;
 
@@ -49,6 +50,7 @@ export class RecallWatch {
       return;
     timers.clear(this.#retryTimer);
     this.#isSubscribing = true;
+    this.#link = undefined;
     const session = this.#session;
     const epoch = links.leaderEpoch(this.#group);
     const onFailure = () => {
@@ -88,6 +90,14 @@ export class RecallWatch {
       },
       SUBSCRIBE_TIMEOUT_MS,
     );
+  }
+
+  *listWaits(): Iterable<Wait> {
+    const [link, session, epoch] = [this.#link, this.#session, this.#leaderEpoch];
+    if (link === undefined || session === 0) return;
+    const isUnchanged = () =>
+      this.#link === link && this.#session === session && this.#queries.links.leaderEpoch(this.#group) === epoch;
+    yield { link, group: this.#group, session, type: 'recalls', id: 0, isUnchanged };
   }
 
   stop(): void {

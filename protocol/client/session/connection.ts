@@ -28,6 +28,7 @@ import { Session, type SessionSettings, type SessionWatcher } from './session.js
 import { Subscriptions } from './subscriptions.js';
 import type { TelemetryApi } from './telemetry.js';
 import type { CallOptions, CallResponse } from './types.js';
+import { type Wait, WaitVerifier } from './wait-verifier.js';
 
 /** How long `close` waits for requests in flight. This is long enough for a Raft group to elect a new leader. */
 export const DRAIN_TIMEOUT_MS = 3000;
@@ -62,6 +63,8 @@ export interface ClientService extends LinksWatcher, SessionWatcher {
   onDraining?(): void;
   /** Called last during `close`, after the session has ended. No events follow. */
   onClosed?(): void;
+  /** Lists the service's waits that are neither commands nor subscriptions. */
+  listWaits?(): Iterable<Wait>;
 }
 
 export class ClusterConnection implements LinksWatcher, SessionWatcher {
@@ -98,6 +101,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.iterationEnd = new IterationEnd(this.timers, this.links);
     this.session = new Session(this.queries, settings, keepaliveThread);
     this.session.watch(this);
+    this.links.watch(new WaitVerifier(this.timers, () => this.#listWaits(), env.verifyWaits_ms));
   }
 
   /** Registers a service for events. Services are notified in registration order, after the lanes. */
@@ -307,6 +311,11 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   onLeaderChanged(group: string): void {
     for (const query of [...this.queries.inFlight]) if (query.dependsOnGroup(group)) query.wake();
     this.#laneByGroup.get(group)?.wake();
+  }
+
+  *#listWaits(): Iterable<Wait> {
+    for (const source of [...this.#laneByGroup.values(), ...this.subscriptions.active, ...this.#services])
+      yield* source.listWaits?.() ?? [];
   }
 
   async #close(): Promise<void> {

@@ -17,6 +17,7 @@ import type { LongRunningCall } from './long-running-calls.js';
 import type { Queries } from './query.js';
 import { Retrier, type RetrierHost } from './retrier.js';
 import { decodeReply, errorFromFailure, retryActionFor } from './retry-policy.js';
+import type { Wait } from './wait-verifier.js';
 
 /** Backoff before a rejected subscription is reopened. Learning of a new leader ends the backoff immediately. */
 const BACKOFF_MS_MIN = 25;
@@ -125,6 +126,13 @@ export class Subscription implements LinkRequest {
   followLeader(): void {
     const leader = this.#owner.queries.links.leaderLink(this.destination.group);
     if (leader !== undefined && (leader !== this.#link || this.#correlation === 0)) this.#sendTo(leader);
+  }
+
+  *listWaits(): Iterable<Wait> {
+    const [link, id] = [this.#link, this.#correlation];
+    if (link === undefined || id === 0) return;
+    const isUnchanged = () => this.#link === link && this.#correlation === id;
+    yield { link, group: '', session: 0, type: 'subscription', id, isUnchanged };
   }
 
   onPage({ result }: MessageOf<'subscription_page'>, link: Link): void {

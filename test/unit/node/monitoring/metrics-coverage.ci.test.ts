@@ -596,6 +596,14 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
     },
     increasedMetrics: ['internal_errors_total'],
   },
+  'a client reports a lost wait': {
+    run: async (cluster) => {
+      cluster.allowsWaitRepairs = true;
+      (await new RawClient(cluster, 'n1').waitUntilConnected()).send({ kind: 'waits_lost' });
+      await cluster.advance(100);
+    },
+    increasedMetrics: ['wait_repairs_total'],
+  },
   'a row of one replica is altered': {
     options: { injectsBugs: true },
     run: async (cluster) => {
