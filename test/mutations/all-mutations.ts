@@ -24,6 +24,7 @@
  */
 import { BULLMQ_MUTATIONS } from './definitions/bullmq.js';
 import { CACHE_MUTATIONS } from './definitions/cache.js';
+import { CALL_MUTATIONS } from './definitions/calls.js';
 import { CHECKPOINT_MUTATIONS } from './definitions/checkpoints.js';
 import { CLIENT_MUTATIONS } from './definitions/client.js';
 import { DETERMINISM_MUTATIONS } from './definitions/determinism.js';
@@ -72,6 +73,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...LOCK_MUTATIONS,
   ...LEADER_ELECTION_MUTATIONS,
   ...CLIENT_MUTATIONS,
+  ...CALL_MUTATIONS,
   ...WATCH_MUTATIONS,
   ...WORKER_HANDLE_MUTATIONS,
   ...WALL_CLOCK_MUTATIONS,

@@ -26,4 +26,27 @@ describe('a connection of the BullMQ backend', () => {
     connection.check(0);
     expect(await calls).to.deep.equal(['first', 'second']);
   });
+
+  it('restarts a repeated call of a worker before a later call that was already waiting', async () => {
+    const state = {
+      cluster: undefined,
+      replacing: undefined,
+      acceptsCalls: true,
+      attach() {},
+      findProblem: () => undefined,
+    };
+    const client = stub<SharedClient>(state);
+    const shared = stub<SharedState>({ client, hasTimeout: false, timeout_ms: 30_000 });
+    const connection = new Connection(shared, 'bull', parseRedisOptions({}), () => {}, true);
+    const started: string[] = [];
+    const first = connection.track(async () => {
+      if (started.push('first') === 1) throw new ConcordError('UNREACHABLE');
+    });
+    Object.assign(client, { acceptsCalls: false });
+    const second = connection.track(async () => started.push('second'));
+    await new Promise(setImmediate);
+    connection.check(0);
+    await Promise.all([first, second]);
+    expect(started).to.deep.equal(['first', 'first', 'second']);
+  });
 });

@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import { MUTATIONS } from '../../mutations/all-mutations.js';
 import { checkMutations } from '../../mutations/check.js';
 import { isSeed, type Mutation } from '../../mutations/mutation.js';
-import { projectRoot, simulatorFiles } from '../../mutations/project-files.js';
+import { importsOf, projectRoot, simulatorFiles } from '../../mutations/project-files.js';
 import { listCandidateSeeds, replaceSeed } from '../../mutations/search.js';
 import { findSeeds } from '../../simulation/seed-search.js';
 
@@ -31,12 +31,13 @@ describe('list of mutations (injected bugs)', () => {
     expect(duplicates, 'mutations that repeat an earlier one').to.deep.equal([]);
   });
 
-  it('changes at least one file in each mutation, and only files that the simulator imports', () => {
+  it('changes at least one file in each mutation, and only files that the simulator or its test imports', () => {
     const files = new Set(simulatorFiles(root));
-    for (const { name, edits } of MUTATIONS) {
+    for (const { name, edits, caughtBy } of MUTATIONS) {
       expect(edits, name).to.not.have.length(0);
       for (const { file, before, after } of edits) {
-        expect(files.has(file), `${name}: ${file} is part of the simulator`).to.equal(true);
+        const isImported = files.has(file) || (!isSeed(caughtBy) && importsOf(root, caughtBy.file).includes(file));
+        expect(isImported, `${name}: ${file} is imported`).to.equal(true);
         expect(after, name).to.not.equal(before);
       }
     }
