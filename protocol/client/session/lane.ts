@@ -33,6 +33,7 @@ import type { Session } from './session.js';
 import type { CallResponse } from './types.js';
 import { buildConfirmation, UnconfirmedOutcomes } from './unconfirmed-outcomes.js';
 import { UnsequencedCommands, type UnsequencedSpec } from './unsequenced-commands.js';
+import type { Wait } from './wait-verifier.js';
 
 /** Maximum number of a lane's commands that can be in the cluster's wait queues. */
 const PENDING_COMMANDS_MAX = 16_384;
@@ -293,6 +294,23 @@ export class Lane implements BatchingLane {
 
   onWakeup({ session, lane, others }: MessageOf<'wakeup'>): void {
     if (session === this.#pipeline.sessionId) this.#pipeline.pendingBySequence.get(lane)?.onWakeup?.(others);
+  }
+
+  *listWaits(): Iterable<Wait> {
+    const { pendingBySequence, route, sessionId: session } = this.#pipeline;
+    const { leader: link } = route;
+    if (link === undefined) return;
+    for (const [id, call] of pendingBySequence) {
+      const { lastAttempt } = call;
+      const isUnchanged = () => route.leader === link && call.lastAttempt === lastAttempt && this.#awaitsOutcome(call);
+      yield { link, group: this.group, session, type: 'command', id, isUnchanged };
+    }
+  }
+
+  /** True if only a pushed outcome, or the call's timeout, can advance the call. */
+  #awaitsOutcome(call: Call): boolean {
+    if (call.stage !== 'pending' || call.isInFlight) return false;
+    return !this.#pipeline.isResendDue(call) && !this.#withheldDeliveries.has(call);
   }
 
   /** Confirms received results. Resolves when all commands have responses, or if the Raft group is unreachable. */
