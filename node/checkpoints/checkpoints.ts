@@ -364,7 +364,9 @@ export class Checkpoints {
     let dirty = 0;
     let dirtiest: Replica | null = null;
     let mostDirty = 0;
-    for (const replica of this.#host.replicas()) {
+    // In a fixed order, the first groups could be due again before the last ones have had their turn.
+    const begunAt = ({ raft }: Replica) => (this.#lastBegun.get(raft.id) ?? this.#startupBaseline).at;
+    for (const replica of [...this.#host.replicas()].sort((a, b) => begunAt(a) - begunAt(b))) {
       const { id } = replica.raft;
       const begun = this.#lastBegun.get(id) ?? this.#startupBaseline;
       const replayBytes = replica.appliedBytes - begun.applied;

@@ -1,4 +1,4 @@
-/** Tests what `Checkpoints.checkDue` does for a Raft group that applies no further entries. */
+/** Tests which Raft group `Checkpoints.checkDue` serves. */
 import { expect } from 'chai';
 import { Checkpoints, type CheckpointsHost } from '../../../../node/checkpoints/checkpoints.js';
 import type { StateStore } from '../../../../node/environment/state-store.js';
@@ -10,7 +10,7 @@ import { stub } from '../../../support/stub.js';
 
 const BUDGET_BYTES = 1 << 20;
 
-function createCheckpoints(replicas: readonly Replica[], pin: SegmentPin | null): Checkpoints {
+function createCheckpoints(replicas: readonly Replica[], pin: SegmentPin | null, now = () => 0): Checkpoints {
   const store = stub<StateStore>({
     spaces: () => [],
     begin: () => ({ add() {}, commit: (_, done) => done(null), abort() {} }),
@@ -18,7 +18,7 @@ function createCheckpoints(replicas: readonly Replica[], pin: SegmentPin | null)
   const logLimits = stub<CheckpointsHost['reserve']['logLimits']>({ budgetBytes: BUDGET_BYTES, canRetain: true });
   const host = stub<CheckpointsHost>({
     reserve: { canStore: () => true, isRefusing: false, hasBacklog: false, logLimits },
-    now: () => 0,
+    now,
     replicas: () => replicas,
     replica: (group) => replicas.find(({ raft }) => raft.id === group),
     entriesNeededAfter: () => 0,
@@ -72,5 +72,19 @@ describe('a Raft group that applies no further entries', () => {
 
   it('rewrites a longer uncommitted tail if the node has left the group', () => {
     expect(findRewriteLimits(false)).to.deep.equal([BUDGET_BYTES / 4]);
+  });
+});
+
+describe('Raft groups that become due faster than their checkpoints are written', () => {
+  it('take turns', () => {
+    const replicas = ['s0', 's1', 's2'].map((id) => createReplica(0, { id }));
+    let round = 0;
+    const checkpoints = createCheckpoints(replicas, null, () => round);
+    for (round = 1; round <= 6; round++) {
+      for (const replica of replicas) Object.assign(replica, { applied: round, appliedBytes: round * BUDGET_BYTES });
+      checkpoints.checkDue();
+      while (checkpoints.writeSlice());
+    }
+    expect(replicas.map(({ raft }) => checkpoints.indexOf(raft.id))).to.deep.equal([4, 5, 6]);
   });
 });
