@@ -8,6 +8,8 @@ export class HandshakeQueue {
   readonly #priorityQueue: (() => void)[] = [];
   readonly #normalQueue: (() => void)[] = [];
   #isBusy = false;
+  /** The queues alternate, because priority goes by host, and any number of clients can run on a member's host. */
+  #isNormalTurn = false;
 
   add(start: () => void, hasPriority: boolean): void {
     (hasPriority ? this.#priorityQueue : this.#normalQueue).push(start);
@@ -17,7 +19,9 @@ export class HandshakeQueue {
   }
 
   #startNext(): void {
-    const start = this.#priorityQueue.shift() ?? this.#normalQueue.shift();
+    const priority = this.#isNormalTurn && this.#normalQueue.length > 0 ? undefined : this.#priorityQueue.shift();
+    this.#isNormalTurn = priority !== undefined;
+    const start = priority ?? this.#normalQueue.shift();
     this.#isBusy = start !== undefined;
     if (start === undefined) return;
     setImmediate(() => this.#startNext());
