@@ -8,6 +8,7 @@ import { FIELDS_ITEMS_MAX, scanJson, VALUE_ITEMS_MAX } from './json-scan.js';
 import { GATEWAY_LIMITS } from './limits.js';
 import { essenceOf } from './media-types.js';
 import { badRequest, HttpError, overloaded } from './problems.js';
+import { SharedLimit } from './shared-limit.js';
 
 export const JSON_TYPE = 'application/json';
 export const BYTES_TYPE = 'application/octet-stream';
@@ -19,7 +20,7 @@ const BRIEF_DISCARD_MS = 1000;
 const { body_bytes_max, buffered_bytes_max, light_bytes_max, body_ms_max, discards_max } = GATEWAY_LIMITS;
 
 /** The memory of the bodies in this process, and the number of bodies that it is discarding. */
-let bufferedBytes = 0;
+const bufferedBytes = new SharedLimit(buffered_bytes_max);
 let discardCount = 0;
 
 export const bodyTooBig = (bytes_max: number) =>
@@ -33,11 +34,13 @@ export const bodyTooBig = (bytes_max: number) =>
 /** The body of one request. It counts towards `buffered_bytes_max` until `release`, because its value stays in memory. */
 export class RequestBody {
   readonly #request: IncomingMessage;
+  readonly #caller: string;
   readonly #contentType: string;
   #bytes = 0;
 
-  constructor(request: IncomingMessage) {
+  constructor(request: IncomingMessage, caller: string) {
     this.#request = request;
+    this.#caller = caller;
     this.#contentType = request.headers['content-type'] ?? '';
   }
 
@@ -60,15 +63,15 @@ export class RequestBody {
   }
 
   release(): void {
-    bufferedBytes -= this.#bytes;
+    bufferedBytes.add(this.#caller, -this.#bytes);
     this.#bytes = 0;
   }
 
   /** Returns an error if the bytes do not fit. */
   #count(bytes: number): HttpError | undefined {
     this.#bytes += bytes;
-    bufferedBytes += bytes;
-    const fits = this.#bytes <= light_bytes_max || bufferedBytes <= buffered_bytes_max;
+    const fits = this.#bytes <= light_bytes_max || bufferedBytes.hasRoom(this.#caller, bytes);
+    bufferedBytes.add(this.#caller, bytes);
     return fits ? undefined : overloaded(buffered_bytes_max, 'buffered bytes');
   }
 

@@ -17,6 +17,8 @@ const PROBE_TIMEOUT_MS = 2000;
 const PROBE_CACHE_MS = 1000;
 
 export interface PooledClient {
+  /** The hash of the client's secret, or '' in a cluster without users. */
+  readonly hash: string;
   readonly cluster: Client;
   readonly leases: Leases;
   readonly writes: WriteRounds;
@@ -97,6 +99,7 @@ export class ClientPool {
       this.#remove(hash);
     });
     const client: PooledClient = {
+      hash,
       cluster,
       jobWaits: new JobWaits(cluster),
       leases: new Leases(cluster),

@@ -14,6 +14,7 @@ import { GATEWAY_LIMITS } from './limits.js';
 import { badRequest, HttpError, overloaded, stopping } from './problems.js';
 import { ResponseBuffers } from './response-buffers.js';
 import { COMMON_QUERY, parametersOf, RawResponse, type Route, type RouteCall, type WriteChunk } from './route.js';
+import { SharedLimit } from './shared-limit.js';
 import { checkHeaders, createParser, createQueryParser, parseFenceHeader } from './validation.js';
 import { WaitSlots } from './wait-slots.js';
 
@@ -52,25 +53,25 @@ export class Dispatcher {
   createHandler(route: Route): (request: FastifyRequest, reply: FastifyReply) => Promise<void> {
     const parse = this.#createParser(route);
     const isTransfer = route.takes === 'file' || route.result === 'file';
-    const requests_max = isTransfer ? GATEWAY_LIMITS.transfers_max : GATEWAY_LIMITS.requests_max;
-    let requestCount = 0;
+    const slots = new SharedLimit(isTransfer ? GATEWAY_LIMITS.transfers_max : GATEWAY_LIMITS.requests_max);
     return async (request, reply) => {
       const client = await this.#settings.pool.authenticate(request.headers.authorization);
       // A fenced read records its token, which can fence off other callers.
       if (this.#settings.isReadonly && (route.method !== 'GET' || 'concord-fence' in request.headers))
         throw new HttpError(403, 'FORBIDDEN', 'this gateway runs with --readonly', 'Send changes to another gateway.');
       checkHeaders(route, request.headers);
-      if (requestCount >= requests_max) throw overloaded(requests_max, 'concurrent requests on this route');
-      requestCount++;
+      const caller = `${client.hash} ${request.raw.socket.remoteAddress}`;
+      if (!slots.hasRoom(caller, 1)) throw overloaded(slots.max, 'concurrent requests on this route');
+      slots.add(caller, 1);
       client.requestCount++;
-      const body = new RequestBody(request.raw);
+      const body = new RequestBody(request.raw, caller);
       let freeWaitSlot: (() => void) | undefined;
       try {
         const call = await parse(request, client, body);
         const awaitedName = awaitedNameOf(route, call);
         if (awaitedName !== undefined) {
           freeWaitSlot = this.#waitSlots.take(`${route.id} ${awaitedName}`);
-          requestCount--;
+          slots.add(caller, -1);
         }
         await this.#send(route, reply, await route.run(call));
       } catch (error) {
@@ -80,7 +81,7 @@ export class Dispatcher {
         throw (error.code === 'CLOSED' && error.definite && client.refusal) || error;
       } finally {
         if (freeWaitSlot) freeWaitSlot();
-        else requestCount--;
+        else slots.add(caller, -1);
         body.release();
         client.requestCount--;
       }

@@ -47,7 +47,7 @@ describe("the gateway's validation", () => {
   it('counts the bodies of unfinished requests, and admits a small body at their limit', async () => {
     const bodies: RequestBody[] = [];
     const read = (bytes: Buffer) => {
-      const body = new RequestBody(Object.assign(new PassThrough().end(bytes), { headers: {} }) as never);
+      const body = new RequestBody(Object.assign(new PassThrough().end(bytes), { headers: {} }) as never, 'caller');
       bodies.push(body);
       return body.readValue().then(
         () => 200,
