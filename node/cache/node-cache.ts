@@ -239,7 +239,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     const state = this.host.controller.stateOf(key);
     const lane = state === 'M' || state === 'E' ? undefined : this.host.laneOf(key);
     if (lane === undefined) return true;
-    request.leaveBacklog = this.#backlog.tryAdd(lane, change.length, deadline_ms);
+    request.leaveBacklog = this.#backlog.tryAdd(lane, request.client.number, change.length, deadline_ms);
     return request.leaveBacklog !== undefined;
   }
 
