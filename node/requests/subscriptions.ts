@@ -55,9 +55,9 @@ interface Source {
 interface Subscriber {
   readonly client: ClientConnection;
   readonly byCorrelation: Map<number, Subscription>;
-  /** The bytes of results that were queued since the connection's output was last drained. */
+  /** The bytes of results that were queued since all earlier results were last known to be sent. */
   unsentBytes: number;
-  /** Subscriptions that are not read until the connection's output has drained. */
+  /** Subscriptions that are not read until the queued results are sent. */
   readonly blocked: Set<Subscription>;
 }
 
@@ -93,6 +93,8 @@ export class SubscriptionTable {
   readonly #host: SubscriptionHost;
   readonly #sources = new Map<ChangeFeed, Source>();
   readonly #subscribers = new Map<ClientConnection, Subscriber>();
+  /** For each blocked subscriber, a position in the connection's output that is after all of its queued results. */
+  readonly #resumePositions = new Map<Subscriber, number>();
   readonly #countByUser = new Map<string, number>();
   #size = 0;
   /** The subscribers of changed topics. Collecting whole sets keeps the cost of a change independent of their size. */
@@ -158,6 +160,11 @@ export class SubscriptionTable {
         this.#due.add(subscription);
       }
     this.#affected.clear();
+    // The responses to a steady flow of reads can keep a connection from ever draining.
+    for (const [subscriber, position] of this.#resumePositions) {
+      const { totalQueuedBytes, pendingBytes } = subscriber.client.connection;
+      if (totalQueuedBytes - pendingBytes >= position) this.#onResultsSent(subscriber);
+    }
     for (const [subscription, dueAt] of this.#postponed) {
       if (dueAt > this.#host.now()) break;
       this.#postponed.delete(subscription);
@@ -233,14 +240,16 @@ export class SubscriptionTable {
   #addSubscriber(client: ClientConnection): Subscriber {
     const subscriber: Subscriber = { client, byCorrelation: new Map(), unsentBytes: 0, blocked: new Set() };
     this.#subscribers.set(client, subscriber);
-    client.drainObserver = () => {
-      subscriber.unsentBytes = 0;
-      if (subscriber.blocked.size === 0) return;
-      for (const subscription of subscriber.blocked) this.#due.add(subscription);
-      subscriber.blocked.clear();
-      this.#host.wake();
-    };
+    client.drainObserver = () => this.#onResultsSent(subscriber);
     return subscriber;
+  }
+
+  #onResultsSent(subscriber: Subscriber): void {
+    subscriber.unsentBytes = 0;
+    if (!this.#resumePositions.delete(subscriber)) return;
+    for (const subscription of subscriber.blocked) this.#due.add(subscription);
+    subscriber.blocked.clear();
+    this.#host.wake();
   }
 
   #sourceFor(replica: Replica, feed: ChangeFeed): Source {
@@ -285,6 +294,7 @@ export class SubscriptionTable {
     const { subscriber, source, topic, request } = subscription;
     subscriber.byCorrelation.delete(request.correlation);
     subscriber.blocked.delete(subscription);
+    if (subscriber.blocked.size === 0) this.#resumePositions.delete(subscriber);
     source.subscriptions.delete(subscription);
     source.topics.delete(topic, subscription);
     this.#count(subscriber, -1);
@@ -312,6 +322,7 @@ export class SubscriptionTable {
     const { subscriber, source, request } = subscription;
     if (subscriber.unsentBytes >= LIMITS.subscription_bytes_pause) {
       subscriber.blocked.add(subscription);
+      getOrInsert(this.#resumePositions, subscriber, () => subscriber.client.connection.totalQueuedBytes);
       return;
     }
     let page: Page;

@@ -97,6 +97,7 @@ export class Connection {
   #needsFlush = false;
   #flushCount = 0;
   #writeCount = 0;
+  #writtenBytes = 0;
   #traffic = createTrafficCounters();
   #sendHelloResponse: (response: MessageOf<'welcome'> | ConcordError) => void = () => {};
   readonly #bodyHandler = (body: Buffer) => this.#onFrameBody(body);
@@ -222,6 +223,11 @@ export class Connection {
     return this.#writer.bytes + (this.#socket?.buffered() ?? 0);
   }
 
+  /** All bytes that were ever queued for sending, including `pendingBytes`. */
+  get totalQueuedBytes(): number {
+    return this.#writtenBytes + this.#writer.bytes;
+  }
+
   /** The number of writes to the socket. Messages queued since the last write have not left this process. */
   get writeCount(): number {
     return this.#writeCount;
@@ -259,6 +265,7 @@ export class Connection {
     const socket = this.#socket;
     if (bytes === 0 || socket === null || this.#state === 'closed' || socket.ended?.()) return;
     this.#writeCount++;
+    this.#writtenBytes += bytes;
     this.#traffic.sentBytes += bytes;
     let isDrained = true;
     for (const part of parts) if (!socket.write(part)) isDrained = false;
