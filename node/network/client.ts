@@ -44,6 +44,9 @@ export class RequestTrace {
   }
 }
 
+/** The large responses of each kind keep their order, and the kinds take turns. */
+export type ResponseKind = 'read' | 'delivery';
+
 export interface Requester {
   /** Increases with each new connection, so a higher number identifies a newer connection. */
   readonly number: number;
@@ -59,7 +62,7 @@ export interface Requester {
    * Queues a request with a large response. Only a few such responses are produced concurrently, and none until the
    * client has read most of the earlier output. `produce` must call `done` after responding.
    */
-  queueLargeResponse(produce: (done: () => void) => void): void;
+  queueLargeResponse(produce: (done: () => void) => void, kind?: ResponseKind): void;
   /**
    * Calls `send` once the connection and the node have capacity to copy `value`. Other responses can overtake it. If
    * the node cannot keep `value` in memory until then, it calls `onMemoryFull` (default: `send`) immediately instead.
@@ -69,7 +72,7 @@ export interface Requester {
    * Returns true if a response with `result` would have to wait for the client to read earlier output. A handler that
    * can produce the result again should then discard it, and call `queueLargeResponse`.
    */
-  mustDefer?(result: Buffer): boolean;
+  mustDefer?(result: Buffer, kind?: ResponseKind): boolean;
   /** Returns true if a revocation has failed the request. Its handler must still respond; that response is dropped. */
   isCancelled?(correlation: number): boolean;
   /** Counts a command of `bytes` that waits for its turn against the budgets, until its response. */
@@ -90,7 +93,7 @@ export function replaceResponse(client: Requester, replace: (response: WireMessa
     user: client.user,
     respond: (response) => client.respond(replace(response)),
     flushIfIdle: () => client.flushIfIdle(),
-    queueLargeResponse: (begin) => client.queueLargeResponse(begin),
+    queueLargeResponse: (begin, kind) => client.queueLargeResponse(begin, kind),
     queueLargeValue: (value, send) => client.queueLargeValue(value, send),
     chargeWaiting: (correlation, bytes) => client.chargeWaiting?.(correlation, bytes),
     reportDelay: (correlation) => client.reportDelay?.(correlation),

@@ -15,6 +15,7 @@ import {
   type RequestDescription,
   type Requester,
   type RequestTrace,
+  type ResponseKind,
   toFailureFields,
 } from './client.js';
 import { ConnectionBudget } from './connection-budget.js';
@@ -239,12 +240,12 @@ export class ClientConnection implements Requester {
     trace?.onResponse();
   }
 
-  mustDefer(result: Buffer): boolean {
-    return this.#largeResponses.mustDefer(result);
+  mustDefer(result: Buffer, kind?: ResponseKind): boolean {
+    return this.#largeResponses.mustDefer(result, kind);
   }
 
-  queueLargeResponse(produce: (done: () => void) => void): void {
-    this.#largeResponses.queueLargeResponse(produce);
+  queueLargeResponse(produce: (done: () => void) => void, kind?: ResponseKind): void {
+    this.#largeResponses.queueLargeResponse(produce, kind);
   }
 
   queueLargeValue(value: Buffer, send: () => void, onMemoryFull?: () => void): void {

@@ -1,11 +1,13 @@
 /** Paces the large responses of one client connection, so that a slow reader costs the node little memory. */
 import { LIMITS } from '../../protocol/limits.js';
 import type { Connection } from '../../protocol/wire/connection.js';
-import { isLargeValue } from './client.js';
+import { isLargeValue, type ResponseKind } from './client.js';
 import type { LargeValueBudget } from './large-value-budget.js';
 import type { OutputBudget } from './output-budget.js';
 
 const CONCURRENT_LARGE_RESPONSES_MAX = 8;
+
+type Producer = (done: () => void) => void;
 
 export interface ResponseBudgets {
   readonly values: LargeValueBudget;
@@ -17,9 +19,11 @@ export class LargeResponses {
   readonly #connection: Connection;
   readonly #budgets: ResponseBudgets;
   #producingCount = 0;
-  readonly #responseQueue: ((done: () => void) => void)[] = [];
-  /** Separate from `#responseQueue`, whose responses can wait for a slow disk or for another node. */
+  readonly #responseQueues: Record<ResponseKind, Producer[]> = { read: [], delivery: [] };
+  /** Separate from `#responseQueues`, whose responses can wait for a slow disk or for another node. */
   readonly #valueQueue: { readonly value: Buffer; readonly send: () => void }[] = [];
+  /** Each serves one response of its queue if it can. The one that has waited longest is first. */
+  readonly #servers = new Set([() => this.#sendValue(), () => this.#start('delivery'), () => this.#start('read')]);
   #isResuming = false;
   #isClosed = false;
 
@@ -28,15 +32,16 @@ export class LargeResponses {
     this.#budgets = budgets;
   }
 
-  mustDefer(result: Buffer): boolean {
+  mustDefer(result: Buffer, kind: ResponseKind = 'read'): boolean {
     return (
-      this.#responseQueue.length > 0 || (isLargeValue(result) && !this.#budgets.output.hasCapacity(this.#connection))
+      this.#responseQueues[kind].length > 0 ||
+      (isLargeValue(result) && !this.#budgets.output.hasCapacity(this.#connection))
     );
   }
 
-  queueLargeResponse(produce: (done: () => void) => void): void {
+  queueLargeResponse(produce: Producer, kind: ResponseKind = 'read'): void {
     if (this.#isClosed) return;
-    this.#responseQueue.push(produce);
+    this.#responseQueues[kind].push(produce);
     this.resume();
   }
 
@@ -61,8 +66,7 @@ export class LargeResponses {
     if (this.#isResuming) return;
     this.#isResuming = true;
     try {
-      this.#sendValues();
-      this.#startResponses();
+      while (this.#serveNext());
     } finally {
       this.#isResuming = false;
     }
@@ -70,30 +74,41 @@ export class LargeResponses {
 
   close(): void {
     this.#isClosed = true;
-    this.#responseQueue.length = 0;
+    for (const queue of Object.values(this.#responseQueues)) queue.length = 0;
     this.resume();
   }
 
-  /** A closed connection finishes this queue too, because a cache write's outcome must be recorded for its retry. */
-  #sendValues(): void {
-    const { values } = this.#budgets;
-    for (let next = this.#valueQueue[0]; next !== undefined; next = this.#valueQueue[0]) {
-      if (!(this.#isClosed || this.#hasTurn()) || !values.hasTime(this.resume)) return;
-      this.#valueQueue.shift();
-      values.release(next.value);
-      values.spend(next.send);
+  #serveNext(): boolean {
+    for (const serve of this.#servers) {
+      if (!serve()) continue;
+      this.#servers.delete(serve);
+      this.#servers.add(serve);
+      return true;
     }
+    return false;
   }
 
-  #startResponses(): void {
-    while (this.#responseQueue.length > 0 && this.#producingCount < CONCURRENT_LARGE_RESPONSES_MAX && this.#hasTurn()) {
-      this.#producingCount++;
-      this.countOutput();
-      this.#responseQueue.shift()?.(() => {
-        this.#producingCount--;
-        this.resume();
-      });
-    }
+  /** A closed connection finishes this queue too, because a cache write's outcome must be recorded for its retry. */
+  #sendValue(): boolean {
+    const { values } = this.#budgets;
+    const next = this.#valueQueue[0];
+    if (next === undefined || !(this.#isClosed || this.#hasTurn()) || !values.hasTime(this.resume)) return false;
+    this.#valueQueue.shift();
+    values.release(next.value);
+    values.spend(next.send);
+    return true;
+  }
+
+  #start(kind: ResponseKind): boolean {
+    const queue = this.#responseQueues[kind];
+    if (queue.length === 0 || this.#producingCount >= CONCURRENT_LARGE_RESPONSES_MAX || !this.#hasTurn()) return false;
+    this.#producingCount++;
+    this.countOutput();
+    queue.shift()?.(() => {
+      this.#producingCount--;
+      this.resume();
+    });
+    return true;
   }
 
   /** Returns true if a large response can be sent now. Otherwise `resume` is called later. */

@@ -16,6 +16,9 @@ const STALL_CHECK_INTERVAL_MS = 1000;
 export const STALL_MS_MAX = 15_000;
 /** Small responses never wait, so they can exceed the budget. Above this factor, a stall of one check is too long. */
 const OVERDRAFT_FACTOR_MAX = 2;
+/** Connections whose last output made no progress for this long can together use only a fraction of the budget. */
+const SLOW_READER_MS = 1000;
+const SLOW_READERS_FRACTION = 3 / 4;
 
 interface OutputUsage {
   bytes: number;
@@ -28,9 +31,11 @@ export class OutputBudget {
   readonly #scheduler: Scheduler;
   readonly #connectionBytes_max: number;
   #used = 0;
+  readonly #slowReaders = new WeakSet<Connection>();
+  #usedBySlowReaders = 0;
   readonly #usageByConnection = new Map<Connection, OutputUsage>();
   /** The connections that have no output and wait for the budget, in the order of their turns. */
-  readonly #waiters = new Set<() => void>();
+  readonly #waiters = new Map<Connection, () => void>();
   #isWakeScheduled = false;
   #stallTimer: Timer | null = null;
 
@@ -51,24 +56,34 @@ export class OutputBudget {
     const growth = bytes - (usage?.bytes ?? 0);
     if (growth === 0) return;
     this.#used += growth;
-    if (bytes === 0) this.#usageByConnection.delete(connection);
-    else if (usage !== undefined && growth > 0) usage.bytes = bytes;
+    if (this.#slowReaders.has(connection)) this.#usedBySlowReaders += growth;
+    if (usage !== undefined && bytes === 0) {
+      this.#usageByConnection.delete(connection);
+      if (this.#scheduler.now() - usage.progressAt >= SLOW_READER_MS) this.#slowReaders.add(connection);
+      else this.#slowReaders.delete(connection);
+    } else if (usage !== undefined && growth > 0) usage.bytes = bytes;
     else this.#usageByConnection.set(connection, { bytes, progressAt: this.#scheduler.now() });
-    if (this.#used >= this.max) this.#watchStalls();
-    else if (this.#waiters.size > 0) this.#scheduleWake();
+    if (this.#isFull) this.#watchStalls();
+    if (this.#used < this.max && this.#waiters.size > 0 && growth < 0) this.#scheduleWake();
   }
 
   /** Returns true if the connection can get another large response now. */
   hasCapacity(connection: Connection): boolean {
     // A scheduled wake means that other connections have waited longer.
     if (this.#used >= this.max || this.#isWakeScheduled) return false;
+    if (this.#isFull && this.#slowReaders.has(connection)) return false;
     if (!this.#usageByConnection.has(connection)) return true;
     return this.#used < this.max / 2 && connection.pendingBytes < this.#connectionBytes_max;
   }
 
   /** Calls `wake` once the budget has capacity, unless the connection has output, whose drain is its next turn. */
   wait(connection: Connection, wake: () => void): void {
-    if (!this.#usageByConnection.has(connection)) this.#waiters.add(wake);
+    if (!this.#usageByConnection.has(connection)) this.#waiters.set(connection, wake);
+  }
+
+  /** True if at least the slow readers must wait. */
+  get #isFull(): boolean {
+    return this.#used >= this.max || this.#usedBySlowReaders >= this.max * SLOW_READERS_FRACTION;
   }
 
   #scheduleWake(): void {
@@ -76,9 +91,10 @@ export class OutputBudget {
     this.#isWakeScheduled = true;
     this.#scheduler.defer(() => {
       this.#isWakeScheduled = false;
-      for (const wake of [...this.#waiters]) {
+      for (const [connection, wake] of [...this.#waiters]) {
         if (this.#used >= this.max) return;
-        this.#waiters.delete(wake);
+        if (this.#isFull && this.#slowReaders.has(connection)) continue;
+        this.#waiters.delete(connection);
         wake();
       }
     });
@@ -89,7 +105,7 @@ export class OutputBudget {
       this.#stallTimer = null;
       if (this.#used >= this.max * OVERDRAFT_FACTOR_MAX) this.#disconnectStalled(STALL_CHECK_INTERVAL_MS);
       else if (this.#waiters.size > 0) this.#disconnectStalled(STALL_MS_MAX);
-      if (this.#used >= this.max) this.#watchStalls();
+      if (this.#isFull) this.#watchStalls();
     });
   }
 
@@ -100,7 +116,7 @@ export class OutputBudget {
       .filter(([{ pendingBytes }, { progressAt }]) => pendingBytes >= COUNTED_BYTES_MIN && progressAt <= stalledSince)
       .sort(([, a], [, b]) => a.progressAt - b.progressAt);
     for (const [connection] of stalled) {
-      if (this.#used < this.max) return;
+      if (!this.#isFull) return;
       const message = `the receiver reads too slowly: this node's limit of ${this.max} unsent bytes is reached`;
       connection.destroy(new ConcordError('TOO_SLOW', message));
       this.update(connection, 0);

@@ -667,7 +667,7 @@ export class Replica {
       if (outcome === undefined) sendFailure(client, correlation, lostDeliveryError());
       else client.respond(this.#createReply(correlation, position.index, position.term, outcome));
       done();
-    });
+    }, 'delivery');
   }
 
   /** If the outcome is gone, the session has ended or the leader has changed, and the client handles that event. */
@@ -677,7 +677,7 @@ export class Replica {
       if (outcome !== undefined && outcome.form !== 'pending')
         client.push(this.#createOutcome(session, lane, position, outcome));
       done();
-    });
+    }, 'delivery');
   }
 
   /** Returns the response that a retry of the command would get, or undefined if this replica no longer has it. */
@@ -798,7 +798,9 @@ export function toProposal(entry: Buffer, version = 1): Proposal {
 
 /** The state machine can rebuild a delivery from its queue, so a delivery to a slow reader needs no memory. */
 function mustDeferDelivery(client: Requester, outcome: Outcome): boolean {
-  return outcome.form === 'result' && outcome.isReserved === true && client.mustDefer?.(outcome.bytes) === true;
+  return (
+    outcome.form === 'result' && outcome.isReserved === true && client.mustDefer?.(outcome.bytes, 'delivery') === true
+  );
 }
 
 function lostDeliveryError(): ConcordError {

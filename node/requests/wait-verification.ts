@@ -42,7 +42,7 @@ export class WaitVerification {
         client.queueLargeResponse((done) => {
           respond();
           done();
-        }),
+        }, 'delivery'),
       );
   }
 

@@ -79,6 +79,15 @@ describe('the limit on unsent output', () => {
     expect([disconnected, produced]).to.deep.equal(['b', 'abcde']);
   });
 
+  it('keeps a part of the limit free of readers that have been slow', () => {
+    const readers = [...'abcd'].map((name) => connect(name, 5));
+    advance(2000);
+    for (const reader of readers) reader.setUnsent(0);
+    advance(100);
+    connect('e', 1);
+    expect(produced).to.equal('abcdabce');
+  });
+
   it('keeps stalled readers connected while no other reader waits', () => {
     for (const name of 'abcd') connect(name, 2);
     advance(10 * STALL_MS_MAX);
@@ -93,8 +102,17 @@ describe('the limit on unsent output', () => {
 
   it('defers a small delivery only if it would overtake a deferred one', () => {
     const small = Buffer.alloc(1);
-    expect(connect('a', 1).responses.mustDefer(small)).to.equal(false);
-    expect(connect('b', 2).responses.mustDefer(small)).to.equal(true);
+    const { responses } = connect('a', 2);
+    expect(responses.mustDefer(small, 'delivery')).to.equal(false);
+    responses.queueLargeResponse(() => {}, 'delivery');
+    expect(responses.mustDefer(small, 'delivery')).to.equal(true);
+  });
+
+  it("gives a large delivery its turn among a connection's deferred reads", () => {
+    const { responses, setUnsent } = connect('a', 5);
+    responses.queueLargeResponse(() => (produced += 'D'), 'delivery');
+    setUnsent(0);
+    expect(produced).to.match(/^aD/);
   });
 
   it('releases the share of a closed connection, and produces none of its queued responses', () => {
