@@ -102,7 +102,7 @@ export const CODES = {
   ),
   TOO_SLOW: defineCode(
     true,
-    'The connection was closed because the receiver did not read its data fast enough.',
+    'The connection was closed because the other side did not read its data, or send a large request, fast enough.',
     'Read responses as they arrive, or keep fewer requests in flight.',
   ),
 

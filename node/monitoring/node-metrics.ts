@@ -330,7 +330,7 @@ function addIntegrityMetrics(metrics: MetricsRegistry, { groups, integrity }: Me
 
 function addClientMetrics(metrics: MetricsRegistry, network: NodeNetwork): void {
   const { clients } = network;
-  const { traffic } = clients;
+  const { traffic, requests } = clients;
   metrics.addWithLimit('client_connections', {}, network.clients_max, () => clients.size);
   metrics.addWithLimit(
     'user_connections',
@@ -338,9 +338,11 @@ function addClientMetrics(metrics: MetricsRegistry, network: NodeNetwork): void 
     Math.floor(network.clients_max / 2),
     () => clients.highestUserUsage.connections,
   );
-  metrics.addWithLimit('user_request_bytes', {}, LIMITS.user_request_bytes_max, () => clients.highestUserUsage.bytes);
-  metrics.addWithLimit('client_request_bytes', {}, LIMITS.request_bytes_max, () => clients.highestRequestBytes);
-  metrics.addWithLimit('request_bytes', {}, clients.budget.max, () => clients.budget.used);
+  metrics.addWithLimit('user_request_bytes', {}, requests.userBytes_max, () => clients.highestUserUsage.bytes);
+  metrics.addWithLimit('client_request_bytes', {}, requests.connectionBytes_max, () => clients.highestRequestBytes);
+  metrics.addWithLimit('request_bytes', {}, requests.total.max, () => requests.total.used);
+  const { reading, paused } = requests.slow;
+  metrics.addWithLimit('slow_request_bytes', {}, reading.max + paused.max, () => reading.used + paused.used);
   metrics.add('logins_failed_total', {}, () => network.failedLogins);
   metrics.add('connections_turned_away_total', {}, () => network.rejectedConnections);
   metrics.add('client_connections_led', {}, () => network.proxy.size);

@@ -8,7 +8,6 @@ import { CACHE_CLIENT_PREFIX, isCacheClient } from '../../protocol/schema/servic
 import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
 import { type Connection, createTrafficCounters } from '../../protocol/wire/connection.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
-import { ByteBudget } from './byte-budget.js';
 import {
   type ClientOrigin,
   type Login,
@@ -24,6 +23,7 @@ import { LargeResponses, type ResponseBudgets } from './large-responses.js';
 import { LargeValueBudget } from './large-value-budget.js';
 import { OpenRequests } from './open-requests.js';
 import { OutputBudget } from './output-budget.js';
+import { ByteBudget, RequestBuffer } from './request-buffer.js';
 
 /** Above this much queued output, a client gets retryable errors instead of results, so it is not dropped as slow. */
 const QUEUED_RESULT_BYTES_MAX = LIMITS.outgoing_bytes_max / 2;
@@ -50,6 +50,7 @@ export class ClientConnection implements Requester {
   /** True if the client has asked for `delayed` messages. */
   acceptsDelayReports = false;
   acceptsWakeups = false;
+  #acceptsCapacityReports = false;
   #session = 0;
   /** True if a byte budget has paused the reading since the last keepalive arrived. */
   #hasPaused = false;
@@ -73,14 +74,20 @@ export class ClientConnection implements Requester {
     number: number,
     responseBudgets: ResponseBudgets,
     scheduler: Scheduler,
-    login: Login | null = null,
-    sharedBudgets: readonly ByteBudget[] = [],
-    share?: UserShare,
+    requests: RequestBuffer,
+    login: Login | null,
+    user?: UserUsage,
     origin?: ClientOrigin,
   ) {
-    this.#share = share;
+    this.#share = user?.share;
     this.#largeResponses = new LargeResponses(connection, responseBudgets);
-    this.budget = new ConnectionBudget(sharedBudgets, scheduler, () => this.#updateReading());
+    this.budget = new ConnectionBudget(requests, user?.budget, scheduler, {
+      onChanged: () => this.#updateReading(),
+      onCapacity: (share, reserved) => {
+        if (this.#acceptsCapacityReports) this.#send({ kind: 'capacity', share, reserved });
+      },
+      disconnect: ({ code, message }) => connection.refuse(code, message),
+    });
     this.connection = connection;
     this.number = number;
     this.name = name;
@@ -151,6 +158,11 @@ export class ClientConnection implements Requester {
 
   reportDelay(correlation: number): void {
     if (this.acceptsDelayReports) this.#send({ kind: 'delayed', correlation });
+  }
+
+  startCapacityReports(): void {
+    this.#acceptsCapacityReports = true;
+    this.#send({ kind: 'capacity', share: this.budget.share, reserved: 0 });
   }
 
   noteSession(session: number): void {
@@ -300,10 +312,10 @@ export class ClientRegistry {
   readonly traffic = createTrafficCounters();
   openedCount = 0;
   readonly #clients = new Set<ClientConnection>();
-  readonly budget: ByteBudget;
+  readonly requests: RequestBuffer;
   readonly output: OutputBudget;
   /** For the caches and file transfers of nodes. The requests that fill the other budgets can be waiting for them. */
-  readonly #nodeBudgets: { readonly requests: ByteBudget; readonly output: OutputBudget };
+  readonly #nodeBudgets: { readonly requests: RequestBuffer; readonly output: OutputBudget };
   readonly #isPeer: (id: string) => boolean;
   readonly #usageByUser = new Map<string, UserUsage>();
   readonly #fairScheduler: FairScheduler;
@@ -313,12 +325,13 @@ export class ClientRegistry {
 
   constructor(scheduler: Scheduler, buffers = AMPLE_BUFFER_LIMITS, isPeer = (_id: string) => false) {
     this.#isPeer = isPeer;
-    this.budget = new ByteBudget(buffers.request_bytes_max);
+    this.requests = new RequestBuffer(buffers);
     this.#fairScheduler = new FairScheduler(scheduler);
     this.#valueBudget = new LargeValueBudget(scheduler, buffers.retained_bytes_max);
     this.output = new OutputBudget(scheduler, buffers.output_bytes_max);
     this.#nodeBudgets = {
-      requests: new ByteBudget(buffers.request_bytes_max),
+      // One such connection carries the work of all clients of its node.
+      requests: new RequestBuffer(buffers, 1),
       output: new OutputBudget(scheduler, buffers.output_bytes_max),
     };
   }
@@ -335,18 +348,16 @@ export class ClientRegistry {
   add(connection: Connection, name: string, login: Login | null = null, origin?: ClientOrigin): ClientConnection {
     const user = login === null ? undefined : this.#getOrCreateUsage(login.user);
     if (user !== undefined) user.connections++;
-    const { requests, output } =
-      login === null && this.#isNode(name) ? this.#nodeBudgets : { requests: this.budget, output: this.output };
-    const sharedBudgets = user === undefined ? [requests] : [user.budget, requests];
+    const { requests, output } = login === null && this.#isNode(name) ? this.#nodeBudgets : this;
     const client = new ClientConnection(
       connection,
       name,
       ++this.openedCount,
       { values: this.#valueBudget, output },
       this.#fairScheduler.scheduler,
+      requests,
       login,
-      sharedBudgets,
-      user?.share,
+      user,
       origin,
     );
     this.#clients.add(client);
@@ -387,7 +398,7 @@ export class ClientRegistry {
   #getOrCreateUsage(name: string): UserUsage {
     const user = this.#usageByUser.get(name) ?? {
       connections: 0,
-      budget: new ByteBudget(LIMITS.user_request_bytes_max),
+      budget: new ByteBudget(this.requests.userBytes_max),
       share: new UserShare(this.#fairScheduler),
     };
     this.#usageByUser.set(name, user);

@@ -10,6 +10,7 @@ import { findClaim } from '../../protocol/wire/client-claims.js';
 import { accept, type Connection } from '../../protocol/wire/connection.js';
 import {
   FEATURE_FLOW,
+  FEATURE_RESERVE,
   FEATURE_VERSIONS,
   FEATURE_WAKEUP,
   type MessageOf,
@@ -258,16 +259,18 @@ export class NodeNetwork {
             });
             client.acceptsDelayReports = hello.features.includes(FEATURE_FLOW);
             client.acceptsWakeups = hello.features.includes(FEATURE_WAKEUP);
+            if (hello.features.includes(FEATURE_RESERVE)) client.startCapacityReports();
             if (login !== null) this.#idleTimeout.start();
             this.#handlers.onClientConnected(client);
           }
         },
         onMessage: (_, message) => {
+          client?.budget.onFrameComplete();
           if (client !== undefined) this.#handlers.onClientMessage(client, message);
           else if (peer !== null) this.members.receive(peer, message);
-          client?.budget.onFrameEnd();
+          client?.budget.onFrameHandled();
         },
-        onPartialFrame: (bytes) => client?.budget.onPartialFrame(bytes),
+        onPartialFrame: (bytes, receivedBytes) => client?.budget.onPartialFrame(bytes, receivedBytes),
         onClose: (connection, reason) => {
           this.#handshakes.delete(socket);
           if (client !== undefined) {
@@ -328,6 +331,7 @@ export class NodeNetwork {
       FEATURE_APPENDS,
       ...(outdated === '' ? [FEATURE_BATCHES] : []),
       FEATURE_PONGS,
+      FEATURE_RESERVE,
       FEATURE_SUBSCRIPTIONS,
       FEATURE_ORDER,
       FEATURE_WAITS,

@@ -3,7 +3,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Connection } from '../../protocol/wire/connection.js';
-import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
+import { type MessageOf, payloadBytesOf, type WireMessage } from '../../protocol/wire/messages.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { RenewalGate } from '../cache/renewal-gate.js';
 import type { NodeFiles } from '../files/node-files.js';
@@ -65,29 +65,13 @@ function chargedBytesOf(message: WireMessage): number {
   return bytes > LIMITS.light_bytes_max ? bytes : 0;
 }
 
-function payloadBytesOf(message: WireMessage): number {
-  switch (message.kind) {
-    case 'command':
-      return message.envelope.length;
-    case 'read':
-      return message.body.length;
-    case 'cache_write':
-      return message.change.length;
-    case 'chunk_write':
-    case 'chunk_grow':
-    case 'file_append':
-      return message.data.length;
-    default:
-      return 0;
-  }
-}
-
 /** Handles a request now, or queues it if the client is over its limits. */
 export function serveRequest(handlers: RequestHandlers, client: ClientConnection, message: WireMessage): void {
   // Subscriptions have their own limits. As requests in flight, they would use up the client's share while they wait.
   if (message.kind === 'subscription_open') openSubscription(handlers, client, message);
   else if (message.kind === 'subscription_close') handlers.subscriptions.close(client, message.correlation);
   else if (message.kind === 'waits_lost') handlers.waits.repair(client);
+  else if (message.kind === 'reserve') client.budget.reserve(message.bytes);
   else admitRequest(handlers, client, message);
 }
 

@@ -8,6 +8,8 @@ const MIB = 1 << 20;
 export const AMPLE_BUFFER_LIMITS = {
   /** The requests in flight of all clients. */
   request_bytes_max: LIMITS.node_request_bytes_max as number,
+  /** The large requests that are arriving slowly. */
+  slow_frame_bytes_max: 768 * MIB,
   /** The uncommitted log entries of one Raft group. */
   uncommitted_bytes_max: 32 * MIB,
   /** The unsent output of all client connections. */

@@ -362,10 +362,15 @@ export const METRICS = {
   user_request_bytes: limitedGauge(
     'bytes',
     [],
-    "Size of the in-flight requests of the busiest user. At the limit, the node stops reading from that user's connections.",
+    "Size of the in-flight requests of the busiest user. At the limit, that user's large requests wait.",
   ),
   client_request_bytes: limitedGauge('bytes', [], 'Size of the in-flight requests of the busiest client connection.'),
   request_bytes: limitedGauge('bytes', [], 'Total size of in-flight client requests on this node.'),
+  slow_request_bytes: limitedGauge(
+    'bytes',
+    [],
+    'Memory of the large client requests that are arriving slowly on this node.',
+  ),
   logins_failed_total: counter('logins', [], 'Authentication attempts that failed because of an invalid secret.'),
   connections_turned_away_total: counter(
     'connections',

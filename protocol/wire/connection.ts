@@ -40,7 +40,7 @@ export interface ConnectionHandlers<G extends WireMessage = WireMessage> {
   /** Receives every message except pings. See `decodeMessage` before retaining a message's Buffers. */
   onMessage(connection: Connection, message: WireMessage): void;
   /** Called after each read that ends within a frame whose body has `bytes`. */
-  onPartialFrame?(bytes: number): void;
+  onPartialFrame?(bytes: number, receivedBytes: number): void;
   /** Called exactly once, as the last callback, even if the handshake never completed. */
   onClose(connection: Connection, reason: CloseReason): void;
   /**
@@ -287,6 +287,7 @@ export class Connection {
   /** Stops reading until `resume`, which applies backpressure. Messages already read are still delivered. */
   pause(): void {
     this.#isPaused = true;
+    this.#decoder.shrink();
     this.#sendPongsWhilePaused();
     this.#updateReading();
   }
@@ -380,7 +381,7 @@ export class Connection {
       this.refuse(this.#state === 'greeting' ? 'BAD_FRAME' : frameError.code, frameError.message);
     else if (this.#decoder.isMidFrame && this.#state === 'open') {
       this.#acknowledgeProgress();
-      this.#owner.onPartialFrame?.(this.#decoder.declaredBytes);
+      this.#owner.onPartialFrame?.(this.#decoder.declaredBytes, this.#decoder.receivedBytes);
     }
   }
 

@@ -7,7 +7,7 @@ import { LIMITS } from '../limits.js';
 export const FRAME_HEADER_BYTES = 4;
 
 /** The initial buffer size for a fragmented frame body, so that a large declared length costs little memory. */
-const INITIAL_BODY_BUFFER_BYTES = 65_536;
+export const INITIAL_BODY_BUFFER_BYTES = 65_536;
 
 /** Shorter payloads are copied, because that is faster than a separate socket write. */
 const ZERO_COPY_BYTES_MIN = 32_768;
@@ -43,6 +43,17 @@ export class FrameDecoder {
   /** The body size of the frame that is being received, or 0 until its header is complete. */
   get declaredBytes(): number {
     return this.#headerBytes === FRAME_HEADER_BYTES ? this.#declaredBodyBytes : 0;
+  }
+
+  /** How much of the current frame's body has arrived. */
+  get receivedBytes(): number {
+    return this.#receivedBodyBytes;
+  }
+
+  /** Frees the memory for the part of a large frame that has not arrived, because reading pauses. */
+  shrink(): void {
+    if (this.#body !== null && this.#body.length > Math.max(this.#receivedBodyBytes, INITIAL_BODY_BUFFER_BYTES))
+      this.#body = copyBytes(this.#body, 0, this.#receivedBodyBytes);
   }
 
   get isMidFrame(): boolean {

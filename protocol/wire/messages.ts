@@ -247,6 +247,13 @@ export const MESSAGES = {
   pending: message(23, 'node', { correlation, group, term: u53, index: u53 }),
   /** The command has had to wait, because the leader's log is full. Sent only to clients with the feature `flow:1`. */
   delayed: message(35, 'node', { correlation }),
+  /** Returns the rest of the previous reservation, and asks for `bytes` of requests unless that is 0. Needs `reserve:1`. */
+  reserve: message(80, 'client', { bytes: u32 }),
+  /**
+   * The connection can have `share` bytes of requests in flight. If `reserved` is not 0, it is the response to `reserve`.
+   * Sent only to clients with the feature `reserve:1`.
+   */
+  capacity: message(81, 'node', { share: u32, reserved: u32 }),
   /** The result of a `pending` command. The node resends it until the session confirms it. */
   outcome: message(24, 'node', {
     group,
@@ -465,9 +472,29 @@ export function messageFromArray(value: unknown): WireMessage {
   return result as unknown as WireMessage;
 }
 
+/** The size of a request, as the limits on request bytes count it. */
+export function payloadBytesOf(message: WireMessage): number {
+  switch (message.kind) {
+    case 'command':
+      return message.envelope.length;
+    case 'read':
+      return message.body.length;
+    case 'cache_write':
+      return message.change.length;
+    case 'chunk_write':
+    case 'chunk_grow':
+    case 'file_append':
+      return message.data.length;
+    default:
+      return 0;
+  }
+}
+
 /** A feature of `hello` that asks a node to state its log entry version, and those of older members, in `welcome`. */
 export const FEATURE_VERSIONS = 'versions:1';
 /** A feature of `hello` that asks a node for `delayed` messages. */
 export const FEATURE_FLOW = 'flow:1';
+/** In a client's `hello` and in `welcome`: the sender supports `reserve` and `capacity`. */
+export const FEATURE_RESERVE = 'reserve:1';
 /** In a client's hello: the client understands `wakeup`. */
 export const FEATURE_WAKEUP = 'wakeup:1';

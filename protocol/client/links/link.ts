@@ -6,7 +6,8 @@ import { Backoff } from '../../platform/backoff.js';
 import type { Env, Timer } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../wire/connection.js';
-import type { MessageOf, WireMessage } from '../../wire/messages.js';
+import { FEATURE_RESERVE, type MessageOf, type WireMessage } from '../../wire/messages.js';
+import { type FlowName, type GateHost, RequestGate } from './request-gate.js';
 import { RequestTable } from './request-table.js';
 
 /** Reconnect backoff, measured from the start of one connection attempt to the start of the next. */
@@ -69,6 +70,8 @@ export type PushMessage =
 export interface LinkRequest {
   /** True if no other node could report the request's outcome, so that `Link.retire` waits for its response. */
   readonly isAtMostOnce?: boolean;
+  /** Defined for a query, whose flow can have only a limited number of requests in flight. */
+  readonly flow?: FlowName;
   onResponse(response: NodeResponse, link: Link): void;
   /** Defined only for a subscription, which receives any number of pages before its response. */
   onPage?(page: MessageOf<'subscription_page'>, link: Link): void;
@@ -133,7 +136,12 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   }, false);
   readonly #hedgeTimer = new CallbackTimer(() => this.#startHedge());
   readonly #requests = new RequestTable<LinkRequest>();
-  readonly #drainCallbacks = new Set<() => void>();
+  readonly #gateHost: GateHost = {
+    isBlocked: () => !this.#isUp || this.#isProbing || (this.#connection?.pendingBytes ?? 0) >= SEND_BUFFER_BYTES_MAX,
+    reserve: (bytes) => this.send({ kind: 'reserve', bytes }),
+  };
+  /** Each connection has its own gate. */
+  #gate: RequestGate | undefined;
   #connection: Connection | undefined;
   #hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
   #hedgeCount = 0;
@@ -334,25 +342,29 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** Returns a correlation id whose response will be passed to `request`. The link must be up. */
   register(request: LinkRequest): number {
+    if (request.flow !== undefined) this.#gate?.countInFlight(request.flow, 1);
     return this.#requests.add(request);
   }
 
   forget(correlation: number): void {
-    this.#requests.take(correlation);
+    this.#take(correlation);
     if (this.#isClosed) this.#stopIfIdle();
   }
 
+  #take(correlation: number): LinkRequest | undefined {
+    const request = this.#requests.take(correlation);
+    if (request?.flow !== undefined) this.#gate?.countInFlight(request.flow, -1);
+    return request;
+  }
+
   /**
-   * If the send buffer is full or the connection is being probed, returns false and calls `onDrain` when that ends,
-   * unless the connection closes.
+   * Returns true if a request of `bytes` can be sent now. Otherwise calls `wake` in the request's turn, unless the
+   * connection closes.
    */
-  hasCapacity(onDrain: () => void): boolean {
+  admit(flow: FlowName, bytes: number, wake: () => void): boolean {
     // A process that wakes can make calls before its overdue timers fire.
     this.#probeIfPaused();
-    const isFull = this.#drainCallbacks.size > 0 || (this.#connection?.pendingBytes ?? 0) >= SEND_BUFFER_BYTES_MAX;
-    if (!isFull && !this.#isProbing) return true;
-    this.#drainCallbacks.add(onDrain);
-    return false;
+    return this.#gate?.admit(flow, bytes, wake) ?? true;
   }
 
   get #isProbing(): boolean {
@@ -386,24 +398,23 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return this.#features.some((feature) => feature.startsWith(`${name}:`));
   }
 
-  /** Queues a message for the next flush. Does nothing if the link is not up. */
-  send(message: WireMessage): void {
+  /** Queues a message for the next flush. Does nothing if the link is not up. `bytes` is as passed to `admit`. */
+  send(message: WireMessage, bytes = 0): void {
     const feature = FEATURE_BY_REQUEST_KIND[message.kind];
     const isSupported = feature === undefined || this.hasFeature(feature);
     if ('correlation' in message && !isSupported) this.#failUnsupported(message);
-    else this.#connection?.send(message);
+    else if (this.#connection?.send(message) && 'correlation' in message)
+      this.#gate?.onSent(message.correlation, bytes);
   }
 
   /** Fails a request locally, because a node that does not support it would close the whole connection. */
   #failUnsupported({ correlation }: { readonly correlation: number }): void {
     const message = `node ${this.node} runs an older release that does not support this request; upgrade the node`;
     this.#timers.defer(() =>
-      this.#requests
-        .take(correlation)
-        ?.onResponse(
-          { kind: 'failure', correlation, code: 'UNKNOWN_COMMAND', message, definite: true, details: {} },
-          this,
-        ),
+      this.#take(correlation)?.onResponse(
+        { kind: 'failure', correlation, code: 'UNKNOWN_COMMAND', message, definite: true, details: {} },
+        this,
+      ),
     );
   }
 
@@ -469,6 +480,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.isHandshakeStale = false;
     this.node = welcome.id;
     this.#features = welcome.features;
+    const share = welcome.features.includes(FEATURE_RESERVE) ? LIMITS.share_bytes_min : Number.POSITIVE_INFINITY;
+    this.#gate = new RequestGate(this.#gateHost, share);
     this.instanceId = welcome.features.find((feature) => feature.startsWith('life:')) ?? '';
     this.lastFailure = undefined;
     this.isStopping = false;
@@ -500,7 +513,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       case 'pending':
       case 'answer': {
         if (message.kind === 'failure' && message.code === 'STOPPING') this.isStopping = true;
-        this.#requests.take(message.correlation)?.onResponse(message, this);
+        this.#gate?.onResponse(message.correlation);
+        this.#take(message.correlation)?.onResponse(message, this);
+        this.#gate?.serve();
         if (this.#isClosed) this.#stopIfIdle();
         return;
       }
@@ -509,6 +524,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
         return;
       case 'delayed':
         this.#requests.get(message.correlation)?.onDelayed?.();
+        return;
+      case 'capacity':
+        this.#gate?.onCapacity(message.share, message.reserved);
         return;
       case 'pong':
         if (message.correlation !== PROBE_CORRELATION_ID) return;
@@ -527,15 +545,12 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   }
 
   onDrain(connection: Connection): void {
-    if (connection !== this.#connection || this.#drainCallbacks.size === 0) return;
-    const callbacks = [...this.#drainCallbacks];
-    this.#drainCallbacks.clear();
-    for (const onDrain of callbacks) onDrain();
+    if (connection === this.#connection) this.#gate?.serve();
   }
 
   onClose(connection: Connection, reason: CloseReason): void {
     if (connection !== this.#connection) return;
-    this.#drainCallbacks.clear();
+    this.#gate = undefined;
     const wasUp = this.#isUp;
     this.#connection = undefined;
     this.#timers.clear(this.#directTimeoutTimer);

@@ -7,7 +7,13 @@ import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-
 import { FOREIGN_SECRET } from '../../tls/dialer.js';
 import { withClaim } from '../../wire/client-claims.js';
 import type { CloseReason } from '../../wire/connection.js';
-import { FEATURE_FLOW, FEATURE_WAKEUP, type MessageOf, PROTOCOL_VERSION } from '../../wire/messages.js';
+import {
+  FEATURE_FLOW,
+  FEATURE_RESERVE,
+  FEATURE_WAKEUP,
+  type MessageOf,
+  PROTOCOL_VERSION,
+} from '../../wire/messages.js';
 import { LeaderTable } from './leaders.js';
 import { Link, type LinkOwner, type PushMessage } from './link.js';
 import type { Member } from './member.js';
@@ -288,7 +294,7 @@ export class LinkPool implements LinkOwner {
       incarnation: '',
       bootstrapped: false,
       address: '',
-      features: withClaim([FEATURE_FLOW, FEATURE_WAKEUP], 'os_user', this.#env.osUser),
+      features: withClaim([FEATURE_FLOW, FEATURE_RESERVE, FEATURE_WAKEUP], 'os_user', this.#env.osUser),
       auth: this.#env.network.identity?.secret() ?? NO_SECRET,
       recorded: '',
       as_of: 0,

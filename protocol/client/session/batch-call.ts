@@ -44,6 +44,7 @@ export class BatchCall extends Call implements Carrier {
       toResult: fullResponse,
     };
     super(lane, spec, started_ms, { node: '', isInternal: false });
+    if (!this.isUrgent && members.some(({ kind }) => kind === 'add')) this.kind = 'add';
     this.#batchOwner = owner;
     this.#members = members;
     this.#currentBody = spec.body;

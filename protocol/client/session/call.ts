@@ -43,7 +43,10 @@ export interface CommandPolicy {
   readonly spansSessions?: boolean | undefined;
   /** If true, the command gets its own log entry even if it could be part of a batch. */
   readonly isUnbatched?: boolean | undefined;
-  /** If true, the command overtakes the other unsent commands of an overloaded lane. Default: true for job handling. */
+  /**
+   * In an overloaded lane, an urgent command can overtake all that are not. Default: true for job handling. A caller that sets
+   * this to true needs no order with the client's other kinds of command, so those can overtake it too.
+   */
   readonly isUrgent?: boolean | undefined;
 }
 
@@ -73,6 +76,16 @@ const VOID_OPERATION = OPERATIONS['lane.void'].number;
 const VOID_BODY = encode([]);
 const EMPTY_BODY = Buffer.alloc(0);
 
+/** The kinds of call that share an overloaded lane. `fetch` and `handling` are urgent. */
+export type CallKind = 'fetch' | 'handling' | 'add' | 'other';
+
+export function kindOf({ operation, isUrgent }: CommandSpec): CallKind {
+  if (isUrgent) return 'handling';
+  const { handlesJobs, reservesMessages, addsJobs } = traitsOf(operation);
+  if (isUrgent ?? handlesJobs) return reservesMessages ? 'fetch' : 'handling';
+  return addsJobs ? 'add' : 'other';
+}
+
 /** The state of one command. Only the call's lane modifies its fields. */
 export class Call extends CallProgress implements HeapTimer, LinkRequest {
   at_ms = Number.POSITIVE_INFINITY;
@@ -90,7 +103,9 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
   readonly mustRun: boolean;
   readonly confirmsEagerly: boolean;
   readonly spansSessions: boolean;
-  readonly isUrgent: boolean;
+  kind: CallKind;
+  /** True if later calls need not wait for this one (see `CommandPolicy.isUrgent`). */
+  readonly isIndependent: boolean;
   readonly onPending: (() => void) | undefined;
   readonly onWakeup: CommandPolicy['onWakeup'];
   /** True if the command's messages stay reserved until confirmed. They are requeued if the call is abandoned. */
@@ -140,9 +155,9 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
     this.onPending = spec.onPending;
     this.onWakeup = spec.onWakeup;
     this.spansSessions = spec.spansSessions === true;
-    const { handlesJobs = false, reservesMessages = false } = traitsOf(spec.operation);
-    this.isUrgent = spec.isUrgent ?? handlesJobs;
-    this.reservesMessages = reservesMessages;
+    this.kind = kindOf(spec);
+    this.isIndependent = spec.isUrgent === true;
+    this.reservesMessages = traitsOf(spec.operation).reservesMessages === true;
     this.releasesLateResult = this.reservesMessages || (spec.onLateResult !== undefined && !this.mustRun);
     this.started_ms = started_ms;
     this.node = options.node;
@@ -158,6 +173,10 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
   setCallbacks(resolve: (value: unknown) => void, reject: (error: Error) => void): void {
     this.#resolve = resolve;
     this.#reject = reject;
+  }
+
+  get isUrgent(): boolean {
+    return this.kind === 'fetch' || this.kind === 'handling';
   }
 
   get subject(): string {

@@ -14,7 +14,7 @@ import type { LinkPool } from '../links/links.js';
 import { cancelledError } from './abort.js';
 import type { ResolvedOptions } from './arguments.js';
 import { BatchCall } from './batch-call.js';
-import { type AbandonReason, Call, type CommandSpec, subjectOf } from './call.js';
+import { type AbandonReason, Call, type CommandSpec, kindOf, subjectOf } from './call.js';
 import {
   abandonedCallError,
   formatCallError,
@@ -103,9 +103,10 @@ export class Lane implements BatchingLane {
     return promise;
   }
 
-  #findReachedLimit({ body }: CommandSpec): string | undefined {
+  #findReachedLimit(spec: CommandSpec): string | undefined {
     const { sendQueue, pendingBySequence } = this.#pipeline;
-    if (sendQueue.isFull(body.length)) return `${QUEUED_CALLS_MAX} unsent commands or ${QUEUED_BYTES_MAX >> 20} MiB`;
+    if (sendQueue.isFull(kindOf(spec), spec.body.length))
+      return `${QUEUED_CALLS_MAX} unsent commands or ${QUEUED_BYTES_MAX >> 20} MiB`;
     return pendingBySequence.size >= PENDING_COMMANDS_MAX ? `${PENDING_COMMANDS_MAX} waiting commands` : undefined;
   }
 

@@ -6,7 +6,7 @@ import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import type { Link } from '../links/link.js';
 import type { SendBlocker } from '../links/links.js';
 import { BatchCall } from './batch-call.js';
-import type { Call } from './call.js';
+import type { Call, CallKind } from './call.js';
 import { withSubject } from './call-errors.js';
 import { FlowWindow } from './flow-window.js';
 import { LeaderRoute } from './leader-route.js';
@@ -47,6 +47,9 @@ export class CommandPipeline {
   readonly #flow = new FlowWindow();
   /** Since when the send queue has had calls that wait for a window, or Infinity. */
   #limitedSince_ms = Number.POSITIVE_INFINITY;
+  /** True if the link, and not a window, has last held up a call. The flow window is then untested. */
+  #isLimitedByLink = false;
+  readonly #newestSentByKind = new Map<CallKind, Call>();
   #overloadedAt_ms = Number.NEGATIVE_INFINITY;
   /** When a call was last failed because it was too late. */
   #shedAt_ms = Number.NEGATIVE_INFINITY;
@@ -94,7 +97,13 @@ export class CommandPipeline {
       }
       const link = this.route.chooseLink(call);
       if (link !== undefined) {
-        if (!link.hasCapacity(this.#onDrain)) return;
+        if (!link.admit(this.#group, call.body.length, this.#onDrain)) {
+          // The call's turn may have come, and ended, within `admit`.
+          if (call.stage !== 'waiting') return;
+          this.#isLimitedByLink = true;
+          this.#limitedSince_ms = Math.min(this.#limitedSince_ms, now_ms);
+          return;
+        }
         this.#send(call, link, now_ms);
         if (link === this.route.leader) continue;
         this.#leaderProbe = call;
@@ -148,7 +157,7 @@ export class CommandPipeline {
    * Adapts the window to a response. The outcome of a pending command does not count, because it has waited by design.
    */
   recordResponseTime({ lastAttempt }: Call): void {
-    const isLimiting = this.#limitedSince_ms < Number.POSITIVE_INFINITY;
+    const isLimiting = this.#limitedSince_ms < Number.POSITIVE_INFINITY && !this.#isLimitedByLink;
     if (this.#isOverloaded) this.#overloadedAt_ms = this.#timers.now();
     if (lastAttempt !== undefined) this.#flow.onExecuted(lastAttempt, this.#timers.now(), isLimiting);
   }
@@ -248,8 +257,9 @@ export class CommandPipeline {
   }
 
   #nextNewCall(): Call | undefined {
-    const call = (this.#isOverloaded ? this.sendQueue.peekUrgent() : undefined) ?? this.sendQueue.peek();
+    const call = this.#isOverloaded ? this.sendQueue.peekFairly() : this.sendQueue.peek();
     if (call !== undefined && !this.window.isFull && this.#fitsFlow(call)) return call;
+    this.#isLimitedByLink = false;
     if (call === undefined) this.#limitedSince_ms = Number.POSITIVE_INFINITY;
     else if (this.#limitedSince_ms === Number.POSITIVE_INFINITY) this.#limitedSince_ms = this.#timers.now();
     return undefined;
@@ -257,8 +267,10 @@ export class CommandPipeline {
 
   #fitsFlow(call: Call): boolean {
     if (!this.window.responses.hasRoomFor(call)) return false;
-    const { isUrgent, body } = call;
-    return this.#flow.isOpen || (isUrgent && body.length <= LIMITS.light_bytes_max);
+    const { isUrgent, body, kind, stage } = call;
+    if (this.#flow.isOpen || (isUrgent && body.length <= LIMITS.light_bytes_max)) return true;
+    // A kind with nothing in flight would wait once for the window, and again behind the other kinds on the leader.
+    return stage === 'waiting' && this.#isOverloaded && this.#newestSentByKind.get(kind)?.stage !== 'numbered';
   }
 
   get #isOverloaded(): boolean {
@@ -283,6 +295,7 @@ export class CommandPipeline {
   #send(call: Call, link: Link, now_ms: number): void {
     if (call.stage === 'waiting') {
       this.window.add(call);
+      this.#newestSentByKind.set(call.kind, call);
       this.sendQueue.remove(call);
       if (call instanceof BatchCall && call.isTrial) this.#trialBatch = call;
     }
@@ -294,6 +307,6 @@ export class CommandPipeline {
     const envelope = call.encodeAttempt(this.#group, this.sessionId, call.confirmedUpTo, now_ms, user);
     const correlation = call.beginAttempt(this.#flow.beginAttempt(envelope.length, now_ms), link, call);
     call.hop = call.tracer?.recordSend(link, correlation, this.#group, call.hop);
-    link.send({ kind: 'command', correlation, envelope });
+    link.send({ kind: 'command', correlation, envelope }, call.body.length);
   }
 }

@@ -8,9 +8,11 @@ import { Backoff } from '../../platform/backoff.js';
 import type { Env, Random } from '../../platform/env.js';
 import { CallbackTimer, type HeapTimer, TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
 import type { TraceHop } from '../../schema/trace-data.js';
-import type { MessageOf, WireMessage } from '../../wire/messages.js';
+import { addCount } from '../../util/maps.js';
+import { type MessageOf, payloadBytesOf, type WireMessage } from '../../wire/messages.js';
 import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { LinkPool } from '../links/links.js';
+import type { FlowName } from '../links/request-gate.js';
 import { subjectOf } from './call.js';
 import { abandonedQueryError, callError, copyError, problemOf, withSubject } from './call-errors.js';
 import type { HopTracer } from './hop-tracer.js';
@@ -58,6 +60,7 @@ export class Queries {
   readonly random: Random;
   readonly links: LinkPool;
   readonly inFlight = new Set<Query>();
+  readonly countByFlow = new Map<FlowName, number>();
 
   constructor(
     env: Env,
@@ -92,6 +95,8 @@ export class Query implements HeapTimer, LinkRequest {
   at_ms = 0;
   slot = UNSET_SLOT;
   skipsGrace = false;
+  readonly flow: FlowName;
+  readonly #bytes: number;
   readonly #queries: Queries;
   readonly #spec: QuerySpec;
   readonly #backoff: Backoff;
@@ -126,10 +131,14 @@ export class Query implements HeapTimer, LinkRequest {
   constructor(queries: Queries, spec: QuerySpec, timeout_ms: number) {
     this.#queries = queries;
     this.#spec = spec;
+    const message = spec.buildMessage(0, 0);
+    this.flow = flowOf(message);
+    this.#bytes = payloadBytesOf(message);
     this.#backoff = new Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX, queries.random);
     this.#started_ms = queries.timers.now();
     this.#timeout_ms = timeout_ms;
     queries.inFlight.add(this);
+    addCount(queries.countByFlow, this.flow, 1);
     queries.timers.set(this, timeout_ms);
     this.#trySend();
   }
@@ -285,7 +294,7 @@ export class Query implements HeapTimer, LinkRequest {
       return;
     }
     timers.clear(this.#backoffTimer);
-    if (!link.hasCapacity(this.#onDrain)) return;
+    if (!link.admit(this.flow, this.#bytes, this.#onDrain)) return;
     const { group, needsLeader } = this.#spec;
     this.#triedLinks.add(link);
     this.#lastLink = link;
@@ -297,7 +306,7 @@ export class Query implements HeapTimer, LinkRequest {
     this.#flushCountAtSend = link.flushCount;
     this.#hop = this.#spec.tracer?.recordSend(link, this.#correlation, needsLeader ? group : '');
     const remaining_ms = Math.max(1, Math.min(Math.floor(this.at_ms - this.#sent_ms), DEADLINE_MS_MAX));
-    link.send(this.#spec.buildMessage(this.#correlation, remaining_ms));
+    link.send(this.#spec.buildMessage(this.#correlation, remaining_ms), this.#bytes);
   }
 
   /** True if an at-most-once query may have run, so that only the node process that received it knows the outcome. */
@@ -368,8 +377,12 @@ export class Query implements HeapTimer, LinkRequest {
     this.#abandonAttempt();
     this.#queries.timers.clear(this);
     this.#queries.timers.clear(this.#backoffTimer);
-    this.#queries.inFlight.delete(this);
+    if (this.#queries.inFlight.delete(this)) addCount(this.#queries.countByFlow, this.flow, -1);
   }
+}
+
+export function flowOf(message: WireMessage): FlowName {
+  return message.kind === 'read' ? message.operation : message.kind;
 }
 
 /** Returns the subject of a query for error messages, such as `queue jobs`, or '' if it has none. */

@@ -6,9 +6,9 @@ import { cancelledError, onAbort } from './abort.js';
 import type { ResolvedOptions } from './arguments.js';
 import { createRejecter } from './async-stack.js';
 import { rejectAsOverloaded } from './call-errors.js';
-import { type Queries, Query, type QuerySpec } from './query.js';
+import { flowOf, type Queries, Query, type QuerySpec } from './query.js';
 import { decodeReply } from './retry-policy.js';
-import { QUEUED_CALLS_MAX } from './send-queue.js';
+import { KIND_FRACTION_MIN, QUEUED_CALLS_MAX } from './send-queue.js';
 import type { CallResponse } from './types.js';
 
 /** A query's properties, and the kind of response message that it expects. */
@@ -25,7 +25,10 @@ export function runQuery(
   buildMessage: QuerySpec['buildMessage'],
 ): Promise<CallResponse> {
   if (signal?.aborted === true) return Promise.reject(cancelledError('the call was cancelled before it was sent'));
-  if (queries.inFlight.size >= QUEUED_CALLS_MAX)
+  if (
+    queries.inFlight.size >= QUEUED_CALLS_MAX &&
+    (queries.countByFlow.get(flowOf(buildMessage(0, 0))) ?? 0) >= KIND_FRACTION_MIN * QUEUED_CALLS_MAX
+  )
     return rejectAsOverloaded(
       queries.timers,
       `this client has reached its limit of ${QUEUED_CALLS_MAX} reads and node requests in flight`,

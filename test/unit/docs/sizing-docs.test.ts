@@ -57,6 +57,7 @@ describe('sizing figures in the manual', () => {
     });
     const rows: Record<keyof BufferLimits, string> = {
       request_bytes_max: 'Requests in flight',
+      slow_frame_bytes_max: 'Requests that arrive slowly',
       uncommitted_bytes_max: 'Uncommitted log entries, per Raft group',
       output_bytes_max: 'Unsent responses',
       retained_bytes_max: 'Cache values that wait for a slow reader',

@@ -128,9 +128,9 @@ describe('client connections on a node', () => {
     expect(requestIds).to.deep.equal(Array.from({ length: 4 * LIMITS.requests_max }, (_, i) => i));
   });
 
-  it('stops reading at the byte limit for requests in flight, and resumes once half is freed', () => {
-    const requestBytes = LIMITS.request_bytes_max / 4;
-    for (let i = 0; i < 4; i++) client.beginRequest(1000 + i, requestBytes);
+  it('stops reading beyond the byte limit for requests in flight, and resumes below it', () => {
+    const requestBytes = LIMITS.request_bytes_max / 8;
+    for (let i = 0; i < 9; i++) client.beginRequest(1000 + i, requestBytes);
     sendRequests(10);
     expect(requestIds).to.have.length(0);
     for (const [i, isRead] of [false, true].entries()) {
@@ -138,9 +138,9 @@ describe('client connections on a node', () => {
       env.settle();
       expect(requestIds.length > 0, `after ${i + 1} answers`).to.equal(isRead);
     }
-    expect(clients.budget.used).to.equal(2 * requestBytes);
+    expect(clients.requests.total.used).to.equal(7 * requestBytes);
     clients.remove(client);
-    expect(clients.budget.used).to.equal(0);
+    expect(clients.requests.total.used).to.equal(0);
   });
 
   it('sends a push message without reducing the count of requests in flight', () => {
