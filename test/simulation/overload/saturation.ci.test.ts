@@ -1,0 +1,3 @@
+import { describeSaturation } from './saturation.js';
+
+describeSaturation([2]);
