@@ -14,6 +14,8 @@ import { ByteBudget, type RequestBuffer, type TurnTaker } from './request-buffer
 const TOLERANCE_BYTES = 32 << 10;
 /** While others wait, the bytes of a turn must arrive within this time. */
 export const TURN_MS = 500;
+/** A turn that runs out has held its memory far longer than a prompt one, so it costs this many times its bytes. */
+const OVERDUE_COST_FACTOR = 16;
 /** If the buffer for slow frames is full too, a frame that has not arrived after this time closes its connection. */
 export const OVERDUE_MS_MAX = 2000;
 
@@ -218,6 +220,8 @@ export class ConnectionBudget {
     this.#turnTimer = undefined;
     const { turns, slowTurns, slow } = this.#buffer;
     const frame = this.#frame;
+    if (turns.hasWaiters)
+      turns.surcharge(this.#turn, OVERDUE_COST_FACTOR * Math.max(0, this.#grantedBytes - this.#requestBytes));
     if (turns.hasWaiters || frame !== undefined) this.#endReservation();
     if (frame?.state === 'reading' && slowTurns.hasWaiters) this.#limitOverdue(frame, STALL_MS_MAX);
     else if (frame?.state === 'prompt' && slow.reading.used < slow.reading.max)

@@ -64,6 +64,12 @@ export class TurnQueue {
     this.#isServing = false;
   }
 
+  /** Postpones the next turn of `taker`, as if its last one had taken `bytes` more. */
+  surcharge(taker: TurnTaker, bytes: number): void {
+    taker.paidAt += bytes;
+    this.#share.now += bytes / (this.#waiters.size + 1);
+  }
+
   #serveNext(): boolean {
     const { size } = this.#waiters;
     const next = this.#share.next(this.#waiters, (waiter) => waiter.canStart());

@@ -132,6 +132,25 @@ describe('byte budgets of client connections', () => {
     expect(reading()).to.include(2);
   });
 
+  it('gives a prompt client many more turns than clients that let theirs run out', () => {
+    createBuffer(2 * FRAME_BYTES);
+    const turnCounts: number[] = [];
+    const granted = new Set<number>();
+    for (let i = 0; i < 40; i++) connect((_, reserved) => reserved > 0 && granted.add(i));
+    for (const connection of connections) connection.reserve(FRAME_BYTES);
+    for (let round = 0; round < 100; round++) {
+      const holders = [...granted];
+      granted.clear();
+      if (holders.includes(0)) at(0).reserve(0);
+      advance(TURN_MS);
+      for (const i of holders) {
+        turnCounts[i] = (turnCounts[i] ?? 0) + 1;
+        at(i).reserve(FRAME_BYTES);
+      }
+    }
+    expect(turnCounts[0]).to.be.above(2 * Math.max(...turnCounts.slice(1)));
+  });
+
   it('closes a connection whose frame has stopped arriving while others wait, but not a slow one', () => {
     beginFrames([0, 1, 2, 3]);
     for (let i = 0; i < 4; i++) {
