@@ -139,6 +139,27 @@ describe('the verification of waits', () => {
     expect(requests).not.to.have.length(0);
   });
 
+  it('needs no repair if a rejected request has reported the step-down first', async () => {
+    await start({ nodeIds: ['n1', 'n2', 'n3'], verifyWaits_ms: 100 });
+    await cluster.result(other.lock('deploy').acquire());
+    waiter
+      .lock('deploy')
+      .acquire(LONG_WAIT)
+      .catch(() => {});
+    await cluster.result(waiter.nearCache().get('key'));
+    await cluster.advance(100);
+    for (const id of ['n2', 'n3']) cluster.pause(id);
+    waiter
+      .nearCache()
+      .get('another key')
+      .catch(() => {});
+    await cluster.advance(SETTLE_MS);
+    expect([cluster.replica('n1', 's0')?.raft.isLeader, cluster.node('n1').waits.repairCount]).to.deep.equal([
+      false,
+      0,
+    ]);
+  });
+
   it('sends nothing to a node of an older release', async () => {
     await start();
     cluster.kill('n1');

@@ -42,12 +42,7 @@ export class RecallWatch {
   ensureSubscribed(): void {
     const { links, timers } = this.#queries;
     if (this.#isSubscribing || this.#session === 0) return;
-    if (
-      this.#link !== undefined &&
-      links.leaderLink(this.#group) === this.#link &&
-      links.leaderEpoch(this.#group) === this.#leaderEpoch
-    )
-      return;
+    if (this.#link !== undefined && this.#isStillLeader(this.#link, this.#leaderEpoch)) return;
     timers.clear(this.#retryTimer);
     this.#isSubscribing = true;
     this.#link = undefined;
@@ -95,9 +90,13 @@ export class RecallWatch {
   *listWaits(): Iterable<Wait> {
     const [link, session, epoch] = [this.#link, this.#session, this.#leaderEpoch];
     if (link === undefined || session === 0) return;
-    const isUnchanged = () =>
-      this.#link === link && this.#session === session && this.#queries.links.leaderEpoch(this.#group) === epoch;
+    const isUnchanged = () => this.#link === link && this.#session === session && this.#isStillLeader(link, epoch);
     yield { link, group: this.#group, session, type: 'recalls', id: 0, isUnchanged };
+  }
+
+  #isStillLeader(link: Link, epoch: number): boolean {
+    const { links } = this.#queries;
+    return links.leaderLink(this.#group) === link && links.leaderEpoch(this.#group) === epoch;
   }
 
   stop(): void {

@@ -303,7 +303,8 @@ export class Lane implements BatchingLane {
     if (link === undefined) return;
     for (const [id, call] of pendingBySequence) {
       const { lastAttempt } = call;
-      const isUnchanged = () => route.leader === link && call.lastAttempt === lastAttempt && this.#awaitsOutcome(call);
+      const isUnchanged = () =>
+        route.isStillLeader(link) && call.lastAttempt === lastAttempt && this.#awaitsOutcome(call);
       yield { link, group: this.group, session, type: 'command', id, isUnchanged };
     }
   }

@@ -43,6 +43,11 @@ export class LeaderRoute {
     return this.#leader;
   }
 
+  /** A redirect of another request changes the known leader without refreshing this route. */
+  isStillLeader(link: Link): boolean {
+    return this.#links.leaderLink(this.#group) === link && this.#links.leaderEpoch(this.#group) === this.#epoch;
+  }
+
   get isBackingOff(): boolean {
     return this.#backoffTimer.slot >= 0;
   }
