@@ -55,6 +55,14 @@ export function isInjectedStop({ error }: ReplicaStop): boolean {
   return error.includes('injected exception');
 }
 
+/**
+ * Splits the remedy of a limit warning or the error of a compaction. Neither quotes a user's text. The parts at odd
+ * indexes are commands.
+ */
+export function splitRemedy(remedy: string): string[] {
+  return remedy.split(/`(queue <name> [^`]+|queues|sessions|locks|health)`/);
+}
+
 /** Turns the reason of a `stepped down` event into a clause. */
 export function translateStepDown(reason: string): string {
   return reason.replace(/^a candidate of /, 'a candidate is in ');

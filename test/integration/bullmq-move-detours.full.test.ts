@@ -326,6 +326,6 @@ describeIf({ 'redis-server': hasRedis() }, 'detours of a BullMQ move', function 
   it('suggests the next command with the selection of queues, and without the password', () => {
     expect(
       formatCopyCommand('import', 'redis://ada:se@cret@host/2', { queue: ['a b'], ...PREPARE, ...REPLACE }, []),
-    ).to.equal("concord import bullmq redis://ada@host/2 --queue 'a b'");
+    ).to.equal("import bullmq redis://ada@host/2 --queue 'a b'");
   });
 });

@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import { ConcordError } from '../../protocol/errors.js';
 import { errorReply } from '../commands/runtime/execute.js';
+import { createPlace } from '../commands/runtime/suggestions.js';
 import { type GlobalOptions, resolveAddresses } from '../config/global-options.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
 import { EXIT, exitCodeOf } from '../line-mode/exit-code.js';
@@ -9,7 +10,7 @@ import { onInterrupt } from '../line-mode/line-mode.js';
 import { renderText } from '../line-mode/render.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
 import { delay } from '../platform/control-flow.js';
-import { type CommandPlace, commandPlace, setCommandPlace } from '../syntax/shell-command.js';
+import type { CommandPlace } from '../syntax/advice.js';
 import { supportsColour, supportsUnicode } from '../terminal/environment.js';
 import type { BatchClock } from '../tools/batch/attempt.js';
 import { type Batch, type BatchTarget, countSteps } from '../tools/batch/batch.js';
@@ -45,10 +46,10 @@ export async function runBatchFiles(
     try {
       return await action();
     } catch (error) {
-      const reply = errorReply(`run ${file}`, error, Math.round(performance.now() - started));
+      const reply = errorReply(`run ${file}`, error, Math.round(performance.now() - started), options.place);
       await (options.json
         ? out.writeLine(formatSummaryJson(reply, null))
-        : stderr.writeLine(formatBatchError(error, file)));
+        : stderr.writeLine(formatBatchError(error, file, options.place)));
       return exitCodeOf(reply);
     }
   };
@@ -87,11 +88,10 @@ async function reportValidBatch(batch: Batch, options: GlobalOptions): Promise<n
 async function runOneBatch(batch: Batch, options: GlobalOptions): Promise<number> {
   const [out, stderr] = [standardOutput(), standardError()];
   const target = chooseTarget(batch.target, await resolveAddresses(options, batch.target.kind === 'local'));
-  const place = commandPlace();
-  setCommandPlace(placeOf(target, batch, place));
+  const place = createPlace({ ...options.place, ...placeOf(target, batch, options.place) });
   const style = detectReportStyle(process.stdout, options.ascii);
   const { interrupt, forceStop, stopListening } = listenForInterrupts();
-  const sessions = createSessions(batch, target, options);
+  const sessions = createSessions(batch, target, { ...options, place });
   if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
   for (const note of batch.notes ?? []) await stderr.writeLine(note);
   let code: number;
@@ -121,7 +121,6 @@ async function runOneBatch(batch: Batch, options: GlobalOptions): Promise<number
       .close()
       .catch((error: unknown) => stderr.writeLine(`cleanup after the batch failed: ${(error as Error).message}`));
     stopListening();
-    setCommandPlace(place);
   }
   return code;
 }
@@ -169,10 +168,10 @@ function roundTotals(totals: BatchTotals): BatchTotals {
   return { ...totals, ms: Math.round(totals.ms) };
 }
 
-export function formatBatchError(error: unknown, file: string): string {
+export function formatBatchError(error: unknown, file: string, place?: CommandPlace): string {
   if (error instanceof ConcordError && error.code === 'BAD_CONFIG' && Array.isArray(error.details['mistakes']))
     return formatBatchErrors(file, error.details['mistakes'] as BatchError[], Number(error.details['count']));
-  return renderText(errorReply('', error, null), null);
+  return renderText(errorReply('', error, null, place), null);
 }
 
 export function detectReportStyle(stream: NodeJS.WriteStream, ascii: boolean): ReportStyle {

@@ -25,7 +25,7 @@ export async function runDashboardCommand(options: GlobalOptions): Promise<numbe
     await runDashboard({ title, selectedName: options.connectName, theme, cluster, supervisor, clock: systemClock });
     return EXIT.ok;
   } catch (error) {
-    return reportFailureAsText(error);
+    return reportFailureAsText(error, options.place);
   } finally {
     await handle.close();
   }

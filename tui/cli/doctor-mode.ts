@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { fetchMetrics } from '../commands/definitions/metric-table.js';
-import { cliHint } from '../commands/runtime/execute.js';
+import { cliHint } from '../commands/runtime/error-hints.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import { clusterAddresses, findOwnNode, isReadable } from '../config/own-node.js';
 import { CommandCall } from '../connection/command-call.js';
@@ -15,6 +15,7 @@ import { EXIT } from '../line-mode/exit-code.js';
 import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardOutput } from '../line-mode/standard-streams.js';
 import { findSupervisor } from '../supervisor/attach.js';
+import { type CommandPlace, errorTextOf, suggestInShell } from '../syntax/advice.js';
 import { escapeHidden } from '../syntax/format-value.js';
 import { type AuthorityReport, buildAuthorityReport } from '../tools/doctor/authorities.js';
 import {
@@ -53,7 +54,14 @@ interface Diagnosis {
 
 /** Prints problems and remedies. Resolves with 0 if there are none, 1 for warnings, and 3 for errors. */
 export function runDoctor(options: GlobalOptions): Promise<number> {
-  return runAndReport('doctor', options, standardOutput(), () => diagnose(options), formatDiagnosis, exitCodeFor);
+  return runAndReport(
+    'doctor',
+    options,
+    standardOutput(),
+    () => diagnose(options),
+    (diagnosis) => formatDiagnosis(diagnosis, options.place),
+    exitCodeFor,
+  );
 }
 
 function exitCodeFor({ healthy, findings }: Diagnosis): number {
@@ -131,7 +139,11 @@ async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess |
     ]);
     return {
       findings: [
-        ...diagnoseCluster(ownProcess === null ? status : withOwnProcess(status, ownProcess), syncLatencies),
+        ...diagnoseCluster(
+          ownProcess === null ? status : withOwnProcess(status, ownProcess),
+          syncLatencies,
+          options.place,
+        ),
         ...(ownProcess === null ? [] : checkMembership(status, ownProcess)),
         ...findings,
       ],
@@ -140,9 +152,12 @@ async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess |
     };
   } catch (thrown) {
     if (!(thrown instanceof ConcordError)) throw thrown;
-    const { code, message } = thrown;
+    const { code } = thrown;
+    const message = options.place.render(errorTextOf(thrown));
     const finding =
-      code === 'UNREACHABLE' ? unreachableFinding(message, ownProcess) : errorFinding(message, cliHint(thrown));
+      code === 'UNREACHABLE'
+        ? unreachableFinding(message, ownProcess)
+        : errorFinding(message, cliHint(thrown, options.place));
     return { findings: [finding], runningPids: new Map() };
   } finally {
     await handle.close();
@@ -152,7 +167,7 @@ async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess |
 async function checkAuthorities(call: CommandCall): Promise<AuthorityReport> {
   if (call.secretTemplate === null) return { findings: [], notes: [] };
   try {
-    return buildAuthorityReport(await fetchAuthorityStatus(await call.cluster()));
+    return buildAuthorityReport(await fetchAuthorityStatus(await call.cluster()), call.place);
   } catch (thrown) {
     if (!(thrown instanceof ConcordError)) throw thrown;
     // Either the user is not an operator, or the cluster has no quorum, which is already a finding.
@@ -188,12 +203,12 @@ function buildDiagnosis(cluster: ClusterCheck | null, machine: MachineFacts | nu
   return { healthy: findings.length === 0, looked_at, findings, notes: cluster?.notes ?? [] };
 }
 
-function formatDiagnosis({ looked_at, findings, notes }: Diagnosis): string {
+function formatDiagnosis({ looked_at, findings, notes }: Diagnosis, place: CommandPlace): string {
   const labels = { cluster: 'the cluster', machine: 'this machine' };
   const checked = looked_at.map((target) => labels[target]).join(' and ');
   const stoppedHint = looked_at.includes('cluster')
     ? ''
-    : '; the local cluster is not running: start it with `concord up`';
+    : `; the local cluster is not running: start it with ${place.render(suggestInShell('up'))}`;
   const noteLines = notes.map((note) => `note: ${escapeHidden(note)}`);
   if (findings.length === 0) return [...noteLines, `no problems found with ${checked}${stoppedHint}`].join('\n');
   const lines = findings.map(

@@ -54,8 +54,10 @@ interface RecordedDrill {
 export async function runDrills(files: readonly string[], options: GlobalOptions & DrillOptions): Promise<number> {
   const [out, stderr] = [standardOutput(), standardError()];
   const reportError = async (error: unknown, file: string): Promise<number> => {
-    const reply = errorReply(`drill ${file}`, error, null);
-    await (options.json ? out.writeLine(renderJson(reply)) : stderr.writeLine(formatBatchError(error, file)));
+    const reply = errorReply(`drill ${file}`, error, null, options.place);
+    await (options.json
+      ? out.writeLine(renderJson(reply))
+      : stderr.writeLine(formatBatchError(error, file, options.place)));
     return exitCodeOf(reply);
   };
   // Parse all files first, so that no fault is injected if any file has an error.

@@ -24,7 +24,7 @@ export async function watchDrill(files: readonly string[], options: GlobalOption
   try {
     batch = readDrill(file);
   } catch (error) {
-    await standardError().writeLine(formatBatchError(error, file));
+    await standardError().writeLine(formatBatchError(error, file, options.place));
     return exitCodeOf(errorReply('', error, null));
   }
   const target = chooseTarget(batch.target.kind === 'local' ? DEFAULT_TEMP_TARGET : batch.target, options);

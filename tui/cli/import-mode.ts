@@ -1,13 +1,13 @@
 /** The subcommands `concord import` and `concord export`: they copy BullMQ queues, and print the report. */
 import { ConcordError } from '../../protocol/errors.js';
 import { bullMQTagOf } from '../../protocol/schema/services/bullmq-format.js';
-import { adaptSuggestions } from '../commands/runtime/suggestions.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import { EXIT } from '../line-mode/exit-code.js';
 import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
 import { onSignals } from '../platform/control-flow.js';
 import { shouldOutliveTerminal } from '../platform/nohup.js';
+import { suggestInShell } from '../syntax/advice.js';
 import { escapeHidden } from '../syntax/format-value.js';
 import { exportQueues } from '../tools/import/export-queues.js';
 import { describeNextStep, formatFailure, formatReport } from '../tools/import/format-report.js';
@@ -33,14 +33,15 @@ export async function runCopy(verb: Verb, url: string, options: Options): Promis
     const message = `the ${verb} was interrupted`;
     interruption.abort(new ImportError('CANCELLED', message, 'It is safe to repeat the command.', { definite: true }));
   });
-  const toCommand = (flags?: readonly string[]) => formatCopyCommand(verb, url, options, flags);
+  const toCommand = (flags?: readonly string[]) =>
+    options.place.render(suggestInShell(formatCopyCommand(verb, url, options, flags)));
   let report: CopyReport;
   try {
     report = await runStep(verb, url, options, interruption.signal).finally(stopListening);
   } catch (error) {
     const code = await reportFailure(`${verb} bullmq`, error, options, standardOutput());
     const lines = formatFailure(verb, error, toCommand);
-    if (!options.json) for (const line of lines) await standardError().writeLine(escapeHidden(adaptSuggestions(line)));
+    if (!options.json) for (const line of lines) await standardError().writeLine(escapeHidden(line));
     return interruption.signal.aborted ? EXIT.interrupted : code;
   }
   const next = describeNextStep(verb, report, toCommand);
@@ -48,8 +49,8 @@ export async function runCopy(verb: Verb, url: string, options: Options): Promis
     `${verb} bullmq`,
     options,
     standardOutput(),
-    () => Promise.resolve({ ...report, next: adaptSuggestions(next) }),
-    () => `${formatReport(verb, report)}\nnext: ${escapeHidden(next)}`,
+    () => Promise.resolve({ ...report, next }),
+    () => `${formatReport(verb, report, options.place)}\nnext: ${escapeHidden(next)}`,
     ({ problems }) => (problems.length > 0 ? EXIT.failed : EXIT.ok),
   );
 }

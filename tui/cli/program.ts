@@ -6,10 +6,9 @@ import { listCommands } from '../commands/parser/command-lookup.js';
 import { help } from '../commands/parser/help.js';
 import { joinShellArguments, tryParseCommand } from '../commands/parser/parse.js';
 import { hasShellForm } from '../commands/parser/topics.js';
-import { adaptExample } from '../commands/runtime/suggestions.js';
+import { adaptExample, createPlace } from '../commands/runtime/suggestions.js';
 import { addGlobalOptions, DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses } from '../config/global-options.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
-import { DEFAULT_PLACE, setCommandPlace } from '../syntax/shell-command.js';
 import { createRunCommand } from '../tools/batch/options.js';
 import { BENCH_DESCRIPTION, type BenchKind, createBenchCommands } from '../tools/bench/load/options.js';
 import { createDrillCommand, DRILL_DEFAULTS, type DrillOptions } from '../tools/drill/options.js';
@@ -77,11 +76,7 @@ export async function runProgram(
   writeError: (text: string) => void = (text) => void standardError().write(text),
 ): Promise<number> {
   const { program, exitCode } = createProgram(version, actions, writeError);
-  try {
-    await program.parseAsync([...args], { from: 'user' });
-  } finally {
-    setCommandPlace(DEFAULT_PLACE);
-  }
+  await program.parseAsync([...args], { from: 'user' });
   return exitCode();
 }
 
@@ -122,7 +117,6 @@ export function createProgram(
     async (...args: unknown[]): Promise<void> => {
       const command = args.at(-1) as Command;
       const options = await resolveOptions(useDefault, program, command);
-      setCommandPlace({ isRemote: options.connect.length > 0 });
       try {
         code = await action(command.args, options);
       } catch (error) {
@@ -149,7 +143,7 @@ export function createProgram(
   for (const [name, spec] of listCommands()) {
     if (hasShellForm(name)) continue;
     const command = new PassthroughCommand(name, spec.help, () =>
-      help(name, (example) => adaptExample(example, name, { ...DEFAULT_PLACE, kind: 'shell' })),
+      help(name, (example) => adaptExample(example, name, 'shell')),
     );
     const aliases = (spec.aliases ?? []).filter((alias) => !alias.startsWith('-'));
     addSubcommand(command.aliases(aliases), (args, options) => {
@@ -244,7 +238,7 @@ async function resolveOptions(useDefault: boolean, ...commands: readonly Command
   const options: GlobalOptions = { ...DEFAULT_OPTIONS, ...Object.fromEntries(explicit) };
   const subcommand = commands.at(-1);
   const opensPrompt = subcommand === commands[0] ? subcommand?.args.length === 0 : subcommand?.name() === 'replay';
-  setCommandPlace({
+  const place = createPlace({
     kind: opensPrompt || ('watch' in options && options.watch === true) ? 'prompt' : 'shell',
     clusterOptions: listClusterOptions(options),
     isReadonly: options.readonly,
@@ -252,11 +246,12 @@ async function resolveOptions(useDefault: boolean, ...commands: readonly Command
   if (options.connect.length > 0 && (options.config !== null || options.data !== null))
     commands[0]?.error('error: --config and --data apply to the local cluster and cannot be combined with --connect');
   try {
-    return await resolveAddresses(options, useDefault);
+    const resolved = await resolveAddresses(options, useDefault);
+    return { ...resolved, place: createPlace({ ...place, isRemote: resolved.connect.length > 0 }) };
   } catch (error) {
     if (options.json) {
       const line = joinShellArguments(commands[0]?.args ?? []);
-      const exitCode = await reportFailure(redactRedisUrls(line), error, options, standardOutput());
+      const exitCode = await reportFailure(redactRedisUrls(line), error, { json: true, place }, standardOutput());
       throw new CommanderError(exitCode, 'concord.options', (error as Error).message);
     }
     return commands[0]?.error(`error: ${(error as Error).message}`) ?? options;

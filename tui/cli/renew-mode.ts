@@ -26,6 +26,7 @@ import type { GlobalOptions } from '../config/global-options.js';
 import { fetchTrustRoots, usersNeedingSecret } from '../health/certificate-authorities.js';
 import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardOutput } from '../line-mode/standard-streams.js';
+import { AdviceError, advice, joinText, suggestInShell, type Text } from '../syntax/advice.js';
 import { compareNames, formatList } from '../syntax/names.js';
 import { runAndReport } from './run-and-report.js';
 
@@ -92,9 +93,9 @@ export async function renewCertificate(
       const isInProgress = [...filesByNode.values()].some((files) => !isStepApplied('forget', files, newest));
       // Repeating `--yes` must not start another renewal, because no client would have a secret for it.
       if (!isInProgress && isReady)
-        throw new ConcordError(
+        throw new AdviceError(
           'INVALID',
-          'no renewal is in progress, so the key was not changed: start one with `concord certs renew`, without --yes',
+          advice`no renewal is in progress, so the key was not changed: start one with ${suggestInShell('certs renew')}, without --yes`,
         );
       // Rewrite the unchanged files first, so that a node that cannot replace them fails before anything changes.
       if (!isInProgress) for (const [id, files] of filesByNode) await members.replaceFiles(id, files);
@@ -114,9 +115,9 @@ export async function renewCertificate(
 async function requireNewUserSecrets(cluster: Cluster, { cert }: CertificateWithKey): Promise<void> {
   const users = usersNeedingSecret(keyIdOf(new X509Certificate(cert)).toString('hex'), await listSecrets(cluster));
   if (users.length === 0) return;
-  throw new ConcordError(
+  throw new AdviceError(
     'INVALID',
-    `the renewal was not finished, because it would lock out users who have no secret for the new certificate: ${joinNames(users)}. Run \`concord user NAME secret\` for each, or add --force`,
+    advice`the renewal was not finished, because it would lock out users who have no secret for the new certificate: ${joinNames(users)}. Run ${suggestInShell('user NAME secret')} for each, or add --force`,
   );
 }
 
@@ -166,12 +167,12 @@ class MemberCertificates {
           await sleep(RETRY_DELAY_MS);
           continue;
         }
-        const advice = isUnreachable
-          ? `every member must be reachable: see \`concord doctor\`, then`
+        const nextStep = isUnreachable
+          ? advice`every member must be reachable: see ${suggestInShell('doctor')}, then`
           : 'fix this error, then';
-        throw new ConcordError(
+        throw new AdviceError(
           error.code,
-          `${node}: ${problemOf(error)}; ${advice} run the command again to resume the renewal`,
+          advice`${node}: ${problemOf(error)}; ${nextStep} run the command again to resume the renewal`,
           {
             definite: false,
           },
@@ -197,18 +198,18 @@ export async function renewOwnSecret(cluster: Cluster, file: string): Promise<vo
   writeFileSync(file, [...kept, newer].map(({ text }) => `${text}\n`).join(''));
 }
 
-function formatRenewal({ members, step }: RenewalResult): string {
+function formatRenewal({ members, step }: RenewalResult): Text {
   const memberList = formatList(members);
   const lines =
     step === 'trust'
       ? [
           `✓ a new certificate is trusted by ${memberList}, in addition to the old one`,
-          'next, create a second secret for each user with `concord user NAME secret`, and append it to their secret file',
-          'when every user has one, finish with `concord certs renew --yes`',
+          advice`next, create a second secret for each user with ${suggestInShell('user NAME secret')}, and append it to their secret file`,
+          advice`when every user has one, finish with ${suggestInShell('certs renew --yes')}`,
         ]
       : [
           `✓ the new certificate is in use on ${memberList}, and the old one is no longer trusted`,
-          "next, revoke each user's old secret, in case it was stolen: `concord user NAME forget`",
+          advice`next, revoke each user's old secret, in case it was stolen: ${suggestInShell('user NAME forget')}`,
         ];
-  return lines.join('\n  ');
+  return joinText(lines, '\n  ');
 }

@@ -13,7 +13,7 @@ export async function runReplay(file: string, options: GlobalOptions): Promise<n
   try {
     recording = readRecording(file);
   } catch (error) {
-    return reportFailureAsText(error);
+    return reportFailureAsText(error, options.place);
   }
   if (!hasFullScreenTerminal()) {
     await standardError().writeLine('error: replay requires an interactive terminal that can display the TUI');

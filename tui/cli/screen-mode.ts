@@ -29,7 +29,7 @@ export async function runTui(options: GlobalOptions): Promise<number> {
     }
     title = options.connectName ?? supervisor?.cluster ?? (options.cluster || options.connect.join(', '));
   } catch (error) {
-    const code = await reportFailureAsText(error);
+    const code = await reportFailureAsText(error, options.place);
     await handle.close();
     return code;
   } finally {

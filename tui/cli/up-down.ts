@@ -6,6 +6,7 @@ import type { OutputWriter } from '../line-mode/output-writer.js';
 import { attachOrStartSupervisor, stopLocalCluster } from '../supervisor/attach.js';
 import { noNodeRunningError } from '../supervisor/no-node-running.js';
 import type { LocalNode, Supervisor } from '../supervisor/types.js';
+import { AdviceError, advice, suggestInShell } from '../syntax/advice.js';
 import { formatList } from '../syntax/names.js';
 import { runAndReport } from './run-and-report.js';
 
@@ -49,8 +50,8 @@ export function throwUnlessStarted(nodes: readonly LocalNode[]): void {
   const running = nodes.filter((node) => node.state === 'running').map((node) => node.id);
   if (running.length === 0) throw noNodeRunningError(nodes);
   if (failures.length === 0) return;
-  const runningNote = `; ${formatList(running)} ${running.length === 1 ? 'keeps' : 'keep'} running until \`concord down\``;
-  throw new ConcordError('START_FAILED', `${failures.join('; ')}${runningNote}`);
+  const runningNote = advice`; ${formatList(running)} ${running.length === 1 ? 'keeps' : 'keep'} running until ${suggestInShell('down')}`;
+  throw new AdviceError('START_FAILED', advice`${failures.join('; ')}${runningNote}`);
 }
 
 /** Stops the local cluster, even if other clients are using it. */

@@ -3,6 +3,7 @@ import { type Command, InvalidArgumentError } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { isAddress } from '../../protocol/platform/address.js';
 import type { FaultMode } from '../supervisor/types.js';
+import { type CommandPlace, DEFAULT_PLACE } from '../syntax/advice.js';
 import { parseWaitTime } from '../syntax/value.js';
 import type { LoginSource } from './login.js';
 
@@ -36,6 +37,8 @@ export interface GlobalOptions {
   readonly timeout: number;
   /** An explicit `--timeout` for a one-shot command, in ms. It also limits commands that would wait longer. */
   readonly explicitTimeout?: number;
+  /** Derived from the subcommand and from the options as the user typed them. */
+  readonly place: CommandPlace;
 }
 
 const DEFAULT_TIMEOUT_MS = 5000;
@@ -59,6 +62,7 @@ export const DEFAULT_OPTIONS: GlobalOptions = {
   follow: true,
   stopOnError: false,
   timeout: DEFAULT_TIMEOUT_MS,
+  place: DEFAULT_PLACE,
 };
 
 /** Registers the global options without defaults, so that an option that is not given stays unset. */

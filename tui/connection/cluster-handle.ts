@@ -9,6 +9,7 @@ import { attachOrStartSupervisor, findSupervisor } from '../supervisor/attach.js
 import { noNodeRunningError } from '../supervisor/no-node-running.js';
 import { ReconnectingSupervisor } from '../supervisor/reconnecting-supervisor.js';
 import type { FaultMode, LocalNode, Supervisor } from '../supervisor/types.js';
+import type { CommandPlace } from '../syntax/advice.js';
 import type { CommandContext } from './command-call.js';
 import { OwnLocks } from './own-locks.js';
 import { TargetSelection } from './selection.js';
@@ -62,6 +63,7 @@ export interface ClusterHandleOptions {
   readonly nodes?: number;
   /** Number of shards of a temporary cluster. Default: that of the node setting `shards`. */
   readonly shards?: number | undefined;
+  readonly place?: CommandPlace | undefined;
   readonly follow: boolean;
   readonly readonly: boolean;
   readonly timeout_ms: number;
@@ -92,6 +94,7 @@ export class ClusterHandle {
       supervisor: () => this.#supervisor.get(),
       view: new TargetSelection(),
       locks: new OwnLocks(),
+      place: options.place,
       options: { timeout_ms, readonly, follow, ...(explicit_timeout_ms === undefined ? {} : { explicit_timeout_ms }) },
     };
   }

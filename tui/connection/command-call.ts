@@ -7,6 +7,7 @@ import type { SecretTemplate } from '../config/login.js';
 import { formatRetryNotice } from '../format/retry-notice.js';
 import { withTimeout } from '../platform/control-flow.js';
 import type { Supervisor } from '../supervisor/types.js';
+import { type CommandPlace, DEFAULT_PLACE, type Text } from '../syntax/advice.js';
 import { findClosestName } from '../syntax/closest-name.js';
 import { WAIT_MS_MAX } from '../syntax/limits.js';
 import { compareNames } from '../syntax/names.js';
@@ -39,6 +40,8 @@ export interface CommandContext {
   readonly exportRecording?: () => Buffer;
   /** Standard input and output for binary data. Absent in the TUI. */
   readonly streams?: RawStreams;
+  /** Where the user types the commands that replies suggest. Default: `DEFAULT_PLACE`. */
+  readonly place?: CommandPlace | undefined;
   readonly options: {
     readonly timeout_ms: number;
     /** An explicit `--timeout`, which also limits commands that would otherwise wait longer. */
@@ -78,9 +81,9 @@ export interface CommandOutcome<R = unknown> {
   readonly found?: false;
   readonly unwell?: true;
   readonly unavailable?: UnavailableParts;
-  readonly notes?: readonly string[];
+  readonly notes?: readonly Text[];
   /** Replaces the command's `successText` with facts that its result does not contain. */
-  readonly summary?: string;
+  readonly summary?: Text;
 }
 
 export function outcomeOf<R>(receipt: Receipt, result: R): CommandOutcome<R> {
@@ -167,6 +170,10 @@ export class CommandCall {
 
   get timeout_ms(): number {
     return this.explicit_timeout_ms ?? this.#context.options.timeout_ms;
+  }
+
+  get place(): CommandPlace {
+    return this.#context.place ?? DEFAULT_PLACE;
   }
 
   get followsRedirects(): boolean {

@@ -1,12 +1,13 @@
 /** Describes stopped replicas and replicas that differ, with the remedy for each. Pure. */
 import type { GroupState, ReplicaStop } from '../../protocol/schema/node-state.js';
+import { advice, suggest, type Text } from '../syntax/advice.js';
 import { formatList } from '../syntax/names.js';
 
 export interface HealthProblem {
-  readonly description: string;
+  readonly description: Text;
   /** Why nodes cannot connect, as they report it. Only `doctor` shows it. */
   readonly linkFailureCause?: string;
-  readonly remedy: string;
+  readonly remedy: Text;
   /** Set if the problem makes part of the cluster unavailable. */
   readonly isOutage?: true;
 }
@@ -51,12 +52,12 @@ function stoppedReplicaProblems(group: string, replicas: ReportedReplicas): Heal
     if (absent !== '')
       return {
         description: `${description}; start ${absent} first`,
-        remedy: `start ${absent}, and run \`health\` again`,
+        remedy: advice`start ${absent}, and run ${suggest('health')} again`,
         isOutage: true,
       };
-    const skip = `\`skip ${group} ${stop.index}\``;
-    const remedy = `run ${skip}, and ${BUG_REPORT_ADVICE}`;
-    return { description: `${description}; ${skip} resumes it`, remedy, isOutage: true };
+    const skip = suggest(`skip ${group} ${stop.index}`);
+    const remedy = advice`run ${skip}, and ${BUG_REPORT_ADVICE}`;
+    return { description: advice`${description}; ${skip} resumes it`, remedy, isOutage: true };
   });
 }
 
@@ -88,11 +89,11 @@ function divergenceProblems(group: string, replicas: ReportedReplicas): HealthPr
   const leader = replicas.find(({ id, state }) => state.role === 'leader' && nodes.includes(id));
   if (leader === undefined)
     return [{ description, remedy: `wait for the automatic rebuild, and ${BUG_REPORT_ADVICE}` }];
-  const transfer = `\`transfer ${target} --group ${group}\``;
+  const transfer = suggest(`transfer ${target} --group ${group}`);
   return [
     {
-      description: `${description}; ${leader.id} is the leader, and its replica cannot be rebuilt until you move the leadership with ${transfer}`,
-      remedy: `run ${transfer}, and ${BUG_REPORT_ADVICE}`,
+      description: advice`${description}; ${leader.id} is the leader, and its replica cannot be rebuilt until you move the leadership with ${transfer}`,
+      remedy: advice`run ${transfer}, and ${BUG_REPORT_ADVICE}`,
     },
   ];
 }

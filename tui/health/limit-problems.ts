@@ -2,6 +2,7 @@
 import type { LimitWarning, NodeState } from '../../protocol/schema/node-state.js';
 import { EARLY_DROP_METRIC } from '../../protocol/schema/services/queue-metrics.js';
 import { formatCount, formatSize } from '../format/format.js';
+import { advice, markRemedy } from '../syntax/advice.js';
 import { escapeHidden, formatName } from '../syntax/format-value.js';
 import type { HealthProblem } from './integrity-problems.js';
 
@@ -27,15 +28,13 @@ export function limitProblems(reports: Reports): HealthProblem[] {
     const { metric, subject, held, limit } = warning;
     const format = metric.endsWith('bytes') ? formatSize : formatCount;
     const { queue } = warning;
-    const remedy = escapeHidden(
-      warning.remedy.replace('<name>', (name) => (queue === undefined ? name : formatName(queue))),
-    );
+    const remedy = markRemedy(escapeHidden(warning.remedy), queue && formatName(queue));
     const amount =
       metric === EARLY_DROP_METRIC
         ? `${format(held)} dropped before their retention ended`
         : `${format(held)} of ${format(limit)}`;
     return {
-      description: `${summarizeLimit(warning)} of ${subject} (${amount}): ${remedy}`,
+      description: advice`${summarizeLimit(warning)} of ${subject} (${amount}): ${remedy}`,
       remedy,
     };
   });

@@ -3,6 +3,7 @@
  * advice to start or remove a node requires evidence that its process is gone. Pure.
  */
 import type { LinkFailure } from '../../protocol/schema/node-state.js';
+import { advice, suggest, type Text } from '../syntax/advice.js';
 import { formatList, formatNames } from '../syntax/names.js';
 import { type ClusterStatus, disconnectedPeers, isUp, type MemberStatus } from './cluster-status.js';
 import type { HealthProblem } from './integrity-problems.js';
@@ -42,14 +43,16 @@ function absentMemberAdvice(
   { id, condition, hasProcess }: MemberStatus,
   report: LinkFailureReport | undefined,
   hasQuorum: boolean,
-): string {
-  if (condition === 'paused') return `run \`resume ${id}\``;
+): Text {
+  if (condition === 'paused') return advice`run ${suggest(`resume ${id}`)}`;
   if (condition === 'starting') return `wait until ${id} has loaded its data`;
   if (condition === 'unknown') return `${id} is running but failed to report its state: check its log`;
-  if (hasProcess === false) return `run \`start ${id}\`; the node's log shows why it stopped`;
+  if (hasProcess === false) return advice`run ${suggest(`start ${id}`)}; the node's log shows why it stopped`;
   if (report?.cause === 'refused' && hasProcess === undefined) {
-    const removal = hasQuorum ? `. Only if its data is permanently lost, run \`remove ${id} --force\`` : '';
-    return `nothing accepts connections at ${report.address}: if ${id} has stopped, start it (to find out, run \`sudo concord doctor\` on its machine)${removal}`;
+    const removal = hasQuorum
+      ? advice`. Only if its data is permanently lost, run ${suggest(`remove ${id} --force`)}`
+      : '';
+    return advice`nothing accepts connections at ${report.address}: if ${id} has stopped, start it (to find out, run \`sudo concord doctor\` on its machine)${removal}`;
   }
   if (report !== undefined && !['refused', 'timeout', 'network'].includes(report.cause)) return linkAdvice(id, report);
   if (hasProcess === true) return `the process of ${id} exists but does not respond: check its log`;
@@ -70,7 +73,7 @@ export function linkProblems(status: ClusterStatus, { id, state }: MemberStatus)
     });
 }
 
-function linkAdvice(id: string, report: LinkFailure | undefined): string {
+function linkAdvice(id: string, report: LinkFailure | undefined): Text {
   switch (report?.cause) {
     case 'dns':
       return `make the host name in ${report.address} resolve, or correct the address of ${id} in the settings`;
@@ -82,7 +85,7 @@ function linkAdvice(id: string, report: LinkFailure | undefined): string {
     case 'rejected':
       return 'one node rejects the other: the logs of both give the reason';
     default:
-      return 'allow TCP between the two nodes in both directions, at the addresses that `nodes` shows';
+      return advice`allow TCP between the two nodes in both directions, at the addresses that ${suggest('nodes')} shows`;
   }
 }
 

@@ -1,6 +1,7 @@
 /** Derives the problems that `health` and `status` report from the cluster status. */
 
 import { formatAge, formatDuration } from '../format/format.js';
+import { advice, DEFAULT_PLACE, suggest, type Text } from '../syntax/advice.js';
 import { formatNames } from '../syntax/names.js';
 import { type ClusterStatus, isUp, type MemberStatus, replicasOf } from './cluster-status.js';
 import { describeFaults, describeRepair } from './fault-text.js';
@@ -18,12 +19,12 @@ import { describeRisk, type FragileGroup } from './risk.js';
 import { snapshotProblems } from './snapshot-problems.js';
 import { type GroupRow, groupRows } from './status-rows.js';
 
-export function describeProblems(status: ClusterStatus): string[] {
-  return findProblems(status).map(({ description }) => description);
+export function describeProblems(status: ClusterStatus, place = DEFAULT_PLACE): string[] {
+  return findProblems(status, place).map(({ description }) => description);
 }
 
 /** Returns all problems with their remedies: first node problems, then the more serious Raft group problems. */
-export function findProblems(status: ClusterStatus): HealthProblem[] {
+export function findProblems(status: ClusterStatus, place = DEFAULT_PLACE) {
   const up = new Set(status.members.filter(isUp).map(({ id }) => id));
   const rows = groupRows(status, status.groups);
   const lostLeader = new Map(status.members.map((member) => [member.id, groupsWithLostLeader(member, rows)]));
@@ -43,7 +44,11 @@ export function findProblems(status: ClusterStatus): HealthProblem[] {
     ...status.groups.flatMap((group) => integrityProblems(group, replicasOf(status, group))),
     ...unchecked,
     ...groupIssues,
-  ];
+  ].map((problem) => ({
+    ...problem,
+    description: place.render(problem.description),
+    remedy: place.render(problem.remedy),
+  }));
 }
 
 const BOOTSTRAP_PROBLEM: HealthProblem = {
@@ -104,7 +109,7 @@ function nodeProblems(
   if (state === null) return [];
   const { repair, space, stall, pressure } = state;
   const problems = linkProblems(status, member);
-  const add = (description: string, remedy: string) => problems.push({ description, remedy });
+  const add = (description: string, remedy: Text) => problems.push({ description, remedy });
   // A node under repair is expected to have no leader, so report only the repair.
   if (repair !== null)
     add(
@@ -124,7 +129,7 @@ function nodeProblems(
   if (space !== 'ok')
     add(
       `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full, so the node refuses new data'}`,
-      'purge completed jobs, dead letters or other messages, delete keys or files and run `compact`, or add disk space, but do not delete anything inside the data directory',
+      advice`purge completed jobs, dead letters or other messages, delete keys or files and run ${suggest('compact')}, or add disk space, but do not delete anything inside the data directory`,
     );
   if (pressure?.dropped)
     add(
@@ -141,7 +146,7 @@ function nodeProblems(
   if (state.starting && problems.length === 0 && !needsSnapshot && rows.every(({ leader }) => leader !== null))
     add(`${id} has just started and is catching up`, `stop no other node until ${id} has applied its log`);
   for (const fault of describeFaults(state.faults ?? []))
-    add(`injected fault: ${id} ${fault}`, 'run `heal` to end all injected faults');
+    add(`injected fault: ${id} ${fault}`, advice`run ${suggest('heal')} to end all injected faults`);
   return problems;
 }
 

@@ -49,6 +49,7 @@ export function createClusterHandle(options: GlobalOptions, defaultFaults?: Faul
   return new ClusterHandle({
     ...{ connect, login, cluster, clientId, temp, config, dataDirectory, follow, readonly, timeout_ms: timeout },
     shards,
+    place: options.place,
     ...(faultMode === undefined ? {} : { faults: faultMode }),
     ...(explicitTimeout === undefined ? {} : { explicit_timeout_ms: explicitTimeout }),
   });

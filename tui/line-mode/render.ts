@@ -4,8 +4,8 @@ import type { ResultFormat } from '../commands/definitions/define-command.js';
 import { type CommandName, getCommandDefinition } from '../commands/parser/command-lookup.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { summarizeReply } from '../commands/runtime/reply-presentation.js';
-import { adaptSuggestions } from '../commands/runtime/suggestions.js';
 import { formatRecord, formatTableOrNone, type TableRow } from '../format/table.js';
+import { DEFAULT_PLACE } from '../syntax/advice.js';
 import { escapeHidden, formatJson, formatValue, toJson } from '../syntax/format-value.js';
 
 /** Renders a reply as one line of JSON, with keys in a fixed order and bytes as {"$bytes": base64}. */
@@ -22,13 +22,15 @@ export function jsonFields({ command, ok, result, error, node, group, term, inde
 
 /** Renders a reply as text. `command` is null if parsing failed. Truncates table cells longer than `cell_max`. */
 export function renderText(reply: Reply, command: CommandName | null, cell_max?: number): string {
-  const { error, result } = reply;
+  const { error, result, place = DEFAULT_PLACE } = reply;
   if (error !== null)
     return escapeHidden(`error ${error.code}: ${error.message.replace(/[^.?!]$/, '$&.')} ${error.hint}`);
   const summary = command !== null && getCommandDefinition(command).printsSummary ? summarizeReply(reply) : '';
   if (summary !== '') return escapeHidden(summary);
   if (reply.found === false) return '(empty)';
-  return command === null ? formatValue(result) : getRenderer(command)(result, cell_max);
+  if (command === null) return formatValue(result);
+  const { format } = getCommandDefinition(command);
+  return typeof format === 'string' ? RENDERERS[format](result, cell_max) : format.text(result, place);
 }
 
 /** Renders values for `--raw`: bytes unchanged, strings unquoted, and other values as JSON, one per line. */
@@ -84,10 +86,3 @@ const RENDERERS: Readonly<Record<Extract<ResultFormat, string>, Renderer>> = {
   rows: renderRows,
   text: renderTextField,
 };
-
-function getRenderer(command: CommandName): Renderer {
-  const { format, section } = getCommandDefinition(command);
-  if (typeof format === 'string') return RENDERERS[format];
-  // Reports about the cluster contain advice. Other results can contain users' data, which must stay unchanged.
-  return section === 'cluster' ? (result) => adaptSuggestions(format.text(result)) : format.text;
-}

@@ -7,7 +7,6 @@ import { parseCommand } from '../commands/parser/parse.js';
 import { errorReply, executeCommand } from '../commands/runtime/execute.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { isReplyOnlyCopy, rawValuesOf } from '../commands/runtime/reply-presentation.js';
-import { adaptSuggestions } from '../commands/runtime/suggestions.js';
 import type { CommandContext } from '../connection/command-call.js';
 import { describeLockEvent } from '../connection/own-locks.js';
 import { CELL_LENGTH_MAX } from '../format/table.js';
@@ -66,7 +65,7 @@ export async function runLines(options: LineModeOptions): Promise<number> {
   };
   const context: CommandContext = {
     ...options.context,
-    onProgress: (text) => void options.messageWriter.writeLine(escapeHidden(adaptSuggestions(text))),
+    onProgress: (text) => void options.messageWriter.writeLine(escapeHidden(text)),
     ...(options.json ? {} : { printLine }),
     ...(options.showsMetadata ? { onMeter: createProgressLine(options.messageWriter) } : {}),
   };
@@ -148,7 +147,12 @@ async function* readCommands(options: LineModeOptions): AsyncGenerator<string | 
 function parseLine(line: string | TextDecodingError, options: LineModeOptions): ParsedCommand | Reply {
   if (typeof line !== 'string') {
     const { message, line: lineNumber, column } = line;
-    return errorReply('', new ConcordError('USAGE', message, { details: { line: lineNumber, column } }), null);
+    return errorReply(
+      '',
+      new ConcordError('USAGE', message, { details: { line: lineNumber, column } }),
+      null,
+      options.context.place,
+    );
   }
   try {
     const command = parseCommand(line);
@@ -161,7 +165,7 @@ function parseLine(line: string | TextDecodingError, options: LineModeOptions): 
       );
     return { ...command, flags: { ...command.flags, raw } } as ParsedCommand;
   } catch (error) {
-    return errorReply(line, error, null);
+    return errorReply(line, error, null, options.context.place);
   }
 }
 

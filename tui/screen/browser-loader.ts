@@ -2,7 +2,7 @@
 import type { Cluster } from '../../protocol/client/types.js';
 import { ConcordError, isUnavailable, isUnknownCommand } from '../../protocol/errors.js';
 import type { Timer } from '../../protocol/platform/env.js';
-import { cliHint } from '../commands/runtime/execute.js';
+import { cliHint } from '../commands/runtime/error-hints.js';
 import type { ClusterRequest, ItemAction } from './browser/collection.js';
 import { collectionAt, describeItem, describeItems } from './browser/collection-registry.js';
 import { type ListWindow, readWindow } from './browser/window-reader.js';

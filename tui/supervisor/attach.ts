@@ -10,6 +10,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { createDirectory } from '../../protocol/platform/durable-directory.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { tryOr } from '../platform/control-flow.js';
+import { AdviceError, advice, suggestInShell } from '../syntax/advice.js';
 import { deserializeError, readJsonLines, type SerializedError } from './ipc.js';
 import { moveClusterData, readConfiguredDirectory, resolveConfigFile, resolveDataDirectory } from './locate.js';
 import { openLog, readLastError } from './log-file.js';
@@ -132,9 +133,9 @@ async function attachDirectory(
     if (supervisor !== null) return supervisor;
     // The supervisor is about to listen, or is stopping its nodes and will release the directory when it exits.
     if (performance.now() > deadline) {
-      throw new ConcordError(
+      throw new AdviceError(
         'START_FAILED',
-        `The supervisor (pid ${holder.pid}) of the local cluster in ${directory} is not accepting connections. Stop it with \`concord down\`.`,
+        advice`The supervisor (pid ${holder.pid}) of the local cluster in ${directory} is not accepting connections. Stop it in a shell with ${suggestInShell('down')}.`,
         {
           details: { pid: holder.pid },
         },

@@ -3,6 +3,7 @@
 import type { LockMode } from '../../protocol/client/types.js';
 import type { Fence } from '../../protocol/schema/fence.js';
 import type { DeliveryReceipt } from '../../protocol/schema/receipt.js';
+import type { Text } from './advice.js';
 import type { PartitionSides } from './partition-sides.js';
 
 export interface ArgumentKinds {
@@ -108,7 +109,7 @@ export interface ArgumentSpec {
   /** The name of a flag that can be given instead of this argument, or the names of several. */
   readonly replacedByFlag?: string | readonly string[];
   /** Advice that is appended to the error for an invalid value, in case the user meant something else. */
-  readonly adviceIfInvalid?: string;
+  readonly adviceIfInvalid?: Text;
   /** Shown in the usage line instead of `name`. */
   readonly placeholder?: string;
   /** Literal values that are accepted in addition to the values of the argument's kind, such as `auto`. */
@@ -149,7 +150,7 @@ export interface CliCommandSpec {
   readonly help: string;
   readonly details: string;
   readonly examples: readonly string[];
-  readonly tooManyArgumentsMessage?: string;
+  readonly tooManyArgumentsMessage?: Text;
 }
 
 type ParsedArgument<A extends ArgumentSpec> =

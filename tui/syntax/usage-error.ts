@@ -1,5 +1,6 @@
 /** Errors for a command line that cannot be parsed, with the position of the problem and a suggestion. */
 import { ConcordError } from '../../protocol/errors.js';
+import { AdviceError, advice, type Text } from './advice.js';
 
 export interface UsageErrorHints {
   readonly suggestion?: string | undefined;
@@ -7,8 +8,8 @@ export interface UsageErrorHints {
 }
 
 /** `position` is the zero-based index of the offending character in the line. */
-export function usageError(message: string, position: number, hints: UsageErrorHints = {}): ConcordError {
-  return new ConcordError('USAGE', withSuggestion(message, hints.suggestion), {
+export function usageError(message: Text, position: number, hints: UsageErrorHints = {}): ConcordError {
+  return new AdviceError('USAGE', withSuggestion(message, hints.suggestion), {
     details: toErrorDetails(position, hints),
   });
 }
@@ -21,14 +22,14 @@ export function unknownCommandError(
   command: string,
   position: number,
   suggestion: string | undefined,
-  advice?: string,
+  nextStep?: Text,
 ): ConcordError {
   const isQuoted = command.startsWith('"');
   const problem = isQuoted
     ? 'the command line is enclosed in quotes, as in a spreadsheet export: remove them'
     : `unknown command ${quoteTruncated(command)}`;
-  const message = advice === undefined ? withSuggestion(problem, suggestion) : `${problem}. ${advice}`;
-  return new ConcordError('UNKNOWN_WORD', message, {
+  const message = nextStep === undefined ? withSuggestion(problem, suggestion) : advice`${problem}. ${nextStep}`;
+  return new AdviceError('UNKNOWN_WORD', message, {
     details: toErrorDetails(position, { suggestion }),
   });
 }
@@ -39,8 +40,8 @@ export function quoteTruncated(text: string): string {
 
 const QUOTED_LENGTH_MAX = 40;
 
-function withSuggestion(message: string, suggestion: string | undefined): string {
-  return suggestion === undefined ? message : `${message}; did you mean ${suggestion}?`;
+function withSuggestion(message: Text, suggestion: string | undefined): Text {
+  return suggestion === undefined ? message : advice`${message}; did you mean ${suggestion}?`;
 }
 
 function toErrorDetails(position: number, hints: UsageErrorHints): Record<string, unknown> {

@@ -3,7 +3,7 @@ import type { Observation } from '../../../protocol/client/types.js';
 import { CODES, type ErrorCode } from '../../../protocol/errors.js';
 import type { GroupState, NodeState, ReplicaHistory } from '../../../protocol/schema/node-state.js';
 import { type CompletionCandidate, parseCommand } from '../../../tui/commands/parser/index.js';
-import { cliHint } from '../../../tui/commands/runtime/execute.js';
+import { cliHint } from '../../../tui/commands/runtime/error-hints.js';
 import type { Reply } from '../../../tui/commands/runtime/reply.js';
 import type { PromptGrammar } from '../../../tui/screen/screen-context.js';
 import type { LocalNode, ProcessState } from '../../../tui/supervisor/types.js';

@@ -2,20 +2,14 @@
 import { SLOW_BACKUP_ADVICE } from '../../../protocol/backup/backup-requests.js';
 import { problemOf } from '../../../protocol/client/session/call-errors.js';
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../../protocol/errors.js';
+import { AdviceError, advice, suggest, type Text } from '../../syntax/advice.js';
 
 /** Errors with these codes already state their outcome and the next step. */
 const SELF_EXPLAINING_CODES: ReadonlySet<ErrorCode> = new Set(['LOCAL_FILE', 'CANCELLED', 'FORBIDDEN', 'INTERNAL']);
 
-export class BackupError extends ConcordError {
-  readonly #hint: string;
-
-  constructor(code: ErrorCode, message: string, hint: string, details: ErrorDetails = {}) {
-    super(code, message, { definite: true, details });
-    this.#hint = hint;
-  }
-
-  override get hint(): string {
-    return this.#hint;
+export class BackupError extends AdviceError {
+  constructor(code: ErrorCode, message: string, hint: Text, details: ErrorDetails = {}) {
+    super(code, message, { definite: true, details, hint });
   }
 }
 
@@ -32,6 +26,7 @@ export function explainFailure(error: unknown, destinationState: string): unknow
       details,
     );
   const hint =
-    error instanceof BackupError ? error.hint : 'Run the backup again. If it fails again, run `concord health`.';
+    (error instanceof BackupError && error.hintText) ||
+    advice`Run the backup again. If it fails again, run ${suggest('health')}.`;
   return new BackupError(code, `${problemOf(error)}. ${destinationState}`, hint, details);
 }

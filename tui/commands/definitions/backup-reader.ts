@@ -8,6 +8,7 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import type { CommandCall } from '../../connection/command-call.js';
+import { advice, suggest } from '../../syntax/advice.js';
 import { BackupError } from './backup-error.js';
 import { BackupRequester } from './backup-requester.js';
 import { ProgressMeter } from './progress-meter.js';
@@ -87,11 +88,11 @@ export class ClusterBackupReader {
       this.missingShards.push(...groups);
       return;
     }
-    const advice = hasCoordination
+    const outlook = hasCoordination
       ? 'No backup is possible without the coordination group (c)'
       : 'If they cannot be brought back, --allow-missing-shards saves only the other shards: write that backup to a new file, and keep your last complete one';
-    const message = `cannot back up, because these Raft groups are unavailable: ${groups.join(', ')}. ${advice}`;
-    const hint = 'Run `concord health` for the cause, start the nodes that are down, and run the backup again.';
+    const message = `cannot back up, because these Raft groups are unavailable: ${groups.join(', ')}. ${outlook}`;
+    const hint = advice`Run ${suggest('health')} for the cause, start the nodes that are down, and run the backup again.`;
     throw new BackupError('NO_LEADER', message, hint, { groups });
   }
 

@@ -9,6 +9,7 @@ import { problemOf } from '../../../protocol/client/session/call-errors.js';
 import { ConcordError, isUnavailable } from '../../../protocol/errors.js';
 import type { CommandCall } from '../../connection/command-call.js';
 import { formatDuration } from '../../format/format.js';
+import { advice, suggest } from '../../syntax/advice.js';
 import { BackupError } from './backup-error.js';
 
 const RETRY_DELAY_MS = 100;
@@ -23,7 +24,7 @@ const CHECK_INTERVAL_MS = 1000;
 const FIRST_NOTICE_MS = 2000;
 const NOTICE_INTERVAL_MS = 5000;
 
-const SLOW_CLUSTER_HINT = 'Run `concord health`, check the network to the nodes, and run the backup again.';
+const SLOW_CLUSTER_HINT = advice`Run ${suggest('health')}, check the network to the nodes, and run the backup again.`;
 
 interface Leader {
   /** Undefined if the release has no probes and the client knows no leader. */

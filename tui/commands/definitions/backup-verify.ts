@@ -12,6 +12,7 @@ import { isStandardInput } from '../../../protocol/platform/standard-paths.js';
 import { describeSystemError } from '../../../protocol/platform/system-error.js';
 import type { CommandCall } from '../../connection/command-call.js';
 import { NODE_PROGRAM } from '../../supervisor/attach.js';
+import { AdviceError, advice, suggestInShell } from '../../syntax/advice.js';
 
 /** The child inherits the opened backup, because a path such as /dev/fd/63 is invalid in another process. */
 const INHERITED_FD_PATH = '/dev/fd/3';
@@ -44,9 +45,9 @@ export async function verifyBackup(file: string, call: CommandCall): Promise<Bac
 function takeStdin(call: CommandCall): Readable {
   const input = call.takeInput();
   if (input !== null && !('isTTY' in input && input.isTTY)) return input;
-  throw new ConcordError(
+  throw new AdviceError(
     'USAGE',
-    'cannot read a backup from standard input here: name a file, or pipe one into `concord backup --verify -`',
+    advice`cannot read a backup from standard input here: name a file, or pipe one into ${suggestInShell('backup --verify -')} in a shell`,
   );
 }
 

@@ -11,6 +11,7 @@ import type { CommandCall, CommandOutcome } from '../../connection/command-call.
 import { formatSize } from '../../format/format.js';
 import { resolveDestination } from '../../platform/local-file.js';
 import { BACKUP_FILE, savePrivateFile } from '../../platform/private-file.js';
+import { AdviceError, advice, suggest, suggestInShell, type Text } from '../../syntax/advice.js';
 import { formatList } from '../../syntax/names.js';
 import { explainFailure } from './backup-error.js';
 import { ClusterBackupReader } from './backup-reader.js';
@@ -110,14 +111,14 @@ async function runBackup(
     call.updateMeter('');
   }
   const { bytes, groups, chunks, missingChunks: missing, missingShards, unflushedNodes } = reader;
-  const notes = describeMissingShards(missingShards);
+  const notes: Text[] = describeMissingShards(missingShards);
   if (unflushedNodes.length > 0)
     notes.push(
       `the cache of ${formatList(unflushedNodes)} could not be flushed: its last writes may not be in the backup`,
     );
   if (missing > 0)
     notes.push(
-      `no node could supply ${missing} of ${chunks + missing} file chunks, so the backup lacks them: keep your last complete backup, start the nodes that are down, and run \`verify\` to list the affected files`,
+      advice`no node could supply ${missing} of ${chunks + missing} file chunks, so the backup lacks them: keep your last complete backup, start the nodes that are down, and run ${suggest('verify')} to list the affected files`,
     );
   if (missing === 0 && missingShards.length === 0) notes.push(...(await recordBackupTime(cluster, call)));
   const lacksOnlyCacheWrites = missing === 0 && missingShards.length === 0 && unflushedNodes.length > 0;
@@ -159,9 +160,9 @@ function describeMissingShards(shards: readonly string[]): string[] {
 
 function createStdoutTarget({ output }: CommandCall): BackupTarget {
   if (output === null)
-    throw new ConcordError(
+    throw new AdviceError(
       'USAGE',
-      'cannot write the backup to standard output, which is a terminal or is also used for command replies: name a file, or redirect `concord backup -` to a pipe',
+      advice`cannot write the backup to standard output, which is a terminal or is also used for command replies: name a file, or redirect ${suggestInShell('backup -')} to a pipe`,
     );
   return {
     file: '-',

@@ -1,4 +1,6 @@
 /** The prompt's forms of `drill` and `run`. The TUI runs them itself, and a shell has subcommands of its own. */
+
+import { advice, suggestInShell } from '../../syntax/advice.js';
 import { defineCommand } from './define-command.js';
 import { screenOnly } from './screen.js';
 
@@ -20,7 +22,7 @@ const CANCEL_HELP = 'After one Ctrl-C, the `finally` steps still run; a second C
 
 export const BATCH_COMMANDS = {
   drill: defineCommand({
-    ...screenOnly('drill', 'in a shell, use `concord drill FILE`'),
+    ...screenOnly('drill', advice`in a shell, use ${suggestInShell('drill FILE')}`),
     arguments: [
       {
         name: 'file',
@@ -44,7 +46,7 @@ export const BATCH_COMMANDS = {
     examples: ['drill leader-killed', 'drill configs/drills/leader-cut-off.yaml --here'],
   }),
   run: defineCommand({
-    ...screenOnly('run', 'in a shell, use `concord run FILE`'),
+    ...screenOnly('run', advice`in a shell, use ${suggestInShell('run FILE')}`),
     arguments: [
       { name: 'file', kind: 'path', help: 'a batch file: YAML, JSON, or plain text with one command per line' },
     ],

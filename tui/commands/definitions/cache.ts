@@ -5,6 +5,7 @@ import { routeOperation } from '../../../protocol/schema/routing.js';
 import { LINE_STATUS, type LineState, nodeOfCache } from '../../../protocol/schema/services/cache.js';
 import { outcomeOf, runWithReceipt } from '../../connection/command-call.js';
 import { adminQuery, type MemberResponse, queryMembers } from '../../health/cluster-status.js';
+import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { formatList } from '../../syntax/names.js';
 import { describeEviction, describeRead, withInvalidatedCopies } from './cache-summaries.js';
 import { defineCommand } from './define-command.js';
@@ -332,7 +333,10 @@ function toCacheRequest(action: string | undefined, value: string | undefined): 
       return { flush: value ?? true };
     case 'policy':
       if (value !== 'lru' && value !== 'sieve')
-        throw new ConcordError('USAGE', 'the cache policy must be lru or sieve, as in `cache policy lru`');
+        throw new AdviceError(
+          'USAGE',
+          advice`the cache policy must be lru or sieve, as in ${suggest('cache policy lru')}`,
+        );
       return { policy: value };
     case 'capacity':
       if (!/^[1-9]\d{0,8}$/.test(value ?? ''))

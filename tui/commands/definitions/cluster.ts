@@ -16,6 +16,7 @@ import { reachabilityNotes } from '../../health/link-problems.js';
 import { describeProblems } from '../../health/problems.js';
 import { fetchSettledStatus } from '../../health/settled-status.js';
 import { groupRows, memberQuorum, type NodeRow, nodeRows } from '../../health/status-rows.js';
+import type { CommandPlace } from '../../syntax/advice.js';
 import { escapeHidden } from '../../syntax/format-value.js';
 import { LISTED_ROWS_MAX } from '../../syntax/limits.js';
 import { defineCommand } from './define-command.js';
@@ -52,7 +53,7 @@ export const CLUSTER_COMMANDS = {
         quorum: memberQuorum(status),
         groups: groupRows(status, status.groups),
         nodes: nodeRows(status, await resolveGroupOrFocus(undefined, call)),
-        warnings: describeProblems(status),
+        warnings: describeProblems(status, call.place),
         tolerance: computeTolerance(status),
       };
       return { result, ...getStatusNotes(status) };
@@ -84,7 +85,7 @@ export const CLUSTER_COMMANDS = {
     format: { description: '`healthy`, or `not healthy` and a line for each problem', text: formatHealth },
     async run(_, call) {
       const status = await fetchSettledStatus(call);
-      const problems = describeProblems(status);
+      const problems = describeProblems(status, call.place);
       const healthy = problems.length === 0;
       return { result: { healthy, problems }, ...(healthy ? {} : { unwell: true }), ...getStatusNotes(status) };
     },
@@ -403,12 +404,12 @@ interface StatusCommandResult extends StatusSummaryInput {
   readonly tolerance: FailureTolerance;
 }
 
-function formatStatus(result: StatusCommandResult): string {
+function formatStatus(result: StatusCommandResult, place: CommandPlace): string {
   const { cluster, quorum, groups, nodes, warnings, odd, machines } = summarizeStatus(result);
   const rows = typeof groups === 'string' ? [`groups ${groups}`, formatTable(odd ?? [])] : [formatTable(groups)];
   const header = `cluster ${escapeHidden(cluster)}  up ${quorum.up} of ${quorum.of}, ${quorum.needed} needed`;
   const machineLines = machines === undefined ? [] : [`machines ${escapeHidden(machines)}`];
-  const tolerance = formatToleranceLines(result.tolerance, nodes).map(escapeHidden);
+  const tolerance = formatToleranceLines(result.tolerance, nodes, place).map(escapeHidden);
   return [
     header,
     formatTable(omitEmptyZones(nodes)),

@@ -4,6 +4,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { CompactionState } from '../../../protocol/schema/compaction.js';
 import { type CommandCall, requireNode } from '../../connection/command-call.js';
 import { formatSize } from '../../format/format.js';
+import { DEFAULT_PLACE, markRemedy } from '../../syntax/advice.js';
 import { compareNames } from '../../syntax/names.js';
 import { defineCommand } from './define-command.js';
 import { isNodeUnreachable } from './file-repair.js';
@@ -107,14 +108,14 @@ async function compactNode(node: string, purge: boolean, call: CommandCall): Pro
   }
 }
 
-function formatCompactions(rows: readonly CompactionRow[]): string {
+function formatCompactions(rows: readonly CompactionRow[], place = DEFAULT_PLACE): string {
   const formatChange = (name: string, before: number | null, after: number | null) =>
     before === null || after === null ? [] : [`${name} ${formatSize(before)} -> ${formatSize(after)}`];
   const formatRow = ({ node, store_before, store_after, files_before, files_after, error }: CompactionRow) => {
     const parts = [
       ...formatChange('state store', store_before, store_after),
       ...formatChange('files', files_before, files_after),
-      ...(error === null ? [] : [`failed: ${error}`]),
+      ...(error === null ? [] : [`failed: ${place.render(markRemedy(error))}`]),
     ];
     return `${node}: ${parts.join(', ')}`;
   };

@@ -1,6 +1,7 @@
 /** The definition of a CLI command: its syntax, its implementation and the display of its result. */
 import type { DeliveryReceipt } from '../../../protocol/schema/receipt.js';
 import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
+import type { CommandPlace, Text } from '../../syntax/advice.js';
 import type {
   ArgumentSpec,
   CliCommandSpec,
@@ -18,7 +19,7 @@ export type ResultFormat<R = unknown> =
   | 'record'
   | 'rows'
   | 'text'
-  | { readonly description: string; text(result: R): string };
+  | { readonly description: string; text(result: R, place: CommandPlace): string };
 
 interface CommandInput<A extends readonly ArgumentSpec[], F extends readonly FlagSpec[]> {
   readonly arguments: ParsedArguments<A>;
@@ -33,8 +34,8 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   readonly format: ResultFormat<NoInfer<R>>;
   rawValues?(result: NoInfer<R>, flags: ParsedFlags<F>): readonly unknown[] | null;
   run(command: CommandInput<A, F>, call: CommandCall): Promise<CommandOutcome<R>>;
-  /** The TUI's success message, with suggested commands in backticks. '' shows only the result. */
-  successText?(result: NonNullable<R>, command: CommandInput<A, F>, node: string | null): string;
+  /** The TUI's success message. '' shows only the result. */
+  successText?(result: NonNullable<R>, command: CommandInput<A, F>, node: string | null): Text;
   notFoundText?(command: CommandInput<A, F>): string;
   /** If true, a shell also prints the text of `successText` or `notFoundText` instead of the result, unless it is ''. */
   readonly printsSummary?: true;

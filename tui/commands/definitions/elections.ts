@@ -1,10 +1,10 @@
 /** CLI commands for leader elections. They use the CLI's lock owner, so a lost leadership is reported as a lost lock. */
 import { encodeCandidateValue } from '../../../protocol/client/locks/election-value.js';
 import type { ElectionLeader } from '../../../protocol/client/types.js';
-import { ConcordError } from '../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { type CommandOutcome, runAsOutcome } from '../../connection/command-call.js';
 import { formatTableOrNone } from '../../format/table.js';
+import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { WAIT_MS_MAX } from '../../syntax/limits.js';
 import { defineCommand } from './define-command.js';
@@ -86,9 +86,9 @@ export const ELECTION_COMMANDS = {
       const cluster = await call.cluster();
       // A reentrant acquisition would succeed without changing the value.
       if (call.locks.holdCount(election) > 0)
-        throw new ConcordError(
+        throw new AdviceError(
           'INVALID',
-          `this session already holds the lock of election ${election}: run \`resign ${formatValue(election)}\` first`,
+          advice`this session already holds the lock of election ${election}: run ${suggest(`resign ${formatValue(election)}`)} first`,
         );
       return runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (options) => {
         const acquiring = call.locks
@@ -98,7 +98,8 @@ export const ELECTION_COMMANDS = {
         return toLeaderRow(election, lock && { value, token: lock.token, clientId: cluster.clientId });
       });
     },
-    successText: ({ election }) => `you lead ${election} until \`resign ${formatValue(election)}\` or exit`,
+    successText: ({ election }) =>
+      advice`you lead ${election} until ${suggest(`resign ${formatValue(election)}`)} or exit`,
     canBlock: true,
   }),
   resign: defineCommand({
@@ -114,9 +115,9 @@ export const ELECTION_COMMANDS = {
     async run({ arguments: { election } }, call) {
       const lock = call.locks.latestHold(election);
       if (lock?.mode !== 'x')
-        throw new ConcordError(
+        throw new AdviceError(
           'NOT_HOLDER',
-          `this session does not lead election ${election}: to depose another leader, use \`revoke ${formatValue(election)}\``,
+          advice`this session does not lead election ${election}: to depose another leader, use ${suggest(`revoke ${formatValue(election)}`)}`,
         );
       return runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (options) => {
         // `acquire` can have added reentrant holds.

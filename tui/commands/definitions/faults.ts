@@ -6,6 +6,7 @@ import { CONNECTION_WAIT_MS, waitForConnection } from '../../connection/connecti
 import { pluralize } from '../../format/format.js';
 import { formatTable } from '../../format/table.js';
 import { type ClusterStatus, fetchClusterStatus, type MemberStatus } from '../../health/cluster-status.js';
+import { AdviceError, advice, suggest, type Text } from '../../syntax/advice.js';
 import { formatList } from '../../syntax/names.js';
 import type { PartitionSides } from '../../syntax/partition-sides.js';
 import { defineCommand } from './define-command.js';
@@ -47,7 +48,7 @@ export const FAULT_COMMANDS = {
       const summary = flags['one-way']
         ? `messages from ${left} to ${right} are dropped`
         : `${left} partitioned from ${right}`;
-      return `${summary} until \`heal\``;
+      return advice`${summary} until ${suggest('heal')}`;
     },
   }),
   slow: defineCommand({
@@ -194,10 +195,10 @@ function formatFaults({ faults }: ActiveFaults): string {
   return faults.length === 0 ? 'no faults' : formatTable(faults);
 }
 
-function summarizeFaults({ faults }: ActiveFaults): string {
+function summarizeFaults({ faults }: ActiveFaults): Text {
   return faults.length === 0
     ? 'no active faults'
-    : `${pluralize(faults.length, 'fault')} active: \`heal\` removes ${faults.length === 1 ? 'it' : 'them'}`;
+    : advice`${pluralize(faults.length, 'fault')} active: ${suggest('heal')} removes ${faults.length === 1 ? 'it' : 'them'}`;
 }
 
 /** Returns the remaining faults. A node that is down has none, but an unresponsive node keeps its faults. */
@@ -239,7 +240,10 @@ async function injectPartition(
   // The parser cannot detect this if one of the two is `leader`.
   const repeated = named.find((node, i) => named.indexOf(node) !== i);
   if (repeated !== undefined)
-    throw new ConcordError('INVALID', `node ${repeated} is listed twice: to isolate it, run \`partition ${repeated}\``);
+    throw new AdviceError(
+      'INVALID',
+      advice`node ${repeated} is listed twice: to isolate it, run ${suggest(`partition ${repeated}`)}`,
+    );
   const status = await fetchClusterStatus(call);
   const others = status.members.filter(({ id }) => (right.length === 0 ? !left.includes(id) : right.includes(id)));
   if (others.length === 0 && right.length === 0)

@@ -15,6 +15,7 @@ import { isStandardInput } from '../../../protocol/platform/standard-paths.js';
 import { type CommandCall, type CommandOutcome, runWithReceipt } from '../../connection/command-call.js';
 import { formatSize } from '../../format/format.js';
 import { resolveDestination, saveToDestination } from '../../platform/local-file.js';
+import { AdviceError, advice, suggest, suggestInShell, type Text } from '../../syntax/advice.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { compareNames, formatList } from '../../syntax/names.js';
 import { formatPath } from '../../syntax/path-text.js';
@@ -57,7 +58,10 @@ export const FILE_COMMANDS = {
     section: 'files',
     arguments: [
       LOCAL_FILE_ARGUMENT,
-      { ...PATH_ARGUMENT, adviceIfInvalid: '`put` uploads a file; to set a key, use `write <key> <value>`' },
+      {
+        ...PATH_ARGUMENT,
+        adviceIfInvalid: advice`\`put\` uploads a file; to set a key, use ${suggest('write <key> <value>')}`,
+      },
     ],
     flags: [
       { name: 'create', kind: 'switch', help: 'fail if the file already exists' },
@@ -132,7 +136,10 @@ export const FILE_COMMANDS = {
   get: defineCommand({
     section: 'files',
     arguments: [
-      { ...PATH_ARGUMENT, adviceIfInvalid: '`get` downloads a file; to get the value of a key, use `read <key>`' },
+      {
+        ...PATH_ARGUMENT,
+        adviceIfInvalid: advice`\`get\` downloads a file; to get the value of a key, use ${suggest('read <key>')}`,
+      },
       {
         name: 'local',
         kind: 'path',
@@ -241,7 +248,7 @@ export const FILE_COMMANDS = {
       return toOutcome({ path, version: entry });
     },
     successText: ({ path }) =>
-      `deleted ${path}; for 24 hours, \`revert\` can restore a version listed by \`versions ${formatValue(path)}\``,
+      advice`deleted ${path}; for 24 hours, \`revert\` can restore a version listed by ${suggest(`versions ${formatValue(path)}`)}`,
   }),
   mv: defineCommand({
     section: 'files',
@@ -325,7 +332,7 @@ async function upload(
 }
 
 /** Returns a warning if an empty file has replaced a non-empty one, as after `false | concord put - f`, or null. */
-async function warnIfEmptied({ path, version, size: bytes }: StoredFile, call: CommandCall): Promise<string | null> {
+async function warnIfEmptied({ path, version, size: bytes }: StoredFile, call: CommandCall): Promise<Text | null> {
   if (bytes > 0) return null;
   // The file is already stored, so an error in listing its versions must not fail the command.
   const versions = await (await call.cluster()).files.versions(path, call.callOptions(call.node)).catch(() => []);
@@ -333,15 +340,15 @@ async function warnIfEmptied({ path, version, size: bytes }: StoredFile, call: C
   if (previous === undefined || previous.sha256 === null) return null;
   const name = formatValue(path);
   const summary = `version ${previous.version} of ${name}, ${formatSize(previous.size)}, was replaced by an empty file`;
-  return `${summary}: \`revert ${name} ${previous.version}\` restores it`;
+  return advice`${summary}: ${suggest(`revert ${name} ${previous.version}`)} restores it`;
 }
 
 function takeStdin(call: CommandCall): Readable {
   const input = call.takeInput();
   if (input !== null) return input;
-  throw new ConcordError(
+  throw new AdviceError(
     'USAGE',
-    'cannot read a file from standard input here: name a local file, or run `concord put - path` in a shell',
+    advice`cannot read a file from standard input here: name a local file, or run ${suggestInShell('put - path')} in a shell`,
   );
 }
 
@@ -363,9 +370,9 @@ async function download(
   const destination = await resolveDestination(path, local);
   if (local === undefined && destination.existing !== undefined) {
     const name = basename(path);
-    throw new ConcordError(
+    throw new AdviceError(
       'LOCAL_FILE',
-      `local file ${name} already exists: to overwrite it, name the destination, as in \`get ${formatPath(path)} ${formatPath(`./${name}`)}\``,
+      advice`local file ${name} already exists: to overwrite it, name the destination, as in ${suggest(`get ${formatPath(path)} ${formatPath(`./${name}`)}`)}`,
     );
   }
   return withProgress(call, (onProgress) =>
@@ -472,15 +479,21 @@ function ifVersionOption(ifVersion: number | undefined): { ifVersion?: number } 
 /** In Redis and etcdctl, `get` reads a key, so the error for a missing file suggests the `read` command. */
 function withReadAdvice(error: unknown, path: string): unknown {
   if (!(error instanceof ConcordError) || error.code !== 'NO_SUCH_FILE') return error;
-  return withAdvice(error, `\`get\` downloads a file; to get the value of a key, use \`read ${formatValue(path)}\``);
+  return withAdvice(
+    error,
+    advice`\`get\` downloads a file; to get the value of a key, use ${suggest(`read ${formatValue(path)}`)}`,
+  );
 }
 
 function withWriteAdvice(error: unknown, local: string): unknown {
   if (!(error instanceof ConcordError) || error.code !== 'LOCAL_FILE') return error;
   if (local === '-' || extname(local) !== '' || existsSync(local)) return error;
-  return withAdvice(error, `\`put\` uploads a file; to set a key, use \`write ${formatValue(local)} <value>\``);
+  return withAdvice(
+    error,
+    advice`\`put\` uploads a file; to set a key, use ${suggest(`write ${formatValue(local)} <value>`)}`,
+  );
 }
 
-function withAdvice({ code, message, definite, details }: ConcordError, advice: string): ConcordError {
-  return new ConcordError(code, `${message.replace(/\.$/, '')}. ${advice}`, { definite, details });
+function withAdvice({ code, message, definite, details }: ConcordError, nextStep: Text): ConcordError {
+  return new AdviceError(code, advice`${message.replace(/\.$/, '')}. ${nextStep}`, { definite, details });
 }

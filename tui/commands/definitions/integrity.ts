@@ -6,6 +6,7 @@ import { type CommandCall, type CommandOutcome, outcomeOf, resolveGroup } from '
 import { pluralize } from '../../format/format.js';
 import { formatTable } from '../../format/table.js';
 import { fetchClusterStatus, replicasOf } from '../../health/cluster-status.js';
+import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { formatList } from '../../syntax/names.js';
 import { defineCommand } from './define-command.js';
 import { markPartial } from './partial-results.js';
@@ -78,7 +79,7 @@ export const INTEGRITY_COMMANDS = {
     format: 'record',
     run: ({ arguments: { group, index }, flags }, call) => skipLogEntry(group, index, flags.force === true, call),
     successText: ({ group, index, operation, resumed }) =>
-      `skipped entry ${index} (${operation}) of ${group}${resumed.length > 0 ? ` on ${formatList(resumed)}` : ''}: check \`health\``,
+      advice`skipped entry ${index} (${operation}) of ${group}${resumed.length > 0 ? ` on ${formatList(resumed)}` : ''}: check ${suggest('health')}`,
   }),
 } as const;
 
@@ -143,9 +144,13 @@ async function skipLogEntry(
   // Do not accept a queue name for its shard here, because a typo must not skip an entry of the wrong group.
   const { groups } = await call.groups();
   if (!groups.includes(group))
-    throw new ConcordError('NO_SUCH_GROUP', `there is no Raft group ${group}: \`health\` names the stopped groups`, {
-      details: { group },
-    });
+    throw new AdviceError(
+      'NO_SUCH_GROUP',
+      advice`there is no Raft group ${group}: ${suggest('health')} names the stopped groups`,
+      {
+        details: { group },
+      },
+    );
   const stopped = replicasOf(await fetchClusterStatus(call), group).filter(
     ({ state }) => state.stopped?.cause === 'entry',
   );
@@ -156,7 +161,10 @@ async function skipLogEntry(
       stoppedIndex === undefined
         ? 'no log entry is blocking this Raft group (the entry may already have been skipped)'
         : `the group is stopped at entry ${stoppedIndex}`;
-    throw new ConcordError('INVALID', `cannot skip entry ${index} of ${group}: ${reason}; see \`health\``);
+    throw new AdviceError(
+      'INVALID',
+      advice`cannot skip entry ${index} of ${group}: ${reason}; see ${suggest('health')}`,
+    );
   }
   const receipt = await (await call.cluster()).admin('skip', { group, index, force }, call.callOptions(node));
   const deadline = performance.now() + call.timeout_ms;

@@ -3,6 +3,7 @@ import type { JobEvent, LifecycleEvent, Queue } from '../../../protocol/client/t
 import { ConcordError } from '../../../protocol/errors.js';
 import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
 import { formatTableOrNone } from '../../format/table.js';
+import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { formatName } from '../../syntax/format-value.js';
 import { findResultDecoder } from './bullmq-queues.js';
 import { defineCommand } from './define-command.js';
@@ -122,9 +123,9 @@ async function requireRetention(name: string, call: CommandCall, acceptsJobs = f
   const queue = (await call.cluster()).queue(name);
   const { keep_ms, keep_completed, keep_completed_ms } = await queue.settings(undefined, call.callOptions(call.node));
   if (keep_ms > 0 || (acceptsJobs && keep_completed + keep_completed_ms > 0)) return queue;
-  throw new ConcordError(
+  throw new AdviceError(
     'INVALID',
-    `queue ${name} retains no ${keep_completed + keep_completed_ms > 0 ? 'job events' : 'job events or completed jobs'}: enable that with \`queue ${formatName(name)} set keep=1h\``,
+    advice`queue ${name} retains no ${keep_completed + keep_completed_ms > 0 ? 'job events' : 'job events or completed jobs'}: enable that with ${suggest(`queue ${formatName(name)} set keep=1h`)}`,
   );
 }
 

@@ -5,6 +5,7 @@ import type { JobChangeOptions, JobInfo } from '../../../protocol/client/types.j
 import { ConcordError } from '../../../protocol/errors.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
+import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { escapeHidden, formatValue } from '../../syntax/format-value.js';
 import { isBullMQ, openQueue, readListedJobs } from './bullmq-queues.js';
 import { defineCommand } from './define-command.js';
@@ -95,9 +96,15 @@ export const JOB_COMMANDS = {
       if (flags.completed && (flags.flow || (action !== 'retry' && action !== 'cancel' && action !== 'remove')))
         throw new ConcordError('USAGE', '--completed needs the action `retry` or `cancel`, without --flow');
       if (flags.flow && action !== 'retry' && action !== 'cancel' && action !== 'remove')
-        throw new ConcordError('USAGE', '--flow needs the action `retry` or `cancel`: `job jobs 17 retry --flow`');
+        throw new AdviceError(
+          'USAGE',
+          advice`--flow needs the action \`retry\` or \`cancel\`: ${suggest('job jobs 17 retry --flow')}`,
+        );
       if ((action === 'reschedule') !== (delay !== undefined))
-        throw new ConcordError('USAGE', 'only `reschedule` takes a delay, and needs one: `job jobs 17 reschedule 10m`');
+        throw new AdviceError(
+          'USAGE',
+          advice`only \`reschedule\` takes a delay, and needs one: ${suggest('job jobs 17 reschedule 10m')}`,
+        );
       const id = await findJobId(queue, givenId, flags, call);
       const { entry, toOutcome } = await runWithReceipt<JobResult>(call, async (options) => {
         const handle = await openQueue(queue, call);

@@ -1,6 +1,7 @@
 /** The `keys` command, which lists keys in sorted order. */
 
 import { runWithReceipt } from '../../connection/command-call.js';
+import { advice, suggest } from '../../syntax/advice.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { defineCommand } from './define-command.js';
 import { PARTIAL_HELP, ShardListing } from './partial-results.js';
@@ -51,7 +52,7 @@ export const KEY_COMMANDS = {
         '--after',
         formatValue(entry[n - 1]),
       ].join(' ');
-      return listing.finish({ ...page, notes: [`more keys exist: continue with \`${nextCommand}\``] });
+      return listing.finish({ ...page, notes: [advice`more keys exist: continue with ${suggest(`${nextCommand}`)}`] });
     },
     rawValues: (rows) => rows.map(({ key }) => key),
   }),

@@ -15,6 +15,7 @@ import {
 import { type CommandCall, type CommandOutcome, outcomeOf, runAsOutcome } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
 import { formatRecord, formatTable, type TableRow } from '../../format/table.js';
+import { advice, suggest, suggestInShell, type Text } from '../../syntax/advice.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { formatList } from '../../syntax/names.js';
 import { defineCommand } from './define-command.js';
@@ -107,7 +108,7 @@ export const LOCK_COMMANDS = {
     help: 'release a lock',
     details: '`held`: how many more times this session must release the lock. At 0, the session no longer holds it.',
     examples: ['release build', 'release build --token 118'],
-    tooManyArgumentsMessage: '`release` takes one lock name and no mode: run `release <name>` for each lock',
+    tooManyArgumentsMessage: advice`\`release\` takes one lock name and no mode: run ${suggest('release <name>')} for each lock`,
     format: 'record',
     async run({ arguments: { lock }, flags: { token } }, call) {
       const cluster = await call.cluster();
@@ -223,8 +224,7 @@ export const LOCK_COMMANDS = {
     details:
       "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: the holders of the lock, as {session, client, owner, mode, count, age, left, note}, where `left` is the remaining time of --hold or of a lease. A lease has the session 0.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion}, where `left` is the remaining wait time.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
     examples: ['lock build'],
-    tooManyArgumentsMessage:
-      '`lock <name>` only shows a lock. To take it, use `acquire <name>`; to run a program under it, use `concord with-lock <name> -- <program>`',
+    tooManyArgumentsMessage: advice`\`lock <name>\` only shows a lock. To take it, use ${suggest('acquire <name>')}; to run a program under it, use ${suggestInShell('with-lock <name> -- <program>')} in a shell`,
     format: { description: 'one line, a table of holders and a table of waiters', text: formatLock },
     async run({ arguments: { lock } }, call) {
       const cluster = await call.cluster();
@@ -236,7 +236,7 @@ export const LOCK_COMMANDS = {
       return outcomeOf(receipt, { lock, mode, ...parties, lastToken, delay: delay_ms || null });
     },
     successText({ lock, mode, queue, lastToken }) {
-      if (mode === null) return `lock ${lock} is not held: \`acquire ${formatValue(lock)}\` takes it`;
+      if (mode === null) return advice`lock ${lock} is not held: ${suggest(`acquire ${formatValue(lock)}`)} takes it`;
       const wait = queue.length === 0 ? '' : `, and has ${pluralize(queue.length, 'waiter')}`;
       return `${lock} is held in ${LOCK_MODE_WORDS[mode]} mode with token ${lastToken}${wait}`;
     },
@@ -394,13 +394,13 @@ function toHeldLockRow({ name, mode, token }: Lock, cluster: Cluster) {
 function describeAcquired(
   held: HeldLockRow | HeldLockRow[],
   { arguments: { locks }, flags }: { arguments: { locks: readonly string[] }; flags: HoldFlags },
-): string {
+): Text {
   const [first = ''] = locks;
   const [summary, release] = Array.isArray(held)
     ? [describeHolds(held), 'you release them']
-    : [describeHold(first, held.mode), `\`release ${formatValue(first)}\``];
-  if (flags.hold) return `${summary} for ${formatDuration(flags.hold)}, or until ${release}`;
-  return `${summary} until ${release} or exit`;
+    : [describeHold(first, held.mode), suggest(`release ${formatValue(first)}`)];
+  if (flags.hold) return advice`${summary} for ${formatDuration(flags.hold)}, or until ${release}`;
+  return advice`${summary} until ${release} or exit`;
 }
 
 function describeHold(lock: string, mode: LockMode | null): string {

@@ -3,6 +3,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import { type CommandCall, requireNode } from '../../connection/command-call.js';
 import { withTimeout } from '../../platform/control-flow.js';
 import type { NodeAction } from '../../supervisor/types.js';
+import { advice, suggest, type Text } from '../../syntax/advice.js';
 import type { CliCommandSpec } from '../../syntax/command-spec.js';
 import { defineCommand } from './define-command.js';
 
@@ -17,14 +18,14 @@ export const NODE_COMMANDS = {
     help: 'stop a local node gracefully',
     details: 'The node first transfers the leadership of its Raft groups to other nodes.',
     failsIf: 'the node did not stop in time and was killed',
-    successText: ({ node }) => `stopped ${node}: \`start ${node}\` restarts it`,
+    successText: ({ node }) => advice`stopped ${node}: ${suggest(`start ${node}`)} restarts it`,
   }),
   kill: defineNodeCommand('kill', {
     synonyms: ['crash'],
     help: 'kill a local node to simulate a crash',
     details:
       'Sends SIGKILL. No acknowledged data is lost. `kill leader` causes an election in the displayed Raft group.',
-    successText: ({ node }) => `killed ${node}: \`start ${node}\` restarts it`,
+    successText: ({ node }) => advice`killed ${node}: ${suggest(`start ${node}`)} restarts it`,
   }),
   restart: defineNodeCommand('restart', {
     help: 'stop a local node and start it again',
@@ -35,7 +36,7 @@ export const NODE_COMMANDS = {
     synonyms: ['freeze', 'suspend'],
     help: 'freeze the process of a local node',
     details: 'Sends SIGSTOP. The node keeps its connections open but stops responding until `resume`.',
-    successText: ({ node }) => `paused ${node} until \`resume ${node}\``,
+    successText: ({ node }) => advice`paused ${node} until ${suggest(`resume ${node}`)}`,
   }),
   resume: defineNodeCommand('resume', {
     synonyms: ['unfreeze', 'unpause', 'continue'],
@@ -49,7 +50,7 @@ function defineNodeCommand(
   verb: NodeAction,
   texts: Pick<CliCommandSpec, 'synonyms' | 'help' | 'details'> & {
     readonly failsIf?: string;
-    successText(result: { readonly node: string }): string;
+    successText(result: { readonly node: string }): Text;
   },
 ) {
   return defineCommand({
@@ -102,5 +103,9 @@ async function controlNode(verb: NodeAction, node: string, call: CommandCall) {
   if (verb === 'start' || verb === 'restart') await call.awaitConnection(id).catch(() => {});
   const result = { node: id, state, pid };
   if (verb !== 'stop' || state !== 'killed') return { result };
-  return { result, unwell: true as const, summary: `${id} ${reason || 'was killed'}: \`start ${id}\` restarts it` };
+  return {
+    result,
+    unwell: true as const,
+    summary: advice`${id} ${reason || 'was killed'}: ${suggest(`start ${id}`)} restarts it`,
+  };
 }

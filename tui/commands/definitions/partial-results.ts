@@ -3,6 +3,7 @@ import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { CommandCall, CommandOutcome, UnavailableParts } from '../../connection/command-call.js';
 import type { MemberResponse } from '../../health/cluster-status.js';
+import { advice, suggest } from '../../syntax/advice.js';
 import { compareNames, formatNames } from '../../syntax/names.js';
 
 /** Timeout of a listing while a shard has no leader. It outlasts an election, so a failover omits no data. */
@@ -66,6 +67,6 @@ export function markFailedNodes<R>(
 export function markPartial<R>(outcome: CommandOutcome<R>, unavailable: UnavailableParts): CommandOutcome<R> {
   const names = [...unavailable.groups, ...unavailable.nodes];
   if (names.length === 0) return outcome;
-  const note = `partial result: ${names.join(', ')} ${names.length === 1 ? 'is' : 'are'} unavailable; see \`health\``;
+  const note = advice`partial result: ${names.join(', ')} ${names.length === 1 ? 'is' : 'are'} unavailable; see ${suggest('health')}`;
   return { ...outcome, unwell: true, unavailable, notes: [note, ...(outcome.notes ?? [])] };
 }

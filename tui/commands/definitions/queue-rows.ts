@@ -17,6 +17,7 @@ import {
 import { type CommandCall, type CommandOutcome, runAsOutcome } from '../../connection/command-call.js';
 import { formatDuration } from '../../format/format.js';
 import { formatRecord } from '../../format/table.js';
+import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { DURATION_MS_MAX } from '../../syntax/limits.js';
 import { parseDuration } from '../../syntax/value.js';
 import { conflictsWithBullMQ, openQueue, SETTINGS_ADVICE, warnOfBullMQ } from './bullmq-queues.js';
@@ -180,7 +181,10 @@ async function readQueueRow(
 function parseMessageId(args: readonly string[]): number {
   const [id = ''] = args;
   if (args.length === 1 && /^[1-9]\d{0,14}$/.test(id)) return Number(id);
-  throw new ConcordError('USAGE', 'expected one message ID as listed by `peek`, as in `queue jobs remove 17`');
+  throw new AdviceError(
+    'USAGE',
+    advice`expected one message ID as listed by \`peek\`, as in ${suggest('queue jobs remove 17')}`,
+  );
 }
 
 function examplesFor(arg: string, setting: QueueSettingDeclaration | undefined): string {

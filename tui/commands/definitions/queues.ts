@@ -11,6 +11,7 @@ import { NACK_PARAMS, REJECT_PARAMS, TAKEN_MESSAGE } from '../../../protocol/sch
 import type { MessageState } from '../../../protocol/schema/services/queue-model.js';
 import { outcomeOf, runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
+import { advice, suggest } from '../../syntax/advice.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { formatList } from '../../syntax/names.js';
 import { bodyTooBigError, readBodyFile } from './body-file.js';
@@ -207,7 +208,7 @@ export const QUEUE_COMMANDS = {
       const count = pluralize(others.length + 1, 'message');
       if (flags['auto-ack']) return count;
       const until = flags.visibility ? ` within ${formatDuration(flags.visibility)}` : '';
-      return `${count}: when done, \`ack ${first.receipt}\`${until}`;
+      return advice`${count}: when done, ${suggest(`ack ${first.receipt}`)}${until}`;
     },
     showsResultRows: true,
     canBlock: true,
@@ -501,7 +502,7 @@ export const QUEUE_COMMANDS = {
       const subject = `${group === undefined ? '' : `message group ${group} of `}queue ${queue}`;
       if (action === 'pause' && what.length > 0) return `paused ${subject}: ${formatDuration(pausedFor ?? 0)} left`;
       if (action === 'pause')
-        return `paused queue ${queue}: no messages are delivered until \`queue ${formatValue(queue)} resume\``;
+        return advice`paused queue ${queue}: no messages are delivered until ${suggest(`queue ${formatValue(queue)} resume`)}`;
       if (action === 'resume') return `resumed ${subject}`;
       if (action === 'set') return `set ${formatList(what)} on queue ${queue}`;
       if (action === 'remove') return `deleted message ${what[0]} from queue ${queue}`;

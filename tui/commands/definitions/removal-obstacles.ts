@@ -10,13 +10,14 @@ import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { type ClusterStatus, clusterMapOf, isUp, replicasOf } from '../../health/cluster-status.js';
 import { diskFailureOf } from '../../health/quorum-health.js';
 import { type GroupRow, groupRows, isLeaving } from '../../health/status-rows.js';
+import { advice, suggest, type Text } from '../../syntax/advice.js';
 import { formatList, formatNames } from '../../syntax/names.js';
 
 export interface RemovalObstacle {
   readonly code: 'LAST_MEMBER' | 'REMOVAL_BLOCKED';
   readonly reason: string;
   /** Advice for the user; empty if the standard hint for the error `code` already gives the next step. */
-  readonly nextStep: string;
+  readonly nextStep: Text;
   readonly groups: readonly string[];
   /** True if the node to remove is down, and only other down members block it. Removing them too unblocks it. */
   readonly isBlockedByDownPeers?: boolean;
@@ -73,7 +74,7 @@ export function findGroupObstacle(status: ClusterStatus, node: string, isKilled:
     return {
       code: 'REMOVAL_BLOCKED',
       reason: `there is no quorum in ${formatNames(blocked)} because ${formatList(unwritable)} cannot write to disk, and a Raft group cannot change its members without a quorum`,
-      nextStep: 'Run `health`, and repair or free the disks that it names',
+      nextStep: advice`Run ${suggest('health')}, and repair or free the disks that it names`,
       groups: blocked,
     };
 

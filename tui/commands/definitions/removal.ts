@@ -16,6 +16,7 @@ import {
 } from '../../health/cluster-status.js';
 import { describeSnapshotFailure } from '../../health/snapshot-problems.js';
 import { isLeaving } from '../../health/status-rows.js';
+import { AdviceError, advice, suggest, suggestInShell, type Text } from '../../syntax/advice.js';
 import { formatList } from '../../syntax/names.js';
 import {
   canFilesBlockRemoval,
@@ -63,9 +64,9 @@ export async function requireRemovable(node: string, isForced: boolean, call: Co
   const state = leaving
     ? `${node} stays marked as leaving from an earlier \`remove\``
     : `${node} is not marked as leaving`;
-  throw new ConcordError(
+  throw new AdviceError(
     code,
-    `cannot remove ${node}: ${reason}. Nothing was changed: ${state}. ${nextStep}`.trimEnd(),
+    advice`cannot remove ${node}: ${reason}. Nothing was changed: ${state}.${nextStep && ' '}${nextStep}`,
     {
       details: { node, leaving, groups },
     },
@@ -85,8 +86,8 @@ export async function withRemovalError<T>(node: string, step: Promise<T>): Promi
     if (!(error instanceof ConcordError) || !codes.includes(error.code)) throw error;
     const { code, message, definite, details } = error;
     const state = definite ? `This command did not mark ${node}` : `${node} may or may not be marked`;
-    const text = `cannot remove ${node}: ${message}. ${state} as leaving. Run \`concord doctor\`, then retry`;
-    throw new ConcordError(code, text, { definite, details });
+    const text = advice`cannot remove ${node}: ${message}. ${state} as leaving. Run ${suggestInShell('doctor')} in a shell, then retry`;
+    throw new AdviceError(code, text, { definite, details });
   }
 }
 
@@ -101,7 +102,12 @@ export async function awaitRemoval(
     return await pollUntilRemoved(node, initialShards, call, timing);
   } catch (error) {
     if (!(error instanceof ConcordError) || error.code !== 'CANCELLED') throw error;
-    throw stillLeavingError(node, 'the wait was interrupted', '`nodes` shows when it has left', 'CANCELLED');
+    throw stillLeavingError(
+      node,
+      'the wait was interrupted',
+      advice`${suggest('nodes')} shows when it has left`,
+      'CANCELLED',
+    );
   }
 }
 
@@ -155,12 +161,11 @@ async function pollUntilRemoved(
   }
 }
 
-const STALLED_ADVICE =
-  'Run `concord doctor`; `groups` shows the shards that are moving, and `verify` finds corrupt files';
+const STALLED_ADVICE = advice`Run ${suggestInShell('doctor')} in a shell; ${suggest('groups')} shows the shards that are moving, and ${suggest('verify')} finds corrupt files`;
 
-function stillLeavingError(node: string, reason: string, nextStep: string, code: ErrorCode = 'TIMEOUT'): ConcordError {
+function stillLeavingError(node: string, reason: string, nextStep: Text, code: ErrorCode = 'TIMEOUT'): ConcordError {
   const state = 'It stays marked as leaving, and the cluster finishes the removal when it can';
-  return new ConcordError(code, `${node} is still leaving: ${reason}. ${state}. ${nextStep}`.trimEnd(), {
+  return new AdviceError(code, advice`${node} is still leaving: ${reason}. ${state}.${nextStep && ' '}${nextStep}`, {
     details: { node, leaving: true },
   });
 }

@@ -10,6 +10,7 @@ import {
   type FailureTolerance,
   stayingMembers,
 } from '../../health/failure-tolerance.js';
+import { advice, DEFAULT_PLACE, suggest, type Text } from '../../syntax/advice.js';
 import { formatList } from '../../syntax/names.js';
 import { defineCommand } from './define-command.js';
 import { formatToleranceLines, type ZonedNode } from './tolerance-text.js';
@@ -86,13 +87,17 @@ function upgradeNeededError(problem: string): ConcordError {
   return new ConcordError('UNKNOWN_COMMAND', `${problem}: all nodes must be running release 0.3.0 or later`);
 }
 
-function getReplicaCountWarnings(replicas: number): string[] {
-  if (replicas === 1) return ['with 1 replica, the loss of any node loses data; `replicas 3` undoes this'];
+function getReplicaCountWarnings(replicas: number): Text[] {
+  if (replicas === 1)
+    return [advice`with 1 replica, the loss of any node loses data; ${suggest('replicas 3')} undoes this`];
   if (replicas % 2 === 1) return [];
   return [`${replicas} replicas survive no more failures than ${replicas - 1}: prefer an odd number`];
 }
 
-function formatReplicas({ replicas, previous, shards, placed, nodes, tolerance }: ReplicasResult): string {
+function formatReplicas(
+  { replicas, previous, shards, placed, nodes, tolerance }: ReplicasResult,
+  place = DEFAULT_PLACE,
+): string {
   const change = previous === null || previous === replicas ? '' : ` (was ${previous})`;
   const target = Math.min(replicas, nodes.length);
   const progress = `${placed} of ${pluralize(shards, 'shard')} in place, on ${pluralize(target, 'node')} each`;
@@ -103,7 +108,7 @@ function formatReplicas({ replicas, previous, shards, placed, nodes, tolerance }
       : [];
   const outlook =
     placed < shards
-      ? '; the other shards move in the background: watch the progress with `replicas` or `groups`'
+      ? advice`; the other shards move in the background: watch the progress with ${suggest('replicas')} or ${suggest('groups')}`
       : target < replicas
         ? '; shards get more replicas as nodes join'
         : '';
@@ -111,8 +116,8 @@ function formatReplicas({ replicas, previous, shards, placed, nodes, tolerance }
   const isShrinking = 2 * tolerance.node_failures + 1 > target;
   return [
     `replication factor ${replicas}${change}`,
-    `${progress}${outlook}`,
+    `${progress}${place.render(outlook)}`,
     ...blocked,
-    ...(isShrinking ? [] : formatToleranceLines(tolerance, nodes)),
+    ...(isShrinking ? [] : formatToleranceLines(tolerance, nodes, place)),
   ].join('\n');
 }

@@ -1,5 +1,4 @@
-/** CLI commands that change what the TUI displays. The TUI runs them itself, in `screen/view-commands.ts`. */
-import { ConcordError } from '../../../protocol/errors.js';
+import { AdviceError, advice, type Text } from '../../syntax/advice.js';
 import { defineCommand } from './define-command.js';
 
 export const PANEL_CHOICES = {
@@ -12,8 +11,8 @@ export const PANEL_CHOICES = {
   slowest: { help: 'the slowest commands (F8)', effect: 'none' },
 } as const;
 
-/** The common part of the commands that work only in the TUI. `advice` is the next step for a user elsewhere. */
-export function screenOnly(name: string, advice = 'start `concord` in a terminal, and type it there') {
+/** The common part of the commands that work only in the TUI. `nextStep` is for a user elsewhere. */
+export function screenOnly(name: string, nextStep: Text = 'start `concord` in a terminal, and type it there') {
   return {
     section: 'terminal',
     isScreenOnly: true,
@@ -21,7 +20,7 @@ export function screenOnly(name: string, advice = 'start `concord` in a terminal
     returns: 'nothing',
     format: { description: 'nothing; the command works only in the TUI', text: () => '' },
     run: (): Promise<never> =>
-      Promise.reject(new ConcordError('USAGE', `\`${name}\` works only at the prompt of the TUI: ${advice}`)),
+      Promise.reject(new AdviceError('USAGE', advice`\`${name}\` works only at the prompt of the TUI: ${nextStep}`)),
   } as const;
 }
 

@@ -4,6 +4,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { ACQUIRE_PERMITS_PARAMS, PERMIT_HOLDER } from '../../../protocol/schema/services/semaphores.js';
 import { outcomeOf } from '../../connection/command-call.js';
+import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { formatName } from '../../syntax/format-value.js';
 import { defineCommand } from './define-command.js';
 
@@ -50,7 +51,10 @@ export const SEMAPHORE_COMMANDS = {
       switch (action) {
         case 'set':
           if (n === undefined)
-            throw new ConcordError('USAGE', `missing the number of permits, as in \`sem ${formatName(name)} set 3\``);
+            throw new AdviceError(
+              'USAGE',
+              advice`missing the number of permits, as in ${suggest(`sem ${formatName(name)} set 3`)}`,
+            );
           return toSemaphoreChangeOutcome(await cluster.command('sem.set', [name, n], options), name);
         case 'acquire': {
           const argument = ACQUIRE_PERMITS_PARAMS.toTuple({ owner, name, permits: n, wait_ms });

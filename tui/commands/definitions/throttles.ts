@@ -6,6 +6,7 @@ import { formatExactMs } from '../../../protocol/schema/services/command-format.
 import { QUEUE_THROTTLE_SERVICE } from '../../../protocol/schema/services/queue-throttles.js';
 import { runAsOutcome } from '../../connection/command-call.js';
 import { formatDuration } from '../../format/format.js';
+import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { parseDuration } from '../../syntax/value.js';
 import { defineCommand } from './define-command.js';
 import { changeDelivery } from './messages.js';
@@ -75,7 +76,8 @@ export function parsePause(args: readonly string[], group: string | undefined): 
   if (text === undefined)
     throw new ConcordError('USAGE', 'a message group can be paused only for a time: add a duration, as in `pause 30s`');
   const ms = args.length > 1 ? undefined : parseDuration(text);
-  if (ms === undefined) throw new ConcordError('USAGE', 'expected one duration, as in `queue jobs pause 30s`');
+  if (ms === undefined)
+    throw new AdviceError('USAGE', advice`expected one duration, as in ${suggest('queue jobs pause 30s')}`);
   return checkPause(ms);
 }
 

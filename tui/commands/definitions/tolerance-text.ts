@@ -7,6 +7,7 @@ import {
 } from '../../../protocol/schema/primitives/replication.js';
 import { pluralize } from '../../format/format.js';
 import type { FailureTolerance } from '../../health/failure-tolerance.js';
+import { advice, DEFAULT_PLACE, suggest, type Text } from '../../syntax/advice.js';
 import { formatList, formatNames } from '../../syntax/names.js';
 
 export interface ZonedNode {
@@ -14,7 +15,11 @@ export interface ZonedNode {
   readonly zone: string | null;
 }
 
-export function formatToleranceLines(tolerance: FailureTolerance, nodes: readonly ZonedNode[]): string[] {
+export function formatToleranceLines(
+  tolerance: FailureTolerance,
+  nodes: readonly ZonedNode[],
+  place = DEFAULT_PLACE,
+): string[] {
   // During an outage, showing the tolerance with all nodes up would be misleading.
   if (tolerance.node_failures_left === null)
     return ['too many nodes are down now: some or all commands fail until they return'];
@@ -23,7 +28,7 @@ export function formatToleranceLines(tolerance: FailureTolerance, nodes: readonl
     describeZoneTolerance(tolerance, nodes),
     `cache writes with \`memory\` durability survive ${formatFailures(tolerance.memory_write_failures, 'node')}`,
     ...describeRemainingTolerance(tolerance),
-  ];
+  ].map((line) => place.render(line));
 }
 
 function describeRemainingTolerance({
@@ -39,21 +44,21 @@ function describeRemainingTolerance({
   ];
 }
 
-function describeNodeTolerance({ replicas, node_failures }: FailureTolerance, memberCount: number): string {
+function describeNodeTolerance({ replicas, node_failures }: FailureTolerance, memberCount: number): Text {
   const factor = replicas === null ? '' : `, replication factor ${replicas}`;
   const summary = `survives ${formatFailures(node_failures, 'node')} (${pluralize(memberCount, 'node')}${factor})`;
   if (replicas === null) return summary;
   const goal = node_failures + 1;
   const needed = 2 * goal + 1;
   if (memberCount >= needed && replicas >= needed)
-    return `${summary}; it will survive more once the replicas have moved: see \`groups\``;
+    return advice`${summary}; it will survive more once the replicas have moved: see ${suggest('groups')}`;
   if (memberCount >= needed && needed <= REPLICAS_MAX)
-    return `${summary}; to survive ${goal}, run \`replicas ${needed}\``;
+    return advice`${summary}; to survive ${goal}, run ${suggest(`replicas ${needed}`)}`;
   if (replicas >= needed) return `${summary}; to survive ${goal}, add ${pluralize(needed - memberCount, 'node')}`;
   return summary;
 }
 
-function describeZoneTolerance({ replicas, zone_failures }: FailureTolerance, nodes: readonly ZonedNode[]): string {
+function describeZoneTolerance({ replicas, zone_failures }: FailureTolerance, nodes: readonly ZonedNode[]): Text {
   if (zone_failures === null) return 'zone failures are not covered: no node has the `zone` setting';
   const zones = [...new Set(nodes.flatMap(({ zone }) => zone ?? []))].sort();
   const unzoned = nodes.filter(({ zone }) => zone === null).map(({ id }) => id);
@@ -66,7 +71,7 @@ function describeZoneTolerance({ replicas, zone_failures }: FailureTolerance, no
     (node) => nodes.find(({ id }) => id === node)?.zone ?? '',
   );
   if (domainFailureTolerance(spreadReplicas(sizes, replicas)) > zone_failures)
-    return `${summary}; it will survive more once the replicas have moved: see \`groups\``;
+    return advice`${summary}; it will survive more once the replicas have moved: see ${suggest('groups')}`;
   if (zone_failures > 0) return summary;
   if (sizes.length < 3) return `${summary}; to survive 1 zone failure, spread the nodes over 3 zones`;
   return `${summary}; one zone has half or more of a shard's replicas: even out the zones, or use 3 replicas`;

@@ -25,6 +25,7 @@ import {
   findAuthority,
   shortCaId,
 } from '../../health/certificate-authorities.js';
+import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { defineCommand } from './define-command.js';
 
 const SECRETS_MAX = USER_SERVICE.limits.secrets_max.value;
@@ -215,9 +216,9 @@ function preventLockout(name: string, { users, nodes }: AuthorityStatus): void {
   if (newer == null || older === undefined) return;
   const node = nodes.find(({ served }) => !served.includes(newer) && (older === null || served.includes(older)));
   if (node === undefined) return;
-  throw new ConcordError(
+  throw new AdviceError(
     'INVALID',
-    `${name} still needs the older secret, because the newer secret is for a CA that did not sign the certificate of ${node.id}: finish replacing the CA first, or replace the older secret with \`user ${name} secret --authority ${shortCaId(node.root)}\``,
+    advice`${name} still needs the older secret, because the newer secret is for a CA that did not sign the certificate of ${node.id}: finish replacing the CA first, or replace the older secret with ${suggest(`user ${name} secret --authority ${shortCaId(node.root)}`)}`,
   );
 }
 

@@ -1,9 +1,9 @@
 /** CLI commands for watches and service discovery. */
 import type { KeyEvent } from '../../../protocol/client/cache/watch-types.js';
 import { isRefusal } from '../../../protocol/client/session/long-running-calls.js';
-import { ConcordError } from '../../../protocol/errors.js';
 import { type CommandCall, type CommandOutcome, runWithReceipt } from '../../connection/command-call.js';
 import { formatTableOrNone } from '../../format/table.js';
+import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { defineCommand } from './define-command.js';
 import { followRows } from './follow-rows.js';
 import { KEY_ARGUMENT, VALUE_ARGUMENT } from './key-parameters.js';
@@ -37,7 +37,10 @@ export const WATCH_COMMANDS = {
     },
     async run({ arguments: { key = '' }, flags }, call): Promise<CommandOutcome<KeyEventRow[] | null>> {
       if (key === '' && !flags.prefix)
-        throw new ConcordError('USAGE', 'missing the key to watch: to watch all keys, use `watch --prefix`');
+        throw new AdviceError(
+          'USAGE',
+          advice`missing the key to watch: to watch all keys, use ${suggest('watch --prefix')}`,
+        );
       const cache = (await call.cluster()).cache();
       const { signal } = call.callOptions(undefined);
       const options = { timeout_ms: call.timeout_ms, onError: call.onError, ...(signal !== undefined && { signal }) };

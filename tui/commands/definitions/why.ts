@@ -1,8 +1,9 @@
 /** The command `why`, which explains a queue or a job that is not running. */
 import type { Diagnosis, Explanation } from '../../../protocol/client/types.js';
 import { runWithReceipt } from '../../connection/command-call.js';
+import type { CommandPlace } from '../../syntax/advice.js';
 import { formatValue } from '../../syntax/format-value.js';
-import { commandPlace, toShellCommand } from '../../syntax/shell-command.js';
+import { toShellCommand } from '../../syntax/shell-command.js';
 import { defineCommand } from './define-command.js';
 import { JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS, toJobReference } from './job-selection.js';
 import { fetchClientNames } from './list-sessions.js';
@@ -26,8 +27,8 @@ export const WHY_COMMANDS = {
     examples: ['why jobs', 'why jobs 17', 'why jobs --key order-7'],
     format: {
       description: 'one line per cause, each followed by its advised command, if any',
-      text: (result: WhyResult) =>
-        formatResult(result, (command) => toShellCommand(command, commandPlace().clusterOptions)),
+      text: (result: WhyResult, place: CommandPlace) =>
+        formatResult(result, (command) => toShellCommand(command, place.clusterOptions)),
     },
     async run({ arguments: { queue, id }, flags }, call) {
       const job = toJobReference(id, flags);

@@ -1,11 +1,13 @@
 /** Advice for Redis and etcdctl commands whose Concord equivalent needs more explanation than its name. */
+
+import { advice, suggest, type Text } from '../../syntax/advice.js';
 import type { CommandName } from './command-lookup.js';
 
 export interface ForeignCommand {
   readonly names: readonly string[];
   /** The closest Concord command that can be typed at the prompt, if there is one. */
   readonly command?: CommandName;
-  readonly advice: string;
+  readonly advice: Text;
 }
 
 export const FOREIGN_COMMANDS: readonly ForeignCommand[] = [
@@ -13,76 +15,91 @@ export const FOREIGN_COMMANDS: readonly ForeignCommand[] = [
   {
     names: ['set', 'put', 'mset', 'hset', 'getset'],
     command: 'write',
-    advice: 'To set a key, use `write <key> <value>`',
+    advice: advice`To set a key, use ${suggest('write <key> <value>')}`,
   },
   {
     names: ['get', 'mget', 'hget', 'hgetall', 'exists'],
     command: 'read',
-    advice: 'To get the value of a key, use `read <key>`',
+    advice: advice`To get the value of a key, use ${suggest('read <key>')}`,
   },
   {
     names: ['setnx'],
     command: 'write',
-    advice: 'To set a key only if it does not exist, use `write <key> <value> --if-version 0`',
+    advice: advice`To set a key only if it does not exist, use ${suggest('write <key> <value> --if-version 0')}`,
   },
   {
     names: ['setex', 'psetex'],
     command: 'write',
-    advice: 'To make a key expire, use `write <key> <value> --expire 60s`',
+    advice: advice`To make a key expire, use ${suggest('write <key> <value> --expire 60s')}`,
   },
   {
     names: ['lease'],
     command: 'write',
-    advice:
-      'To make a key expire, use `write <key> <value> --expire 60s`. To keep a key while a process runs, use `register <key> <value>`',
+    advice: advice`To make a key expire, use ${suggest('write <key> <value> --expire 60s')}. To keep a key while a process runs, use ${suggest('register <key> <value>')}`,
   },
-  { names: ['persist'], command: 'expire', advice: 'To remove the expiry of a key, use `expire <key> never`' },
+  {
+    names: ['persist'],
+    command: 'expire',
+    advice: advice`To remove the expiry of a key, use ${suggest('expire <key> never')}`,
+  },
   {
     names: ['incr', 'incrby', 'decr', 'decrby', 'decrement'],
     command: 'increment',
-    advice: 'To change a counter atomically, use `increment <key> [by]`, with a negative number to subtract',
+    advice: advice`To change a counter atomically, use ${suggest('increment <key> [by]')}, with a negative number to subtract`,
   },
   {
     names: ['txn', 'multi'],
     command: 'transaction',
-    advice: 'To change several keys atomically, use `transaction <json>`',
+    advice: advice`To change several keys atomically, use ${suggest('transaction <json>')}`,
   },
   {
     names: ['delete', 'unlink'],
     command: 'del',
-    advice: 'Use `del <key>` for a key, `rm <path>` for a file, or `queue <queue> delete` for a queue',
+    advice: advice`Use ${suggest('del <key>')} for a key, ${suggest('rm <path>')} for a file, or ${suggest('queue <queue> delete')} for a queue`,
   },
   {
     names: ['lpush', 'rpush', 'xadd'],
     command: 'produce',
-    advice: 'To add a message to a queue, use `produce <queue> <body>`',
+    advice: advice`To add a message to a queue, use ${suggest('produce <queue> <body>')}`,
   },
   {
     names: ['lpop', 'rpop'],
     command: 'consume',
-    advice: 'To remove the next message from a queue, use `consume <queue> --auto-ack`',
+    advice: advice`To remove the next message from a queue, use ${suggest('consume <queue> --auto-ack')}`,
   },
   {
     names: ['blpop', 'brpop', 'xread', 'xreadgroup'],
     command: 'consume',
-    advice: 'To wait for a message, use `consume <queue> --wait 30s`, and then `ack <receipt>` or pass --auto-ack',
+    advice: advice`To wait for a message, use ${suggest('consume <queue> --wait 30s')}, and then ${suggest('ack <receipt>')} or pass --auto-ack`,
   },
-  { names: ['lrange', 'xrange'], command: 'peek', advice: 'To list the messages in a queue, use `peek <queue>`' },
-  { names: ['ping', 'endpoint', 'alarm'], command: 'health', advice: 'To check the cluster, use `health` or `status`' },
+  {
+    names: ['lrange', 'xrange'],
+    command: 'peek',
+    advice: advice`To list the messages in a queue, use ${suggest('peek <queue>')}`,
+  },
+  {
+    names: ['ping', 'endpoint', 'alarm'],
+    command: 'health',
+    advice: advice`To check the cluster, use ${suggest('health')} or ${suggest('status')}`,
+  },
   {
     names: ['member'],
     command: 'nodes',
-    advice: 'Use `nodes` to list the members, and `add` or `remove` to change them',
+    advice: advice`Use ${suggest('nodes')} to list the members, and \`add\` or \`remove\` to change them`,
   },
-  { names: ['snapshot', 'bgsave'], command: 'backup', advice: 'To back up the cluster, use `backup <file>`' },
+  {
+    names: ['snapshot', 'bgsave'],
+    command: 'backup',
+    advice: advice`To back up the cluster, use ${suggest('backup <file>')}`,
+  },
   {
     names: ['acl', 'auth', 'role'],
     command: 'user',
-    advice: 'Use `users` to list permissions and `user` to change them. To log in, set CONCORD_SECRET',
+    advice: advice`Use ${suggest('users')} to list permissions and \`user\` to change them. To log in, set CONCORD_SECRET`,
   },
   {
     names: ['move-leader'],
     command: 'transfer',
-    advice: 'To move the leadership of a Raft group, use `transfer <node>`',
+    advice: advice`To move the leadership of a Raft group, use ${suggest('transfer <node>')}`,
   },
 ];

@@ -1,5 +1,6 @@
 /** Parses a command line into its command name, arguments, flags and target node. */
 
+import { advice } from '../../syntax/advice.js';
 import { findClosestName } from '../../syntax/closest-name.js';
 import {
   type ArgumentKind,
@@ -277,7 +278,7 @@ function readArgument(token: Token, argument: ArgumentSpec): unknown {
     return readValue(token, argument);
   } catch (error) {
     if (argument.adviceIfInvalid === undefined) throw error;
-    throw usageError(`${(error as Error).message}. ${argument.adviceIfInvalid}`, token.start);
+    throw usageError(advice`${(error as Error).message}. ${argument.adviceIfInvalid}`, token.start);
   }
 }
 

@@ -5,6 +5,7 @@
 import { describeBullMQNames, searchBullMQNames } from '../../../protocol/client/admin/bullmq-detection.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
+import { AdviceError, advice, errorTextOf } from '../../syntax/advice.js';
 import { getCommandDefinition, type ParsedCommand } from '../parser/command-lookup.js';
 
 const REMEMBERED_NAMES_MAX = 1000;
@@ -30,7 +31,7 @@ export async function runWithBullMQNames(command: ParsedCommand, call: CommandCa
     if (!(error instanceof ConcordError && ['NOT_FOUND', 'INVALID', 'FORBIDDEN'].includes(error.code))) throw error;
     const names = await findBullMQNames(queue, false, call);
     if (names.length === 0) throw error;
-    throw new ConcordError(error.code, `${error.message}. ${describe(names)}`, { details: error.details });
+    throw new AdviceError(error.code, advice`${errorTextOf(error)}. ${describe(names)}`, { details: error.details });
   });
   const { result } = outcome;
   const hasJobs = Array.isArray(result) ? result.length > 0 : typeof result === 'number' && result > 0;

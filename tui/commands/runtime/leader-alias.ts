@@ -4,6 +4,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import { type CommandCall, resolveGroupOrFocus } from '../../connection/command-call.js';
 import { AUTO_SELECTION, LEADER_ALIAS } from '../../connection/selection.js';
 import { fetchClusterStatus, findLeaderId, replicasOf } from '../../health/cluster-status.js';
+import { AdviceError, advice, joinText, suggest } from '../../syntax/advice.js';
 import type { ArgumentSpec, FlagSpec } from '../../syntax/command-spec.js';
 import { formatList } from '../../syntax/names.js';
 import type { PartitionSides } from '../../syntax/partition-sides.js';
@@ -68,11 +69,14 @@ async function takeFormerLeader({ word }: ParsedCommand, call: CommandCall): Pro
     .map(({ id }) => id);
   const leader = toLeader(former.findLast((id) => idle.includes(id)));
   if (leader !== undefined) return leader;
-  const advice =
+  const nextStep =
     idle.length === 0
       ? `no node is ${word === 'start' ? 'stopped' : 'paused'}`
-      : `run ${idle.map((id) => `\`${word} ${id}\``).join(' or ')}`;
-  throw new ConcordError('INVALID', `nothing was done, because a leader is a running node: ${advice}`);
+      : advice`run ${joinText(
+          idle.map((id) => suggest(`${word} ${id}`)),
+          ' or ',
+        )}`;
+  throw new AdviceError('INVALID', advice`nothing was done, because a leader is a running node: ${nextStep}`);
 }
 
 /** Waits until exactly one node claims to lead the group. @throws ConcordError NO_LEADER after the command's timeout */

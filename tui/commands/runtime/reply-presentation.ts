@@ -1,18 +1,18 @@
 /** Determines how a reply is presented, according to the definition of its command. */
 
 import type { CommandOutcome } from '../../connection/command-call.js';
+import { DEFAULT_PLACE } from '../../syntax/advice.js';
 import type { AnyCommandDefinition } from '../definitions/all-commands.js';
 import { getCommandDefinition, type ParsedCommand } from '../parser/command-lookup.js';
 import type { Reply } from './reply.js';
-import { adaptSuggestions } from './suggestions.js';
 
 /** Returns the summary sentence of a successful command; '' if the result needs none. */
 export function summarizeReply(reply: Reply): string {
-  const { parsed, found, result, node } = reply;
+  const { parsed, found, result, node, place = DEFAULT_PLACE } = reply;
   if (parsed === undefined) return '';
   const definition = getCommandDefinition(parsed.word);
-  if (found === false) return adaptSuggestions(definition.notFoundText?.(parsed) ?? 'not found');
-  return result == null ? '' : adaptSuggestions(reply.summary ?? definition.successText?.(result, parsed, node) ?? '');
+  if (found === false) return place.render(definition.notFoundText?.(parsed) ?? 'not found');
+  return result == null ? '' : place.render(reply.summary ?? definition.successText?.(result, parsed, node) ?? '');
 }
 
 export function displayedResult(reply: Reply): unknown {

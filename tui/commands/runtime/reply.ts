@@ -2,6 +2,7 @@
 import type { TraceReport } from '../../../protocol/client/types.js';
 import type { ErrorCode } from '../../../protocol/errors.js';
 import type { UnavailableParts } from '../../connection/command-call.js';
+import type { CommandPlace } from '../../syntax/advice.js';
 import type { ParsedCommand } from '../parser/command-lookup.js';
 
 export interface ReplyError {
@@ -18,6 +19,8 @@ export interface Reply {
   readonly command: string;
   /** The parsed command, used to format the reply. Omitted from JSON, and absent if parsing failed. */
   readonly parsed?: ParsedCommand;
+  /** Where the command was typed, used to format the reply. Omitted from JSON. */
+  readonly place?: CommandPlace;
   readonly ok: boolean;
   readonly result: unknown;
   readonly error: ReplyError | null;

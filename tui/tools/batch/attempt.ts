@@ -84,7 +84,7 @@ async function runOnce(
   try {
     command = parseCommand(line);
   } catch (error) {
-    return { reply: errorReply(line, error, null), isWrite: false };
+    return { reply: errorReply(line, error, null, context.place), isWrite: false };
   }
   const isWrite = command.effect === 'changes' || command.effect === 'destroys';
   return { reply: await execute(command, context, signal), isWrite };

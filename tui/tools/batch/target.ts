@@ -73,6 +73,7 @@ export class BatchSessions {
       new ClusterHandle({
         connect: target.kind === 'connect' ? target.addresses : [],
         temp: target.kind === 'temp',
+        place: options.place,
         ...(target.kind === 'temp' ? { nodes: target.nodes } : {}),
         ...(faults === undefined ? {} : { faults }),
         ...{ cluster, clientId, login, config, dataDirectory, follow, readonly, timeout_ms: timeout },

@@ -54,7 +54,7 @@ export async function runBenchmark(
   }
   if (!options.json) await out.writeLine(formatBenchReport(results, profile));
   if (error === null) return results.some((result) => 'errors' in result && result.errors > 0) ? EXIT.failed : EXIT.ok;
-  const reply = errorReply(command, error, null);
+  const reply = errorReply(command, error, null, options.place);
   await (options.json ? out.writeLine(renderJson(reply)) : messageWriter.writeLine(renderText(reply, null)));
   return exitCodeOf(reply);
 }

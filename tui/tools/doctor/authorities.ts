@@ -7,6 +7,7 @@ import {
   trustedAuthorities,
   usersNeedingSecret,
 } from '../../health/certificate-authorities.js';
+import { advice, type CommandPlace, DEFAULT_PLACE, suggestInShell } from '../../syntax/advice.js';
 import { formatList } from '../../syntax/names.js';
 import { type DoctorFinding, warningFinding } from './findings.js';
 
@@ -16,18 +17,18 @@ export interface AuthorityReport {
   readonly notes: readonly string[];
 }
 
-export function buildAuthorityReport(status: AuthorityStatus): AuthorityReport {
+export function buildAuthorityReport(status: AuthorityStatus, place = DEFAULT_PLACE): AuthorityReport {
   const reloadFindings = status.nodes.flatMap(({ id, refusal }) => {
     const remedy =
       'fix the certificate files: the node reloads them every minute, and a restart would fail until they are fixed';
     return refusal === null ? [] : [warningFinding(`${id} keeps its previous certificate: ${refusal}`, remedy)];
   });
   const { findings, notes } =
-    status.nextCaId === null ? checkCasOutsideRotation(status) : checkRotation(status, status.nextCaId);
-  return { findings: [...reloadFindings, ...checkLockouts(status), ...findings], notes };
+    status.nextCaId === null ? checkCasOutsideRotation(status, place) : checkRotation(status, status.nextCaId, place);
+  return { findings: [...reloadFindings, ...checkLockouts(status, place), ...findings], notes };
 }
 
-function checkLockouts({ nodes, users }: AuthorityStatus): DoctorFinding[] {
+function checkLockouts({ nodes, users }: AuthorityStatus, place: CommandPlace): DoctorFinding[] {
   const affected = nodes.map(({ id, served }) => ({ id, names: findLockedOutUsers(served, users) }));
   const names = [...new Set(affected.flatMap(({ names }) => names))];
   if (names.length === 0) return [];
@@ -35,12 +36,14 @@ function checkLockouts({ nodes, users }: AuthorityStatus): DoctorFinding[] {
   return [
     warningFinding(
       `the login secrets of ${joinNames(names)} are for another CA than the certificate of ${ids}, so these users cannot connect there`,
-      'run `concord user NAME secret` for each user, or `concord user NAME remove` if the user is no longer needed, or restore the previous certificate',
+      place.render(
+        advice`run ${suggestInShell('user NAME secret')} for each user, or ${suggestInShell('user NAME remove')} if the user is no longer needed, or restore the previous certificate`,
+      ),
     ),
   ];
 }
 
-function checkRotation(status: AuthorityStatus, next: string): AuthorityReport {
+function checkRotation(status: AuthorityStatus, next: string, place: CommandPlace): AuthorityReport {
   const name = describeAuthority(status, next);
   const untrusting = status.nodes.filter(({ trusted }) => !trusted.some(({ id }) => id === next)).map(({ id }) => id);
   const usersWithoutSecret = usersNeedingSecret(next, status);
@@ -48,7 +51,7 @@ function checkRotation(status: AuthorityStatus, next: string): AuthorityReport {
   const findings: DoctorFinding[] = [];
   if (untrusting.length > 0) {
     const remedy = isRenewal
-      ? 'run `concord certs renew` again'
+      ? place.render(advice`run ${suggestInShell('certs renew')} again`)
       : 'add the new CA to the `ca` file of those nodes before any node gets a certificate signed by it';
     findings.push(warningFinding(`the new CA ${name} is not trusted by ${formatList(untrusting)}`, remedy));
   }
@@ -56,16 +59,20 @@ function checkRotation(status: AuthorityStatus, next: string): AuthorityReport {
     findings.push(
       warningFinding(
         `the new CA is ${name}, but these users have no login secret for it yet: ${joinNames(usersWithoutSecret)}`,
-        'run `concord user NAME secret` for each user, and give their clients the new secret in addition to the current one',
+        place.render(
+          advice`run ${suggestInShell('user NAME secret')} for each user, and give their clients the new secret in addition to the current one`,
+        ),
       ),
     );
   const pendingNodes = formatList(status.nodes.filter(({ served }) => !served.includes(next)).map(({ id }) => id));
-  const step = isRenewal ? 'run `concord certs renew --yes`' : `install certificates signed by it on ${pendingNodes}`;
+  const step = isRenewal
+    ? place.render(advice`run ${suggestInShell('certs renew --yes')}`)
+    : `install certificates signed by it on ${pendingNodes}`;
   const note = `all users have a secret for the new CA ${name}; once their clients have the new secrets, ${step}`;
   return { findings, notes: findings.length === 0 ? [note] : [] };
 }
 
-function checkCasOutsideRotation(status: AuthorityStatus): AuthorityReport {
+function checkCasOutsideRotation(status: AuthorityStatus, place: CommandPlace): AuthorityReport {
   const { nodes, users, currentCaId } = status;
   if (nodes.some(({ root }) => root !== currentCaId)) {
     const issuers = nodes.map(({ id, root }) => `${id} ${describeAuthority(status, root)}`).join(', ');
@@ -84,7 +91,12 @@ function checkCasOutsideRotation(status: AuthorityStatus): AuthorityReport {
     const problem = `the login secrets of ${joinNames(indirectUsers)} pin an intermediate or cross-signed certificate instead of the root CA ${name}, so they stop working if that certificate leaves the chain`;
     return {
       findings: [
-        warningFinding(problem, 'run `concord user NAME secret` for each user before the certificate chain changes'),
+        warningFinding(
+          problem,
+          place.render(
+            advice`run ${suggestInShell('user NAME secret')} for each user before the certificate chain changes`,
+          ),
+        ),
       ],
       notes: [],
     };

@@ -4,6 +4,7 @@ import { memoryNeededFor } from '../../../protocol/config/memory-settings.js';
 import { formatLatency, formatSize } from '../../format/format.js';
 import type { ClusterStatus } from '../../health/cluster-status.js';
 import { CERT_RENEWAL_ADVICE, findProblems } from '../../health/problems.js';
+import { DEFAULT_PLACE } from '../../syntax/advice.js';
 
 /** An `error` means that something does not work. A `warning` means that it works but needs attention. */
 export interface DoctorFinding {
@@ -138,9 +139,13 @@ function checkCertificateExpiry(
     : [warningFinding(`the certificate expires on ${day}`, CERT_RENEWAL_ADVICE)];
 }
 
-export function diagnoseCluster(status: ClusterStatus, p99SyncSeconds: ReadonlyMap<string, number>): DoctorFinding[] {
+export function diagnoseCluster(
+  status: ClusterStatus,
+  p99SyncSeconds: ReadonlyMap<string, number>,
+  place = DEFAULT_PLACE,
+): DoctorFinding[] {
   return [
-    ...findProblems(status).map(({ description, linkFailureCause, remedy, isOutage }) =>
+    ...findProblems(status, place).map(({ description, linkFailureCause, remedy, isOutage }) =>
       (isOutage ? errorFinding : warningFinding)(
         linkFailureCause === undefined ? description : `${description}: ${linkFailureCause}`,
         remedy,

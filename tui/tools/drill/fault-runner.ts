@@ -57,7 +57,7 @@ export class FaultRunner {
       const latest = resolved.idsByWord.size === 0 ? before : await this.#observe();
       return await this.#executeFaultStep(typed, resolved, latest, context, signal);
     } catch (error) {
-      return errorReply(typed.line, error, null);
+      return errorReply(typed.line, error, null, context.place);
     }
   };
 

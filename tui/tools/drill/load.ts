@@ -2,6 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import type { BatchClock } from '../batch/attempt.js';
 import type { DrillSettings } from '../batch/batch.js';
 import { LOAD_OPERATIONS, type LoadCall, type LoadOperation } from './checker.js';
@@ -29,9 +30,9 @@ export async function requireNoUserData(client: Cluster): Promise<void> {
   const [messages, value] = await Promise.all([client.queue(RESOURCE_NAME).peek(), client.cache().get(RESOURCE_NAME)]);
   const isLoadMessage = (body: unknown) => typeof body === 'object' && body !== null && 'filler' in body;
   const obstacle = (kind: string, command: string) =>
-    new ConcordError(
+    new AdviceError(
       'USAGE',
-      `nothing was done: the drill would delete your data in the ${kind} named ${RESOURCE_NAME}; use a temporary cluster, or first run \`${command} ${RESOURCE_NAME}\``,
+      advice`nothing was done: the drill would delete your data in the ${kind} named ${RESOURCE_NAME}; use a temporary cluster, or first run ${suggest(`${command} ${RESOURCE_NAME}`)}`,
     );
   if (!messages.every(({ body }) => isLoadMessage(body))) throw obstacle('queue', 'purge');
   if (value !== undefined && typeof value !== 'number') throw obstacle('key', 'del');

@@ -3,6 +3,7 @@
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import type { ValuesByName } from '../../../protocol/schema/primitives/named-values.js';
 import { QUEUE_LIMIT_DECLARATIONS } from '../../../protocol/schema/services/queue-model.js';
+import { advice, suggest } from '../../syntax/advice.js';
 import { formatName } from '../../syntax/format-value.js';
 import { toBody } from './concord-jobs.js';
 import type { Excess, Job } from './queue-ends.js';
@@ -45,7 +46,8 @@ export function checkCapacity(
   isRepeat: boolean,
 ): Excess[] {
   const [own, others] = [measure(jobs), measure(earlier)];
-  const raise = (setting: string) => `raise the limit with \`queue ${formatName(queue)} set ${setting}=<n>\``;
+  const raise = (setting: string) =>
+    advice`raise the limit with ${suggest(`queue ${formatName(queue)} set ${setting}=<n>`)}`;
   const checks = [
     ['queue_jobs', own.jobs, 0, 'unfinished jobs in the queue', raise('max-messages')],
     ['queue_bytes', own.bytes, 0, 'bytes of unfinished jobs in the queue', raise('max-bytes')],
@@ -60,7 +62,10 @@ export function checkCapacity(
     const total = (isRepeat ? 0 : held) + addedEarlier + added;
     if (added === 0 || total <= limit) return [];
     return [
-      { text: `Concord would have ${total} ${subject} (maximum: ${limit}): ${remedy}`, isFatal: remedy !== DROPPED },
+      {
+        text: advice`Concord would have ${total} ${subject} (maximum: ${limit}): ${remedy}`,
+        isFatal: remedy !== DROPPED,
+      },
     ];
   });
 }

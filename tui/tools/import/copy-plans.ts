@@ -1,4 +1,6 @@
 /** Plans the copy of all selected queues, and checks it against the target's limits. */
+
+import { DEFAULT_PLACE } from '../../syntax/advice.js';
 import { identityOf, readContents } from './contents.js';
 import { excludeBrokenFlows, replaceWholeFlows } from './flows.js';
 import type { Entry } from './ledger.js';
@@ -39,14 +41,18 @@ export async function planCopies(
 }
 
 /** Returns the limits that prevent the copy. */
-export async function checkCapacities(copies: readonly Copy[], findings: Findings): Promise<string[]> {
+export async function checkCapacities(
+  copies: readonly Copy[],
+  findings: Findings,
+  place = DEFAULT_PLACE,
+): Promise<string[]> {
   const reasons: string[] = [];
   let earlier: Job[] = [];
   for (const { queue, source, pairs } of copies) {
     const jobs = jobsToCopy(pairs.filter(({ target }) => target === undefined));
     const makesRoom = pairs.some((pair) => !pair.source && removedItemOf(pair));
     const excesses = await queue.target.checkCapacity(makesRoom ? jobsToCopy(pairs) : jobs, earlier, makesRoom);
-    reasons.push(...noteExcesses(source, excesses, findings));
+    reasons.push(...noteExcesses(source, excesses, findings, place));
     earlier = earlier.concat(jobs);
   }
   return reasons;
@@ -56,10 +62,12 @@ export function noteExcesses(
   source: Source,
   excesses: readonly Excess[],
   { problems, leftBehind }: Findings,
+  place = DEFAULT_PLACE,
 ): string[] {
-  const fatal = excesses.flatMap(({ text, isFatal }) => (isFatal ? [text] : []));
+  const fatal = excesses.flatMap(({ text, isFatal }) => (isFatal ? [place.render(text)] : []));
   if (fatal.length > 0) problems.set(keyOf(source, 'meta'), fatal.join('; '));
-  for (const { text, isFatal } of excesses) if (!isFatal) leftBehind.set(keyOf(source, 'completed'), text);
+  for (const { text, isFatal } of excesses)
+    if (!isFatal) leftBehind.set(keyOf(source, 'completed'), place.render(text));
   return fatal;
 }
 

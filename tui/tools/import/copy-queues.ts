@@ -104,7 +104,7 @@ function refuse(results: readonly (Refusal | undefined)[]): void {
 async function planOrRefuse(move: Move, queues: readonly TargetQueue[]): Promise<Outcome> {
   const { copies, findings } = await plan(move, queues);
   refuse(copies.map((copy) => findRefusal(copy, move.options) ?? checkOutdated(copy, move.options)));
-  const tooLarge = await checkCapacities(copies, findings);
+  const tooLarge = await checkCapacities(copies, findings, move.options.place);
   if (tooLarge.length > 0)
     throw new ImportError('QUEUE_FULL', `nothing was copied: ${tooLarge.join('; ')}`, `Then repeat the ${move.verb}.`);
   return { copies, findings };
@@ -112,7 +112,7 @@ async function planOrRefuse(move: Move, queues: readonly TargetQueue[]): Promise
 
 async function checkStep(move: Move, queues: readonly TargetQueue[]): Promise<Outcome> {
   const { copies, findings } = await plan(move, queues);
-  await checkCapacities(copies, findings);
+  await checkCapacities(copies, findings, move.options.place);
   for (const copy of copies) {
     const refusal = findRefusal(copy, move.options);
     if (refusal) findings.problems.set(keyOf(copy.source, '*'), `${refusal.reason}. ${refusal.remedy}`);

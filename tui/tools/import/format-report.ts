@@ -1,11 +1,13 @@
 /** Writes the report of an import or export as text, and says what to do next. */
+
+import { DEFAULT_PLACE, suggest } from '../../syntax/advice.js';
 import { escapeHidden, formatName } from '../../syntax/format-value.js';
 import { ImportError, MoveError } from './import-error.js';
 import type { ActiveQueues, Verb } from './queue-ends.js';
 import { nameSome, REPLACING_STEP } from './refusals.js';
 import type { CopyReport } from './report.js';
 
-/** Returns the command line with the flags of a step. Without flags, it returns the current step. */
+/** Returns the suggested command with the flags of a step. Without flags, it returns the current step. */
 export type ToCommand = (flags?: readonly string[]) => string;
 
 const LISTED_ITEMS_MAX = 20;
@@ -30,7 +32,7 @@ export function formatFailure(verb: Verb, error: unknown, toCommand: ToCommand):
   const active = error instanceof MoveError ? error.active : undefined;
   const lines = [
     `active: ${active ? describeActive(active) : 'the same side as before, because no queue was changed'}`,
-    `next: as described above, run ${steps.map((flags) => `\`${toCommand(flags)}\``).join(' or ')}`,
+    `next: as described above, run ${steps.map((flags) => toCommand(flags)).join(' or ')}`,
   ];
   const [own, other] = verb === 'import' ? [active?.redis, active?.concord] : [active?.concord, active?.redis];
   const mayBePaused = own === null || (other === null && own?.length === 0);
@@ -44,10 +46,8 @@ export function formatFailure(verb: Verb, error: unknown, toCommand: ToCommand):
 export function describeNextStep(verb: Verb, report: CopyReport, toCommand: ToCommand): string {
   const [source, target] = systemsOf(verb);
   const { problems, dry_run, prepared, cancelled, was_moved, needs_replace } = report;
-  const [prepare, finish] = [needs_replace ? REPLACING_STEP : ['--prepare'], []].map(
-    (flags) => `\`${toCommand(flags)}\``,
-  );
-  if (problems.length > 0) return `fix the problems, and run \`${toCommand()}\``;
+  const [prepare, finish] = [needs_replace ? REPLACING_STEP : ['--prepare'], []].map((flags) => toCommand(flags));
+  if (problems.length > 0) return `fix the problems, and run ${toCommand()}`;
   if (was_moved && (dry_run || prepared))
     return `the queues have already moved; to copy later changes and keep running on ${target}, run ${finish}`;
   if (dry_run) return `stop the application, unless the move is live, and run ${prepare}`;
@@ -56,10 +56,11 @@ export function describeNextStep(verb: Verb, report: CopyReport, toCommand: ToCo
   return `run the application on ${target}; if a process still adds jobs on ${source}, stop it and run ${finish}`;
 }
 
-export function formatReport(verb: Verb, report: CopyReport): string {
+export function formatReport(verb: Verb, report: CopyReport, place = DEFAULT_PLACE): string {
   const { dry_run, prepared, cancelled, queues, problems, left_behind, paused, notes, active } = report;
   const [source, target] = systemsOf(verb);
-  const toResume = (name: string) => (verb === 'import' ? `\`queue ${formatName(name)} resume\`` : "BullMQ's resume()");
+  const toResume = (name: string) =>
+    verb === 'import' ? place.render(suggest(`queue ${formatName(name)} resume`)) : "BullMQ's resume()";
   let outcome = `${source} and ${target} agree; keep the ${source} queues paused, or their jobs run twice`;
   if (problems.length > 0) outcome = `these problems prevent the ${verb}`;
   if (prepared) outcome = `both sides are paused, and ${target} has the jobs: the application can start on ${target}`;

@@ -78,7 +78,12 @@ async function checkWithoutCluster(
       options,
       findings,
     );
-    noteExcesses(source, checkCapacity(tag + source.name, {}, jobsToCopy(plan.pairs), [], false), findings);
+    noteExcesses(
+      source,
+      checkCapacity(tag + source.name, {}, jobsToCopy(plan.pairs), [], false),
+      findings,
+      options.place,
+    );
     plans.push(plan);
   }
   await excludeBrokenFlows(plans, findings.problems);

@@ -1,6 +1,7 @@
 /** The command lines of `concord import` and `concord export`. */
 import { Argument, Command, Option } from 'commander';
 import { addGlobalOptions, parseTimeout } from '../../config/global-options.js';
+import type { CommandPlace } from '../../syntax/advice.js';
 import { joinShellWords } from '../../syntax/shell-command.js';
 import type { Verb } from './queue-ends.js';
 
@@ -17,6 +18,7 @@ export interface CopyOptions {
   readonly wait?: number;
   /** Ends the step even while a server does not respond. */
   readonly interruption?: AbortSignal;
+  readonly place?: CommandPlace;
 }
 
 export const ACTIVE_WAIT_MS = 30_000;
@@ -76,7 +78,7 @@ export function formatCopyCommand(verb: Verb, url: string, options: CopyOptions,
     ...(isSameStep && wait !== undefined && !flags?.includes('--wait') ? ['--wait', `${wait}ms`] : []),
   ]);
   const shownUrl = url === process.env['REDIS_URL'] ? '"$REDIS_URL"' : joinShellWords([withoutPassword(url)]);
-  return `concord ${verb} bullmq ${shownUrl} ${words}`.trim();
+  return `${verb} bullmq ${shownUrl} ${words}`.trim();
 }
 
 /** An invalid URL can have its password anywhere. */

@@ -3,6 +3,7 @@ import type { JobsOptions } from 'bullmq';
 import type { BullMQJobState } from '../../../protocol/schema/services/bullmq.js';
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
 import { createBatchMapper } from '../../../protocol/util/batches.js';
+import type { Text } from '../../syntax/advice.js';
 
 export type Verb = 'import' | 'export';
 export type Side = 'source' | 'target';
@@ -156,7 +157,7 @@ export interface Target extends Source {
 }
 
 export interface Excess {
-  readonly text: string;
+  readonly text: Text;
   /** False if the target makes room by dropping completed jobs. */
   readonly isFatal: boolean;
 }

@@ -16,6 +16,8 @@ interface ActionInvocation {
 
 /** Accumulated error output about invalid arguments. */
 let errorOutput = '';
+/** The place of the last action, which is checked apart from the parsed options. */
+let place = DEFAULT_OPTIONS.place;
 
 /** Runs the CLI with stub actions, and returns the one action that the arguments select. */
 async function runCli(...args: string[]): Promise<ActionInvocation> {
@@ -24,7 +26,9 @@ async function runCli(...args: string[]): Promise<ActionInvocation> {
     (action: string) =>
     async (...actionArgs: [GlobalOptions] | [readonly string[], GlobalOptions]): Promise<number> => {
       const options = actionArgs.at(-1) as GlobalOptions;
-      invocations.push({ action, commandLines: actionArgs.length === 2 ? actionArgs[0] : [], options });
+      place = options.place;
+      const commandLines = actionArgs.length === 2 ? actionArgs[0] : [];
+      invocations.push({ action, commandLines, options: { ...options, place: DEFAULT_OPTIONS.place } });
       return 7;
     };
   const actions = {
@@ -55,6 +59,13 @@ async function runCli(...args: string[]): Promise<ActionInvocation> {
 }
 
 describe('concord command line', () => {
+  it('passes the place of suggested commands to the action', async () => {
+    await runCli('health', '--connect', 'a:1');
+    expect(place).to.deep.include({ kind: 'shell', clusterOptions: ['--connect', 'a:1'], isRemote: true });
+    await runCli('--temp', '--readonly');
+    expect(place).to.deep.include({ kind: 'prompt', clusterOptions: ['--temp'], isRemote: false, isReadonly: true });
+  });
+
   it('starts the TUI or line mode if no command is given', async () => {
     expect(await runCli()).to.deep.equal({ action: 'interact', commandLines: [], options: DEFAULT_OPTIONS });
     const { options } = await runCli(

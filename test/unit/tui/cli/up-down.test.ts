@@ -71,9 +71,9 @@ describe('concord up and down', () => {
 
     it('fails if no node is running, and names the command that starts one', () => {
       expect(() => throwUnlessStarted([node('n1', 'killed'), node('n2', 'stopped')])).to.throw(
-        'no node is running: n1 is killed; n2 is stopped; run `concord start n1`',
+        'no node is running: n1 is killed; n2 is stopped; run `start n1`',
       );
-      expect(() => throwUnlessStarted([node('n1', 'paused')])).to.throw('n1 is paused; run `concord resume n1`');
+      expect(() => throwUnlessStarted([node('n1', 'paused')])).to.throw('n1 is paused; run `resume n1`');
     });
 
     it('succeeds if the user has stopped only some of the nodes', () => {

@@ -11,11 +11,20 @@ import {
 import { needsConfirmation } from '../../../../tui/commands/parser/confirm.js';
 import { joinShellArguments, parseCommand } from '../../../../tui/commands/parser/parse.js';
 import { hasShellForm } from '../../../../tui/commands/parser/topics.js';
-import { errorReply } from '../../../../tui/commands/runtime/execute.js';
-import { adaptExample, adaptSuggestions } from '../../../../tui/commands/runtime/suggestions.js';
-import { type CommandPlace, DEFAULT_PLACE, setCommandPlace } from '../../../../tui/syntax/shell-command.js';
+import { errorReply, successReply } from '../../../../tui/commands/runtime/execute.js';
+import { summarizeReply } from '../../../../tui/commands/runtime/reply-presentation.js';
+import { adaptExample, createPlace } from '../../../../tui/commands/runtime/suggestions.js';
+import { renderText } from '../../../../tui/line-mode/render.js';
+import {
+  AdviceError,
+  advice,
+  type CommandPlace,
+  markRemedy,
+  suggest,
+  suggestInShell,
+} from '../../../../tui/syntax/advice.js';
 
-const PROMPT: CommandPlace = { ...DEFAULT_PLACE, clusterOptions: ['--data', '/my data'] };
+const PROMPT: CommandPlace = createPlace({ clusterOptions: ['--data', '/my data'] });
 const SHELL: CommandPlace = { ...PROMPT, kind: 'shell' };
 const REMOTE_SHELL: CommandPlace = { ...SHELL, clusterOptions: ['--connect', 'prod'], isRemote: true };
 
@@ -53,12 +62,16 @@ function expectTypeable(text: string, place: CommandPlace): void {
   }
 }
 
-describe('suggested commands', () => {
-  afterEach(() => setCommandPlace(DEFAULT_PLACE));
+function readSources(): string {
+  return ['tui/commands/definitions', 'tui/health', 'tui/connection']
+    .flatMap((folder) => readdirSync(folder).map((name) => readFileSync(join(folder, name), 'utf8')))
+    .join('\n')
+    .replace(/\$\{(?:id|node|formatValue\(\w+\))\}/g, 'n1');
+}
 
+describe('suggested commands', () => {
   const hintFor = (code: ErrorCode, line: string, place: CommandPlace) => {
-    setCommandPlace(place);
-    return errorReply(line, new ConcordError(code), null, parseCommand(line)).error?.hint ?? '';
+    return errorReply(line, new ConcordError(code), null, place, parseCommand(line)).error?.hint ?? '';
   };
 
   for (const [title, place] of Object.entries({
@@ -72,21 +85,14 @@ describe('suggested commands', () => {
     });
 
     it(`adapts every suggestion in the sources of the commands and of the health checks ${title}`, () => {
-      const files = ['tui/commands/definitions', 'tui/health', 'tui/connection'].flatMap((folder) =>
-        readdirSync(folder).map((name) => join(folder, name)),
+      const commands = [...readSources().matchAll(/\bsuggest\(['`]([^'`$<]+)['`]\)/g)].map(
+        ([, command = '']) => command,
       );
-      const sources = files
-        .map((file) => readFileSync(file, 'utf8').replace(/\$\{(?:id|node|formatValue\(\w+\))\}/g, 'n1'))
-        .join('\n');
-      const suggestions = [
-        ...sources.matchAll(/\b(?:[Rr]un|see|use|with|until|as in) \\?`([a-z][^`$<\\]*)\\?`/g),
-      ].flatMap(([, command = '']) => extractCommands(`\`${command}\``));
-      // The others are parts of a command, or have a placeholder.
-      const complete = suggestions.filter(
-        (command) => !/^pause \d|[A-Z]{3}|^(?:clear|rewind|panel)\b| -- /.test(command),
-      );
-      expect(complete).to.have.length.above(20);
-      for (const command of complete) expectTypeable(adaptSuggestions(`run \`${command}\``, place), place);
+      expect(commands).to.have.length.above(20);
+      for (const command of commands) {
+        expect(() => parseCommand(command), command).not.to.throw();
+        expectTypeable(place.render(suggest(command)), place);
+      }
     });
   }
 
@@ -94,7 +100,7 @@ describe('suggested commands', () => {
     for (const [name, { examples }] of listCommands()) {
       if (getCommandDefinition(name).isScreenOnly) continue;
       for (const example of examples) {
-        const [, ...words] = splitShellWords(adaptExample(example, name, SHELL));
+        const [, ...words] = splitShellWords(adaptExample(example, name, 'shell'));
         const [typed, expected] = [parseCommand(joinShellArguments(words)), parseCommand(example)];
         expect([typed.arguments, typed.flags], example).to.deep.equal([expected.arguments, expected.flags]);
       }
@@ -114,18 +120,47 @@ describe('suggested commands', () => {
   });
 
   it('refers a read-only prompt to a shell for a change', () => {
-    expect(adaptSuggestions('run `heal`, then `health`', { ...PROMPT, isReadonly: true })).to.equal(
-      "run `concord heal --data '/my data'` (in a shell), then `health`",
+    expect(
+      createPlace({ ...PROMPT, isReadonly: true }).render(advice`run ${suggest('heal')}, then ${suggest('health')}`),
+    ).to.equal("run `concord heal --data '/my data'` (in a shell), then `health`");
+  });
+
+  it('marks every command that the sources ask the user to run', () => {
+    const unmarked = readSources().match(/\b[Rr]un \\?`[a-z][^`\\]*/g) ?? [];
+    expect(unmarked.flatMap((text) => extractCommands(`${text}\``))).to.deep.equal([]);
+  });
+
+  it('puts the options of the cluster before the program of `with-lock`', () => {
+    expect(REMOTE_SHELL.render(suggestInShell('with-lock a -- make'))).to.equal(
+      '`concord with-lock a --connect prod -- make`',
     );
   });
 
-  it('leaves a command that a sentence only describes', () => {
-    for (const text of [
-      '`keys` takes a prefix',
-      'an ID as listed by `peek`',
-      'add workers or `purge` jobs',
-      'ann lacks the permission `read all`',
-    ])
-      expect(adaptSuggestions(text, SHELL)).to.equal(text);
+  it("adapts the commands in a node's remedy, also for a name with backticks", () => {
+    const remedy = markRemedy('`purge` jobs, or use `queue <name> set max-bytes=<n>`', '"`queues` $&"');
+    expect(REMOTE_SHELL.render(remedy)).to.equal(
+      '`purge` jobs, or use `concord queue \'"`queues` $&"\' set max-bytes=<n> --connect prod`',
+    );
   });
+});
+
+describe("users' text that looks like a suggested command", () => {
+  const TEXT = 'UPDATE `users`; run `concord heal`, `lock LOCK` and `delay_ms`';
+
+  for (const place of [SHELL, createPlace({ ...PROMPT, isReadonly: true })]) {
+    it(`stays unchanged in an error for a ${place.kind}`, () => {
+      const errorOf = (error: Error) => errorReply('', error, null, place, parseCommand('produce jobs 1')).error;
+      expect(errorOf(new ConcordError('INVALID', TEXT))?.message).to.equal(TEXT);
+      const marked = errorOf(new AdviceError('NOT_FOUND', advice`${TEXT}: ${suggest('heal')}`, { hint: TEXT }));
+      expect(marked?.message).to.contain(`${TEXT}: \`concord heal --data`);
+      expect(marked?.hint).to.equal(TEXT);
+    });
+
+    it(`stays unchanged in a report, a note and a summary for a ${place.kind}`, () => {
+      const outcome = { result: { healthy: false, problems: [TEXT] }, notes: [TEXT], summary: TEXT };
+      const reply = { ...successReply('health', outcome, null, place), parsed: parseCommand('health'), place };
+      expect(renderText(reply, 'health')).to.contain(TEXT);
+      expect([reply.notes, summarizeReply(reply)]).to.deep.equal([[TEXT], TEXT]);
+    });
+  }
 });

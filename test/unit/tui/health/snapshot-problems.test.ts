@@ -9,7 +9,7 @@ function describeReplica(follower: Partial<GroupState>, leader: Partial<GroupSta
     { id: 'n1', state: leaderState('n1', { first: 900, ...leader }) },
     { id: 'n3', state: groupState(follower) },
   ];
-  return snapshotProblems('s0', replicas).map(({ description }) => description);
+  return snapshotProblems('s0', replicas).map(({ description }) => String(description));
 }
 
 function afterFailures(failures: number, problem: IncomingSnapshotState['problem']): Partial<GroupState> {

@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { JOB_UPDATE_COMMANDS } from '../../../../../tui/commands/definitions/job-updates.js';
+import { DEFAULT_PLACE } from '../../../../../tui/syntax/advice.js';
 import {
   createCommandContext,
   FakeCluster,
@@ -36,6 +37,6 @@ describe('CLI commands for the state and the log of a job', () => {
     );
     expect(cluster.requests[0]?.argument).to.deep.equal(Object.entries({ id: 7, offset: 3, most: 2, reverse: true }));
     const { format } = JOB_UPDATE_COMMANDS['job-log'];
-    expect(typeof format === 'object' && format.text(log)).to.match(/^a\nb\n\\\w+\[2J$/);
+    expect(typeof format === 'object' && format.text(log, DEFAULT_PLACE)).to.match(/^a\nb\n\\\w+\[2J$/);
   });
 });

@@ -102,7 +102,7 @@ describe('Redis or etcdctl command typed into Concord', () => {
   });
 
   it('gets hints that mention only existing Concord commands', () => {
-    for (const { advice } of FOREIGN_COMMANDS)
+    for (const advice of FOREIGN_COMMANDS.map((command) => String(command.advice)))
       for (const [, name = ''] of advice.matchAll(/`([a-z]+)[^`]*`/g))
         expect(resolveCommandName(name), advice).to.equal(name);
   });

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { CODES, ConcordError, type ErrorCode } from '../../../../../protocol/errors.js';
-import { cliHint } from '../../../../../tui/commands/runtime/execute.js';
+import { cliHint } from '../../../../../tui/commands/runtime/error-hints.js';
 
 const CLI_ONLY_CODES: readonly string[] = ['USAGE', 'UNKNOWN_WORD', 'CONFIRM'];
 
