@@ -25,8 +25,8 @@ export function abandonedCallError(
   return callError(blocker.code, call, message, blocker.details);
 }
 
-/** The message of each error from `callError`, without its statement of the effect. */
-const problems = new WeakMap<ConcordError, string>();
+/** The key of an error's message without its statement of the effect. An adapter can be another copy of the library. */
+const PROBLEM = Symbol.for('concord.error.problem');
 
 /** Builds an error whose message has the call's subject, the problem, and whether the call took effect. */
 export function callError(
@@ -42,20 +42,18 @@ export function callError(
   const text = withSubject(subject, problem);
   const message = `${text}; ${describeCallEffect(isDefinite, releasesLateResult)}`;
   const error = new ConcordError(code, message, { definite: isDefinite, details });
-  problems.set(error, text);
-  return error;
+  return Object.defineProperty(error, PROBLEM, { value: text });
 }
 
 /** Returns what failed, but not the effect. Quote this in an error whose own effect can differ from that of `error`. */
 export function problemOf(error: ConcordError): string {
-  return problems.get(error) ?? error.message;
+  return Reflect.get(error, PROBLEM) ?? error.message;
 }
 
 /** Copies an error for one of several callers, so that each gets its own stack trace. */
 export function copyError(error: ConcordError): ConcordError {
   const copy = new ConcordError(error.code, error.message, error);
-  problems.set(copy, problemOf(error));
-  return copy;
+  return Object.defineProperty(copy, PROBLEM, { value: problemOf(error) });
 }
 
 /** Formats an error message with the call's subject, the problem, and whether the call took effect. */
