@@ -12,9 +12,6 @@ import type { X509Certificate as Certificate, createHash as createHashFunction }
 import type tlsModule from 'node:tls';
 import type { TrustSettings } from '../platform/env.js';
 
-/** The errors of `createDialer` for a secret of another CA or cluster. The client retries them until its timeout. */
-export const FOREIGN_SECRET = /the cluster that this secret is for|certificate is not valid for cluster/;
-
 /**
  * Encodes an intermediate as a trust anchor. `allowPartialTrustChain` exists only from Node.js 20.18 and 22.9, but
  * every version reads OpenSSL's format, in which the trusted purposes follow the certificate. The option is still set,
@@ -125,7 +122,9 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
       // The same check as `isIssuedFor`: the name must match exactly, without wildcards.
       const checkServerIdentity = (_: string, { raw }: tlsModule.PeerCertificate) =>
         new X509Certificate(raw).checkHost(name, { wildcards: false, subject: 'never' }) === undefined
-          ? new Error(`the server's certificate is not valid for cluster ${name}`)
+          ? Object.assign(new Error(`the server's certificate is not valid for cluster ${name}`), {
+              code: 'ERR_FOREIGN_NAME',
+            })
           : undefined;
       const onOpen = (socket: tlsModule.TLSSocket) => {
         handlers.open(socket, chooseSecret(socket));
@@ -149,7 +148,7 @@ export function createDialer({ tls, X509Certificate, createHash, anchorPem }: Di
           const wrongClusterError = new Error(
             `the server is not a node of ${name}, the cluster that this secret is for: ${cause}`,
           );
-          handlers.failed(issuer === undefined ? error : wrongClusterError);
+          handlers.failed(issuer === undefined ? error : Object.assign(wrongClusterError, { code: 'ERR_FOREIGN_CA' }));
           return;
         }
         const id = keyIdOf(anchor);

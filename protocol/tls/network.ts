@@ -162,7 +162,9 @@ export function tlsClientOptions(name: string, secureContext: tls.SecureContext)
     checkServerIdentity: (_, { raw: der }) =>
       isIssuedFor(new X509Certificate(der), name)
         ? undefined
-        : new Error(`the server's certificate is not valid for cluster ${name}`),
+        : Object.assign(new Error(`the server's certificate is not valid for cluster ${name}`), {
+            code: 'ERR_FOREIGN_NAME',
+          }),
   };
 }
 

@@ -9,7 +9,12 @@ import { ConcordError, type ErrorCode, type ErrorDetails } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import { startDeadline } from '../platform/deadline.js';
 import type { Env, Scheduler, Socket, SocketHandlers, Timer } from '../platform/env.js';
-import { classifySocketError, type FailureCause } from './failure-cause.js';
+import {
+  type CertificateProblem,
+  classifySocketError,
+  type FailureCause,
+  findCertificateProblem,
+} from './failure-cause.js';
 import { FrameDecoder, FrameWriter } from './frame.js';
 import { errorFromRefused, isAllowedAfterHello, parseHello, parseWelcome } from './handshake.js';
 import { addMessage, decodeInPlace, decodeMessage } from './message-codec.js';
@@ -32,6 +37,7 @@ export interface CloseReason {
   readonly message: string;
   /** True if no process listens at the address (ECONNREFUSED). */
   readonly isPortClosed?: true;
+  readonly certificate?: CertificateProblem;
 }
 
 /** The callbacks of a connection's owner. `G` is the other side's first message: hello or welcome. */
@@ -365,7 +371,8 @@ export class Connection {
         this.#timeoutTimer?.cancel();
         this.#progressPongTimer?.cancel();
         const message = error?.message ?? 'closed by the other side';
-        const reason = { by: 'network', error: null, message } as const;
+        const certificate = error && findCertificateProblem(error);
+        const reason = { by: 'network', error: null, message, ...(certificate && { certificate }) } as const;
         const isPortClosed = (error as NodeJS.ErrnoException | undefined)?.code === 'ECONNREFUSED';
         this.#owner.onClose(this, this.#closeReason ?? (isPortClosed ? { ...reason, isPortClosed } : reason));
       },

@@ -17,6 +17,21 @@ export function classifyRejection({ code }: ConcordError): FailureCause {
   return REJECTION_CAUSES[code] ?? 'rejected';
 }
 
+/** Why a node's certificate was rejected: it is not from the secret's CA, names another cluster, or does not verify. */
+export type CertificateProblem = 'foreign_ca' | 'foreign_name' | 'invalid';
+
+/** The first two codes are Concord's own, and the others come from OpenSSL. */
+export function findCertificateProblem({ code = '' }: NodeJS.ErrnoException): CertificateProblem | undefined {
+  if (code === 'ERR_FOREIGN_CA') return 'foreign_ca';
+  if (code === 'ERR_FOREIGN_NAME') return 'foreign_name';
+  return /CERT|^UNABLE_TO_|^INVALID_(?:CA|PURPOSE)$/.test(code) ? 'invalid' : undefined;
+}
+
+/** True if the client's secret is for another CA or cluster. The client retries until its timeout. */
+export function isForeignSecret({ certificate }: { readonly certificate?: unknown }): boolean {
+  return certificate === 'foreign_ca' || certificate === 'foreign_name';
+}
+
 /** Classifies an error that occurred before the socket was open. */
 export function classifySocketError({ code = '', syscall }: NodeJS.ErrnoException): FailureCause {
   if (syscall === 'getaddrinfo' || code === 'ENOTFOUND' || code.startsWith('EAI_')) return 'dns';

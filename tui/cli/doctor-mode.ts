@@ -156,7 +156,7 @@ async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess |
     const message = options.place.render(errorTextOf(thrown));
     const finding =
       code === 'UNREACHABLE'
-        ? unreachableFinding(message, ownProcess)
+        ? unreachableFinding(message, ownProcess, thrown.details)
         : errorFinding(message, cliHint(thrown, options.place));
     return { findings: [finding], runningPids: new Map() };
   } finally {

@@ -4,9 +4,9 @@ import { ConcordError, type ErrorCode, type ErrorDetails } from '../../errors.js
 import { LIMITS } from '../../limits.js';
 import type { ClientIdentity, Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
-import { FOREIGN_SECRET } from '../../tls/dialer.js';
 import { withClaim } from '../../wire/client-claims.js';
 import type { CloseReason } from '../../wire/connection.js';
+import { isForeignSecret } from '../../wire/failure-cause.js';
 import {
   FEATURE_FLOW,
   FEATURE_RESERVE,
@@ -201,15 +201,15 @@ export class LinkPool implements LinkOwner {
     const failures = this.#links.flatMap(({ address, lastFailure }) =>
       lastFailure === undefined ? [] : [{ address, ...lastFailure }],
     );
-    const rankOf = ({ by, message }: CloseReason) => (by === 'them' ? 2 : Number(FOREIGN_SECRET.test(message)));
+    const rankOf = (reason: CloseReason) => (reason.by === 'them' ? 2 : Number(isForeignSecret(reason)));
     const [first, ...others] = failures.sort((a, b) => rankOf(b) - rankOf(a));
     if (first === undefined) return { text: '', details: {} };
-    const { address, error, message } = first;
+    const { address, error, message, certificate } = first;
     const suffix = others.length === 0 ? '' : `, and ${others.length} more`;
-    const reason = error?.code ?? 'UNREACHABLE';
+    const details = { reason: error?.code ?? 'UNREACHABLE', ...(certificate && { certificate }) };
     // The operating system's error message ends with the address, which the text already includes.
     const detail = message.replace(` ${address}`, '');
-    return { text: `: ${address} ${error === null ? '' : `${error.code} `}(${detail})${suffix}`, details: { reason } };
+    return { text: `: ${address} ${error === null ? '' : `${error.code} `}(${detail})${suffix}`, details };
   }
 
   /** Returns why no command can be sent to the leader of `group`, or undefined if the leader is reachable. */

@@ -56,14 +56,6 @@ export function copyError(error: ConcordError): ConcordError {
   return Object.defineProperty(copy, PROBLEM, { value: problemOf(error) });
 }
 
-/** Formats an error message with the call's subject, the problem, and whether the call took effect. */
-export function formatCallError(
-  { subject, isDefinite, releasesLateResult }: Pick<Call, 'subject' | 'isDefinite' | 'releasesLateResult'>,
-  problem: string,
-): string {
-  return `${withSubject(subject, problem)}; ${describeCallEffect(isDefinite, releasesLateResult)}`;
-}
-
 /** Returns error details with the queue message, if any, that the caller did not get and that will be redelivered. */
 export function withheldDetails({ withheldMessage }: Pick<Call, 'withheldMessage'>): ErrorDetails {
   return withheldMessage === undefined ? {} : { message: withheldMessage };

@@ -20,8 +20,6 @@ const { queueMicrotask } = globalThis;
 const CHECK_INTERVAL_MS = 1000;
 /** A refusal counts after this many checks in a row, during which every link has dialed again. */
 const REFUSAL_CHECKS = 4;
-/** From the error of `createDialer` for a node whose CA is not the secret's, as after `concord-node setup --from`. */
-const FOREIGN_CA_TEXT = 'the cluster that this secret is for';
 
 export class ConnectionMonitor implements ClientService {
   readonly #connection: ClusterConnection;
@@ -95,7 +93,7 @@ export class ConnectionMonitor implements ClientService {
   /** Returns the permanent error with which the link's last connection was refused, if any. */
   #refusalOf({ address, lastFailure }: Link): ConcordError | undefined {
     if (lastFailure === undefined) return undefined;
-    const { error, message } = lastFailure;
+    const { error, message, certificate } = lastFailure;
     const create = (code: 'WRONG_CLUSTER' | 'LOGIN_FAILED', advice: string) =>
       new ConcordError(code, `${address} refuses this client (${message}); ${advice}`, { details: { address } });
     const restoreAdvice = 'if the cluster was restored from a backup, restart the application';
@@ -104,7 +102,8 @@ export class ConnectionMonitor implements ClientService {
     const source = this.#connection.links.identity?.source;
     if (source instanceof SecretStore && source.isReloadable && !this.#isUserRemoved) return undefined;
     if (error?.code === 'LOGIN_FAILED') return create('LOGIN_FAILED', 'its user was removed or its secret has changed');
-    return message.includes(FOREIGN_CA_TEXT) ? create('WRONG_CLUSTER', restoreAdvice) : undefined;
+    // `concord-node setup --from` creates a new CA.
+    return certificate === 'foreign_ca' ? create('WRONG_CLUSTER', restoreAdvice) : undefined;
   }
 
   #reportOutages(): void {

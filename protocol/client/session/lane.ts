@@ -15,13 +15,7 @@ import { cancelledError } from './abort.js';
 import type { ResolvedOptions } from './arguments.js';
 import { BatchCall } from './batch-call.js';
 import { type AbandonReason, Call, type CommandSpec, kindOf, subjectOf } from './call.js';
-import {
-  abandonedCallError,
-  formatCallError,
-  rejectAsOverloaded,
-  withheldDetails,
-  withSubject,
-} from './call-errors.js';
+import { abandonedCallError, callError, rejectAsOverloaded, withheldDetails, withSubject } from './call-errors.js';
 import { type BatchingLane, CommandBatcher } from './command-batcher.js';
 import type { Compatibility } from './compatibility.js';
 import type { HopTracer } from './hop-tracer.js';
@@ -219,12 +213,7 @@ export class Lane implements BatchingLane {
     this.#withheldDeliveries.clear();
     this.#confirmedUpTo = 0;
     for (const call of calls) {
-      call.reject(
-        new ConcordError(code, formatCallError(call, message), {
-          definite: call.isDefinite,
-          details: withheldDetails(call),
-        }),
-      );
+      call.reject(callError(code, call, message, withheldDetails(call)));
       this.#timers.clear(call);
       call.finish();
     }
@@ -251,7 +240,7 @@ export class Lane implements BatchingLane {
     const horizon_ms = this.#timers.now() + LONG_WAIT_MS;
     for (const call of this.#listCalls().flatMap((item) => (item instanceof BatchCall ? item.members : (item ?? [])))) {
       if (call.isSettled || call.at_ms <= horizon_ms || call.at_ms === Number.POSITIVE_INFINITY) continue;
-      call.reject(new ConcordError(code, formatCallError(call, message), { definite: call.isDefinite, details }));
+      call.reject(callError(code, call, message, details));
       this.abandon(call, 'CANCELLED');
     }
   }

@@ -7,7 +7,7 @@ import type { Link } from '../links/link.js';
 import type { SendBlocker } from '../links/links.js';
 import { BatchCall } from './batch-call.js';
 import type { Call, CallKind } from './call.js';
-import { withSubject } from './call-errors.js';
+import { callError } from './call-errors.js';
 import { FlowWindow } from './flow-window.js';
 import { LeaderRoute } from './leader-route.js';
 import { SendQueue } from './send-queue.js';
@@ -91,8 +91,7 @@ export class CommandPipeline {
     for (let call = this.#nextCall(); call !== undefined; call = this.#nextCall()) {
       if (this.#isTooLate(call, now_ms)) {
         this.#shedAt_ms = now_ms;
-        const message = `${withSubject(call.subject, OVERLOAD.message)}; it did not take effect`;
-        this.#rejectCall(call, new ConcordError(OVERLOAD.code, message));
+        this.#rejectCall(call, callError(OVERLOAD.code, { subject: call.subject, isDefinite: true }, OVERLOAD.message));
         continue;
       }
       const link = this.route.chooseLink(call);

@@ -1,4 +1,6 @@
 /** Advice from `doctor` about the node on this machine, based on the state of its process and data. Pure. */
+
+import type { ErrorDetails } from '../../../protocol/errors.js';
 import type { OwnNode } from '../../config/own-node.js';
 import type { ClusterStatus } from '../../health/cluster-status.js';
 import { CERT_RENEWAL_ADVICE } from '../../health/problems.js';
@@ -29,8 +31,12 @@ export function checkMembership({ members }: ClusterStatus, { node: { id } }: Ow
 }
 
 /** Returns the finding for a cluster in which no node responds. `own` is null if this machine has no node. */
-export function unreachableFinding(message: string, own: OwnNodeProcess | null): DoctorFinding {
-  if (/certificate/i.test(message))
+export function unreachableFinding(
+  message: string,
+  own: OwnNodeProcess | null,
+  details: ErrorDetails = {},
+): DoctorFinding {
+  if (details['certificate'] !== undefined)
     return errorFinding(
       message,
       `check the nodes' certificate and this machine's clock. If the certificate has expired, ${CERT_RENEWAL_ADVICE}`,

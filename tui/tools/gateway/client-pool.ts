@@ -1,10 +1,11 @@
 /** Keeps one client per secret, so that the nodes check each request against the permissions of its own user. */
 import type { Client } from '../../../protocol/client/cluster.js';
 import { type ConnectOptions, connect } from '../../../protocol/client/index.js';
+import { ConcordError } from '../../../protocol/errors.js';
 import { realEnv } from '../../../protocol/platform/real-env.js';
 import { hashSecret, parseSecretList } from '../../../protocol/secrets/secret.js';
-import { FOREIGN_SECRET } from '../../../protocol/tls/dialer.js';
 import { SecretNetwork } from '../../../protocol/tls/secret-network.js';
+import { isForeignSecret } from '../../../protocol/wire/failure-cause.js';
 import { JobWaits } from './job-waits.js';
 import { Leases } from './leases.js';
 import { GATEWAY_LIMITS } from './limits.js';
@@ -85,7 +86,9 @@ export class ClientPool {
     // With `env`, the client starts no keepalive thread, which would cost megabytes per secret.
     const env = { ...realEnv(), ...(secret && { network: new SecretNetwork(secret) }) };
     const cluster = (await connect({ ...withLoginTimeout(this.#options), env }).catch((error: Error) => {
-      throw FOREIGN_SECRET.test(error.message) ? unauthorized('the secret is not valid for this cluster') : error;
+      throw error instanceof ConcordError && isForeignSecret(error.details)
+        ? unauthorized('the secret is not valid for this cluster')
+        : error;
     })) as Client;
     if (this.#clientByHash.size >= clients_max && !this.#evictIdleClient()) {
       void cluster.close();

@@ -139,7 +139,7 @@ export class Connection implements ClientUser {
     const { problem } = this;
     if (isRefused(problem)) return problem;
     if (replacing === undefined) return error;
-    return new ConcordError('UNREACHABLE', REPLACED_TEXT, { definite: error.definite });
+    return new ConcordError('UNREACHABLE', REPLACED_TEXT, { definite: error.definite, details: { replaced: true } });
   }
 
   /** Emits the error of a call that BullMQ or the backend repeats, unless `check` reports its cause. */
@@ -148,7 +148,7 @@ export class Connection implements ClientUser {
     if (error instanceof ClientClosedError) return;
     const { problem } = this;
     if (problem?.code === 'CLOSED') this.#onError(problem);
-    else if (problem === undefined && error.code !== 'CLOSED' && error.message !== REPLACED_TEXT) this.#onError(error);
+    else if (problem === undefined && error.code !== 'CLOSED' && !error.details['replaced']) this.#onError(error);
   }
 
   onReplaced(): void {

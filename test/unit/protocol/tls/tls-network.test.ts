@@ -3,9 +3,12 @@ import net from 'node:net';
 import { expect } from 'chai';
 import type { Listener, Network, Socket, SocketHandlers } from '../../../../protocol/platform/env.js';
 import { realEnv } from '../../../../protocol/platform/real-env.js';
+import { generateSecret } from '../../../../protocol/secrets/secret.js';
 import { parseCredentials } from '../../../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../../../protocol/tls/network.js';
+import { SecretNetwork } from '../../../../protocol/tls/secret-network.js';
 import { createSelfSigned } from '../../../../protocol/tls/self-signed.js';
+import { findCertificateProblem } from '../../../../protocol/wire/failure-cause.js';
 import { TestCertificateAuthority } from '../../../support/certificate-authority.js';
 import { describeEnvCompliance } from '../../../support/protocol/env-compliance.js';
 import { createTrustingNetwork } from '../../../support/protocol/trusting-network.js';
@@ -93,6 +96,23 @@ describe('TLS listener', () => {
     // The client trusts the cluster's certificate, which is public.
     const outsider = new TlsNetwork({ ...clusterCredentials, chain, privateKey });
     expect(await queryAuthStatus(outsider, await open(node))).to.equal('not a node');
+  });
+
+  it('is rejected with an error whose code identifies the problem of its certificate', async () => {
+    const address = await open(new TlsNetwork(parseCredentials(authority.issueNodeCertificate('wiki.example'))));
+    const problemFor = (network: Network) =>
+      new Promise((resolve) =>
+        network.connect(address, {
+          ...NOOP_HANDLERS,
+          close: (error) => resolve(error && findCertificateProblem(error)),
+        }),
+      );
+    const secret = generateSecret('ann', { tls_name: 'wiki.example', authorityId: Buffer.alloc(16) });
+    expect(await problemFor(new SecretNetwork(secret.text))).to.equal('foreign_ca');
+    expect(await problemFor(createTrustingNetwork({ name: 'concord.example', ca: authority.ca }))).to.equal(
+      'foreign_name',
+    );
+    expect(await problemFor(createTrustingNetwork(clusterCredentials))).to.equal('invalid');
   });
 
   it('is rejected by a client that expects a different cluster', async () => {
