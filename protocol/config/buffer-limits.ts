@@ -9,7 +9,7 @@ export const AMPLE_BUFFER_LIMITS = {
   /** The requests in flight of all clients. */
   request_bytes_max: LIMITS.node_request_bytes_max as number,
   /** The large requests that are arriving slowly. */
-  slow_frame_bytes_max: 768 * MIB,
+  slow_frame_bytes_max: 192 * MIB,
   /** The uncommitted log entries of one Raft group. */
   uncommitted_bytes_max: 32 * MIB,
   /** The unsent output of all client connections. */
@@ -30,6 +30,8 @@ export type BufferLimits = Readonly<typeof AMPLE_BUFFER_LIMITS>;
 const FRACTION_MIN = 1 / 16;
 /** The memory that buffers of the ample size can need, with the copies that the log and the shards make of requests. */
 const AMPLE_BUFFERS_BYTES = 1536 * MIB;
+/** Slow links need many frames in transit: this is enough to read 64 file chunks at a time. */
+const SLOW_FRAME_BYTES_MIN = 48 * MIB;
 /** Both other nodes of a three-node cluster can choose the same backup replica. */
 const BACKED_UP_CACHES = 2;
 
@@ -41,9 +43,10 @@ export function fitBufferLimits(settings: MemorySettings, limit: number): Buffer
   const scaled = Object.fromEntries(entries) as BufferLimits;
   const raise = (name: keyof BufferLimits, bytes: number) =>
     Math.min(AMPLE_BUFFER_LIMITS[name], Math.max(scaled[name], bytes));
-  // These buffers reject what does not fit, so they must hold what the buffers before them have accepted.
   return {
     ...scaled,
+    slow_frame_bytes_max: raise('slow_frame_bytes_max', SLOW_FRAME_BYTES_MIN),
+    // These buffers reject what does not fit, so they must hold what the buffers before them have accepted.
     cache_backup_bytes_max: raise('cache_backup_bytes_max', BACKED_UP_CACHES * settings.cache_bytes),
     peer_chunk_bytes_max: raise('peer_chunk_bytes_max', scaled.request_bytes_max),
   };
