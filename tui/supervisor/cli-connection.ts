@@ -125,7 +125,8 @@ export class CliConnection {
 
   #onHello(version: number, stay: boolean): void {
     if (version !== IPC_VERSION) {
-      const advice = 'use the Concord release that started the cluster, or stop the cluster first with `concord down`';
+      const advice =
+        'use the Concord release that started the cluster, or stop the cluster first with `concord down` and the same --data or --config';
       const message = `The local cluster's supervisor (pid ${process.pid}) uses protocol version ${IPC_VERSION}, but this CLI uses version ${version}: ${advice}.`;
       this.rejectAndClose(new ConcordError('VERSION', message));
       return;
