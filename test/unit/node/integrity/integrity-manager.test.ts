@@ -97,7 +97,7 @@ describe('integrity problems reported by `health`', () => {
     integrityProblems(
       's3',
       states.map((state, i) => ({ id: `n${i + 1}`, state: state as GroupState })),
-    );
+    ).map(({ description }) => ({ description: String(description) }));
 
   it('suggests `skip` only if every replica is stopped because of a log entry', () => {
     expect(problemsOf({ stopped }, { stopped })[0]?.description).to.contain('`skip s3 9`');

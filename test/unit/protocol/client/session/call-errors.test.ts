@@ -1,12 +1,11 @@
+import * as library from 'bullmq';
 import { expect } from 'chai';
-import { type BullMQLibrary, toBullMQError } from '../../../../../protocol/client/adapters/bullmq/failures.js';
+import { toBullMQError } from '../../../../../protocol/client/adapters/bullmq/failures.js';
 import { Pipelines } from '../../../../../protocol/client/adapters/bullmq/pipeline.js';
 import { rethrowWithCount } from '../../../../../protocol/client/queues/queue-admin.js';
 import { callError, copyError } from '../../../../../protocol/client/session/call-errors.js';
 
 describe('an error that quotes the error of another call', () => {
-  const library = { ConnectionClosedError: Error } as unknown as BullMQLibrary;
-
   it('states only the effect of a BullMQ call that waited for a call in doubt', async () => {
     const timeout = copyError(callError('TIMEOUT', { subject: 'queue mail', isDefinite: false }, 'no response'));
     const pipeline = new Pipelines({ cluster: undefined }).of({}, 'bull');
