@@ -26,6 +26,7 @@ export interface GateHost {
 }
 
 const createFlow = (): RequestFlow => ({ paidAt: 0, inFlight: 0, waiters: new Map() });
+const hasSlot = ({ inFlight }: RequestFlow) => inFlight < FLOW_REQUESTS_MAX;
 const nextBytesOf = ({ waiters }: RequestFlow) => waiters.values().next().value ?? 0;
 
 export class RequestGate {
@@ -54,7 +55,7 @@ export class RequestGate {
   admit(name: FlowName, bytes: number, wake: () => void): boolean {
     const flow = getOrInsert(this.#flows, name, createFlow);
     const isNext = this.#turn === wake || this.#waitingFlows.size === 0;
-    if (isNext && flow.inFlight < FLOW_REQUESTS_MAX && this.#fits(bytes) && !this.#host.isBlocked()) {
+    if (isNext && hasSlot(flow) && this.#fits(bytes) && !this.#host.isBlocked()) {
       if (this.#turn === wake) this.#turn = undefined;
       this.#fairShare.charge(flow, Math.max(bytes, 1));
       return true;
@@ -106,7 +107,7 @@ export class RequestGate {
       this.#turn = undefined;
     }
     if (this.#isReserving || this.#host.isBlocked()) return;
-    const bytes = Math.max(...[...this.#waitingFlows].map(nextBytesOf));
+    const bytes = Math.max(...[...this.#waitingFlows].filter(hasSlot).map(nextBytesOf));
     if (this.#fits(bytes)) return;
     this.#isReserving = true;
     this.#host.reserve(bytes + Math.max(this.#share, SPARE_BYTES_MIN));
@@ -114,10 +115,7 @@ export class RequestGate {
 
   #wakeNext(): boolean {
     const next = (bytes_max: number) =>
-      this.#fairShare.next(
-        this.#waitingFlows,
-        (flow) => flow.inFlight < FLOW_REQUESTS_MAX && nextBytesOf(flow) <= bytes_max,
-      );
+      this.#fairShare.next(this.#waitingFlows, (flow) => hasSlot(flow) && nextBytesOf(flow) <= bytes_max);
     // Smaller requests must not keep taking the room that the next flow waits for. Light ones take none.
     let flow = next(Math.max(this.#share, this.#reservedBytes));
     if (flow !== undefined && !this.#fits(nextBytesOf(flow))) flow = next(LIMITS.light_bytes_max);

@@ -55,6 +55,15 @@ describe('the request gate of a connection', () => {
     expect(sent.slice(-2)).to.deep.equal(['lock 10', 'read 10']);
   });
 
+  it('reserves no room for a flow while it is at its limit of requests in flight', () => {
+    for (let i = 0; i < LIMITS.requests_max; i++) gate.countInFlight('write', 1);
+    request('write', 500_000);
+    expect(reservations).to.deep.equal([]);
+    for (let i = 0; i < LIMITS.requests_max; i++) gate.countInFlight('write', -1);
+    gate.serve();
+    expect(reservations).to.deep.equal([500_000 + SHARE]);
+  });
+
   it('sends no reservation to a node of an earlier release', () => {
     open(Number.POSITIVE_INFINITY);
     for (let i = 0; i < 100; i++) request('add', 900_000);
