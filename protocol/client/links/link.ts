@@ -137,7 +137,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   readonly #hedgeTimer = new CallbackTimer(() => this.#startHedge());
   readonly #requests = new RequestTable<LinkRequest>();
   readonly #gateHost: GateHost = {
-    isBlocked: () => !this.#isUp || this.#isProbing || (this.#connection?.pendingBytes ?? 0) >= SEND_BUFFER_BYTES_MAX,
+    isBlocked: () => this.#isBlocked(),
     reserve: (bytes) => this.send({ kind: 'reserve', bytes }),
   };
   /** Each connection has its own gate. */
@@ -362,9 +362,13 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
    * connection closes.
    */
   admit(flow: FlowName, bytes: number, wake: () => void): boolean {
+    return this.#gate?.admit(flow, bytes, wake) ?? true;
+  }
+
+  #isBlocked(): boolean {
     // A process that wakes can make calls before its overdue timers fire.
     this.#probeIfPaused();
-    return this.#gate?.admit(flow, bytes, wake) ?? true;
+    return !this.#isUp || this.#isProbing || (this.#connection?.pendingBytes ?? 0) >= SEND_BUFFER_BYTES_MAX;
   }
 
   get #isProbing(): boolean {
