@@ -60,7 +60,7 @@ export function isInjectedStop({ error }: ReplicaStop): boolean {
  * indexes are commands.
  */
 export function splitRemedy(remedy: string): string[] {
-  return remedy.split(/`(queue <name> [^`]+|queues|sessions|locks|health)`/);
+  return remedy.split(/`(queue <name> [^`]+|queues|sessions|locks|health|repair)`/);
 }
 
 /** Turns the reason of a `stepped down` event into a clause. */

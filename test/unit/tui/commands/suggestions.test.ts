@@ -136,6 +136,11 @@ describe('suggested commands', () => {
     );
   });
 
+  it('adapts the command in the error of a file compaction', () => {
+    const error = markRemedy('the chunks in use could not be listed: run `repair`');
+    expect(REMOTE_SHELL.render(error)).to.contain('`concord repair --connect prod`');
+  });
+
   it("adapts the commands in a node's remedy, also for a name with backticks", () => {
     const remedy = markRemedy('`purge` jobs, or use `queue <name> set max-bytes=<n>`', '"`queues` $&"');
     expect(REMOTE_SHELL.render(remedy)).to.equal(
