@@ -13,10 +13,14 @@ const SPARE_BYTES_MIN = 64 << 10;
 
 export type FlowName = string | number;
 
-interface RequestFlow extends Flow {
-  inFlight: number;
+class RequestFlow implements Flow {
+  paidAt = 0;
+  inFlight = 0;
   /** The size of each waiting request, by the function that sends it, oldest first. */
-  readonly waiters: Map<() => void, number>;
+  readonly waiters = new Map<() => void, number>();
+  /** Follows `oldest`, and must never run out. A new iterator would have to skip thousands of deleted entries. */
+  readonly cursor = this.waiters.keys();
+  oldest: (() => void) | undefined;
 }
 
 export interface GateHost {
@@ -25,9 +29,9 @@ export interface GateHost {
   reserve(bytes: number): void;
 }
 
-const createFlow = (): RequestFlow => ({ paidAt: 0, inFlight: 0, waiters: new Map() });
+const createFlow = () => new RequestFlow();
 const hasSlot = ({ inFlight }: RequestFlow) => inFlight < FLOW_REQUESTS_MAX;
-const nextBytesOf = ({ waiters }: RequestFlow) => waiters.values().next().value ?? 0;
+const nextBytesOf = ({ waiters, oldest }: RequestFlow) => (oldest && waiters.get(oldest)) ?? 0;
 
 export class RequestGate {
   readonly #host: GateHost;
@@ -61,6 +65,7 @@ export class RequestGate {
       return true;
     }
     flow.waiters.set(wake, bytes);
+    flow.oldest ??= flow.cursor.next().value;
     this.#waitingFlows.add(flow);
     this.serve();
     return false;
@@ -119,9 +124,10 @@ export class RequestGate {
     // Smaller requests must not keep taking the room that the next flow waits for. Light ones take none.
     let flow = next(Math.max(this.#share, this.#reservedBytes));
     if (flow !== undefined && !this.#fits(nextBytesOf(flow))) flow = next(LIMITS.light_bytes_max);
-    const wake = flow?.waiters.keys().next().value;
+    const wake = flow?.oldest;
     if (flow === undefined || wake === undefined) return false;
     flow.waiters.delete(wake);
+    flow.oldest = flow.waiters.size > 0 ? flow.cursor.next().value : undefined;
     if (flow.waiters.size === 0) this.#waitingFlows.delete(flow);
     this.#turn = wake;
     wake();
