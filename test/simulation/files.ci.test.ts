@@ -11,6 +11,7 @@ import {
   leaderOf,
   makeLeader,
   membersOf,
+  RawClient,
   SMALL_BUDGETS,
   STEP_TIMEOUT_MS,
   startCluster,
@@ -80,11 +81,17 @@ describe('file storage', () => {
     const chunk = pseudoRandomBytes(FILE_SERVICE.limits.chunk_bytes_max.value);
     const chunkLimit = FILE_SERVICE.limits.taking_bytes_max.value / chunk.length;
     const write = { kind: 'chunk_write', hash: sha256(chunk), data: chunk, spread: false } as const;
-    const responses = await Promise.allSettled(
-      Array.from({ length: chunkLimit + 5 }, () => client.requestValue('n1', write)),
+    const writers = Array.from({ length: chunkLimit + 5 }, () => new RawClient(cluster, 'n1'));
+    for (const writer of writers) await writer.waitUntilConnected();
+    // All writes must arrive before the first one is stored.
+    cluster.disk('n1').faults.slow({ operation: 'sync', ms: 200 });
+    for (const writer of writers) writer.send({ ...write, correlation: 1 });
+    await cluster.advance(5000);
+    const responses = writers.map(({ received }) => received.find((message) => 'correlation' in message));
+    const rejected = responses.filter((response) => response?.kind !== 'answer');
+    expect(rejected.map((response) => response?.kind === 'failure' && response.code)).to.deep.equal(
+      Array(5).fill('OVERLOADED'),
     );
-    const rejected = responses.flatMap((response) => (response.status === 'rejected' ? [`${response.reason}`] : []));
-    expect(rejected).to.deep.equal(Array(5).fill('Error: OVERLOADED'));
     await client.requestValue('n1', write);
   });
 

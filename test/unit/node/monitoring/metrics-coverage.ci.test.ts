@@ -5,6 +5,7 @@ import { RULES_V6 } from '../../../../node/engine/rules.js';
 import { toProposal } from '../../../../node/replicas/replica.js';
 import { hashToString } from '../../../../node/services/files/rows.js';
 import { QUEUE_LIMITS } from '../../../../node/services/queues/core/limits.js';
+import { AMPLE_BUFFER_LIMITS } from '../../../../protocol/config/buffer-limits.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { METRIC_PREFIX, METRICS, type MetricName } from '../../../../protocol/schema/metrics.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
@@ -541,6 +542,15 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       await cluster.until(() => cluster.increasedMetrics.has(`${METRIC_PREFIX}base_full`), STEP_TIMEOUT_MS);
     },
     increasedMetrics: ['base_full', 'client_request_bytes', 'request_bytes'],
+  },
+  'a client adds a large job slowly': {
+    options: { buffers: { ...AMPLE_BUFFER_LIMITS, request_bytes_max: 1 << 20 } },
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      cluster.network.throttle('a', 'n1', 200);
+      await cluster.result(client.queue().enqueue(Buffer.alloc(400_000)));
+    },
+    increasedMetrics: ['slow_request_bytes'],
   },
   'a client reads a large job slowly': {
     run: async (cluster) => {
