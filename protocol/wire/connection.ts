@@ -103,8 +103,9 @@ export class Connection {
   #needsFlush = false;
   #flushCount = 0;
   #writeCount = 0;
-  #writtenBytes = 0;
-  #traffic = createTrafficCounters();
+  /** The checks for progress and idleness must not see the traffic of other connections. */
+  readonly #traffic = createTrafficCounters();
+  #sharedTraffic = createTrafficCounters();
   #sendHelloResponse: (response: MessageOf<'welcome'> | ConcordError) => void = () => {};
   readonly #bodyHandler = (body: Buffer) => this.#onFrameBody(body);
   readonly #inPlaceReader = (chunk: Buffer, start: number, end: number) => this.#tryReadInPlace(chunk, start, end);
@@ -231,7 +232,7 @@ export class Connection {
 
   /** All bytes that were ever queued for sending, including `pendingBytes`. */
   get totalQueuedBytes(): number {
-    return this.#writtenBytes + this.#writer.bytes;
+    return this.#traffic.sentBytes + this.#writer.bytes;
   }
 
   /** The number of writes to the socket. Messages queued since the last write have not left this process. */
@@ -246,7 +247,7 @@ export class Connection {
   /** Adds this connection's past and future traffic to `traffic`, which other connections can share. */
   shareCounters(traffic: TrafficCounters): void {
     const { receivedBytes, receivedFrames, sentBytes, sentFrames } = this.#traffic;
-    this.#traffic = traffic;
+    this.#sharedTraffic = traffic;
     traffic.receivedBytes += receivedBytes;
     traffic.receivedFrames += receivedFrames;
     traffic.sentBytes += sentBytes;
@@ -271,8 +272,8 @@ export class Connection {
     const socket = this.#socket;
     if (bytes === 0 || socket === null || this.#state === 'closed' || socket.ended?.()) return;
     this.#writeCount++;
-    this.#writtenBytes += bytes;
     this.#traffic.sentBytes += bytes;
+    this.#sharedTraffic.sentBytes += bytes;
     let isDrained = true;
     for (const part of parts) if (!socket.write(part)) isDrained = false;
     const bufferedBytes = socket.buffered();
@@ -381,6 +382,7 @@ export class Connection {
 
   #onData(chunk: Buffer): void {
     this.#traffic.receivedBytes += chunk.length;
+    this.#sharedTraffic.receivedBytes += chunk.length;
     if (this.#state === 'closing' || this.#state === 'closed') return;
     const frameError = this.#decoder.push(chunk, this.#bodyHandler, this.#inPlaceReader);
     // An oversized first frame most likely means that the sender uses another protocol.
@@ -427,12 +429,14 @@ export class Connection {
     const message = this.#state === 'open' ? decodeInPlace(chunk, start, end) : undefined;
     if (message === undefined) return false;
     this.#traffic.receivedFrames++;
+    this.#sharedTraffic.receivedFrames++;
     this.#dispatch(message);
     return true;
   }
 
   #onFrameBody(body: Buffer): void {
     this.#traffic.receivedFrames++;
+    this.#sharedTraffic.receivedFrames++;
     if (this.#state === 'closing' || this.#state === 'closed') return;
     const message = this.#state === 'greeting' ? tryDecode(decode, body) : tryDecode(decodeMessage, body);
     // Exceptions from the calls below are not caught, because they come from the connection owner's handlers.
@@ -466,6 +470,7 @@ export class Connection {
   #enqueue(message: WireMessage): void {
     addMessage(this.#writer, message);
     this.#traffic.sentFrames++;
+    this.#sharedTraffic.sentFrames++;
     if (this.#writer.bytes > LIMITS.outgoing_bytes_max) this.#disconnectSlowReader();
     if (this.#needsFlush || this.#state === 'closed') return;
     this.#needsFlush = true;

@@ -237,6 +237,8 @@ export class Session {
   #onKeepaliveTimer(): void {
     const interval_ms = this.#settings.ttl_ms / KEEPALIVES_PER_TTL;
     this.#timers.set(this.#keepaliveTimer, interval_ms);
+    // This keepalive can wait behind a large request for longer than the TTL. The thread has its own connection.
+    if (this.queries.links.leaderLink(COORDINATION_GROUP)?.isSlow) this.keepaliveBridge.activate();
     this.#sendKeepalive(interval_ms, () => {}, this.#leaseDuration_ms());
   }
 

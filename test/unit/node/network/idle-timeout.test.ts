@@ -37,6 +37,8 @@ describe('idle timeout of client connections', () => {
     loopback.settle();
     for (let minute = 0; minute < minutes; minute++) {
       if (minute === pingMinute) clientConnection.send({ kind: 'ping', correlation: 1 });
+      // The traffic of other clients must not count.
+      clients.traffic.receivedBytes++;
       loopback.advance(60_000);
     }
     idleTimeout.stop();
