@@ -26,7 +26,7 @@ import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { CACHE_SESSION_TTL_MS, type LineState } from '../../schema/services/cache.js';
 import { CACHE_SESSION_MARKER } from '../../schema/services/sessions.js';
 import { shardGroupName, shardGroupNames, shardOf } from '../../schema/shards.js';
-import { getOrInsert } from '../../util/maps.js';
+import { addCount, getOrInsert } from '../../util/maps.js';
 import type { CloseReason } from '../../wire/connection.js';
 import type { Link, PushMessage } from '../links/link.js';
 import type { LinkPool, SendBlocker } from '../links/links.js';
@@ -125,6 +125,7 @@ export class CacheHost<R> implements ClientService {
   #isEndingSession = false;
   #isClosed = false;
   readonly #givesInFlight = new Map<CommandSpec, { readonly lines: number; readonly hasValues: boolean }>();
+  readonly #giveCountByKey = new Map<string, number>();
   #forwardsInFlight = 0;
   /** The forwarded writes that wait in a `TakeWindow`. */
   readonly #unsentForwards = new Set<R>();
@@ -517,6 +518,8 @@ export class CacheHost<R> implements ClientService {
       operation: LINE_OPERATIONS.take,
       name: key,
       body: encodeTake(mode, backup),
+      // A read need not wait for the flushes of other keys. A write does, which slows down the writers.
+      isUrgent: mode !== 'X' && !this.#giveCountByKey.has(key),
       fence: '',
       tracer: this.#handlers.traceFor?.(key),
       toResult: ({ value }) => {
@@ -570,7 +573,11 @@ export class CacheHost<R> implements ClientService {
       toResult: ({ value }) => this.#onGiveResponse(gives, decodeGiveResponse(value)),
     };
     this.#givesInFlight.set(task, { lines: gives.length, hasValues: gives.some(hasValue) });
-    this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, () => this.#givesInFlight.delete(task));
+    for (const { key } of gives) addCount(this.#giveCountByKey, key, 1);
+    this.#connection.lane(group).submitInternal(task, Number.POSITIVE_INFINITY, () => {
+      this.#givesInFlight.delete(task);
+      for (const { key } of gives) addCount(this.#giveCountByKey, key, -1);
+    });
   }
 
   #onGiveResponse(gives: readonly GiveAction[], accepted: readonly boolean[]): void {

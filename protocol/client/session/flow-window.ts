@@ -46,9 +46,9 @@ export class FlowWindow {
     return this.#lastResponse_ms;
   }
 
-  /** The time that the lane needs for `bytes`, at one window per round trip. */
+  /** The time that the lane needs for `bytes`, at one window per round trip. A large command exceeds the limit. */
   timeFor(bytes: number): number {
-    return (bytes / this.#limit) * this.#latency_ms;
+    return (bytes / Math.max(this.#limit, this.#bytesInFlight)) * this.#latency_ms;
   }
 
   beginAttempt(bytes: number, sent_ms: number): Attempt {

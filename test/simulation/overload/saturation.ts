@@ -75,6 +75,9 @@ const KINDS: Record<string, Kind> = {
     await client.cache().set(name, bodyOf(0), { durability: 'quorum' });
     return () => client.cache().get(name);
   },
+  async 'cache misses'({ client, name }) {
+    return (call) => client.cache().get(`${name}/${call}`);
+  },
   async 'small reads'({ client, name }) {
     return () => client.queue(name).size();
   },
