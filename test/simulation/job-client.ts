@@ -273,7 +273,8 @@ export class JobClient {
       respondedAt: now(),
     };
     write({ table: 'delivery', key, fields: record });
-    const { ack, beginCombinedAck, endCombinedAck, finish, nack, extend, reject } = message as WorkerTask<string>;
+    const { ack, beginCombinedAck, endCombinedAck, finish, nack, extend, extendVisibility, reject } =
+      message as WorkerTask<string>;
     const recordAction = async <T>(
       kind: WorkerAction['kind'],
       ms: number | null,
@@ -301,13 +302,16 @@ export class JobClient {
         const kind = options?.release === true ? 'release' : 'nack';
         return recordAction(kind, options?.delay_ms ?? null, () => nack.call(message, options));
       },
-      extend: (ms = visibility_ms, options) => recordAction('extend', ms, () => extend.call(message, ms, options)),
+      extend: (ms = visibility_ms, options) => extend.call(message, ms, options),
       reject: (reason, options) => recordAction('reject', null, () => reject.call(message, reason, options)),
     };
     const finished = () =>
       new Promise<{ late: boolean }>((resolve, reject) => finish.call(message as WorkerTask<string>, resolve, reject));
     patch(message as WorkerTask<string>, {
       ...actions,
+      // A worker also extends a delivery itself, to regain it after its session has ended.
+      extendVisibility: (ms, options) =>
+        recordAction('extend', ms ?? visibility_ms, () => extendVisibility.call(message, ms, options)),
       finish: (...callbacks: Parameters<typeof finish>) => void recordAction('ack', null, finished).then(...callbacks),
     });
     // A worker's combined ack and fetch. Its outcome stays unknown if the worker has to send the ack again separately.

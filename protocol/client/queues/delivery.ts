@@ -266,7 +266,7 @@ export class Delivery<Job> implements Message<Job> {
     );
   }
 
-  protected extendVisibility(visibility_ms: number | undefined, options: CallOptions | undefined): Promise<number> {
+  extendVisibility(visibility_ms: number | undefined, options: CallOptions | undefined): Promise<number> {
     return this.#runTracked(() =>
       this.#send(settlements.extend(this.#deliveryKey, { visibility_ms }), options, {}, Number),
     );

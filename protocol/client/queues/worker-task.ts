@@ -262,7 +262,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   }
 
   /** Like `Message.extend`, but never shortens the visibility timeout or the job timeout. */
-  protected override async extendVisibility(
+  override async extendVisibility(
     visibility_ms: number | undefined,
     options: CallOptions | undefined,
   ): Promise<number> {
