@@ -37,7 +37,7 @@ function mapReply<T extends { readonly reply: Reply }>(holder: T, transform: (re
   return { ...holder, reply: transform(holder.reply) };
 }
 
-function encodeReply({ parsed: _, ...reply }: Reply): Reply {
+function encodeReply({ parsed: _parsed, place: _place, ...reply }: Reply): Reply {
   return { ...reply, result: toJson(reply.result), error: toJson(reply.error) as Reply['error'] };
 }
 
