@@ -13,6 +13,7 @@ import {
 import type { Environment, FileSystem } from '../environment/environment.js';
 import { LinkFaultInjector } from '../network/link-fault-injector.js';
 import { FaultyFiles, flipBit } from './faulty-files.js';
+import { createFaultyNetwork } from './faulty-network.js';
 import { createVolatileFiles } from './volatile-files.js';
 
 const INJECTED_DELAY_MS_MAX = 600_000;
@@ -57,9 +58,9 @@ export function createFaultyEnvironment(
   const files = options.buffersUnsyncedWrites ? createVolatileFiles(join(options.data, STAGING_DIRECTORY)) : env.files;
   const disk = new FaultyFiles(files, env.scheduler);
   const peers = [...options.members.keys()].filter((id) => id !== options.id);
-  const links = new LinkFaultInjector(env.scheduler, env.random, peers);
+  const links = new LinkFaultInjector(peers);
   const faults = new FaultInjection({ links, disk, files, data: options.data });
-  return { env: { ...env, files: disk }, faults };
+  return { env: { ...env, files: disk, network: createFaultyNetwork(env, options.id, links) }, faults };
 }
 
 export class FaultInjection {

@@ -48,7 +48,7 @@ export interface NodeFilesHost
     VersionSyncHost,
     Pick<ChunkReclaimerHost, 'purgeFiles' | 'catchUp'>,
     Omit<LocalChunksHost, 'onChunkArrived'>,
-    Pick<PeerChunksHost, 'nodes' | 'isPartitioned'> {
+    Pick<PeerChunksHost, 'nodes'> {
   /** All members, including those that are leaving, because they may have chunks that the others lack. */
   allMembers(): readonly string[];
   hasLeader(): boolean;

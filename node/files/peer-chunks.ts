@@ -38,7 +38,6 @@ export interface PeerChunksHost {
   readonly queued_bytes_max: number;
   /** The addresses through which this node connects to the cluster. */
   nodes(): readonly string[];
-  isPartitioned(node: string): boolean;
   onReachabilityChanged(): void;
   onConnectionLost(node: string): void;
 }
@@ -72,7 +71,7 @@ export class PeerChunks implements LinksWatcher {
   }
 
   isUp(node: string): boolean {
-    return node !== this.#host.self && this.links.connectedLink(node) !== undefined && !this.#host.isPartitioned(node);
+    return node !== this.#host.self && this.links.connectedLink(node) !== undefined;
   }
 
   /** Sends a request to a node. `done` is never called synchronously. */

@@ -9,9 +9,8 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Env, Network, Scheduler, Socket, SocketHandlers } from '../../protocol/platform/env.js';
 import { withClaim } from '../../protocol/wire/client-claims.js';
 import type { Connection } from '../../protocol/wire/connection.js';
-import { FrameWriter } from '../../protocol/wire/frame.js';
-import { addMessage } from '../../protocol/wire/message-codec.js';
-import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
+import type { MessageOf } from '../../protocol/wire/messages.js';
+import { encodeFrame } from './raw-frames.js';
 
 /**
  * If the TCP connect to the target member takes longer, the proxy closes the connection and the client retries. After
@@ -22,14 +21,11 @@ const CONNECT_TIMEOUT_MS = 2000;
 export class ClientProxy {
   readonly #network: Network;
   readonly #scheduler: Scheduler;
-  readonly #isPartitioned: (member: string) => boolean;
   readonly #clients = new Set<Socket>();
 
-  /** `isPartitioned` returns true while an injected fault partitions this node from the member. */
-  constructor({ network, scheduler }: Env, isPartitioned: (member: string) => boolean) {
+  constructor({ network, scheduler }: Env) {
     this.#network = network;
     this.#scheduler = scheduler;
-    this.#isPartitioned = isPartitioned;
   }
 
   get size(): number {
@@ -43,8 +39,7 @@ export class ClientProxy {
     let hasResponded = false;
     // Apply backpressure: read no faster than the destination accepts data.
     const pipe = (chunk: Buffer, from: Socket, to: Socket) => {
-      if (this.#isPartitioned(hello.to)) from.destroy();
-      else if (!to.write(Buffer.from(chunk))) from.pause();
+      if (!to.write(Buffer.from(chunk))) from.pause();
     };
     const downstream = client.handOffSocket({
       open() {},
@@ -89,10 +84,4 @@ export class ClientProxy {
     socket.end();
     this.#scheduler.after(LIMITS.linger_ms_max, () => socket.destroy());
   }
-}
-
-function encodeFrame(message: WireMessage): Buffer {
-  const writer = new FrameWriter();
-  addMessage(writer, message);
-  return writer.take() ?? Buffer.alloc(0);
 }

@@ -103,13 +103,9 @@ export class Membership {
     };
     const { id: self, members: configured, join: seeds = [], raft } = options;
     const hedge_ms = Math.max(ELECTION_MS_MIN, raft.election_ms);
-    this.peers = new PeerLinks(
-      env,
-      { self, configured, seeds, hedge_ms, faultInjector: this.#faultInjector },
-      this.#recordedAddresses(),
-      peerHandlers,
-    );
+    this.peers = new PeerLinks(env, { self, configured, seeds, hedge_ms }, this.#recordedAddresses(), peerHandlers);
     this.#faultInjector?.update(this.peers.ids());
+    if (this.#faultInjector !== null) this.#faultInjector.memberAt = (address) => this.peers.memberAt(address);
     this.clocks = new MemberClocks(options.id, {
       now: () => env.scheduler.now(),
       wall: () => env.wall(),
@@ -184,17 +180,7 @@ export class Membership {
       else this.#recordBootId(peer);
       return;
     }
-    if (this.#faultInjector?.canReceiveFrom(peer) !== false && !this.gossip.receive(peer, message))
-      this.#handlers.onPeerMessage(peer, message);
-  }
-
-  /** Returns an error if an injected fault partitions this node from the member, and null otherwise. */
-  partitionError(peer: string): ConcordError | null {
-    if (this.#faultInjector?.isCut(peer) !== true) return null;
-    return new ConcordError(
-      'UNREACHABLE',
-      `an injected fault partitions ${this.#options.id} from ${peer}: run \`heal\` to end it`,
-    );
+    if (!this.gossip.receive(peer, message)) this.#handlers.onPeerMessage(peer, message);
   }
 
   /** Persists that a Raft group's corrupt data has been repaired, then calls `done`. */
@@ -303,8 +289,6 @@ export class Membership {
 
   #admitPeer(introduction: PeerIntroduction): ConcordError | null {
     const { id } = introduction;
-    const fault = this.partitionError(id);
-    if (fault !== null) return fault;
     const { members, asOf } = this.#bootstrap.identity;
     const details = { as_of: asOf };
     // A node of another cluster can dial this address. Never send it REMOVED, which would stop it permanently.
@@ -365,18 +349,13 @@ export class Membership {
   #sendIntroduction(peer: string): void {
     const { cluster, incarnation, bootstrapped, members } = this.identity;
     if (!hasMembersDigest(this.identity)) return;
-    // An introduction is sent only once per connection. If an injected fault would drop it, close the connection, so
-    // that a new one is opened after the fault ends.
-    const fault = this.partitionError(peer);
-    if (fault !== null) this.peers.disconnect(peer, fault);
-    else
-      this.peers.send(peer, {
-        kind: 'introduction',
-        cluster,
-        incarnation,
-        bootstrapped,
-        recorded: ownValue(members, peer) ?? '',
-      });
+    this.peers.send(peer, {
+      kind: 'introduction',
+      cluster,
+      incarnation,
+      bootstrapped,
+      recorded: ownValue(members, peer) ?? '',
+    });
   }
 
   #reportIfBootstrapped(): void {

@@ -117,7 +117,7 @@ export class NodeNetwork {
     this.members = new Membership(env, options, () => this.address, handlers);
     this.peers = this.members.peers;
     this.#idleTimeout = new IdleTimeout(env.scheduler, () => this.clients.all());
-    this.proxy = new ClientProxy(env, (member) => this.members.partitionError(member) !== null);
+    this.proxy = new ClientProxy(env);
   }
 
   /** The number of shards that the cluster has, or will have once it is bootstrapped. 0 while it is unknown. */
@@ -349,7 +349,7 @@ export class NodeNetwork {
     const address = this.peers.addressOf(hello.to);
     if (address === '')
       return new ConcordError('UNKNOWN_NODE', `${id} cannot proxy the connection: ${hello.to} is not a known member`);
-    const error = this.members.partitionError(hello.to) ?? this.#connectionLimitError();
+    const error = this.#connectionLimitError();
     if (error !== null) return error;
     this.proxy.forward(connection, hello, address);
     return null;

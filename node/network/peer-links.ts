@@ -20,7 +20,6 @@ import {
 import { classifyRejection } from '../../protocol/wire/failure-cause.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { type LinkFailureHandlers, LinkFailures } from './link-failures.js';
-import type { LinkFaultInjector } from './link-fault-injector.js';
 import { LinkWatchdog } from './link-watchdog.js';
 import { PeerAddresses } from './peer-addresses.js';
 
@@ -53,7 +52,6 @@ export interface PeerLinksOptions {
   readonly seeds: readonly string[];
   /** While a connection attempt gets no response, a parallel (hedged) attempt starts at this interval. */
   readonly hedge_ms: number;
-  readonly faultInjector: LinkFaultInjector | null;
 }
 
 interface PeerLink {
@@ -81,7 +79,6 @@ export class PeerLinks {
   readonly #env: Env;
   readonly #self: string;
   readonly #handlers: PeerLinkHandlers;
-  readonly #faultInjector: LinkFaultInjector | null;
   readonly #options: PeerLinksOptions;
   readonly #peers = new Map<string, PeerLink>();
   readonly #watchdog: LinkWatchdog;
@@ -96,7 +93,6 @@ export class PeerLinks {
     this.#self = options.self;
     this.#options = options;
     this.#handlers = handlers;
-    this.#faultInjector = options.faultInjector;
     this.#watchdog = new LinkWatchdog(env.scheduler);
     this.#failures = new LinkFailures(env.scheduler, handlers);
     this.#seeds = new Set(options.seeds);
@@ -167,6 +163,12 @@ export class PeerLinks {
     return this.#peers.get(id)?.addresses.advertised ?? '';
   }
 
+  /** Returns the member that advertises `address`, or else one for which this node would try that address. */
+  memberAt(address: string): string | undefined {
+    const candidates = [...this.#peers.values()].filter(({ addresses }) => addresses.all.includes(address));
+    return this.ids().find((id) => this.addressOf(id) === address) ?? candidates[0]?.id;
+  }
+
   /** Reports the progress of large messages on the current link to a member, until that link closes. */
   watchProgress(id: string, onProgress: NonNullable<Connection['onProgress']>): void {
     const connection = this.#peers.get(id)?.connection;
@@ -185,11 +187,7 @@ export class PeerLinks {
 
   /** Queues a message for a member, or drops it if the link is down. */
   send(id: string, message: WireMessage): void {
-    const connection = this.#peers.get(id)?.connection;
-    if (connection == null) return;
-    if (this.#faultInjector === null) connection.send(message);
-    // A delayed message belongs to its connection. If that closes, the message is lost, not sent on the next one.
-    else this.#faultInjector.sendWithFaults(id, message, () => connection.send(message));
+    this.#peers.get(id)?.connection?.send(message);
   }
 
   /** Dials a member now, even if it normally dials this node, because it may not notice that the old link is dead. */
@@ -312,10 +310,6 @@ export class PeerLinks {
     if (this.#isStopped) return;
     peer.redialTimer?.cancel();
     peer.redialTimer = null;
-    if (this.#faultInjector?.isCut(peer.id)) {
-      this.#scheduleRedial(peer);
-      return;
-    }
     const attempt = this.#connect(peer, address ?? peer.addresses.next(this.#seedsFor(peer)));
     this.#stopHedging(peer);
     if (peer.dialling === null) peer.dialling = attempt;

@@ -445,7 +445,6 @@ export class Subsystems {
       self,
       admitChunk: (bytes) => (this.#isLowOnSpace() ? null : this.stateStorage.reserve.admitChunk(bytes)),
       nodes: () => [this.network.localAddress],
-      isPartitioned: (node) => this.#members.partitionError(node) !== null,
       members: () => [...groups.clusterMap.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
       quorumOf: (members) => groups.files.quorumOf(members),
       allMembers: () => [...groups.clusterMap.members()].map(({ id }) => id),

@@ -4,14 +4,13 @@
  */
 
 import { existsSync, writeFileSync } from 'node:fs';
-import { decode } from '../../protocol/encoding/codec.js';
-import { ConcordError } from '../../protocol/errors.js';
+import type { ConcordError } from '../../protocol/errors.js';
 import type { Network, SocketHandlers } from '../../protocol/platform/env.js';
-import { parseHello } from '../../protocol/wire/handshake.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { NodeConfig } from '../config/config.js';
 import type { Environment } from '../environment/environment.js';
 import { clusterName } from '../network/bootstrap.js';
+import { tryDecodeHello } from '../network/raw-frames.js';
 import type { Identity } from '../storage/identity.js';
 import { SECOND_CLUSTER_FILE } from '../storage/node-files.js';
 import { lostDataError } from './bootstrap-guard.js';
@@ -39,7 +38,8 @@ export function watchForFormerCluster(
   const { network, scheduler } = env;
   const deadline = scheduler.now() + SECOND_CLUSTER_WINDOW_MS;
   const inspect = (chunk: Buffer) => {
-    const hello = tryDecodeHello(chunk);
+    // A `hello` that arrives in several pieces is missed, which is fine because the peer retries.
+    const hello = tryDecodeHello(chunk.subarray(FRAME_LENGTH_BYTES));
     const identity = getIdentity();
     if (hello === null || identity === undefined || !isFromFormerCluster(hello, identity)) return;
     // Without this file, a service manager could restart the node, which would then serve the second cluster.
@@ -88,16 +88,6 @@ function onFirstChunk(handlers: SocketHandlers, inspect: (chunk: Buffer) => void
     drain: () => handlers.drain(),
     close: (error) => handlers.close(error),
   };
-}
-
-/** Decodes a peer's `hello`. Returns null if it arrives in several pieces, which is fine because the peer retries. */
-function tryDecodeHello(chunk: Buffer): Hello | null {
-  try {
-    const hello = parseHello(decode(chunk.subarray(FRAME_LENGTH_BYTES)));
-    return hello instanceof ConcordError ? null : hello;
-  } catch {
-    return null;
-  }
 }
 
 function secondClusterError(location: NodeDataLocation): ConcordError {

@@ -4,8 +4,11 @@
  */
 import { clipText } from '../encoding/fields.js';
 
-/** `os_user`: the operating system user who runs the client. `proxied`: the client's address, as a proxy sees it. */
-export type ClaimName = 'os_user' | 'proxied';
+/**
+ * `os_user`: the operating system user who runs the client. `proxied`: the client's address, as a proxy sees it.
+ * `node`: the node that has opened the connection, so that injected faults apply to it.
+ */
+export type ClaimName = 'os_user' | 'proxied' | 'node';
 
 /** The limits of `features` in `hello`. */
 const FEATURE_LENGTH_MAX = 64;

@@ -15,7 +15,6 @@ import type { ClusterObservation, DrillCluster, FaultRequest } from '../../../tu
 import { isFault, listTargets } from '../../../tui/tools/drill/fault-commands.js';
 import { runTimeline } from '../../../tui/tools/drill/timeline.js';
 import { stub } from '../stub.js';
-import { VirtualTime } from '../virtual-time.js';
 import { InstantSleepClock } from './batch-harness.js';
 import { createCommandContext, FakeCluster, groupState, nodeState, type RecordedRequest } from './command-fakes.js';
 
@@ -138,7 +137,7 @@ export class FakeDrillCluster implements DrillCluster {
 
   #start(id: string, ids: readonly string[]): void {
     const peers = ids.filter((peer) => peer !== id);
-    const links = new LinkFaultInjector(new VirtualTime(), stub(), peers);
+    const links = new LinkFaultInjector(peers);
     const disk = stub<FaultyFiles>({ isFull: false, sync_ms: 0 });
     const faults = new FaultInjection({ links, disk, files: stub(), data: '' });
     this.#nodes.set(id, { pid: ++this.#lastPid, isPaused: false, faults });
@@ -163,7 +162,8 @@ export class FakeDrillCluster implements DrillCluster {
   #canLead(id: string): boolean {
     const node = this.#nodes.get(id);
     const isIsolated =
-      this.#hasFault(id, 'partition') && node?.faults.links.peers().every((p) => node.faults.links.isCut(p));
+      this.#hasFault(id, 'partition') &&
+      node?.faults.links.peers().every((p) => node.faults.links.faultsOf(p).dropsOutgoing);
     return node?.pid != null && !node.isPaused && !isIsolated && !this.#hasFault(id, 'fill');
   }
 

@@ -160,7 +160,7 @@ describe('fault injection', () => {
       ['slow', null],
     ]);
     expect(activeFaultsAfter('heal', { peers: null })).to.deep.equal([]);
-    expect(injection.links.isCut('n3')).to.equal(false);
+    expect(injection.links.faultsOf('n3')).to.include({ dropsOutgoing: false, dropsIncoming: false });
   });
 
   it('rejects invalid arguments without changing the active faults', () => {
