@@ -22,6 +22,7 @@ import type { Random, Scheduler } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { shardGroupNames } from '../../protocol/schema/shards.js';
 import { decodeMessage } from '../../protocol/wire/message-codec.js';
+import { createFaultyEnvironment } from '../../node/faults/injection.js';
 import { ALLOWED_ERRORS } from './allowed-errors.js';
 import { SimulatedDisk } from './disk.js';
 import { SimulatedEnvironment } from './environment.js';
@@ -54,6 +55,8 @@ export interface SimulationOptions {
   readonly compare_ms?: number;
   /** If true, the test injects bugs, so a stopped or diverged replica does not fail it. Default: false. */
   readonly injectsBugs?: boolean;
+  /** If true, the nodes accept the admin requests that inject faults, as with `--faults`. Default: false. */
+  readonly faults?: boolean;
   /** How often clients and the nodes' caches verify their waits, in ms. Default: that of a real client. */
   readonly verifyWaits_ms?: number;
   /** If true, the nodes run the quorum probe, as they do when they serve HTTP. Default: false. */
@@ -353,8 +356,9 @@ export class SimulatedNodes extends SimulatedEnvironment {
     };
     const event = (eventName: NodeEvent, fields: Readonly<Record<string, unknown>>) =>
       this.#onNodeEvent(id, eventName, fields);
+    const faulty = this.options.faults ? createFaultyEnvironment(env, { ...options, buffersUnsyncedWrites: false }) : null;
     const startNode = () =>
-      bootNode(env, options, { fatal, event }, (error, node) => {
+      bootNode(faulty?.env ?? env, { ...options, ...(faulty && { faults: faulty.faults }) }, { fatal, event }, (error, node) => {
         if (!process.alive) return;
         if (error !== null || node === null) {
           fatal(error ?? new Error('boot returned no node'));
