@@ -20,8 +20,9 @@ import { OwnLocks } from './connection/own-locks.js';
 import { TargetSelection } from './connection/selection.js';
 import { isStoppedOrPaused } from './health/cluster-status.js';
 import { awaitConfirmedLeader } from './health/confirmed-leader.js';
+import { withTimeout } from './platform/control-flow.js';
 import { watchMochaTimeout } from './platform/mocha-timeout.js';
-import { attachTempCluster } from './supervisor/attach.js';
+import { attachTempCluster, awaitNodesSettled } from './supervisor/attach.js';
 import { type FaultMode, LOCAL_NODES_MAX, type NodeAction, type Supervisor } from './supervisor/types.js';
 import { findClosestName } from './syntax/closest-name.js';
 
@@ -171,11 +172,8 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
   });
   const cluster = createTestCluster(supervisor, faultMode);
   try {
-    await Promise.all(cluster.nodes.map((node) => supervisor.control('start', node)));
-    // The first request returns only after the nodes have connected and elected a leader.
-    const probe = await cluster.connect({ timeout_ms: BOOTSTRAP_TIMEOUT_MS });
-    await probe.queue('first').counts();
-    await probe.close();
+    await awaitNodesRunning(supervisor);
+    await awaitFirstResponse(cluster);
     // Mocha has already run the `after` hooks, so nothing would close the cluster, and the process would never exit.
     if (hasCallerTimedOut())
       throw new ConcordError(
@@ -187,6 +185,29 @@ export async function startTestCluster(options: TestClusterOptions = {}): Promis
     throw error;
   }
   return cluster;
+}
+
+/** @throws ConcordError START_FAILED */
+async function awaitNodesRunning(supervisor: Supervisor): Promise<void> {
+  const nodes = await withTimeout(awaitNodesSettled(supervisor), BOOTSTRAP_TIMEOUT_MS, () => supervisor.nodes);
+  const failed = nodes.find(({ state }) => state !== 'running');
+  if (failed === undefined) return;
+  const { id, state, reason } = failed;
+  const cause = state === 'starting' ? `it is not ready after ${BOOTSTRAP_TIMEOUT_MS / 1000} s` : `it was ${state}`;
+  throw new ConcordError('START_FAILED', `${id} failed to start: ${reason || cause}`, { details: { node: id } });
+}
+
+/** The first request returns only after the nodes have connected and elected a leader. */
+async function awaitFirstResponse(cluster: TestCluster): Promise<void> {
+  const attempt = async () => {
+    const probe = await cluster.connect({ timeout_ms: BOOTSTRAP_TIMEOUT_MS });
+    await probe
+      .queue('first')
+      .counts()
+      .finally(() => probe.close());
+  };
+  // A stall of this process can use up the time of the first attempt.
+  await attempt().catch(attempt);
 }
 
 /** Returns an object without `this`, so that a test can pass a method on, as in `after(testCluster.close)`. */

@@ -1,16 +1,18 @@
 /** Tests the public `startTestCluster` API: real nodes that stop when the process that started them exits. */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { JobNews } from '../../protocol/client/index.js';
-import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { startTestCluster, type TestCluster, type TestClusterOptions } from '../../tui/testing.js';
 import { projectRoot } from '../mutations/project-files.js';
 import { ChildProgram } from '../support/processes/program.js';
 import { until } from '../support/until.js';
 
 const TESTING_MODULE = fileURLToPath(new URL('../../tui/testing.js', import.meta.url));
+/** Longer than the timeouts of the handshake with a new supervisor. */
+const STALL_MS = 13_000;
 
 function isListening(address: string): Promise<boolean> {
   const [host = '', port = ''] = address.split(':');
@@ -99,6 +101,52 @@ describe('startTestCluster', function () {
     expect(error).to.include({ code: 'INVALID', definite: true });
     expect((await pulse.schedules()).map(({ name }) => name)).to.deep.equal(['each second']);
     await pulse.unschedule('each second');
+  });
+
+  describe('in a process that stalls', () => {
+    /** Blocks the event loop once, just after the first call of `method`, and returns the outcome of the start. */
+    async function startWithStall(method: string, options: TestClusterOptions): Promise<string> {
+      const program = ChildProgram.fromSource(`
+        import { ChildProcess } from 'node:child_process';
+        import { Socket } from 'node:net';
+        import { startTestCluster } from ${JSON.stringify(TESTING_MODULE)};
+        const original = ${method};
+        ${method} = function (...args) {
+          ${method} = original;
+          setImmediate(compute, ${STALL_MS});
+          return original.apply(this, args);
+        };
+        const started = startTestCluster(${JSON.stringify(options)});
+        console.log(await started.then((cluster) => cluster.close().then(() => 'started'), (error) => error.message));`);
+      await program.ended;
+      return `${program.stdout}${program.stderr}`.trim();
+    }
+
+    it('starts, whether the stall follows the spawn of the supervisor, the connect or the hello', async () => {
+      const methods = ['ChildProcess.prototype.spawn', 'Socket.prototype.connect', 'Socket.prototype.write'];
+      const outcomes = await Promise.all(methods.map((method) => startWithStall(method, { nodes: 1 })));
+      expect(outcomes).to.deep.equal(methods.map(() => 'started'));
+    });
+
+    it('reports why a node failed during the stall', async () => {
+      const outcome = await startWithStall('Socket.prototype.write', { nodes: 1, settings: { election_ms: 100 } });
+      expect(outcome).to.match(/^n1 failed to start: .*heartbeat_ms must be at most/);
+    });
+  });
+
+  it('removes the cluster if the process is killed before it has attached to the supervisor', async () => {
+    const program = ChildProgram.fromSource(`
+      import { Socket } from 'node:net';
+      import { startTestCluster } from ${JSON.stringify(TESTING_MODULE)};
+      Socket.prototype.connect = ([{ path }]) => {
+        console.log(path);
+        process.kill(process.pid, 'SIGKILL');
+      };
+      await startTestCluster({ nodes: 1 });`);
+    await program.ended;
+    const [socket = ''] = program.lines;
+    expect(existsSync(socket), program.stderr).to.equal(true);
+    await until('the supervisor has stopped', () => !existsSync(socket));
   });
 
   it('stops its nodes if the process that started them is killed', async () => {

@@ -3,7 +3,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { faultModeOf, type GlobalOptions } from '../config/global-options.js';
 import { formatTable } from '../format/table.js';
 import type { OutputWriter } from '../line-mode/output-writer.js';
-import { attachOrStartSupervisor, stopLocalCluster } from '../supervisor/attach.js';
+import { attachOrStartSupervisor, awaitNodesSettled, stopLocalCluster } from '../supervisor/attach.js';
 import { noNodeRunningError } from '../supervisor/no-node-running.js';
 import type { LocalNode, Supervisor } from '../supervisor/types.js';
 import { AdviceError, advice, suggestInShell } from '../syntax/advice.js';
@@ -35,13 +35,7 @@ export async function awaitNodesStarted(supervisor: Supervisor): Promise<readonl
   const failed = supervisor.nodes.filter((node) => node.state === 'failed');
   // Ignore errors here, because a node that fails again has the reason in its state.
   await Promise.all(failed.map(({ id }) => supervisor.control('start', id).catch(() => {})));
-  return new Promise((resolve) => {
-    const check = (nodes: readonly LocalNode[]) => {
-      if (nodes.every((node) => node.state !== 'starting')) resolve(nodes);
-    };
-    supervisor.watch(check);
-    check(supervisor.nodes);
-  });
+  return awaitNodesSettled(supervisor);
 }
 
 /** A node that the user has stopped, killed or paused is no failure, unless no other node is running. */

@@ -36,11 +36,20 @@ export async function pollUntil(
   return true;
 }
 
-/** Settles like `promise`, or after `timeout_ms` with the result or exception of `onTimeout`. */
+const TIMEOUT_STEP_MS = 500;
+
+/**
+ * Settles like `promise`, or after `timeout_ms` with the result or exception of `onTimeout`. A stall of this process
+ * counts as one step of the timeout, because timers run before the response that arrived meanwhile is read.
+ */
 export async function withTimeout<T>(promise: Promise<T>, timeout_ms: number, onTimeout: () => T): Promise<T> {
   const timer = new AbortController();
+  const elapse = async () => {
+    for (let left_ms = Math.max(timeout_ms, 1); left_ms > 0; left_ms -= TIMEOUT_STEP_MS)
+      await sleep(Math.min(left_ms, TIMEOUT_STEP_MS), undefined, { signal: timer.signal });
+  };
   try {
-    return await Promise.race([promise, sleep(timeout_ms, undefined, { signal: timer.signal }).then(onTimeout)]);
+    return await Promise.race([promise, elapse().then(onTimeout)]);
   } finally {
     timer.abort();
   }

@@ -9,7 +9,7 @@ import type { NumericSettingName } from '../../protocol/config/numeric-settings.
 import { ConcordError } from '../../protocol/errors.js';
 import { createDirectory } from '../../protocol/platform/durable-directory.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
-import { tryOr } from '../platform/control-flow.js';
+import { tryOr, withTimeout } from '../platform/control-flow.js';
 import { AdviceError, advice, suggestInShell } from '../syntax/advice.js';
 import { deserializeError, readJsonLines, type SerializedError } from './ipc.js';
 import { moveClusterData, readConfiguredDirectory, resolveConfigFile, resolveDataDirectory } from './locate.js';
@@ -18,7 +18,7 @@ import { isRunningWithArgs, listOrphans, stopOrphanedNode, stopProcess } from '.
 import { connectToSupervisor } from './supervisor-client.js';
 import { findLiveLockHolder, findUsableHolder, supervisorArgs } from './supervisor-lock.js';
 import { createTempDirectory } from './temp-directories.js';
-import type { AttachedSupervisor, FaultMode } from './types.js';
+import type { AttachedSupervisor, FaultMode, LocalNode, Supervisor } from './types.js';
 
 const SUPERVISOR_PROGRAM = fileURLToPath(new URL('./supervisor-main.js', import.meta.url));
 export const NODE_PROGRAM = fileURLToPath(new URL('../../node/main.js', import.meta.url));
@@ -62,6 +62,17 @@ export async function attachOrStartSupervisor(options: AttachOptions): Promise<A
   const directory = await resolveDataDirectory(config, override);
   if (override === null) await moveClusterData(await readConfiguredDirectory(config), directory);
   return attachDirectory(ensureDirectory(directory), config, options);
+}
+
+/** Resolves once no node is starting. A new supervisor starts all its nodes itself. */
+export function awaitNodesSettled(supervisor: Supervisor): Promise<readonly LocalNode[]> {
+  return new Promise((resolve) => {
+    const check = (nodes: readonly LocalNode[]) => {
+      if (nodes.every((node) => node.state !== 'starting')) resolve(nodes);
+    };
+    supervisor.watch(check);
+    check(supervisor.nodes);
+  });
 }
 
 /** Attaches to a cluster's supervisor if one is running, but never starts one. @throws ConcordError */
@@ -161,6 +172,7 @@ function startSupervisor(directory: string, config: string | null, options: Atta
   const logFile = join(directory, 'keeper.log');
   const { fd: log, size } = openLog(logFile);
   const args = [...supervisorArgs(directory), '--program', options.nodeProgram ?? NODE_PROGRAM];
+  args.push('--parent', `${process.pid}`);
   if (config !== null) args.push('--config', config);
   if (options.temp) args.push('--temp');
   if (options.nodes !== undefined) args.push('--nodes', `${options.nodes}`);
@@ -174,15 +186,12 @@ function startSupervisor(directory: string, config: string | null, options: Atta
   });
   closeSync(log);
   const pipe = child.stdio[3] as Socket;
-  let timeout: NodeJS.Timeout | undefined;
-  return new Promise<StartupResponse>((resolve, reject) => {
-    const fail = (reason: string) => {
-      const details = { log: logFile };
-      reject(
-        new ConcordError('START_FAILED', `The local cluster's supervisor failed to start: ${reason}`, { details }),
-      );
-    };
-    timeout = setTimeout(() => fail(`no response within ${ATTACH_TIMEOUT_MS / 1000} s`), ATTACH_TIMEOUT_MS);
+  const createError = (reason: string) =>
+    new ConcordError('START_FAILED', `The local cluster's supervisor failed to start: ${reason}`, {
+      details: { log: logFile },
+    });
+  const response = new Promise<StartupResponse>((resolve, reject) => {
+    const fail = (reason: string) => reject(createError(reason));
     child.once('error', (error) => fail(error.message));
     child.once('close', (code, signal) =>
       fail(
@@ -195,8 +204,11 @@ function startSupervisor(directory: string, config: string | null, options: Atta
       (value) => resolve(value as StartupResponse),
       () => fail('it sent an invalid response'),
     );
+  });
+  return withTimeout(response, ATTACH_TIMEOUT_MS, () => {
+    child.kill();
+    throw createError(`no response within ${ATTACH_TIMEOUT_MS / 1000} s`);
   }).finally(() => {
-    clearTimeout(timeout);
     child.unref();
     pipe.destroy();
   });

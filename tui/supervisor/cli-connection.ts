@@ -12,8 +12,6 @@ import {
 } from './ipc.js';
 import type { LocalNode, Supervisor } from './types.js';
 
-const HELLO_TIMEOUT_MS = 5000;
-
 const PENDING_REQUESTS_MAX = 16;
 
 /** With more unsent bytes than this, node state updates to a CLI process are skipped until its socket drains. */
@@ -46,17 +44,11 @@ export class CliConnection {
     this.#socket = socket;
     this.#host = host;
     this.#events = events;
-    const helloTimer = setTimeout(() => {
-      if (this.#stage === 'new') this.rejectAndClose(new ConcordError('HELLO_EXPECTED'));
-    }, HELLO_TIMEOUT_MS);
     socket.on('error', () => socket.destroy());
     socket.on('drain', () => {
       if (this.#hasUnsentNodeStates) this.sendNodeStates();
     });
-    socket.on('close', () => {
-      clearTimeout(helloTimer);
-      events.onClose(this);
-    });
+    socket.on('close', () => events.onClose(this));
     readJsonLines(
       socket,
       (value) => this.#onMessage(value),

@@ -30,6 +30,7 @@ const { values } = parseArgs({
     'keeper-of': { type: 'string', default: '' },
     config: { type: 'string', default: '' },
     program: { type: 'string', default: '' },
+    parent: { type: 'string' },
     temp: { type: 'boolean', default: false },
     nodes: { type: 'string', default: '3' },
     settings: { type: 'string', default: '{}' },
@@ -79,7 +80,7 @@ try {
 async function loadOptions(directory: string, socketPath: string): Promise<SupervisorOptions> {
   const { config, program: nodeScript, temp, stay } = values;
   const faults = FAULT_MODES.find((mode) => mode === values.faults) ?? 'off';
-  const common = { directory, socketPath, nodeScript, temp, stay, faults };
+  const common = { directory, socketPath, nodeScript, temp, stay, faults, parentPid: Number(values.parent) };
   if (config === '') {
     const ids = Array.from({ length: Number(values.nodes) }, (_, i) => `n${i + 1}`);
     return { ...(await createTempCluster(directory, ids)), ...TEMP_CLUSTER_DEFAULTS, ...common };

@@ -33,7 +33,9 @@ export class SupervisorServer {
       });
       this.#connections.add(connection);
       if (this.#connections.size > CONNECTIONS_MAX) {
-        connection.rejectAndClose(
+        // A CLI process can stall before its hello, so a silent connection is closed only to make room.
+        const oldestSilent = [...this.#connections].find(({ isAwaitingHello }) => isAwaitingHello);
+        oldestSilent?.rejectAndClose(
           new ConcordError(
             'TOO_MANY_CONNECTIONS',
             `At most ${CONNECTIONS_MAX} CLI processes can attach to a local cluster. Close one, or use --connect.`,

@@ -24,8 +24,7 @@ const JOIN_FAILURE_CODES: ReadonlySet<ErrorCode> = new Set([
   'WRONG_CLUSTER',
 ]);
 
-/** The supervisor exits if no CLI process attaches in this time, because the one that started it may have died. */
-const FIRST_ATTACH_TIMEOUT_MS = 10_000;
+const PARENT_CHECK_INTERVAL_MS = 10_000;
 
 export interface SupervisorOptions extends Omit<LocalClusterConfig, 'data'> {
   readonly directory: string;
@@ -34,6 +33,8 @@ export interface SupervisorOptions extends Omit<LocalClusterConfig, 'data'> {
   readonly temp: boolean;
   /** If true, the nodes keep running while no CLI process is attached. */
   readonly stay: boolean;
+  /** The CLI process that started the supervisor. It can take any time to attach, unless it exits. */
+  readonly parentPid: number;
   readonly nodeScript: string;
   readonly faults: FaultMode;
 }
@@ -87,16 +88,16 @@ export class NodeSupervisor {
 
   /** Starts the nodes. Resolves when the supervisor has shut down and all nodes have exited. */
   async run(): Promise<void> {
-    const attachTimer = setTimeout(() => {
-      if (!this.#keepsNodesRunning && this.#server.attachedCount === 0)
-        this.shutDown(`no CLI process attached within ${FIRST_ATTACH_TIMEOUT_MS / 1000} s`);
-    }, FIRST_ATTACH_TIMEOUT_MS);
+    const attachTimer = setInterval(() => {
+      if (!this.#keepsNodesRunning && this.#server.attachedCount === 0 && process.ppid !== this.#options.parentPid)
+        this.shutDown('the CLI process exited before it attached');
+    }, PARENT_CHECK_INTERVAL_MS);
     for (const node of this.#nodes.values()) {
       // Ignore the error here: the node's state carries the reason to every attached CLI process.
       node.perform('start').catch(() => {});
     }
     await this.stopped;
-    clearTimeout(attachTimer);
+    clearInterval(attachTimer);
   }
 
   get isStopping(): boolean {

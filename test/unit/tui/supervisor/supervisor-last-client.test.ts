@@ -1,5 +1,7 @@
 /** Tests that the supervisor notifies each attached CLI of whether the nodes stop when that CLI exits. */
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
+import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -48,6 +50,15 @@ describe('last CLI attached to a supervisor', () => {
       check();
     });
   }
+
+  it('attaches a CLI although silent connections have reached the connection limit', async () => {
+    const silent = Array.from({ length: 64 }, () => connect(path).resume());
+    await Promise.all(silent.map((socket) => once(socket, 'connect')));
+    const supervisor = await attach();
+    expect(supervisor.isLastAttached).to.equal(true);
+    await supervisor.detach();
+    for (const socket of silent) socket.destroy();
+  });
 
   it('notifies a CLI whether it is the last one attached, as other CLIs attach and detach', async () => {
     const first = await attach();
