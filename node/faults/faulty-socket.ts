@@ -218,8 +218,8 @@ export class FaultySocket implements Socket {
       const chunk = this.#incoming.shift();
       if (chunk === undefined) break;
       this.#incomingBytes -= chunk.length;
-      if (this.#incoming.length === 0) this.#socket?.resume();
       this.#deliver(chunk);
+      if (this.#incoming.length === 0 && !this.#isPaused) this.#socket?.resume();
     }
     if (this.#incoming.length === 0 && this.#pendingClose !== undefined) this.#close(this.#pendingClose.error);
   }

@@ -221,16 +221,16 @@ describe('fault injection', function () {
     it('blocks new connections across a partition, and allows them soon after healing', async () => {
       const connected = async (id: string, peer: string) =>
         (await statusOf(id)).members.find((member) => member.id === peer)?.connected === true;
-      // Covers both roles: the partitioned n2 rejects the connection from n1, and does not connect to n3.
+      // Covers both roles: the partitioned n2 ignores the connection from n1, and does not connect to n3.
       await sendFault('n2', 'partition', { peers: null, way: 'both' });
       await cluster.kill('n1', 'n3');
       await cluster.start('n1', 'n3');
       await until('n1 and n3 are connected', () => connected('n1', 'n3'));
-      await until('n1 has logged why n2 rejects it', () =>
+      await until('n1 has logged that n2 does not respond', () =>
         cluster
           .node('n1')
           .log()
-          .some(({ msg, message }) => msg === 'peer refused' && /partitions n2 from n1/.test(`${message}`)),
+          .some(({ msg, peer, cause }) => msg === 'peer unreachable' && peer === 'n2' && cause === 'timeout'),
       );
       expect([await connected('n2', 'n1'), await connected('n2', 'n3')]).to.deep.equal([false, false]);
       await sendFault('n2', 'heal', { peers: ['n3'] });
