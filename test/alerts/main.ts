@@ -103,7 +103,7 @@ const FAULT_SCENARIOS: readonly FaultScenario[] = [
     expected: { firing: ['ConcordNodeDown'], pending: ['ConcordNothingToSpare'] },
   },
   {
-    drillNames: 'leader-cut-off',
+    drillNames: 'leader-cut-off, cache-owner-cut-off',
     inject: () => partitionLeader('both'),
     expected: { firing: [], pending: ['ConcordNothingToSpare'] },
   },

@@ -19,6 +19,8 @@ for (const [file, text] of applyEdits(root, JSON.parse(process.env['MUTATION_EDI
   });
   sourceByUrl.set(pathToFileURL(join(root, compiledPathOf(file))).href, code);
 }
-register('./module-hooks.js', import.meta.url, { data: sourceByUrl });
+// A node that imports this file must run the compiled modules, because its bundle lacks the mutation.
+const launcher = [pathToFileURL(join(root, compiledPathOf('node/main.ts'))).href, "import './program.js';"] as const;
+register('./module-hooks.js', import.meta.url, { data: new Map([...sourceByUrl, launcher]) });
 // Mocha loads tests with require(), which skips these hooks but finds the modules that are already loaded.
 for (const url of sourceByUrl.keys()) await import(url);

@@ -13,6 +13,7 @@ export const INCLUDED_DRILLS = {
   'minority-paused': { help: "pause and resume the leader's process", effect: 'changes' },
   'rolling-restart': { help: 'restart every node, one at a time', effect: 'changes' },
   'member-replaced': { help: 'kill a node permanently, and replace it', effect: 'changes' },
+  'cache-owner-cut-off': { help: 'partition the node whose cache owns a key', effect: 'changes' },
   'cache-owner-killed': { help: "kill the node that has a key's unflushed value", effect: 'changes' },
   'disk-full': { help: "fill the leader's disk", effect: 'changes' },
   'power-cut': { help: 'cut the power of all nodes', effect: 'changes' },
