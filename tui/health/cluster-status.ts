@@ -8,7 +8,9 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import type { CommandCall } from '../connection/command-call.js';
 import type { LocalNode } from '../supervisor/types.js';
 import { compareNames } from '../syntax/names.js';
-import { confirmsPeerUp } from './quorum-health.js';
+import { buildClusterModel, type ClusterModel, type NodeReport } from './cluster-model.js';
+import { confirmsPeerUp, diskFailureOf } from './quorum-health.js';
+import { NODE_CONNECT_GRACE_MS } from './reachability.js';
 
 /** A node that does not respond within this time counts as down. A status request normally takes a few ms. */
 const RESPONSE_TIMEOUT_MS = 2000;
@@ -195,18 +197,36 @@ export function replicasOf({ members }: ClusterStatus, group: string): { id: str
   });
 }
 
-/** Finds a Raft group's leader. If several replicas claim to be leader, the highest term wins. */
+const modelByStatus = new WeakMap<ClusterStatus, ClusterModel>();
+
+export function modelOf(status: ClusterStatus): ClusterModel {
+  const model = modelByStatus.get(status) ?? buildClusterModel(status.members.map(toNodeReport), status.groups);
+  modelByStatus.set(status, model);
+  return model;
+}
+
+function toNodeReport({ id, state, isUpViaPeers }: MemberStatus): NodeReport {
+  return {
+    id,
+    presence: state !== null ? 'reporting' : isUpViaPeers ? 'via-peers' : 'absent',
+    isStarting: state !== null && state.started_ms < NODE_CONNECT_GRACE_MS,
+    canWrite: diskFailureOf(state) === null,
+    disconnected: state && disconnectedPeers(id, state),
+    faults: state?.faults ?? [],
+    groups: state?.groups ?? {},
+  };
+}
+
+/** Finds the replica that claims to lead a Raft group in the highest term, even if it is cut off. */
 export function findLeader(status: ClusterStatus, group: string): { id: string; state: GroupState } | undefined {
   return replicasOf(status, group)
     .filter(({ state }) => state.role === 'leader')
     .sort((a, b) => b.state.term - a.state.term)[0];
 }
 
-/** Returns the ID of a group's leader, even if only its followers responded; otherwise null. */
+/** Returns the ID of a group's working leader, even if only its followers responded; otherwise null. */
 export function findLeaderId(status: ClusterStatus, group: string): string | null {
-  const upViaPeers = status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id);
-  const follower = replicasOf(status, group).find(({ state }) => upViaPeers.includes(state.leader));
-  return findLeader(status, group)?.id ?? follower?.state.leader ?? null;
+  return modelOf(status).groups.get(group)?.leader || null;
 }
 
 export function disconnectedPeers(id: string, { members }: NodeState): string[] {

@@ -5,8 +5,9 @@
 import type { LinkFailure } from '../../protocol/schema/node-state.js';
 import { advice, suggest, type Text } from '../syntax/advice.js';
 import { formatList, formatNames } from '../syntax/names.js';
-import { type ClusterStatus, disconnectedPeers, isUp, type MemberStatus } from './cluster-status.js';
+import { type ClusterStatus, disconnectedPeers, isUp, type MemberStatus, modelOf } from './cluster-status.js';
 import type { HealthProblem } from './integrity-problems.js';
+import { describeNetwork, listSides } from './partition-text.js';
 import { groupRows, isLeaving } from './status-rows.js';
 
 type LinkFailureCause = LinkFailure['cause'];
@@ -57,6 +58,17 @@ function absentMemberAdvice(
   if (report !== undefined && !['refused', 'timeout', 'network'].includes(report.cause)) return linkAdvice(id, report);
   if (hasProcess === true) return `the process of ${id} exists but does not respond: check its log`;
   return `${id} may still be running: check its machine and the network to it, and run \`sudo concord doctor\` there`;
+}
+
+/** Describes the cut links, and the Raft groups that each side of a partition serves. */
+export function partitionProblems(status: ClusterStatus): HealthProblem[] {
+  const model = modelOf(status);
+  if (!model.network.hasCuts) return [];
+  const served = listSides(model)
+    .filter(({ groups }) => groups.length > 0)
+    .map(({ nodes, groups }) => `side ${formatNames(nodes)} serves ${formatNames(groups)}`);
+  const description = [describeNetwork(model.network), ...served].join('; ');
+  return [{ description, remedy: advice`restore the links that ${suggest('nodes')} lists as missing` }];
 }
 
 export function linkProblems(status: ClusterStatus, { id, state }: MemberStatus): HealthProblem[] {

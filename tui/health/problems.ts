@@ -3,39 +3,36 @@
 import { formatAge, formatDuration } from '../format/format.js';
 import { advice, DEFAULT_PLACE, suggest, type Text } from '../syntax/advice.js';
 import { formatNames } from '../syntax/names.js';
-import { type ClusterStatus, isUp, type MemberStatus, replicasOf } from './cluster-status.js';
+import { type ClusterStatus, isUp, type MemberStatus, modelOf, replicasOf } from './cluster-status.js';
 import { describeFaults, describeRepair } from './fault-text.js';
 import { type HealthProblem, integrityProblems } from './integrity-problems.js';
 import { limitProblems } from './limit-problems.js';
 import {
   absentMemberProblem,
   linkProblems,
+  partitionProblems,
   quorumAdvice,
   uncheckedGroupProblems,
   uncheckedGroups,
 } from './link-problems.js';
-import { computeQuorumHealth, diskFailureOf } from './quorum-health.js';
+import { diskFailureOf } from './quorum-health.js';
 import { describeRisk, type FragileGroup } from './risk.js';
 import { snapshotProblems } from './snapshot-problems.js';
-import { type GroupRow, groupRows } from './status-rows.js';
+import { groupRows } from './status-rows.js';
 
 export function describeProblems(status: ClusterStatus, place = DEFAULT_PLACE): string[] {
   return findProblems(status, place).map(({ description }) => description);
 }
 
-/** Returns all problems with their remedies: first node problems, then the more serious Raft group problems. */
+/** Returns all problems with their remedies: a partition, node problems, and then the more serious Raft group problems. */
 export function findProblems(status: ClusterStatus, place = DEFAULT_PLACE) {
-  const up = new Set(status.members.filter(isUp).map(({ id }) => id));
-  const rows = groupRows(status, status.groups);
-  const lostLeader = new Map(status.members.map((member) => [member.id, groupsWithLostLeader(member, rows)]));
-  const groupIssues = awaitsBootstrap(status) ? [BOOTSTRAP_PROBLEM] : groupProblems(status, up, lostLeader);
+  const groupIssues = awaitsBootstrap(status) ? [BOOTSTRAP_PROBLEM] : groupProblems(status);
   const unchecked = uncheckedGroupProblems(status);
   const hasQuorum = unchecked.length === 0 && !groupIssues.some(({ isOutage }) => isOutage);
   return [
+    ...partitionProblems(status),
     ...status.members.flatMap((member) =>
-      isUp(member)
-        ? nodeProblems(status, member, rows, lostLeader.get(member.id) ?? [])
-        : absentMemberProblem(status, member, hasQuorum),
+      isUp(member) ? nodeProblems(status, member) : absentMemberProblem(status, member, hasQuorum),
     ),
     ...status.groups.flatMap((group) => snapshotProblems(group, replicasOf(status, group))),
     ...clockProblems(status),
@@ -90,24 +87,12 @@ function certificateProblems({ members }: ClusterStatus): HealthProblem[] {
 export const CERT_RENEWAL_ADVICE =
   'replace the files in the `cert` and `key` settings with renewed ones: nodes reload them every minute';
 
-/** Lists groups whose leader this voter does not follow. Non-voters are ignored: they often have no leader. */
-function groupsWithLostLeader({ id, state }: MemberStatus, rows: readonly GroupRow[]): string[] {
-  return rows
-    .filter(
-      ({ group, leader, replicas }) => leader !== null && replicas.includes(id) && state?.groups[group]?.leader === '',
-    )
-    .map(({ group }) => group);
-}
-
-function nodeProblems(
-  status: ClusterStatus,
-  member: MemberStatus,
-  rows: readonly GroupRow[],
-  lostLeader: readonly string[],
-): HealthProblem[] {
+function nodeProblems(status: ClusterStatus, member: MemberStatus): HealthProblem[] {
   const { id, state } = member;
   if (state === null) return [];
   const { repair, space, stall, pressure } = state;
+  const groups = [...modelOf(status).groups.values()];
+  const lostLeader = groups.filter(({ detached }) => detached.includes(id)).map((group) => group.id);
   const problems = linkProblems(status, member);
   const add = (description: string, remedy: Text) => problems.push({ description, remedy });
   // A node under repair is expected to have no leader, so report only the repair.
@@ -143,44 +128,35 @@ function nodeProblems(
     );
   // Without a leader, or with one of the problems above, the node cannot catch up, so only that cause is reported.
   const needsSnapshot = Object.values(state.groups).some(({ installing }) => installing);
-  if (state.starting && problems.length === 0 && !needsSnapshot && rows.every(({ leader }) => leader !== null))
+  if (state.starting && problems.length === 0 && !needsSnapshot && groups.every(({ leader }) => leader !== ''))
     add(`${id} has just started and is catching up`, `stop no other node until ${id} has applied its log`);
   for (const fault of describeFaults(state.faults ?? []))
     add(`injected fault: ${id} ${fault}`, advice`run ${suggest('heal')} to end all injected faults`);
   return problems;
 }
 
-function groupProblems(
-  status: ClusterStatus,
-  up: ReadonlySet<string>,
-  lostLeader: ReadonlyMap<string, readonly string[]>,
-): HealthProblem[] {
+function groupProblems(status: ClusterStatus): HealthProblem[] {
+  const { groups: summaries, working, network } = modelOf(status);
   const stateByNode = new Map(status.members.map(({ id, state }) => [id, state]));
   const groupsByProblem = new Map<string, string[]>();
   const addProblem = (description: string, group: string) =>
     groupsByProblem.set(description, [...(groupsByProblem.get(description) ?? []), group]);
   const fragile: FragileGroup[] = [];
   const unchecked = uncheckedGroups(status);
-  for (const { group, replicas, leader } of groupRows(status, status.groups)) {
+  for (const { id: group, leader, voters, level, alive, majority, criticalVoters, repairing } of summaries.values()) {
+    const replicas = groupRows(status, [group])[0]?.replicas ?? [];
     const unwritable = replicas.filter((id) => diskFailureOf(stateByNode.get(id)) !== null);
-    const voters = replicas.map((id) => ({
-      id,
-      alive: up.has(id) && !unwritable.includes(id) && lostLeader.get(id)?.includes(group) !== true,
-      repairing: stateByNode.get(id)?.groups[group]?.repairing === true,
-    }));
-    const { level, alive, majority, criticalVoters, repairing } = computeQuorumHealth(voters, leader ?? '');
     const voteNote = unwritable.length > 0 ? ' and can write' : repairing.length > 0 ? ' and can vote' : '';
     if (unchecked.includes(group)) continue;
-    if (voters.length === 0) addProblem('no reachable node has a replica', group);
+    if (voters === 0) addProblem('no reachable node has a replica', group);
     else if (level === 'lost')
       addProblem(
-        `no majority: ${alive} of ${voters.length} voters are reachable${voteNote}, a quorum needs ${majority}`,
+        `no majority: ${alive} of ${voters} voters are reachable${voteNote}, a quorum needs ${majority}`,
         group,
       );
-    else if (leader === null) addProblem('no leader', group);
-    if (level === 'edge' && alive < voters.length) fragile.push({ id: group, criticalVoters });
+    else if (leader === '') addProblem('no leader', group);
+    if (level === 'edge' && (alive < voters || network.hasCuts)) fragile.push({ id: group, criticalVoters });
   }
-  const working = [...up].filter((id) => diskFailureOf(stateByNode.get(id)) === null);
   const risk = describeRisk(fragile, working, status.groups.length);
   return [
     ...[...groupsByProblem].map(([description, groups]) => ({

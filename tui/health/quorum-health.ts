@@ -6,7 +6,7 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 
 export interface VoterStatus {
   readonly id: string;
-  /** True if the voter is up, can store entries, and follows the leader, if there is one. */
+  /** True if the voter is up, can store entries, and follows the leader, if it has a link to one. */
   readonly alive: boolean;
   /** True if corrupt data has suspended the voter's vote. It still stores and acknowledges entries while alive. */
   readonly repairing: boolean;
@@ -15,7 +15,9 @@ export interface VoterStatus {
 export interface QuorumHealth {
   /** `edge` means that the group works, but the failure of a single node would stop it. */
   readonly level: 'safe' | 'edge' | 'lost';
-  /** The number of voters that are alive and can vote. */
+  /** The voter that reaches the most voters; '' if none is alive. A quorum is on its side of a partition. */
+  readonly hub: string;
+  /** The number of voters that are alive, can vote and reach `hub`. */
   readonly alive: number;
   readonly majority: number;
   /** The voters whose individual failure would stop the group. */
@@ -33,19 +35,26 @@ export function diskFailureOf(
 }
 
 /** Computes quorum health. Replicas under repair count toward a leader's majority, but not in an election. */
-export function computeQuorumHealth(voters: readonly VoterStatus[], leader: string): QuorumHealth {
+export function computeQuorumHealth(
+  voters: readonly VoterStatus[],
+  leader: string,
+  isCut: (a: string, b: string) => boolean = () => false,
+): QuorumHealth {
   const majority = majorityOf(voters.length);
   const alive = voters.filter((voter) => voter.alive);
-  const survivesLossOf = (failed: string) => {
-    const remaining = alive.filter(({ id }) => id !== failed);
-    const hasLeader = leader !== '' && leader !== failed;
-    return (hasLeader ? remaining : remaining.filter(({ repairing }) => !repairing)).length >= majority;
-  };
+  const electors = alive.filter(({ repairing }) => !repairing);
+  const countReached = (from: string, among: readonly VoterStatus[], failed = '') =>
+    among.filter(({ id }) => id !== failed && !isCut(from, id)).length;
+  const survivesLossOf = (failed: string) =>
+    (leader !== '' && leader !== failed && countReached(leader, alive, failed) >= majority) ||
+    electors.some(({ id }) => id !== failed && countReached(id, electors, failed) >= majority);
+  const hub = electors.toSorted((a, b) => countReached(b.id, alive) - countReached(a.id, alive))[0]?.id ?? '';
   const isLost = !survivesLossOf('');
   const criticalVoters = isLost ? [] : alive.map(({ id }) => id).filter((id) => !survivesLossOf(id));
   return {
     level: isLost ? 'lost' : criticalVoters.length > 0 ? 'edge' : 'safe',
-    alive: alive.filter(({ repairing }) => !repairing).length,
+    hub,
+    alive: countReached(hub, electors),
     majority,
     criticalVoters,
     repairing: voters.filter(({ repairing }) => repairing).map(({ id }) => id),

@@ -12,12 +12,11 @@ import {
   replicasOf,
   unresponsiveMembers,
 } from './cluster-status.js';
+import { NODE_CONNECT_GRACE_MS } from './reachability.js';
 import { groupRows } from './status-rows.js';
 
 /** A Raft group can be in transition for this long after one of its replicas changed role. */
 const ROLE_CHANGE_GRACE_MS = 1500;
-/** A node can take this long after its start to connect to all members and learn all leaders. */
-const NODE_CONNECT_GRACE_MS = 5000;
 /** The maximum time to wait for the cluster to settle, however often roles change. */
 const SETTLE_TIMEOUT_MS = 3000;
 const POLL_INTERVAL_MS = 50;

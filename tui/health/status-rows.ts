@@ -6,10 +6,10 @@ import { ownValue } from '../../protocol/util/records.js';
 import {
   type ClusterStatus,
   clusterMapOf,
-  disconnectedPeers,
   findLeader,
   findLeaderId,
   isUp,
+  modelOf,
   replicasOf,
 } from './cluster-status.js';
 import { describeSnapshotFailure, describeTransfer } from './snapshot-problems.js';
@@ -33,8 +33,10 @@ export interface NodeRow {
 export function nodeRows(status: ClusterStatus, group: string): NodeRow[] {
   const leader = findLeader(status, group);
   const { zoneOf } = clusterMapOf(status);
+  const { network } = modelOf(status);
   return status.members.map(({ id, address, condition, state }) => {
     const replica = state?.groups[group];
+    const missing = state?.members.filter((peer) => peer.id !== id && (!peer.connected || network.isCut(id, peer.id)));
     return {
       id,
       address,
@@ -45,7 +47,7 @@ export function nodeRows(status: ClusterStatus, group: string): NodeRow[] {
       applied: replica?.applied ?? null,
       lag: leader === undefined ? null : lagOf(id, leader, replica),
       leads: state?.leads ?? null,
-      missing: state === null ? null : disconnectedPeers(id, state),
+      missing: missing?.map((peer) => peer.id) ?? null,
       since: replica?.since_ms ?? null,
       zone: zoneOf(id) || null,
     };

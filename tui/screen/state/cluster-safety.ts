@@ -1,9 +1,10 @@
 /** Computes and describes how close the whole cluster is to losing a quorum. Pure. */
 import { majorityOf } from '../../../protocol/schema/primitives/replication.js';
+import type { GroupSummary } from '../../health/cluster-model.js';
 import { describeGroups, describeRisk } from '../../health/risk.js';
-import { type GroupSummary, selectGroups } from './group-summaries.js';
+import { selectGroups, selectModel } from './group-summaries.js';
 import type { NodeAbsence, ScreenState } from './screen-state.js';
-import { absenceOf, countsTowardQuorum, sortedNodes } from './selectors.js';
+import { absenceOf, sortedNodes } from './selectors.js';
 
 /** The quorum health of the cluster, which is that of its worst Raft group. */
 export interface ClusterSafety {
@@ -40,8 +41,7 @@ export function describeAffectedGroups(state: ScreenState, { groups }: ClusterSa
 
 /** Describes what one more node failure would stop. `brief` shortens the text. */
 export function describeClusterRisk(state: ScreenState, { groups }: ClusterSafety, brief = false): string {
-  const alive = sortedNodes(state).filter(({ id }) => countsTowardQuorum(state, id));
-  return describeRisk(groups, idsOf(alive), selectGroups(state).length, brief);
+  return describeRisk(groups, selectModel(state).working, selectGroups(state).length, brief);
 }
 
 const idsOf = (items: readonly { readonly id: string }[]) => items.map(({ id }) => id);

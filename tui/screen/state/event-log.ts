@@ -4,10 +4,11 @@ import { ownValue } from '../../../protocol/util/records.js';
 import { formatDuration, formatSize, pluralize } from '../../format/format.js';
 import { describeFaults, describeRepair } from '../../health/fault-text.js';
 import { describeStopReason } from '../../health/integrity-problems.js';
+import { describeNetwork, isSingleIsolation } from '../../health/partition-text.js';
 import { compareNames, formatList } from '../../syntax/names.js';
 import { deadlockEvents } from './deadlock-events.js';
 import { deriveEvictions } from './eviction-events.js';
-import { selectGroups } from './group-summaries.js';
+import { selectGroups, selectModel } from './group-summaries.js';
 import { hasOwnClient, selectLocks } from './lock-rows.js';
 import { outageEvents } from './outage-events.js';
 import { deadLetterEvents } from './queue-rows.js';
@@ -20,7 +21,7 @@ import {
   SCREEN_LIMITS,
   type ScreenState,
 } from './screen-state.js';
-import { activeFaults, isLeaving, isLive, isPartitioned, sortedNodes } from './selectors.js';
+import { activeFaults, isLeaving, isLive, sortedNodes } from './selectors.js';
 import type { ActionTime } from './store.js';
 
 export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[] {
@@ -31,6 +32,7 @@ export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[
     ...conflictEvents(before, after),
     ...departureEvents(before, after),
     ...faultEvents(before, after),
+    ...partitionEvents(before, after),
     ...outageEvents(before, after),
     ...leaderEvents(before, after),
     ...deadLetterEvents(before, after),
@@ -173,7 +175,7 @@ function diskStallEvents(old: NodeView | undefined, { id, told }: NodeView): New
 function faultEvents({ faults: previous }: ScreenState, after: ScreenState): NewEvent[] {
   const { faults: current } = after;
   if (previous === current) return [];
-  // The description omits a partition that isolates a node, but that fault has not ended.
+  // The description omits a partition, but that fault has not ended.
   if (current === '' && sortedNodes(after).some((node) => activeFaults(after, node).length > 0)) return [];
   return [
     current === ''
@@ -182,25 +184,32 @@ function faultEvents({ faults: previous }: ScreenState, after: ScreenState): New
   ];
 }
 
-/** Describes all injected faults, except partitions that isolate a node, which its outage event reports. */
+/** Describes all injected faults except partitions, which have the same events as those of a real network. */
 export function describeAllFaults(state: ScreenState): string {
-  const nodes = sortedNodes(state);
-  const isolated = new Set(nodes.filter((node) => isPartitioned(state, node)).map(({ id }) => id));
-  return nodes
+  return sortedNodes(state)
     .flatMap((node) => {
-      const isIsolated = (peer: string | null) => isolated.has(node.id) || isolated.has(peer ?? '');
-      const faults = activeFaults(state, node).filter(
-        ({ fault, peer }) => fault !== 'partition' || (!isIsolated(peer) && !isHalfReported(state, node, peer)),
-      );
+      const faults = activeFaults(state, node).filter(({ fault }) => fault !== 'partition');
       return faults.length === 0 ? [] : [`${node.id} ${describeFaults(faults).join(', ')}`];
     })
     .join('; ');
 }
 
-/** True if the peer reports no partition from the node, as while the updates of `partition` or `heal` arrive. */
-function isHalfReported(state: ScreenState, { id }: NodeView, peerId: string | null): boolean {
-  const faults = ownValue(state.nodes, peerId ?? '')?.told.faults;
-  return faults !== undefined && !faults.some(({ fault, peer }) => fault === 'partition' && peer === id);
+/** Describes the cut links and their effect; '' if there are none, or if a node's outage event describes them. */
+export function describePartition(state: ScreenState): string {
+  const { network, groups } = selectModel(state);
+  if (!network.hasCuts || (state.partition === '' && isSingleIsolation(network))) return '';
+  const lost = selectGroups(state).filter(({ level }) => level === 'lost').length;
+  const effect = lost === 0 ? 'every group has a quorum' : `${lost} of ${groups.size} groups have no quorum`;
+  return `${describeNetwork(network)}: ${effect}`;
+}
+
+/** Links fail one by one, so the steps of one partition update one event. */
+function partitionEvents(before: ScreenState, after: ScreenState): NewEvent[] {
+  if (before.partition === after.partition) return [];
+  if (after.partition !== '') return [{ ...createEvent('warn', after.partition), cause: 'partition' }];
+  // The cut links also disappear from the model if the nodes at their ends stop.
+  const areAllLive = sortedNodes(after).every((node) => isLive(after, node));
+  return areAllLive ? [createEvent('good', 'all nodes reach each other again')] : [];
 }
 
 function repairEvents(old: NodeView | undefined, { id, told }: NodeView): NewEvent[] {

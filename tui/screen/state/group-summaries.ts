@@ -1,51 +1,62 @@
-/** Summarizes each Raft group from the replica states that the nodes report. Pure. */
+/** Builds the cluster model from the screen state, and selects from it. Pure. */
 import { allGroupNames } from '../../../protocol/schema/routing.js';
-import { computeQuorumHealth, diskFailureOf, type QuorumHealth } from '../../health/quorum-health.js';
-import type { NodeView, ReplicaView, ScreenState } from './screen-state.js';
-import { countsTowardQuorum, hasNoLeader, isLive, isPartitioned, shardCount, sortedNodes } from './selectors.js';
+import {
+  buildClusterModel,
+  type ClusterModel,
+  type GroupSummary,
+  type NodeReport,
+} from '../../health/cluster-model.js';
+import { diskFailureOf } from '../../health/quorum-health.js';
+import { NODE_CONNECT_GRACE_MS } from '../../health/reachability.js';
+import { trackDisconnects } from './node-views.js';
+import type { NodeView, ScreenState } from './screen-state.js';
+import { absenceOf, isLive, isReachedByPeers, shardCount, sortedNodes } from './selectors.js';
 
-export interface GroupSummary extends QuorumHealth {
-  readonly id: string;
-  /** The leader's node ID; '' while the group has no live leader. */
-  readonly leader: string;
-  readonly term: number;
-  /** When the leader took over; null if only its followers have reported it. */
-  readonly leaderSince: number | null;
-  readonly voters: number;
+/** A node replaces a lost connection within this time, as after a pause, unless the link is cut. */
+const RECONNECT_GRACE_MS = 1000;
+
+/** Caches the model, which many selectors read. `nodes` is immutable, so only a new `now` invalidates it. */
+const modelCache = new WeakMap<ScreenState['nodes'], { now: number; model: ClusterModel }>();
+
+export function selectModel(state: ScreenState): ClusterModel {
+  const cached = modelCache.get(state.nodes);
+  if (cached?.now === state.now) return cached.model;
+  const shards = shardCount(state);
+  const reports = sortedNodes(state).map((node) => toNodeReport(state, node));
+  const model = buildClusterModel(reports, shards === 0 ? [] : allGroupNames(shards), state.now);
+  modelCache.set(state.nodes, { now: state.now, model });
+  return model;
 }
 
-/** Caches the summaries, which many selectors read. `nodes` is immutable, so only a new `now` invalidates them. */
-const summaryCache = new WeakMap<ScreenState['nodes'], { now: number; all: ReadonlyMap<string, GroupSummary> }>();
+function toNodeReport(state: ScreenState, node: NodeView): NodeReport {
+  const { id, groups, told, started } = node;
+  const absence = absenceOf(state, node);
+  if (absence !== null) {
+    const isStarting = absence === 'connecting';
+    const mayRun = isStarting || absence === 'down' || absence === 'silent';
+    const presence = mayRun && isReachedByPeers(state, id) ? 'via-peers' : 'absent';
+    return { id, groups, presence, isStarting, canWrite: true, disconnected: null, faults: [] };
+  }
+  const disconnects = node.disconnects ?? trackDisconnects([], told.members, Number.NEGATIVE_INFINITY);
+  return {
+    id,
+    groups,
+    presence: 'reporting',
+    isStarting: started !== null && state.now - started < NODE_CONNECT_GRACE_MS,
+    canWrite: diskFailureOf(told) === null,
+    disconnected: disconnects.filter(({ at }) => state.now - at >= RECONNECT_GRACE_MS).map(({ peer }) => peer),
+    faults: told.faults ?? [],
+  };
+}
 
 /** Returns all Raft groups: `c`, then the shards in order. Empty until a node reports the number of shards. */
 export function selectGroups(state: ScreenState): readonly GroupSummary[] {
-  return [...summarizeGroups(state).values()];
+  return [...selectModel(state).groups.values()];
 }
 
 /** Returns the summary of one Raft group; undefined until a node has reported the number of shards. */
 export function selectGroup(state: ScreenState, id: string): GroupSummary | undefined {
-  return summarizeGroups(state).get(id);
-}
-
-function summarizeGroups(state: ScreenState): ReadonlyMap<string, GroupSummary> {
-  const cached = summaryCache.get(state.nodes);
-  if (cached?.now === state.now) return cached.all;
-  const shards = shardCount(state);
-  const ids = shards === 0 ? [] : allGroupNames(shards);
-  const liveness = computeLiveness(state);
-  const all = new Map(ids.map((id) => [id, summarizeGroup(liveness, id)]));
-  summaryCache.set(state.nodes, { now: state.now, all });
-  return all;
-}
-
-interface NodeLiveness {
-  readonly now: number;
-  readonly nodes: readonly NodeView[];
-  readonly live: ReadonlySet<string>;
-  /** The nodes that count toward a quorum, even if only their peers reach them. */
-  readonly reachable: ReadonlySet<string>;
-  /** The live nodes whose disk is stalled or full. */
-  readonly unwritable: ReadonlySet<string>;
+  return selectModel(state).groups.get(id);
 }
 
 /** Returns the live nodes whose disk is stalled or full. */
@@ -53,103 +64,6 @@ export function unwritableNodes(state: ScreenState): NodeView[] {
   return sortedNodes(state).filter((node) => isLive(state, node) && diskFailureOf(node.told) !== null);
 }
 
-function computeLiveness(state: ScreenState): NodeLiveness {
-  const nodes = Object.values(state.nodes);
-  const live = nodes.filter((node) => isLive(state, node)).map(({ id }) => id);
-  const reachable = nodes.filter(({ id }) => countsTowardQuorum(state, id)).map(({ id }) => id);
-  const unwritable = unwritableNodes(state).map(({ id }) => id);
-  return { now: state.now, nodes, live: new Set(live), reachable: new Set(reachable), unwritable: new Set(unwritable) };
-}
-
-interface NodeReplica {
-  readonly node: string;
-  readonly replica: ReplicaView;
-}
-
-function summarizeGroup(liveness: NodeLiveness, id: string): GroupSummary {
-  const reported: NodeReplica[] = [];
-  for (const { id: node, groups } of liveness.nodes)
-    if (groups[id] !== undefined) reported.push({ node, replica: groups[id] });
-  const live = reported.filter(({ node }) => liveness.live.has(node));
-  const newest = findNewestReplica(live) ?? findNewestReplica(reported);
-  const voters = newest?.replica.voters ?? [];
-  const leader = findLeader(liveness, live);
-  const replicaByNode = new Map(live.map(({ node, replica }) => [node, replica]));
-  const health = computeQuorumHealth(
-    voters.map((voter) => ({
-      id: voter,
-      alive:
-        liveness.reachable.has(voter) &&
-        !liveness.unwritable.has(voter) &&
-        !hasLostLeader(liveness, replicaByNode.get(voter), leader),
-      repairing: replicaByNode.get(voter)?.repairing === true,
-    })),
-    leader?.id ?? '',
-  );
-  return {
-    ...health,
-    id,
-    leader: leader?.id ?? '',
-    term: newest?.replica.term ?? 0,
-    leaderSince: leader?.leaderSince ?? null,
-    voters: voters.length,
-  };
-}
-
-/** Returns the most up-to-date replica: in the highest term, the leader or else the highest commit index. */
-function findNewestReplica(replicas: readonly NodeReplica[]): NodeReplica | undefined {
-  let best: NodeReplica | undefined;
-  for (const candidate of replicas)
-    if (best === undefined || isReplicaNewer(candidate.replica, best.replica)) best = candidate;
-  return best;
-}
-
-function isReplicaNewer(replica: ReplicaView, other: ReplicaView): boolean {
-  if (replica.term !== other.term) return replica.term > other.term;
-  return other.role !== 'leader' && (replica.role === 'leader' || replica.commit > other.commit);
-}
-
-interface GroupLeader {
-  readonly id: string;
-  readonly leaderSince: number | null;
-}
-
-/** Finds the leader of the highest term, from its own report or else from a follower's. */
-function findLeader({ reachable }: NodeLiveness, live: readonly NodeReplica[]): GroupLeader | undefined {
-  const term = findNewestReplica(live)?.replica.term ?? 0;
-  const current = live.filter(({ replica }) => replica.term === term);
-  const selfReported = current.find(({ node, replica }) => replica.role === 'leader' && reachable.has(node));
-  if (selfReported) return { id: selfReported.node, leaderSince: selfReported.replica.since };
-  const follower = current.find(({ replica }) => reachable.has(replica.leader));
-  if (!follower) return undefined;
-  const { leader: id } = follower.replica;
-  // The supposed leader's own report overrides a follower's, unless its role was candidate: it has since won.
-  const isDenied = current.some(({ node, replica }) => node === id && replica.role !== 'candidate');
-  return isDenied ? undefined : { id, leaderSince: null };
-}
-
-/** True if a live node is partitioned by faults, or still follows no leader although its groups have one. */
-export function isIsolated(state: ScreenState, node: NodeView): boolean {
-  if (!isLive(state, node) || !hasNoLeader(state, node)) return false;
-  if (isPartitioned(state, node)) return true;
-  return Object.entries(node.groups).every(([id, { alone, repairing }]) => {
-    const leader = selectGroup(state, id)?.leader ?? '';
-    return !repairing && state.now - (alone ?? state.now) >= LEADER_SETTLE_MS && leader !== '' && leader !== node.id;
-  });
-}
-
-/** Time allowed, after a leader changes or fails, for all nodes to report which leader they follow. */
-const LEADER_SETTLE_MS = 2000;
-
-/** True if a live voter has followed no leader for some time although there is one, so it may be partitioned. */
-function hasLostLeader(
-  { now }: NodeLiveness,
-  replica: ReplicaView | undefined,
-  leader: GroupLeader | undefined,
-): boolean {
-  if (replica === undefined || replica.alone === null || leader === undefined || leader.leaderSince === null)
-    return false;
-  // A replica under repair has never had a leader, so count only from the leader's election.
-  const since = replica.repairing ? leader.leaderSince : Math.max(leader.leaderSince, replica.alone);
-  return now - since >= LEADER_SETTLE_MS;
+export function isIsolated(state: ScreenState, { id }: NodeView): boolean {
+  return selectModel(state).isolated.has(id);
 }

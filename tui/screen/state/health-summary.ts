@@ -4,6 +4,7 @@ import type { GroupState } from '../../../protocol/schema/node-state.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import { areAllReplicasStopped } from '../../health/integrity-problems.js';
 import { collectLimitWarnings, summarizeLimit } from '../../health/limit-problems.js';
+import { describeNetwork, formatSides, isSingleIsolation } from '../../health/partition-text.js';
 import { confirmsPeerUp, diskFailureOf } from '../../health/quorum-health.js';
 import { formatList, formatNames } from '../../syntax/names.js';
 import {
@@ -13,9 +14,9 @@ import {
   describeTolerance,
   selectSafety,
 } from './cluster-safety.js';
-import { isIsolated, selectGroups, unwritableNodes } from './group-summaries.js';
+import { isIsolated, selectGroups, selectModel, unwritableNodes } from './group-summaries.js';
 import type { NodeView, ScreenState } from './screen-state.js';
-import { absenceOf, activeFaults, countsTowardQuorum, isLive, sortedNodes } from './selectors.js';
+import { absenceOf, activeFaults, isLive, sortedNodes } from './selectors.js';
 
 export interface HealthSummary {
   readonly level: 'unknown' | 'good' | 'warn' | 'bad';
@@ -74,7 +75,7 @@ function noQuorumSummary(state: ScreenState, safety: ClusterSafety, missing: rea
     level: 'bad',
     label: isAll ? 'UNAVAILABLE' : 'PARTLY UNAVAILABLE',
     texts: [detail === '' ? missingText : `${missingText}: ${detail}`, missingText, ''],
-    remedyCommand: firstRemedy(state, missing),
+    remedyCommand: firstRemedy(state, [...missing, ...(selectModel(state).network.hasCuts ? sortedNodes(state) : [])]),
   };
 }
 
@@ -122,6 +123,12 @@ function availableSummary(state: ScreenState, safety: ClusterSafety, missing: re
   const faulty = nodes.filter((node) => activeFaults(state, node).length > 0);
   const remedyCommand = firstRemedy(state, [...missing, ...faulty]);
   const base = { level: 'warn', label: 'AVAILABLE', remedyCommand } as const;
+  const { network } = selectModel(state);
+  if (network.hasCuts && !isSingleIsolation(network)) {
+    const brief =
+      network.sides.length > 1 ? [`, but split into ${formatSides(network)}`, ', but split'] : [', with cut links'];
+    return { ...base, texts: [`, but ${describeNetwork(network)}`, ...brief, ''] };
+  }
   const [limit] = collectLimitWarnings(nodes.filter((node) => isLive(state, node)).map(({ told }) => told));
   // A cluster of one or two nodes is always at risk, which must not hide a limit.
   const isSmallAndComplete = nodes.length < 3 && missing.length === 0;
@@ -201,11 +208,8 @@ const formatNodeIds = (nodes: readonly NodeView[]) => formatList(nodes.map(({ id
 
 /** True if the failure of any node would stop all Raft groups, so the summary need not name nodes. */
 function isEveryNodeCritical(state: ScreenState, { groups }: ClusterSafety): boolean {
-  const present = sortedNodes(state).filter(
-    (node) => countsTowardQuorum(state, node.id) && !isIsolated(state, node) && diskFailureOf(node.told) === null,
-  );
-  const isFragile = ({ criticalVoters }: (typeof groups)[number]) =>
-    present.every(({ id }) => criticalVoters.includes(id));
+  const { working } = selectModel(state);
+  const isFragile = ({ criticalVoters }: (typeof groups)[number]) => working.every((id) => criticalVoters.includes(id));
   return groups.length === selectGroups(state).length && groups.every(isFragile);
 }
 

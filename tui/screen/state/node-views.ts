@@ -1,10 +1,10 @@
 /** Pure reducers that update the TUI's view of the nodes from observations and the supervisor's process list. */
 
 import type { Observation } from '../../../protocol/client/types.js';
-import type { GroupState, NodeStateDelta } from '../../../protocol/schema/node-state.js';
+import type { GroupState, MemberState, NodeStateDelta } from '../../../protocol/schema/node-state.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import type { LocalNode } from '../../supervisor/types.js';
-import { type NodeView, type ReplicaView, SCREEN_LIMITS } from './screen-state.js';
+import { type Disconnect, type NodeView, type ReplicaView, SCREEN_LIMITS } from './screen-state.js';
 
 type NodeViews = Readonly<Record<string, NodeView>>;
 
@@ -19,7 +19,7 @@ export function applyObservation(nodes: NodeViews, observation: Observation, at:
   const changesMembers =
     observation.kind === 'gone' || (observation.kind === 'status' && observation.state.members !== undefined);
   const synced = changesMembers ? syncMembers(next, at) : next;
-  return observation.kind === 'status' ? markLaggingNodes(synced, observation.node, at) : synced;
+  return observation.kind === 'status' ? markDueReports(synced, observation.state, at) : synced;
 }
 
 /** Applies the supervisor's process list. Local nodes first appear here, before they are reachable. */
@@ -46,7 +46,6 @@ function emptyNodeView(id: string, at: number): NodeView {
     linkSince: at,
     reason: '',
     heard: null,
-    overtaken: null,
     cacheTold: null,
     locksTold: null,
     started: null,
@@ -90,6 +89,8 @@ function applyStatus(node: NodeView, state: NodeStateDelta, isFullState: boolean
   return {
     ...withLink(node, state.address ?? '', 'up', '', at),
     heard: at,
+    reportDue: null,
+    ...(state.members && { disconnects: trackDisconnects(node.disconnects ?? [], state.members, at) }),
     cacheTold: state.cache === undefined ? node.cacheTold : at,
     locksTold: state.locks === undefined ? node.locksTold : at,
     started: state.started_ms === undefined ? node.started : at - state.started_ms,
@@ -119,27 +120,28 @@ function syncMembers(nodes: NodeViews, at: number): NodeViews {
   return next;
 }
 
-/** Records when each node fell behind the node `reporter`, and recomputes that time for `reporter` itself. */
-function markLaggingNodes(nodes: NodeViews, reporter: string, at: number): NodeViews {
-  const reporterView = ownValue(nodes, reporter);
-  if (reporterView === undefined) return nodes;
+/** Marks the followers that have acknowledged entries to the reporting leader, but have not reported those entries. */
+function markDueReports(nodes: NodeViews, { groups = {} }: NodeStateDelta, at: number): NodeViews {
   const next: Record<string, NodeView> = { ...nodes };
-  let isBehind = false;
-  for (const [id, node] of Object.entries(nodes)) {
-    if (id === reporter) continue;
-    isBehind ||= isAhead(node, reporterView);
-    if (node.overtaken === null && isAhead(reporterView, node)) next[id] = { ...node, overtaken: at };
-  }
-  return { ...next, [reporter]: { ...reporterView, overtaken: isBehind ? at : null } };
+  for (const [group, leader] of Object.entries(groups))
+    for (const [id, match] of Object.entries(leader?.match ?? {})) {
+      const node = ownValue(next, id);
+      const replica = node?.groups[group];
+      if (node === undefined || replica === undefined || node.reportDue != null) continue;
+      // Any other replica may have lost or discarded entries that it acknowledged.
+      const isIntactFollower =
+        replica.role !== 'leader' && replica.term === leader?.term && !replica.repairing && !replica.installing;
+      if (isIntactFollower && match > replica.last) next[id] = { ...node, reportDue: at };
+    }
+  return next;
 }
 
-/** True if `node` has a higher commit index or term than `other` in any Raft group. */
-function isAhead(node: NodeView, other: NodeView): boolean {
-  for (const id in node.groups) {
-    const replica = node.groups[id];
-    const otherReplica = other.groups[id];
-    if (replica && otherReplica && (replica.commit > otherReplica.commit || replica.term > otherReplica.term))
-      return true;
-  }
-  return false;
+/** Lists the disconnected members. One that is not among `known` gets the time `at`. */
+export function trackDisconnects(
+  known: readonly Disconnect[],
+  members: readonly MemberState[] | undefined,
+  at: number,
+): Disconnect[] {
+  const timeByPeer = new Map(known.map((disconnect) => [disconnect.peer, disconnect.at]));
+  return (members ?? []).flatMap(({ id, connected }) => (connected ? [] : { peer: id, at: timeByPeer.get(id) ?? at }));
 }

@@ -1,13 +1,15 @@
 /** Tracks node outages: the groups that the node led, the failover and its duration, and the recovery. Pure. */
 import { ownValue } from '../../../protocol/util/records.js';
 import { compareNames } from '../../syntax/names.js';
-import { isIsolated, selectGroup } from './group-summaries.js';
-import { countMissingEntries } from './rate-samples.js';
-import type { NodeView, Outage, OutageCause, Outages, ScreenState } from './screen-state.js';
-import { absenceOf } from './selectors.js';
+import { isIsolated, selectGroup, selectModel } from './group-summaries.js';
+import { listLaggingGroups } from './rate-samples.js';
+import type { NodeView, Outage, OutageCause, Outages, ReplicaView, ScreenState } from './screen-state.js';
+import { absenceOf, activeFaults } from './selectors.js';
 
 /** An outage is kept for this long after the node has caught up, while leaders are rebalanced. */
 const OUTAGE_RETENTION_MS = 10_000;
+/** If a new leader precedes an outage by more than this, the outage was noticed late, and its start is unknown. */
+const REPORT_DELAY_MS = 500;
 
 export function updateOutages(before: ScreenState, after: ScreenState): Outages {
   const next: Record<string, Outage> = {};
@@ -15,8 +17,7 @@ export function updateOutages(before: ScreenState, after: ScreenState): Outages 
     const old = ownValue(before.nodes, node.id);
     const lastOutage = ownValue(before.outages, node.id);
     // A node can time out between two updates, so `before` may show it as absent although it has no outage yet.
-    const wasPresent =
-      lastOutage === undefined ? old?.heard != null : old !== undefined && outageCauseOf(before, old) === null;
+    const wasPresent = lastOutage === undefined ? old?.heard != null : lastOutage.back !== null;
     const current =
       old !== undefined && wasPresent && outageCauseOf(after, node) !== null ? startOutage(after, old) : lastOutage;
     const outage = current && advanceOutage(after, node, current);
@@ -25,13 +26,20 @@ export function updateOutages(before: ScreenState, after: ScreenState): Outages 
   return areOutagesEqual(before.outages, next) ? before.outages : next;
 }
 
-function outageCauseOf(state: ScreenState, node: NodeView): OutageCause | null {
+export function outageCauseOf(state: ScreenState, node: NodeView): OutageCause | null {
   return absenceOf(state, node) ?? (isIsolated(state, node) ? 'cut-off' : null);
 }
 
 /** Creates an outage that starts now, from the node's state just before it. */
-function startOutage(state: ScreenState, { groups }: NodeView): Outage {
-  const led = Object.keys(groups).filter((id) => groups[id]?.role === 'leader');
+function startOutage(state: ScreenState, { groups, told }: NodeView): Outage {
+  const hasLed = ([id, { role, term }]: [string, ReplicaView]) => {
+    // A leader that is cut off steps down before its links time out, but stays in the term that it has won.
+    const campaign = told.histories?.[id]?.campaign;
+    return role === 'leader' || (campaign?.won === true && campaign.term === term);
+  };
+  const led = Object.entries(groups)
+    .filter(hasLed)
+    .map(([id]) => id);
   return { at: state.now, why: 'connecting', led, taken: null, alone: true, back: null, whole: null };
 }
 
@@ -43,26 +51,33 @@ function advanceOutage(state: ScreenState, node: NodeView, outage: Outage): Outa
   const taken = outage.taken ?? findFailover(state, node.id, outage);
   if (cause !== null) {
     const why = outage.why === 'connecting' || PROCESS_OUTAGE_CAUSES.has(cause) ? cause : outage.why;
-    const others = Object.values(state.nodes).filter(({ id }) => id !== node.id);
-    const alone = outage.alone && others.every((other) => outageCauseOf(state, other) === null);
-    return withChanges(outage, { why, taken, alone, back: null, whole: null });
+    const alone =
+      outage.alone &&
+      Object.values(state.nodes).every((other) => other === node || outageCauseOf(state, other) === null);
+    const isInjected = outage.isInjected === true || activeFaults(state, node).some(({ peer }) => peer !== null);
+    const reason = outage.reason || node.reason;
+    return withChanges(outage, { why, reason, isInjected, taken, alone, back: null, whole: null });
   }
   const { why, whole, back, alone } = outage;
+  // An isolated node is not back merely because all nodes that it could not reach have stopped.
+  if (why === 'cut-off' && back === null && selectModel(state).network.sides.flat().length === 1) return outage;
   if (whole !== null) return state.now - whole < OUTAGE_RETENTION_MS ? outage : undefined;
-  const isCaughtUp = back !== null && countMissingEntries(state, node) === 0;
+  const isCaughtUp = back !== null && listLaggingGroups(state, node).length === 0;
   return withChanges(outage, { why, taken, alone, back: back ?? state.now, whole: isCaughtUp ? state.now : null });
 }
 
 function findFailover(state: ScreenState, id: string, { led, at }: Outage): Outage['taken'] {
   const by = new Set<string>();
   let lastElectedAt = at;
+  let isStartKnown = true;
   for (const group of led) {
     const { leader = '', leaderSince = null } = selectGroup(state, group) ?? {};
     if (leader === '' || leaderSince === null) return null;
     if (leader !== id) by.add(leader);
+    if (leader !== id && leaderSince < at - REPORT_DELAY_MS) isStartKnown = false;
     lastElectedAt = Math.max(lastElectedAt, leaderSince);
   }
-  return { by: [...by].sort(compareNames), ms: lastElectedAt - at };
+  return { by: [...by].sort(compareNames), ms: isStartKnown ? lastElectedAt - at : null };
 }
 
 function withChanges(outage: Outage, change: Omit<Outage, 'at' | 'led'>): Outage {

@@ -2,9 +2,10 @@
 import type { Ballot, Campaign } from '../../../protocol/schema/node-state.js';
 import { formatCount } from '../../format/format.js';
 import { formatList } from '../../syntax/names.js';
+import { selectModel } from './group-summaries.js';
 import { findNewestLeader, type NodeLog } from './raft-logs.js';
 import type { ScreenState } from './screen-state.js';
-import { isLive, isPartitioned } from './selectors.js';
+import { isLive } from './selectors.js';
 
 export interface Sentence {
   readonly text: string;
@@ -53,10 +54,13 @@ function describeStuckEntries(state: ScreenState, log: NodeLog, logs: readonly N
     return [
       `${node.id} will discard its uncommitted ${formatEntries(conflict, replica.last)} when leader ${leader} reaches it.`,
     ];
+  const { network } = selectModel(state);
   const hasLedTerm = history?.campaign?.won === true && history.campaign.term === replica.term;
   // If there is a newer leader, it has the same entries, and has committed them or will do so.
   const isStuck =
-    hasLedTerm && (leader ?? node.id) === node.id && (replica.role !== 'leader' || isPartitioned(state, node));
+    hasLedTerm &&
+    (leader ?? node.id) === node.id &&
+    (replica.role !== 'leader' || !network.reachesMajority(node.id, replica.voters));
   if (!isStuck || !isLive(state, node) || replica.last === replica.commit) return [];
   return [`${node.id} cannot commit ${formatEntries(replica.commit + 1, replica.last)}: it reaches no majority.`];
 }

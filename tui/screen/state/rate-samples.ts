@@ -37,9 +37,7 @@ export function sampleCommitProgress(state: ScreenState, at: number): CommitProg
   return { at, newest, earlier: progress.newest };
 }
 
-/** Counts the log entries that the node lacks in all its Raft groups, ignoring those of the last second. */
-export function countMissingEntries({ progress: { earlier } }: ScreenState, { groups }: NodeView): number {
-  let missing = 0;
-  for (const id in groups) missing += Math.max(0, (earlier[id] ?? 0) - (groups[id]?.commit ?? 0));
-  return missing;
+/** Lists the Raft groups in which the node lacks committed entries, ignoring those of the last second. */
+export function listLaggingGroups({ progress: { earlier } }: ScreenState, { groups }: NodeView): string[] {
+  return Object.keys(groups).filter((id) => (groups[id]?.commit ?? 0) < (earlier[id] ?? 0));
 }

@@ -6,7 +6,7 @@ import type { LogLine } from '../../health/log-tail.js';
 import type { LocalNode } from '../../supervisor/types.js';
 import { type EditorCommand, reduceEditor } from '../editor/editor.js';
 import { type BrowserAction, reduceBrowser } from './browser-reducer.js';
-import { appendEvent, deriveEvents, describeAllFaults } from './event-log.js';
+import { appendEvent, deriveEvents, describeAllFaults, describePartition } from './event-log.js';
 import { selectGroups } from './group-summaries.js';
 import { updateNodeLines } from './node-lines.js';
 import { applyObservation, applyProcessList } from './node-views.js';
@@ -195,6 +195,7 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
         work: sampleRequestRates(state, stamp.at),
         progress: sampleCommitProgress(state, stamp.at),
         faults: describeAllFaults(state),
+        partition: describePartition({ ...state, now: stamp.at }),
       };
     case 'resize':
       return { ...state, size: { columns: action.columns, rows: action.rows }, scroll: 0 };

@@ -34,6 +34,12 @@ export interface ReplicaView extends GroupState {
   readonly alone: number | null;
 }
 
+export interface Disconnect {
+  readonly peer: string;
+  /** When the node first reported that the connection is missing. */
+  readonly at: number;
+}
+
 export interface NodeView {
   readonly id: string;
   readonly address: string;
@@ -43,8 +49,10 @@ export interface NodeView {
   readonly reason: string;
   /** When the node last reported its status; null if it never has. */
   readonly heard: number | null;
-  /** When other nodes got ahead of this node's last report in some Raft group; null if none is ahead. */
-  readonly overtaken: number | null;
+  /** When a leader's report proved that the node has changed since `heard`; otherwise null or absent. */
+  readonly reportDue?: number | null;
+  /** The members to which the node has no connection. Absent in recordings up to release 0.7.0. */
+  readonly disconnects?: readonly Disconnect[];
   /** When the node last reported its cache. Ages in that report are relative to this time. */
   readonly cacheTold: number | null;
   /** When the node last reported its locks. Ages in that report are relative to this time. */
@@ -214,6 +222,8 @@ export interface ScreenState {
   readonly outages: Outages;
   /** The description of all injected faults at the last tick. */
   readonly faults: string;
+  /** The description of the partition and the cut links at the last tick. */
+  readonly partition: string;
   /** The last known leader of each Raft group, which may since have failed. */
   readonly leaders: Readonly<Record<string, string>>;
   /** The Raft group of the last data command; null before the first. */
@@ -287,6 +297,7 @@ export function initialScreenState(title: string, readonly: boolean, now: number
     progress: { at: Number.MIN_SAFE_INTEGER, newest: {}, earlier: {} },
     outages: {},
     faults: '',
+    partition: '',
     leaders: {},
     followed: null,
     queues: {},
@@ -316,10 +327,14 @@ export type OutageCause = NodeAbsence | 'cut-off';
 export interface Outage {
   readonly at: number;
   readonly why: OutageCause;
+  /** The first error of this client's connection to the node during the outage. */
+  readonly reason?: string;
+  /** True if the node has had an injected link fault during the outage. */
+  readonly isInjected?: boolean;
   /** The Raft groups that the node led when the outage began. */
   readonly led: readonly string[];
-  /** The failover: the nodes that took over the led Raft groups, and its duration in ms. null until complete. */
-  readonly taken: { readonly by: readonly string[]; readonly ms: number } | null;
+  /** The failover: the nodes that took over the led groups, and its duration in ms if known. null until complete. */
+  readonly taken: { readonly by: readonly string[]; readonly ms: number | null } | null;
   /** True if no other node was absent during the outage, so in-memory writes survived on a backup replica. */
   readonly alone: boolean;
   /** When the node returned; null while it is absent. */

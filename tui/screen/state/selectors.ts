@@ -3,12 +3,11 @@
 import type { Fault, GroupState } from '../../../protocol/schema/node-state.js';
 import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP, routeQueue } from '../../../protocol/schema/routing.js';
-import { ownValue } from '../../../protocol/util/records.js';
 import { AUTO_SELECTION } from '../../connection/selection.js';
 import { compareNames } from '../../syntax/names.js';
 import type { NodeAbsence, NodeView, ScreenState } from './screen-state.js';
 
-/** A node counts as unresponsive if it has reported nothing for this long while other nodes made progress. */
+/** A node counts as unresponsive if its report has been overdue for this long. */
 export const UNRESPONSIVE_AFTER_MS = 2000;
 
 /** A live node's role in the focused Raft group, or else the reason for its absence. */
@@ -71,7 +70,10 @@ export function conditionOf(state: ScreenState, node: NodeView): NodeCondition {
   return replica.installing ? 'installing' : replica.role;
 }
 
-/** Returns why a node is absent from this client's point of view, or null if it is live. */
+/**
+ * Returns why a node is absent from this client's point of view, or null if it is live. An old report is no sign of
+ * absence, because a node reports only changes. The client pings an idle node, and drops the link to a hung one.
+ */
 export function absenceOf(state: ScreenState, node: NodeView): NodeAbsence | null {
   const process = node.process?.state ?? 'running';
   if (process === 'starting') {
@@ -82,23 +84,7 @@ export function absenceOf(state: ScreenState, node: NodeView): NodeAbsence | nul
   if (node.link === 'down') return 'down';
   // A status from before the last reconnect is stale.
   if (node.link === 'unknown' || node.heard === null || node.heard < node.linkSince) return 'connecting';
-  // An isolated node has no changes to report, so it does not count as unresponsive.
-  if (node.overtaken === null || state.now - node.overtaken < UNRESPONSIVE_AFTER_MS || hasNoLeader(state, node))
-    return null;
-  return 'silent';
-}
-
-/** True if a node follows no leader in any group, or if injected faults separate it from a majority. */
-export function hasNoLeader(state: ScreenState, node: NodeView): boolean {
-  const replicas = Object.values(node.groups);
-  return isPartitioned(state, node) || (replicas.length > 0 && replicas.every(({ alone }) => alone !== null));
-}
-
-/** True if injected partitions leave the node without a connection to a majority. */
-export function isPartitioned(state: ScreenState, { told }: NodeView): boolean {
-  const blockedPeers = new Set((told.faults ?? []).flatMap(({ fault, peer }) => (fault === 'partition' ? [peer] : [])));
-  const nodeCount = Object.keys(state.nodes).length;
-  return blockedPeers.size > 0 && nodeCount - blockedPeers.size <= nodeCount / 2;
+  return state.now - (node.reportDue ?? state.now) < UNRESPONSIVE_AFTER_MS ? null : 'silent';
 }
 
 export function isLive(state: ScreenState, node: NodeView): boolean {
@@ -133,15 +119,6 @@ function processEndTime(node: NodeView): number | null {
 
 export function highestCommit(state: ScreenState, group: string): number {
   return Object.values(state.nodes).reduce((highest, node) => Math.max(highest, node.groups[group]?.commit ?? 0), 0);
-}
-
-/** True if this client reaches the node and it is not partitioned, or if a live node is connected to it. */
-export function countsTowardQuorum(state: ScreenState, id: string): boolean {
-  const node = ownValue(state.nodes, id);
-  if (!node) return false;
-  const absence = absenceOf(state, node);
-  if (absence === null) return !isPartitioned(state, node);
-  return (absence === 'down' || absence === 'connecting') && isReachedByPeers(state, id);
 }
 
 export function isLeaving(state: ScreenState, id: string): boolean {

@@ -34,7 +34,7 @@ type ColumnWidths = Readonly<Record<'idWidth' | 'labelWidth' | 'commitWidth', nu
 
 function nodeRow(node: NodeDisplay, widths: ColumnWidths, width: number, theme: Theme): ScreenRow {
   const { idWidth, labelWidth, commitWidth } = widths;
-  const { id, glyph, label, absenceText, tone, isStale, term, commit, missingEntries, rates, cache, warning } = node;
+  const { id, glyph, label, absenceText, tone, isStale, term, commit, laggingGroups, rates, cache, warning } = node;
   const isWide = width >= FULL_LABELS_WIDTH_MIN;
   const state = fitToWidth(`${label}${absenceText === '' ? '' : ` ${absenceText}`}`, labelWidth);
   const prefix: ScreenRow = [
@@ -67,7 +67,7 @@ function nodeRow(node: NodeDisplay, widths: ColumnWidths, width: number, theme: 
     return rowWidth(full) <= width ? full : [...prefix, ...indexes, warningSpan];
   }
   const syncRow: ScreenRow = [span('  '), syncStatusSpan(node)];
-  return [...prefix, ...indexes, ...rateRow, ...cacheRow, ...(isWide || missingEntries > 0 ? syncRow : [])];
+  return [...prefix, ...indexes, ...rateRow, ...cacheRow, ...(isWide || laggingGroups.length > 0 ? syncRow : [])];
 }
 
 function remedyRow({ remedy }: NodeDisplay): ScreenRow {

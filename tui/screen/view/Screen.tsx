@@ -1,6 +1,7 @@
 /** Renders the screen state as the whole screen, always with exactly the terminal's rows and columns. */
 import { Box } from 'ink';
 import type { CompletionCandidate } from '../../commands/parser/index.js';
+import { isIsolated } from '../state/group-summaries.js';
 import type { NodeView, ScreenState } from '../state/screen-state.js';
 import { focusedGroup, isLive, sortedNodes } from '../state/selectors.js';
 import { browserRows, isBrowserVisible } from './browser-rows.js';
@@ -15,6 +16,7 @@ import { NodeTable } from './NodeTable.js';
 import { describeNode } from './node-display.js';
 import { nodePaneRows } from './node-panes.js';
 import { Panels, SidePanel } from './Panels.js';
+import { partitionRows } from './partition-rows.js';
 import { span } from './row.js';
 import type { Theme } from './theme.js';
 
@@ -42,6 +44,7 @@ export function Screen({ state, theme, hint, commands }: ScreenProps) {
   return (
     <Box flexDirection="column" width={columns} height={rows}>
       <Header state={state} theme={theme} />
+      <Lines rows={partitionRows(state, layout.partitionHeight)} width={columns} theme={theme} />
       {layout.nodeRows > 0 ? <Lines rows={[groupRow(state, columns, theme)]} width={columns} theme={theme} /> : null}
       <Nodes state={state} layout={layout} theme={theme} />
       {layout.paneRows > 0 ? <Lines rows={nodePaneRows(state, layout, theme)} width={columns} theme={theme} /> : null}
@@ -58,7 +61,8 @@ function Nodes({ state, layout, theme }: { state: ScreenState; layout: ScreenLay
   if (layout.nodeRows === 0) return null;
   const all = sortedNodes(state);
   // If not all nodes fit, those that matter to the displayed group or need attention come first.
-  const isRelevant = (node: NodeView) => node.groups[focusedGroup(state)] !== undefined || !isLive(state, node);
+  const isRelevant = (node: NodeView) =>
+    node.groups[focusedGroup(state)] !== undefined || !isLive(state, node) || isIsolated(state, node);
   const shown = all.toSorted((a, b) => Number(isRelevant(b)) - Number(isRelevant(a))).slice(0, layout.nodeCount);
   const nodes = all.filter((node) => shown.includes(node)).map((node) => describeNode(state, node, theme));
   if (layout.mode === 'lines') {

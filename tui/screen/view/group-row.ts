@@ -38,9 +38,13 @@ export function ledGroupsRow({ ledGroups, isStale, condition }: NodeDisplay, wid
 
 export const OLDER_REPORT_TEXT = 'older report';
 
-export function syncStatusSpan({ missingEntries, uncommitted, condition, olderPart }: NodeDisplay): TextSpan {
+export function syncStatusSpan(node: NodeDisplay): TextSpan {
+  const { missingEntries, laggingGroups, uncommitted, isCutFromGroup, olderPart } = node;
   if (olderPart === 'role') return span(OLDER_REPORT_TEXT, { tone: 'warn' });
   if (uncommitted > 0) return span(`${formatCount(uncommitted)} uncommitted`, { tone: 'warn' });
   if (missingEntries > 0) return span(`${formatCount(missingEntries)} behind`, { tone: 'warn' });
-  return dim(condition === 'cut-off' ? '' : 'in sync');
+  if (isCutFromGroup) return dim('');
+  const [first, ...others] = laggingGroups;
+  if (first === undefined) return dim('in sync');
+  return span(`lags in ${first}${others.length === 0 ? '' : ` +${others.length}`}`, { tone: 'warn' });
 }

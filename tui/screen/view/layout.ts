@@ -5,6 +5,7 @@ import { sortedNodes } from '../state/selectors.js';
 import { eventRowsMin } from './event-panel.js';
 import type { LivePanel } from './live-panel.js';
 import { LIVE_PANELS, PANELS } from './panel-registry.js';
+import { partitionRows } from './partition-rows.js';
 
 export type LayoutMode =
   /** Node cards side by side, and framed panels. */
@@ -27,6 +28,8 @@ export interface ScreenLayout {
   readonly mode: LayoutMode;
   readonly columns: number;
   readonly rows: number;
+  /** The height of the rows that describe a partition. */
+  readonly partitionHeight: number;
   readonly nodeCount: number;
   readonly nodeRows: number;
   /** The height of the node panes, including their frames, while `tail` is open. */
@@ -60,6 +63,9 @@ const CONSOLE_FRAME_WIDTH = 4;
 const SIDE_PANEL_COLUMNS_MIN = 170;
 /** The rows that remain for the console while a panel is open at full size. */
 const CONSOLE_ROWS_MIN = { cards: 12, lines: 8 };
+const PARTITION_ROWS_MAX = 6;
+/** The rows that describe a partition leave at least this many rows of output. */
+const PARTITION_OUTPUT_ROWS_MIN = 3;
 
 export function computeLayout(state: ScreenState): ScreenLayout {
   const { columns, rows } = state.size;
@@ -79,7 +85,10 @@ export function computeLayout(state: ScreenState): ScreenLayout {
   const paneRows = state.open === 'logs' ? fullHeight : 0;
   const all = state.open === null ? computeBands(state, mode) : fullSizeBands(state.open, fullHeight);
   const bands = sideWidth === 0 ? all : all.filter(({ panels: [panel] }) => panel !== PANELS.events);
-  const consoleHeight = rows - 1 - nodeRows - paneRows - bands.reduce((sum, { height }) => sum + height, 0);
+  const freeRows = rows - 1 - nodeRows - paneRows - bands.reduce((sum, { height }) => sum + height, 0);
+  const spareRows = Math.min(PARTITION_ROWS_MAX, freeRows - CONSOLE_FRAME_ROWS - PARTITION_OUTPUT_ROWS_MIN);
+  const partitionHeight = state.open === null ? partitionRows(state, spareRows).length : 0;
+  const consoleHeight = freeRows - partitionHeight;
   const consoleWidth = columns - sideWidth;
   const sizes = {
     consoleHeight,
@@ -87,7 +96,7 @@ export function computeLayout(state: ScreenState): ScreenLayout {
     outputHeight: consoleHeight - CONSOLE_FRAME_ROWS,
     outputWidth: consoleWidth - CONSOLE_FRAME_WIDTH,
   };
-  return { mode, columns, rows, nodeCount, nodeRows, paneRows, bands, sideWidth, ...sizes };
+  return { mode, columns, rows, partitionHeight, nodeCount, nodeRows, paneRows, bands, sideWidth, ...sizes };
 }
 
 function fullSizeBands(name: PanelName, height: number): PanelBand[] {
@@ -138,6 +147,7 @@ function splitIntoBands(panels: readonly LivePanel[], perBandMax: number): LiveP
 
 function bareLayout(columns: number, rows: number): ScreenLayout {
   const rest = {
+    partitionHeight: 0,
     nodeCount: 0,
     nodeRows: 0,
     paneRows: 0,

@@ -9,11 +9,11 @@ import { describeFaults, describeRepairWait } from '../../health/fault-text.js';
 import { describeSnapshotFailure } from '../../health/snapshot-problems.js';
 import { compareNames, formatList, formatNames } from '../../syntax/names.js';
 import { selectSafety } from '../state/cluster-safety.js';
-import { isIsolated, selectGroup } from '../state/group-summaries.js';
+import { isIsolated, selectGroup, selectModel } from '../state/group-summaries.js';
 import { remedyFor } from '../state/health-summary.js';
 import { findOlderPart, type OlderPart } from '../state/older-reports.js';
 import { selectNodeLogs } from '../state/raft-logs.js';
-import { countMissingEntries } from '../state/rate-samples.js';
+import { listLaggingGroups } from '../state/rate-samples.js';
 import type { NodeView, ReplicaView, ScreenState } from '../state/screen-state.js';
 import {
   activeFaults,
@@ -77,15 +77,19 @@ export interface NodeDisplay {
   readonly applied: number | null;
   /** How many entries the node is behind the highest known commit index of the focused group. */
   readonly lag: number | null;
-  /** How many entries committed a second ago the node lacks, in all its Raft groups. */
+  /** Equals `lag` if the node lacks entries of the focused group that were committed a second ago; otherwise 0. */
   readonly missingEntries: number;
+  /** The Raft groups in which the node lacks entries that were committed a second ago. */
+  readonly laggingGroups: readonly string[];
+  /** True if cut links separate the node from the leader of the focused group, or from its majority. */
+  readonly isCutFromGroup: boolean;
   /** The node's recent request rates (commands and reads), sampled once per second. */
   readonly rates: readonly number[];
   /** The number of Raft groups that the node leads; null if it is not live. */
   readonly ledCount: number | null;
   /** The Raft groups in which the node last reported the role of leader, the displayed group first. */
   readonly ledGroups: readonly string[];
-  /** How many entries of the focused group an isolated node has appended but cannot commit. */
+  /** How many entries of the focused group a node that is cut off has appended but cannot commit. */
   readonly uncommitted: number;
   readonly replicaCount: number | null;
   /** Cache line counts by state, and the hit rate; null if the node has no cache or is not live. */
@@ -113,6 +117,8 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
   // Its symbol and colour stay plain, so that it does not look like a second leader of the displayed group.
   const style = CONDITION_STYLES[condition];
   const stale_ms = staleDuration(state, node);
+  const laggingGroups = listLaggingGroups(state, node);
+  const isCutFromGroup = condition === 'cut-off' || isCutFrom(state, node, group);
   const ifLive = (value: number | undefined) => (stale_ms === null ? (value ?? null) : null);
   return {
     id: node.id,
@@ -138,9 +144,11 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
     ledGroups: Object.keys(node.groups)
       .filter((id) => node.groups[id]?.role === 'leader')
       .sort((a, b) => Number(b === group) - Number(a === group) || compareNames(a, b)),
-    uncommitted: condition === 'cut-off' && focusedReplica ? focusedReplica.last - focusedReplica.commit : 0,
+    uncommitted: isCutFromGroup && focusedReplica ? focusedReplica.last - focusedReplica.commit : 0,
     replicaCount: node.heard === null ? null : Object.keys(node.groups).length,
-    missingEntries: countMissingEntries(state, node),
+    missingEntries: focusedReplica && laggingGroups.includes(group) ? lagOf(state, focusedReplica) : 0,
+    laggingGroups,
+    isCutFromGroup,
     rates: ownValue(state.work, node.id)?.rates ?? [],
     cache: stale_ms === null ? describeCache(node.told.cache) : null,
     faults: describeFaults(activeFaults(state, node)).join(', '),
@@ -162,10 +170,21 @@ function describeCache(cache: CacheState | undefined): NodeDisplay['cache'] {
   };
 }
 
+function isCutFrom(state: ScreenState, { id, groups }: NodeView, group: string): boolean {
+  const voters = groups[group]?.voters ?? [];
+  if (voters.length === 0) return false;
+  const { network } = selectModel(state);
+  const leader = selectGroup(state, group)?.leader;
+  return leader ? network.isCut(id, leader) : !network.reachesMajority(id, voters);
+}
+
 function warningFor(state: ScreenState, node: NodeView, condition: NodeDisplay['condition']): string {
   const faults = describeFaults(activeFaults(state, node));
   if (node.told.stall != null) return 'disk stalled';
-  if (condition === 'cut-off') return describeCondition(state, node, condition);
+  const cutPeers = selectModel(state).network.listCutPeers(node.id);
+  // The description of any other fault says more, such as the direction of the cut.
+  const isOnlyCut = cutPeers.length > 0 && activeFaults(state, node).every(({ way }) => way === 'both');
+  if (condition === 'cut-off' || isOnlyCut) return describeIsolation(state, node);
   if (faults.length > 0) return `fault: ${faults.join(', ')}`;
   if (condition === 'repairing' || condition === 'installing') return describeCondition(state, node, condition);
   if (isLeaving(state, node.id)) return `leaving: ${pluralize(Object.keys(node.groups).length, 'group')} to move`;
@@ -224,7 +243,7 @@ function describeCondition(state: ScreenState, node: NodeView, condition: NodeDi
 }
 
 function describeIsolation(state: ScreenState, node: NodeView): string {
-  const peers = activeFaults(state, node).flatMap(({ fault, peer }) => (fault === 'partition' && peer ? [peer] : []));
+  const peers = selectModel(state).network.listCutPeers(node.id);
   return `cut off from ${peers.length === 0 ? 'every leader' : formatNames(peers)}`;
 }
 

@@ -183,7 +183,12 @@ describe('CLI fault injection commands', () => {
   it('shows active faults in `health` and `status`', async () => {
     expect((await run('health')).result).to.deep.equal({ healthy: true, problems: [] });
     activeFaults['n1'] = [partitionFrom('n2'), partitionFrom('n3')];
-    const problems = ['injected fault: n1 partitioned from n2 n3'];
+    const problems = [
+      'the network is split into n1 | n2 n3; side n2 n3 serves c s0',
+      'injected fault: n1 partitioned from n2 n3',
+      'c s0: no leader',
+      'one more failure stops locks (c), queues (s0)',
+    ];
     expect((await run('health')).result).to.deep.equal({ healthy: false, problems });
     expect((await run('status')).result).to.deep.include({ warnings: problems });
   });

@@ -180,7 +180,7 @@ describe('CLI cluster commands', () => {
       problems: ['c: no leader', 's0: no reachable node has a replica'],
     });
     const statusWithLeaderlessN3 = ({ options }: { options?: { node?: string } }) =>
-      nodeState(options?.node ?? '', options?.node === 'n3' ? { groups: { s0: leaderless } } : {});
+      nodeState(options?.node ?? '', options?.node === 'n3' ? { groups: { c: groupState(), s0: leaderless } } : {});
     expect(await healthOf(statusWithLeaderlessN3)).to.deep.include({
       problems: ['n3 has no contact with the leader of s0', 'losing any of n1 n2 stops queues (s0)'],
     });

@@ -1,0 +1,46 @@
+/** Renders the rows below the header that show the sides of a partition, and the Raft groups that each side serves. */
+import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
+import { describeInnerCuts, listSides, type PartitionSide } from '../../health/partition-text.js';
+import { formatNames } from '../../syntax/names.js';
+import { selectGroups, selectModel } from '../state/group-summaries.js';
+import type { ScreenState } from '../state/screen-state.js';
+import { dim, type ScreenRow, span } from './row.js';
+
+/** Returns at most `rowsMax` rows, and none if no link is cut. */
+export function partitionRows(state: ScreenState, rowsMax: number): ScreenRow[] {
+  const model = selectModel(state);
+  if (!model.network.hasCuts || rowsMax < 1) return [];
+  const sides = listSides(model);
+  const nameWidth = Math.max(...sides.map(({ nodes }) => formatNames(nodes).length));
+  const cuts = describeInnerCuts(model.network);
+  // If not all rows fit, the sides that serve the most groups remain.
+  const ordered = sides.length < rowsMax ? sides : sides.toSorted((a, b) => b.groups.length - a.groups.length);
+  const rows = [
+    ...ordered.map((side) => sideRow(side, nameWidth, model.groups.size)),
+    ...(cuts === '' ? [] : [[span(` ${cuts}`, { tone: 'warn' })]]),
+  ];
+  return [...rows.slice(0, rowsMax - 1), outcomeRow(state, sides.length > 0)];
+}
+
+function sideRow({ nodes, groups }: PartitionSide, nameWidth: number, total: number): ScreenRow {
+  const name = [dim(' side '), span(formatNames(nodes).padEnd(nameWidth), { tone: 'warn', bold: true })];
+  if (groups.length === 0) return [...name, dim('  serves no group')];
+  return [...name, dim(`  serves ${groups.length} of ${total} groups: `), span(formatGroups(groups))];
+}
+
+function outcomeRow(state: ScreenState, isSplit: boolean): ScreenRow {
+  const lost = selectGroups(state).flatMap(({ id, level }) => (level === 'lost' ? id : []));
+  if (lost.length > 0)
+    return [span(' commands fail without a majority in ', { tone: 'bad' }), span(formatGroups(lost))];
+  return [
+    dim(
+      isSplit
+        ? " commands work: each goes to the side with a majority of its group's replicas"
+        : ' commands work: in each group, one replica still reaches a majority',
+    ),
+  ];
+}
+
+function formatGroups(groups: readonly string[]): string {
+  return groups.map((id) => (id === COORDINATION_GROUP ? `${id} (locks)` : id)).join(' ');
+}
