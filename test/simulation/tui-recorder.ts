@@ -94,27 +94,10 @@ export class TuiRecorder {
   }
 
   #sampleProcesses(): void {
-    const nodes = this.#cluster.ids.map((id): LocalNode => {
-      const state = this.#processStateOf(id);
-      return {
-        id,
-        address: this.#cluster.address(id),
-        data: '',
-        state,
-        pid: state === 'killed' ? null : 1,
-        reason: '',
-      };
-    });
+    const nodes = listProcesses(this.#cluster);
     const text = JSON.stringify(nodes);
     if (text !== this.#lastProcessesJson) this.#record({ kind: 'processes', nodes });
     this.#lastProcessesJson = text;
-  }
-
-  #processStateOf(id: string): ProcessState {
-    const { process, node } = this.#cluster.machine(id);
-    if (process === null) return 'killed';
-    if (process.allThreadsPaused) return 'paused';
-    return node === null ? 'starting' : 'running';
   }
 
   #sampleNode(id: string): void {
@@ -165,6 +148,21 @@ export class TuiRecorder {
       });
     if (rows.length > 0) this.#record({ kind: 'log', rows });
   }
+}
+
+/** Returns the processes as a supervisor would list them. */
+export function listProcesses(cluster: SimulatedCluster): LocalNode[] {
+  return cluster.ids.map((id) => {
+    const state = processStateOf(cluster, id);
+    return { id, address: cluster.address(id), data: '', state, pid: state === 'killed' ? null : 1, reason: '' };
+  });
+}
+
+function processStateOf(cluster: SimulatedCluster, id: string): ProcessState {
+  const { process, node } = cluster.machine(id);
+  if (process === null) return 'killed';
+  if (process.allThreadsPaused) return 'paused';
+  return node === null ? 'starting' : 'running';
 }
 
 /** Returns a short description of a message between nodes. */
