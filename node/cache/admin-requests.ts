@@ -4,7 +4,7 @@ import type { CacheController } from '../../protocol/coherence/controller.js';
 import { FieldError, oneOf, text, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { CacheLine, CacheState } from '../../protocol/schema/node-state.js';
-import type { LineState } from '../../protocol/schema/services/cache.js';
+import type { LineState, ReportedCacheLine } from '../../protocol/schema/services/cache.js';
 
 const LISTED_LINES_MAX = 1000;
 
@@ -90,7 +90,7 @@ function createLinesRequest<R>(argument: Readonly<Record<string, unknown>>): Cac
   return {
     run: () => {},
     isDone: () => true,
-    response(controller) {
+    response(controller): ReportedCacheLine[] {
       const rows: CacheLineRow[] = [];
       // Return the first keys by name, so that a client that queries several nodes gets the same keys from each.
       let cutoffKey: string | undefined;
@@ -103,7 +103,10 @@ function createLinesRequest<R>(argument: Readonly<Record<string, unknown>>): Cac
         rows.sort(compareByKey).splice(limit);
         [cutoffKey] = rows.at(-1) ?? [];
       }
-      return rows.sort(compareByKey).slice(0, limit);
+      return rows
+        .sort(compareByKey)
+        .slice(0, limit)
+        .map((row) => [...row, controller.hasLease]);
     },
   };
 }
@@ -114,14 +117,15 @@ function compareByKey([a]: CacheLineRow, [b]: CacheLineRow): number {
   return a < b ? -1 : 1;
 }
 
-export function buildCacheState<R>({ history }: CacheController<R>, now_ms: number): CacheState {
+export function buildCacheState<R>({ history, hasLease }: CacheController<R>, now_ms: number): CacheState {
   const { counts, linesByState, invalidatedKeys: invalidKeys } = history;
   const changes: CacheLine[] = history.recentChanges.map(({ at_ms, ...change }) => ({
     ...change,
     since_ms: Math.round(now_ms - at_ms),
   }));
   const { M: modified, E: exclusive, S: shared } = linesByState;
-  return { modified, exclusive, shared, invalid: invalidKeys.size, hits: counts.hits, misses: counts.misses, changes };
+  const { hits, misses } = counts;
+  return { modified, exclusive, shared, invalid: invalidKeys.size, hits, misses, has_lease: hasLease, changes };
 }
 
 function buildStatsResponse<R>(controller: CacheController<R>, backup: string): CacheStatsResponse {

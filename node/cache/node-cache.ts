@@ -353,7 +353,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     this.#complete(request, { kind: 'failure', correlation: request.correlation, ...toFailureFields(clientError) });
   }
 
-  onLineDropped(): void {
+  onChanged(): void {
     this.#onStatusChanged();
   }
 

@@ -253,6 +253,10 @@ export class CacheController<R> {
 
   // ---- session events
 
+  get hasLease(): boolean {
+    return this.#hasLease;
+  }
+
   onLeaseValid(now_ms: number): void {
     this.#hasLease = true;
     for (const line of [...this.#lines.values()]) {

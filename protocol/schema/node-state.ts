@@ -333,6 +333,11 @@ export interface CacheState {
   readonly hits: number;
   /** The number of cache misses since the node started. */
   readonly misses: number;
+  /**
+   * False while the cache cannot renew its session. It then serves none of its cache lines, and other caches may already
+   * hold their keys. Absent up to 0.7.0.
+   */
+  readonly has_lease?: boolean;
   /** The 30 most recently changed cache lines, newest first. */
   readonly changes: readonly CacheLine[];
 }

@@ -62,7 +62,9 @@ export interface CacheHostHandlers<R> {
   /** Called when a conditional write fails. `record` is the key's current value and version. */
   onConflict(request: R, record: LineRecord): void;
   onError(request: R, error: ConcordError): void;
-  onLineDropped(key: string): void;
+  onLineDropped?(key: string): void;
+  /** Called when the lease or the state of a cache line may have changed. */
+  onChanged?(): void;
   onSessionOpened?(session: number): void;
   onSessionEnded?(): void;
   /** Called with the shard's result for a write that went through the log, or with the error of that command. */
@@ -357,6 +359,7 @@ export class CacheHost<R> implements ClientService {
 
   onSessionSuspended(): void {
     this.controller.onLeaseUncertain();
+    this.#handlers.onChanged?.();
   }
 
   onSessionRenewed(): void {
@@ -438,6 +441,7 @@ export class CacheHost<R> implements ClientService {
       } else this.#notifyHandlers(action);
     }
     for (const group of [...gives.keys()]) this.#sendGives(group, gives);
+    this.#handlers.onChanged?.();
     const due_ms = this.controller.deadline();
     if (due_ms === Number.POSITIVE_INFINITY) this.timers.clear(this.#tickTimer);
     else this.timers.set(this.#tickTimer, due_ms - this.timers.now());
@@ -458,7 +462,7 @@ export class CacheHost<R> implements ClientService {
         this.#handlers.onError(action.request, abandonedQueryError('CLOSED', true));
         return;
       case 'invalidated':
-        this.#handlers.onLineDropped(action.key);
+        this.#handlers.onLineDropped?.(action.key);
         return;
       case 'record':
         this.#handlers.sendToBackup?.(action.key, action.backup, action.record);

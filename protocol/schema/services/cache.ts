@@ -62,6 +62,15 @@ export const HELD_LINE_STATE = { I: 0, S: 1, E: 2 } as const;
  */
 export type LineState = 'M' | 'E' | 'S' | 'I';
 
+/** A row of the admin request `lines`. If `hasLease` is false, the copy is not served. Up to 0.7.0, it is absent. */
+export type ReportedCacheLine = readonly [
+  key: string,
+  state: LineState,
+  version: number,
+  backup: number,
+  hasLease?: boolean,
+];
+
 /** An event on a cache line. `share`: another cache wants to read the key. `invalidate`: it wants to write it. */
 export type LineEvent = 'read' | 'write' | 'share' | 'invalidate' | 'flush' | 'evict';
 

@@ -2,8 +2,13 @@
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { routeOperation } from '../../../protocol/schema/routing.js';
-import { LINE_STATUS, type LineState, nodeOfCache } from '../../../protocol/schema/services/cache.js';
-import { outcomeOf, runWithReceipt } from '../../connection/command-call.js';
+import {
+  LINE_STATUS,
+  type LineState,
+  nodeOfCache,
+  type ReportedCacheLine,
+} from '../../../protocol/schema/services/cache.js';
+import { type CommandOutcome, outcomeOf, runWithReceipt } from '../../connection/command-call.js';
 import { adminQuery, type MemberResponse, queryMembers } from '../../health/cluster-status.js';
 import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { formatList } from '../../syntax/names.js';
@@ -34,8 +39,6 @@ const MESI_HELP = Object.entries(MESI_STATES)
 /** Maximum number of cache lines that `lines` requests from each node. Nodes return them sorted by key. */
 const LISTED_LINES_MAX = 500;
 
-type ReportedCacheLine = readonly [key: string, mesiState: MesiState, version: number];
-
 export const CACHE_COMMANDS = {
   read: defineCommand({
     section: 'cache',
@@ -64,6 +67,7 @@ export const CACHE_COMMANDS = {
       const summary = describeRead(entry, (await call.groups()).groupOf(key));
       return { ...toOutcome(flags.full ? { value, version, state, source } : value), summary };
     },
+    cacheStatePattern: /(?<= in state )([MESI])$/,
     rawValues: (result, { full }) => [full ? (result as { readonly value: unknown }).value : result],
     notFoundText: ({ arguments: { key } }) => `key ${key} does not exist`,
   }),
@@ -196,6 +200,7 @@ export const CACHE_COMMANDS = {
       const { state, previous } = receipt.value as Record<'state' | 'previous', LineState>;
       return { ...outcomeOf(receipt, { key, state }), summary: describeEviction(key, receipt.node, previous) };
     },
+    cacheStatePattern: /([MES])(?=\) from the cache of [^()]*$)/,
     successText: ({ key }, _, node) => `evicted ${key} from the cache of ${node}`,
   }),
   lines: defineCommand({
@@ -212,7 +217,7 @@ export const CACHE_COMMANDS = {
     effect: 'reads',
     returns: '[{key, group, version, states: {n1: "M", n2: "I"}}]',
     help: 'list cached keys and their cache state on each node',
-    details: `Each node reports at most ${LISTED_LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node.`,
+    details: `Each node reports at most ${LISTED_LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node whose cache has a lease.`,
     failsIf: PARTIAL_HELP,
     examples: ['lines', 'lines M'],
     format: 'rows',
@@ -222,8 +227,10 @@ export const CACHE_COMMANDS = {
         adminQuery('lines', { limit: LISTED_LINES_MAX, ...(state === undefined ? {} : { state }) }),
       );
       const cluster = await call.cluster();
-      return markFailedNodes({ result: toCacheLineRows(responses, cluster.groups.length - 1) }, responses);
+      const result = toCacheLineRows(responses, cluster.groups.length - 1);
+      return markFailedNodes(noteOmittedCopies({ result }, responses), responses);
     },
+    cacheStatePattern: /(?<=^ +\{.*")([MESI])(?=")/,
   }),
   line: defineCommand({
     section: 'cache',
@@ -241,7 +248,8 @@ export const CACHE_COMMANDS = {
         queryMembers(call, adminQuery('lines', { key, limit: 1 })),
       ]);
       const states = mergeCacheLines(responses).get(key)?.states ?? {};
-      if (receipt.value === null) return { ...outcomeOf(receipt, { key, version: 0, states }), found: false };
+      if (receipt.value === null)
+        return noteOmittedCopies({ ...outcomeOf(receipt, { key, version: 0, states }), found: false }, responses);
       const line = receipt.value as NonNullable<ResultOf<'line.find'>>;
       const { version, owner, backup, sharers, waiting } = LINE_STATUS.toFields(line);
       const clients = await fetchClientNames(call);
@@ -249,7 +257,7 @@ export const CACHE_COMMANDS = {
         const client = clients.get(session) ?? `session ${session}`;
         return nodeOfCache(client) ?? client;
       };
-      return outcomeOf(receipt, {
+      const outcome = outcomeOf(receipt, {
         key,
         group: receipt.group,
         owner: owner === 0 ? null : cacheNameOf(owner),
@@ -259,7 +267,9 @@ export const CACHE_COMMANDS = {
         waiting,
         states,
       });
+      return noteOmittedCopies(outcome, responses);
     },
+    cacheStatePattern: /(?<=^cache state of .* )([MESI])(?= on [^:]*$)/,
     successText({ key, states }) {
       const copies = Object.entries(states).map(([node, mesiState]) => `${mesiState} on ${node}`);
       return copies.length === 0 ? `no node has ${key} in its cache` : `cache state of ${key}: ${formatList(copies)}`;
@@ -291,10 +301,10 @@ export const CACHE_COMMANDS = {
       },
     ],
     effect: 'reads',
-    returns: '[{node, hits, misses, invalidations, lines, dirty, backup}]',
+    returns: '[{node, hits, misses, invalidations, lines, dirty, backup, lease}]',
     help: 'show cache statistics for each node, or tune the caches',
     details:
-      'A change of policy or capacity lasts until the node restarts.\n`lines`: the number of cached keys.\n`dirty`: keys whose newest value is not yet in the Raft log.\n`backup`: the node that keeps a second in-memory copy of the dirty keys.',
+      'A change of policy or capacity lasts until the node restarts.\n`lines`: the number of cached keys.\n`dirty`: keys whose newest value is not yet in the Raft log.\n`backup`: the node that keeps a second in-memory copy of the dirty keys.\n`lease`: false while the cache cannot renew its session, and therefore serves none of its keys.',
     failsIf: PARTIAL_HELP,
     examples: ['cache', 'cache flush', 'cache capacity 1000 @n1'],
     format: 'rows',
@@ -323,8 +333,8 @@ function describeWrite(_: unknown, __: unknown, node: string | null): string {
 }
 
 function toCacheStatsRow(node: string, stats: unknown) {
-  const { hits, misses, invalidations, lines, dirty, backup } = stats as Readonly<Record<string, unknown>>;
-  return { node, hits, misses, invalidations, lines, dirty, backup: backup || null };
+  const { hits, misses, invalidations, lines, dirty, backup, has_lease } = stats as Readonly<Record<string, unknown>>;
+  return { node, hits, misses, invalidations, lines, dirty, backup: backup || null, lease: has_lease ?? null };
 }
 
 function toCacheRequest(action: string | undefined, value: string | undefined): Readonly<Record<string, unknown>> {
@@ -352,14 +362,29 @@ interface MergedCacheLine {
   readonly states: Record<string, MesiState>;
 }
 
+function reportedLinesOf({ response }: MemberResponse) {
+  const rows = response instanceof ConcordError ? [] : (response as readonly ReportedCacheLine[]);
+  return rows.map(([name, mesiState, version, _backup, hasLease = true]) => ({ name, mesiState, version, hasLease }));
+}
+
+function noteOmittedCopies<R>(outcome: CommandOutcome<R>, responses: readonly MemberResponse[]): CommandOutcome<R> {
+  const notes = responses
+    .filter((response) => reportedLinesOf(response).some(({ hasLease }) => !hasLease))
+    .map(
+      ({ id }) =>
+        advice`the cache of ${id} has no lease, so its copies are neither served nor listed; see ${suggest('health')}`,
+    );
+  return notes.length === 0 ? outcome : { ...outcome, notes };
+}
+
 function mergeCacheLines(responses: readonly MemberResponse[]): Map<string, MergedCacheLine> {
   const lines = new Map<string, MergedCacheLine>();
-  for (const { id, response } of responses) {
-    if (response instanceof ConcordError) continue;
-    for (const [name, mesiState, version] of response as readonly ReportedCacheLine[]) {
+  for (const response of responses) {
+    for (const { name, mesiState, version, hasLease } of reportedLinesOf(response)) {
+      if (!hasLease) continue;
       const line = lines.get(name) ?? { version, states: {} };
       line.version = Math.max(line.version, version);
-      line.states[id] = mesiState;
+      line.states[response.id] = mesiState;
       lines.set(name, line);
     }
   }
@@ -369,9 +394,9 @@ function mergeCacheLines(responses: readonly MemberResponse[]): Map<string, Merg
 function toCacheLineRows(responses: readonly MemberResponse[], shards: number): object[] {
   // A node that returned a full page may have more keys, so results after the page's last key are incomplete.
   const [lastCompleteKey] = responses
-    .flatMap(({ response }) => {
-      const lines = response instanceof ConcordError ? [] : (response as readonly ReportedCacheLine[]);
-      return lines.length < LISTED_LINES_MAX ? [] : lines.slice(-1).map(([name]) => name);
+    .flatMap((response) => {
+      const lines = reportedLinesOf(response).filter(({ hasLease }) => hasLease);
+      return lines.length < LISTED_LINES_MAX ? [] : lines.slice(-1).map(({ name }) => name);
     })
     .sort();
   return [...mergeCacheLines(responses)]

@@ -24,6 +24,10 @@ export function showsResultRows(reply: Reply): boolean {
   return definitionOf(reply)?.showsResultRows === true;
 }
 
+export function cacheStatePatternOf(reply: Reply): RegExp | undefined {
+  return definitionOf(reply)?.cacheStatePattern;
+}
+
 /** True if the result is a stored value, which is displayed unformatted whatever its shape. */
 export function isStoredValue(reply: Reply): boolean {
   return definitionOf(reply)?.format === 'value';

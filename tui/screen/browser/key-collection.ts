@@ -6,7 +6,7 @@
 import { unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
 import { decodeCacheValue } from '../../../protocol/coherence/wire.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
-import { LINE_OWNERSHIP, LINE_STATUS, type LineState } from '../../../protocol/schema/services/cache.js';
+import { LINE_OWNERSHIP, LINE_STATUS, type ReportedCacheLine } from '../../../protocol/schema/services/cache.js';
 import { formatAge, formatSize, pluralize } from '../../format/format.js';
 import type { ClusterRequest, Collection, ItemDetails, ListItem } from './collection.js';
 import { createClientLookup } from './optional-reads.js';
@@ -44,7 +44,9 @@ export const KEY_COLLECTION: Collection = {
     }
   },
   async describe(request, key, previous) {
-    const [stored, copies] = await Promise.all([findKey(request, key), findCopies(request, key)]);
+    const [stored, reported] = await Promise.all([findKey(request, key), findCopies(request, key)]);
+    const copies = reported.filter(({ hasLease }) => hasLease);
+    const withoutLease = reported.flatMap(({ node, hasLease }) => (hasLease ? [] : node)).join(', ');
     if (stored === null || (stored.bytes === 0 && copies.length === 0)) return null;
     const node = copies[0]?.node;
     const isUnchanged = stored.bytes > 0 && previous?.version === (copies[0]?.version ?? stored.version);
@@ -60,7 +62,11 @@ export const KEY_COLLECTION: Collection = {
         ['size', isFlushed ? formatSize(stored.bytes) : UNFLUSHED_TEXT],
         ['expires', isFlushed ? expiryText(stored) : UNFLUSHED_TEXT],
         ['ephemeral', session ? `bound to session ${session} ${await createClientLookup(request)(session)}` : ''],
-        ['cached', places === '' ? ownershipText(stored) : `${ownershipText(stored)}: ${places}`],
+        [
+          'cached',
+          copies[0] ? { text: `${ownershipText(stored)}: ${places}`, tone: copies[0].state } : ownershipText(stored),
+        ],
+        ['no lease', withoutLease && { text: `not served by ${withoutLease}`, tone: 'warn' }],
         ['shard', stored.shard],
       ],
     };
@@ -79,14 +85,16 @@ async function findKey({ cluster, options }: ClusterRequest, key: string) {
   return { key, shard, session, version, ownership, sharers: sharers.length, bytes, ttl_ms };
 }
 
-/** Returns the valid copies of a key in the nodes' caches. A node that fails to respond counts as having none. */
+/** Returns the copies of a key in the nodes' caches. A node that fails to respond counts as having none. */
 async function findCopies({ cluster, options }: ClusterRequest, key: string) {
   const queryNode = async (node: string) => {
     const lines = await cluster
       .admin('lines', { key, limit: 1 }, { ...options, node, timeout_ms: COPY_QUERY_TIMEOUT_MS })
-      .then(({ value }) => value as [key: string, state: LineState, version: number][])
+      .then(({ value }) => value as ReportedCacheLine[])
       .catch(() => []);
-    return lines.flatMap(([name, state, version]) => (name === key && state !== 'I' ? [{ node, state, version }] : []));
+    return lines.flatMap(([name, state, version, _backup, hasLease = true]) =>
+      name === key && state !== 'I' ? [{ node, state, version, hasLease }] : [],
+    );
   };
   const nodes = cluster.members.filter(({ connected }) => connected).map(({ id }) => id);
   return (await Promise.all(nodes.sort().map(queryNode))).flat();

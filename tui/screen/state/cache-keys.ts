@@ -3,10 +3,14 @@ import type { CacheLine } from '../../../protocol/schema/node-state.js';
 import type { ScreenState } from './screen-state.js';
 import { isLive, sortedNodes } from './selectors.js';
 
+export const NO_LEASE_TEXT = 'no lease';
+
 export interface CacheKeyView {
   readonly key: string;
   /** The key's cache line state by node ID. A node is absent if it has not used the key recently. */
   readonly copies: ReadonlyMap<string, { readonly state: CacheLine['state']; readonly at: number }>;
+  /** The nodes that still have a copy in memory, but do not serve it because their cache has no lease. */
+  readonly withoutLease: readonly string[];
   readonly at: number;
   readonly last: string;
 }
@@ -14,6 +18,7 @@ export interface CacheKeyView {
 interface CacheLineChange extends CacheLine {
   readonly node: string;
   readonly changedAt: number;
+  readonly isSuspended: boolean;
 }
 
 export function selectCacheKeys(state: ScreenState): CacheKeyView[] {
@@ -22,18 +27,40 @@ export function selectCacheKeys(state: ScreenState): CacheKeyView[] {
     const { cache } = node.told;
     if (!cache || !isLive(state, node)) continue;
     for (const line of cache.changes) {
-      const change = { ...line, node: node.id, changedAt: (node.cacheTold ?? state.now) - line.since_ms };
+      const changedAt = (node.cacheTold ?? state.now) - line.since_ms;
+      const change = {
+        ...line,
+        node: node.id,
+        changedAt,
+        isSuspended: cache.has_lease === false && line.state !== 'I',
+      };
       keys.set(line.key, [...(keys.get(line.key) ?? []), change]);
     }
   }
   return [...keys].map(([key, changes]) => toKeyView(key, changes)).sort((a, b) => b.at - a.at);
 }
 
-function toKeyView(key: string, changes: readonly CacheLineChange[]): CacheKeyView {
+function toKeyView(key: string, reported: readonly CacheLineChange[]): CacheKeyView {
+  const withoutLease = reported.filter(({ isSuspended }) => isSuspended).map(({ node }) => node);
+  const changes = reported.filter(
+    (change) => !change.isSuspended && !reported.some((other) => supersedes(other, change)),
+  );
   const copies = new Map(
     changes.filter(isShownAsCopy).map(({ node, state, changedAt }) => [node, { state, at: changedAt }]),
   );
-  return { key, copies, at: Math.max(...changes.map(({ changedAt }) => changedAt)), last: describeLastAccess(changes) };
+  const at = Math.max(...reported.map(({ changedAt }) => changedAt));
+  const notes = withoutLease.length === 0 ? [] : [`${NO_LEASE_TEXT} on ${withoutLease.join(' ')}`];
+  if (notes.length === 0 || changes.some(({ state }) => state !== 'I')) notes.push(describeLastAccess(changes));
+  return { key, copies, withoutLease, at, last: notes.join('; ') };
+}
+
+/**
+ * True if the two copies cannot exist together, which proves that the report of the earlier one is outdated. Its node
+ * may have just hung, or run a release that does not report its lease.
+ */
+function supersedes(later: CacheLineChange, earlier: CacheLineChange): boolean {
+  const states = [later.state, earlier.state];
+  return later.changedAt > earlier.changedAt && !states.includes('I') && states.some((state) => state !== 'S');
 }
 
 /** True if a cache line is shown: it is valid, or another node invalidated it. A relinquished line is hidden. */

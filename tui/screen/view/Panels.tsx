@@ -84,7 +84,7 @@ function panelRows(
 const TITLE_MARGIN = 10;
 
 function cornerText(panel: LivePanel, width: number, isOpen: boolean): ScreenRow {
-  const legend = panel.legend === undefined ? [] : [dim(panel.legend)];
+  const { legend = [] } = panel;
   if (isOpen) {
     const both = [...legend, dim(`${legend.length > 0 ? '   ' : ''}Esc close`)];
     return rowWidth(both) + panel.name.length + TITLE_MARGIN <= width ? both : [dim('Esc close')];

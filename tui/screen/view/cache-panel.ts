@@ -1,9 +1,9 @@
 /** The cache panel: recently changed keys, and their state on each node. */
 
-import type { CacheLine } from '../../../protocol/schema/node-state.js';
-import { type CacheKeyView, selectCacheKeys } from '../state/cache-keys.js';
+import { type CacheKeyView, NO_LEASE_TEXT, selectCacheKeys } from '../state/cache-keys.js';
 import type { NodeView, ScreenState } from '../state/screen-state.js';
 import { sortedNodes } from '../state/selectors.js';
+import { cacheStateStyle, styleCacheStates } from './cache-states.js';
 import { fittedColumn, type LivePanel, listPanel, type PanelColumn } from './live-panel.js';
 import { maskSessionIds } from './masked-names.js';
 import { dim, type ScreenRow, span, type TextSpan } from './row.js';
@@ -14,7 +14,7 @@ const CHANGE_HIGHLIGHT_MS = 1500;
 export const CACHE_PANEL: LivePanel = {
   name: 'cache',
   example: 'write city Oslo',
-  legend: 'M=modified E=exclusive S=shared I=invalid',
+  legend: styleCacheStates([dim('M=modified E=exclusive S=shared I=invalid')], /([MESI])/),
   ...listPanel(selectCacheKeys, cacheColumns, keySummaryRow),
 };
 
@@ -31,19 +31,17 @@ function cacheColumns(width: number, _: unknown, state: ScreenState, theme: Them
   ];
 }
 
-function keySummaryRow({ key, copies }: CacheKeyView, { now }: ScreenState): ScreenRow {
+function keySummaryRow({ key, copies, withoutLease }: CacheKeyView, { now }: ScreenState): ScreenRow {
   const copySpans = [...copies].map(([id, { state, at }]) =>
-    span(` ${id}:${state}`, { ...styleOf(state), inverse: now - at < CHANGE_HIGHLIGHT_MS }),
+    span(` ${id}:${state}`, { ...cacheStateStyle(state), inverse: now - at < CHANGE_HIGHLIGHT_MS }),
   );
-  return [span(` ${maskSessionIds(key)}`, { bold: true }), ...copySpans, span(' ')];
+  const leaseSpans = withoutLease.map((id) => span(` ${id}:${NO_LEASE_TEXT}`, { tone: 'warn' }));
+  return [span(` ${maskSessionIds(key)}`, { bold: true }), ...copySpans, ...leaseSpans, span(' ')];
 }
 
 function lineStateSpan(view: CacheKeyView, node: string, now: number, theme: Theme): TextSpan {
+  if (view.withoutLease.includes(node)) return span(theme.glyphs.flag, { tone: 'warn' });
   const copy = view.copies.get(node);
   if (copy === undefined) return dim(theme.glyphs.dot);
-  return span(copy.state, { ...styleOf(copy.state), inverse: now - copy.at < CHANGE_HIGHLIGHT_MS });
-}
-
-function styleOf(state: CacheLine['state']): { bold?: boolean; dim?: boolean } {
-  return state === 'M' ? { bold: true } : state === 'I' ? { dim: true } : {};
+  return span(copy.state, { ...cacheStateStyle(copy.state), inverse: now - copy.at < CHANGE_HIGHLIGHT_MS });
 }

@@ -17,7 +17,7 @@ export interface LivePanel {
   renderTable(state: ScreenState, size: PanelViewport, theme: Theme): ScreenRow[];
   /** Renders the first entries in one row, for small terminals. */
   renderSummary(state: ScreenState, theme: Theme, width?: number): ScreenRow;
-  readonly legend?: string;
+  readonly legend?: ScreenRow;
 }
 
 export interface PanelViewport {

@@ -2,6 +2,7 @@
 
 import type { Reply } from '../../commands/runtime/reply.js';
 import {
+  cacheStatePatternOf,
   displayedResult,
   isCleanlyCancelled,
   isReplyOnlyCopy,
@@ -16,6 +17,7 @@ import { formatValue } from '../../syntax/format-value.js';
 import { truncateEnd, wrapText, wrapWholeText } from '../../terminal/cells.js';
 import { sanitize } from '../../terminal/sanitize.js';
 import type { OutputEntry } from '../state/screen-state.js';
+import { styleCacheStates } from './cache-states.js';
 import { dim, fitRow, justify, rowText, rowWidth, type ScreenRow, sliceRow, span, type TextSpan } from './row.js';
 import { fitsUntruncated, isTable, TABLE_ROWS_MAX, tableRows } from './table.js';
 import type { Theme } from './theme.js';
@@ -154,11 +156,12 @@ function successRows(original: Reply, width: number, theme: Theme): ScreenRow[] 
     theme,
   );
   const origin: ScreenRow = [dim(formatNodeAndLatency(reply))];
-  const summary = sentence === '' ? headlineRow(reply) : sentenceRow(sentence);
-  const remark = isStoredValue(reply) && reply.summary !== undefined ? [dim(`   ${reply.summary}`)] : [];
+  const withStates = (row: ScreenRow) => styleCacheStates(row, cacheStatePatternOf(reply));
+  const summary = sentence === '' ? headlineRow(reply) : withStates(sentenceRow(sentence));
+  const remark = isStoredValue(reply) && reply.summary !== undefined ? withStates([dim(`   ${reply.summary}`)]) : [];
   const first: ScreenRow = [mark, ...(isLong ? [span(formatValueSize(reply.result))] : summary), ...remark];
   const top = withNodeAndLatency(first, origin, width, theme);
-  return [...top, ...details.map(indentRow)];
+  return [...top, ...(isLong ? details : details.map(withStates)).map(indentRow)];
 }
 
 function indentRow(row: ScreenRow): ScreenRow {

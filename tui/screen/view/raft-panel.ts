@@ -18,7 +18,7 @@ const COUNTING_THEME = createTheme({ ascii: false, colour: false });
 export const RAFT_PANEL: LivePanel = {
   name: 'raft',
   title: 'Raft',
-  legend: "a cell is an entry's term; [ ] not committed",
+  legend: [dim("a cell is an entry's term; [ ] not committed")],
   // The first row counts as the panel's header.
   count: (state) => panelRows(state, state.size.columns - BOX_FRAME_WIDTH, COUNTING_THEME).length - 1,
   renderTable: (state, { width, offset, rows }, theme) => panelRows(state, width, theme).slice(offset, offset + rows),

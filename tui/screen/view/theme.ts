@@ -80,6 +80,10 @@ export const TONE_CODES: Readonly<Record<Tone, number | null>> = {
   warn: 33,
   bad: 31,
   command: 36,
+  M: 35,
+  E: 32,
+  S: 34,
+  I: null,
 };
 
 /** The ANSI foreground codes that Raft terms take in turn. Red is left to failures. */

@@ -5,8 +5,9 @@ import type contrib from 'blessed-contrib';
 // The package's index would add every widget to the bundle, including the map and its vulnerable dependency xml2js.
 // @ts-expect-error: only the index has type definitions.
 import lineChart from 'blessed-contrib/lib/widget/charts/line.js';
+import type { LineState } from '../../../protocol/schema/services/cache.js';
 import { formatCount } from '../../format/format.js';
-import type { Theme } from '../../screen/view/theme.js';
+import { type Theme, TONE_CODES } from '../../screen/view/theme.js';
 import { toAsciiSymbols } from '../../terminal/ascii-symbols.js';
 import { fitToWidth, truncateEnd } from '../../terminal/cells.js';
 import { sanitize } from '../../terminal/sanitize.js';
@@ -24,7 +25,7 @@ export interface DashboardFrame {
   /** The table of nodes. The first cell of each row is the node's name. */
   readonly nodes: DashboardTable;
   readonly messagesByShard: readonly ChartBar[];
-  readonly cacheLinesByState: readonly ChartBar[];
+  readonly cacheLinesByState: readonly ChartBar<LineState>[];
   readonly logs: { readonly label: string; readonly lines: readonly string[] };
 }
 
@@ -137,7 +138,7 @@ export class DashboardCanvas {
       messages.setContent(
         formatBars(frame.messagesByShard, MESSAGES_BOX_WIDTH - 2, BAR_BLOCK).join('\n') || 'all queues are empty',
       );
-      cacheLines.setContent(formatBars(frame.cacheLinesByState, CACHE_BOX_WIDTH - 2, BAR_BLOCK).join('\n'));
+      cacheLines.setContent(formatCacheBars(frame.cacheLinesByState));
       logs.setLabel(` ${frame.logs.label} `);
       const visible = frame.logs.lines.slice(-(rows - logTop - 2));
       logs.setContent(visible.map((line) => truncateEnd(sanitize(line), logsWidth - 4)).join('\n'));
@@ -202,7 +203,12 @@ function formatTable({ columns, rows }: DashboardTable, width: number, colours: 
   return [heading, ...lines].join('\n');
 }
 
-export type ChartBar = readonly [name: string, value: number];
+function formatCacheBars(bars: readonly ChartBar<LineState>[]): string {
+  const rows = formatBars(bars, CACHE_BOX_WIDTH - 2, BAR_BLOCK);
+  return bars.map(([state], i) => `${ESC}[${TONE_CODES[state] ?? 39}m${rows[i]}${ESC}[39m`).join('\n');
+}
+
+export type ChartBar<Name = string> = readonly [name: Name, value: number];
 
 /** The largest value fills its row, and any value above 0 gets at least one block. */
 export function formatBars(bars: readonly ChartBar[], width: number, block: string): string[] {

@@ -1,8 +1,10 @@
 /** `concord dashboard`: a read-only view of all nodes' activity, for a second monitor or for watching a drill. */
+
 import { once } from 'node:events';
 import { join } from 'node:path';
 import type { Cluster } from '../../../protocol/client/types.js';
 import type { MetricRow } from '../../../protocol/schema/metrics.js';
+import type { LineState } from '../../../protocol/schema/services/cache.js';
 import { formatCountOrDash, formatSize } from '../../format/format.js';
 import { tailLog } from '../../health/log-tail.js';
 import { MergedLogView } from '../../health/log-view.js';
@@ -140,10 +142,10 @@ function countMessages(rows: readonly MetricRow[]): ChartBar[] {
     .slice(0, SHARD_BARS_MAX);
 }
 
-function countCacheLinesByState(state: ScreenState): ChartBar[] {
+function countCacheLinesByState(state: ScreenState): ChartBar<LineState>[] {
   const caches = sortedNodes(state).flatMap((node) => (isLive(state, node) ? (node.told.cache ?? []) : []));
   const sumOf = (name: 'modified' | 'exclusive' | 'shared' | 'invalid') =>
-    caches.reduce((sum, cache) => sum + cache[name], 0);
+    caches.reduce((sum, cache) => sum + (cache.has_lease === false ? 0 : cache[name]), 0);
   return [
     ['M', sumOf('modified')],
     ['E', sumOf('exclusive')],

@@ -5,20 +5,19 @@ import { parseCacheAdminRequest } from '../../../../node/cache/admin-requests.js
 import { stub } from '../../../support/stub.js';
 import { createCommandContext, FakeCluster, runForResult } from '../../../support/tui/command-fakes.js';
 
-type CacheLineRow = readonly [key: string, letter: string, version: number, backup: number];
-
 /** Creates a `lines` handler for a fake node that caches these keys, in insertion order. */
 function createLinesHandler(keys: readonly string[]) {
   const rows = keys.map((key) => [key, 'S', 1, 0] as const);
   return ({ argument }: { argument: Readonly<Record<string, unknown>> }) =>
     parseCacheAdminRequest('lines', argument).response(
       stub({
+        hasLease: true,
         *list() {
           yield* rows;
         },
       }),
       '',
-    ) as CacheLineRow[];
+    );
 }
 
 describe('the `lines` command with truncated responses', () => {
