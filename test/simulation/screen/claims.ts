@@ -7,7 +7,7 @@ import { NodeCard } from '../../../tui/screen/view/NodeCard.js';
 import { describeNode } from '../../../tui/screen/view/node-display.js';
 import { rowText, type ScreenRow } from '../../../tui/screen/view/row.js';
 import { createTheme } from '../../../tui/screen/view/theme.js';
-import { CACHED_KEYS, hasConnectedMajority, type NodeTruth, type Truth } from './ground-truth.js';
+import { CACHED_KEYS, findSides, hasConnectedMajority, type NodeTruth, type Truth } from './ground-truth.js';
 import type { CommandResults } from './simulated-screen.js';
 
 const theme = createTheme({ ascii: true, colour: false });
@@ -26,12 +26,13 @@ export interface SettledStep extends Truth {
 
 type Claim = readonly [subject: string, displayed: unknown, actual: unknown];
 
-export function findFalseClaims(step: SettledStep): string[] {
+export function findFalseClaims(step: SettledStep, frame: string): string[] {
   return [
     ...step.groups.map(
       (group): Claim => [`${group.id} commits`, group.leader !== null, hasConnectedMajority(step, group)],
     ),
     ...headerClaims(step),
+    ...sideClaims(step, frame),
     ...step.nodes.flatMap((node) => [...cardClaims(step, node), ...nodeRowClaims(step, node)]),
     ...eventClaims(step),
     ...healthClaims(step),
@@ -48,6 +49,8 @@ const lostGroups = ({ groups }: Truth) => idsOf(groups.filter(({ leader }) => le
 const groupsLedBy = ({ groups }: Truth, id: string) => idsOf(groups.filter(({ leader }) => leader === id));
 const isRunning = ({ nodes }: Truth, id: string) => nodes.some((node) => node.id === id && node.process === 'running');
 const peersOf = ({ nodes }: Truth, id: string) => nodes.find((node) => node.id === id)?.peers ?? [];
+const eventsOf = ({ state, startedAt }: SettledStep) =>
+  state.feed.flatMap(({ at, text }) => (at < startedAt ? [] : text));
 const isIntact = ({ nodes }: Truth) => nodes.every(({ peers }) => peers.length === nodes.length - 1);
 
 function* headerClaims(step: SettledStep): Generator<Claim> {
@@ -61,6 +64,25 @@ function* headerClaims(step: SettledStep): Generator<Claim> {
   for (const id of namesIn(/losing (.*?) stops/.exec(text)?.[1]))
     yield [`${header}, needs ${id}`, true, isCritical(id)];
   if (text.includes('one more failure')) yield [`${header}, at risk`, true, idsOf(step.nodes).some(isCritical)];
+}
+
+function* sideClaims(step: SettledStep, frame: string): Generator<Claim> {
+  const sides = findSides(step);
+  const displayed = [...frame.matchAll(/^ side (.*)/gm)].map(([, row]) => namesIn(row).sort().join(' '));
+  const actual = sides.map((side) => [...side, ...side.flatMap((id) => groupsLedBy(step, id))].sort().join(' '));
+  yield ['sides and their groups', displayed.sort(), sides.length > 1 ? actual.sort() : []];
+  const cuts = sides.flatMap((side) =>
+    side.flatMap((a) => side.flatMap((b) => (a < b && !peersOf(step, a).includes(b) ? `${a}/${b}` : []))),
+  );
+  const cutRow = /^ the links? .*/m.exec(frame)?.[0] ?? '';
+  yield ['cut links', cutRow.match(/n\d\/n\d/g) ?? [], cutRow.includes('more') ? cuts.slice(0, 2) : cuts];
+  const outcome = /^ commands (?:work|fail.*)/m.exec(frame)?.[0];
+  if (sides.length > 1 || cuts.length > 0) yield ['groups that fail', outcome && namesIn(outcome), lostGroups(step)];
+  const split = sides.length > 1 ? sides.map((side) => side.join(' ')).join(' | ') : undefined;
+  for (const text of [...step.results.problems, ...eventsOf(step), summarizeHealth(step.state).texts[0]]) {
+    const named = /(?:n\d )+\|(?: n\d| \|)+/.exec(text)?.[0];
+    if (named !== undefined) yield [`sides in "${text}"`, named, split];
+  }
 }
 
 function* cardClaims(step: SettledStep, { id, process, peers, hasLease, lines }: NodeTruth): Generator<Claim> {
@@ -106,7 +128,7 @@ function* nodeRowClaims(step: SettledStep, { id, process, peers }: NodeTruth): G
 /** Checks the events of this step, in the wording that they have once it has settled. */
 function* eventClaims(step: SettledStep): Generator<Claim> {
   const previous = step.history.at(-1) ?? step;
-  const texts = step.state.feed.filter(({ at }) => at >= step.startedAt).map(({ text }) => text);
+  const texts = eventsOf(step);
   for (const text of texts) {
     const event = `event "${text}"`;
     const [id = ''] = namesIn(text);

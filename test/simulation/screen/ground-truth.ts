@@ -5,7 +5,7 @@ import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import type { LineState } from '../../../protocol/schema/services/cache.js';
 import type { SimulatedCluster } from '../cluster.js';
 
-const PROBE_TIMEOUT_MS = 2000;
+const PROBE_TIMEOUT_MS = 1000;
 
 export const CACHED_KEYS = ['city', 'river', 'stock', 'total'];
 
@@ -82,6 +82,16 @@ async function commitCommand(client: Cluster, group: string, name: string): Prom
 
 export function queueIn(client: Cluster, shard: string): string {
   for (let i = 0; ; i++) if (client.groupOf(`q${i}`) === shard) return `q${i}`;
+}
+
+/** Returns the sets of running nodes that reach each other, directly or through other nodes. */
+export function findSides({ nodes }: Truth): string[][] {
+  let sides: string[][] = [];
+  for (const { id, peers } of nodes.filter(({ process }) => process === 'running')) {
+    const joined = sides.filter((side) => side.some((peer) => peers.includes(peer)));
+    sides = [...sides.filter((side) => !joined.includes(side)), [...joined.flat(), id].sort()];
+  }
+  return sides.sort();
 }
 
 /** True if one of the voters reaches a majority of them, even without the node `failed`. */

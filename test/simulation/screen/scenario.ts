@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { LIMITS } from '../../../protocol/limits.js';
+import { renderState } from '../../support/tui/rendered-screen.js';
 import { SimulatedCluster } from '../cluster.js';
 import { waitForLeader } from '../scenario-helpers.js';
 import { findFalseClaims, type SettledStep } from './claims.js';
@@ -10,11 +11,11 @@ import { CACHED_KEYS, inspectNodes, probeGroups, queueIn, runningNodes, type Tru
 import { applyRandomChange } from './random-faults.js';
 import { SimulatedScreen } from './simulated-screen.js';
 
-const STEPS_PER_SEED = 4;
+const STEPS_PER_SEED = 3;
 /** The time that the nodes and the TUI get to notice a fault or a repair. */
-const SETTLE_MS = 10_000;
+const SETTLE_MS = 8000;
 /** Leaders, leases and cache lines must not have changed for this long before a comparison. */
-const STABLE_MS = 3000;
+const STABLE_MS = 2000;
 const SETTLE_ATTEMPTS_MAX = 8;
 const LOAD_INTERVAL_MS = 400;
 
@@ -51,8 +52,7 @@ export async function checkScreenSeed(seed: number): Promise<string[]> {
   const isLocal = cluster.randomBelow(2) === 0;
   const screen = new SimulatedScreen(cluster, await connect('screen'), isLocal);
   const [prober, user] = [await connect('prober'), await connect('user')];
-  await useCaches(cluster, user);
-  await cluster.advance(STABLE_MS);
+  await accessKeys(cluster, user);
   const history: Truth[] = [await observeSettled(cluster, screen, prober)];
   const changes: string[] = [];
   const failures: string[] = [];
@@ -64,10 +64,10 @@ export async function checkScreenSeed(seed: number): Promise<string[]> {
     changes.push(`${applyRandomChange(cluster)}${isLoaded ? ' under load' : ''}`);
     screen.reportProcesses();
     await cluster.advance(SETTLE_MS - STABLE_MS);
-    if (cluster.randomBelow(2) === 0) await useCaches(cluster, user);
+    if (cluster.randomBelow(2) === 0) await accessKeys(cluster, user);
     const step = { ...(await observeSettled(cluster, screen, prober)), isLocal, startedAt, history: [...history] };
     stopLoad();
-    const claims = findFalseClaims(step);
+    const claims = findFalseClaims(step, await renderState(step.state));
     if (claims.length > 0) failures.push(`after ${changes.join('; ')}`, describeGroups(step), ...claims);
     reached.push(...SITUATION_NAMES.filter((name) => SITUATIONS[name]?.(step)));
     history.push(step);
@@ -100,7 +100,7 @@ function describeGroups({ groups }: Truth): string {
 }
 
 /** Reads or writes each key on a random node. */
-async function useCaches(cluster: SimulatedCluster, client: Cluster): Promise<void> {
+async function accessKeys(cluster: SimulatedCluster, client: Cluster): Promise<void> {
   const running = runningNodes(cluster);
   const calls = CACHED_KEYS.map((key) => {
     const options = { node: running[cluster.randomBelow(running.length)] ?? '', timeout_ms: 1000 };

@@ -41,6 +41,7 @@ export class SimulatedScreen {
       after: (ms, task) => cluster.time.schedule(ms, task, null),
     };
     this.store = new ReducerStore(initialScreenState('sim', false, clock.now()), reduceScreen, clock);
+    this.store.dispatch({ kind: 'resize', columns: 160, rows: 50 });
     this.#cluster = cluster;
     this.#isLocal = isLocal;
     this.#context = {

@@ -12,7 +12,11 @@ import { Recording } from '../../../tui/screen/recording/recording.js';
 import { memoizeDisplayedState } from '../../../tui/screen/rewind.js';
 import type { OutputAction } from '../../../tui/screen/state/output-reducer.js';
 import { reduceScreen } from '../../../tui/screen/state/reducer.js';
-import { initialScreenState, type PendingConfirmation } from '../../../tui/screen/state/screen-state.js';
+import {
+  initialScreenState,
+  type PendingConfirmation,
+  type ScreenState,
+} from '../../../tui/screen/state/screen-state.js';
 import { ReducerStore } from '../../../tui/screen/state/store.js';
 import { createTheme } from '../../../tui/screen/view/theme.js';
 import type { LocalNode } from '../../../tui/supervisor/types.js';
@@ -152,6 +156,20 @@ export class RenderedScreen {
     this.#unmount();
     this.store.close();
   }
+}
+
+/** Returns the frame of a state that another store has produced, without colour codes. */
+export function renderState(state: ScreenState): Promise<string> {
+  const out = new FrameCapture(state.size.columns, state.size.rows);
+  const source = { get: () => state, subscribe: () => () => {} };
+  const theme = createTheme({ ascii: false, colour: false });
+  return new Promise((resolve, reject) => {
+    const unmount = mountScreen({ source, out, theme, grammar: fakeGrammar }, reject);
+    setImmediate(() => {
+      resolve(stripColours(out.frame));
+      unmount();
+    });
+  });
 }
 
 const ESC = '\u001b';
