@@ -20,6 +20,8 @@ interface ReplicaReport extends GroupState {
 export interface NodeReport extends LinkReport {
   /** `via-peers`: the node does not report to this client, but other members are connected to it. */
   readonly presence: 'reporting' | 'via-peers' | 'absent';
+  /** When the node's connections or faults last changed. Only a continuous observer knows that. */
+  readonly linksChangedAt?: number | undefined;
   /** False if the node's disk is stalled or full. */
   readonly canWrite: boolean;
   /** The node's replicas. If it is not reporting, they are its last known ones. */
@@ -68,20 +70,22 @@ export function buildClusterModel(nodes: readonly NodeReport[], groupIds: readon
     for (const [id, replica] of Object.entries(groups)) replicasByGroup.get(id)?.push({ node, replica });
   const groups = new Map([...replicasByGroup].map(([id, replicas]) => [id, summarizeGroup(context, id, replicas)]));
   const isIsolated = (node: NodeReport) =>
-    node.presence === 'reporting' && (network.isAlone(node.id) || hasLostAllLeaders(network, groups, node));
+    node.presence === 'reporting' && (network.isAlone(node.id) || hasLostAllLeaders(context, groups, node));
   const isolated = new Set(running.filter(isIsolated).map(({ id }) => id));
   const working = running.filter(({ id, canWrite }) => canWrite && !isolated.has(id)).map(({ id }) => id);
   return { network, groups, isolated, working };
 }
 
 /** Detects a node whose links are open, but too slow or lossy for Raft. */
-function hasLostAllLeaders(network: Reachability, groups: ClusterModel['groups'], node: NodeReport): boolean {
+function hasLostAllLeaders({ network, now }: ModelContext, groups: ClusterModel['groups'], node: NodeReport): boolean {
+  if (node.linksChangedAt !== undefined && now - node.linksChangedAt < LEADER_SETTLE_MS) return false;
+  const hasLink = (peer: string) => !network.isCut(node.id, peer) && !node.disconnected?.includes(peer);
   const replicas = Object.entries(node.groups);
   if (replicas.some(([, { leader, repairing }]) => leader !== '' || repairing)) return false;
   const own = replicas.flatMap(([id]) => groups.get(id) ?? []);
   return (
     own.some(({ detached }) => detached.includes(node.id)) &&
-    own.every(({ leader }) => leader !== '' && leader !== node.id && !network.isCut(node.id, leader))
+    own.every(({ leader }) => leader !== '' && leader !== node.id && hasLink(leader))
   );
 }
 

@@ -45,6 +45,7 @@ function toNodeReport(state: ScreenState, node: NodeView): NodeReport {
     isStarting: started !== null && state.now - started < NODE_CONNECT_GRACE_MS,
     canWrite: diskFailureOf(told) === null,
     disconnected: disconnects.filter(({ at }) => state.now - at >= RECONNECT_GRACE_MS).map(({ peer }) => peer),
+    linksChangedAt: node.linksTold,
     faults: told.faults ?? [],
   };
 }

@@ -91,6 +91,7 @@ function applyStatus(node: NodeView, state: NodeStateDelta, isFullState: boolean
     heard: at,
     reportDue: null,
     ...(state.members && { disconnects: trackDisconnects(node.disconnects ?? [], state.members, at) }),
+    ...((state.members ?? state.faults) && { linksTold: at }),
     cacheTold: state.cache === undefined ? node.cacheTold : at,
     locksTold: state.locks === undefined ? node.locksTold : at,
     started: state.started_ms === undefined ? node.started : at - state.started_ms,

@@ -1,7 +1,7 @@
 /** Tracks node outages: the groups that the node led, the failover and its duration, and the recovery. Pure. */
 import { ownValue } from '../../../protocol/util/records.js';
 import { compareNames } from '../../syntax/names.js';
-import { isIsolated, selectGroup, selectModel } from './group-summaries.js';
+import { isIsolated, selectGroup } from './group-summaries.js';
 import { listLaggingGroups } from './rate-samples.js';
 import type { NodeView, Outage, OutageCause, Outages, ReplicaView, ScreenState } from './screen-state.js';
 import { absenceOf, activeFaults } from './selectors.js';
@@ -10,6 +10,8 @@ import { absenceOf, activeFaults } from './selectors.js';
 const OUTAGE_RETENTION_MS = 10_000;
 /** If a new leader precedes an outage by more than this, the outage was noticed late, and its start is unknown. */
 const REPORT_DELAY_MS = 500;
+/** Both ends of a link report a cut within this time, even if only one direction is cut. */
+const CUT_DETECTION_MS = 8000;
 
 export function updateOutages(before: ScreenState, after: ScreenState): Outages {
   const next: Record<string, Outage> = {};
@@ -32,10 +34,11 @@ export function outageCauseOf(state: ScreenState, node: NodeView): OutageCause |
 
 /** Creates an outage that starts now, from the node's state just before it. */
 function startOutage(state: ScreenState, { groups, told }: NodeView): Outage {
-  const hasLed = ([id, { role, term }]: [string, ReplicaView]) => {
+  const hasLed = ([id, { role, term, alone }]: [string, ReplicaView]) => {
     // A leader that is cut off steps down before its links time out, but stays in the term that it has won.
     const campaign = told.histories?.[id]?.campaign;
-    return role === 'leader' || (campaign?.won === true && campaign.term === term);
+    const isRecent = alone !== null && state.now - alone < CUT_DETECTION_MS;
+    return role === 'leader' || (isRecent && campaign?.won === true && campaign.term === term);
   };
   const led = Object.entries(groups)
     .filter(hasLed)
@@ -59,8 +62,9 @@ function advanceOutage(state: ScreenState, node: NodeView, outage: Outage): Outa
     return withChanges(outage, { why, reason, isInjected, taken, alone, back: null, whole: null });
   }
   const { why, whole, back, alone } = outage;
-  // An isolated node is not back merely because all nodes that it could not reach have stopped.
-  if (why === 'cut-off' && back === null && selectModel(state).network.sides.flat().length === 1) return outage;
+  // An isolation also ends if the node's peers stop, but the node is back only when it has a leader.
+  if (why === 'cut-off' && back === null && Object.values(node.groups).every(({ leader }) => leader === ''))
+    return withChanges(outage, { why, taken, alone, back, whole });
   if (whole !== null) return state.now - whole < OUTAGE_RETENTION_MS ? outage : undefined;
   const isCaughtUp = back !== null && listLaggingGroups(state, node).length === 0;
   return withChanges(outage, { why, taken, alone, back: back ?? state.now, whole: isCaughtUp ? state.now : null });

@@ -53,6 +53,8 @@ export interface NodeView {
   readonly reportDue?: number | null;
   /** The members to which the node has no connection. Absent in recordings up to release 0.7.0. */
   readonly disconnects?: readonly Disconnect[];
+  /** When the node last reported its connections or its faults. Absent in recordings up to release 0.7.0. */
+  readonly linksTold?: number;
   /** When the node last reported its cache. Ages in that report are relative to this time. */
   readonly cacheTold: number | null;
   /** When the node last reported its locks. Ages in that report are relative to this time. */

@@ -1,0 +1,36 @@
+/** Tests on a real cluster of five nodes that the TUI shows the sides of a partition. */
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
+
+const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+
+describe('a split of five nodes in a pseudo-terminal', () => {
+  let cluster: TestCluster | undefined;
+  let terminal: PseudoTerminal | undefined;
+  afterEach(async () => {
+    await terminal?.close();
+    await cluster?.close();
+  });
+
+  it('shows the groups that each side serves, at 120x40 and at 80x24, until the partition ends', async function () {
+    this.timeout(90_000);
+    cluster = await startTestCluster({ nodes: 5, faults: true });
+    const screen = new PseudoTerminal(CLI_PROGRAM, ['--data', cluster.folder], { columns: 120, rows: 40 });
+    terminal = screen;
+    const waitFor = (pattern: RegExp) => screen.until(String(pattern), () => pattern.test(screen.text()));
+    const sides = /side n1 n2 +serves .*\n side n3 n4 n5 +serves .* c \(locks\).*\n commands work/;
+    await waitFor(/✓ AVAILABLE/);
+    await cluster.partition(['n1', 'n2']);
+    await waitFor(/ AVAILABLE, but the network is split into n1 n2 \| n3 n4 n5: heal/);
+    await waitFor(sides);
+    screen.resize(80, 24);
+    await waitFor(/\n n1 .*cut off from n3 n4 n5/);
+    await waitFor(sides);
+    expect(screen.text()).not.to.match(/UNAVAILABLE|NO RESPONSE|ISOLATED/);
+    await cluster.heal();
+    await screen.until('the end of the partition', () => !/ side n|cut off/.test(screen.text()));
+    await waitFor(/✓ AVAILABLE/);
+  });
+});
