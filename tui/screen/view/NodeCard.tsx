@@ -72,8 +72,8 @@ function liveNodeRows(node: NodeDisplay, peakRate: number, width: number, isNarr
   const { cache, rates } = node;
   const graph = sparkline(rates, Math.min(SPARKLINE_WIDTH, Math.max(1, width - 14)), peakRate, theme);
   const loadRow = justify([dim('load  '), span(graph)], [span(formatRate(rates.at(-1) ?? 0)), dim('/s')], width);
-  const lines = cache === null ? dim('-') : span(cache.lines, { bold: true });
-  const cacheRow = justify(firstFitting(width, [dim('cache '), lines], [lines]), [dim(cache?.hits ?? '')], width);
+  const lines = cache?.lines ?? [dim('-')];
+  const cacheRow = justify(firstFitting(width, [dim('cache '), ...lines], lines), [dim(cache?.hits ?? '')], width);
   const status = node.condition === 'no-replica' ? dim(node.description) : syncStatusSpan(node);
   const warning = node.warning === '' ? '' : span(`${theme.glyphs.flag} ${node.warning}`).text;
   const warningRow = (text: string): ScreenRow => [span(text, { tone: 'warn' })];

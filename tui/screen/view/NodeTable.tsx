@@ -54,7 +54,7 @@ function nodeRow(node: NodeDisplay, widths: ColumnWidths, width: number, theme: 
     return [...prefix, ...indexes, span('  '), ...remedyRow(node), dim(node.failoverTexts.at(-1) ?? node.description)];
   if (node.olderPart === 'role') return [...prefix, ...indexes, span('  '), syncStatusSpan(node)];
   const rateRow: ScreenRow = [span(`${formatRate(rates.at(-1) ?? 0).padStart(6)}`), dim('/s  ')];
-  const cacheRow: ScreenRow = cache === null ? [dim('-')] : [span(cache.lines, { bold: true })];
+  const cacheRow = cache?.lines ?? [dim('-')];
   if (warning !== '') {
     const warningSpan = span(`  ${theme.glyphs.flag} ${warning}`, { tone: 'warn' });
     const full = [

@@ -26,6 +26,8 @@ import {
   type NodeCondition,
   staleDuration,
 } from '../state/selectors.js';
+import { cacheCountsRow } from './cache-states.js';
+import type { ScreenRow } from './row.js';
 import type { GlyphName, Theme } from './theme.js';
 
 interface ConditionStyle {
@@ -93,7 +95,7 @@ export interface NodeDisplay {
   readonly uncommitted: number;
   readonly replicaCount: number | null;
   /** Cache line counts by state, and the hit rate; null if the node has no cache or is not live. */
-  readonly cache: { readonly lines: string; readonly hits: string } | null;
+  readonly cache: { readonly lines: ScreenRow; readonly hits: string } | null;
   readonly faults: string;
   /** A warning about a live node, such as a fault, a full disk or a suspended vote; '' if there is none. */
   readonly warning: string;
@@ -162,10 +164,10 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
 
 function describeCache(cache: CacheState | undefined): NodeDisplay['cache'] {
   if (cache === undefined) return null;
-  const { modified, exclusive, shared, invalid, hits, misses } = cache;
+  const { hits, misses } = cache;
   const reads = hits + misses;
   return {
-    lines: `M${modified} E${exclusive} S${shared} I${invalid}`,
+    lines: cacheCountsRow(cache),
     hits: reads === 0 ? '' : `${Math.floor((100 * hits) / reads)}% hits`,
   };
 }
