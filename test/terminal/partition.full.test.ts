@@ -20,7 +20,7 @@ describe('a split of five nodes in a pseudo-terminal', () => {
     const screen = new PseudoTerminal(CLI_PROGRAM, ['--data', cluster.folder], { columns: 120, rows: 40 });
     terminal = screen;
     const waitFor = (pattern: RegExp) => screen.until(String(pattern), () => pattern.test(screen.text()));
-    const sides = /side n1 n2 +serves .*\n side n3 n4 n5 +serves .* c \(locks\).*\n commands work/;
+    const sides = /side n1 n2 +serves .*\n side n3 n4 n5 +serves .* c \(locks\).*\n most commands work.*\n without c/;
     await waitFor(/✓ AVAILABLE/);
     await cluster.partition(['n1', 'n2']);
     await waitFor(/ AVAILABLE, but the network is split into n1 n2 \| n3 n4 n5: heal/);

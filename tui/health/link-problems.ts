@@ -7,7 +7,8 @@ import { advice, suggest, type Text } from '../syntax/advice.js';
 import { formatList, formatNames } from '../syntax/names.js';
 import { type ClusterStatus, disconnectedPeers, isUp, type MemberStatus, modelOf } from './cluster-status.js';
 import type { HealthProblem } from './integrity-problems.js';
-import { describeNetwork, listSides } from './partition-text.js';
+import { describeLimitedShards, describeNetwork, listSides } from './partition-text.js';
+import { isCuttingFault } from './reachability.js';
 import { groupRows, isLeaving } from './status-rows.js';
 
 type LinkFailureCause = LinkFailure['cause'];
@@ -64,17 +65,22 @@ function absentMemberAdvice(
 export function partitionProblems(status: ClusterStatus): HealthProblem[] {
   const model = modelOf(status);
   if (!model.network.hasCuts) return [];
-  const served = listSides(model)
+  const sides = listSides(model);
+  const served = sides
     .filter(({ groups }) => groups.length > 0)
     .map(({ nodes, groups }) => `side ${formatNames(nodes)} serves ${formatNames(groups)}`);
-  const description = [describeNetwork(model.network), ...served].join('; ');
+  const description = [describeNetwork(model.network), ...served, describeLimitedShards(sides)]
+    .filter((text) => text !== '')
+    .join('; ');
   return [{ description, remedy: advice`restore the links that ${suggest('nodes')} lists as missing` }];
 }
 
 export function linkProblems(status: ClusterStatus, { id, state }: MemberStatus): HealthProblem[] {
   const absent = state === null ? [] : disconnectedPeers(id, state);
+  // An injected cut has its own problem and remedy.
+  const isInjected = (other: MemberStatus) => hasCuttingFault(state, other.id) || hasCuttingFault(other.state, id);
   return status.members
-    .filter((other) => isUp(other) && absent.includes(other.id))
+    .filter((other) => isUp(other) && absent.includes(other.id) && !isInjected(other))
     .map((other) => {
       const report = failureReportsFor(status, other.id).find(({ reporter }) => reporter === id);
       return {
@@ -83,6 +89,10 @@ export function linkProblems(status: ClusterStatus, { id, state }: MemberStatus)
         ...(report && { linkFailureCause: describeLinkFailures([report]) }),
       };
     });
+}
+
+function hasCuttingFault(state: MemberStatus['state'], peer: string): boolean {
+  return state?.faults?.some((fault) => fault.peer === peer && isCuttingFault(fault)) === true;
 }
 
 function linkAdvice(id: string, report: LinkFailure | undefined): Text {

@@ -1,4 +1,5 @@
 /** Describes the sides of a network partition and the cut links, for `health` and the TUI. Pure. */
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { formatList, formatNames } from '../syntax/names.js';
 import type { ClusterModel } from './cluster-model.js';
 import type { Reachability } from './reachability.js';
@@ -19,6 +20,13 @@ export function listSides({ network: { sides }, groups }: ClusterModel): Partiti
     nodes,
     groups: served.filter(({ hub }) => nodes.includes(hub)).map(({ id }) => id),
   }));
+}
+
+/** Describes the shards that have a quorum, but cannot learn of sessions on their side; '' if there are none. */
+export function describeLimitedShards(sides: readonly PartitionSide[]): string {
+  const shards = sides.flatMap(({ groups }) => (groups.includes(COORDINATION_GROUP) ? [] : groups));
+  if (shards.length === 0) return '';
+  return `without ${COORDINATION_GROUP}, ${formatNames(shards)} cannot load keys or serve new sessions`;
 }
 
 /** True if every cut link belongs to one isolated node. The texts about that node then describe the whole fault. */

@@ -16,7 +16,7 @@ export interface LinkReport {
 }
 
 /** True if a fault drops every message of a link in at least one direction. Raft needs both directions. */
-function isCuttingFault({ fault, percent }: Fault): boolean {
+export function isCuttingFault({ fault, percent }: Fault): boolean {
   return fault === 'partition' || (fault === 'lose' && percent === 100);
 }
 

@@ -1,6 +1,11 @@
 /** Renders the rows below the header that show the sides of a partition, and the Raft groups that each side serves. */
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
-import { describeInnerCuts, listSides, type PartitionSide } from '../../health/partition-text.js';
+import {
+  describeInnerCuts,
+  describeLimitedShards,
+  listSides,
+  type PartitionSide,
+} from '../../health/partition-text.js';
 import { formatNames } from '../../syntax/names.js';
 import { selectGroups, selectModel } from '../state/group-summaries.js';
 import type { ScreenState } from '../state/screen-state.js';
@@ -13,13 +18,17 @@ export function partitionRows(state: ScreenState, rowsMax: number): ScreenRow[] 
   const sides = listSides(model);
   const nameWidth = Math.max(...sides.map(({ nodes }) => formatNames(nodes).length));
   const cuts = describeInnerCuts(model.network);
+  const limits = describeLimitedShards(sides);
+  const limitRows = limits === '' ? [] : [[span(` ${limits}`, { tone: 'warn' })]];
+  const outcomeRows = [outcomeRow(state, sides.length > 0, limits !== ''), ...limitRows].slice(0, rowsMax);
+  const freeRows = rowsMax - outcomeRows.length;
   // If not all rows fit, the sides that serve the most groups remain.
-  const ordered = sides.length < rowsMax ? sides : sides.toSorted((a, b) => b.groups.length - a.groups.length);
+  const ordered = sides.length <= freeRows ? sides : sides.toSorted((a, b) => b.groups.length - a.groups.length);
   const rows = [
     ...ordered.map((side) => sideRow(side, nameWidth, model.groups.size)),
     ...(cuts === '' ? [] : [[span(` ${cuts}`, { tone: 'warn' })]]),
   ];
-  return [...rows.slice(0, rowsMax - 1), outcomeRow(state, sides.length > 0)];
+  return [...rows.slice(0, freeRows), ...outcomeRows];
 }
 
 function sideRow({ nodes, groups }: PartitionSide, nameWidth: number, total: number): ScreenRow {
@@ -28,17 +37,14 @@ function sideRow({ nodes, groups }: PartitionSide, nameWidth: number, total: num
   return [...name, dim(`  serves ${groups.length} of ${total} groups: `), span(formatGroups(groups))];
 }
 
-function outcomeRow(state: ScreenState, isSplit: boolean): ScreenRow {
+function outcomeRow(state: ScreenState, isSplit: boolean, isLimited: boolean): ScreenRow {
   const lost = selectGroups(state).flatMap(({ id, level }) => (level === 'lost' ? id : []));
   if (lost.length > 0)
     return [span(' commands fail without a majority in ', { tone: 'bad' }), span(formatGroups(lost))];
-  return [
-    dim(
-      isSplit
-        ? " commands work: each goes to the side with a majority of its group's replicas"
-        : ' commands work: in each group, one replica still reaches a majority',
-    ),
-  ];
+  const reason = isSplit
+    ? "each goes to the side that has its group's majority"
+    : 'in each group, one replica still reaches a majority';
+  return [dim(` ${isLimited ? 'most ' : ''}commands work: ${reason}`)];
 }
 
 function formatGroups(groups: readonly string[]): string {

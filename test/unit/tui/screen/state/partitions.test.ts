@@ -74,7 +74,8 @@ describe('network partitions in the TUI and the status commands', () => {
       expect(rowsOf(screen)).to.deep.equal([
         'side n1 n2     serves 1 of 3 groups: s0',
         'side n3 n4 n5  serves 2 of 3 groups: c (locks) s1',
-        "commands work: each goes to the side with a majority of its group's replicas",
+        "most commands work: each goes to the side that has its group's majority",
+        'without c, s0 cannot load keys or serve new sessions',
       ]);
       expect(IDS.filter((id) => cardOf(screen, id).isStale)).to.deep.equal([]);
       expect(cardOf(screen, 'n1').warning).to.equal('cut off from n3 n4 n5');
@@ -93,7 +94,7 @@ describe('network partitions in the TUI and the status commands', () => {
       const status = { cluster: 'demo', groups: Object.keys(VOTERS), members };
       const problems = describeProblems(status);
       expect(problems[0]).to.equal(
-        'the network is split into n1 n2 | n3 n4 n5; side n1 n2 serves s0; side n3 n4 n5 serves c s1',
+        'the network is split into n1 n2 | n3 n4 n5; side n1 n2 serves s0; side n3 n4 n5 serves c s1; without c, s0 cannot load keys or serve new sessions',
       );
       expect(problems.join()).not.to.match(/no majority|no leader/);
       expect(nodeRows(status, 'c')[0]?.missing).to.deep.equal(['n3', 'n4', 'n5']);
@@ -104,10 +105,11 @@ describe('network partitions in the TUI and the status commands', () => {
     const screen = settle(buildReports(splitOff(['n1', 'n2'], ['n5'])));
     expect(summarizeHealth(screen.state).label).to.equal('PARTLY UNAVAILABLE');
     expect(selectGroup(screen.state, 'c')?.leader).to.equal('');
-    expect(rowsOf(screen, 3)).to.deep.equal([
+    expect(rowsOf(screen, 4)).to.deep.equal([
       'side n1 n2  serves 1 of 3 groups: s0',
       'side n3 n4  serves 1 of 3 groups: s1',
       'commands fail without a majority in c (locks)',
+      'without c, s0 s1 cannot load keys or serve new sessions',
     ]);
   });
 
