@@ -433,6 +433,9 @@ export function toErrorDetails(value: unknown): ErrorDetails {
   return isMap ? (value as ErrorDetails) : {};
 }
 
+const QUORUM_HINT =
+  'Start or resume the missing nodes, or repair the network between the nodes. If a majority is permanently lost, restore the cluster from a backup.';
+
 /** Marks the errors of every copy of the library in a process, so that `instanceof` recognizes them. */
 const ERROR_BRAND = Symbol.for('concord.error');
 
@@ -466,6 +469,8 @@ export class ConcordError extends Error {
 
   /** The recommended next step for the application. */
   get hint(): string {
+    if (this.details['quorum'] !== undefined)
+      return this.definite ? QUORUM_HINT : `${QUORUM_HINT} ${CODES.TIMEOUT.hint}`;
     // Override the hint in `CODES`, which assumes an unknown outcome. A retry after INTERNAL would hit the bug again.
     if (this.definite && !CODES[this.code].definite && this.code !== 'INTERNAL')
       return 'The operation did not happen, so it is safe to retry.';

@@ -43,6 +43,8 @@ const FEATURE_SUBSCRIPTIONS = 'subscriptions:1';
 const FEATURE_ORDER = 'order:1';
 /** Advertises to clients that this node supports `waits_verify` and `waits_lost`. */
 const FEATURE_WAITS = 'waits:1';
+/** Advertises to clients that this node supports the admin request `quorum`. */
+const FEATURE_QUORUM = 'quorum:1';
 /** The lowest connection limit, however few file descriptors there are: enough for all members and some clients. */
 const CONNECTIONS_MIN = LIMITS.members_max + 16;
 /**
@@ -335,6 +337,7 @@ export class NodeNetwork {
       FEATURE_SUBSCRIPTIONS,
       FEATURE_ORDER,
       FEATURE_WAITS,
+      FEATURE_QUORUM,
       ...(features.includes(FEATURE_VERSIONS) ? this.#versionFeatures() : []),
     ];
   }

@@ -40,8 +40,15 @@ export function logIn(groups: Groups, now: number, secret: Buffer, done: (result
   if (isKnown()) done(login);
   else
     groups.coordination.confirmRead(now + LOGIN_CATCH_UP_MS_MAX, (error) =>
-      done(error ?? (isKnown() ? login : failed)),
+      done(error === null ? (isKnown() ? login : failed) : explainUnverified(error)),
     );
+}
+
+/** The client cannot ask for the cause before it has logged in. */
+function explainUnverified(error: ConcordError): ConcordError {
+  if (error.code !== 'NOT_LEADER' && error.code !== 'DEADLINE') return error;
+  const message = 'the node cannot verify the secret until it is in sync with a quorum of Raft group c';
+  return new ConcordError(error.code, `${message}: check that a majority of the nodes is running`);
 }
 
 /** For each login, the user row against which its secret was last verified. */

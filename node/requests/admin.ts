@@ -1,9 +1,10 @@
 /** Handles admin requests, such as `status`, `log` and `transfer`. They address one node and are not replicated. */
 
-import { FieldError, flag, orNull, text, u53 } from '../../protocol/encoding/fields.js';
+import { FieldError, flag, list, orNull, text, u53 } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { ComparisonResult } from '../../protocol/schema/node-state.js';
+import { encodeQuorumReport, type QuorumReport } from '../../protocol/schema/quorum.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import type { RequestTimings } from '../../protocol/schema/trace-data.js';
 import { ownValue } from '../../protocol/util/records.js';
@@ -58,6 +59,7 @@ export interface AdminHost extends ReplicaSource {
   /** Skips the log entry at which the replicas of a Raft group have stopped. @throws ConcordError INVALID */
   skip(replica: Replica, index: number, force: boolean, done: (entry: SkippedEntry) => void): void;
   status(): unknown;
+  reportQuorum(groups: readonly string[]): QuorumReport;
   /** Returns one page of the sessions whose IDs are greater than `after`. Only for the leader of group `c`. */
   listSessions(after: number): unknown;
   /** Returns all matching metrics, or the page at `from`. @throws ConcordError INVALID if they exceed one response */
@@ -108,6 +110,7 @@ interface LogEntryRow {
 const idField = text(LIMITS.id_length_max);
 const nameField = text(LIMITS.name_length_max);
 const groupField = text(LIMITS.group_length_max);
+const groupsField = list(groupField, LIMITS.groups_max);
 
 export class AdminHandler {
   readonly #host: AdminHost;
@@ -143,6 +146,8 @@ export class AdminHandler {
     const host = this.#host;
     const argument = asRecord(rawArgument);
     if (command === 'status') respond(null, host.status());
+    else if (command === 'quorum')
+      respond(null, encodeQuorumReport(host.reportQuorum(groupsField.check(argument['groups']))));
     else if (command === 'sessions') {
       requireLeader(host, COORDINATION_GROUP);
       respond(null, host.listSessions(u53.check(argument['after'] ?? 0)));

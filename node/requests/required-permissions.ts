@@ -22,6 +22,7 @@ const WRITE_CHUNKS: readonly AccessRequirement[] = [{ level: 'write', kind: 'fil
 /** Read-only admin requests. All others change something or are expensive for a node. */
 const MONITORING_COMMANDS: ReadonlySet<string> = new Set([
   'status',
+  'quorum',
   'log',
   'metrics',
   'sessions',
@@ -108,6 +109,8 @@ function adminPermissions({ word: command, argument }: MessageOf<'admin'>): read
   if (command === 'backup' || (command === 'cache' && isFullFlush(argument))) return BACKUP_ACCESS;
   // A trace reveals only the timings of the user's own requests and of log entries, not their contents.
   if (command === 'trace') return [];
+  // Every client needs the cause of an outage, and already receives the members and leaders.
+  if (command === 'quorum') return [];
   const isReadOnly =
     MONITORING_COMMANDS.has(command) || (command === 'cache' && Object.keys(argument ?? {}).length === 0);
   return isReadOnly ? READ_ALL_ACCESS : OPERATE_ACCESS;

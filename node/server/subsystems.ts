@@ -29,6 +29,7 @@ import { createNodeMetrics } from '../monitoring/node-metrics.js';
 import { buildNodeState, listSessions } from '../monitoring/node-status.js';
 import type { PendingSyncs } from '../monitoring/pending-syncs.js';
 import { QuorumProbe } from '../monitoring/quorum-probe.js';
+import { buildQuorumReport } from '../monitoring/quorum-report.js';
 import { buildRingReport } from '../monitoring/ring-report.js';
 import { StatusFeed } from '../monitoring/status-feed.js';
 import { AddressReporter } from '../network/address-reporter.js';
@@ -363,6 +364,7 @@ export class Subsystems {
       compareReplicas: (target, deadline, done) => integrity.comparer.requestComparison(target, deadline, done),
       skip: (target, index, force, done) => integrity.skip(target, index, force, done),
       status: () => buildNodeState(this),
+      reportQuorum: (names) => buildQuorumReport(this, names),
       listSessions: (after) => listSessions(groups, options.id, after, this.sessionAddresses),
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
       describePlacement: (name) => buildRingReport(groups.clusterMap, name),

@@ -11,6 +11,7 @@ import { RemoteFiles } from './files/remote-files.js';
 import type { Files } from './files/types.js';
 import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
+import { QuorumMonitor } from './links/quorum-monitor.js';
 import type { Election } from './locks/election-types.js';
 import { ElectionService } from './locks/elections.js';
 import { LockService } from './locks/locks.js';
@@ -63,6 +64,7 @@ export class Client implements Cluster {
     this.clientId = settings.clientId;
     this.#connection = new ClusterConnection(settings, env, keepaliveThread);
     this.#monitor = new ConnectionMonitor(this.#connection);
+    this.#connection.links.quorum = new QuorumMonitor(this.#connection.links, this.#connection.timers);
     this.#observers = new NodeObservers(this.#connection);
     this.#caches = new CacheService(this.#connection);
     this.files = new RemoteFiles(this.#connection);

@@ -16,6 +16,7 @@ import type { Cluster, ConnectOptions } from './types.js';
 export { CODES, ConcordError, type ErrorCode, type ErrorDetails } from '../errors.js';
 export type * from '../schema/node-state.js';
 export type { ArgumentOf, OperationName } from '../schema/operations.js';
+export type { QuorumLoss } from '../schema/quorum.js';
 export { WAIT_MS } from './locks/defaults.js';
 export { defineQueue } from './queues/queue-definition.js';
 export type * from './types.js';

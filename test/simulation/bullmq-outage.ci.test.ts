@@ -81,6 +81,14 @@ describe('a BullMQ worker in an outage', () => {
     expect(await cluster.result(queue.getJobData('a'))).to.include({ data: '{"step":39}' });
   }
 
+  it('names a lost quorum in its errors, as does its queue', async () => {
+    await startJob();
+    for (const node of ['n1', 'n2']) cluster.kill(node);
+    await cluster.advance(15_000);
+    for (const message of [errors[0], await cluster.result(outcomeOf(queue.getState('a')))])
+      expect(message).to.match(/has no quorum: .* n1 and n2 are unreachable/);
+  });
+
   it('runs each call once and in order after all nodes were down, and completes its job', async () => {
     await startJob();
     for (const node of cluster.ids) cluster.kill(node);

@@ -57,6 +57,14 @@ describe('an exception while a log entry is applied', () => {
       expect(error.message).to.contain(`s0 is stopped at entry ${commit} (queue.produce)`);
     });
 
+    it('names the stopped replica and `health` in the error of a command', async () => {
+      await faults.cluster.advance(3000);
+      for (const timeout_ms of [1300, 2000, 5000]) {
+        const error = await expectFailure(faults.cluster, queue().enqueue('later', { timeout_ms }));
+        expect(error.message).to.match(/s0 is stopped at entry .* run `concord health`/);
+      }
+    });
+
     it('recovers when an operator skips the entry: the command has no effect and later commands of its session run', async () => {
       const later = queue().enqueue('later', { timeout_ms: 60_000 });
       await faults.skipFailedEntry('s0', 'n2');

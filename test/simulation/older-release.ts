@@ -72,7 +72,7 @@ export function asOlderRelease(network: Network, entriesVersion: number): Networ
  */
 function downgradeFeature(feature: string, entriesVersion: number): string[] {
   if (entriesVersion === 1 || (entriesVersion < 4 && feature.startsWith('subscriptions:'))) return [];
-  if (entriesVersion < NEWEST_ENTRY_VERSION && feature.startsWith('waits:')) return [];
+  if (entriesVersion < NEWEST_ENTRY_VERSION && /^(?:waits|quorum):/.test(feature)) return [];
   const name = entriesVersion < 3 ? feature.replace(/^(start:.*)-\d+$/, '$1') : feature;
   return [name.replace(/^entries:.*/, `entries:${entriesVersion}`)];
 }

@@ -13,7 +13,7 @@ import { CACHE_CLIENT_PREFIX, type LineState } from '../../schema/services/cache
 import { cancelledError, onAbort } from '../session/abort.js';
 import { checkName, checkOptions, deriveClientId, describeValue, throwInvalid } from '../session/arguments.js';
 import { createRejecter } from '../session/async-stack.js';
-import { abandonedQueryError } from '../session/call-errors.js';
+import { abandonedQueryError, explainKeyOutage } from '../session/call-errors.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { registerListener } from '../session/listeners.js';
 import type { CallOptions } from '../session/types.js';
@@ -279,7 +279,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
         details: {},
       } as const;
       const { code, message, details } = this.#host.sendBlockerForKey(key) ?? timeout;
-      fail(new ConcordError(code, message, { details }));
+      fail(explainKeyOutage(this.#connection.links, new ConcordError(code, message, { details }), key));
     });
     const loaded = new Promise<unknown>((resolve) => {
       pending.resolve = resolve;

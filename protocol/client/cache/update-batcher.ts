@@ -7,10 +7,11 @@ import { decodeCacheValue, encodeCacheValue, withDecodedValue } from '../../cohe
 import { ConcordError } from '../../errors.js';
 import type { Random } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
+import type { LinkPool } from '../links/links.js';
 import { onAbort } from '../session/abort.js';
 import type { ResolvedOptions } from '../session/arguments.js';
 import { createRejecter } from '../session/async-stack.js';
-import { abandonedQueryError, withSubject } from '../session/call-errors.js';
+import { abandonedQueryError, explainKeyOutage, withSubject } from '../session/call-errors.js';
 import type { CallResponse } from '../session/types.js';
 import type { Durability } from './types.js';
 
@@ -43,6 +44,7 @@ export interface UpdateRequest {
 }
 
 interface UpdateEnv {
+  readonly links: LinkPool;
   readonly timers: TimerHeap;
   readonly random: Random;
 }
@@ -295,7 +297,8 @@ class UpdateQueue {
 
   #timeoutError({ options, isWriting, retryCause }: UpdateCall): unknown {
     const message = withSubject(`key ${this.#key}`, `the update did not finish within ${options.timeout_ms} ms`);
-    if (isWriting) return new ConcordError('TIMEOUT', `${message}; it may have taken effect`);
-    return withDecodedValue(retryCause) ?? new ConcordError('DEADLINE', `${message}; it did not take effect`);
+    const explain = (error: ConcordError) => explainKeyOutage(this.#env.links, error, this.#key);
+    if (isWriting) return explain(new ConcordError('TIMEOUT', `${message}; it may have taken effect`));
+    return withDecodedValue(retryCause) ?? explain(new ConcordError('DEADLINE', `${message}; it did not take effect`));
   }
 }

@@ -6,9 +6,10 @@ import type { Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { FILE_SERVICE } from '../../schema/services/files.js';
+import type { LinkPool } from '../links/links.js';
 import { onAbort } from '../session/abort.js';
 import type { ResolvedOptions } from '../session/arguments.js';
-import { abandonedQueryError } from '../session/call-errors.js';
+import { abandonedQueryError, explainOutage } from '../session/call-errors.js';
 import { Queries, type QuerySpec } from '../session/query.js';
 import { type QueryKind, runQuery } from '../session/run-query.js';
 import type { CallResponse } from '../session/types.js';
@@ -55,11 +56,19 @@ export type StagedAppend = readonly [
 
 export class ChunkClient {
   readonly #queries: Queries;
+  /** The client's main links, which have the evidence of a lost quorum. */
+  readonly #mainLinks: LinkPool;
   readonly #readLimiter = new ConcurrencyLimiter(READS_IN_FLIGHT_MAX);
   #activeTransfers = 0;
   #isClosed = false;
 
-  constructor(env: Env, settings: { readonly clientId: string; readonly cluster: string }, nodes: readonly string[]) {
+  constructor(
+    env: Env,
+    settings: { readonly clientId: string; readonly cluster: string },
+    nodes: readonly string[],
+    mainLinks: LinkPool,
+  ) {
+    this.#mainLinks = mainLinks;
     this.#queries = new Queries(env, { ...settings, idleChecks_max: LINK_IDLE_CHECKS_MAX });
     this.#queries.links.start(nodes);
   }
@@ -80,12 +89,9 @@ export class ChunkClient {
       try {
         return await run();
       } catch (error) {
-        if (
-          !(error instanceof ConcordError) ||
-          !RETRYABLE_CODES.has(error.code) ||
-          this.#queries.timers.now() >= deadline_ms
-        )
-          throw error;
+        if (!(error instanceof ConcordError)) throw error;
+        if (!RETRYABLE_CODES.has(error.code) || this.#queries.timers.now() >= deadline_ms)
+          throw explainOutage(this.#mainLinks, error, [COORDINATION_GROUP]);
       }
       await abortableSleep(this.#queries.timers, backoff.nextDelayMs(), signal);
     }

@@ -210,7 +210,12 @@ export class RemoteFiles implements Files, ClientService {
       this.#connection.checkCall(undefined);
       const clientId = deriveClientId(FILE_CLIENT_PREFIX, settings.clientId);
       // Use the cluster's full name, so that a different cluster with the same short name is rejected.
-      this.#lazyChunkClient = new ChunkClient(env, { clientId, cluster: links.buildHello('').cluster }, settings.nodes);
+      this.#lazyChunkClient = new ChunkClient(
+        env,
+        { clientId, cluster: links.buildHello('').cluster },
+        settings.nodes,
+        links,
+      );
     }
     return this.#lazyChunkClient;
   }

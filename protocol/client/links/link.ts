@@ -398,7 +398,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     else this.drop('the node did not respond after this process was paused');
   }
 
-  hasFeature(name: 'life' | 'appends' | 'batches' | 'order' | 'receipts' | 'subscriptions' | 'waits'): boolean {
+  hasFeature(
+    name: 'life' | 'appends' | 'batches' | 'order' | 'quorum' | 'receipts' | 'subscriptions' | 'waits',
+  ): boolean {
     return this.#features.some((feature) => feature.startsWith(`${name}:`));
   }
 

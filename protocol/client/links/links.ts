@@ -4,6 +4,7 @@ import { ConcordError, type ErrorCode, type ErrorDetails } from '../../errors.js
 import { LIMITS } from '../../limits.js';
 import type { ClientIdentity, Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
+import { describeQuorumLoss, type QuorumLoss } from '../../schema/quorum.js';
 import { withClaim } from '../../wire/client-claims.js';
 import type { CloseReason } from '../../wire/connection.js';
 import { isForeignSecret } from '../../wire/failure-cause.js';
@@ -24,6 +25,8 @@ const LINKS_MAX = 2 * LIMITS.members_max;
 const PROBE_AFTER_PAUSE_MS = 5000;
 /** A leader that has rejected a request, as it does while it loads its state, is trusted again after this time. */
 const LEADER_RECHECK_MS = 1000;
+/** A leader that keeps rejecting a command does so again within this time. */
+const REFUSAL_VALID_MS = 3 * LEADER_RECHECK_MS;
 const NO_LINKS: ReadonlySet<Link> = new Set();
 const NO_GROUPS: readonly string[] = [];
 const NO_SECRET = Buffer.alloc(0);
@@ -53,6 +56,8 @@ export interface SendBlocker {
 export class LinkPool implements LinkOwner {
   /** The session that uses these links, if any. */
   session: { readonly isOpen: boolean; readonly leaseRemaining_ms: number } | undefined;
+  /** Set only for the main links of an application's client, so that each client collects its evidence once. */
+  quorum: { findLoss(group: string): QuorumLoss | undefined } | undefined;
   readonly #env: Env;
   readonly #timers: TimerHeap;
   readonly #watchers: LinksWatcher[] = [];
@@ -63,6 +68,11 @@ export class LinkPool implements LinkOwner {
   readonly #leaders = new LeaderTable();
   /** Each node's latest report of the leaders. A node sends another one only if the leaders change. */
   readonly #reportByLink = new WeakMap<Link, MessageOf<'leaders'>['groups']>();
+  /** Why the node that claims to lead a Raft group last refused to serve it, as a stopped replica does. */
+  readonly #refusalByGroup = new Map<
+    string,
+    { readonly link: Link; readonly message: string; readonly at_ms: number }
+  >();
   readonly #recheckTimer = new CallbackTimer(() => this.#restoreLeaders());
   /** Raft groups for which some node has reported that it has no replica. */
   readonly #groupsNotOnAllNodes = new Set<string>();
@@ -142,6 +152,12 @@ export class LinkPool implements LinkOwner {
     return failure?.isPortClosed === true || OTHER_NODE_CODES.has(failure?.error?.code);
   }
 
+  hasFailedToReach(node: string): boolean {
+    return (
+      !this.connectedLink(node) && this.#links.some((link) => link.node === node && link.lastFailure !== undefined)
+    );
+  }
+
   connectedLink(node: string): Link | undefined {
     return this.#links.find((link) => link.isUp && link.node === node);
   }
@@ -164,6 +180,18 @@ export class LinkPool implements LinkOwner {
   /** Returns the node id of the Raft group's leader, or '' if none is known. */
   leaderOf(group: string): string {
     return this.#leaders.leaderOf(group);
+  }
+
+  /** Returns '' if the link's node knows no leader, and undefined if it has no replica or is not connected. */
+  leaderReportedBy(link: Link, group: string): string | undefined {
+    if (!link.isUp) return undefined;
+    for (const [name, _term, leader] of this.#reportByLink.get(link) ?? []) if (name === group) return leader;
+    return undefined;
+  }
+
+  /** True if a connected node reports that it leads `group`. Another node's report can be out of date. */
+  hasClaimant(group: string): boolean {
+    return this.#links.some((link) => this.leaderReportedBy(link, group) === link.node);
   }
 
   /** Counts the leader changes of `group`. After a change, the commands in flight to the group must be resent. */
@@ -220,15 +248,41 @@ export class LinkPool implements LinkOwner {
     }
     const leader = this.leaderOf(group);
     const details = { group, leader };
-    if (leader === '') return { code: 'NO_LEADER', message: `Raft group ${group} has no leader`, details };
-    if (this.connectedLink(leader) !== undefined) return undefined;
-    const problem = this.identity?.source?.problem;
-    const cause = problem === undefined ? '' : `: ${problem}`;
+    if (leader !== '' && this.connectedLink(leader) !== undefined) return undefined;
+    const loss = this.explainQuorumLoss(group);
     return {
-      code: 'UNREACHABLE',
-      message: `node ${leader}, the leader of Raft group ${group}, could not be reached${cause}`,
-      details,
+      code: leader === '' ? 'NO_LEADER' : 'UNREACHABLE',
+      message: loss?.message ?? this.#describeMissingLeader(group, leader),
+      details: { ...details, ...loss?.details },
     };
+  }
+
+  /** Returns the cause and the remedy for an error, if there is evidence that `group` has no reachable quorum. */
+  explainQuorumLoss(group: string): Omit<SendBlocker, 'code'> | undefined {
+    const quorum = this.quorum?.findLoss(group);
+    if (quorum === undefined) return undefined;
+    const { needed, available, unreachable, separated } = quorum;
+    const nodes = unreachable.length + separated.length === 1 ? 'it' : `${needed - available.length} of them`;
+    const remedy = `${unreachable.length === 0 ? '' : 'start or '}reconnect ${nodes}`;
+    return { message: `${describeQuorumLoss(quorum)} (${remedy})`, details: { group, quorum } };
+  }
+
+  #describeMissingLeader(group: string, leader: string): string {
+    if (leader !== '') {
+      const problem = this.identity?.source?.problem;
+      const cause = problem === undefined ? '' : `: ${problem}`;
+      return `node ${leader}, the last known leader of Raft group ${group}, could not be reached${cause}`;
+    }
+    return this.refusalBlockerFor(group)?.message ?? `Raft group ${group} has no leader`;
+  }
+
+  /** Explains the timeout of a command whose leader refuses it, and is trusted again between the attempts. */
+  refusalBlockerFor(group: string): SendBlocker | undefined {
+    const refusal = this.#refusalByGroup.get(group);
+    if (refusal === undefined || this.#timers.now() - refusal.at_ms > REFUSAL_VALID_MS) return undefined;
+    if (this.leaderReportedBy(refusal.link, group) !== refusal.link.node) return undefined;
+    const message = `Raft group ${group} has no working leader: on ${refusal.link.node}, ${refusal.message}`;
+    return { code: 'DEADLINE', message, details: { group } };
   }
 
   /** Returns the next link after `link` that is up, in round-robin order. This is `link` itself if no other is up. */
@@ -246,7 +300,9 @@ export class LinkPool implements LinkOwner {
   }
 
   /** Records that the link's node does not lead `group`. The error's details can name the leader and its address. */
-  recordRedirect(group: string, link: Link, { code, details }: ConcordError): void {
+  recordRedirect(group: string, link: Link, { code, message, details }: ConcordError): void {
+    if (code === 'NO_LEADER' && this.leaderReportedBy(link, group) === link.node)
+      this.#refusalByGroup.set(group, { link, message, at_ms: this.#timers.now() });
     if (code === 'MOVED') this.#groupsNotOnAllNodes.add(group);
     const { leader, address } = parseLeaderHint(details);
     if (leader !== '' && address !== '' && !this.#addressByMember.has(leader)) this.#addMember(leader, address);

@@ -1,7 +1,9 @@
 /** Builds the errors of calls that end without a response, including whether the command may have taken effect. */
-import { ConcordError, type ErrorCode, type ErrorDetails } from '../../errors.js';
+import { ConcordError, type ErrorCode, type ErrorDetails, isUnavailable } from '../../errors.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
-import type { SendBlocker } from '../links/links.js';
+import { quorumLossOf } from '../../schema/quorum.js';
+import { COORDINATION_GROUP, routeQueue } from '../../schema/routing.js';
+import type { LinkPool, SendBlocker } from '../links/links.js';
 import type { AbandonReason, Call } from './call.js';
 
 /** Builds the error of a call that was abandoned after `elapsed_ms`. `blocker` is what prevented sending it. */
@@ -19,7 +21,10 @@ export function abandonedCallError(
     call.withheldMessage === undefined
       ? 'no response'
       : 'the client received a message but did not return it, because it could not renew its session';
-  if (!call.isDefinite) return callError('TIMEOUT', call, `${problem} ${within}`, details);
+  if (!call.isDefinite)
+    return blocker !== undefined && quorumLossOf(blocker) !== undefined
+      ? callError('TIMEOUT', call, `${problem} ${within}: ${blocker.message}`, { ...blocker.details, ...details })
+      : callError('TIMEOUT', call, `${problem} ${within}`, details);
   if (blocker === undefined) return callError('DEADLINE', call, `the call was not started ${within}`);
   const message = `${blocker.message}; retried for ${Math.round(elapsed_ms)} ms`;
   return callError(blocker.code, call, message, blocker.details);
@@ -43,6 +48,32 @@ export function callError(
   const message = `${text}; ${describeCallEffect(isDefinite, releasesLateResult)}`;
   const error = new ConcordError(code, message, { definite: isDefinite, details });
   return Object.defineProperty(error, PROBLEM, { value: text });
+}
+
+/**
+ * Restates an error of unavailability if one of the Raft `groups` that the call needs has lost its quorum, or if the
+ * error is a redirect to an unreachable node. The code and the definiteness stay.
+ */
+export function explainOutage(
+  links: LinkPool,
+  error: ConcordError,
+  groups: readonly string[],
+  subject = '',
+): ConcordError {
+  const { code, definite: isDefinite, details } = error;
+  if (code !== 'RETRY' && code !== 'TOO_FEW_COPIES' && !isUnavailable(error)) return error;
+  for (const group of groups) {
+    const isDeadEnd = code === 'NOT_LEADER' && links.hasFailedToReach(String(details['leader']));
+    const cause = links.explainQuorumLoss(group) ?? (isDeadEnd ? links.sendBlockerFor(group) : undefined);
+    if (cause !== undefined)
+      return callError(code, { subject, isDefinite }, cause.message, { ...cause.details, ...details });
+  }
+  return error;
+}
+
+/** A cache needs the key's shard, and the coordination group for its lease. */
+export function explainKeyOutage(links: LinkPool, error: ConcordError, key: string): ConcordError {
+  return explainOutage(links, error, [routeQueue(key, links.shards).group, COORDINATION_GROUP], `key ${key}`);
 }
 
 /** Returns what failed, but not the effect. Quote this in an error whose own effect can differ from that of `error`. */

@@ -365,7 +365,8 @@ export class Lane implements BatchingLane {
       // While no session is open, every call is waiting for the coordination group, which opens sessions.
       const blocker =
         this.#links.sendBlockerFor(this.#pipeline.sessionId === 0 ? COORDINATION_GROUP : this.group) ??
-        this.#pipeline.overloadBlockerFor(call);
+        this.#pipeline.overloadBlockerFor(call) ??
+        this.#links.refusalBlockerFor(this.group);
       call.reject(abandonedCallError(call, reason, this.#timers.now() - call.started_ms, blocker));
     }
     if (call.mustRun && reason !== 'CLOSED') return;

@@ -7,6 +7,7 @@ import { ConcordError } from '../../errors.js';
 import { Backoff } from '../../platform/backoff.js';
 import type { Env, Random } from '../../platform/env.js';
 import { CallbackTimer, type HeapTimer, TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
+import { COORDINATION_GROUP } from '../../schema/routing.js';
 import type { TraceHop } from '../../schema/trace-data.js';
 import { addCount } from '../../util/maps.js';
 import { type MessageOf, payloadBytesOf, type WireMessage } from '../../wire/messages.js';
@@ -14,7 +15,15 @@ import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { LinkPool } from '../links/links.js';
 import type { FlowName } from '../links/request-gate.js';
 import { subjectOf } from './call.js';
-import { abandonedQueryError, callError, copyError, problemOf, withSubject } from './call-errors.js';
+import {
+  abandonedQueryError,
+  callError,
+  copyError,
+  explainKeyOutage,
+  explainOutage,
+  problemOf,
+  withSubject,
+} from './call-errors.js';
 import type { HopTracer } from './hop-tracer.js';
 import { errorFromFailure, retryActionFor } from './retry-policy.js';
 
@@ -190,9 +199,22 @@ export class Query implements HeapTimer, LinkRequest {
     const { code, details } = error;
     const definite = this.#isDefinite;
     this.#end();
-    this.#spec.onFailure(
-      error.definite === definite ? copyError(error) : new ConcordError(code, problemOf(error), { definite, details }),
-    );
+    const failure =
+      error.definite === definite ? copyError(error) : new ConcordError(code, problemOf(error), { definite, details });
+    this.#spec.onFailure(this.#explain(failure));
+  }
+
+  #explain(error: ConcordError): ConcordError {
+    const { links } = this.#queries;
+    const { node, group } = this.#spec;
+    const message = this.#spec.buildMessage(0, 0);
+    const groups = group === '' ? groupsOfAdminRequest(message, error) : [group];
+    // A quorum alone would not help a query whose chosen node is missing.
+    if (node !== '' && links.connectedLink(node) === undefined)
+      return explainOutage(links, error, groups, `no connection to ${node}`);
+    if (message.kind === 'cache_read' || message.kind === 'cache_write')
+      return explainKeyOutage(links, error, message.key);
+    return explainOutage(links, error, groups, subjectOfQuery(message));
   }
 
   fire(): void {
@@ -383,6 +405,14 @@ export class Query implements HeapTimer, LinkRequest {
 
 export function flowOf(message: WireMessage): FlowName {
   return message.kind === 'read' ? message.operation : message.kind;
+}
+
+/** An admin request that names no Raft group can need only the leader of the coordination group. */
+function groupsOfAdminRequest(message: WireMessage, { code }: ConcordError): string[] {
+  if (message.kind !== 'admin') return [];
+  const { group } = Object(message.argument);
+  if (typeof group === 'string') return [group];
+  return code === 'NO_LEADER' || code === 'NOT_LEADER' ? [COORDINATION_GROUP] : [];
 }
 
 /** Returns the subject of a query for error messages, such as `queue jobs`, or '' if it has none. */

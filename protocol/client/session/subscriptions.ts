@@ -12,7 +12,7 @@ import type { Operation } from '../../schema/services/service.js';
 import type { MessageOf } from '../../wire/messages.js';
 import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { isBootstrapped, type LinksWatcher } from '../links/links.js';
-import { abandonedQueryError } from './call-errors.js';
+import { abandonedQueryError, explainOutage } from './call-errors.js';
 import type { LongRunningCall } from './long-running-calls.js';
 import type { Queries } from './query.js';
 import { Retrier, type RetrierHost } from './retrier.js';
@@ -179,7 +179,7 @@ export class Subscription implements LinkRequest {
     }
     this.#lastRejection = error;
     this.#hasMoved = true;
-    call?.onTemporaryError(error);
+    call?.onTemporaryError(explainOutage(this.#owner.queries.links, error, [this.destination.group]));
     if (action === 'elsewhere') this.#owner.queries.links.recordRedirect(this.destination.group, link, error);
     this.#backOff();
   }

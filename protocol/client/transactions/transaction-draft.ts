@@ -6,6 +6,7 @@ import { routeOperation } from '../../schema/routing.js';
 import { type KeySnapshot, WRITE } from '../../schema/services/transactions.js';
 import type { FollowUpMessage, Message } from '../queues/types.js';
 import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
+import { problemOf } from '../session/call-errors.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
 import {
@@ -134,7 +135,7 @@ export class TransactionDraft implements Transaction {
 /** A read through the log is a command, whose outcome can be unknown. The transaction has certainly not committed. */
 function toDefiniteReadError(key: string, error: unknown): unknown {
   if (!(error instanceof ConcordError) || error.definite) return error;
-  const message = `the transaction did not commit, because its read of key ${key} failed with ${error.code}: it is safe to retry`;
+  const message = `the transaction did not commit, because its read of key ${key} failed with ${error.code} (${problemOf(error)}): it is safe to retry`;
   return new ConcordError(error.code, message, { definite: true, details: error.details });
 }
 

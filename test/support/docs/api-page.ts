@@ -23,7 +23,7 @@ const PATTERNS_BY_PAGE: Readonly<Record<string, RegExp>> = {
   'Key-value cache': /\/cache/,
   Transactions: /\/transactions/,
   'File storage': /\/files/,
-  Errors: /\/errors#/,
+  Errors: /\/(errors|quorum)#/,
   'Test clusters': /\/testing#/,
   'Node state': /\/node-state#/,
 };

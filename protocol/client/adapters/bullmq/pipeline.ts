@@ -333,7 +333,7 @@ export class Pipeline {
   #rejectWaiting(error: ConcordError): void {
     const text = `it waited for an earlier call, which failed (${problemOf(error)})`;
     for (; this.#first !== undefined; this.#first = this.#first.next)
-      this.#first.reject(new ConcordError(error.code, text, { definite: true }));
+      this.#first.reject(new ConcordError(error.code, text, { definite: true, details: error.details }));
     this.#last = undefined;
     this.#waitingWriteCount = 0;
   }

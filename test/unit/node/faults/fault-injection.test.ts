@@ -47,6 +47,7 @@ describe('fault injection', () => {
     return new AdminHandler({
       handleInvitation: () => {},
       handleCertificate: () => {},
+      reportQuorum: () => ({ contacts: [], views: [] }),
       handleBackup: () => {},
       compareReplicas: () => {},
       skip: () => {},

@@ -47,6 +47,7 @@ describe('admin requests', () => {
     return new AdminHandler({
       handleInvitation: () => {},
       handleCertificate: () => {},
+      reportQuorum: () => ({ contacts: [], views: [] }),
       handleBackup: () => {},
       compareReplicas: () => {},
       skip: () => {},

@@ -1,0 +1,118 @@
+/**
+ * Collects the evidence for a lost quorum. While a Raft group has no reachable leader, it asks each connected node for
+ * the group's voters and for the node's contacts, so that a call can name the cause at the moment when it fails.
+ */
+import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
+import type { NodeState } from '../../schema/node-state.js';
+import {
+  decodeQuorumReport,
+  findQuorumLoss,
+  type QuorumLoss,
+  type QuorumReport,
+  toQuorumReport,
+} from '../../schema/quorum.js';
+import { allGroupNames } from '../../schema/routing.js';
+import type { Link, NodeResponse, PushMessage } from './link.js';
+import type { LinkPool, LinksWatcher } from './links.js';
+
+/** The interval between rounds grows from the minimum, to which every change of a link or leader resets it. */
+const ROUND_INTERVAL_MS_MIN = 250;
+const ROUND_INTERVAL_MS_MAX = 5000;
+const ROUND_INTERVAL_GROWTH = 1.3;
+/** Releases up to 0.7.0 offer only their whole status, which costs them milliseconds. */
+const ROUNDS_PER_STATUS = 3;
+
+export class QuorumMonitor implements LinksWatcher {
+  readonly #links: LinkPool;
+  readonly #timers: TimerHeap;
+  readonly #timer = new CallbackTimer(() => this.#runRound());
+  readonly #reportByNode = new Map<string, QuorumReport>();
+  readonly #awaitedLinks = new Set<Link>();
+  #interval_ms = ROUND_INTERVAL_MS_MIN;
+  #roundCount = 0;
+  /** A node writes each forbidden request to its audit log, so the client does not repeat one. */
+  #isStatusForbidden = false;
+
+  constructor(links: LinkPool, timers: TimerHeap) {
+    this.#links = links;
+    this.#timers = timers;
+    links.watch(this);
+  }
+
+  findLoss(group: string): QuorumLoss | undefined {
+    const [links, reportByNode] = [this.#links, this.#reportByNode];
+    if (reportByNode.size === 0 || links.hasClaimant(group)) return undefined;
+    const reports = [...reportByNode.values()];
+    const viewsOf = ({ views }: QuorumReport) => views.filter((view) => view.group === group);
+    const followsHiddenLeader = (report: QuorumReport) =>
+      viewsOf(report).some(({ leader }) => report.contacts.includes(leader) && !links.connectedLink(leader));
+    if (reports.some(followsHiddenLeader)) return undefined;
+    return findQuorumLoss(reports.flatMap(viewsOf), {
+      reportByNode,
+      isReachable: (id) =>
+        links.connectedLink(id) !== undefined || reports.some(({ contacts }) => contacts.includes(id)),
+      isDown: (id) => links.isAddressVacated(id),
+    });
+  }
+
+  /** Reports from before a node's return would make it seem cut off. */
+  onLinkUp(): void {
+    this.#reportByNode.clear();
+  }
+
+  onLinkDown({ node }: Link, wasUp: boolean): void {
+    if (wasUp) this.#reportByNode.delete(node);
+    if (wasUp || this.#timer.slot === UNSET_SLOT) this.#scheduleSoon();
+  }
+
+  onMemberRemoved(node: string): void {
+    this.#reportByNode.delete(node);
+  }
+
+  onPush(_link: Link, { kind }: PushMessage): void {
+    if (kind === 'leaders') this.#scheduleSoon();
+  }
+
+  #scheduleSoon(): void {
+    this.#interval_ms = ROUND_INTERVAL_MS_MIN;
+    if (this.#timer.slot === UNSET_SLOT || this.#timer.at_ms > this.#timers.now() + this.#interval_ms)
+      this.#timers.set(this.#timer, this.#interval_ms);
+  }
+
+  #runRound(): void {
+    const links = this.#links;
+    // Without a sign of trouble, the client is merely still connecting to the leader.
+    const isSuspect = (group: string) =>
+      links.all.some((link) => link.lastFailure !== undefined || links.leaderReportedBy(link, group) === '');
+    const groups = allGroupNames(links.shards).filter((group) => !links.hasClaimant(group) && isSuspect(group));
+    if (groups.length === 0) {
+      this.#reportByNode.clear();
+      this.#roundCount = 0;
+      return;
+    }
+    const isStatusDue = ++this.#roundCount % ROUNDS_PER_STATUS === 0 && !this.#isStatusForbidden;
+    for (const link of links.all) {
+      if (!link.isUp || this.#awaitedLinks.has(link)) continue;
+      if (link.hasFeature('quorum')) this.#request(link, 'quorum', { groups }, decodeQuorumReport);
+      else if (isStatusDue) this.#request(link, 'status', {}, (state) => toQuorumReport(state as NodeState));
+    }
+    this.#timers.set(this.#timer, this.#interval_ms);
+    this.#interval_ms = Math.min(this.#interval_ms * ROUND_INTERVAL_GROWTH, ROUND_INTERVAL_MS_MAX);
+  }
+
+  #request(link: Link, word: string, argument: object, decode: (value: unknown) => QuorumReport): void {
+    const onResponse = (response: NodeResponse) => {
+      this.#awaitedLinks.delete(link);
+      this.#reportByNode.delete(link.node);
+      this.#isStatusForbidden ||= response.kind === 'failure' && response.code === 'FORBIDDEN';
+      try {
+        if (response.kind === 'answer') this.#reportByNode.set(link.node, decode(response.value));
+      } catch {
+        // A malformed report is no evidence, and no caller is waiting for it.
+      }
+    };
+    this.#awaitedLinks.add(link);
+    const correlation = link.register({ onResponse, onLost: () => this.#awaitedLinks.delete(link) });
+    link.send({ kind: 'admin', correlation, deadline_ms: ROUND_INTERVAL_MS_MAX, word, argument });
+  }
+}
