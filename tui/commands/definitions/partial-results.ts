@@ -1,6 +1,7 @@
 /** Partial results: a listing across shards or nodes returns the available data and names what is missing. */
 import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { quorumLossOf } from '../../../protocol/schema/quorum.js';
 import type { CommandCall, CommandOutcome, UnavailableParts } from '../../connection/command-call.js';
 import type { MemberResponse } from '../../health/cluster-status.js';
 import { advice, suggest } from '../../syntax/advice.js';
@@ -52,6 +53,8 @@ export class ShardListing {
       .filter((shard) => this.#cluster.leaderOf(shard) === '')
       .sort(compareNames);
     if (error.code !== 'DEADLINE' || leaderless.length === 0) return error;
+    if (quorumLossOf(error) !== undefined)
+      return new ConcordError('NO_LEADER', `no shard answered: ${error.message}`, error);
     return new ConcordError('NO_LEADER', `no shard answered, and no leader is known for ${formatNames(leaderless)}`);
   }
 }

@@ -13,6 +13,7 @@ import { isDataCommand, runInGroup } from './command-group.js';
 import { cliHint, usageHint } from './error-hints.js';
 import { rewordError } from './error-wording.js';
 import { namesLeader, withLeaderId } from './leader-alias.js';
+import { withQuorumHint } from './quorum-hint.js';
 import type { Reply } from './reply.js';
 import { rawValuesOf } from './reply-presentation.js';
 import { withStoredUnicodeForms } from './stored-names.js';
@@ -61,7 +62,8 @@ export async function executeCommand(
     const hasNoValue = rawValuesOf(command, outcome)?.length === 0;
     const reply = successReply(command.line, hasNoValue ? { ...outcome, unwell: true } : outcome, elapsed(), place);
     return attachCommand(command, { ...reply, ...traceField(), ...(place && { place }) }, call.notes);
-  } catch (error) {
+  } catch (thrown) {
+    const error = await withQuorumHint(thrown, call);
     return attachCommand(command, { ...errorReply(command.line, error, elapsed(), place, command), ...traceField() });
   }
 }
