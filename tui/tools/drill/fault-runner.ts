@@ -11,6 +11,7 @@ import { type ClusterObservation, type DrillCluster, listNodeIds } from './drill
 import { isFault, isRepair, listTargets } from './fault-commands.js';
 import { FaultLedger } from './fault-ledger.js';
 import { type FaultReport, FaultWitness } from './fault-witness.js';
+import { describeLostQuorums } from './lost-quorums.js';
 import { listNodeWords, NodeWords, type ResolvedCommand } from './node-words.js';
 import { describeFaultStep } from './step-text.js';
 
@@ -98,7 +99,12 @@ export class FaultRunner {
     this.#words.remember(typed, resolved);
     const reply = replies.at(-1) as StepReply;
     const resolvedLine = typed.line.replace(/[\w-]+/g, (word) => idsByWord.get(word)?.join(' ') ?? word);
-    return { ...reply, resolvedLine, sentence: describeFaultStep(resolved, reply, before, this.#cluster.group) };
+    const { group } = this.#cluster;
+    const losses = this.#witnesses.flatMap((witness) =>
+      commands.includes(witness.command) ? witness.lostQuorums : [],
+    );
+    const clauses = [describeFaultStep(resolved, reply, before, group), describeLostQuorums(losses, group)];
+    return { ...reply, resolvedLine, sentence: clauses.filter(Boolean).join('; ') };
   }
 
   /** Lets each node catch up before the next one restarts, as a rolling upgrade does. */

@@ -1,9 +1,12 @@
 /** Collects the evidence of one injected fault from successive observations of the cluster. */
+
+import type { QuorumLoss } from '../../../protocol/schema/quorum.js';
 import { findLeader } from '../../health/cluster-status.js';
 import { formatElapsed } from '../batch/attempt.js';
 import type { ClusterObservation } from './drill-cluster.js';
 import { type FaultCommand, listTargets } from './fault-commands.js';
 import { defineSigns, type FaultSigns } from './fault-signs.js';
+import { describeLostQuorums, findLostQuorums } from './lost-quorums.js';
 
 /** A fault fails its drill if the cluster shows no trace of it for this long after the command has returned. */
 const INJECTION_TIMEOUT_MS = 5000;
@@ -31,6 +34,8 @@ export interface FaultReport {
   /** The first leader of a later term while the fault lasted; null if there was no election. */
   readonly new_leader: string | null;
   readonly new_term: number | null;
+  /** The Raft groups that had a quorum before the fault, and none with it. */
+  readonly lost_quorums: readonly QuorumLoss[];
 }
 
 interface Leadership {
@@ -44,6 +49,8 @@ export class FaultWitness {
   readonly #at_ms: number;
   readonly #signs: FaultSigns;
   readonly #oldLeader: Leadership | undefined;
+  readonly #before: ClusterObservation;
+  #lostQuorums: QuorumLoss[] | undefined;
   #newLeader: Leadership | undefined;
   #injection: string | null = null;
   #effect: string | null;
@@ -52,6 +59,7 @@ export class FaultWitness {
 
   constructor(command: FaultCommand, before: ClusterObservation, group: string, at_ms: number) {
     this.#command = command;
+    this.#before = before;
     this.#group = group;
     this.#at_ms = at_ms;
     this.#signs = defineSigns(command, before, group);
@@ -62,6 +70,14 @@ export class FaultWitness {
   /** Why the fault is not real, or null. */
   get failure(): string | null {
     return this.#failure;
+  }
+
+  get command(): FaultCommand {
+    return this.#command;
+  }
+
+  get lostQuorums(): readonly QuorumLoss[] {
+    return this.#lostQuorums ?? [];
   }
 
   get awaitsInjection(): boolean {
@@ -87,6 +103,7 @@ export class FaultWitness {
       if (age_ms >= INJECTION_TIMEOUT_MS) this.#failure = `the command reported success, but ${injection.absence}`;
       return;
     }
+    this.#lostQuorums ??= this.#signs.findEnd(now) === null ? findLostQuorums(this.#before, now) : [];
     const leader = findLeadership(now, this.#group);
     if (leader !== undefined && this.#oldLeader !== undefined && leader.term > this.#oldLeader.term)
       this.#newLeader ??= leader;
@@ -101,18 +118,20 @@ export class FaultWitness {
     const change = old && next ? `, then ${next.id} in term ${next.term}` : '';
     const leaders = old === undefined ? '' : `${old.id} led ${this.#group} in term ${old.term}${change}`;
     const effect = this.#effect ?? 'the fault ended before the cluster reacted';
+    const quorums = describeLostQuorums(this.lostQuorums, this.#group);
     return {
       command: this.#command.line,
       fault: this.#command.word,
       nodes: listTargets(this.#command),
       at_ms: this.#at_ms,
       verified: this.#injection !== null && this.#failure === null,
-      evidence: this.#failure ?? [this.#injection, effect, leaders, this.#end].filter(Boolean).join('; '),
+      evidence: this.#failure ?? [this.#injection, effect, quorums, leaders, this.#end].filter(Boolean).join('; '),
       group: this.#group,
       old_leader: old?.id ?? null,
       old_term: old?.term ?? null,
       new_leader: next?.id ?? null,
       new_term: next?.term ?? null,
+      lost_quorums: this.lostQuorums,
     };
   }
 }

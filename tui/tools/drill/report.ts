@@ -2,6 +2,7 @@
 
 import { renderJson } from '../../line-mode/render.js';
 import { escapeHidden } from '../../syntax/format-value.js';
+import { formatList } from '../../syntax/names.js';
 import { joinShellWords } from '../../syntax/shell-command.js';
 import { wrapText } from '../../terminal/cells.js';
 import { formatElapsed } from '../batch/attempt.js';
@@ -155,6 +156,12 @@ function listChecks(result: DrillResult): DrillCheck[] {
     const from = i === 0 ? ` starting at ${(from_ms / 1000).toFixed(1)} s` : '';
     return `${verb} ${formatElapsed(ms)}${from}`;
   });
+  const isInTime = longest !== undefined && longest.ms <= allowed_ms;
+  const causes = faults.flatMap(({ lost_quorums }, i) =>
+    isInTime || lost_quorums.length === 0
+      ? []
+      : `; fault ${i + 1} left ${formatList(lost_quorums.map(({ group }) => group))} without a quorum`,
+  );
   return [
     ...faults.map(
       ({ command, verified, evidence }, i): DrillCheck => ({
@@ -166,8 +173,8 @@ function listChecks(result: DrillResult): DrillCheck[] {
     ),
     {
       name: 'longest time without service',
-      passed: longest !== undefined && longest.ms <= allowed_ms,
-      detail: `${descriptions.join(', ')}; ${formatElapsed(allowed_ms)} allowed`,
+      passed: isInTime,
+      detail: `${descriptions.join(', ')}; ${formatElapsed(allowed_ms)} allowed${causes.join('')}`,
     },
     ...promises.map((guarantee) => ({
       name: guarantee.promise,

@@ -224,7 +224,7 @@ describe('drill report', () => {
   };
   const fault: FaultReport = {
     ...{ command: 'kill leader', fault: 'kill', nodes: ['n1'], at_ms: 1500, verified: true, evidence: 'n1 <ended>' },
-    ...{ group: 's0', old_leader: 'n1', old_term: 1, new_leader: 'n2', new_term: 2 },
+    ...{ group: 's0', lost_quorums: [], old_leader: 'n1', old_term: 1, new_leader: 'n2', new_term: 2 },
   };
 
   it('gives the evidence of each fault in the text, the JSON and the JUnit report', () => {
