@@ -8,9 +8,10 @@ import type { Theme } from './theme.js';
 import { formatCellValue, isDuration, isPlainObject } from './value-row.js';
 
 export const TABLE_ROWS_MAX = 200;
-/** Minimum column width when a table is shrunk. A column with narrower content can shrink to `HEADER_WIDTH_MIN`. */
-const COLUMN_WIDTH_MIN = 6;
-const HEADER_WIDTH_MIN = 4;
+/** A text column shrinks to this width before the columns after it are hidden. */
+const READABLE_TEXT_WIDTH = 24;
+/** The last displayed column shrinks to this width, or to that of its header, before it is hidden itself. */
+const TEXT_WIDTH_MIN = 12;
 /** Spaces between two columns. `COLUMN_GAP_MIN` applies if the table does not fit otherwise. */
 const COLUMN_GAP = 2;
 const COLUMN_GAP_MIN = 1;
@@ -92,8 +93,8 @@ function cellText(key: string, value: unknown): string {
 }
 
 /**
- * Fits columns to `width` by dropping empty columns, narrowing the gaps, truncating headers and then shrinking the
- * widest texts, in that order. If that is not enough, the last columns are hidden: a clipped figure would be wrong.
+ * Fits columns to `width` by dropping empty columns, narrowing the gaps, and shrinking the widest texts, in that order.
+ * If that is not enough, the last columns are hidden: a clipped figure would be wrong, and a clipped header unreadable.
  */
 function shrinkToFit(columns: readonly TableColumn[], width: number, hiddenCount = 0): TableLayout {
   const excessOf = (subset: readonly TableColumn[], gapWidth: number) =>
@@ -103,8 +104,8 @@ function shrinkToFit(columns: readonly TableColumn[], width: number, hiddenCount
   const shrunk = kept.map((column) => ({ ...column, width: Math.min(column.width, width) }));
   for (let excess = excessOf(shrunk, gapWidth); excess > 0; excess--) {
     const target =
-      findMostShrinkable(shrunk, ({ contentWidth }) => Math.max(contentWidth, HEADER_WIDTH_MIN)) ??
-      findMostShrinkable(shrunk, (column) => (column.isFigure ? column.width : COLUMN_WIDTH_MIN));
+      findMostShrinkable(shrunk, (column) => minWidthOf(column, READABLE_TEXT_WIDTH)) ??
+      findMostShrinkable(shrunk.slice(-1), (column) => minWidthOf(column, TEXT_WIDTH_MIN));
     if (target === undefined && kept.length > 1) return shrinkToFit(kept.slice(0, -1), width, hiddenCount + 1);
     if (target === undefined) break;
     target.width--;
@@ -112,15 +113,19 @@ function shrinkToFit(columns: readonly TableColumn[], width: number, hiddenCount
   return { columns: shrunk, gapWidth, hiddenCount };
 }
 
+function minWidthOf({ key, isFigure, width }: TableColumn, textWidth: number): number {
+  return isFigure ? width : Math.max(displayWidth(key), textWidth);
+}
+
 /** Returns the column that is furthest above its minimum width, or undefined if no column can shrink. */
 function findMostShrinkable<T extends TableColumn>(
   columns: readonly T[],
-  minWidthOf: (candidate: T) => number,
+  getMinWidth: (candidate: T) => number,
 ): T | undefined {
   let best: T | undefined;
   let maxSlack = 0;
   for (const candidate of columns) {
-    const slack = candidate.width - minWidthOf(candidate);
+    const slack = candidate.width - getMinWidth(candidate);
     if (slack > maxSlack) [best, maxSlack] = [candidate, slack];
   }
   return best;

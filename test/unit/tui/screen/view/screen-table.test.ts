@@ -28,7 +28,7 @@ describe('TUI table', () => {
     ]);
   });
 
-  it('shrinks by dropping empty columns, then narrowing gaps, then truncating headers, and only then truncating values', () => {
+  it('shrinks by dropping empty columns, then narrowing gaps, then hiding the last columns', () => {
     expect(renderLines(36)).to.deep.equal([
       'ID  ADDRESS         APPLIED  SINCE',
       'n1  127.0.0.1:7101        8   3.0s',
@@ -40,17 +40,34 @@ describe('TUI table', () => {
       'n2 127.0.0.1:7102      12  4.0s',
     ]);
     expect(renderLines(29)).to.deep.equal([
-      'ID ADDRESS        APPL… SINCE',
-      'n1 127.0.0.1:7101     8  3.0s',
-      'n2 127.0.0.1:7102    12  4.0s',
+      'ID ADDRESS        APPLIED +1',
+      'n1 127.0.0.1:7101       8',
+      'n2 127.0.0.1:7102      12',
     ]);
-    expect(renderLines(24)[1]).to.equal('n1 127.0.0.1:…    8 3.0s');
+  });
+
+  it('keeps every header whole, and the command of a log entry readable', () => {
+    const theme = createTheme({ ascii: false, colour: false });
+    const entry = {
+      index: 7,
+      term: 1,
+      kind: 'command',
+      session: 3,
+      command: 'x'.repeat(90),
+      bytes: 41,
+      on: 'n1 n2 n3 n4 n5',
+    };
+    for (let width = 56; width <= 120; width++) {
+      const [header, row] = tableRows([entry], width, theme).map((line) => rowText(fitRow(line, width, theme), theme));
+      expect(header).to.match(/^INDEX TERM KIND +SESSION COMMAND +(\+2|BYTES \+1|BYTES ON( +)?)$/);
+      expect(row).to.include('x'.repeat(23));
+    }
   });
 
   it('shows a figure whole or not at all, and counts the hidden columns', () => {
     const theme = createTheme({ ascii: false, colour: false });
     const list = [{ queue: 'notifications', ready: 123_456_789, oldest: 754_000, token: 9_876_543_210 }];
-    for (let width = 20; width <= 50; width++) {
+    for (let width = 26; width <= 50; width++) {
       const [header, row = ''] = tableRows(list, width, theme).map((line) =>
         rowText(fitRow(line, width, theme), theme),
       );
