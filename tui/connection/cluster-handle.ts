@@ -63,6 +63,8 @@ export interface ClusterHandleOptions {
   readonly nodes?: number;
   /** Number of shards of a temporary cluster. Default: that of the node setting `shards`. */
   readonly shards?: number | undefined;
+  /** Replication factor of a temporary cluster. Default: that of the node setting `replicas`. */
+  readonly replicas?: number | undefined;
   readonly place?: CommandPlace | undefined;
   readonly follow: boolean;
   readonly readonly: boolean;
@@ -133,10 +135,20 @@ export class ClusterHandle {
       dataDirectory = null,
       nodes,
       shards,
+      replicas,
       faults = temp ? 'on' : 'off',
     } = this.#options;
     if (connect.length > 0) return null;
-    const options = { config, data: dataDirectory, temp, faults, shards, ...(nodes === undefined ? {} : { nodes }) };
+    const settings = replicas === undefined ? {} : { replicas };
+    const options = {
+      config,
+      data: dataDirectory,
+      temp,
+      faults,
+      shards,
+      settings,
+      ...(nodes === undefined ? {} : { nodes }),
+    };
     const supervisor = await attachOrStartSupervisor(options);
     // No other client uses a temporary cluster, so none can take over from its supervisor.
     if (temp) return supervisor;

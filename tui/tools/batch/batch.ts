@@ -30,7 +30,12 @@ export const DEFAULT_DRILL_SETTINGS: DrillSettings = {
 };
 
 export type BatchTarget =
-  | { readonly kind: 'temp'; readonly nodes: number; readonly faults?: FaultMode }
+  | {
+      readonly kind: 'temp';
+      readonly nodes: number;
+      readonly replicas?: number | undefined;
+      readonly faults?: FaultMode;
+    }
   | { readonly kind: 'connect'; readonly addresses: readonly string[] }
   | { readonly kind: 'local' };
 

@@ -88,7 +88,7 @@ function compileTarget(raw: RawBatch, { source, errors, hasDroppedParts }: Compi
     errors.add(source.locateKey(['faults']), '`faults` applies only to a temporary cluster: add `temp: true`');
   if (connect === undefined) {
     if (temp === undefined || temp === false) return { kind: 'local' };
-    return { kind: 'temp', nodes: temp === true ? 3 : temp.nodes, ...(faults === undefined ? {} : { faults }) };
+    return { kind: 'temp', ...(temp === true ? { nodes: 3 } : temp), ...(faults === undefined ? {} : { faults }) };
   }
   if (temp !== undefined) errors.add(source.locateKey(['temp']), 'a batch can set `temp` or `connect`, but not both');
   const addresses = typeof connect === 'string' ? connect.split(',').map((part) => part.trim()) : connect;

@@ -1,6 +1,7 @@
 /** The zod schema of a batch file. Rules that span several fields are checked by `compileBatch`. */
 import * as z from 'zod';
 import { CODES, isErrorCode } from '../../../protocol/errors.js';
+import { REPLICAS_MAX } from '../../../protocol/schema/primitives/replication.js';
 import { findClosestName } from '../../syntax/closest-name.js';
 import { isRegexLiteral, parsePattern } from './expectation.js';
 import { BATCH_LIMITS } from './limits.js';
@@ -181,6 +182,8 @@ const stepListSchema = z
   .array(stepSchema, { error: 'expected a list of steps' })
   .min(1, { error: 'expected at least one step' });
 
+const REPLICAS_ERROR = `expected a replication factor from 1 to ${REPLICAS_MAX}`;
+const replicasSchema = z.int({ error: REPLICAS_ERROR }).min(1).max(REPLICAS_MAX);
 const nodeCountSchema = z
   .int({ error: TEMP_CLUSTER_ERROR })
   .min(1, { error: TEMP_CLUSTER_ERROR })
@@ -204,7 +207,11 @@ export const batchSchema = z.strictObject({
   connect: z
     .union([nonEmptyString(ADDRESS_ERROR), z.array(nonEmptyString(ADDRESS_ERROR)).min(1)], { error: ADDRESS_ERROR })
     .optional(),
-  temp: z.union([z.boolean(), z.strictObject({ nodes: nodeCountSchema })], { error: TEMP_CLUSTER_ERROR }).optional(),
+  temp: z
+    .union([z.boolean(), z.strictObject({ nodes: nodeCountSchema.default(3), replicas: replicasSchema.optional() })], {
+      error: TEMP_CLUSTER_ERROR,
+    })
+    .optional(),
   faults: z.literal('hold-writes', { error: FAULTS_ERROR }).optional(),
   drill: z
     .strictObject(

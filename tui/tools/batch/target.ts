@@ -28,7 +28,7 @@ export function chooseTarget(target: BatchTarget, { temp, connect, config, data 
 export function describeTarget(target: BatchTarget): string {
   switch (target.kind) {
     case 'temp':
-      return `a temporary cluster of ${target.nodes === 1 ? 'one node' : `${target.nodes} nodes`}`;
+      return `a temporary cluster of ${target.nodes === 1 ? 'one node' : `${target.nodes} nodes`}${target.replicas === undefined ? '' : ` with replication factor ${target.replicas}`}`;
     case 'connect':
       return target.addresses.join(',');
     case 'local':
@@ -74,7 +74,7 @@ export class BatchSessions {
         connect: target.kind === 'connect' ? target.addresses : [],
         temp: target.kind === 'temp',
         place: options.place,
-        ...(target.kind === 'temp' ? { nodes: target.nodes } : {}),
+        ...(target.kind === 'temp' ? { nodes: target.nodes, replicas: target.replicas } : {}),
         ...(faults === undefined ? {} : { faults }),
         ...{ cluster, clientId, login, config, dataDirectory, follow, readonly, timeout_ms: timeout },
       });

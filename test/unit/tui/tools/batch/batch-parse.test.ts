@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { ConcordError } from '../../../../../protocol/errors.js';
+import { REPLICAS_MAX } from '../../../../../protocol/schema/primitives/replication.js';
 import { type Batch, flattenSteps } from '../../../../../tui/tools/batch/batch.js';
 import { BATCH_LIMITS } from '../../../../../tui/tools/batch/limits.js';
 import { parseBatch, readBatch } from '../../../../../tui/tools/batch/read.js';
@@ -472,6 +473,11 @@ describe('batch file errors', () => {
       'an invalid address',
       `${batchWithSteps('- size')}connect: [a:1, b]\n`,
       '4:16 invalid address "b": expected host:port',
+    ],
+    [
+      'a replication factor of 0',
+      `${batchWithSteps('- size')}temp: {replicas: 0}\n`,
+      `4:18 expected a replication factor from 1 to ${REPLICAS_MAX}`,
     ],
     [
       'too many nodes',
