@@ -95,6 +95,23 @@ describe('the TUI in a pseudo-terminal', () => {
     expect(loggedActions()).to.deep.equal(['history enqueue(1)', 'history log', 'run enqueue(1)', 'run log']);
   });
 
+  it('keeps lines that are typed across a confirmation, and names the keys that answer it', async () => {
+    const terminal = await startFixture({ columns: 80, rows: 24 });
+    const listRuns = () => loggedActions().filter((line) => line.startsWith('run '));
+    terminal.sendKeys('log\rkill n1\renqueue(cit');
+    await terminal.waitForText('Enter queue the line');
+    terminal.sendKeys('y');
+    await terminal.waitForText('› enqueue(city');
+    terminal.sendKeys(')\rn');
+    await terminal.waitForText('Enter no');
+    terminal.sendKeys('odes\r');
+    await terminal.waitForText('y Enter yes  Esc no');
+    expect(listRuns()).to.deep.equal(['run log']);
+    terminal.sendKeys('y\r');
+    await terminal.until('the last line', () => listRuns().includes('run nodes'));
+    expect(listRuns()).to.deep.equal(['run log', 'run kill n1', 'run enqueue(city)', 'run nodes']);
+  });
+
   it('truncates a 1 MB paste and keeps working', async () => {
     const terminal = await startFixture();
     terminal.sendKeys(`${ESC}[200~${'x'.repeat(1 << 20)}${ESC}[201~`);

@@ -78,9 +78,7 @@ export class ClusterView {
       group: () => focusedGroup({ ...this.getDisplayed(), view: { use: AUTO_SELECTION, focus: AUTO_SELECTION } }),
       follow: (followed) => store.dispatch({ kind: 'follow', followed }),
     };
-    const viewCommands = new ViewCommands(context, store, this.getDisplayed, (name) =>
-      this.input.onKeys([{ kind: 'key', name }]),
-    );
+    const viewCommands = new ViewCommands(context, store, this.getDisplayed, (name) => this.input.pressKey(name));
     this.#runner = new CommandRunner(context, store, host.quit, (id) => this.#showFromStart(id), {
       viewCommands,
       taskFor: (line) => this.#taskFor(line),
@@ -229,14 +227,20 @@ export class ClusterView {
     return { result: { text: `closed the recording of ${context.title}` } };
   }
 
-  /** Returns a view of `context` that continues with this view's prompt, open panel and open confirmation. */
+  /** Returns a view of `context` that continues with this view's prompt, open panel and confirmation to quit. */
   #createView(context: ScreenContext, leave?: () => void): ClusterView {
     const { size, editor, open, logs, question } = this.store.get();
     const quit = () => {
       this.#runner.cancel();
       this.#runner.requestQuit();
     };
-    const inherited = { size, editor, question, open, logs: { ...logs, node: null } };
+    const inherited = {
+      size,
+      editor,
+      question: question?.purpose === 'leave' ? question : null,
+      open,
+      logs: { ...logs, node: null },
+    };
     return new ClusterView(context, { ...this.#host, quit, leave }, inherited);
   }
 

@@ -1,7 +1,7 @@
 /** Runs the TUI's command lines one at a time, with a bounded queue, confirmation and cancellation. */
 import { ConcordError } from '../../protocol/errors.js';
 import { ownValue } from '../../protocol/util/records.js';
-import { isBlankLine, type ParsedCommand } from '../commands/parser/index.js';
+import { isBlankLine, type ParsedCommand, tryParseCommand } from '../commands/parser/index.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { pluralize } from '../format/format.js';
 import { createDeferred } from '../platform/control-flow.js';
@@ -11,6 +11,7 @@ import {
   changesOnlyView,
   formatMismatchQuestion,
   keepSelection,
+  type Paste,
   usesCluster,
   type WaitingLine,
 } from './line-binding.js';
@@ -62,8 +63,7 @@ export class CommandRunner {
   /** Commands that change only the view, and so have not waited for the running command. */
   readonly #ahead = new Set<RunningCommand>();
   readonly #tasks = new Set<Promise<Reply>>();
-  /** Receives the answer to the open confirmation: the line to run, or null if the user declined. */
-  #onAnswer: ((line: string | null) => void) | null = null;
+  #onAnswer: ((isConfirmed: boolean) => void) | null = null;
   /** Like `WaitingLine.meantFor`, for the text in the prompt. */
   #draftMeantFor: string | undefined;
 
@@ -90,24 +90,21 @@ export class CommandRunner {
     return this.#beside !== null;
   }
 
-  /** Queues the lines, skipping blank lines and comments. If they do not all fit, none is queued. */
-  submit(lines: readonly string[]): void {
-    const nonBlank = lines.filter((line) => !isBlankLine(line));
+  submit(line: string): void {
     // Like its key, a view command does not wait for the running command. Among pasted lines, it keeps its place.
-    const [first = ''] = nonBlank;
-    if (nonBlank.length === 1 && (this.#tryViewCommand(first) || this.#tryRunAhead(first))) return;
-    if (nonBlank.length + this.#queue.length > SCREEN_LIMITS.queued_lines_max) {
-      this.#showWarning(`Too many commands: at most ${SCREEN_LIMITS.queued_lines_max} can be queued.`);
-      return;
-    }
-    const origin = { enteredDuring: this.#running?.id, meantFor: this.#draftMeantFor };
-    for (const line of nonBlank) this.#queue.push({ id: this.#addEntry(line), line, ...origin });
-    this.#runNext();
+    if (!this.#tryViewCommand(line) && !this.#tryRunAhead(line)) this.#enqueue([line]);
+  }
+
+  /** Queues the lines at once, so that later lines stay behind them, and asks whether to run them. */
+  submitPaste(paste: Paste): void {
+    if (!this.#enqueue(paste.lines, paste)) this.#restoreDraft(paste);
   }
 
   /** Call after each key. Once the prompt is empty, the next line is meant for the displayed cluster. */
   onInput(): void {
-    if (!this.#hasDraft) this.#draftMeantFor = undefined;
+    if (this.#hasDraft) return;
+    this.#draftMeantFor = undefined;
+    if (opensBrowser(this.#nextLine)) this.#runNext();
   }
 
   /**
@@ -119,20 +116,25 @@ export class CommandRunner {
       (enteredDuring !== undefined && enteredDuring === this.#running?.id) ||
       changesOnlyView(line) ||
       Boolean(this.#screenCommands?.viewCommands.parse(line));
+    // `other` asks again about a paste, and has inherited a confirmation to quit.
+    this.#onAnswer = null;
     other.#addLines(bindLines(this.#takeLines(), clusterTitle(this.#store.get()), isForOther));
   }
 
   /** Takes the lines that `other` has not run, before its view closes. */
   takeBack(other: CommandRunner): void {
-    this.#addLines(other.#takeLines().map(({ line, selection, meantFor }) => ({ line, selection, meantFor })));
+    this.#addLines(
+      other.#takeLines().map(({ line, selection, meantFor, paste }) => ({ line, selection, meantFor, paste })),
+    );
     const unfinished = other.#store.get().output.find(({ id }) => id === other.#running?.id);
     if (unfinished?.form === 'running')
       this.#showWarning(`\`${unfinished.line.trim()}\` was cancelled, because its view has closed.`);
   }
 
   unqueueLast(): string | null {
-    const last = this.#queue.pop();
-    if (last === undefined) return null;
+    const last = this.#queue.at(-1);
+    if (last === undefined || last.paste !== undefined) return null;
+    this.#queue.pop();
     this.#draftMeantFor = last.meantFor;
     this.#store.dispatch({ kind: 'output', change: { do: 'taken-back', id: last.id } });
     return last.line;
@@ -164,21 +166,33 @@ export class CommandRunner {
     return reply;
   }
 
-  /** Closes the confirmation prompt for a command. Runs `line` if confirmed; null drops all queued commands. */
-  resolveConfirmation(line: string | null): void {
+  resolveConfirmation(isConfirmed: boolean): void {
     const onAnswer = this.#onAnswer;
     this.#onAnswer = null;
     this.#store.dispatch({ kind: 'question', question: null });
-    if (onAnswer && line === null) this.#clearQueue();
-    onAnswer?.(line);
+    onAnswer?.(isConfirmed);
     this.#runNext();
+  }
+
+  /** Declines the open confirmation, and drops all queued lines. */
+  cancelConfirmation(): void {
+    this.#clearQueue();
+    this.resolveConfirmation(false);
   }
 
   /** Quits, asking first if quitting would stop nodes that other clients use. `line` is the `exit` command, if any. */
   requestQuit(line: QueuedLine | null = null): void {
     const text = quitConfirmationText(this.#store.get(), this.#context.nodesStoppedOnExit(), this.#tasks.size > 0);
-    if (text === null) this.#quit();
-    else this.#ask({ purpose: 'leave', text, line: '', lines: [] }, line && (() => this.#markDropped([line.id])));
+    if (text === null) {
+      this.#quit();
+      return;
+    }
+    const { question } = this.#store.get();
+    if (question?.purpose === 'leave') return;
+    if (question !== null) this.cancelConfirmation();
+    this.#ask({ purpose: 'leave', text, line: '', lines: [] }, line ? this.#queue : [], () => {
+      if (line) this.#markDropped([line.id]);
+    });
   }
 
   get #nextLine(): QueuedLine | undefined {
@@ -186,20 +200,49 @@ export class CommandRunner {
   }
 
   get #hasDraft(): boolean {
-    const { editor, question } = this.#store.get();
-    return editor.line.text !== '' || question?.purpose === 'paste';
+    return this.#store.get().editor.line.text !== '';
   }
 
-  #ask(question: PendingConfirmation, onAnswer: ((line: string | null) => void) | null): void {
-    this.#onAnswer = onAnswer;
+  /** Skips blank lines and comments. If the other lines do not all fit, queues none and returns false. */
+  #enqueue(lines: readonly string[], paste?: Paste): boolean {
+    const nonBlank = lines.filter((line) => !isBlankLine(line));
+    if (nonBlank.length + this.#queue.length > SCREEN_LIMITS.queued_lines_max) {
+      this.#showWarning(`Too many commands: at most ${SCREEN_LIMITS.queued_lines_max} can be queued.`);
+      return false;
+    }
+    const origin = { enteredDuring: this.#running?.id, meantFor: this.#draftMeantFor, paste };
+    for (const line of nonBlank) this.#queue.push({ id: this.#addEntry(line), line, ...origin });
+    this.#runNext();
+    return true;
+  }
+
+  /** If the user declines, the `dependent` lines are dropped. Lines that the user enters from now on stay queued. */
+  #ask(
+    question: PendingConfirmation,
+    dependent: readonly QueuedLine[],
+    onAnswer: (isConfirmed: boolean) => void,
+  ): void {
+    const ids = new Set(dependent.map(({ id }) => id));
+    this.#onAnswer = (isConfirmed) => {
+      if (!isConfirmed) this.#clearQueue(({ id }) => ids.has(id));
+      onAnswer(isConfirmed);
+    };
     this.#store.dispatch({ kind: 'question', question });
   }
 
   #runNext(): void {
+    this.#startQueued();
+    const paste = this.#queue.find((queued) => queued.paste)?.paste;
+    if (paste !== undefined && !this.#store.get().question) this.#askAboutPaste(paste);
+  }
+
+  #startQueued(): void {
     // No command starts while a confirmation is open. `resolveConfirmation` resumes the queue.
     while (!this.#running && this.#ahead.size === 0 && !this.#store.get().question) {
       const queued = this.#nextLine;
-      if (!queued) return;
+      if (!queued || queued.paste) return;
+      // The browser would take the rest of a half-typed line as its own keys.
+      if (this.#hasDraft && opensBrowser(queued)) return;
       const isViewCommand = Boolean(this.#screenCommands?.viewCommands.parse(queued.line));
       if (!isViewCommand && usesCluster(queued.line)) {
         if (this.#beside?.acceptsLines === false) return;
@@ -227,40 +270,60 @@ export class CommandRunner {
       return;
     }
     this.#store.dispatch({ kind: 'output', change: { do: 'asked', id: queued.id } });
-    this.#ask({ ...question, purpose: 'run', lines: [] }, (line) => {
-      if (line === null) this.#markDropped([queued.id]);
-      else this.#queue.unshift({ ...queued, line, isConfirmed: true });
+    this.#ask({ ...question, purpose: 'run', lines: [] }, this.#queue, (isConfirmed) => {
+      if (isConfirmed) this.#queue.unshift({ ...queued, line: question.line, isConfirmed });
+      else this.#markDropped([queued.id]);
     });
     void this.#addCountToConfirmation(queued);
+  }
+
+  #askAboutPaste(paste: Paste): void {
+    const { lines } = paste;
+    const text = `Run ${pluralize(lines.length, 'pasted line')}?`;
+    const pasted = this.#queue.filter((queued) => queued.paste === paste);
+    this.#ask({ purpose: 'paste', text, line: '', lines }, pasted, (isConfirmed) => {
+      this.#queue = this.#queue.map((queued) => (queued.paste === paste ? { ...queued, paste: undefined } : queued));
+      if (isConfirmed) for (const line of lines) this.#context.history.add(line);
+      else this.#restoreDraft(paste, pasted[0]?.meantFor);
+    });
+  }
+
+  #restoreDraft({ draft }: Paste, meantFor = this.#draftMeantFor): void {
+    if (this.#hasDraft) return;
+    this.#draftMeantFor = meantFor;
+    this.#store.dispatch({ kind: 'edit', command: { do: 'type', text: draft } });
   }
 
   /** Asks once about all queued lines that may be meant for the cluster of the drill or batch `taskLine`. */
   #askAboutCluster(taskLine: string): void {
     const lines = this.#queue.filter(({ line, meantFor }) => meantFor && usesCluster(line)).map(({ line }) => line);
     const text = formatMismatchQuestion(lines.length, clusterTitle(this.#store.get()), taskLine);
-    this.#ask({ purpose: 'run', text, line: '', lines }, () => {
-      this.#queue = this.#queue.map((queued) => ({ ...queued, meantFor: undefined }));
+    const asked = new Set(this.#queue);
+    this.#ask({ purpose: 'run', text, line: '', lines }, this.#queue, () => {
+      this.#queue = this.#queue.map((queued) => (asked.has(queued) ? { ...queued, meantFor: undefined } : queued));
     });
   }
 
   /** Asks on behalf of a running task, as soon as no other confirmation is open. */
   async #confirm(text: string, signal: AbortSignal): Promise<boolean> {
-    await this.#store.until(({ question }) => question === null, signal);
+    while (this.#store.get().question !== null && !signal.aborted)
+      await this.#store.until(({ question }) => question === null, signal);
     if (signal.aborted) return false;
     const answer = createDeferred<boolean>();
-    const onAnswer = (line: string | null) => answer.resolve(line !== null);
+    this.#ask({ purpose: 'run', text, line: '', lines: [] }, this.#queue, answer.resolve);
+    const onAnswer = this.#onAnswer;
     const withdraw = () => {
-      if (this.#onAnswer === onAnswer) this.resolveConfirmation(null);
+      if (this.#onAnswer === onAnswer) this.resolveConfirmation(false);
     };
     signal.addEventListener('abort', withdraw, { once: true });
-    this.#ask({ purpose: 'run', text, line: '', lines: [] }, onAnswer);
     return answer.promise;
   }
 
   /** Starts `line` if it changes only the view, and would otherwise have to wait. Returns true if it has started. */
   #tryRunAhead(line: string): boolean {
     const mustWait = this.#running !== null || this.#nextLine !== undefined;
-    if (!mustWait || !changesOnlyView(line)) return false;
+    // `use` and `focus` must not redirect the command that awaits confirmation.
+    if (!mustWait || this.#store.get().question || !changesOnlyView(line)) return false;
     // A replay takes over the screen, which a running task or a queued line can need too.
     if (this.#screenCommands?.taskFor(line) && this.#tasks.size + this.#queue.length > 0) return false;
     this.#queue = keepSelection(this.#queue, line, this.#context.view);
@@ -379,9 +442,9 @@ export class CommandRunner {
     running.controller.abort();
   }
 
-  #clearQueue(): void {
-    this.#markDropped(this.#queue.map(({ id }) => id));
-    this.#queue = [];
+  #clearQueue(isDropped = (_: QueuedLine) => true): void {
+    this.#markDropped(this.#queue.filter(isDropped).map(({ id }) => id));
+    this.#queue = this.#queue.filter((queued) => !isDropped(queued));
   }
 
   #markDropped(ids: readonly number[]): void {
@@ -391,6 +454,10 @@ export class CommandRunner {
   #showWarning(text: string): void {
     this.#store.dispatch({ kind: 'output', change: { do: 'note', text, tone: 'warn' } });
   }
+}
+
+function opensBrowser(queued: QueuedLine | undefined): boolean {
+  return queued !== undefined && tryParseCommand(queued.line)?.word === 'browse';
 }
 
 function createRunningCommand(id: number): RunningCommand {

@@ -2,7 +2,7 @@
 
 import { findTypedPath } from '../commands/parser/complete.js';
 import { joinLines, LineJoiner } from '../commands/parser/index.js';
-import { formatSize, pluralize } from '../format/format.js';
+import { formatSize } from '../format/format.js';
 import { listDirectory } from '../platform/directory-listing.js';
 import { formatValue } from '../syntax/format-value.js';
 import { findUnclosed } from '../syntax/lexer.js';
@@ -14,6 +14,7 @@ import type { EditorCommand } from './editor/editor.js';
 import { LINE_LENGTH_MAX } from './editor/input-line.js';
 import { type RewindStep, timeAfterStep } from './rewind.js';
 import type { ScreenContext } from './screen-context.js';
+import { isPromptEmpty, readAnswer } from './state/answers.js';
 import { type ScrollRange, toBrowserAction } from './state/browser-input.js';
 import type { BrowserAction } from './state/browser-reducer.js';
 import { selectCacheKeys } from './state/cache-keys.js';
@@ -27,7 +28,7 @@ import {
   type ScreenKeyAction,
 } from './state/key-bindings.js';
 import { findUnsettledReceipts } from './state/receipts.js';
-import type { PanelName, PendingConfirmation, ScreenState } from './state/screen-state.js';
+import type { PanelName, ScreenState } from './state/screen-state.js';
 import { TypedAnswer } from './typed-answer.js';
 
 /** How long the TUI waits for the next key of `yes` before it quits. The shell would run any key that comes later. */
@@ -52,6 +53,8 @@ export class InputHandler {
   readonly #clock: FrameClock;
   readonly #joiner = new LineJoiner({ isTyped: true });
   #ctrlCCount = 0;
+  /** True if the open confirmation was displayed before the keys that are being handled arrived. */
+  #wasQuestionShown = false;
   /** The answer to the last confirmation, while the next key can still belong to it. */
   #answer: TypedAnswer | null = null;
   /** The number of letters of the answer that the prompt shows, because they can also start a command. */
@@ -64,16 +67,28 @@ export class InputHandler {
   }
 
   readonly onKeys = (events: readonly KeyEvent[]): void => {
+    const { question, help, browser } = this.#state;
+    this.#wasQuestionShown = question !== null && !help && !browser.isOpen;
     for (const event of events) {
+      const hadQuestion = this.#state.question !== null;
       this.#onKey(event);
+      if (!hadQuestion && event === events.at(-1)) this.#acceptAnswerBy('key');
       this.#deps.runner.onInput();
     }
   };
 
+  /** Performs a key's action for a typed command, such as `rewind`. It is not input, so it affects no confirmation. */
+  pressKey(name: string): void {
+    if (this.#isBrowsing) this.#onScreenKeyInBrowser(name);
+    else this.#performKeyAction(findKeyAction(name, ['line']), name);
+  }
+
   #onKey(event: KeyEvent): void {
     if (!(event.kind === 'key' && event.name === 'ctrl+c')) this.#ctrlCCount = 0;
+    const acceptsKey = this.#state.question?.answerBy === 'key';
+    if (this.#wasQuestionShown) this.#acceptAnswerBy('line');
     if (this.#quitTimer !== null) this.#onKeyBeforeQuit(event);
-    else if (this.#continueAnswer(event)) return;
+    else if (this.#continueAnswer(event) || (acceptsKey && this.#confirmByKey(event))) return;
     else if (this.#isBrowsing) this.#onBrowserEvent(event);
     else if (event.kind === 'paste') this.#onPaste(event.text, event.isTruncated);
     else if (event.kind === 'text') this.#onText(event.text);
@@ -85,8 +100,8 @@ export class InputHandler {
   }
 
   get #isBrowsing(): boolean {
-    const { browser, question, help } = this.#state;
-    return browser.isOpen && question === null && !help;
+    const { browser, help } = this.#state;
+    return browser.isOpen && !help;
   }
 
   #onBrowserEvent(event: KeyEvent): void {
@@ -130,11 +145,10 @@ export class InputHandler {
   }
 
   #onText(text: string): void {
-    const { question, help, editor } = this.#state;
-    if (question) {
-      this.#onConfirmationKey(text);
-    } else if (help) {
-      this.#performKeyAction(findKeyAction(text, ['help']), text);
+    const { help, editor } = this.#state;
+    if (help) {
+      this.#showHelp(false);
+      if (findKeyAction(text, ['help']) === undefined && !this.#isBrowsing) this.#onText(text);
     } else if (text === '?' && editor.line.text === '' && !editor.search) {
       this.#showHelp(true);
     } else if (this.#state.past !== null && editor.line.text === '' && findKeyAction(text, ['past']) !== undefined) {
@@ -186,7 +200,11 @@ export class InputHandler {
     cancel: () => this.#onCtrlC(),
     leave: () => this.#quitOrDelete(),
     suspend: () => this.#deps.suspend(),
-    'question.cancel': () => this.#resolveConfirmation(false),
+    'question.decline': () => this.#resolveConfirmation(false),
+    'question.cancel': () => {
+      this.#wasQuestionShown = false;
+      this.#deps.runner.cancelConfirmation();
+    },
   };
 
   #edit(command: EditorCommand): void {
@@ -195,6 +213,12 @@ export class InputHandler {
 
   /** Runs the input line. If it continues, as in a paste without bracketed paste mode, it stays in the prompt. */
   #submitLine(): void {
+    const answer = readAnswer(this.#state);
+    if (answer !== null) {
+      this.#edit({ do: 'clear' });
+      this.#resolveConfirmation(answer === 'yes');
+      return;
+    }
     const { text } = this.#state.editor.line;
     const continued = this.#continuedText;
     if (continued === null) this.#joiner.flush();
@@ -203,7 +227,7 @@ export class InputHandler {
       this.#setLine(line);
       if (line.trim() !== '') this.#deps.context.history.add(line);
       this.#edit({ do: 'submitted' });
-      this.#deps.runner.submit([line]);
+      this.#deps.runner.submit(line);
     }
     const { pending } = this.#joiner;
     if (pending === null) return;
@@ -337,24 +361,29 @@ export class InputHandler {
 
   /** Inserts a single pasted command into the prompt. Several commands need confirmation, and then run in order. */
   #onPaste(text: string, isTruncated: boolean): void {
-    const { question, help, editor } = this.#state;
-    if (question || help) return;
+    if (this.#state.help) this.#showHelp(false);
+    if (this.#isBrowsing) return;
     const lines = text.split('\n');
     while (lines.length > 1 && lines.at(-1)?.trim() === '') lines.pop();
     if (isTruncated) this.#showNote('The pasted text was too long and has been truncated.', 'warn');
-    if (lines.length === 1 || editor.search) this.#pasteLine(lines[0] ?? '');
+    if (lines.length === 1) this.#pasteLine(lines[0] ?? '');
     else this.#pasteLines(lines);
   }
 
   #pasteLines([first = '', ...rest]: readonly string[]): void {
+    if (this.#state.editor.search) this.#edit({ do: 'search.cancel' });
     const { text, cursor } = this.#state.editor.line;
     const joinAfter = (typed: string) =>
       joinLines([typed + first, ...rest]).flatMap(({ line }) => (line.trim() === '' ? [] : [line]));
     const before = text.slice(0, cursor);
     const [only = '', ...others] = joinAfter(before);
     const fitsPrompt = others.length === 0 && only.length + text.length - cursor <= LINE_LENGTH_MAX;
-    if (fitsPrompt) this.#pasteLine(only.startsWith(before) ? only.slice(cursor) : only);
-    else this.#confirmPaste(joinAfter(text));
+    if (fitsPrompt) {
+      this.#pasteLine(only.startsWith(before) ? only.slice(cursor) : only);
+    } else {
+      this.#edit({ do: 'clear' });
+      this.#deps.runner.submitPaste({ lines: joinAfter(text), draft: text });
+    }
   }
 
   #pasteLine(line: string): void {
@@ -367,18 +396,21 @@ export class InputHandler {
     this.#showNote(`Input truncated: a line can have at most ${LINE_LENGTH_MAX} characters.`, 'warn');
   }
 
-  #confirmPaste(lines: readonly string[]): void {
-    const text = `Run ${pluralize(lines.length, 'pasted line')}?`;
-    const question: PendingConfirmation = { purpose: 'paste', text, line: '', lines };
-    this.#deps.store.dispatch({ kind: 'question', question });
+  /** An answer can begin only on an empty prompt. */
+  #acceptAnswerBy(answerBy: 'key' | 'line'): void {
+    const { question } = this.#state;
+    if (question !== null && question.answerBy !== answerBy && isPromptEmpty(this.#state))
+      this.#deps.store.dispatch({ kind: 'question', question: { ...question, answerBy } });
   }
 
-  #onConfirmationKey(text: string): void {
-    this.#answer = TypedAnswer.start(text);
-    // Any other text declines, so that a `y` within the next command does not confirm this one.
-    const isConfirmed = this.#answer?.isYes === true;
-    if (isConfirmed && this.#state.question?.purpose === 'leave') this.#quitAfterAnswer();
-    else this.#resolveConfirmation(isConfirmed);
+  /** Returns true if the event has confirmed. No command starts with `y`, whereas `n` can be the start of `nodes`. */
+  #confirmByKey(event: KeyEvent): boolean {
+    const answer = event.kind === 'text' && this.#wasQuestionShown ? TypedAnswer.start(event.text) : null;
+    if (!answer?.isYes) return false;
+    this.#answer = answer;
+    if (this.#state.question?.purpose === 'leave') this.#quitAfterAnswer();
+    else this.#resolveConfirmation(true);
+    return true;
   }
 
   /** Returns true if the event is the rest of the last answer, or the Enter after it, and so has been handled. */
@@ -386,9 +418,9 @@ export class InputHandler {
     const answer = this.#answer;
     if (answer === null) return false;
     if (event.kind === 'text' && answer.accept(event)) {
-      // `y` can be followed by `enqueue`, and `n` by `observe`, but no command starts with `es`.
+      // `y` can be followed by `enqueue`, but no command starts with `es`.
       if (answer.isYes && answer.isComplete) this.#eraseEcho();
-      else if (this.#state.question === null && !this.#state.browser.isOpen) {
+      else if (!this.#state.browser.isOpen) {
         this.#edit({ do: 'type', text: event.text });
         this.#echoedLength += event.text.length;
       }
@@ -424,14 +456,9 @@ export class InputHandler {
   }
 
   #resolveConfirmation(isConfirmed: boolean): void {
-    const { question } = this.#state;
-    const { runner } = this.#deps;
-    if (!question) return;
-    runner.resolveConfirmation(isConfirmed && question.purpose === 'run' ? question.line : null);
-    if (!isConfirmed || question.purpose !== 'paste') return;
-    this.#edit({ do: 'clear' });
-    for (const line of question.lines) this.#deps.context.history.add(line);
-    runner.submit(question.lines);
+    this.#wasQuestionShown = false;
+    if (isConfirmed && this.#state.question?.purpose === 'leave') this.#quit();
+    else this.#deps.runner.resolveConfirmation(isConfirmed);
   }
 
   #showNote(text: string, tone: 'plain' | 'warn'): void {
@@ -450,9 +477,9 @@ function isScreenKeyAction(handlers: object, action: KeyAction): action is Scree
 }
 
 function activeKeyScopes(state: ScreenState): readonly KeyScope[] {
-  if (state.question) return ['question'];
   if (state.help) return ['help'];
   if (state.editor.search) return ['search', 'line'];
   if (state.editor.completion) return ['list', 'line'];
+  if (state.question) return ['question', 'line'];
   return state.past === null ? ['line'] : ['past', 'line'];
 }

@@ -5,6 +5,13 @@ import { getCommandDefinition } from '../commands/parser/command-lookup.js';
 import { tryParseCommand } from '../commands/parser/index.js';
 import type { SelectionChoice } from './screen-context.js';
 
+/** Several lines that were pasted together. */
+export interface Paste {
+  readonly lines: readonly string[];
+  /** The text that was in the prompt, with which the first line begins. */
+  readonly draft: string;
+}
+
 /** A command line that has not started yet. */
 export interface WaitingLine {
   readonly line: string;
@@ -14,6 +21,8 @@ export interface WaitingLine {
   readonly selection?: SelectionChoice | undefined;
   /** The drill or batch for whose cluster the line may be meant. The line needs confirmation to run on this one. */
   readonly meantFor?: string | undefined;
+  /** The paste that contains the line, until the user has confirmed it. */
+  readonly paste?: Paste | undefined;
 }
 
 /** The commands that act on the TUI as a whole, and so do not follow a drill to its cluster. */
@@ -31,8 +40,8 @@ export function bindLines<T extends WaitingLine>(
   const firstHeld = lines.findIndex(
     (waiting) => !isForOther(waiting) || OWN_VIEW_COMMANDS.includes(tryParseCommand(waiting.line)?.word ?? ''),
   );
-  return lines.map(({ line, selection, meantFor }, i) =>
-    firstHeld === -1 || i < firstHeld ? { line } : { line, selection, meantFor, heldFor: ownName },
+  return lines.map(({ line, selection, meantFor, paste }, i) =>
+    firstHeld === -1 || i < firstHeld ? { line, paste } : { line, selection, meantFor, paste, heldFor: ownName },
   );
 }
 

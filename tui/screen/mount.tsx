@@ -66,5 +66,5 @@ function Root({ source, out, theme, grammar, commands }: MountOptions & { comman
 
 function usageHintFor(state: ScreenState, grammar: PromptGrammar): string {
   const { text } = state.editor.line;
-  return text === '' || state.question || state.editor.search ? '' : grammar.hint(text);
+  return text === '' || state.editor.search ? '' : grammar.hint(text);
 }

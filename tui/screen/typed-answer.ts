@@ -1,6 +1,6 @@
 /**
- * A confirmation acts on its first key, but many users type the whole word and Enter. This class recognizes the rest
- * of `yes` or `no`, so that it does not run as a command or answer the next confirmation. Pure.
+ * A single key can answer a confirmation, but many users type the whole word and Enter. This class recognizes the
+ * rest of `yes` or `no`, so that it does not run as a command or answer the next confirmation. Pure.
  */
 import type { KeyEvent } from '../terminal/key-event.js';
 

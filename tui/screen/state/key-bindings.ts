@@ -27,6 +27,7 @@ export type ScreenKeyAction =
   | 'cancel'
   | 'leave'
   | 'suspend'
+  | 'question.decline'
   | 'question.cancel';
 
 export type KeyAction = SimpleEdit | ScreenKeyAction;
@@ -111,7 +112,8 @@ export const KEY_BINDINGS: readonly KeyBinding[] = [
   createBinding('search', 'search.cancel', 'ctrl+c ctrl+g', ''),
   createBinding('search', 'search.shorten', 'backspace', ''),
 
-  createBinding('question', 'question.cancel', 'enter escape ctrl+c ctrl+g ctrl+d', ''),
+  createBinding('question', 'question.decline', 'escape', ''),
+  createBinding('question', 'question.cancel', 'ctrl+c', ''),
 
   createBinding('help', 'help.close', 'escape f1 ? q enter ctrl+c ctrl+d', ''),
   createBinding('help', 'output.up', 'pageup up', ''),

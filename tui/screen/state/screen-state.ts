@@ -168,10 +168,15 @@ export interface Confirmation {
   readonly line: string;
 }
 
-/** A confirmation prompt that blocks all other input until the user responds. */
+/** An open confirmation. It blocks the queued commands, but the prompt keeps accepting lines. */
 export interface PendingConfirmation extends Confirmation {
   readonly purpose: 'run' | 'paste' | 'leave';
   readonly lines: readonly string[];
+  /**
+   * `key`: the user's last key opened the confirmation, so `y` alone confirms. `line`: the text in the prompt was begun
+   * while the confirmation was displayed, so it can be the answer. If absent, that text was typed ahead.
+   */
+  readonly answerBy?: 'key' | 'line';
 }
 
 /** A queue's counters at the last sample, and its rates in messages per second. */

@@ -1,4 +1,5 @@
 /** The console: the command output and the prompt below it, in one frame. */
+import { confirmationKeys, readAnswer } from '../state/answers.js';
 import { BROWSER_KEY } from '../state/browser-keys.js';
 import { formatKey, PANEL_KEYS, REWIND_KEY } from '../state/key-bindings.js';
 import type { ScreenState } from '../state/screen-state.js';
@@ -65,11 +66,6 @@ type KeyHint = readonly [key: string, label: string];
 
 function keyHints(state: ScreenState): readonly KeyHint[] {
   const { question, editor, open, output, past } = state;
-  if (question)
-    return [
-      ['Enter', 'submit'],
-      ['Esc', 'cancel'],
-    ];
   if (editor.search)
     return [
       ['^R', 'older'],
@@ -80,9 +76,10 @@ function keyHints(state: ScreenState): readonly KeyHint[] {
   if (editor.completion)
     return [
       ['Tab', 'next'],
-      ['Enter', 'select'],
+      ['Enter', editor.completion.selected === -1 ? 'run' : 'select'],
       ['Esc', 'close'],
     ];
+  if (question) return [...answerHints(state), ['Esc', 'no'], ['^C', 'no, and drop queued lines']];
   const isRunning = output.some((entry) => entry.form === 'running');
   const panels = Object.values(PANELS).filter(
     (panel) => panel.name !== open && panel.name in PANEL_KEYS && panel.count(state) > 0,
@@ -98,7 +95,23 @@ function keyHints(state: ScreenState): readonly KeyHint[] {
     ...(past === null ? [[formatKey(BROWSER_KEY), 'browse'] as const] : []),
     ...panels.map(({ name }) => [formatKey(PANEL_KEYS[name] ?? ''), name === 'raft' ? 'Raft' : name] as const),
     ...(past === null ? [[formatKey(REWIND_KEY), 'rewind'] as const] : []),
-    ['?', 'help'],
-    ['^D', 'quit'],
+    // Within a line, `?` is text and ^D deletes a character.
+    ...(editor.line.text === ''
+      ? ([
+          ['?', 'help'],
+          ['^D', 'quit'],
+        ] as const)
+      : [['F1', 'help'] as const]),
   ];
+}
+
+function answerHints(state: ScreenState): readonly KeyHint[] {
+  const [answer, keys] = [readAnswer(state), confirmationKeys(state)];
+  if (answer !== null) return [['Enter', answer]];
+  return keys === null
+    ? [
+        ['Enter', 'queue the line'],
+        ['^U', 'clear'],
+      ]
+    : [[keys, 'yes']];
 }

@@ -29,7 +29,7 @@ export function Help({ commands, state, theme }: HelpProps) {
   const framed = drawBox(visible, columns, theme, {
     title: [span('help', { bold: true })],
     topRightText: rowsBelow > 0 ? [dim(`${rowsBelow} more, PgDn`)] : [],
-    footer: [dim('Esc close')],
+    footer: [dim(`Up Down PgUp PgDn scroll  Esc close${state.question ? ', to answer a confirmation' : ''}`)],
     borderStyle: { tone: 'command' },
   });
   return <Lines rows={framed} width={columns} theme={theme} />;

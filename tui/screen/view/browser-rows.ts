@@ -21,9 +21,8 @@ const STATUS_ROWS_MAX = 3;
 /** The tabs and the column headers. */
 const LIST_HEADER_ROWS = 2;
 
-/** A confirmation of the prompt, such as the one before quitting, is displayed instead of the open browser. */
-export function isBrowserVisible({ browser, question }: ScreenState): boolean {
-  return browser.isOpen && question === null;
+export function isBrowserVisible({ browser, help }: ScreenState): boolean {
+  return browser.isOpen && !help;
 }
 
 export function browserRows(state: ScreenState, theme: Theme): ScreenRow[] {

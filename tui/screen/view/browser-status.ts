@@ -127,7 +127,7 @@ export function browserFooter(state: ScreenState, width: number): ScreenRow {
   return joinSegments(segments, width, '  ');
 }
 
-function keyHints({ browser, readonly }: ScreenState): KeyHint[] {
+function keyHints({ browser, readonly, question }: ScreenState): KeyHint[] {
   const { requested, isEditingFilter, opened, trail, list } = browser;
   if (requested?.phase === 'asking')
     return [
@@ -167,6 +167,7 @@ function keyHints({ browser, readonly }: ScreenState): KeyHint[] {
   const canClear = opened === null && (list.filter !== '' || list.marked.length > 0);
   const escapeEffect = canClear ? 'clear' : isAtRoot ? 'close' : 'back';
   return [
+    ...hintIf(question, '^G', 'answer a confirmation', 0),
     ...navigation,
     ...links.map((name): KeyHint => [LINK_KEYS[name], name, 1]),
     ...[...jobActions].map((action): KeyHint => [ACTION_KEYS[action], action, 1]),

@@ -1,17 +1,18 @@
 /** Builds the console's rows (output, popup and prompt), and computes scrolling and the cursor position. */
 
 import type { CursorPosition } from '../../terminal/frame-writer.js';
+import { confirmationKeys } from '../state/answers.js';
 import { formatKeys, REWIND_BINDINGS } from '../state/key-bindings.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { scrolledState } from '../state/selectors.js';
 import { BOX_FRAME_WIDTH } from './box.js';
-import { browserCursor, isBrowserVisible } from './browser-rows.js';
+import { browserCursor } from './browser-rows.js';
 import { computeLayout, type ScreenLayout } from './layout.js';
 import { nodePaneScrollRange } from './node-panes.js';
 import { isTextReply, outputRows } from './output-rows.js';
 import { hasWrappedEntries, PANELS } from './panel-registry.js';
 import { completionRows, confirmationRows } from './popup.js';
-import { confirmationPromptRow, type PromptRow, promptRow } from './prompt-row.js';
+import { type PromptRow, promptRow } from './prompt-row.js';
 import { type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
 
@@ -37,9 +38,7 @@ export function consoleRows(state: ScreenState, layout: ScreenLayout, hint: stri
   const start = Math.max(0, end - height);
   const visible = all.length === 0 ? welcomeRows(state, height, state.past !== null) : all.slice(start, end);
   const blank: ScreenRow[] = Array.from({ length: Math.max(0, height - visible.length) }, () => []);
-  const prompt = state.question
-    ? confirmationPromptRow(outputWidth, theme)
-    : promptRow(state.editor, state.view.use, hint, outputWidth, theme);
+  const prompt = promptRow(state.editor, state.view.use, hint, outputWidth, theme);
   const hasNewOutput =
     output.length !== state.output.length ||
     output.some(({ id, form }, i) => id !== state.output[i]?.id || form !== state.output[i]?.form);
@@ -48,9 +47,13 @@ export function consoleRows(state: ScreenState, layout: ScreenLayout, hint: stri
 
 function popupRows(state: ScreenState, layout: ScreenLayout, theme: Theme): ScreenRow[] {
   const rows = Math.max(1, layout.outputHeight - 1);
-  if (state.question) return confirmationRows(state.question, layout.outputWidth, theme).slice(0, rows);
-  const { completion } = state.editor;
-  return completion ? completionRows(completion, rows, theme) : [];
+  const { question, editor } = state;
+  if (editor.completion) return completionRows(editor.completion, rows, theme);
+  if (question === null) return [];
+  const keys = confirmationKeys(state);
+  const instruction = keys === null ? 'To answer, first enter or clear your line.' : `${keys} for yes, Esc for no`;
+  const text = confirmationRows(question, layout.outputWidth, theme).slice(0, Math.max(1, rows - 1));
+  return [...text, [span(`  ${instruction}`, { tone: 'warn' })]];
 }
 
 /** Suggestions for an empty console: a command, a follow-up command and a description. */
@@ -75,7 +78,7 @@ function welcomeRows(state: ScreenState, height: number, isRewound: boolean): Sc
   if (examples.length === 0) return [];
   const commandSpan = (text: string, width: number) => span(text.padEnd(width), { tone: 'command' });
   return [
-    [span('Try these commands, or type '), span('help', { tone: 'command' }), span(' to list all:')],
+    [span('Try these commands, or type '), span('help', { tone: 'command' }), span(' for more:')],
     ...examples.map(
       ([first, second, description]): ScreenRow => [
         span('  '),
@@ -130,7 +133,7 @@ export function textScrollOffset(state: ScreenState, id: number, theme: Theme): 
 export function cursorPosition(state: ScreenState, hint: string, theme: Theme): CursorPosition | null {
   const layout = computeLayout(state);
   if (layout.mode === 'tiny' || state.help) return null;
-  if (isBrowserVisible(state)) return browserCursor(state, theme);
+  if (state.browser.isOpen) return browserCursor(state, theme);
   const { cursor } = consoleRows(state, layout, hint, theme).prompt;
   return layout.mode === 'bare'
     ? { row: layout.rows - 1, column: cursor }

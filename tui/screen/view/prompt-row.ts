@@ -22,11 +22,6 @@ export function promptRow(editor: EditorState, use: string, hint: string, width:
   return inputRow(prefix, line.text.slice(0, line.cursor), line.text.slice(line.cursor), hint, width, theme);
 }
 
-export function confirmationPromptRow(width: number, theme: Theme): PromptRow {
-  const prefix: ScreenRow = [span(`y for yes, Esc for no ${theme.glyphs.prompt} `, { tone: 'warn', bold: true })];
-  return inputRow(prefix, '', '', '', width, theme);
-}
-
 function promptPrefix(editor: EditorState, use: string, theme: Theme): ScreenRow {
   const { search } = editor;
   if (search) {

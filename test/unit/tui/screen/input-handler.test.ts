@@ -1,26 +1,12 @@
 /** Tests keyboard input in the TUI, from the first keystroke to the command's reply. */
 import { expect } from 'chai';
-import type { Reply } from '../../../../tui/commands/runtime/reply.js';
-import { CommandRunner, type ScreenStore } from '../../../../tui/screen/command-runner.js';
-import { InputHandler, QUIT_ANSWER_WAIT_MS } from '../../../../tui/screen/input-handler.js';
-import { Recording } from '../../../../tui/screen/recording/recording.js';
-import type { ScreenContext } from '../../../../tui/screen/screen-context.js';
-import { reduceScreen } from '../../../../tui/screen/state/reducer.js';
-import { initialScreenState, SCREEN_LIMITS, type ScreenState } from '../../../../tui/screen/state/screen-state.js';
-import { ReducerStore } from '../../../../tui/screen/state/store.js';
+import { QUIT_ANSWER_WAIT_MS } from '../../../../tui/screen/input-handler.js';
+import { SCREEN_LIMITS } from '../../../../tui/screen/state/screen-state.js';
 import { promptRow } from '../../../../tui/screen/view/prompt-row.js';
 import { rowText } from '../../../../tui/screen/view/row.js';
 import { createTheme } from '../../../../tui/screen/view/theme.js';
-import { TtyKeyReader } from '../../../../tui/terminal/key-reader.js';
-import { FakeClock } from '../../../support/tui/fake-clock.js';
-import {
-  errorReply,
-  fakeGrammar,
-  leaderState,
-  okReply,
-  statusEvent,
-  upEvent,
-} from '../../../support/tui/fake-cluster.js';
+import { leaderState, statusEvent, upEvent } from '../../../support/tui/fake-cluster.js';
+import { bracketedPaste, TuiDriver } from '../../../support/tui/tui-driver.js';
 
 const [ENTER, TAB, UP, DOWN, ESC] = ['\r', '\t', '\u001b[A', '\u001b[B', '\u001b'];
 const [CTRL_A, CTRL_C, CTRL_D, CTRL_O, CTRL_R, CTRL_U, BACKSPACE] = [
@@ -33,109 +19,6 @@ const [CTRL_A, CTRL_C, CTRL_D, CTRL_O, CTRL_R, CTRL_U, BACKSPACE] = [
   '\u007f',
 ];
 const THEME = createTheme({ colour: false, ascii: false });
-const bracketedPaste = (text: string) => `\u001b[200~${text}\u001b[201~`;
-
-/** Simulates a user at the keyboard. Commands that start with `wait` run until they are cancelled or finished. */
-class TuiDriver {
-  readonly executedLines: string[] = [];
-  readonly savedHistory: string[] = [];
-  readonly copiedTexts: string[] = [];
-  exitCount = 0;
-  /** The nodes that stop when the TUI exits. */
-  nodesToStop: readonly string[] = [];
-  readonly #finishCallbacks: (() => void)[] = [];
-  readonly recording = new Recording();
-  readonly clock = new FakeClock();
-  readonly store: ScreenStore = new ReducerStore(
-    initialScreenState('demo', false, 0),
-    reduceScreen,
-    this.clock,
-    this.recording.onAction,
-  );
-  readonly #input: InputHandler;
-
-  constructor(history: readonly string[] = []) {
-    const context: ScreenContext = {
-      title: 'demo',
-      grammar: fakeGrammar,
-      history: { load: async () => [], add: (line) => this.savedHistory.push(line) },
-      view: { use: 'auto', focus: 'auto', onChange: () => () => {} },
-      options: { ascii: false, readonly: false },
-      recording: this.recording,
-      observe: () => () => {},
-      names: () => ({ nodes: ['n1', 'n2'], groups: ['s0'], heldLocks: [] }),
-      heldLocks: () => [],
-      onNotice: () => () => {},
-      session: () => ({ id: 12, state: 'open' }),
-      confirmationFor: (line) => confirmationFor(line),
-      isQuitCommand: (line) => line === 'exit',
-      execute: (line, signal) => this.#execute(line, signal),
-      nodesStoppedOnExit: () => this.nodesToStop,
-      close: async () => {},
-    };
-    const quit = () => {
-      this.exitCount += 1;
-    };
-    const runner = new CommandRunner(context, this.store, quit, () => {});
-    const scrollRange = () => ({ page: 10, max: 25 });
-    this.#input = new InputHandler(
-      {
-        context,
-        store: this.store,
-        runner,
-        quit,
-        repaint() {},
-        suspend() {},
-        copy: (text) => this.copiedTexts.push(text) > 0,
-        scrollRange,
-      },
-      this.clock,
-    );
-    this.store.dispatch({ kind: 'edit', command: { do: 'load', history } });
-  }
-
-  /** Types each text and waits for the resulting asynchronous work. */
-  async type(...texts: string[]): Promise<this> {
-    for (const text of texts) {
-      const reader = new TtyKeyReader();
-      this.#input.onKeys([...reader.push(Buffer.from(text)), ...reader.flush()]);
-      await new Promise(setImmediate);
-    }
-    return this;
-  }
-
-  /** Completes the oldest pending `wait` command. */
-  async finishCommand(): Promise<this> {
-    this.#finishCallbacks.shift()?.();
-    await new Promise(setImmediate);
-    return this;
-  }
-
-  get state(): ScreenState {
-    return this.store.get();
-  }
-
-  get line(): string {
-    return this.state.editor.line.text;
-  }
-
-  get output(): string[] {
-    return this.state.output.map((entry) => (entry.form === 'note' ? entry.text : `${entry.form} ${entry.line}`));
-  }
-
-  #execute(line: string, signal: AbortSignal): Promise<Reply> {
-    this.executedLines.push(line);
-    if (!line.startsWith('wait')) return Promise.resolve(okReply(line, line === 'dequeue' ? 'a b' : 41));
-    return new Promise((resolve) => {
-      this.#finishCallbacks.push(() => resolve(okReply(line, 41)));
-      signal.addEventListener('abort', () => resolve(errorReply(line, 'CANCELLED')), { once: true });
-    });
-  }
-}
-
-function confirmationFor(line: string) {
-  return line.startsWith('kill') ? { text: 'sure?', line: `${line} --yes` } : null;
-}
 
 describe('TUI command entry', () => {
   it('runs a command and adds it to the history', async () => {
@@ -308,7 +191,7 @@ describe('quitting the TUI', () => {
     for (const leave of [CTRL_D, `exit${ENTER}`]) {
       await tui.type(leave);
       expect(tui.state.question?.text).to.match(/^Quitting stops n1 n2 n3, and 2 other clients are still connected/);
-      await tui.type('n');
+      await tui.type('n', ENTER);
       expect([tui.exitCount, tui.state.question]).to.deep.equal([0, null]);
     }
     expect(tui.output).to.deep.equal(['dropped exit']);
@@ -341,8 +224,8 @@ describe('confirmation prompts', () => {
     expect(tui.output).to.deep.equal(['done kill n1']);
   });
 
-  it('drops the command on n, Esc or ^C', async () => {
-    for (const declineKey of ['n', ESC, CTRL_C]) {
+  it('drops the command on n and Enter, Esc or ^C', async () => {
+    for (const declineKey of [`n${ENTER}`, ESC, CTRL_C]) {
       const tui = await new TuiDriver().type(`kill n1${ENTER}`, declineKey);
       expect([tui.executedLines, tui.output]).to.deep.equal([[], ['dropped kill n1']]);
     }
@@ -360,7 +243,6 @@ describe('confirmation prompts', () => {
     for (const [answer, line] of [
       ['y', 'enqueue 5'],
       ['yes', 'size'],
-      ['n', 'observe e'],
     ] as const) {
       const tui = await new TuiDriver().type(`kill n1${ENTER}`, ...answer, ...line, ENTER);
       expect(tui.executedLines.at(-1)).to.equal(line);
@@ -381,16 +263,16 @@ describe('confirmation prompts', () => {
     const tui = await new TuiDriver().type(`wait${ENTER}kill n1${ENTER}`, bracketedPaste('log\nnodes'));
     await tui.finishCommand();
     expect(tui.state.question?.text).to.equal('Run 2 pasted lines?');
-    await tui.type('n');
+    await tui.type('n', ENTER);
     expect(tui.state.question?.text).to.equal('sure?');
-    expect((await tui.type('y')).executedLines).to.deep.equal(['wait', 'kill n1 --yes']);
+    expect((await tui.type('y', ENTER)).executedLines).to.deep.equal(['wait', 'kill n1 --yes']);
   });
 
   it('blocks queued commands until the prompt is answered', async () => {
     const tui = await new TuiDriver().type(`wait${ENTER}kill n1${ENTER}log${ENTER}`);
     await tui.finishCommand();
     expect(tui.output).to.deep.equal(['done wait', 'queued kill n1', 'queued log']);
-    await tui.type('y');
+    await tui.type('y', ENTER);
     expect(tui.executedLines).to.deep.equal(['wait', 'kill n1 --yes', 'log']);
   });
 });
@@ -409,19 +291,14 @@ describe('pasting', () => {
   });
 
   it('runs nothing and keeps the typed text if the user declines', async () => {
-    const tui = await new TuiDriver().type('en', bracketedPaste('queue(1)\nlog'), 'n');
+    const tui = await new TuiDriver().type('en', bracketedPaste('queue(1)\nlog'), ESC);
     expect([tui.executedLines, tui.line]).to.deep.equal([[], 'en']);
-  });
-
-  it('declines a confirmation if the user types a word that contains a y', async () => {
-    const tui = await new TuiDriver().type(`kill n1${ENTER}`, ...'keys');
-    expect([tui.executedLines, tui.state.question]).to.deep.equal([[], null]);
   });
 
   it('asks for separate confirmation of each destructive pasted command', async () => {
     const tui = await new TuiDriver().type(bracketedPaste('log\nkill n1\nnodes'), 'y');
     expect(tui.executedLines).to.deep.equal(['log']);
-    expect((await tui.type('y')).executedLines).to.deep.equal(['log', 'kill n1 --yes', 'nodes']);
+    expect((await tui.type('y', ENTER)).executedLines).to.deep.equal(['log', 'kill n1 --yes', 'nodes']);
   });
 
   const ORDER = '{\r\n\t"id": 7,\r\n\r\n\t"note": "a\t\tb"\r\n}';
@@ -510,7 +387,7 @@ describe('help and scrolling keys', () => {
   it('opens help on ? only if the input line is empty, and closes it on q', async () => {
     const tui = await new TuiDriver().type('?');
     expect(tui.state.help).to.equal(true);
-    expect((await tui.type('x', 'q')).state.help).to.equal(false);
+    expect((await tui.type('q')).state.help).to.equal(false);
     expect((await tui.type('a?')).line).to.equal('a?');
   });
 

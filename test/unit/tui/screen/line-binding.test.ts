@@ -161,7 +161,7 @@ describe('the prompt during drills and batches', () => {
       expect(tui.rows.at(-2)).to.equal('› kill leader   queued for mine');
       await tui.advanceTo('cleaned');
       expectQuestion('drill x', 'kill leader', 'read j');
-      await tui.type('y');
+      await tui.enter('y');
       expect(tui.executed).to.deep.equal(['temp: read k', 'mine: kill leader', 'mine: read j']);
     });
 
@@ -225,13 +225,13 @@ describe('the prompt during drills and batches', () => {
 
     it("is the TUI's own after a batch that has run there", async () => {
       await tui.paste('run a.yaml', 'read j');
-      await tui.type('y');
+      await tui.enter('y');
       expect(tui.executed).to.deep.equal(['mine: batch', 'mine: read j']);
     });
 
     it('drops the lines after a batch whose question is declined', async () => {
       await tui.paste('run a.yaml', 'read j');
-      await tui.type('n');
+      await tui.enter('n');
       expect([tui.executed, tui.state.question, tui.rows.at(-1)]).to.deep.equal([[], null, '› read j   not run']);
     });
   });

@@ -331,7 +331,7 @@ describe('TUI rendering', () => {
     expect(header).to.include('is faulty').and.include('1 node with faults');
   });
 
-  it('shows a confirmation in place of the prompt', async () => {
+  it('shows a confirmation above the prompt', async () => {
     const question = { text: 'kill n1: no goodbye', line: 'kill n1 --yes', lines: [] };
     const screen = sessionScene(render({ columns: 80, rows: 24 })).showConfirmation({ ...question, purpose: 'run' });
     expectGolden('question-80x24', await screen.text());
