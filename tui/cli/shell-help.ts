@@ -63,7 +63,7 @@ export function formatProgramHelp(program: Command): string {
     wrapText(program.description()),
     formatSection('Common commands', COMMON_COMMANDS),
     'All commands and options follow. For details, run `concord <command> --help`.',
-    ...Object.entries(HELP_TOPICS).map(([title, names]) => formatSection(title, names)),
+    ...HELP_TOPICS.map(({ title, commands }) => formatSection(title, commands)),
     `Options:\n${formatDefinitionList(options, HELP_WIDTH)}`,
     wrapText(getCommandDefinition('exit').details),
   ];

@@ -1,8 +1,6 @@
 /** The node and Raft group that the user has selected with `use` and `focus`. They persist between commands. */
 
 export const AUTO_SELECTION = 'auto';
-/** Stands for the leader of a Raft group wherever a node is named, unless a node has this ID. */
-export const LEADER_ALIAS = 'leader';
 
 /** The Raft group that serves a command, and what the command uses there, such as `queue jobs`; '' if unknown. */
 export interface CommandGroup {
@@ -25,8 +23,10 @@ export class TargetSelection {
   focus = AUTO_SELECTION;
   /** Set by the TUI. Scripts have no display, so their default group does not depend on earlier commands. */
   display?: GroupDisplay;
-  /** The nodes that failed through a command such as `kill leader`, oldest first, by the command that undoes it. */
-  readonly formerLeaders = new Map<string, string[]>();
+  /** The nodes that failed through a command such as `kill leader`, oldest first, by its undo, as in `start leader`. */
+  readonly formerNodes = new Map<string, string[]>();
+  /** The last key that a command named, to which `owner` refers. */
+  lastKey: string | undefined;
   readonly #listeners = new Set<() => void>();
 
   select(choice: { readonly use?: string; readonly focus?: string }): void {

@@ -2,22 +2,32 @@
 import { ownValue } from '../../protocol/util/records.js';
 import { PANEL_CHOICES } from '../commands/definitions/screen.js';
 import { type CommandName, type ParsedCommand, tryParseCommand } from '../commands/parser/index.js';
+import { isNodeWord, type NodeWord } from '../commands/parser/node-words.js';
 import { errorReply } from '../commands/runtime/execute.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { requireNode } from '../connection/command-call.js';
-import { LEADER_ALIAS } from '../connection/selection.js';
 import { followNodeLogs, type NodeWatcher } from '../health/node-logs.js';
 import { findClosestName } from '../syntax/closest-name.js';
 import { quoteTruncated, usageError } from '../syntax/usage-error.js';
 import type { ScreenContext } from './screen-context.js';
 import { BROWSER_KEY } from './state/browser-keys.js';
+import { selectCacheKeys } from './state/cache-keys.js';
 import { REWIND_KEY } from './state/key-bindings.js';
 import type { ScreenAction } from './state/reducer.js';
 import type { PanelName, ScreenState, TailOptions } from './state/screen-state.js';
-import { focusedGroup, sortedNodes } from './state/selectors.js';
+import { focusedGroup, isLive, sortedNodes } from './state/selectors.js';
 import type { ReducerStore } from './state/store.js';
 
 const VIEW_COMMANDS: readonly CommandName[] = ['panel', 'rewind', 'browse', 'clear', 'tail'];
+
+/** `owner` refers to the first key of the cache panel, which was used last. */
+function findDisplayedNode(word: NodeWord, state: ScreenState): string | undefined {
+  const group = focusedGroup(state);
+  if (word === 'leader') return ownValue(state.leaders, group);
+  if (word === 'follower')
+    return sortedNodes(state).find((node) => isLive(state, node) && node.groups[group]?.role === 'follower')?.id;
+  return [...(selectCacheKeys(state)[0]?.copies ?? [])].find(([, copy]) => ['M', 'E'].includes(copy.state))?.[0];
+}
 
 export class ViewCommands {
   readonly #context: ScreenContext;
@@ -75,10 +85,11 @@ export class ViewCommands {
   }
 
   /** Uses only what the screen displays, so that it never waits, and works in a rewind. @throws ConcordError */
-  #resolveNode(name: string): string {
+  #resolveNode(name: string): string | null {
     const state = this.#getDisplayed();
-    const isAlias = name === LEADER_ALIAS && ownValue(state.nodes, name) === undefined;
-    const id = isAlias ? (ownValue(state.leaders, focusedGroup(state)) ?? name) : name;
+    const isWord = isNodeWord(name) && ownValue(state.nodes, name) === undefined;
+    if (isWord && name === 'all') return null;
+    const id = (isWord ? findDisplayedNode(name, state) : undefined) ?? name;
     requireNode(id, sortedNodes(state));
     return id;
   }

@@ -99,8 +99,8 @@ const OUTPUT_DESCRIPTIONS: Readonly<Record<Extract<ResultFormat, string>, string
 };
 
 function renderReference(program: Command): Reference {
-  const pages = Object.entries(HELP_TOPICS).map(
-    ([title, names]) => [toFileName(title), renderTopic(title, names, program)] as const,
+  const pages = HELP_TOPICS.map(
+    ({ title, commands: names }) => [toFileName(title), renderTopic(title, names, program)] as const,
   );
   return { index: renderIndex(program), pages: new Map(pages) };
 }
@@ -111,7 +111,7 @@ function renderIndex(program: Command): string {
     INTRODUCTION,
     renderTable(
       ['Topic', 'Commands'],
-      Object.entries(HELP_TOPICS).map(([title, names]) => {
+      HELP_TOPICS.map(({ title, commands: names }) => {
         const page = `commands/${toFileName(title)}`;
         return [`[${title}](${page})`, renderLinks(names, page)];
       }),

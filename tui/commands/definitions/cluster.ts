@@ -28,7 +28,7 @@ import { markPartial } from './partial-results.js';
 import { omitEmptyZones, type StatusSummaryInput, summarizeStatus } from './status-summary.js';
 import { formatToleranceLines } from './tolerance-text.js';
 
-const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID, or `leader`' } as const;
+const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID, or a word such as `leader`' } as const;
 const GROUP_FLAG = {
   name: 'group',
   kind: 'group',

@@ -11,7 +11,7 @@ import { formatList } from '../../syntax/names.js';
 import type { PartitionSides } from '../../syntax/partition-sides.js';
 import { defineCommand } from './define-command.js';
 
-const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID, or `leader`' } as const;
+const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID, or a word such as `leader`' } as const;
 
 const FAULTS_FORMAT = { description: 'a table, or `no faults`', text: formatFaults } as const;
 const NEEDS_FAULTS_HELP =

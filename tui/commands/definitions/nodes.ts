@@ -55,7 +55,7 @@ function defineNodeCommand(
 ) {
   return defineCommand({
     section: 'nodes',
-    arguments: [{ name: 'node', kind: 'node', help: 'the node ID, or `leader`' }],
+    arguments: [{ name: 'node', kind: 'node', help: 'the node ID, or a word such as `leader`' }],
     effect: 'changes',
     returns: '{node, state, pid}',
     examples: [`${verb} n2`],

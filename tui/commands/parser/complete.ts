@@ -1,6 +1,5 @@
 /** Tab completion for a partially typed command line. */
 import { METRICS } from '../../../protocol/schema/metrics.js';
-import { LEADER_ALIAS } from '../../connection/selection.js';
 import {
   type ArgumentSpec,
   type CliCommandSpec,
@@ -11,9 +10,17 @@ import {
 import { formatValue } from '../../syntax/format-value.js';
 import { type LexedLine, lex, splitInlineFlag, type Token, textOf } from '../../syntax/lexer.js';
 import { LOCK_MODE_HELP } from '../../syntax/locks.js';
-import { getCommandDefinition, getSupportedFlags, listCommands, resolveCommandName } from './command-lookup.js';
+import {
+  type CommandName,
+  getCommandDefinition,
+  getSupportedFlags,
+  listCommands,
+  resolveCommandName,
+} from './command-lookup.js';
 import { completePath, type DirectoryLister, type TypedPath } from './complete-path.js';
+import { NODE_WORDS, nodeWordsOf } from './node-words.js';
 import { blankOutPrefixCommand, blankOutTokens, isPrefixCommand } from './prefix-commands.js';
+import { HELP_TOPICS } from './topics.js';
 
 export interface CompletionNames {
   readonly nodes: readonly string[];
@@ -120,7 +127,7 @@ function completeWord(line: string, cursor: number, names: CompletionNames): Com
   const preceding = current === null ? tokens : tokens.slice(0, -1);
   return {
     from,
-    candidates: filterByPrefix(prefix, findCandidates(lexed, getCommandDefinition(name), preceding, prefix, names)),
+    candidates: filterByPrefix(prefix, findCandidates(lexed, name, preceding, prefix, names)),
   };
 }
 
@@ -134,15 +141,16 @@ function isInsideLiteral(lexed: LexedLine, typed: string): boolean {
 
 function findCandidates(
   lexed: LexedLine,
-  spec: CliCommandSpec,
+  command: CommandName,
   preceding: readonly Token[],
   prefix: string,
   names: CompletionNames,
 ): readonly CompletionCandidate[] {
+  const spec = getCommandDefinition(command);
   const inCall = lexed.isCall && lexed.state !== 'closed';
   if (inCall) {
     const expectsArgument = lexed.state === 'item' || prefix !== '';
-    return expectsArgument ? completePositional(spec, preceding.length, preceding, names) : [];
+    return expectsArgument ? completePositional(command, preceding.length, preceding, names) : [];
   }
   if (preceding.some((token) => token.form === 'bare' && token.text === '--')) return [];
   const usedFlags = preceding
@@ -158,7 +166,7 @@ function findCandidates(
   if (prefix.startsWith('-')) return unusedFlags;
   const position = countPositionals(preceding, flags);
   const argument = lexed.isCall ? undefined : spec.arguments[position];
-  const argumentCandidates = lexed.isCall ? [] : completePositional(spec, position, preceding, names);
+  const argumentCandidates = lexed.isCall ? [] : completePositional(command, position, preceding, names);
   const canEnd =
     prefix === '' && argumentCandidates.length === 0 && (argument === undefined || argument.optional === true);
   return canEnd
@@ -184,33 +192,43 @@ function countPositionals(preceding: readonly Token[], flags: readonly FlagSpec[
 
 /** Returns candidates for the argument at `position`. A variadic argument repeats, without duplicate values. */
 function completePositional(
-  spec: CliCommandSpec,
+  command: CommandName,
   position: number,
   preceding: readonly Token[],
   names: CompletionNames,
 ): readonly CompletionCandidate[] {
+  const spec = getCommandDefinition(command);
   const last = spec.arguments.at(-1);
   if (last === undefined || !isVariadic(last.kind) || position < spec.arguments.length - 1)
-    return completeArgument(spec.arguments[position], names);
+    return completeArgument(spec.arguments[position], names, command);
   return completeArgument(last, names).filter(({ text }) => !preceding.some((token) => token.text === text));
 }
 
 function completeArgument(
   argument: ArgumentSpec | FlagSpec | undefined,
   names: CompletionNames,
+  command?: CommandName,
 ): readonly CompletionCandidate[] {
   if (argument === undefined) return [];
   const choices = Object.entries(argument.choices ?? {}).map(([text, choice]) => ({ text, help: choice.help }));
   const keywords = ('keywords' in argument ? (argument.keywords ?? []) : []).map((text) => ({ text, help: '' }));
-  return [...choices, ...completeByKind(argument.kind, names), ...keywords];
+  return [...choices, ...completeByKind(argument.kind, names, command), ...keywords];
 }
 
-function completeByKind(kind: ArgumentSpec['kind'], names: CompletionNames): readonly CompletionCandidate[] {
+function completeByKind(
+  kind: ArgumentSpec['kind'],
+  names: CompletionNames,
+  command?: CommandName,
+): readonly CompletionCandidate[] {
   switch (kind) {
     case 'word':
-      return completeCommandName(false);
+      return [
+        ...completeCommandName(false),
+        ...HELP_TOPICS.map(({ name, title }) => ({ text: name, help: `topic: ${title}` })),
+        { text: 'all', help: 'list all commands' },
+      ];
     case 'node':
-      return completeNode(names);
+      return completeNode(names, 'a node', command);
     case 'group':
       return names.groups.map((text) => ({ text, help: 'a Raft group' }));
     case 'lock':
@@ -254,9 +272,9 @@ function completeByKind(kind: ArgumentSpec['kind'], names: CompletionNames): rea
   }
 }
 
-function completeNode({ nodes }: CompletionNames, help = 'a node'): CompletionCandidate[] {
-  const alias = { text: LEADER_ALIAS, help: 'the leader of the displayed Raft group' };
-  return [...nodes.map((text) => ({ text, help })), ...(nodes.includes(LEADER_ALIAS) ? [] : [alias])];
+function completeNode({ nodes }: CompletionNames, help = 'a node', command?: CommandName): CompletionCandidate[] {
+  const words = nodeWordsOf(command).filter((word) => !nodes.includes(word));
+  return [...nodes.map((text) => ({ text, help })), ...words.map((text) => ({ text, help: NODE_WORDS[text] }))];
 }
 
 /** Keeps only names that need no quotes, because completion cannot insert an opening quote. */

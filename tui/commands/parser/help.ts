@@ -9,9 +9,10 @@ import {
   listCommands,
   resolveCommandName,
 } from './command-lookup.js';
+import { NODE_WORDS, nodeWordsOf } from './node-words.js';
 import { blankOutPrefixCommand } from './prefix-commands.js';
 import { formatDefinitionList, wrapParagraph } from './text-layout.js';
-import { HELP_TOPICS, isShellOnly, SHELL_ONLY_COMMANDS } from './topics.js';
+import { HELP_TOPICS, type HelpTopic, isShellOnly, SHELL_ONLY_COMMANDS } from './topics.js';
 import { explainUnknownCommand } from './unknown-command.js';
 
 /** Returns a command's usage line, such as `log [n=20] [--from index] [--group group]`. */
@@ -31,24 +32,38 @@ export function usageForLine(line: string): string {
 }
 
 export function help(command?: string, formatExample = (example: string, _name: CommandName) => example): string {
-  if (command === undefined) return formatCommandList();
+  if (command === undefined || command === 'all') return formatCommandList();
+  const topic = HELP_TOPICS.find(({ name }) => name === command);
+  if (topic !== undefined) return formatTopic(topic);
   const name = resolveCommandName(command);
   if (name === undefined) throw explainUnknownCommand(command, 0);
   const spec = getCommandDefinition(name);
   return formatCommandHelp(name, { ...spec, examples: spec.examples.map((example) => formatExample(example, name)) });
 }
 
-function formatCommandList(): string {
+/** The TUI's plain `help`, which must fit below the panels of an 80x24 screen. */
+export function formatOverview(): string {
+  return [
+    'Type `help <command>`, `help <topic>` or `help all`. F1 shows the keys.',
+    'enqueue(x)  add x to the queue     acquire name     acquire a lock',
+    'dequeue     take the oldest value  write key value  write a cached key',
+    'log         show the Raft log      read key @n2     read it on node n2',
+    wrapText(`Topics: ${HELP_TOPICS.map(({ name }) => name).join(', ')}`),
+  ].join('\n');
+}
+
+function formatTopic({ title, commands }: HelpTopic): string {
   const width = Math.max(...listCommands().map(([name]) => name.length));
-  const topics = Object.entries(HELP_TOPICS).flatMap(([title, names]) => {
-    const rows = names.flatMap((name) =>
-      isShellOnly(name) ? [] : `  ${name.padEnd(width)}  ${getCommandDefinition(name).help}`,
-    );
-    return rows.length === 0 ? [] : [`${title}:`, ...rows].join('\n');
-  });
+  const rows = commands.flatMap((name) =>
+    isShellOnly(name) ? [] : `  ${name.padEnd(width)}  ${getCommandDefinition(name).help}`,
+  );
+  return [`${title}:`, ...rows].join('\n');
+}
+
+function formatCommandList(): string {
   const flags = GLOBAL_FLAGS.map((flag) => [formatFlag(flag), flag.help] as const);
   return [
-    ...topics,
+    ...HELP_TOPICS.map(formatTopic),
     wrapText(`Available only in a shell (see \`concord --help\`): ${SHELL_ONLY_COMMANDS.join(', ')}.`),
     `Common flags:\n${formatDefinitionList(flags, HELP_WIDTH)}`,
     wrapText(SYNTAX_HELP),
@@ -80,11 +95,17 @@ function formatCommandHelp(name: CommandName, spec: CliCommandSpec): string {
     `${formatUsage(name)}\n${spec.help}${spec.aliases === undefined ? '' : ` (also: ${spec.aliases.join(', ')})`}`,
     wrapText(spec.details),
     formatDefinitionList(describeParameters(spec), HELP_WIDTH),
+    spec.arguments.some(({ kind }) => kind === 'node' || kind === 'sides') ? formatNodeWords(name) : '',
     `returns ${spec.returns}`,
     spec.failsIf === undefined ? '' : wrapText(`In a shell, the exit code is also 1 if ${spec.failsIf}.`),
     ['Examples:', ...spec.examples.map((example) => `  ${example}`)].join('\n'),
   ];
   return parts.filter((part) => part !== '').join('\n\n');
+}
+
+function formatNodeWords(name: CommandName): string {
+  const words = nodeWordsOf(name).map((word) => [word, NODE_WORDS[word]] as const);
+  return `Instead of a node ID:\n${formatDefinitionList(words, HELP_WIDTH)}`;
 }
 
 export function describeParameters(spec: CliCommandSpec): (readonly [string, string])[] {

@@ -6,13 +6,14 @@ import { DEFAULT_PLACE, errorTextOf } from '../../syntax/advice.js';
 import type { CliCommandSpec } from '../../syntax/command-spec.js';
 import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '../parser/command-lookup.js';
 import { needsConfirmation } from '../parser/confirm.js';
-import { formatUsage, help } from '../parser/help.js';
+import { formatOverview, formatUsage, help } from '../parser/help.js';
 import { parseCommand } from '../parser/parse.js';
+import { runOnAllNodes } from './all-nodes.js';
 import { runWithBullMQNames } from './bullmq-names.js';
 import { isDataCommand, runInGroup } from './command-group.js';
 import { cliHint, usageHint } from './error-hints.js';
 import { rewordError } from './error-wording.js';
-import { namesLeader, withLeaderId } from './leader-alias.js';
+import { resolveNodeWords } from './node-resolver.js';
 import { withQuorumHint } from './quorum-hint.js';
 import type { Reply } from './reply.js';
 import { rawValuesOf } from './reply-presentation.js';
@@ -38,7 +39,7 @@ export async function executeCommand(
 ): Promise<Reply> {
   const started = performance.now();
   const { place } = context;
-  const getHelp = (name: string | undefined) => helpResult(name, place);
+  const getHelp = (name: string | undefined) => helpResult(name, context);
   let command = typed;
   const elapsed = () => (command.effect === 'none' ? null : roundToMicroseconds(performance.now() - started));
   let call = new CommandCall({ ...command, node: null }, context, signal, getHelp);
@@ -46,13 +47,16 @@ export async function executeCommand(
   try {
     const rejection = findPreconditionError(command, context);
     if (rejection !== null) throw rejection;
-    if (namesLeader(command)) command = await withLeaderId(command, call);
+    const resolved = await resolveNodeWords(command, call);
+    command = resolved.command;
     if (command.node !== null) call = new CommandCall(command, context, signal, getHelp);
     const definition = getCommandDefinition(command.word);
     if (!SECTIONS_SKIPPING_BOOTSTRAP.has(definition.section)) await call.awaitBootstrap();
     if (call.node !== undefined && isDataCommand(command)) await call.awaitConnection(call.node);
     const invoke = () =>
-      runInGroup(command, call, async () => runWithBullMQNames(await withStoredUnicodeForms(command, call), call));
+      resolved.namesAll
+        ? runOnAllNodes(command, call)
+        : runInGroup(command, call, async () => runWithBullMQNames(await withStoredUnicodeForms(command, call), call));
     const { ahead } = command;
     const outcome =
       ahead === undefined
@@ -107,9 +111,12 @@ const SECTIONS_SKIPPING_BOOTSTRAP: ReadonlySet<string> = new Set<CliCommandSpec[
   'terminal',
 ]);
 
-function helpResult(commandName: string | undefined, { kind } = DEFAULT_PLACE): object {
+function helpResult(commandName: string | undefined, { place = DEFAULT_PLACE, view }: CommandContext): object {
   const name = commandName === undefined ? undefined : resolveCommandName(commandName);
-  const text = help(commandName, (example, word) => adaptExample(example, word, kind));
+  const text =
+    commandName === undefined && view.display !== undefined
+      ? formatOverview()
+      : help(commandName, (example, word) => adaptExample(example, word, place.kind));
   return { word: name ?? null, usage: formatUsage(name ?? 'help'), text };
 }
 

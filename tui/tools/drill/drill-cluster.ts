@@ -4,7 +4,7 @@ import type { NodeState } from '../../../protocol/schema/node-state.js';
 import type { ParsedCommand } from '../../commands/parser/command-lookup.js';
 import { parseCommand } from '../../commands/parser/parse.js';
 import { executeCommand, executeLine } from '../../commands/runtime/execute.js';
-import { awaitLeader } from '../../commands/runtime/leader-alias.js';
+import { awaitLeader } from '../../commands/runtime/node-resolver.js';
 import { CommandCall, type CommandContext } from '../../connection/command-call.js';
 import { type ClusterStatus, fetchClusterStatus, fetchStatusOnce } from '../../health/cluster-status.js';
 import { isRunningWithArgs, isSuspended } from '../../supervisor/processes.js';

@@ -1,6 +1,7 @@
 /** Classifies the commands of a drill, and derives the faults that the nodes list after each of them. */
 import type { Fault } from '../../../protocol/schema/node-state.js';
 import type { CommandName, ParsedCommand } from '../../commands/parser/command-lookup.js';
+import { isRepair } from '../../commands/runtime/node-resolver.js';
 import { type ClusterObservation, listNodeIds, listStates, stateOf } from './drill-cluster.js';
 
 const FAULT_WORDS = [
@@ -19,13 +20,6 @@ export interface NodeFault {
 
 export function isFault(command: ParsedCommand): command is FaultCommand {
   return (FAULT_WORDS as readonly string[]).includes(command.word) && !isRepair(command);
-}
-
-/** True if the command ends a fault. */
-export function isRepair(command: ParsedCommand): boolean {
-  if (command.word === 'slow') return command.arguments.time === 0;
-  if (command.word === 'lose') return command.arguments.part === 0;
-  return ['start', 'resume', 'heal'].includes(command.word);
 }
 
 /** Returns the nodes that a fault or repair is aimed at: for a partition, its left side. Empty if it names no node. */

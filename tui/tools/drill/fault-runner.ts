@@ -2,17 +2,18 @@
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ParsedCommand } from '../../commands/parser/command-lookup.js';
 import { errorReply } from '../../commands/runtime/execute.js';
+import { isRepair, listNodeWords } from '../../commands/runtime/node-resolver.js';
 import type { CommandContext } from '../../connection/command-call.js';
 import { AUTO_SELECTION } from '../../connection/selection.js';
 import type { BatchClock, StepExecutor } from '../batch/attempt.js';
 import type { StepReply } from '../batch/step-result.js';
 import { awaitRecovery, type CleanupEnvironment, type CleanupResult, undoFaults } from './cleanup.js';
 import { type ClusterObservation, type DrillCluster, listNodeIds } from './drill-cluster.js';
-import { isFault, isRepair, listTargets } from './fault-commands.js';
+import { isFault, listTargets } from './fault-commands.js';
 import { FaultLedger } from './fault-ledger.js';
 import { type FaultReport, FaultWitness } from './fault-witness.js';
 import { describeLostQuorums } from './lost-quorums.js';
-import { listNodeWords, NodeWords, type ResolvedCommand } from './node-words.js';
+import { NodeWords, type ResolvedCommand } from './node-words.js';
 import { describeFaultStep } from './step-text.js';
 
 const POLL_INTERVAL_MS = 100;

@@ -1,20 +1,19 @@
 /** Resolves the words with which a drill names nodes by their part in the load, unless a node has such an ID. */
 import { ConcordError } from '../../../protocol/errors.js';
-import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import type { CommandName, ParsedCommand } from '../../commands/parser/command-lookup.js';
-import { listNamedNodes, mapNodes, UNDO_COMMANDS } from '../../commands/runtime/leader-alias.js';
+import type { NodeWord } from '../../commands/parser/node-words.js';
+import {
+  isRepair,
+  listFollowers,
+  listNodeWords,
+  mapNodes,
+  UNDO_COMMANDS,
+} from '../../commands/runtime/node-resolver.js';
 import type { CommandContext } from '../../connection/command-call.js';
-import { LEADER_ALIAS } from '../../connection/selection.js';
-import { findLeader, findLeaderId } from '../../health/cluster-status.js';
 import type { BatchClock } from '../batch/attempt.js';
 import { type ClusterObservation, type DrillCluster, listNodeIds, listStates } from './drill-cluster.js';
-import { isFault, isRepair } from './fault-commands.js';
+import { isFault } from './fault-commands.js';
 import { RESOURCE_NAME } from './load.js';
-
-export const FOLLOWER_WORD = 'follower';
-export const OWNER_WORD = 'owner';
-export const ALL_WORD = 'all';
-const SINGLE_NODE_WORDS: readonly string[] = [LEADER_ALIAS, FOLLOWER_WORD, OWNER_WORD];
 
 const POLL_INTERVAL_MS = 20;
 const REMEMBERED_FAULTS_MAX = 64;
@@ -30,14 +29,6 @@ interface EarlierFault {
   readonly word: string;
   readonly ids: readonly string[];
   readonly undoneBy: CommandName | undefined;
-}
-
-/** Returns the words in a command that stand for nodes, in a cluster whose nodes have these IDs. */
-export function listNodeWords(command: ParsedCommand, ids: readonly string[]): string[] {
-  const acceptsAll = (isFault(command) || isRepair(command)) && !['partition', 'remove'].includes(command.word);
-  return [...new Set(listNamedNodes(command))].filter(
-    (name) => !ids.includes(name) && (SINGLE_NODE_WORDS.includes(name) || (name === ALL_WORD && acceptsAll)),
-  );
 }
 
 export class NodeWords {
@@ -60,6 +51,8 @@ export class NodeWords {
     const idsByWord = new Map<string, readonly string[]>();
     let commands = [command];
     for (const word of listNodeWords(command, nodeIds)) {
+      // Only faults are recorded and verified node by node.
+      if (word === 'all' && !isFault(command) && !isRepair(command)) continue;
       const ids = this.#findEarlierFault(word, command)?.ids ?? (await this.#find(word, command, context, signal));
       idsByWord.set(word, ids);
       commands = commands.flatMap((each) => ids.map((id) => mapNodes(each, (node) => (node === word ? id : node))));
@@ -87,17 +80,17 @@ export class NodeWords {
     );
   }
 
-  async #find(word: string, command: ParsedCommand, context: CommandContext, signal: AbortSignal): Promise<string[]> {
+  async #find(word: NodeWord, command: ParsedCommand, context: CommandContext, signal: AbortSignal): Promise<string[]> {
     const cluster = this.#cluster;
-    if (word === LEADER_ALIAS) return [await cluster.findLeader(command, context, signal)];
+    if (word === 'leader') return [await cluster.findLeader(command, context, signal)];
     const deadline = this.#clock.now() + (command.flags.timeout ?? context.options.timeout_ms);
     for (;;) {
       const observation = await cluster.observe();
       const ids =
-        word === ALL_WORD
+        word === 'all'
           ? listAll(command, observation)
-          : word === FOLLOWER_WORD
-            ? listFollowers(observation, cluster.group).slice(0, 1)
+          : word === 'follower'
+            ? listFollowers(observation.status, cluster.group).slice(0, 1)
             : await this.#findOwner(observation, signal);
       if (ids.length > 0) return ids;
       if (signal.aborted) throw new ConcordError('CANCELLED', 'the command was cancelled', { definite: true });
@@ -113,9 +106,9 @@ export class NodeWords {
   }
 }
 
-function describePart(word: string, { group }: DrillCluster): string {
-  if (word === ALL_WORD) return 'is left';
-  return word === FOLLOWER_WORD ? `follows a leader of ${group}` : `owns the key ${RESOURCE_NAME}`;
+function describePart(word: NodeWord, { group }: DrillCluster): string {
+  if (word === 'all') return 'is left';
+  return word === 'follower' ? `follows a leader of ${group}` : `owns the key ${RESOURCE_NAME}`;
 }
 
 /** A fault skips the nodes that are already down, and a repair the nodes that do not need it. */
@@ -124,14 +117,4 @@ function listAll(command: ParsedCommand, observation: ClusterObservation): strin
   if (command.word === 'start') return listNodeIds(observation).filter((id) => !processes?.has(id));
   if (command.word === 'resume') return listNodeIds(observation).filter((id) => processes?.get(id)?.isPaused);
   return listStates(observation).map(({ node }) => node);
-}
-
-/** Returns the voters that follow the group's leader. The leader for locks is last, because it also serves the load. */
-function listFollowers(observation: ClusterObservation, group: string): string[] {
-  const leader = findLeader(observation.status, group)?.id;
-  const lockLeader = findLeaderId(observation.status, COORDINATION_GROUP);
-  return listStates(observation)
-    .filter(({ groups }) => groups[group]?.role === 'follower' && groups[group].leader === leader)
-    .map(({ node }) => node)
-    .sort((a, b) => Number(a === lockLeader) - Number(b === lockLeader));
 }

@@ -1,7 +1,7 @@
 /** Rejects a drill whose cluster cannot have the faults that the file declares, before anything runs. */
 import type { CommandName, ParsedCommand } from '../../commands/parser/command-lookup.js';
 import { parseCommand } from '../../commands/parser/parse.js';
-import { listNamedNodes } from '../../commands/runtime/leader-alias.js';
+import { isRepair, listNamedNodes, listNodeWords } from '../../commands/runtime/node-resolver.js';
 import { pluralize } from '../../format/format.js';
 import { isUp } from '../../health/cluster-status.js';
 import { tryOr } from '../../platform/control-flow.js';
@@ -11,8 +11,7 @@ import type { Batch, BatchClient, BatchStep, RunStep } from '../batch/batch.js';
 import { BatchErrors, invalidBatchError } from '../batch/source.js';
 import { fillCommand } from '../batch/template.js';
 import { type ClusterObservation, listNodeIds, listStates, stateOf } from './drill-cluster.js';
-import { isFault, isListed, isRepair, listExpectedFaults, listTargets } from './fault-commands.js';
-import { FOLLOWER_WORD, listNodeWords } from './node-words.js';
+import { isFault, isListed, listExpectedFaults, listTargets } from './fault-commands.js';
 
 /** Stands for a captured variable, whose value is unknown before the drill runs. No node can have this ID. */
 const CAPTURED = '_captured';
@@ -142,10 +141,14 @@ function findSizeObstacle(
   const ids = listNodeIds(cluster);
   if (target.kind === 'temp' && ids.length < target.nodes && TAKES_NODE_OUT.includes(command.word))
     return `the drill is written for ${target.nodes} nodes, but the cluster has ${pluralize(ids.length, 'node')}; run the drill on its temporary cluster`;
+  const needed = target.kind === 'temp' ? Math.min(target.replicas ?? 0, target.nodes) : 0;
+  const replicas = cluster.status.members.find(({ state }) => state?.replicas)?.state?.replicas ?? needed;
+  if (replicas < needed && TAKES_NODE_OUT.includes(command.word))
+    return `the drill is written for ${needed} replicas, but the cluster has ${replicas}; run the drill on its temporary cluster`;
   if (ids.length > 1 || earlier.some(({ word }) => word === 'add')) return null;
   const isLinkFault = ['partition', 'lose'].includes(command.word) || (command.word === 'slow' && !command.flags.disk);
   if (isLinkFault) return 'a cluster of one node has no links between nodes; use a cluster of 3 nodes';
-  const needsFollower = listNodeWords(command, ids).includes(FOLLOWER_WORD);
+  const needsFollower = listNodeWords(command, ids).includes('follower');
   return needsFollower ? 'a cluster of one node has no follower; use a cluster of 3 nodes' : null;
 }
 

@@ -9,7 +9,7 @@ import type { StepReply } from '../batch/step-result.js';
 import { type ClusterObservation, stateOf } from './drill-cluster.js';
 import { isFault, listOtherSide, listTargets } from './fault-commands.js';
 import { RESOURCE_NAME } from './load.js';
-import { OWNER_WORD, type ResolvedCommand } from './node-words.js';
+import type { ResolvedCommand } from './node-words.js';
 
 /** Describes the reply to a step that has passed. Returns '' if the reply speaks for itself, as a stored value does. */
 export function describeReply(reply: StepReply): string {
@@ -50,7 +50,7 @@ export function describeFaultStep(
   const ids = commands.flatMap(listTargets);
   const [node = ''] = ids;
   const role = stateOf(before, node)?.groups[group]?.role;
-  const part = idsByWord.has(OWNER_WORD)
+  const part = idsByWord.has('owner')
     ? `the owner of the key ${RESOURCE_NAME}`
     : role === 'leader' || role === 'follower'
       ? `${role === 'leader' ? 'the' : 'a'} ${role} of ${group}`

@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import { createProgram, type ProgramActions, runProgram } from '../../../../../tui/cli/program.js';
 import { listCommands, resolveCommandName } from '../../../../../tui/commands/parser/command-lookup.js';
 import { FOREIGN_COMMANDS } from '../../../../../tui/commands/parser/foreign-commands.js';
+import { formatOverview } from '../../../../../tui/commands/parser/help.js';
 import { help, parseCommand } from '../../../../../tui/commands/parser/index.js';
 import { HELP_TOPICS, SHELL_ONLY_COMMANDS } from '../../../../../tui/commands/parser/topics.js';
 import { failureOf } from '../../../../support/failure.js';
@@ -19,16 +20,18 @@ async function lineFromShell(args: readonly string[]): Promise<string> {
 
 describe('help topics', () => {
   it('lists every subcommand under exactly one topic', () => {
-    expect(Object.values(HELP_TOPICS).flat()).to.have.members(program.commands.map((command) => command.name()));
-    expect(Object.values(HELP_TOPICS).flat()).to.have.members([
+    expect(HELP_TOPICS.flatMap(({ commands }) => commands)).to.have.members(
+      program.commands.map((command) => command.name()),
+    );
+    expect(HELP_TOPICS.flatMap(({ commands }) => commands)).to.have.members([
       ...listCommands().map(([name]) => name),
       ...SHELL_ONLY_COMMANDS,
     ]);
   });
 
   it('lists the topics in the same order in `concord --help` and at the prompt', () => {
-    const extractTitles = (text: string) => text.split('\n').filter((line) => line.slice(0, -1) in HELP_TOPICS);
-    const titles = Object.keys(HELP_TOPICS).map((title) => `${title}:`);
+    const extractTitles = (text: string) => text.split('\n').filter((line) => titles.includes(line));
+    const titles = HELP_TOPICS.map(({ title }) => `${title}:`);
     expect(extractTitles(program.helpInformation())).to.deep.equal(titles);
     expect(extractTitles(help())).to.deep.equal(titles);
   });
@@ -112,5 +115,21 @@ describe('a shell-only command at the prompt', () => {
   it('fails with a hint to run it in a shell', () => {
     expect(failureOf(() => parseCommand('doctor')).message).to.contain('`concord doctor --help`');
     expect(failureOf(() => help('with-lock')).message).to.contain('`concord with-lock --help`');
+  });
+});
+
+describe('the help overview of the TUI', () => {
+  it('fits 7 rows of 72 columns', () => {
+    expect(formatOverview()).to.match(/^(.{1,72}(\n|$)){1,7}$/);
+  });
+
+  it('names topics that `help` lists, and that hide no command', () => {
+    const commands = listCommands().flatMap(([name, { aliases = [] }]) => [name, ...aliases]);
+    for (const { name, title } of HELP_TOPICS) {
+      expect(formatOverview()).to.include(name);
+      expect([...commands, ...SHELL_ONLY_COMMANDS]).not.to.include(name);
+      expect(help(name)).to.include(`${title}:\n  `);
+      expect(help('all')).to.include(help(name));
+    }
   });
 });

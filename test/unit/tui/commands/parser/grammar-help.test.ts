@@ -31,7 +31,7 @@ describe('command completion', () => {
   });
 
   it('completes arguments by their type, in both shell and call syntax', () => {
-    expect(completionsFor('transfer ')).to.deep.equal(['n1', 'n2', 'n3', 'leader']);
+    expect(completionsFor('transfer ')).to.deep.equal(['n1', 'n2', 'n3', 'leader', 'follower', 'owner']);
     expect(completionsFor('transfer(n')).to.deep.equal(['n1', 'n2', 'n3']);
     expect(completionsFor('use a')).to.deep.equal(['auto']);
     const queues = complete('consume ', 8, { ...completionNames, activeQueues: ['default', 'jobs'] }).candidates;
@@ -56,8 +56,8 @@ describe('command completion', () => {
   it('completes both sides of a partition, and offers no node twice', () => {
     const at = (line: string) =>
       complete(line, line.length, completionNames).candidates.map((candidate) => candidate.text);
-    expect(at('partition ')).to.deep.equal(['n1', 'n2', 'n3', 'leader', '|']);
-    expect(at('partition n1 | n2 ')).to.deep.equal(['n3', 'leader']);
+    expect(at('partition ')).to.deep.equal(['n1', 'n2', 'n3', 'leader', 'follower', 'owner', '|']);
+    expect(at('partition n1 | n2 ')).to.deep.equal(['n3', 'leader', 'follower', 'owner']);
     expect(at('partition n1 --')).to.deep.equal(['--one-way', '--json', '--timeout']);
     expect(at('partition(n1, |, n')).to.deep.equal(['n2', 'n3']);
     expect(completionsFor('slow n2 2')).to.deep.equal(['200ms', '2m']);
@@ -84,7 +84,7 @@ describe('command completion', () => {
   });
 
   it('completes node IDs after @', () => {
-    expect(completionsFor('status @')).to.deep.equal(['@n1', '@n2', '@n3', '@leader']);
+    expect(completionsFor('status @')).to.deep.equal(['@n1', '@n2', '@n3', '@leader', '@follower', '@owner']);
     expect(completionsFor('size() @n2')).to.deep.equal(['@n2']);
   });
 

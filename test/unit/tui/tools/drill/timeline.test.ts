@@ -5,10 +5,10 @@ import { formatDrillStep } from '../../../../../tui/cli/drill-mode.js';
 import { INCLUDED_DRILLS } from '../../../../../tui/commands/definitions/batches.js';
 import { parseCommand } from '../../../../../tui/commands/parser/parse.js';
 import { errorReply } from '../../../../../tui/commands/runtime/execute.js';
+import { listNodeWords } from '../../../../../tui/commands/runtime/node-resolver.js';
 import { countSteps } from '../../../../../tui/tools/batch/batch.js';
 import { parseBatch } from '../../../../../tui/tools/batch/read.js';
 import { readDrill } from '../../../../../tui/tools/drill/included-drills.js';
-import { listNodeWords } from '../../../../../tui/tools/drill/node-words.js';
 import { describeReply } from '../../../../../tui/tools/drill/step-text.js';
 import { FakeDrillCluster } from '../../../../support/tui/fake-drill-cluster.js';
 
