@@ -9,19 +9,6 @@ const COHERENCE_FILE = 'node/services/cache/coherence-service.ts';
 
 const directedTest = (title: string): DirectedTest => ({ file: 'test/simulation/cache-coherence.ci.test.ts', title });
 
-const IGNORED_LEASE_EDITS = [
-  {
-    file: CACHE_HOST_FILE,
-    before: 'return this.#session.hasValidLease(now_ms) ? this.controller.tryHit(key, now_ms) : undefined;',
-    after: 'return this.controller.tryHit(key, now_ms);',
-  },
-  {
-    file: CONTROLLER_FILE,
-    before: 'now_ms >= line.safeRecord.expiresAt_ms || !this.#hasLease)',
-    after: 'now_ms >= line.safeRecord.expiresAt_ms)',
-  },
-];
-
 export const CACHE_MUTATIONS: readonly Mutation[] = [
   {
     name: 'shutdown-breaks-quorum-before-flush',
@@ -192,7 +179,18 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     name: 'cache-hits-after-lease-expiry',
     description: 'A cache serves hits although its session may have ended and other caches may have written since.',
     source: "Concord's cache model; Raft thesis 6.4.1: leases and clocks",
-    edits: IGNORED_LEASE_EDITS,
+    edits: [
+      {
+        file: CACHE_HOST_FILE,
+        before: 'return this.#session.hasValidLease(now_ms) ? this.controller.tryHit(key, now_ms) : undefined;',
+        after: 'return this.controller.tryHit(key, now_ms);',
+      },
+      {
+        file: CONTROLLER_FILE,
+        before: 'now_ms >= line.safeRecord.expiresAt_ms || !this.#hasLease)',
+        after: 'now_ms >= line.safeRecord.expiresAt_ms)',
+      },
+    ],
     caughtBy: {
       file: 'test/simulation/recall-and-revocation.ci.test.ts',
       title: 'never lets a near cache that cannot receive recalls serve an overwritten value',
@@ -203,7 +201,14 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     description:
       "A partitioned node's cache serves its copy after its lease has ended, while other nodes accept writes.",
     source: "Concord's cache model; Raft thesis 6.4.1: leases and clocks",
-    edits: IGNORED_LEASE_EDITS,
+    edits: [
+      {
+        file: CACHE_HOST_FILE,
+        before: 'return this.#session.hasValidLease(now_ms) ?',
+        after: 'return this.#isNodeCache || this.#session.hasValidLease(now_ms) ?',
+      },
+      { file: CONTROLLER_FILE, before: '.expiresAt_ms || !this.#hasLease)', after: '.expiresAt_ms)' },
+    ],
     caughtBy: {
       file: 'test/integration/partition-drill.full.test.ts',
       title: 'reads no stale value from the isolated cache',
