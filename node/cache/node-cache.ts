@@ -13,7 +13,9 @@ import { ConcordError, type ErrorCode, type ErrorDetails } from '../../protocol/
 import type { Env } from '../../protocol/platform/env.js';
 import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
 import type { CacheState } from '../../protocol/schema/node-state.js';
+import { majorityOf } from '../../protocol/schema/primitives/replication.js';
 import { type LineState, READ_FLAGS } from '../../protocol/schema/services/cache.js';
+import { shardGroupName, shardGroupNames, shardOf } from '../../protocol/schema/shards.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import { isLargeValue, type Requester, sendFailure, toFailureFields } from '../network/client.js';
 import { serveAgain } from '../network/serve-again.js';
@@ -86,6 +88,8 @@ export interface NodeCacheHost {
   isLowOnSpace(key: string): boolean;
   /** True if this node's replica of the key's shard, if it has one, shows that no cache can own the key. */
   isWriteThrough?(key: string): boolean;
+  /** Returns the nodes on which the cluster map places a shard. */
+  replicasOf?(group: string): readonly string[];
 }
 
 export interface CacheSettings {
@@ -109,6 +113,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly #replication: BackupReplication;
   readonly #onStatusChanged: () => void;
   readonly #isLowOnSpace: (key: string) => boolean;
+  readonly #replicasOf: (group: string) => readonly string[];
   readonly #deduplicator: WriteDeduplicator<PendingCacheRequest>;
   readonly #backlog = new WriteBacklog();
   #queuedReads: { readonly client: Requester; readonly message: CacheRead }[] = [];
@@ -122,12 +127,13 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     id: string,
     env: Env,
     settings: CacheSettings,
-    { nodes, onStatusChanged, peers, isLowOnSpace, isWriteThrough = () => false }: NodeCacheHost,
+    { nodes, onStatusChanged, peers, isLowOnSpace, isWriteThrough = () => false, replicasOf = () => [] }: NodeCacheHost,
     buffers = AMPLE_BUFFER_LIMITS,
   ) {
     this.#peers = peers;
     this.#onStatusChanged = onStatusChanged;
     this.#isLowOnSpace = isLowOnSpace;
+    this.#replicasOf = replicasOf;
     const identity = { clientId: `cache:${id}`, cluster: '', nodes };
     this.host = new CacheHost({ ...settings, ...identity, canOwn: true, isWriteThrough }, env, this);
     this.#replication = new BackupReplication(this.host, peers, buffers.cache_backup_bytes_max);
@@ -410,8 +416,33 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   /** If this cache's session may have expired, fails the unstarted requests so that clients retry on another node. */
   #checkLease(): void {
     if (!this.host.hasLease())
-      for (const request of this.host.controller.abandonRequests()) this.onError(request, lostContactError());
+      for (const request of this.host.controller.abandonRequests()) this.onError(request, this.#lostContactError());
+    else for (const group of shardGroupNames(this.host.links.shards)) this.#failIfUnreachable(group);
     if (this.#pendingRequests.size > 0) this.host.timers.set(this.#leaseTimer, LEASE_CHECK_INTERVAL_MS);
+  }
+
+  #lostContactError(): ConcordError {
+    const cause = 'it has no lease, because it cannot reach a leader of the coordination group';
+    return new ConcordError(
+      'NO_LEADER',
+      `the cache of ${this.#peers.self} has lost contact with the cluster: ${cause}`,
+    );
+  }
+
+  /** Fails the unstarted requests for a shard whose majority is out of reach. A client may still reach that majority. */
+  #failIfUnreachable(group: string): void {
+    const { links, controller } = this.host;
+    if (links.leaderLink(group) !== undefined) return;
+    const { self } = this.#peers;
+    const replicas = this.#replicasOf(group);
+    const missing = replicas.filter((id) => id !== self && !this.#peers.isUp(id));
+    if (missing.length === 0 || replicas.length - missing.length >= majorityOf(replicas.length)) return;
+    const message = `the cache of ${self} cannot reach a majority of shard ${group}: no connection to ${missing.join(', ')}`;
+    const error = new ConcordError('NO_LEADER', message, { details: { unreachable_shard: group } });
+    const keys = [...this.#pendingRequests]
+      .map(({ key }) => key)
+      .filter((key) => shardGroupName(shardOf(key, links.shards)) === group);
+    for (const request of controller.abandonRequests(keys)) this.onError(request, error);
   }
 
   /** Records a write's outcome before responding, because the client may have resent it on a new connection. */
@@ -440,7 +471,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     if (request.writer === 0)
       error = this.host.hasLease()
         ? new ConcordError('DEADLINE', 'timed out waiting for the current value of the key')
-        : lostContactError();
+        : this.#lostContactError();
     // A write that ran after its caller has given up would add to the backlog that has made it time out.
     const isSameWrite = ({ writer, sequence }: PendingCacheRequest) =>
       writer === request.writer && sequence === request.sequence;
@@ -452,10 +483,6 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   #failWithoutRecording(request: PendingCacheRequest, error: ConcordError): void {
     this.#respond(request, { kind: 'failure', correlation: request.correlation, ...toFailureFields(error) });
   }
-}
-
-function lostContactError(): ConcordError {
-  return new ConcordError('NO_LEADER', "this node's cache has lost contact with the cluster");
 }
 
 function createReply(correlation: number, result: Buffer): MessageOf<'reply'> {

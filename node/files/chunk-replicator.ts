@@ -57,7 +57,10 @@ export class ChunkReplicator {
     this.#fetcher = fetcher;
   }
 
-  /** Writes a chunk to all members. Calls `done` once two nodes have it, so that the client can discard its copy. */
+  /**
+   * Writes a chunk to all members. Calls `done` once as many nodes have it as a commit needs, because the client then
+   * discards its copy. With fewer, the chunk could exist only on the minority side of a partition.
+   */
   write(chunk: ChunkHash, data: Buffer, done: (error: ConcordError | null) => void): void {
     const members = this.#host.members();
     if (members.length === 0) {
@@ -65,7 +68,7 @@ export class ChunkReplicator {
       done(new ConcordError('TOO_FEW_COPIES', this.#membersUnknownMessage));
       return;
     }
-    const needed = Math.min(2, members.length);
+    const needed = Math.max(Math.min(2, members.length), this.#host.quorumOf(members).nodes);
     const failures: ConcordError[] = [];
     let storedCount = 0;
     let isFinished = false;

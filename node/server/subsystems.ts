@@ -405,6 +405,7 @@ export class Subsystems {
       nodes: () => [this.network.localAddress],
       onStatusChanged: this.notifyStatusChanged,
       isLowOnSpace: (key) => this.diskGuard.mustRejectCacheWrite(key, options.shards),
+      replicasOf: (group) => groups.clusterMap.placement(group)?.replicas ?? [],
       isWriteThrough: (key) => {
         if (!this.stateStorage.reserve.canAbsorb(settings.bytes_max)) return true;
         const shard = groups.replica(shardGroupName(shardOf(key, options.shards)));

@@ -204,8 +204,8 @@ export class CacheController<R> {
   }
 
   /** Removes and returns all reads and writes that are waiting for a cache line. */
-  abandonRequests(): R[] {
-    return [...this.#lines.values()].flatMap((line) => this.#abandonRequestsOf(line));
+  abandonRequests(keys: Iterable<string> = this.#lines.keys()): R[] {
+    return [...keys].flatMap((key) => this.#lines.get(key) ?? []).flatMap((line) => this.#abandonRequestsOf(line));
   }
 
   /** Handles a recall: another cache wants to read (S) or write (I) the key. It can repeat, or precede its grant. */

@@ -7,6 +7,7 @@ import type { StorageBudgets } from '../../node/checkpoints/checkpoints.js';
 import { decodeEntry } from '../../node/engine/log-entries.js';
 import type { FileError } from '../../node/environment/environment.js';
 import type { StoredMetadata } from '../../node/environment/state-store.js';
+import { createFaultyEnvironment } from '../../node/faults/injection.js';
 import type { FileSettings } from '../../node/files/settings.js';
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { DEFAULT_RAFT_SETTINGS, type RaftSettings } from '../../node/raft/types.js';
@@ -22,7 +23,6 @@ import type { Random, Scheduler } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { shardGroupNames } from '../../protocol/schema/shards.js';
 import { decodeMessage } from '../../protocol/wire/message-codec.js';
-import { createFaultyEnvironment } from '../../node/faults/injection.js';
 import { ALLOWED_ERRORS } from './allowed-errors.js';
 import { SimulatedDisk } from './disk.js';
 import { SimulatedEnvironment } from './environment.js';
@@ -356,19 +356,26 @@ export class SimulatedNodes extends SimulatedEnvironment {
     };
     const event = (eventName: NodeEvent, fields: Readonly<Record<string, unknown>>) =>
       this.#onNodeEvent(id, eventName, fields);
-    const faulty = this.options.faults ? createFaultyEnvironment(env, { ...options, buffersUnsyncedWrites: false }) : null;
+    const faulty = this.options.faults
+      ? createFaultyEnvironment(env, { ...options, buffersUnsyncedWrites: false })
+      : null;
     const startNode = () =>
-      bootNode(faulty?.env ?? env, { ...options, ...(faulty && { faults: faulty.faults }) }, { fatal, event }, (error, node) => {
-        if (!process.alive) return;
-        if (error !== null || node === null) {
-          fatal(error ?? new Error('boot returned no node'));
-          return;
-        }
-        machine.node = node;
-        node.start((listenError) => {
-          if (listenError !== null) fatal(listenError);
-        });
-      });
+      bootNode(
+        faulty?.env ?? env,
+        { ...options, ...(faulty && { faults: faulty.faults }) },
+        { fatal, event },
+        (error, node) => {
+          if (!process.alive) return;
+          if (error !== null || node === null) {
+            fatal(error ?? new Error('boot returned no node'));
+            return;
+          }
+          machine.node = node;
+          node.start((listenError) => {
+            if (listenError !== null) fatal(listenError);
+          });
+        },
+      );
     if (machine.isJoiner) this.#join(machine, process, options, startNode, fatal);
     else startNode();
   }

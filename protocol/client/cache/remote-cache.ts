@@ -318,15 +318,43 @@ export class RemoteCache<T> implements Cache<T> {
 
   #read(key: string, resolved: ResolvedOptions): Promise<CallResponse> {
     this.flushIncrements();
+    const readThroughLog = (options: ResolvedOptions) =>
+      this.#connection.runAt(this.#shardFor(key), 'line.read', [], toCallOptions(options), fullResponse);
     // A fenced read goes through the Raft log, because only a log entry can make the shard reject older tokens later.
-    if (resolved.fence === '') return this.#readAtNode(key, resolved, 0);
-    return this.#connection.runAt(this.#shardFor(key), 'line.read', [], toCallOptions(resolved), fullResponse);
+    if (resolved.fence !== '') return readThroughLog(resolved);
+    return this.#withLogFallback(resolved, (isFinal) => this.#readAtNode(key, resolved, 0, isFinal), readThroughLog);
   }
 
-  #readAtNode(key: string, resolved: ResolvedOptions, flags: number): Promise<CallResponse> {
+  /** A partition can separate a shard's majority from every cache that has a lease, while this client reaches both. */
+  #withLogFallback(
+    resolved: ResolvedOptions,
+    throughCache: (isFinalError: QuerySpec['isFinalError']) => Promise<CallResponse>,
+    throughLog: (resolved: ResolvedOptions) => Promise<CallResponse>,
+  ): Promise<CallResponse> {
+    if (resolved.node !== '') return throughCache(undefined);
+    const { timers } = this.#connection;
+    const deadline_ms = timers.now() + resolved.timeout_ms;
+    return throughCache(this.#canBypassCache).catch((error: unknown) => {
+      const timeout_ms = Math.floor(deadline_ms - timers.now());
+      if (timeout_ms <= 0 || !(error instanceof ConcordError) || !this.#canBypassCache(error)) throw error;
+      return throughLog({ ...resolved, timeout_ms });
+    });
+  }
+
+  readonly #canBypassCache = ({ definite, details }: ConcordError): boolean => {
+    const group = details['unreachable_shard'];
+    return definite && typeof group === 'string' && this.#connection.links.leaderLink(group) !== undefined;
+  };
+
+  #readAtNode(
+    key: string,
+    resolved: ResolvedOptions,
+    flags: number,
+    isFinalError?: QuerySpec['isFinalError'],
+  ): Promise<CallResponse> {
     return this.#connection.query(
       resolved,
-      { hasEffect: false, responseKind: 'reply', group: '' },
+      { hasEffect: false, responseKind: 'reply', group: '', isFinalError },
       (correlation, deadline_ms) => ({ kind: 'cache_read', correlation, deadline_ms, key, flags }),
       fullResponse,
     );
@@ -339,12 +367,17 @@ export class RemoteCache<T> implements Cache<T> {
     durability: Durability,
     resolved: ResolvedOptions,
   ): Promise<CallResponse> {
-    if (durability === 'quorum' || resolved.fence !== '') return this.#writeThroughLog(key, name, change, resolved);
-    this.flushIncrements();
-    if (isUnnamedWrite(name)) return this.#writeInMemory(key, encodeRequestBody(name, 'command', change), resolved);
+    const writeThroughLog = (options: ResolvedOptions) => this.#writeThroughLog(key, name, change, options);
+    if (durability === 'quorum' || resolved.fence !== '') return writeThroughLog(resolved);
     // The cache of release 0.2.0 would reject the write as malformed. Through the log, the error names the cause.
-    if (this.#connection.compatibility.hasNodeBefore030) return this.#writeThroughLog(key, name, change, resolved);
-    return this.#writeInMemory(key, encode([name, change]), resolved);
+    if (!isUnnamedWrite(name) && this.#connection.compatibility.hasNodeBefore030) return writeThroughLog(resolved);
+    this.flushIncrements();
+    const body = isUnnamedWrite(name) ? encodeRequestBody(name, 'command', change) : encode([name, change]);
+    return this.#withLogFallback(
+      resolved,
+      (isFinal) => this.#writeInMemory(key, body, resolved, isFinal),
+      writeThroughLog,
+    );
   }
 
   #writeThroughLog<N extends WriteOperationName | 'line.bind'>(
@@ -399,12 +432,17 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   /** Writes through a node's cache. A retry goes only to the same node process, which deduplicates the write. */
-  #writeInMemory(key: string, change: Buffer, resolved: ResolvedOptions): Promise<CallResponse> {
+  #writeInMemory(
+    key: string,
+    change: Buffer,
+    resolved: ResolvedOptions,
+    isFinalError: QuerySpec['isFinalError'],
+  ): Promise<CallResponse> {
     const { random } = this.#connection;
     this.#writerId ||= (random.uint32() & 0x1f_ffff) * 2 ** 32 + random.uint32() + 1;
     const number = ++this.#lastWriteSequence;
     this.#pendingWrites.add(number);
-    const kind = { hasEffect: true, atMostOnce: true, responseKind: 'reply', group: '' } as const;
+    const kind = { hasEffect: true, atMostOnce: true, responseKind: 'reply', group: '', isFinalError } as const;
     const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) => ({
       kind: 'cache_write',
       correlation,

@@ -4,6 +4,7 @@ import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js'
 import { Backoff } from '../../platform/backoff.js';
 import type { Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
+import { majorityOf } from '../../schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { FILE_SERVICE } from '../../schema/services/files.js';
 import type { LinkPool } from '../links/links.js';
@@ -77,6 +78,7 @@ export class ChunkClient {
   pickNode(preferred: string, excluded: Pick<ReadonlySet<string>, 'has'>): string | undefined {
     const connected = this.#queries.links.all
       .filter((link) => link.isUp && !excluded.has(link.node))
+      .sort((a, b) => Number(a.isCutOff) - Number(b.isCutOff))
       .map(({ node }) => node);
     return connected.includes(preferred) ? preferred : connected[0];
   }
@@ -106,10 +108,10 @@ export class ChunkClient {
     }));
   }
 
-  /** True if two nodes have the chunk, so that it survives the loss of one. In a single-node cluster, one suffices. */
+  /** True if a majority of the nodes has the chunk, so that it survives a node failure or a partition. */
   isReplicated(hash: Buffer, signal: AbortSignal | undefined): Promise<boolean> {
     const connected = this.#queries.links.all.filter(({ isUp }) => isUp);
-    let needed = this.#queries.links.members.length === 1 ? 1 : 2;
+    let needed = majorityOf(this.#queries.links.members.length);
     let pending = connected.length;
     if (pending < needed) return Promise.resolve(false);
     return new Promise((resolve) => {
@@ -172,7 +174,7 @@ export class ChunkClient {
     return this.#requestAt(node, options, (correlation) => ({ kind: 'chunks_have', correlation, hashes: [...hashes] }));
   }
 
-  /** Stores a chunk on `node`, which copies it to a second node. @throws ConcordError, UNREACHABLE on disconnect */
+  /** Stores a chunk on `node`, which copies it to other nodes. @throws ConcordError, UNREACHABLE on disconnect */
   async write(node: string, hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
     await this.#requestAt(node, withTransferTimeout(options), (correlation) => ({
       kind: 'chunk_write',

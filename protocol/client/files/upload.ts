@@ -1,4 +1,4 @@
-/** Uploads a file's chunks. Each stays in memory until two nodes have it, so the upload survives a node failure. */
+/** Uploads a file's chunks. Each stays in memory until enough nodes have it, so the upload survives a node failure. */
 import { createHash } from 'node:crypto';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { FILE_SERVICE } from '../../schema/services/files.js';
@@ -9,7 +9,7 @@ import { CHUNK_BYTES, computeRootHash, hashChunk, splitIntoChunks, untilAborted 
 import { ResumableSha256 } from './resumable-sha256.js';
 
 const CHUNKS_IN_FLIGHT_MAX = 8;
-/** A chunk below this size is sent without first checking whether two nodes have it, which would take longer. */
+/** A chunk below this size is sent without first checking whether the nodes have it, which would take longer. */
 const PROBED_CHUNK_BYTES_MIN = 16_384;
 const FILE_BYTES_MAX = FILE_SERVICE.limits.file_bytes_max.value;
 
@@ -141,10 +141,10 @@ export class FileUpload {
 
   async #storeWithRetry(hash: Buffer, data: Buffer): Promise<void> {
     const options = { ...this.#options, signal: this.#abortController.signal };
-    await this.#chunkClient.withRetry(options, () => this.#storeOnTwoNodes(hash, data, options));
+    await this.#chunkClient.withRetry(options, () => this.#storeOnNodes(hash, data, options));
   }
 
-  async #storeOnTwoNodes(hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
+  async #storeOnNodes(hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
     const nodes = this.#chunkClient;
     for (let skipProbe = data.length < PROBED_CHUNK_BYTES_MIN; ; skipProbe = false) {
       if (!skipProbe && (await nodes.isReplicated(hash, options.signal))) return;

@@ -117,6 +117,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   instanceId = '';
   /** True if the node has reported that it is shutting down, so new requests may be lost with the connection. */
   isStopping = false;
+  /** True if the node last reported no leader of the coordination group, which its cache and its files need. */
+  isCutOff = false;
   /** True from the start of a connection attempt until it succeeds, fails or is overdue. */
   isConnecting = false;
   #features: readonly string[] = [];

@@ -5,6 +5,7 @@ import { LIMITS } from '../../limits.js';
 import type { ClientIdentity, Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { describeQuorumLoss, type QuorumLoss } from '../../schema/quorum.js';
+import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { withClaim } from '../../wire/client-claims.js';
 import type { CloseReason } from '../../wire/connection.js';
 import { isForeignSecret } from '../../wire/failure-cause.js';
@@ -199,10 +200,14 @@ export class LinkPool implements LinkOwner {
     return this.#leaders.epoch(group);
   }
 
-  /** Returns the first link that is up and not in `tried`. A node that is shutting down is the last choice. */
+  /** Returns the first link that is up and not in `tried`. Nodes that are cut off or stopping come last. */
   firstAvailable(tried: ReadonlySet<Link> = NO_LINKS): Link | undefined {
     const isUsable = (link: Link) => link.isUp && !tried.has(link);
-    return this.#links.find((link) => isUsable(link) && !link.isStopping) ?? this.#links.find(isUsable);
+    return (
+      this.#links.find((link) => isUsable(link) && !link.isStopping && !link.isCutOff) ??
+      this.#links.find((link) => isUsable(link) && !link.isStopping) ??
+      this.#links.find(isUsable)
+    );
   }
 
   /** Returns an address and hello per route: the leader of `group` first, then connected members, then the rest. */
@@ -437,6 +442,7 @@ export class LinkPool implements LinkOwner {
     this.#applyMembers(members, map);
     this.#reportByLink.set(link, groups);
     for (const [group, term, leader] of groups) {
+      if (group === COORDINATION_GROUP) link.isCutOff = leader === '';
       if (!this.#leaders.recordLeader(group, term, leader, link.node)) continue;
       changed.push(group);
       if (leader !== '') this.#links.find((candidate) => candidate.node === leader)?.reconnectNow();

@@ -57,6 +57,8 @@ export interface QuerySpec {
    * that its owner would repeat needs this, or a node that is always slower than the timeout could never complete it.
    */
   shouldKeepWaiting?(link: Link, elapsed_ms: number): boolean;
+  /** Returns true if the query must fail with a rejection that it would otherwise retry. */
+  readonly isFinalError?: ((error: ConcordError) => boolean) | undefined;
   buildMessage(correlation: number, deadline_ms: number): WireMessage;
   readonly tracer?: HopTracer | undefined;
   /** `sent_ms` is the send time of the attempt that got the response. */
@@ -272,7 +274,7 @@ export class Query implements HeapTimer, LinkRequest {
     if (!error.definite) this.#isInDoubt = true;
     const cannotRedirect = action === 'elsewhere' && (!this.#spec.followsRedirects || this.#isPinnedToWrongNode(error));
     // After an indefinite error, a retry of an at-most-once query would only get the same error from the same node.
-    const isFinal = this.isAtMostOnce && !error.definite;
+    const isFinal = (this.isAtMostOnce && !error.definite) || this.#spec.isFinalError?.(error) === true;
     if (isFinal || cannotRedirect || (action !== 'elsewhere' && action !== 'again')) {
       const { code, message, details } = error;
       this.#fail(new ConcordError(code, message, { details }));

@@ -12,7 +12,7 @@ import { KIND_FRACTION_MIN, QUEUED_CALLS_MAX } from './send-queue.js';
 import type { CallResponse } from './types.js';
 
 /** A query's properties, and the kind of response message that it expects. */
-export type QueryKind = Pick<QuerySpec, 'hasEffect' | 'group' | 'atMostOnce' | 'prefersLeader'> & {
+export type QueryKind = Pick<QuerySpec, 'hasEffect' | 'group' | 'atMostOnce' | 'prefersLeader' | 'isFinalError'> & {
   readonly responseKind: 'reply' | 'answer';
 };
 
@@ -47,6 +47,7 @@ export function runQuery(
         followsRedirects,
         hasEffect: kind.hasEffect,
         atMostOnce: kind.atMostOnce === true,
+        isFinalError: kind.isFinalError,
         buildMessage,
         onResponse: (response, link) => {
           if (response.kind === kind.responseKind)

@@ -175,7 +175,11 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     description: 'A file is committed when only one node has its contents.',
     source: "Concord's checklist: the cluster survives the loss of any one node",
     edits: [
-      { file: REPLICATOR_FILE, before: 'const needed = Math.min(2, members.length);', after: 'const needed = 1;' },
+      {
+        file: REPLICATOR_FILE,
+        before: 'Math.max(Math.min(2, members.length), this.#host.quorumOf(members).nodes)',
+        after: '1',
+      },
       {
         file: REPLICATOR_FILE,
         before: 'confirmedAt.size >= needed && quorum.isMetBy([...confirmedAt.keys()])',
