@@ -36,7 +36,7 @@ for (const isInjected of [false, true])
 
       before(async () => {
         const nodeIds = shards.map((i) => `n${i + 1}`);
-        cluster = new SimulatedCluster(1, { nodeIds, shards: shards.length, faults: isInjected });
+        cluster = new SimulatedCluster(1, { nodeIds, shards: shards.length, allowsFaultInjection: isInjected });
         cluster.start(...nodeIds);
         await cluster.advance(3000);
         client = await run(cluster.client('a'));

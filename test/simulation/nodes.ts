@@ -56,7 +56,7 @@ export interface SimulationOptions {
   /** If true, the test injects bugs, so a stopped or diverged replica does not fail it. Default: false. */
   readonly injectsBugs?: boolean;
   /** If true, the nodes accept the admin requests that inject faults, as with `--faults`. Default: false. */
-  readonly faults?: boolean;
+  readonly allowsFaultInjection?: boolean;
   /** How often clients and the nodes' caches verify their waits, in ms. Default: that of a real client. */
   readonly verifyWaits_ms?: number;
   /** If true, the nodes run the quorum probe, as they do when they serve HTTP. Default: false. */
@@ -356,7 +356,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     };
     const event = (eventName: NodeEvent, fields: Readonly<Record<string, unknown>>) =>
       this.#onNodeEvent(id, eventName, fields);
-    const faulty = this.options.faults
+    const faulty = this.options.allowsFaultInjection
       ? createFaultyEnvironment(env, { ...options, buffersUnsyncedWrites: false })
       : null;
     const startNode = () =>
