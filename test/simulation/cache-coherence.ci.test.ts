@@ -660,7 +660,8 @@ describe('coherent cache', () => {
     it('keeps the latest write if writes are reordered on the way to the backup replica', async () => {
       cluster.network.frameFaults = { lose: 0, duplicate: 0, reorder: 1 };
       for (let i = 0; i < 20; i++) write(`${i}`);
-      await cluster.advance(50);
+      // A reordered frame takes up to 30 ms more in each direction.
+      await cluster.advance(65);
       expect(acknowledged).to.have.length(20);
       cluster.kill('n1');
       cluster.network.frameFaults = null;
