@@ -76,7 +76,7 @@ function* sideClaims(step: SettledStep, frame: string): Generator<Claim> {
   );
   const cutRow = /^ the links? .*/m.exec(frame)?.[0] ?? '';
   yield ['cut links', cutRow.match(/n\d\/n\d/g) ?? [], cutRow.includes('more') ? cuts.slice(0, 2) : cuts];
-  const outcome = /^ commands (?:work|fail.*)/m.exec(frame)?.[0];
+  const outcome = /^ (?:most )?commands (?:work|fail.*)/m.exec(frame)?.[0];
   if (sides.length > 1 || cuts.length > 0) yield ['groups that fail', outcome && namesIn(outcome), lostGroups(step)];
   const split = sides.length > 1 ? sides.map((side) => side.join(' ')).join(' | ') : undefined;
   for (const text of [...step.results.problems, ...eventsOf(step), summarizeHealth(step.state).texts[0]]) {
