@@ -2,6 +2,7 @@
 import type { Mutation } from '../mutation.js';
 
 const STALLED_DISK_TEST = 'test/simulation/stalled-disk.ci.test.ts';
+const SCREEN_TEST = { file: 'test/simulation/screen/seeds.ci.test.ts', title: 'equal the truth in every kind' };
 
 export const HEALTH_MUTATIONS: readonly Mutation[] = [
   {
@@ -36,5 +37,35 @@ export const HEALTH_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: { file: 'test/simulation/quorum-readiness.ci.test.ts', title: 'that is cut off (direction: ' },
+  },
+  {
+    name: 'quorum-ignores-cut-links',
+    description: 'Running voters count as a quorum, although they cannot reach each other.',
+    source: 'Concord 0.7.0',
+    edits: [{ file: 'tui/health/cluster-model.ts', before: '(a, b) => network.isCut(a, b)', after: '() => false' }],
+    caughtBy: SCREEN_TEST,
+  },
+  {
+    name: 'only-injected-cuts-shown',
+    description: 'The TUI shows no sides for a partition that was not injected.',
+    source: 'Analysis of Concord',
+    edits: [
+      { file: 'tui/health/reachability.ts', before: 'ofPeer === null || ofPeer?.has(id)', after: 'ofPeer === null' },
+    ],
+    caughtBy: SCREEN_TEST,
+  },
+  {
+    name: 'idle-follower-shown-as-silent',
+    description: 'A follower that has nothing to report is displayed as unresponsive.',
+    source: 'Analysis of Concord',
+    edits: [{ file: 'tui/screen/state/node-views.ts', before: 'match > replica.last', after: 'match >= replica.last' }],
+    caughtBy: SCREEN_TEST,
+  },
+  {
+    name: 'lost-cache-lease-not-reported',
+    description: 'An isolated cache appears to hold keys that other caches have taken over.',
+    source: 'Concord 0.7.0',
+    edits: [{ file: 'node/cache/admin-requests.ts', before: 'has_lease: hasLease', after: 'has_lease: true' }],
+    caughtBy: SCREEN_TEST,
   },
 ];

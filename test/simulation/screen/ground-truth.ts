@@ -37,8 +37,7 @@ export function runningNodes(cluster: SimulatedCluster): string[] {
   return cluster.ids.filter((id) => cluster.machine(id).process?.paused === false);
 }
 
-export function inspectNodes(cluster: SimulatedCluster): NodeTruth[] {
-  const { network } = cluster;
+export function inspectNodes(cluster: SimulatedCluster, isBlocked: (from: string, to: string) => boolean): NodeTruth[] {
   const running = runningNodes(cluster);
   return cluster.ids.map((id) => {
     if (!running.includes(id))
@@ -48,7 +47,7 @@ export function inspectNodes(cluster: SimulatedCluster): NodeTruth[] {
     return {
       id,
       process: 'running',
-      peers: running.filter((peer) => peer !== id && !network.isBlocked(id, peer) && !network.isBlocked(peer, id)),
+      peers: running.filter((peer) => peer !== id && !isBlocked(id, peer) && !isBlocked(peer, id)),
       leads: cluster.groups.filter((group) => cluster.leaders(group).includes(id)),
       hasLease: host.hasLease(),
       lines: Object.fromEntries(lines.filter(([, state]) => state !== 'I')),

@@ -8,7 +8,7 @@ import { SimulatedCluster } from '../cluster.js';
 import { waitForLeader } from '../scenario-helpers.js';
 import { findFalseClaims, type SettledStep } from './claims.js';
 import { CACHED_KEYS, inspectNodes, probeGroups, queueIn, runningNodes, type Truth } from './ground-truth.js';
-import { applyRandomChange } from './random-faults.js';
+import { RandomFaults } from './random-faults.js';
 import { SimulatedScreen } from './simulated-screen.js';
 
 const STEPS_PER_SEED = 3;
@@ -45,15 +45,18 @@ export const SITUATION_NAMES = Object.keys(SITUATIONS);
 /** Fails if the TUI makes a false claim. Returns the names of the situations that the seed has reached. */
 export async function checkScreenSeed(seed: number): Promise<string[]> {
   const nodeIds = ['n1', 'n2', 'n3', 'n4', 'n5'].slice(0, seed % 2 === 0 ? 3 : 5);
-  const cluster = new SimulatedCluster(seed, { nodeIds, shards: nodeIds.length - 1 });
+  const isInjected = seed % 3 === 0;
+  const cluster = new SimulatedCluster(seed, { nodeIds, shards: nodeIds.length - 1, faults: isInjected });
   cluster.start(...nodeIds);
   for (const group of cluster.groups) await waitForLeader(cluster, group);
   const connect = (name: string) => cluster.result(cluster.client(name, { ttl_ms: LIMITS.ttl_ms_max }));
   const isLocal = cluster.randomBelow(2) === 0;
   const screen = new SimulatedScreen(cluster, await connect('screen'), isLocal);
   const [prober, user] = [await connect('prober'), await connect('user')];
+  const faults = new RandomFaults(cluster, isInjected ? user : null);
+  const observe = () => observeSettled(cluster, faults, screen, prober);
   await accessKeys(cluster, user);
-  const history: Truth[] = [await observeSettled(cluster, screen, prober)];
+  const history: Truth[] = [await observe()];
   const changes: string[] = [];
   const failures: string[] = [];
   const reached: string[] = [];
@@ -61,11 +64,11 @@ export async function checkScreenSeed(seed: number): Promise<string[]> {
     const startedAt = cluster.time.now();
     const isLoaded = cluster.randomBelow(2) === 0;
     const stopLoad = isLoaded ? startLoad(cluster, user) : () => {};
-    changes.push(`${applyRandomChange(cluster)}${isLoaded ? ' under load' : ''}`);
+    changes.push(`${await cluster.result(faults.applyNext())}${isLoaded ? ' under load' : ''}`);
     screen.reportProcesses();
     await cluster.advance(SETTLE_MS - STABLE_MS);
     if (cluster.randomBelow(2) === 0) await accessKeys(cluster, user);
-    const step = { ...(await observeSettled(cluster, screen, prober)), isLocal, startedAt, history: [...history] };
+    const step = { ...(await observe()), isLocal, startedAt, history: [...history] };
     stopLoad();
     const claims = findFalseClaims(step, await renderState(step.state));
     if (claims.length > 0) failures.push(`after ${changes.join('; ')}`, describeGroups(step), ...claims);
@@ -77,12 +80,17 @@ export async function checkScreenSeed(seed: number): Promise<string[]> {
   return reached;
 }
 
-async function observeSettled(cluster: SimulatedCluster, screen: SimulatedScreen, prober: Cluster) {
+async function observeSettled(
+  cluster: SimulatedCluster,
+  faults: RandomFaults,
+  screen: SimulatedScreen,
+  prober: Cluster,
+) {
   const group = cluster.groups[cluster.randomBelow(cluster.groups.length)] ?? '';
   screen.store.dispatch({ kind: 'view', ...screen.store.get().view, focus: group });
   for (let attempt = 0; attempt < SETTLE_ATTEMPTS_MAX; attempt++) {
-    const nodes = inspectNodes(cluster);
-    const hasChanged = () => !isDeepStrictEqual(inspectNodes(cluster), nodes);
+    const nodes = inspectNodes(cluster, faults.isBlocked);
+    const hasChanged = () => !isDeepStrictEqual(inspectNodes(cluster, faults.isBlocked), nodes);
     await cluster.advance(STABLE_MS);
     // Read the screen first, because the commands and the probes make idle nodes report.
     const state = screen.store.get();
