@@ -33,12 +33,13 @@ export function outageCauseOf(state: ScreenState, node: NodeView): OutageCause |
 }
 
 /** Creates an outage that starts now, from the node's state just before it. */
-function startOutage(state: ScreenState, { groups, told }: NodeView): Outage {
+function startOutage(state: ScreenState, node: NodeView): Outage {
+  const { groups, told } = node;
   const hasLed = ([id, { role, term, alone }]: [string, ReplicaView]) => {
     // A leader that is cut off steps down before its links time out, but stays in the term that it has won.
     const campaign = told.histories?.[id]?.campaign;
     const isRecent = alone !== null && state.now - alone < CUT_DETECTION_MS;
-    return role === 'leader' || (isRecent && campaign?.won === true && campaign.term === term);
+    return role === 'leader' || (isIsolated(state, node) && isRecent && campaign?.won === true && campaign.term === term);
   };
   const led = Object.entries(groups)
     .filter(hasLed)
