@@ -44,7 +44,7 @@ export const LIMITS = {
   /** A node stops reading from a client connection that has this many requests in flight. */
   requests_max: 4096,
   /**
-   * The bytes of in-flight requests per connection, per user and per node, above which the node pauses reading.
+   * The maximum bytes of in-flight requests per connection, per user and per node. A memory limit lowers all three.
    * Requests of up to `light_bytes_max` count only towards `requests_max`.
    */
   request_bytes_max: 16 << 20,
