@@ -20,7 +20,7 @@ jobs:
         suites:
           - python models timing gateway drills
           - versions packages upgrade
-          - machines alerts
+          - machines partitions alerts
           - properties differential oracle moves
           - simulator:draws simulator:fixed
           - simulator:new
@@ -40,7 +40,7 @@ jobs:
           cache: npm
       - run: >-
           sudo apt-get update && sudo apt-get install --yes --no-install-recommends
-          redis-server prometheus nginx haproxy python3-requests
+          redis-server prometheus nginx haproxy nftables python3-requests
       - name: Allow user namespaces for simulated machines and small disks
         run: sudo sysctl --write kernel.apparmor_restrict_unprivileged_userns=0
       - run: npm ci

@@ -175,6 +175,13 @@ export class SimulatedMachine {
     runIp('-n', this.#namespace, 'route', 'replace', ...(address ? ['blackhole', network] : [network, 'dev', 'eth']));
   }
 
+  /** Replaces this machine's firewall rules with ones that silently drop all packets from `senders`. */
+  dropPacketsFrom(senders: readonly SimulatedMachine[]): void {
+    const rules = senders.map(({ address }) => `ip saddr ${address} drop;`).join(' ');
+    const table = `table ip firewall { chain input { type filter hook input priority 0; ${rules} }; }`;
+    runIp('netns', 'exec', this.#namespace, 'nft', `flush ruleset; ${table}`);
+  }
+
   /** Adds a permanent ARP entry for `other`, because a failed ARP request would reveal a partition to this machine. */
   pinArpEntry(other: SimulatedMachine): void {
     const links = execFileSync('ip', ['-n', other.#namespace, '-json', 'link', 'show', 'eth'], { encoding: 'utf8' });

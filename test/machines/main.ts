@@ -5,10 +5,13 @@
 
 import { print } from '../support/report.js';
 import { runIsolated } from './isolation.js';
+import { PARTITIONS } from './partitions.js';
 import { SCENARIOS } from './scenarios.js';
 
+/** The suite `partitions` runs the other scenarios, which need nftables. */
+const defaults = Object.keys(SCENARIOS).filter((name) => !(name in PARTITIONS));
 const report: string[] = [];
-for (const name of process.argv.length > 2 ? process.argv.slice(2) : Object.keys(SCENARIOS)) {
+for (const name of process.argv.length > 2 ? process.argv.slice(2) : defaults) {
   print(`\n== ${name}`);
   let output = '';
   const hasPassed = await runIsolated(name, (text) => {

@@ -1,5 +1,6 @@
 /** All scenarios that run on simulated machines. */
 import { DISASTERS } from './disasters.js';
+import { comparePartitions, PARTITIONS } from './partitions.js';
 import { runRoutineOperations } from './routine.js';
 import { followRunbook, RUNBOOKS } from './runbooks/runbooks.js';
 import { SimulatedSite } from './site.js';
@@ -10,5 +11,9 @@ export const SCENARIOS: Readonly<Record<string, () => Promise<unknown>>> = Objec
   ...Object.entries({ routine: runRoutineOperations, ...DISASTERS }).map(([name, run]) => [
     name,
     () => run(new SimulatedSite()),
+  ]),
+  ...Object.entries(PARTITIONS).map(([name, partition]) => [
+    name,
+    () => comparePartitions(new SimulatedSite(), partition),
   ]),
 ]);

@@ -1,6 +1,7 @@
 /** The deep suites, which are too slow for `.ci/run` or need more than Node.js. The nightly workflow runs each one. */
 import { findMissingPrograms } from '../kubernetes/programs.js';
 import { canSimulateMachines, MACHINE_REQUIREMENTS } from '../machines/isolation.js';
+import { PARTITIONS } from '../machines/partitions.js';
 import type { SOAK_SCENARIOS } from '../soak/scenarios.js';
 import { canRun } from '../support/conditional-tests.js';
 import { isInstalled } from '../support/processes/reverse-proxy.js';
@@ -30,7 +31,8 @@ const root = requirement('root', () => process.getuid?.() === 0);
 const registry = requirement('the npm registry', () => canRun('npm', 'view', 'npm', 'version', '--fetch-retries=0'));
 const history = requirement('the Git history', () => canRun('git', 'show', '--no-patch', ...RELEASED_COMMITS));
 const machines = requirement(MACHINE_REQUIREMENTS, canSimulateMachines);
-const tc = requirement('tc', () => canRun('sh', '-c', 'PATH=$PATH:/usr/sbin:/sbin; tc -V'));
+const systemProgram = (name: string) =>
+  requirement(name, () => canRun('sh', '-c', `PATH=$PATH:/usr/sbin:/sbin; ${name} -V`));
 const smallDisks = requirement('mount namespaces for small disks', () => CAN_MOUNT_SMALL_DISK);
 
 const SOAK_MINUTES: Readonly<Record<keyof typeof SOAK_SCENARIOS, number>> = {
@@ -96,7 +98,14 @@ export const SUITES: readonly Suite[] = [
     needs: [registry, history],
     minutes: 60,
   },
-  { name: 'machines', command: 'node dist/test/machines/main.js', needs: [machines, tc], minutes: 60 },
+  { name: 'machines', command: 'node dist/test/machines/main.js', needs: [machines, systemProgram('tc')], minutes: 60 },
+  {
+    name: 'partitions',
+    command: 'node dist/test/machines/main.js',
+    args: Object.keys(PARTITIONS),
+    needs: [machines, systemProgram('nft')],
+    minutes: 20,
+  },
   {
     name: 'kubernetes',
     command: 'node dist/test/kubernetes/main.js',
