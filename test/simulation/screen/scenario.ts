@@ -46,7 +46,7 @@ export const SITUATION_NAMES = Object.keys(SITUATIONS);
 export async function checkScreenSeed(seed: number): Promise<string[]> {
   const nodeIds = ['n1', 'n2', 'n3', 'n4', 'n5'].slice(0, seed % 2 === 0 ? 3 : 5);
   const isInjected = seed % 3 === 0;
-  const cluster = new SimulatedCluster(seed, { nodeIds, shards: nodeIds.length - 1, faults: isInjected });
+  const cluster = new SimulatedCluster(seed, { nodeIds, shards: nodeIds.length - 1, allowsFaultInjection: isInjected });
   cluster.start(...nodeIds);
   for (const group of cluster.groups) await waitForLeader(cluster, group);
   const connect = (name: string) => cluster.result(cluster.client(name, { ttl_ms: LIMITS.ttl_ms_max }));

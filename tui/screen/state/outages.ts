@@ -39,7 +39,9 @@ function startOutage(state: ScreenState, node: NodeView): Outage {
     // A leader that is cut off steps down before its links time out, but stays in the term that it has won.
     const campaign = told.histories?.[id]?.campaign;
     const isRecent = alone !== null && state.now - alone < CUT_DETECTION_MS;
-    return role === 'leader' || (isIsolated(state, node) && isRecent && campaign?.won === true && campaign.term === term);
+    return (
+      role === 'leader' || (isIsolated(state, node) && isRecent && campaign?.won === true && campaign.term === term)
+    );
   };
   const led = Object.entries(groups)
     .filter(hasLed)
