@@ -27,6 +27,8 @@ const DIRECT_CONNECT_TIMEOUT_MS = 2000;
 const CONNECT_STALLED_MS = 100;
 /** A connection that lasted this long resets the reconnect backoff. */
 const STABLE_CONNECTION_MS = 1000;
+/** During an election, the only node that still reports a leader can be the leader that has failed. */
+const ELECTION_GRACE_MS = 1000;
 const IDLE_CHECK_INTERVAL_MS = 1000;
 /** By default, a connection is dropped after this many checks in a row find it idle. A ping follows the first. */
 const IDLE_CHECKS_MAX = 3;
@@ -117,8 +119,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   instanceId = '';
   /** True if the node has reported that it is shutting down, so new requests may be lost with the connection. */
   isStopping = false;
-  /** True if the node last reported no leader of the coordination group, which its cache and its files need. */
-  isCutOff = false;
   /** True from the start of a connection attempt until it succeeds, fails or is overdue. */
   isConnecting = false;
   #features: readonly string[] = [];
@@ -160,6 +160,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** The time after which `reconnectNow` restarts the current connection attempt. */
   #stalledAt_ms = 0;
   #upSince_ms = 0;
+  #lacksCoordinator: boolean | undefined;
+  #electionGraceEnd_ms = Number.NEGATIVE_INFINITY;
   #hasNewMessage = false;
   /** Bytes received as of the last idle check. Part of a long message also shows that the node is alive. */
   #receivedBytes = 0;
@@ -398,6 +400,17 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #checkProbe(): void {
     if (this.isSlow || this.#connection?.receivedBytes !== this.#receivedBytesAtProbe) this.#awaitProbe();
     else this.drop('the node did not respond after this process was paused');
+  }
+
+  /** True if the node knows no leader of the coordination group, which its cache and its files need. */
+  get isCutOff(): boolean {
+    return this.#lacksCoordinator === true && this.#timers.now() >= this.#electionGraceEnd_ms;
+  }
+
+  /** Records the leader of the coordination group that the node reports; '' if it knows none. */
+  recordCoordinator(leader: string): void {
+    if (this.#lacksCoordinator === false) this.#electionGraceEnd_ms = this.#timers.now() + ELECTION_GRACE_MS;
+    this.#lacksCoordinator = leader === '';
   }
 
   hasFeature(

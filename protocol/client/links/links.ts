@@ -442,7 +442,7 @@ export class LinkPool implements LinkOwner {
     this.#applyMembers(members, map);
     this.#reportByLink.set(link, groups);
     for (const [group, term, leader] of groups) {
-      if (group === COORDINATION_GROUP) link.isCutOff = leader === '';
+      if (group === COORDINATION_GROUP) link.recordCoordinator(leader);
       if (!this.#leaders.recordLeader(group, term, leader, link.node)) continue;
       changed.push(group);
       if (leader !== '') this.#links.find((candidate) => candidate.node === leader)?.reconnectNow();
