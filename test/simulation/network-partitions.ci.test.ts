@@ -112,6 +112,16 @@ for (const isInjected of [false, true])
         });
       }
 
+      if (nodes === 5)
+        it('fails a read with a definite error if its shard cannot learn of the new session', async () => {
+          const late = await run(cluster.client('late'));
+          const key = nameIn(shards.findIndex(isSeparated), 'late');
+          for (let i = 0; i < 4; i++) {
+            const error = await expectFailure(cluster, late.cache().get(key, { timeout_ms: 500 }));
+            expect(error).to.include({ code: 'DEADLINE', definite: true });
+          }
+        });
+
       it('serves keys and files on every node after the partition heals', async () => {
         cluster.heal();
         if (isInjected) for (const node of cluster.ids) await run(client.admin('heal', {}, { node }));
@@ -122,3 +132,22 @@ for (const isInjected of [false, true])
             expect(await run(client.cache().increment(key, 1, { node }))).to.equal(i + 1);
       });
     });
+
+describe('an election in the coordination group', () => {
+  for (const seed of [1, 2])
+    it(`diverts no cache write to the unresponsive former leader (seed ${seed})`, async () => {
+      const cluster = new SimulatedCluster(seed);
+      cluster.start(...cluster.ids);
+      await cluster.advance(3000);
+      const client = await cluster.result(cluster.client('a'));
+      const [node = ''] = cluster.leaders('c');
+      if (node !== 'n3') await cluster.result(client.admin('transfer', { group: 'c', to: 'n3' }, { node }));
+      await cluster.advance(500);
+      await cluster.result(client.cache().set('key', 0));
+      cluster.pause('n3');
+      const servers = new Set<string>();
+      while (cluster.leaders('c').every((id) => id === 'n3'))
+        await cluster.result(client.cache().set('key', 1, { onReceipt: (receipt) => servers.add(receipt.node) }));
+      expect([...servers]).to.deep.equal(['n1']);
+    });
+});

@@ -25,7 +25,7 @@ import {
   toVersionCondition,
   tryAsync,
 } from '../session/arguments.js';
-import { abandonedQueryError } from '../session/call-errors.js';
+import { abandonedQueryError, toDefiniteError } from '../session/call-errors.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { OptionNames } from '../session/option-names.js';
 import type { QuerySpec } from '../session/query.js';
@@ -322,7 +322,12 @@ export class RemoteCache<T> implements Cache<T> {
       this.#connection.runAt(this.#shardFor(key), 'line.read', [], toCallOptions(options), fullResponse);
     // A fenced read goes through the Raft log, because only a log entry can make the shard reject older tokens later.
     if (resolved.fence !== '') return readThroughLog(resolved);
-    return this.#withLogFallback(resolved, (isFinal) => this.#readAtNode(key, resolved, 0, isFinal), readThroughLog);
+    return this.#withLogFallback(
+      resolved,
+      (isFinal) => this.#readAtNode(key, resolved, 0, isFinal),
+      // Without a fence, the command changes nothing that the caller can observe.
+      (options) => readThroughLog(options).catch((error: unknown) => Promise.reject(toDefiniteError(error))),
+    );
   }
 
   /** A partition can separate a shard's majority from every cache that has a lease, while this client reaches both. */

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { FILE_SERVICE } from '../../schema/services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
-import { callError, problemOf } from '../session/call-errors.js';
+import { toDefiniteError } from '../session/call-errors.js';
 import type { ChunkClient, ChunkOptions } from './chunk-client.js';
 import { CHUNK_BYTES, computeRootHash, hashChunk, splitIntoChunks, untilAborted } from './chunks.js';
 import { ResumableSha256 } from './resumable-sha256.js';
@@ -136,7 +136,7 @@ export class FileUpload {
       release();
     }
     // Report only the first failure, which caused any others.
-    throw toDefiniteError(failures[0]);
+    throw toUploadError(failures[0]);
   }
 
   async #storeWithRetry(hash: Buffer, data: Buffer): Promise<void> {
@@ -170,12 +170,10 @@ export class FileUpload {
 }
 
 /** Marks an upload error as definite, because chunks without a commit do not change any file. */
-function toDefiniteError(error: unknown): unknown {
-  if (!(error instanceof ConcordError) || error.definite) return error;
-  const { code, details } = error;
-  if (code === 'CLOSED')
-    return new ConcordError(code, 'the client was closed before the file was stored', { definite: true });
-  return callError(code === 'TIMEOUT' ? 'DEADLINE' : code, { isDefinite: true }, problemOf(error), details);
+function toUploadError(error: unknown): unknown {
+  if (error instanceof ConcordError && !error.definite && error.code === 'CLOSED')
+    return new ConcordError('CLOSED', 'the client was closed before the file was stored', { definite: true });
+  return toDefiniteError(error);
 }
 
 export function fileTooBigError(actualSize: string): ConcordError {

@@ -50,6 +50,13 @@ export function callError(
   return Object.defineProperty(error, PROBLEM, { value: text });
 }
 
+/** Restates the error of a request whose unknown outcome cannot affect the caller's data. */
+export function toDefiniteError(error: unknown): unknown {
+  if (!(error instanceof ConcordError) || error.definite) return error;
+  const { code, details } = error;
+  return callError(code === 'TIMEOUT' ? 'DEADLINE' : code, { isDefinite: true }, problemOf(error), details);
+}
+
 /**
  * Restates an error of unavailability if one of the Raft `groups` that the call needs has lost its quorum, or if the
  * error is a redirect to an unreachable node. The code and the definiteness stay.
