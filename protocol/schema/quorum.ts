@@ -72,9 +72,14 @@ export function toQuorumReport({ members, faults, groups }: NodeState): QuorumRe
   return { contacts: omitCutPeers(peers, faults), views };
 }
 
+/** True if a fault drops every message of a link in at least one direction. Raft needs both directions. */
+export function isCuttingFault({ fault, percent }: Fault): boolean {
+  return fault === 'partition' || (fault === 'lose' && percent === 100);
+}
+
 /** An injected fault can drop every message of a connection that stays open. */
 export function omitCutPeers(connected: readonly string[], faults: readonly Fault[] = []): string[] {
-  const cuts = faults.filter(({ fault, percent }) => fault === 'partition' || percent === 100);
+  const cuts = faults.filter(isCuttingFault);
   return connected.filter((id) => !cuts.some(({ peer }) => peer === id));
 }
 

@@ -3,12 +3,12 @@
  * advice to start or remove a node requires evidence that its process is gone. Pure.
  */
 import type { LinkFailure } from '../../protocol/schema/node-state.js';
+import { isCuttingFault } from '../../protocol/schema/quorum.js';
 import { advice, suggest, type Text } from '../syntax/advice.js';
 import { formatList, formatNames } from '../syntax/names.js';
 import { type ClusterStatus, disconnectedPeers, isUp, type MemberStatus, modelOf } from './cluster-status.js';
 import type { HealthProblem } from './integrity-problems.js';
 import { describeLimitedShards, describeNetwork, listSides } from './partition-text.js';
-import { isCuttingFault } from './reachability.js';
 import { groupRows, isLeaving } from './status-rows.js';
 
 type LinkFailureCause = LinkFailure['cause'];

@@ -1,6 +1,7 @@
 /** Derives from the nodes' status reports which of the running nodes reach each other. Pure. */
 import type { Fault } from '../../protocol/schema/node-state.js';
 import { majorityOf } from '../../protocol/schema/primitives/replication.js';
+import { isCuttingFault } from '../../protocol/schema/quorum.js';
 
 /** A node can take this long after its start to connect to all members and learn all leaders. */
 export const NODE_CONNECT_GRACE_MS = 5000;
@@ -13,11 +14,6 @@ export interface LinkReport {
   /** True while a missing connection is normal, because the node has only just started. */
   readonly isStarting: boolean;
   readonly faults: readonly Fault[];
-}
-
-/** True if a fault drops every message of a link in at least one direction. Raft needs both directions. */
-export function isCuttingFault({ fault, percent }: Fault): boolean {
-  return fault === 'partition' || (fault === 'lose' && percent === 100);
 }
 
 /** Stores only the cut links, so the cost for a healthy cluster is linear. All lists keep the order of the reports. */
