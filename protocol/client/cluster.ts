@@ -123,6 +123,11 @@ export class Client implements Cluster {
     return blocker && new ConcordError(blocker.code, blocker.message, blocker);
   }
 
+  /** Opens the session before a call needs it. Not part of the public `Cluster`. */
+  openSession(): void {
+    this.#connection.session.ensureOpen();
+  }
+
   /** True if all connected nodes have the feature `order`. Not part of the public `Cluster`. */
   get keepsBullMQOrder(): boolean {
     const links = this.#connection.links.all.filter((link) => link.isUp);

@@ -91,6 +91,35 @@ describe('a lost quorum', () => {
         }
       });
 
+  for (const method of ['put', 'append'] as const)
+    it(`ends files.${method}() by the caller's timeout, not by that of a transfer, if all nodes are separated`, async () => {
+      await start();
+      await cluster.result(client.files.put('a.txt', Buffer.from('b')));
+      split(['n1'], ['n2'], ['n3']);
+      await cluster.advance(10_000);
+      let error: ConcordError | undefined;
+      void toError(client.files[method]('b.txt', Buffer.from('b'), { timeout_ms: 3000 })).then((end) => (error = end));
+      await cluster.advance(10_000);
+      expect(error && quorumLossOf(error)).to.include({ group: 'c' });
+    });
+
+  it('is distinguished from a shard whose majority is on another side than group c', async () => {
+    await start({ nodeIds: FIVE_NODES, shards: 4 });
+    await cluster.advance(3000);
+    const group = client.groupOf('jobs');
+    const side = cluster.groupMembers(group).slice(0, 2);
+    split(
+      side,
+      FIVE_NODES.filter((id) => !side.includes(id)),
+    );
+    await cluster.advance(10_000);
+    await cluster.result(client.queue('jobs').enqueue(1));
+    client = await cluster.result(cluster.client('late'));
+    const error = await failToEnqueue();
+    expect(error.message).to.include(`the leader of Raft group ${group}, is cut off from Raft group c`);
+    expect(quorumLossOf(error)).to.equal(undefined);
+  });
+
   it('is named by an append to a file', async () => {
     await start();
     inject('kill', 'n1', 'n2');

@@ -1,5 +1,6 @@
 /** Provides the TUI with a live cluster, by adapting a `ClusterHandle` to `ScreenContext`. */
 
+import { Client } from '../../protocol/client/cluster.js';
 import type { Observation } from '../../protocol/client/types.js';
 import { addYesFlag, needsConfirmation } from '../commands/parser/confirm.js';
 import { complete, type ParsedCommand, tryParseCommand, usageForLine } from '../commands/parser/index.js';
@@ -39,9 +40,11 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
     options: { ascii: options.ascii, readonly: options.readonly },
     recording,
     observe(listener) {
-      return observeWhenConnected(handle, (news) =>
-        listener(options.keepsTitle ? withClusterName(news, options.title) : news),
-      );
+      return observeWhenConnected(handle, (news) => {
+        if (!options.readonly && canSeparateShards(news) && handle.cluster instanceof Client)
+          handle.cluster.openSession();
+        listener(options.keepsTitle ? withClusterName(news, options.title) : news);
+      });
     },
     ...(supervisor === undefined
       ? {}
@@ -78,6 +81,13 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
     nodesStoppedOnExit: () => handle.nodesStoppedOnExit,
     close: () => handle.close(),
   };
+}
+
+/** True if a partition can separate a shard from group `c`. Such a shard serves only sessions that were already open. */
+function canSeparateShards(news: Observation): boolean {
+  if (news.kind !== 'status') return false;
+  const { members = [], replicas = members.length } = news.state;
+  return members.length > replicas;
 }
 
 function withClusterName(news: Observation, cluster: string): Observation {

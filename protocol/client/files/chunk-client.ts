@@ -197,9 +197,8 @@ export class ChunkClient {
   async replicate(root: Buffer, size: number, wanted: 'quorum' | 'all', options: ChunkOptions): Promise<FileCopies> {
     const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'chunks_spread', correlation, deadline_ms, root, size, wanted }) as const;
-    const { value } = await this.withRetry(options, () =>
-      this.#request(withTransferTimeout(options), IDEMPOTENT_QUERY, message),
-    );
+    const kind = this.#createStoreKind(options);
+    const { value } = await this.withRetry(options, () => this.#request(withTransferTimeout(options), kind, message));
     return value as FileCopies;
   }
 
@@ -218,10 +217,11 @@ export class ChunkClient {
   ): Promise<StagedAppend | null> {
     const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'file_append', correlation, deadline_ms, path, data, least, wanted }) as const;
+    const kind = this.#createStoreKind(options);
     const send = () => {
       const { node = '' } =
         this.#queries.links.connectedLink(options.node) ?? this.#queries.links.leaderLink(COORDINATION_GROUP) ?? {};
-      return this.#request({ ...withTransferTimeout(options), node }, IDEMPOTENT_QUERY, message);
+      return this.#request({ ...withTransferTimeout(options), node }, kind, message);
     };
     try {
       return (await this.withRetry(options, send)).value as StagedAppend | null;
@@ -229,6 +229,13 @@ export class ChunkClient {
       if (isUnknownCommand(error)) return null;
       throw error;
     }
+  }
+
+  /** The long timeout of a transfer is for slow networks. The caller's own timeout limits the wait for a leader. */
+  #createStoreKind({ timeout_ms }: ChunkOptions): QueryKind {
+    const { timers } = this.#queries;
+    const deadline_ms = timers.now() + timeout_ms;
+    return { ...IDEMPOTENT_QUERY, isFinalError: ({ code }) => code === 'NO_LEADER' && timers.now() >= deadline_ms };
   }
 
   async #requestAt<T>(node: string, options: ChunkOptions, message: QuerySpec['buildMessage']): Promise<T> {

@@ -290,6 +290,16 @@ export class LinkPool implements LinkOwner {
     return { code: 'DEADLINE', message, details: { group } };
   }
 
+  /** Explains the timeout of a command whose shard has a leader, but on another side of a partition than group `c`. */
+  separationBlockerFor(group: string): SendBlocker | undefined {
+    const link = this.leaderLink(group);
+    if (!link?.isCutOff || !this.hasClaimant(COORDINATION_GROUP)) return undefined;
+    const cause = `${link.node}, the leader of Raft group ${group}, is cut off from Raft group ${COORDINATION_GROUP}`;
+    const effect = 'it cannot verify a new session or recall a cached key';
+    const message = `${cause}, so ${effect} (repair the network between the nodes)`;
+    return { code: 'DEADLINE', message, details: { group, cut_off: link.node } };
+  }
+
   /** Returns the next link after `link` that is up, in round-robin order. This is `link` itself if no other is up. */
   nextAfter(link: Link | undefined): Link | undefined {
     const start = link === undefined ? 0 : this.#links.indexOf(link) + 1;

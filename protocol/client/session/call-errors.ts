@@ -22,7 +22,7 @@ export function abandonedCallError(
       ? 'no response'
       : 'the client received a message but did not return it, because it could not renew its session';
   if (!call.isDefinite)
-    return blocker !== undefined && quorumLossOf(blocker) !== undefined
+    return blocker !== undefined && (quorumLossOf(blocker) !== undefined || 'cut_off' in blocker.details)
       ? callError('TIMEOUT', call, `${problem} ${within}: ${blocker.message}`, { ...blocker.details, ...details })
       : callError('TIMEOUT', call, `${problem} ${within}`, details);
   if (blocker === undefined) return callError('DEADLINE', call, `the call was not started ${within}`);

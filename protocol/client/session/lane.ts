@@ -366,7 +366,8 @@ export class Lane implements BatchingLane {
       const blocker =
         this.#links.sendBlockerFor(this.#pipeline.sessionId === 0 ? COORDINATION_GROUP : this.group) ??
         this.#pipeline.overloadBlockerFor(call) ??
-        this.#links.refusalBlockerFor(this.group);
+        this.#links.refusalBlockerFor(this.group) ??
+        this.#links.separationBlockerFor(this.group);
       call.reject(abandonedCallError(call, reason, this.#timers.now() - call.started_ms, blocker));
     }
     if (call.mustRun && reason !== 'CLOSED') return;
