@@ -26,7 +26,7 @@ export function listSides({ network: { sides }, groups }: ClusterModel): Partiti
 export function describeLimitedShards(sides: readonly PartitionSide[]): string {
   const shards = sides.flatMap(({ groups }) => (groups.includes(COORDINATION_GROUP) ? [] : groups));
   if (shards.length === 0) return '';
-  return `without ${COORDINATION_GROUP}, ${formatNames(shards)} cannot load keys or serve new sessions`;
+  return `without ${COORDINATION_GROUP}, ${formatNames(shards)} cannot serve new sessions or cached keys`;
 }
 
 /** True if every cut link belongs to one isolated node. The texts about that node then describe the whole fault. */

@@ -179,8 +179,8 @@ function faultEvents({ faults: previous }: ScreenState, after: ScreenState): New
   if (current === '' && sortedNodes(after).some((node) => activeFaults(after, node).length > 0)) return [];
   return [
     current === ''
-      ? createEvent('good', 'all injected faults have ended')
-      : createEvent('warn', `injected fault: ${current}`),
+      ? { ...createEvent('good', 'all injected faults have ended'), ends: 'faults' }
+      : { ...createEvent('warn', `injected fault: ${current}`), cause: 'faults' },
   ];
 }
 
@@ -209,14 +209,15 @@ function partitionEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (after.partition !== '') return [{ ...createEvent('warn', after.partition), cause: 'partition' }];
   // The cut links also disappear from the model if the nodes at their ends stop.
   const areAllLive = sortedNodes(after).every((node) => isLive(after, node));
-  return areAllLive ? [createEvent('good', 'all nodes reach each other again')] : [];
+  return areAllLive ? [{ ...createEvent('good', 'all nodes reach each other again'), ends: 'partition' }] : [];
 }
 
 function repairEvents(old: NodeView | undefined, { id, told }: NodeView): NewEvent[] {
   const previous = old?.told.repair ?? null;
   const current = told.repair ?? null;
   if (previous === current) return [];
-  if (current === null) return [createEvent('good', `${id} has resynced and can vote again`)];
+  if (current === null)
+    return [{ ...createEvent('good', `${id} has resynced and can vote again`), ends: `repair ${id}` }];
   return [{ ...createEvent('warn', describeRepair(id, current)), cause: `repair ${id}` }];
 }
 
@@ -269,9 +270,10 @@ export function appendEvent(
     cause === ''
       ? undefined
       : events.findLast(
-          (other) => other.cause === cause && (lasting || stamp.wall - other.wall < EVENT_MERGE_WINDOW_MS),
+          (other) =>
+            (other.ends ?? other.cause) === cause && (lasting || stamp.wall - other.wall < EVENT_MERGE_WINDOW_MS),
         );
-  if (existing === undefined)
+  if (existing?.cause !== cause)
     return [...events, { ...event, id, at: stamp.at, wall: stamp.wall }].slice(-SCREEN_LIMITS.feed_events_max);
   const mergedLeads = leads && { ...existing.leads, ...leads };
   const next = {

@@ -85,6 +85,8 @@ export interface NewEvent {
   readonly cause: string;
   /** If true, events with the same cause are merged however late they occur. */
   readonly lasting?: boolean;
+  /** The cause that this event ends. A later event with that cause updates no event before this one. */
+  readonly ends?: string;
   /** Set for an event that a workload can cause constantly: how many it stands for. `text` describes the latest. */
   readonly occurrences?: number;
   /** For a leader change, maps each affected Raft group to its new leader. */

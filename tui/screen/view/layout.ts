@@ -65,7 +65,7 @@ const SIDE_PANEL_COLUMNS_MIN = 170;
 const CONSOLE_ROWS_MIN = { cards: 12, lines: 8 };
 const PARTITION_ROWS_MAX = 6;
 /** The rows that describe a partition leave at least this many rows of output. */
-const PARTITION_OUTPUT_ROWS_MIN = 3;
+const PARTITION_OUTPUT_ROWS_MIN = 4;
 
 export function computeLayout(state: ScreenState): ScreenLayout {
   const { columns, rows } = state.size;
@@ -83,11 +83,17 @@ export function computeLayout(state: ScreenState): ScreenLayout {
     asCards && state.open !== 'events' && columns >= SIDE_PANEL_COLUMNS_MIN ? Math.floor(columns / 3) : 0;
   const fullHeight = rows - 1 - nodeRows - CONSOLE_ROWS_MIN[mode];
   const paneRows = state.open === 'logs' ? fullHeight : 0;
-  const all = state.open === null ? computeBands(state, mode) : fullSizeBands(state.open, fullHeight);
-  const bands = sideWidth === 0 ? all : all.filter(({ panels: [panel] }) => panel !== PANELS.events);
-  const freeRows = rows - 1 - nodeRows - paneRows - bands.reduce((sum, { height }) => sum + height, 0);
-  const spareRows = Math.min(PARTITION_ROWS_MAX, freeRows - CONSOLE_FRAME_ROWS - PARTITION_OUTPUT_ROWS_MIN);
-  const partitionHeight = state.open === null ? partitionRows(state, spareRows).length : 0;
+  const fitBands = (all: readonly PanelBand[]) => {
+    const bands = sideWidth === 0 ? all : all.filter(({ panels: [panel] }) => panel !== PANELS.events);
+    const freeRows = rows - 1 - nodeRows - paneRows - bands.reduce((sum, { height }) => sum + height, 0);
+    return { bands, freeRows, spareRows: Math.max(0, freeRows - CONSOLE_FRAME_ROWS - PARTITION_OUTPUT_ROWS_MIN) };
+  };
+  const wantedRows = state.open === null ? partitionRows(state, PARTITION_ROWS_MAX).length : 0;
+  const usual = fitBands(state.open === null ? computeBands(state, mode) : fullSizeBands(state.open, fullHeight));
+  // The sides of a partition matter more than the panels' tables.
+  const { bands, freeRows, spareRows } =
+    usual.spareRows < wantedRows && !asCards ? fitBands(summaryBands(state)) : usual;
+  const partitionHeight = Math.min(wantedRows, spareRows);
   const consoleHeight = freeRows - partitionHeight;
   const consoleWidth = columns - sideWidth;
   const sizes = {
@@ -108,6 +114,12 @@ export function widthAt(index: number, count: number, columns: number): number {
   return Math.floor(columns / count) + (index < columns % count ? 1 : 0);
 }
 
+const summaryBand = (panel: LivePanel): PanelBand => ({ panels: [panel], height: 1 });
+
+function summaryBands(state: ScreenState): PanelBand[] {
+  return [...LIVE_PANELS.filter((panel) => panel.count(state) > 0), PANELS.events].map(summaryBand);
+}
+
 function computeBands(state: ScreenState, mode: 'cards' | 'lines'): PanelBand[] {
   const { columns, rows } = state.size;
   const nonEmpty = LIVE_PANELS.filter((panel) => panel.count(state) > 0);
@@ -119,8 +131,7 @@ function computeBands(state: ScreenState, mode: 'cards' | 'lines'): PanelBand[] 
     return [...bands, { panels: [PANELS.events], height: eventRows + 2 }];
   }
   const isLarge = columns >= 2 * PANEL_WIDTH_MIN.lines && rows >= 24;
-  const summaryBand = (panel: LivePanel): PanelBand => ({ panels: [panel], height: 1 });
-  if (!isLarge) return [...nonEmpty, PANELS.events].map(summaryBand);
+  if (!isLarge) return summaryBands(state);
   const [first, second, ...others] = nonEmpty;
   const tables = [first, second].filter((panel) => panel !== undefined);
   const entriesMax = rows < 34 ? 3 : 8;

@@ -11,12 +11,15 @@ import { selectGroups, selectModel } from '../state/group-summaries.js';
 import type { ScreenState } from '../state/screen-state.js';
 import { dim, type ScreenRow, span } from './row.js';
 
+/** The nodes of a side are listed in full up to this width. */
+const SIDE_WIDTH_MAX = 26;
+
 /** Returns at most `rowsMax` rows, and none if no link is cut. */
 export function partitionRows(state: ScreenState, rowsMax: number): ScreenRow[] {
   const model = selectModel(state);
   if (!model.network.hasCuts || rowsMax < 1) return [];
   const sides = listSides(model);
-  const nameWidth = Math.max(...sides.map(({ nodes }) => formatNames(nodes).length));
+  const nameWidth = Math.max(...sides.map(({ nodes }) => formatSide(nodes).length));
   const cuts = describeInnerCuts(model.network);
   const limits = describeLimitedShards(sides);
   const limitRows = limits === '' ? [] : [[span(` ${limits}`, { tone: 'warn' })]];
@@ -31,8 +34,13 @@ export function partitionRows(state: ScreenState, rowsMax: number): ScreenRow[] 
   return [...rows.slice(0, freeRows), ...outcomeRows];
 }
 
+function formatSide(nodes: readonly string[]): string {
+  const all = nodes.join(' ');
+  return all.length <= SIDE_WIDTH_MAX ? all : formatNames(nodes);
+}
+
 function sideRow({ nodes, groups }: PartitionSide, nameWidth: number, total: number): ScreenRow {
-  const name = [dim(' side '), span(formatNames(nodes).padEnd(nameWidth), { tone: 'warn', bold: true })];
+  const name = [dim(' side '), span(formatSide(nodes).padEnd(nameWidth), { tone: 'warn', bold: true })];
   if (groups.length === 0) return [...name, dim('  serves no group')];
   return [...name, dim(`  serves ${groups.length} of ${total} groups: `), span(formatGroups(groups))];
 }

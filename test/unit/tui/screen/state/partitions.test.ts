@@ -75,7 +75,7 @@ describe('network partitions in the TUI and the status commands', () => {
         'side n1 n2     serves 1 of 3 groups: s0',
         'side n3 n4 n5  serves 2 of 3 groups: c (locks) s1',
         "most commands work: each goes to the side that has its group's majority",
-        'without c, s0 cannot load keys or serve new sessions',
+        'without c, s0 cannot serve new sessions or cached keys',
       ]);
       expect(IDS.filter((id) => cardOf(screen, id).isStale)).to.deep.equal([]);
       expect(cardOf(screen, 'n1').warning).to.equal('cut off from n3 n4 n5');
@@ -94,7 +94,7 @@ describe('network partitions in the TUI and the status commands', () => {
       const status = { cluster: 'demo', groups: Object.keys(VOTERS), members };
       const problems = describeProblems(status);
       expect(problems[0]).to.equal(
-        'the network is split into n1 n2 | n3 n4 n5; side n1 n2 serves s0; side n3 n4 n5 serves c s1; without c, s0 cannot load keys or serve new sessions',
+        'the network is split into n1 n2 | n3 n4 n5; side n1 n2 serves s0; side n3 n4 n5 serves c s1; without c, s0 cannot serve new sessions or cached keys',
       );
       expect(problems.join()).not.to.match(/no majority|no leader/);
       expect(nodeRows(status, 'c')[0]?.missing).to.deep.equal(['n3', 'n4', 'n5']);
@@ -109,7 +109,18 @@ describe('network partitions in the TUI and the status commands', () => {
       'side n1 n2  serves 1 of 3 groups: s0',
       'side n3 n4  serves 1 of 3 groups: s1',
       'commands fail without a majority in c (locks)',
-      'without c, s0 s1 cannot load keys or serve new sessions',
+      'without c, s0 s1 cannot serve new sessions or cached keys',
+    ]);
+  });
+
+  it('lists a new partition after the end of the previous one, however soon it begins', () => {
+    const screen = settle(buildInjectedReports(splitOff()));
+    for (const isCut of [SPLIT, splitOff(), splitOff(['n1', 'n5'])])
+      screen.observe(...buildInjectedReports(isCut)).advance(1000);
+    expect(screen.eventTexts(1).map((text) => text.split(':')[0])).to.deep.equal([
+      'the network is split into n1 n2 | n3 n4 n5',
+      'all nodes reach each other again',
+      'the network is split into n1 n5 | n2 n3 n4',
     ]);
   });
 
