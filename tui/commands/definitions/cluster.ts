@@ -1,4 +1,5 @@
 /** CLI commands for the cluster: its nodes, Raft groups, logs, metrics, members and sessions. */
+
 import { ConcordError } from '../../../protocol/errors.js';
 import {
   type CommandCall,
@@ -25,6 +26,7 @@ import { LOG_ROWS_FORMAT, type LogRow, toDisplayedLogRow } from './log-rows.js';
 import { addNode, removeNode } from './members.js';
 import { buildMetricTable, fetchMetrics } from './metric-table.js';
 import { markPartial } from './partial-results.js';
+import { describeLeaderlessCopy } from './quorum-hint.js';
 import { omitEmptyZones, type StatusSummaryInput, summarizeStatus } from './status-summary.js';
 import { formatToleranceLines } from './tolerance-text.js';
 
@@ -212,7 +214,8 @@ export const CLUSTER_COMMANDS = {
       const leader = cluster.leaderOf(group);
       const node = call.node ?? (leader === '' ? undefined : leader);
       const receipt = await cluster.admin('log', { group, count: n, from: flags.from ?? null }, call.callOptions(node));
-      return { ...outcomeOf(receipt, receipt.value as LogRow[]), group };
+      const notes = node === undefined ? await describeLeaderlessCopy(group, receipt.node, call) : [];
+      return { ...outcomeOf(receipt, receipt.value as LogRow[]), group, ...(notes.length > 0 && { notes }) };
     },
     screenResult: (rows) => rows.map(toDisplayedLogRow),
   }),

@@ -39,7 +39,7 @@ export const FAULT_COMMANDS = {
     effect: 'changes',
     returns: '{faults}',
     help: 'simulate a network partition between nodes',
-    details: `Drops all messages between the two sides. Existing connections stay open, and clients can still reach every node. In a shell, quote the |.\n${NEEDS_FAULTS_HELP}`,
+    details: `Drops all traffic between the two sides, including that of caches and files. Clients can still reach every node. In a shell, quote the |.\n${NEEDS_FAULTS_HELP}`,
     examples: ['partition leader', 'partition n1 | n2 n3', 'partition n1 n2 | n3 --one-way'],
     format: FAULTS_FORMAT,
     run: ({ arguments: { sides }, flags }, call) => injectPartition(sides, flags['one-way'] === true, call),
@@ -214,11 +214,12 @@ async function healFaults(node: string | undefined, call: CommandCall): Promise<
   const unresponsive = await findUnresponsiveNodes(status, call);
   const unhealed = unresponsive.filter((id) => node === undefined || node === id);
   if (unhealed.length === 0) return { result };
-  throw new ConcordError(
+  throw new AdviceError(
     'UNREACHABLE',
-    `no response from ${unhealed.join(', ')}, so the faults there are still active; the other nodes are healed`,
+    `no response from ${unhealed.join(', ')}, so any faults there are still active; the other nodes are healed`,
     {
       details: { nodes: unhealed },
+      hint: advice`If a node is paused, run ${suggest('resume all')}. Then repeat this command.`,
     },
   );
 }

@@ -2,7 +2,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
-import { pluralize } from '../../format/format.js';
 import { fetchClusterStatus } from '../../health/cluster-status.js';
 import type { LocalNode, NodeAction } from '../../supervisor/types.js';
 import { AdviceError, advice, errorTextOf, joinText } from '../../syntax/advice.js';
@@ -49,7 +48,7 @@ export async function runOnAllNodes(command: ParsedCommand, call: CommandCall): 
   const result = ordered.map((outcome) => outcome.result as Pick<LocalNode, 'state'>);
   const problems = ordered.flatMap(({ unwell, summary }) => (unwell && summary ? [summary] : []));
   if (problems.length > 0) return { result, unwell: true, summary: joinText(problems, '; ') };
-  return { result, summary: `${pluralize(ids.length, 'node')} ${result[0]?.state}` };
+  return { result, summary: `${formatList(ids)} ${ids.length === 1 ? 'is' : 'are'} ${result[0]?.state}` };
 }
 
 /** A fault skips the nodes that are already down, and a repair the nodes that do not need it. */

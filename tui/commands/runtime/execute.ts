@@ -4,6 +4,7 @@ import { redactSecrets, redactSecretsDeep } from '../../../protocol/secrets/secr
 import { CommandCall, type CommandContext, type CommandOutcome } from '../../connection/command-call.js';
 import { DEFAULT_PLACE, errorTextOf } from '../../syntax/advice.js';
 import type { CliCommandSpec } from '../../syntax/command-spec.js';
+import { withQuorumHint } from '../definitions/quorum-hint.js';
 import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '../parser/command-lookup.js';
 import { needsConfirmation } from '../parser/confirm.js';
 import { formatOverview, formatUsage, help } from '../parser/help.js';
@@ -14,7 +15,6 @@ import { isDataCommand, runInGroup } from './command-group.js';
 import { cliHint, usageHint } from './error-hints.js';
 import { rewordError } from './error-wording.js';
 import { resolveNodeWords } from './node-resolver.js';
-import { withQuorumHint } from './quorum-hint.js';
 import type { Reply } from './reply.js';
 import { rawValuesOf } from './reply-presentation.js';
 import { withStoredUnicodeForms } from './stored-names.js';

@@ -151,7 +151,7 @@ describe('CLI fault injection commands', () => {
     expect(await sentRequests('heal n3')).to.deep.equal(['n1', 'n2'].map((id) => [id, 'heal', { peers: ['n3'] }]));
     const supervisor = new FakeSupervisor();
     supervisor.updateNode('n3', { state: 'paused' });
-    const message = 'no response from n3, so the faults there are still active; the other nodes are healed';
+    const message = 'no response from n3, so any faults there are still active; the other nodes are healed';
     for (const line of ['heal', 'heal n3'])
       expect((await run(line, supervisor)).error).to.include({ code: 'UNREACHABLE', message });
     expect((await run('heal n1', supervisor)).ok).to.equal(true);

@@ -4,9 +4,14 @@ import { Client } from '../../../protocol/client/cluster.js';
 import { CODES, ConcordError } from '../../../protocol/errors.js';
 import { describeQuorumLoss, type QuorumLoss, quorumLossOf } from '../../../protocol/schema/quorum.js';
 import type { CommandCall } from '../../connection/command-call.js';
+import { pollUntil } from '../../platform/control-flow.js';
 import type { LocalNode, ProcessState } from '../../supervisor/types.js';
 import { AdviceError, advice, errorTextOf, joinText, suggest, type Text } from '../../syntax/advice.js';
 import { formatList } from '../../syntax/names.js';
+
+/** A new client has the evidence for a lost quorum within this time. */
+const EVIDENCE_WAIT_MS = 1000;
+const EVIDENCE_POLL_MS = 50;
 
 const REMEDY_BY_STATE: Partial<Record<ProcessState, string>> = {
   stopped: 'start',
@@ -40,6 +45,19 @@ async function withCause(error: ConcordError, call: CommandCall): Promise<Concor
     definite,
     details: { ...details, quorum },
   });
+}
+
+/** Warns that a result is one node's copy of a Raft group without a leader, and names a lost quorum. */
+export async function describeLeaderlessCopy(group: string, node: string, call: CommandCall): Promise<Text[]> {
+  const cluster = await call.cluster();
+  const findBlocker = () => (cluster instanceof Client ? cluster.findSendBlocker(group) : undefined);
+  const findLoss = () => quorumLossOf(findBlocker() ?? {});
+  await pollUntil(() => findBlocker() === undefined || findLoss() !== undefined, EVIDENCE_WAIT_MS, EVIDENCE_POLL_MS);
+  const [blocker, loss] = [findBlocker(), findLoss()];
+  if (blocker === undefined) return [];
+  const source = `This is the copy on ${node}, whose last entries may not be committed`;
+  if (loss === undefined) return [`${source}: ${blocker.message}.`];
+  return [advice`${source}. ${describeQuorumLoss(loss)}. ${describeRemedy(loss, (await call.supervisor())?.nodes)}`];
 }
 
 /** `local` is undefined if the cluster has no local supervisor. */
