@@ -1,5 +1,6 @@
 /** Tests that one reachable node is enough for a client, because that node proxies connections to all others. */
 import { expect } from 'chai';
+import { ClientProxy } from '../../node/network/client-proxy.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import type { Socket, SocketHandlers } from '../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
@@ -44,6 +45,28 @@ describe('a client that cannot reach the leader', () => {
     const startedAt = cluster.time.now();
     await cluster.result(client.queue().enqueue(Buffer.from('x')));
     expect(cluster.time.now() - startedAt, 'TCP would retry the connection only after a second').to.be.below(200);
+  });
+
+  it('connects directly to a node that has started between the refused connection and the proxied one', async () => {
+    cluster.kill('n3');
+    client = await cluster.result(cluster.client('client'));
+    const { forward } = ClientProxy.prototype;
+    const held: (readonly [ClientProxy, Parameters<typeof forward>])[] = [];
+    ClientProxy.prototype.forward = function (...args) {
+      if (args[1].id === 'client') held.push([this, args]);
+      else forward.apply(this, args);
+    };
+    try {
+      while (held.length === 0) await cluster.advance(1);
+      cluster.start('n3');
+      while (!cluster.network.isListening(cluster.address('n3'))) await cluster.advance(1);
+    } finally {
+      ClientProxy.prototype.forward = forward;
+    }
+    for (const [proxy, args] of held) proxy.forward(...args);
+    await cluster.advance(STEP_TIMEOUT_MS);
+    expect(client.members.find(({ id }) => id === 'n3')?.connected).to.equal(true);
+    expect(held.map(([proxy]) => proxy.size)).to.deep.equal([0]);
   });
 
   /** Opens a tunnel to a node and returns its address, which belongs to no member. */

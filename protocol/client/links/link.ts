@@ -484,6 +484,12 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     if (connection === this.#hedge?.connection) this.#promoteHedge(connection, this.#hedge.route);
     if (connection !== this.#connection) return;
     this.#stopHedging();
+    // The node may have started just after it refused the direct connection. A relayed link would stay relayed.
+    if (this.#directFailure?.isPortClosed && !this.#wasRelayed) {
+      this.#wasRelayed = true;
+      this.#restartAttempt();
+      return;
+    }
     // A seed address can lead to any node. A member's address leads to another member after the address was reused.
     const mustMatch = this.isRelayed || (!this.isSeed && this.#owner.connectedLink(welcome.id) !== undefined);
     if (mustMatch && welcome.id !== this.node) {
