@@ -49,6 +49,9 @@ function outcomeRow(state: ScreenState, isSplit: boolean, isLimited: boolean): S
   const lost = selectGroups(state).flatMap(({ id, level }) => (level === 'lost' ? id : []));
   if (lost.length > 0)
     return [span(' commands fail without a majority in ', { tone: 'bad' }), span(formatGroups(lost))];
+  const leaderless = selectGroups(state).flatMap(({ id, leader }) => (leader === '' ? id : []));
+  if (leaderless.length > 0)
+    return [span(' commands wait for a leader in ', { tone: 'warn' }), span(formatGroups(leaderless))];
   const reason = isSplit
     ? "each goes to the side that has its group's majority"
     : 'in each group, one replica still reaches a majority';

@@ -124,6 +124,12 @@ describe('network partitions in the TUI and the status commands', () => {
     ]);
   });
 
+  it('does not claim that commands work while a group with a quorum has no leader', () => {
+    const groups = { s0: groupState({ role: 'candidate', term: 9, leader: '', voters: VOTERS.s0 }) };
+    const screen = settle(buildReports(SPLIT)).observe({ kind: 'status', node: 'n1', whole: false, state: { groups } });
+    expect(rowsOf(screen)[2]).to.equal('commands wait for a leader in s0');
+  });
+
   it('shows a single cut link, and finds that only the node between its ends is critical', () => {
     const screen = settle(buildReports((a, b) => [a, b].sort().join() === 'n1,n2'));
     expect(rowsOf(screen)[0]).to.equal('the link n1/n2 is cut');
