@@ -105,7 +105,7 @@ export interface TestCluster extends AsyncDisposable {
    */
   leaderOfLock(lock: string, options?: TestLeaderOptions): Promise<string>;
   /**
-   * Drops all messages between the nodes of `side` and the other nodes, until `heal()`. Clients still reach every node.
+   * Drops all traffic between the nodes of `side` and the other nodes, until `heal()`. Clients still reach every node.
    * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if a named node is down
    */
   partition(side: string | readonly string[], options?: TestPartitionOptions): Promise<void>;
@@ -115,7 +115,7 @@ export interface TestCluster extends AsyncDisposable {
    */
   slow(node: string, delay_ms: number, options?: TestSlowOptions): Promise<void>;
   /**
-   * Drops `percent` (0 to 100) of the messages that a node sends to other nodes, until `heal()`.
+   * Drops `percent` (0 to 100) of the packets that a node sends to other nodes, until `heal()`.
    * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if the node is down
    */
   lose(node: string, percent: number): Promise<void>;

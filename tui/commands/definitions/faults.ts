@@ -85,12 +85,12 @@ export const FAULT_COMMANDS = {
         name: 'part',
         kind: 'percent',
         placeholder: 'percent',
-        help: 'the percentage of messages to drop, 0% to 100%; 0% removes the fault',
+        help: 'the percentage of packets to drop, 0% to 100%; 0% removes the fault',
       },
     ],
     effect: 'changes',
     returns: '{faults}',
-    help: 'drop some of the messages that a node sends to its peers',
+    help: 'drop some of the packets that a node sends to its peers',
     details: NEEDS_FAULTS_HELP,
     examples: ['lose n2 10%'],
     format: FAULTS_FORMAT,
@@ -206,13 +206,28 @@ async function healFaults(node: string | undefined, call: CommandCall): Promise<
   const status = await fetchClusterStatus(call);
   if (node !== undefined) requireNode(node, status.members);
   const members = getFaultableMembers(status, node);
-  const requests = members.map(({ id }) => ({
+  const requestFor = (id: string) => ({
     node: id,
     argument: { peers: node === undefined || node === id ? null : [node] },
-  }));
-  const result = await sendFaultRequests('heal', requests, status, call);
-  const unresponsive = await findUnresponsiveNodes(status, call);
-  const unhealed = unresponsive.filter((id) => node === undefined || node === id);
+  });
+  const result = await sendFaultRequests(
+    'heal',
+    members.map(({ id }) => requestFor(id)),
+    status,
+    call,
+  );
+  // If another node proxies this client, the fault itself can have delayed the status beyond its short timeout.
+  const healLate = async ({ id, condition }: MemberStatus) =>
+    condition === 'paused'
+      ? [id]
+      : sendFaultRequests('heal', [requestFor(id)], status, call).then(
+          () => [],
+          () => [id],
+        );
+  const unresponsive = (await findUnresponsiveNodes(status, call)).filter(
+    ({ id }) => node === undefined || node === id,
+  );
+  const unhealed = (await Promise.all(unresponsive.map(healLate))).flat();
   if (unhealed.length === 0) return { result };
   throw new AdviceError(
     'UNREACHABLE',
@@ -224,12 +239,12 @@ async function healFaults(node: string | undefined, call: CommandCall): Promise<
   );
 }
 
-async function findUnresponsiveNodes(status: ClusterStatus, call: CommandCall): Promise<string[]> {
+async function findUnresponsiveNodes(status: ClusterStatus, call: CommandCall): Promise<MemberStatus[]> {
   const { members } = await call.cluster();
   const connected = new Set(members.filter((member) => member.connected).map(({ id }) => id));
-  return status.members
-    .filter(({ id, condition, state }) => state === null && (condition === 'paused' || connected.has(id)))
-    .map(({ id }) => id);
+  return status.members.filter(
+    ({ id, condition, state }) => state === null && (condition === 'paused' || connected.has(id)),
+  );
 }
 
 async function injectPartition(
@@ -284,8 +299,8 @@ async function sendFaultRequests(
   const faultsByNode = new Map<string, readonly Fault[]>();
   const send = async ({ node, argument }: FaultRequest) => {
     const request = () => cluster.admin(command, argument, call.callOptions(node));
-    // A partition cuts this client's connection to a node if another node proxies it, as can happen after a start. The
-    // client then connects directly, and a fault request is idempotent.
+    // A partition cuts this client's connection to a node if another node proxies it. The client
+    // then connects directly, and a fault request is idempotent.
     const { value } = await request().catch(async (error: unknown) => {
       if (!(error instanceof ConcordError) || error.code !== 'UNREACHABLE') throw error;
       await waitForConnection(cluster, node, CONNECTION_WAIT_MS);

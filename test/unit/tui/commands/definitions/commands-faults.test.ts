@@ -24,8 +24,8 @@ const partitionFrom = (peer: string, way: Fault['way'] = 'both'): Fault => ({
 });
 const DISK_FULL_FAULT: Fault = { ...EMPTY_FAULT_FIELDS, fault: 'fill' };
 
-/** A node's active faults, null if fault injection is disabled, or 'down' if the node does not respond. */
-type ActiveFaults = readonly Fault[] | null | 'down';
+/** A node's active faults; null if fault injection is disabled. 'down': no response. 'slow': no status in time. */
+type ActiveFaults = readonly Fault[] | null | 'down' | 'slow';
 
 describe('CLI fault injection commands', () => {
   let cluster: FakeCluster;
@@ -39,6 +39,7 @@ describe('CLI fault injection commands', () => {
       const id = options?.node ?? '';
       const faults = activeFaults[id] ?? null;
       if (faults === 'down') return new ConcordError('UNREACHABLE');
+      if (faults === 'slow') return new ConcordError('DEADLINE');
       return nodeState(id, faults === null ? {} : { faults });
     };
     // The fake response to every injection request is one fault that names the node that received the request.
@@ -46,7 +47,8 @@ describe('CLI fault injection commands', () => {
       proxiedNodes.delete(options?.node)
         ? new ConcordError('UNREACHABLE')
         : { faults: [partitionFrom(`of ${options?.node}`)] };
-    const healed = () => ({ faults: [] });
+    const healed = ({ options }: RecordedRequest) =>
+      activeFaults[options?.node ?? ''] === 'down' ? new ConcordError('TIMEOUT') : { faults: [] };
     cluster = new FakeCluster({
       status,
       partition: injectFault,
@@ -157,6 +159,11 @@ describe('CLI fault injection commands', () => {
     expect((await run('heal n1', supervisor)).ok).to.equal(true);
     cluster.members = cluster.members.map((member) => ({ ...member, connected: true }));
     expect((await run('heal')).error).to.include({ code: 'UNREACHABLE', message });
+  });
+
+  it('heals a node whose status is late, as it is through a proxy with a slow link', async () => {
+    activeFaults = { n1: [], n2: [], n3: 'slow' };
+    expect(await sentRequests('heal')).to.deep.equal(['n1', 'n2', 'n3'].map((id) => [id, 'heal', { peers: null }]));
   });
 
   it('rejects injecting or healing faults in read-only mode', async () => {
