@@ -16,7 +16,8 @@ export function readPartitionSides(tokens: readonly Token[], end: number): Parti
   let hasSeparator = false;
   for (const { text, start } of tokens.flatMap(splitAtSeparator)) {
     if (text === '|') {
-      if (hasSeparator) throw usageError('a partition has two sides: use only one |', start);
+      if (hasSeparator)
+        throw usageError('a partition has two sides: use only one |, and a second partition for a third side', start);
       if (left.length === 0) throw usageError('expected a node ID before the |', start);
       hasSeparator = true;
     } else {

@@ -161,7 +161,7 @@ export const FAULT_COMMANDS = {
     returns: '{faults}',
     help: 'list the active injected faults',
     details:
-      'Each row is {node, fault, peer, way, ms, percent}, plus `operation` if any fault is a throw. A slow fault without a peer affects the disk.\n`way`: the direction of the affected messages: in, out or both.\n`peer`: the node at the other end of the affected network link.\n`ms`: the latency that `slow` adds, in milliseconds.\n`percent`: the percentage of messages that `lose` drops.',
+      'Each row is {node, fault, peer, way, ms, percent}, plus `operation` if any fault is a throw. A slow fault without a peer affects the disk.\n`way`: the direction of the affected messages: in, out or both.\n`peer`: the node at the other end of the affected network link.\n`ms`: the latency that `slow` adds, in milliseconds.\n`percent`: the percentage of packets that `lose` drops.',
     examples: ['faults', 'faults n2'],
     format: FAULTS_FORMAT,
     async run({ arguments: { node } }, call) {

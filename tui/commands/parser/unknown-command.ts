@@ -25,6 +25,8 @@ export function explainUnknownCommand(typed: string, position: number, line = ty
     const advice = `Write the command without ${quoteTruncated(prefix.trim())}${isShown ? `: ${command}` : ''}`;
     return unknownCommandError(typed, position, undefined, advice);
   }
+  if (name === 'y' || name === 'yes')
+    return unknownCommandError(typed, position, undefined, 'To confirm a command in advance, add --yes to it');
   const foreign = FOREIGN_COMMANDS.find(({ names }) => names.includes(name));
   if (foreign !== undefined) return unknownCommandError(typed, position, foreign.command, foreign.advice);
   if (isShellOnly(name)) {

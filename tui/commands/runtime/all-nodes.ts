@@ -41,6 +41,8 @@ export async function runOnAllNodes(command: ParsedCommand, call: CommandCall): 
     const text = advice`${word} took effect on ${formatList([...outcomes.keys()])}, and then failed: ${errorTextOf(error)}`;
     throw new AdviceError(error.code, text, { details: error.details, definite: false });
   }
+  if (word === 'start' && (await call.supervisor())?.nodes.some(({ state }) => state === 'paused'))
+    call.notes.add('a paused node needs `resume`, not `start`');
   if (ids.length === 0) return { result: [], summary: `there is no node to ${word}` };
   call.notes.add(`\`all\` is ${formatList(ids)}`);
   const ordered = ids.flatMap((id) => outcomes.get(id) ?? []);

@@ -56,6 +56,18 @@ export function termAt({ replica, history }: ReportedLog, index: number): number
   return index > replica.last ? undefined : history?.terms.findLast((start) => start.index <= index)?.term;
 }
 
+/** A restarted node has forgotten its commit index, but another node can have committed the same entries. */
+export function countUncommitted(log: NodeLog, logs: readonly NodeLog[]): number {
+  const { commit, last } = log.replica;
+  const sharedEnd = log.conflict === null ? last : log.conflict - 1;
+  const commits = logs.map((other) => {
+    const index = Math.min(other.replica.commit, sharedEnd);
+    const term = termAt(log, index);
+    return term !== undefined && term === termAt(other, index) ? index : 0;
+  });
+  return last - Math.max(commit, ...commits);
+}
+
 function findConflict(log: ReportedLog, leader: ReportedLog): number | null {
   // Nodes report at different moments, so a node that has reached a later term can know a later leader.
   if (log.replica.term > leader.replica.term) return null;

@@ -12,7 +12,7 @@ import { selectSafety } from '../state/cluster-safety.js';
 import { isIsolated, selectGroup, selectModel } from '../state/group-summaries.js';
 import { remedyFor } from '../state/health-summary.js';
 import { findOlderPart, type OlderPart } from '../state/older-reports.js';
-import { selectNodeLogs } from '../state/raft-logs.js';
+import { countUncommitted, selectNodeLogs } from '../state/raft-logs.js';
 import { listLaggingGroups } from '../state/rate-samples.js';
 import type { NodeView, ReplicaView, ScreenState } from '../state/screen-state.js';
 import {
@@ -146,7 +146,7 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
     ledGroups: Object.keys(node.groups)
       .filter((id) => node.groups[id]?.role === 'leader')
       .sort((a, b) => Number(b === group) - Number(a === group) || compareNames(a, b)),
-    uncommitted: isCutFromGroup && focusedReplica ? focusedReplica.last - focusedReplica.commit : 0,
+    uncommitted: isCutFromGroup && log ? countUncommitted(log, logs) : 0,
     replicaCount: node.heard === null ? null : Object.keys(node.groups).length,
     missingEntries: focusedReplica && laggingGroups.includes(group) ? lagOf(state, focusedReplica) : 0,
     laggingGroups,
@@ -198,9 +198,9 @@ function describeFailover(state: ScreenState, { id }: NodeView): string[] {
   const outage = ownValue(state.outages, id);
   if (outage === undefined || !Object.values(state.nodes).some((node) => isLive(state, node))) return [];
   if (selectSafety(state).level === 'lost') return ['quorum lost'];
-  const { taken } = outage;
+  const { taken, led } = outage;
   if (taken === null) return ['electing new leaders'];
-  if (taken.by.length === 0) return ['no failover was needed'];
+  if (taken.by.length === 0) return led.length === 0 ? ['no failover was needed'] : [];
   const takeoverText = `${formatList(taken.by)} took over`;
   return outage.alone ? [`${takeoverText}: no data lost`, takeoverText] : [takeoverText];
 }

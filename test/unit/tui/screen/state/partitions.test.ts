@@ -130,6 +130,25 @@ describe('network partitions in the TUI and the status commands', () => {
     expect(rowsOf(screen)[2]).to.equal('commands wait for a leader in s0');
   });
 
+  it('counts no entry of a restarted node as uncommitted that the other side has committed', () => {
+    const histories = {
+      c: {
+        terms: [{ index: 1, term: 7 }],
+        vote: '',
+        campaign: null,
+        pre_vote: null,
+        ballots: [],
+        step_down: null,
+        discarded: null,
+      },
+    };
+    const groups = { c: groupState({ leader: '', voters: VOTERS.c, commit: 0, last: 1039 }) };
+    const screen = settle(buildReports(SPLIT, () => ({ histories })));
+    screen.observe({ kind: 'status', node: 'n1', whole: false, state: { groups } });
+    screen.store.dispatch({ kind: 'view', use: 'auto', focus: 'c' });
+    expect(cardOf(screen, 'n1')).to.include({ commit: 0, isCutFromGroup: true, uncommitted: 0 });
+  });
+
   it('shows a single cut link, and finds that only the node between its ends is critical', () => {
     const screen = settle(buildReports((a, b) => [a, b].sort().join() === 'n1,n2'));
     expect(rowsOf(screen)[0]).to.equal('the link n1/n2 is cut');
