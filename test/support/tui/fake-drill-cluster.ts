@@ -171,6 +171,8 @@ export class FakeDrillCluster implements DrillCluster {
     const node = this.#nodes.get(id);
     if (node?.pid == null || node.isPaused) return null;
     const role = id === this.#leader ? 'leader' : 'follower';
+    const isCut = this.#hasFault(id, 'partition') && node.faults.links.faultsOf(this.#leader).dropsIncoming;
+    const leader = isCut ? '' : this.#leader;
     return nodeState(id, {
       members: [...this.#nodes].map(([peer, { pid }]) => ({
         id: peer,
@@ -178,7 +180,7 @@ export class FakeDrillCluster implements DrillCluster {
         connected: pid !== null,
         leaving: false,
       })),
-      groups: { [this.group]: groupState({ role, leader: this.#leader, term: this.#term, voters: this.ids }) },
+      groups: { [this.group]: groupState({ role, leader, term: this.#term, voters: this.ids }) },
       space: this.#hasFault(id, 'fill') ? 'full' : 'ok',
       faults: node.faults.activeFaults(),
     });

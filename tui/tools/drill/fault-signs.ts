@@ -102,7 +102,7 @@ function defineListedSigns(command: FaultCommand, before: ClusterObservation, gr
   };
 }
 
-/** A partition keeps connections open, so it shows only in followers that no longer receive their leader's messages. */
+/** Connections take seconds to time out, so a partition first shows in followers that lose their leader. */
 function defineLostLeaderSign(
   expected: readonly NodeFault[],
   before: ClusterObservation,
