@@ -26,6 +26,8 @@ describe('a fleet of BullMQ workers', () => {
     [started, errors] = [[], []];
     queue = new (await startProcess('producer')).Queue('q0', OPTIONS);
     await cluster.result(queue.waitUntilReady());
+    // Waits for the queue to write its metadata. A later write would cost a worker one cache miss.
+    await cluster.result(queue.getMeta());
   });
   afterEach(() => expect(errors).to.deep.equal([]));
 
