@@ -111,7 +111,9 @@ export class ConnectionMonitor implements ClientService {
     if (longRunningCalls.active.size === 0) return;
     const errorByGroup = new Map<string, ConcordError>();
     for (const group of allGroupNames(links.shards)) {
-      const blocker = links.sendBlockerFor(group);
+      // A leader that refuses commands is trusted again between attempts, which can coincide with every check.
+      const refusal = links.refusalBlockerFor(group);
+      const blocker = links.sendBlockerFor(group) ?? (refusal && { ...refusal, code: 'NO_LEADER' as const });
       if (blocker !== undefined) errorByGroup.set(group, new ConcordError(blocker.code, blocker.message, blocker));
     }
     if (errorByGroup.size === 0) return;
