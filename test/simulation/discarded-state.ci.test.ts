@@ -58,7 +58,11 @@ describe('a follower whose disk cannot hold two copies of a shard', () => {
     await waitForConvergence(cluster);
     const last = stateOf('n3')?.last ?? 0;
     cluster.kill('n3');
-    while (smallDiskIds.some((id) => id !== 'n3' && (stateOf(id)?.first ?? 0) <= last + 1)) await turnOver(1);
+    while (smallDiskIds.some((id) => id !== 'n3' && (stateOf(id)?.first ?? 0) <= last + 1)) {
+      await turnOver(1);
+      // At full speed, the log can fill the follower's disk before its checkpoint is written.
+      await cluster.advance(20);
+    }
   }
 
   async function restartUntilDiscarded(): Promise<void> {
