@@ -112,6 +112,13 @@ for (const isInjected of [false, true])
         });
       }
 
+      if (left.length + right.length < nodes)
+        it('serves keys on both ends of the link, whose caches connect through the third node', async () => {
+          for (const node of [...left, ...right])
+            for (const key of shards.map((shard) => nameIn(shard, node)))
+              expect(await run(client.cache().increment(key, 1, { node, timeout_ms: 10_000 }))).to.equal(1);
+        });
+
       if (nodes === 5)
         it('fails a read with a definite error if its shard cannot learn of the new session', async () => {
           const late = await run(cluster.client('late'));

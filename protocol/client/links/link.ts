@@ -157,6 +157,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** Why the direct connection failed. Set only while the link goes through a relay. */
   #directFailure: CloseReason | undefined;
   #relayAttempts = 0;
+  /** A hedge can be dropped early, so it must not use up a relay's turn for a full attempt. */
+  #hedgedRelays = 0;
   /** The time after which `reconnectNow` restarts the current connection attempt. */
   #stalledAt_ms = 0;
   #upSince_ms = 0;
@@ -239,6 +241,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#dialedAt_ms = this.#timers.now();
     this.#stalledAt_ms = this.#dialedAt_ms + CONNECT_STALLED_MS;
     this.#hedgeCount = 0;
+    this.#hedgedRelays = 0;
     this.#hedgeBackoffEnd_ms = 0;
     this.#openConnection(this.#address, '');
     if (this.#owner.relayAddress(this, 0) !== '') this.#timers.set(this.#directTimeoutTimer, DIRECT_CONNECT_TIMEOUT_MS);
@@ -294,7 +297,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     if (isBackingOff && !this.isRelayed) return;
     const alternates = this.isRelayed || this.#wasRelayed || isWaiting;
     const useRelay = !isBackingOff && (alternates && this.#hedgeCount++ % 2 === 0 ? !this.isRelayed : this.isRelayed);
-    const relay = useRelay ? this.#owner.relayAddress(this, this.#relayAttempts++) : '';
+    const relay = useRelay ? this.#owner.relayAddress(this, this.#relayAttempts + this.#hedgedRelays++) : '';
     const route = relay === '' ? { address: this.#address, to: '' } : { address: relay, to: this.node };
     const age_ms = now_ms - this.#dialedAt_ms;
     if (isWaiting && (relay !== '' || !this.isRelayed))
