@@ -56,7 +56,9 @@ describe('a lock shared between the TUI and a line-mode terminal', function () {
 
     second.sendKeys('acquire build\r');
     await second.until('the lock', (screen) => /lock build {2}mode x {2}token \d+/.test(screen.text()));
-    first.sendKeys('revoke build\ry\r');
+    first.sendKeys('revoke build\r');
+    await first.waitForText('for yes');
+    first.sendKeys('y\r');
     await second.waitForText('! lost the lock build: it was revoked');
     await second.until('a new prompt', (screen) =>
       /lost the lock.*\n(?:.*\n)*concord> *$/.test(screen.text().trimEnd()),
