@@ -21,6 +21,8 @@ export const RULES_V5 = 5;
 export const RULES_V6 = 6;
 /** The state machine behaviour of release 0.6.0. */
 export const RULES_V7 = 7;
+/** The state machine behaviour of release 0.8.0. */
+export const RULES_V8 = 8;
 
 const RULES_ROW_KEY = 0;
 
