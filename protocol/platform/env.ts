@@ -130,4 +130,9 @@ export interface Env {
   readonly osUser?: string | undefined;
   /** How often a client verifies its waits, in ms. The simulator's runs need a shorter interval. Default: 60,000. */
   readonly verifyWaits_ms?: number | undefined;
+  /**
+   * If true, a client sends its cache calls to its first available node, and every read takes a cache line. The CLI sets
+   * this, so that its commands show the textbook MESI states.
+   */
+  readonly usesTextbookCache?: boolean;
 }

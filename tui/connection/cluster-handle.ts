@@ -169,12 +169,13 @@ export class ClusterHandle {
 
   #connectOptions(nodes: readonly string[], timeout_ms: number): ConnectOptions {
     const { cluster, clientId, follow } = this.#options;
+    const env = { ...this.loginEnv.env, usesTextbookCache: true };
     return {
       nodes,
       follow,
       timeout_ms,
       // Passing `env` disables the keepalive thread, which most commands do not need.
-      env: this.needsKeepaliveThread ? { ...this.loginEnv.env, deputy: createKeepaliveHandle } : this.loginEnv.env,
+      env: this.needsKeepaliveThread ? { ...env, deputy: createKeepaliveHandle } : env,
       ...(cluster === '' ? {} : { cluster }),
       ...(clientId === '' ? {} : { clientId }),
     };

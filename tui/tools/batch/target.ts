@@ -123,7 +123,7 @@ export class BatchSessions {
     const ttl_ms = this.#getTtl(client);
     const connected = await connect({
       nodes,
-      env,
+      env: { ...env, usesTextbookCache: true },
       clientId: clientId === '' ? client : `${clientId}-${client}`,
       follow,
       timeout_ms: timeout,
