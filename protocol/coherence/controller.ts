@@ -16,6 +16,11 @@ import { TRANSITIONS } from './transitions.js';
 /** Evicted clean cache lines are relinquished in a batch, after this delay or when the batch is full. */
 const RELINQUISH_DELAY_MS = 1000;
 const RELINQUISH_BATCH_MAX = 1000;
+/** Limits of the cache lines that are flushed early at one time, to share the log entry of another write-back. */
+const EARLY_FLUSH_LINES_MAX = 1000;
+const EARLY_FLUSH_BYTES_MAX = 1 << 20;
+/** With fewer dirty cache lines, an eviction writes back only its own line, as the MESI table specifies. */
+const EVICTION_FLUSH_LINES_MIN = 32;
 const EXPIRY_SCAN_INTERVAL_MS = 1000;
 
 export class CacheController<R> {
@@ -309,10 +314,12 @@ export class CacheController<R> {
 
   tick(now_ms: number): void {
     if (now_ms >= this.#relinquishDue_ms) this.#relinquishAllEvicted();
+    const dirtyCount = this.#dirtyLines.size;
     for (const line of [...this.#dirtyLines]) {
       if (now_ms < line.dirtySince_ms + this.#flush_ms) break;
       this.#advanceLine(line, now_ms);
     }
+    if (this.#dirtyLines.size < dirtyCount) this.#flushEarly(now_ms - this.#flush_ms / 2, now_ms);
     if (now_ms < this.#expiryScanDue_ms) return;
     for (const line of [...this.#expiringLines])
       if (line.isOwned && line.newestRecord.latest_ms === undefined) this.#deleteIfExpired(line, now_ms);
@@ -525,6 +532,17 @@ export class CacheController<R> {
     this.#emitGive(line, 'E', this.#backupSession);
   }
 
+  /** Flushes the oldest cache lines that became dirty by `until_ms`, which would otherwise each need a log entry. */
+  #flushEarly(until_ms: number, now_ms: number): void {
+    let [count, bytes] = [0, 0];
+    for (const line of this.#dirtyLines) {
+      bytes += line.newestRecord.value?.length ?? 0;
+      if (line.dirtySince_ms > until_ms || ++count > EARLY_FLUSH_LINES_MAX || bytes > EARLY_FLUSH_BYTES_MAX) return;
+      line.dirtySince_ms = Number.NEGATIVE_INFINITY;
+      this.#flushIfDue(line, now_ms);
+    }
+  }
+
   /** Relinquishes a recalled or evicted cache line once the shard or the backup replica has all its writes. */
   #relinquishIfDue(line: CacheLine<R>, now_ms: number): void {
     // A copy that may have expired is useless, and the shard might wait for that copy before it expires the value.
@@ -583,8 +601,7 @@ export class CacheController<R> {
     line.readsBeforeTake = line.reads.length;
     line.writesBeforeTake = line.writes.length;
     // Relinquish an evicted grant of this key first, or the shard would wait for a grant that this cache has dropped.
-    const evictedGrant = this.#evictedGrantByKey.get(line.key);
-    if (evictedGrant !== undefined) this.#relinquishEvicted(line.key, evictedGrant);
+    if (this.#evictedGrantByKey.has(line.key)) this.#relinquishAllEvicted();
     const mode = needsWrite ? 'X' : this.#canOwn ? 'E' : 'S';
     this.#actions.push({ kind: 'take', key: line.key, mode, backup: mode === 'S' ? 0 : this.#backupSession });
   }
@@ -628,7 +645,9 @@ export class CacheController<R> {
     for (let line = this.#capacity.nextToEvict(); line !== undefined; line = this.#capacity.nextToEvict()) {
       this.history.counts.evictions++;
       line.evictionReason = 'capacity';
+      const wasDirty = this.#dirtyLines.has(line);
       this.#evictLine(line, now_ms);
+      if (wasDirty && this.#dirtyLines.size >= EVICTION_FLUSH_LINES_MIN) this.#flushEarly(now_ms, now_ms);
     }
   }
 

@@ -15,6 +15,7 @@ const { operations } = CACHE_SERVICE;
 export const LINE_OPERATIONS = {
   take: operations['line.take'].number,
   give: operations['line.give'].number,
+  release: operations['line.release'].number,
   watch: operations['line.watch'].number,
   recover: operations['line.recover'].number,
   save: operations['line.save'].number,

@@ -24,6 +24,7 @@
  */
 import { BULLMQ_MUTATIONS } from './definitions/bullmq.js';
 import { CACHE_MUTATIONS } from './definitions/cache.js';
+import { CACHE_SHARED_ENTRY_MUTATIONS } from './definitions/cache-shared-entries.js';
 import { CALL_MUTATIONS } from './definitions/calls.js';
 import { CHECKPOINT_MUTATIONS } from './definitions/checkpoints.js';
 import { CLIENT_MUTATIONS } from './definitions/client.js';
@@ -80,6 +81,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...SCHEDULE_MUTATIONS,
   ...DETERMINISM_MUTATIONS,
   ...CACHE_MUTATIONS,
+  ...CACHE_SHARED_ENTRY_MUTATIONS,
   ...JOB_QUEUE_MUTATIONS,
   ...THROTTLE_MUTATIONS,
   ...PARTITION_MUTATIONS,

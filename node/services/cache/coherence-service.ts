@@ -45,6 +45,7 @@ import { type KeyStore, ValueStore } from './key-store.js';
 import { CACHE_LINE_LIMITS, type CacheLineLimits } from './limits.js';
 import { expiryOf, LineArbiter } from './line-arbiter.js';
 import { CacheLineQueries } from './line-queries.js';
+import { LineReleases } from './line-releases.js';
 import {
   decodeLineRequest,
   isLineOperation,
@@ -75,6 +76,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   readonly #keys: KeyStore;
   readonly #lines: Table<string, LineRow>;
   readonly #queries: CacheLineQueries;
+  readonly #releases: LineReleases;
   /** For each recovery whose cache lines have not all been freed: the key at which to continue. */
   readonly #recoveries: Table<readonly [owner: number, backup: number], string>;
   /** `line.find` has never used its argument, so any body is accepted. */
@@ -87,6 +89,11 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     'line.read': (_, ...rest) => this.arbiter.request(toLineRequest['line.read'](), ...rest),
     'line.give': (lines, { session }, at, effects) =>
       result(encode(lines.map((item) => this.#relinquishLine(session, item, at, effects)))),
+    'line.release': (_, { session }, at, effects) => {
+      this.#releases.add(session);
+      this.#freeReleasedLines(at, effects);
+      return result(encode([]));
+    },
     'line.recover': (argument, { session }, at, effects) => this.#recoverFromBackup(session, argument, at, effects),
     'line.save': (argument, { session }, at) => this.#saveRecords(session, argument, at),
     'line.reclaim': ([session, asBackup], _command, at, effects) =>
@@ -118,6 +125,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     this.#keys = this.#directory.keys;
     this.#lines = this.#directory.lines;
     this.#queries = new CacheLineQueries(this.#directory);
+    this.#releases = new LineReleases(tables, this.#directory);
     this.#recoveries = tables.open('cache.recoveries', pairKey, {
       ...plainRow(text(LIMITS.name_length_max)),
       since: 7,
@@ -267,12 +275,21 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       if (line === undefined || hold === undefined || line.isOrphaned) continue;
       count++;
       effects.notify({ session, recall: [key, hold.grantIndex, HELD_LINE_STATE.I] });
-      this.#lines.touch(key);
-      if (line.owner === session) this.#directory.clearOwner(key, line);
-      this.#directory.removeHold(key, line, session);
-      this.arbiter.serveWaiters(key, at, effects);
+      this.#freeHold(key, session, at, effects);
     }
     return count;
+  }
+
+  #freeReleasedLines(at: Position, effects: Effects): void {
+    this.#releases.advance(at, (key, session) => this.#freeHold(key, session, at, effects));
+  }
+
+  #freeHold(key: string, session: number, at: Position, effects: Effects): void {
+    const line = this.#lines.get(key) as LineRow;
+    this.#lines.touch(key);
+    if (line.owner === session) this.#directory.clearOwner(key, line);
+    this.#directory.removeHold(key, line, session);
+    this.arbiter.serveWaiters(key, at, effects);
   }
 
   /** Frees the orphaned cache lines of a backup replica, but not its own holds: it never consented to that role. */
@@ -337,6 +354,8 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     const line = this.#lines.get(key) as LineRow;
     this.#lines.touch(key);
     this.#directory.work.spend(1);
+    // A cache flushes its writes before it releases its lines, so the backup replica has nothing to recover.
+    if (line.owner === session && this.#releases.has(session)) line.backup = 0;
     if (line.owner !== session) this.#directory.removeHold(key, line, session);
     else if (line.backup === 0) {
       this.#directory.clearOwner(key, line);
@@ -359,6 +378,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
 
   advance(at: Position, effects: Effects): void {
     this.#directory.deferred.resume(at, (key) => this.arbiter.serveWaiters(key, at, effects));
+    if (!this.#releases.isEmpty) this.#freeReleasedLines(at, effects);
     for (const [[owner, backup], from] of withinBudget(at, this.#recoveries.scan()))
       this.#freeRecoveredLines(owner, backup, from, at, effects);
     for (let i = 0; i < EXPIRED_KEYS_PER_ENTRY_MAX && hasBudget(at, i); i++) {
@@ -372,6 +392,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   deadline(): number {
+    if (!this.#releases.isEmpty) return 0;
     return this.#directory.deferred.size > 0 || this.#recoveries.size > 0 ? 0 : Number.POSITIVE_INFINITY;
   }
 

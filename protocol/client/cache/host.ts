@@ -50,6 +50,8 @@ const LINES_PER_GIVE_MAX = 1000;
 const BYTES_PER_GIVE_MAX = 500_000;
 /** A closing cache relinquishes this many cache lines at a time, so that a recalled one is not queued behind all. */
 const CLOSE_BATCH_LINES = 2000;
+/** If a closing cache cannot send `line.release` within this time, it begins to relinquish its lines in batches. */
+const RELEASE_WAIT_MS = 500;
 /** Maximum encoded size of a cache line, excluding its key and value. */
 const LINE_OVERHEAD_BYTES = 64;
 /** Sending a smaller value to the backup replica again costs about as much as finding the repetition. */
@@ -123,8 +125,10 @@ export class CacheHost<R> implements ClientService {
   #isStarted = false;
   /** True once the cache is relinquishing its cache lines. It then requests no others and opens no new session. */
   #isClosing = false;
-  /** True once the request to end the session is sent. A lease renewal must then not make the cache usable again. */
+  /** True once the session is being ended or its lines released. A lease renewal must not make the cache usable again. */
   #isEndingSession = false;
+  /** The progress of `line.release`, which fails while any replica runs 0.7.0 or earlier. */
+  #release: 'unsent' | 'sent' | 'done' | 'failed' = 'unsent';
   #isClosed = false;
   readonly #givesInFlight = new Map<CommandSpec, { readonly lines: number; readonly hasValues: boolean }>();
   readonly #giveCountByKey = new Map<string, number>();
@@ -194,6 +198,7 @@ export class CacheHost<R> implements ClientService {
 
   /** True if other caches would have to wait for this cache's session to end before they get some of its keys. */
   get holdsLines(): boolean {
+    if (this.#release === 'done') return false;
     return this.controller.heldLineCount > 0 || this.#givesInFlight.size > 0 || this.controller.pendingGives.length > 0;
   }
 
@@ -321,10 +326,7 @@ export class CacheHost<R> implements ClientService {
     this.#isClosing = true;
     const start_ms = this.timers.now();
     const pollTimer = new CallbackTimer(() => {
-      let inFlight = 0;
-      for (const { lines } of this.#givesInFlight.values()) inFlight += lines;
-      if (inFlight < CLOSE_BATCH_LINES)
-        this.withController((controller, now_ms) => controller.evictAll(now_ms, CLOSE_BATCH_LINES));
+      this.#relinquishLines(this.#isNodeCache && this.timers.now() < start_ms + RELEASE_WAIT_MS);
       const isUnavailable = isLogUnwritable();
       const needsLog = this.holdsLines || this.#forwardsInFlight > 0;
       const isWaiting = isNeededByPeers() || this.hasUnflushedWrites || (needsLog && !isUnavailable);
@@ -334,6 +336,38 @@ export class CacheHost<R> implements ClientService {
     });
     if (this.#isStarted && !this.#isClosed) pollTimer.fire();
     else this.#endSession(done, true);
+  }
+
+  /** One step of `close`: writes the dirty cache lines back, and releases the others or relinquishes a batch of them. */
+  #relinquishLines(awaitsRelease: boolean): void {
+    if (this.#canRelease) this.#releaseAllLines();
+    if (this.#release === 'sent' || this.#release === 'done') return;
+    const cleanLines_max = awaitsRelease && this.#release === 'unsent' ? 0 : CLOSE_BATCH_LINES;
+    let inFlight = 0;
+    for (const { lines } of this.#givesInFlight.values()) inFlight += lines;
+    if (inFlight < CLOSE_BATCH_LINES)
+      this.withController((controller, now_ms) => controller.evictAll(now_ms, cleanLines_max));
+  }
+
+  get #canRelease(): boolean {
+    if (!this.#isNodeCache || this.#release !== 'unsent' || this.controller.heldLineCount === 0) return false;
+    return !this.hasUnflushedWrites && !this.controller.isAwaitingGrant;
+  }
+
+  #releaseAllLines(): void {
+    this.#release = 'sent';
+    this.#stopServing();
+    let remaining = this.links.shards;
+    for (const group of shardGroupNames(remaining))
+      this.#submit(group, { operation: LINE_OPERATIONS.release, body: encode([]), mustRun: true }, (result) => {
+        if (result === undefined) this.#release = 'failed';
+        else if (--remaining === 0) this.#release = 'done';
+      });
+  }
+
+  #stopServing(): void {
+    this.#isEndingSession = true;
+    this.controller.onLeaseUncertain();
   }
 
   /** Closes the connections immediately, without notifying the cluster. */
@@ -643,8 +677,7 @@ export class CacheHost<R> implements ClientService {
       finish();
       return;
     }
-    this.#isEndingSession = true;
-    this.controller.onLeaseUncertain();
+    this.#stopServing();
     this.closeSession(this.#session.info.id, isCutOff ? UNWRITABLE_CLOSE_TIMEOUT_MS : CLOSE_TIMEOUT_MS, finish);
   }
 }

@@ -306,6 +306,18 @@ export const CACHE_SERVICE = {
       },
       summary: (lines) => summarizeGive(lines.map(GIVEN_LINE.toFields)),
     }),
+    'line.release': command(153, {
+      releasesHold: true,
+      isHousekeeping: true,
+      since: 8,
+      needs: NO_PERMISSION,
+      argument: tuple(),
+      result: tuple(),
+      description:
+        "Relinquishes all of the sender's cache lines (its copies of keys) in one shard, without writing any value back. The sender must have flushed its writes, and must never again use a cache line of this shard in this session. The shard frees the lines in the following log entries, starting with those for which requests wait. Argument and result: `[]`.",
+      text: () => 'release lines',
+      summary: () => 'cache drops all its clean copies',
+    }),
     'line.recover': command(82, {
       isHousekeeping: true,
       since: 2,

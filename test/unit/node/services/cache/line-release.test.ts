@@ -1,0 +1,35 @@
+/** Tests `line.release`, which frees all cache lines of a session. */
+import { expect } from 'chai';
+import { RULES_V8 } from '../../../../../node/engine/rules.js';
+import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
+import { TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
+import { TestReplica } from '../../../../support/services/test-replica.js';
+
+const [OWNER, BACKUP, OTHER] = [1, 2, 3];
+const LINE_COUNT = 3000;
+
+describe('line.release of more cache lines than one log entry can free', () => {
+  let shard: TestReplica;
+  const holdCount = () => shard.machine.resourceUsage()['cache_holds']?.held;
+
+  beforeEach(() => {
+    shard = new TestReplica(createShardMachine('s0'));
+    shard.version = RULES_V8;
+    for (let i = 0; i < LINE_COUNT; i++)
+      shard.execute(OWNER, i + 1, 'line.take', [TAKE_MODE.X, BACKUP], { name: `k${i}`, confirmed: i });
+    shard.execute(OTHER, 1, 'line.take', [TAKE_MODE.X, BACKUP], { name: 'other' });
+    shard.execute(OWNER, LINE_COUNT + 1, 'line.release', []);
+  });
+
+  it("frees the sender's lines, and no others, in the following entries", () => {
+    expect(holdCount()).to.be.within(LINE_COUNT / 2, LINE_COUNT - 1);
+    for (let i = 0; i < 100 && shard.machine.deadline() <= shard.time; i++) shard.advance(0);
+    expect(holdCount()).to.equal(1);
+    expect(shard.machine.deadline()).to.be.above(shard.time);
+  });
+
+  it('first frees a line for which a request waits', () => {
+    expect(shard.execute(OTHER, 2, 'line.take', [TAKE_MODE.X, 0], { name: 'k999' })).to.equal('PENDING');
+    expect(shard.advance(0).settled).to.have.length(1);
+  });
+});
