@@ -17,6 +17,8 @@ The shard is atomic: all that changes it are entries of its log. What others sen
 A *value* is the list of all writes that made it, oldest first, so a single look at it finds what was lost, doubled or put in another order. Hits cost nothing
 and are told to nobody: so in each state every hit is taken that is possible, and the newest value that anybody can have seen is remembered.
 
+Shard reads, releases, evictions of the key and load leases each have a subclass of the model, and runs of their own.
+
 Not played: several keys, limits, values that expire, and a write that comes to its cache twice, over two connections. The simulator has all of that."""
 import gc
 import sys
@@ -42,6 +44,7 @@ class Cache(NamedTuple):
     flushing: bool = False
     kept: tuple = ()  # as backup: (owner, value), the newest of each owner
     sealed: tuple = ()  # as backup: owners whose end it knows
+    closing: bool = False  # it serves nothing any more
 
 
 class Row(NamedTuple):
@@ -54,6 +57,8 @@ class Row(NamedTuple):
     waiting: tuple = ()  # (session, S | E | X | W, backup); E: X if nobody else has it, else S; W: a write through the log, by client -session - 1
     swept: tuple = ()  # sessions of which the shard knows that they are over
     saved: int = 0  # the backup of a living owner has written so many writes down: a record without them is older
+    evictable: bool = False  # the mark that was stored with the value
+    lease: int = 0  # the loader that holds the load lease; 0: none
 
 
 class Link(NamedTuple):
@@ -94,6 +99,7 @@ class State(NamedTuple):
     seen: tuple  # the newest value that was acknowledged or may have been read
     left: Left
     well: bool = True  # everything that was seen has been in the row since the last failure
+    extra: tuple = ()  # the state that a subclass of the model adds
 
 
 class Run(NamedTuple):
@@ -111,6 +117,7 @@ class Run(NamedTuple):
     changes: int = 0
     saves: int = 0
     repeats: bool = False  # recalls come again and again, and after the line was given back
+    model: type = None  # a subclass of the model
 
 
 NOTHING = {'line': 'I', 'grant': 0, 'value': (), 'flushed': 0, 'doubled': 0, 'backup': 0, 'recall': (0, 0), 'flushing': False}
@@ -129,6 +136,8 @@ def extends(value, earlier):
 
 
 class Model:
+    EXTRA = ()
+
     def __init__(self, run, mistake=''):
         self.run, self.mistake = run, mistake
 
@@ -137,7 +146,7 @@ class Model:
         n = run.nodes + run.near
         left = Left(run.failures, run.restarts, run.reads, run.evictions, run.changes, run.saves)
         return State(tuple(Cache(i + 1, True) for i in range(n)), Row(), (Link(),) * (n + run.restarts),
-                     (Client(),) * len(run.writes), (), (), (), tuple(range(n)), (), left)
+                     (Client(),) * len(run.writes), (), (), (), tuple(range(n)), (), left, extra=self.EXTRA)
 
     # ---- small questions
 
@@ -146,6 +155,9 @@ class Model:
         if self.mistake == 'ack-early':
             return len(cache.value)
         return max(cache.flushed, cache.doubled)
+
+    def is_serving(self, cache):
+        return cache.sure and not cache.closing
 
     def backup_for(self, s, i, but=0):
         """Another node that is up, as far as the cache can tell."""
@@ -165,7 +177,7 @@ class Model:
         while row.waiting and not row.orphan:
             session, kind, backup = row.waiting[0]
             others = tuple(h for h in row.holders if h[0] != session)
-            is_read = kind in ('E', 'S')
+            is_read = kind in ('E', 'S', 'lease')
             if others and (not is_read or row.exclusive):
                 for holder, grant in others:
                     recall = (grant, TO_S if is_read else TO_I)
@@ -175,19 +187,32 @@ class Model:
                 if self.mistake != 'grant-early':
                     break
             row = row._replace(waiting=row.waiting[1:])
+            if session == 0:  # A subclass's request.
+                return self.serve(self.execute(s._replace(row=row, links=links, clients=clients), kind, backup))
             if kind == 'W':
                 k = -session - 1
                 client = clients[k]
-                row = row._replace(value=self.written(row.value, (k, client.started)))
+                row = self.store(row, self.written(row.value, (k, client.started)), 'log')
                 clients = with_(clients, k, client._replace(ended=client.started))
                 continue
+            # A leased key is write-through, because the shard could not see an owner delete an absent key.
+            can_own = not row.lease or self.mistake == 'lease-then-owner'
+            if kind == 'X' and not can_own:
+                return self.serve(self.forward(s._replace(row=row, links=links, clients=clients), session))
             grant = self.next_grant(row, s.caches, links)
-            exclusive = kind == 'X' or (kind == 'E' and not others)
+            exclusive = kind == 'X' or (kind == 'E' and not others and can_own)
             row = row._replace(holders=tuple(sorted(others + ((session, grant),))), exclusive=exclusive,
                                backup=backup if exclusive else 0, saved=0)
             reply = (grant, 'X' if exclusive else 'S', row.value, row.backup)
             links = with_(links, session - 1, links[session - 1]._replace(grant=reply))
         return s._replace(row=row, links=links, clients=clients)
+
+    def enqueue(self, s, kind, argument=0):
+        """Queues a request that belongs to no cache. The subclass's `execute` runs it after the recalls."""
+        return self.serve(s._replace(row=s.row._replace(waiting=s.row.waiting + ((0, kind, argument),))))
+
+    def store(self, row, value, source):
+        return row._replace(value=value)
 
     def next_grant(self, row, caches, links):
         """Stands for the log index: above all that are held or on their way. So a run may grant without end in finitely many states."""
@@ -212,7 +237,7 @@ class Model:
             if not mine or row.orphan:
                 return s  # It was about an earlier grant.
             if value is not None and (len(value) > row.saved or self.mistake == 'older-after-save'):
-                row = row._replace(value=value)
+                row = self.store(row, value, 'owner')
             if keep == 'X':
                 link = s.links[session - 1]._replace(flushed=(grant, len(value), backup))
                 return s._replace(row=row._replace(backup=backup), links=with_(s.links, session - 1, link))
@@ -223,12 +248,12 @@ class Model:
             if row.backup != session or not any(h[0] == owner for h in row.holders):
                 return s
             if value is not None and (len(value) > len(row.value) or self.mistake == 'old-record-written'):
-                row = row._replace(value=value)
+                row = self.store(row, value, 'backup')
             return self.serve(s._replace(row=self.freed(row)))
         if word == 'save':  # The backup writes down what it has of an owner that it does not hear. The line stays with that one.
             owner, value = rest
             if row.backup == session and any(h[0] == owner for h in row.holders) and len(value) > len(row.value):
-                row = row._replace(value=value, saved=len(value))
+                row = self.store(row, value, 'backup')._replace(saved=len(value))
             return s._replace(row=row)
         raise AssertionError(word)
 
@@ -307,14 +332,14 @@ class Model:
         is_near = i >= self.run.nodes
 
         # A write needs the line exclusively, a read any copy. One request at a time.
-        if cache.sure and not cache.asked:
+        if self.is_serving(cache) and not cache.asked:
             if news and cache.line != 'X':
                 yield f'{i} asks to own', True, to(cache._replace(asked='X'), ('ask', 'X', self.backup_for(s, i)))
             if cache.line == 'I' and s.left.reads:
                 yield f'{i} asks to read', False, to(cache._replace(asked='S'), ('ask', 'S', 0) if is_near else ('ask', 'E', self.backup_for(s, i)),
                                                      left=s.left._replace(reads=s.left.reads - 1))
         # Write: into its own memory, and a record of the whole line to the backup.
-        if cache.sure and cache.line == 'X':
+        if self.is_serving(cache) and cache.line == 'X':
             for k, client in news:
                 value = self.written(cache.value, (k, client.started))
                 records = s.records
@@ -479,7 +504,7 @@ class Model:
     def look(self, s):
         """Takes every hit that is possible. Returns the state with the newest value that was seen."""
         hits = [(i, c.line, c.value[:self.safe(c) if self.mistake != 'read-unsafe' else None]) for i, c in enumerate(s.caches)
-                if c.line != 'I' and (c.sure or (self.mistake == 'hits-unsure' and c.session))]
+                if c.line != 'I' and (self.is_serving(c) or (self.mistake == 'hits-unsure' and c.session))]
         if len(hits) > 1 and any(line == 'X' for _, line, _ in hits):
             raise Violation(f'a writer beside others: {hits}')
         seen = max([s.seen, *(value for _, _, value in hits)], key=len)
@@ -534,6 +559,164 @@ class Model:
         """Every request has ended, and the row is as new as anything that was seen."""
         return (all(c.ended == c.started for c in s.clients) and not s.row.waiting and not s.row.orphan and extends(s.row.value, s.seen)
                 and all(not c.asked and len(c.value) <= c.flushed for c in s.caches))
+
+
+class ShardReads(Model):
+    """Two callers read the row without taking the line. One linearizable read is in flight at a time, and callers share it."""
+
+    class Reads(NamedTuple):
+        left: int = 2
+        queued: tuple = ()  # for each caller that waits for the next read: what was seen when its call began
+        sharing: tuple = ()  # the same for the callers of the read in flight
+        response: tuple = ()  # (value,) on its way back
+
+    EXTRA = Reads()
+
+    def steps(self, s):
+        yield from super().steps(s)
+        reads, row = s.extra, s.row
+
+        def to(**fields):
+            return s._replace(extra=reads._replace(**fields))
+
+        if reads.left and reads.sharing and self.mistake == 'read-joined-late':
+            yield 'a caller joins the read in flight', False, to(left=reads.left - 1, sharing=reads.sharing + (s.seen,))
+        elif reads.left:
+            yield 'a caller begins to read', False, to(left=reads.left - 1, queued=reads.queued + (s.seen,))
+        if reads.response:
+            for seen in reads.sharing:
+                if not extends(reads.response[0], seen):
+                    raise Violation(f'a shard read returns {reads.response[0]} to a call that began after {seen} was seen')
+            yield 'the callers receive the value', True, to(sharing=(), response=())
+        elif reads.sharing:
+            if row.exclusive and self.mistake != ('read-orphaned' if row.orphan else 'read-owned'):
+                yield 'the shard refuses the read', True, to(sharing=())  # The callers take the line, as in the other runs.
+            else:
+                yield 'the shard reads the row', True, to(response=(row.value,))._replace(seen=max(s.seen, row.value, key=len))
+        elif reads.queued:
+            yield 'a read is sent', True, to(queued=(), sharing=reads.queued)
+
+
+class Releases(Model):
+    """Cache 0 closes: it stops serving, flushes, and sends `line.release`, which names no grant. The shard frees the line in a later entry."""
+    EXTRA = 'open'
+
+    def steps(self, s):
+        yield from super().steps(s)
+        cache, row = s.caches[0], s.row
+        if s.extra == 'open' and cache.session:
+            yield '0 stops serving', False, s._replace(extra='closing', caches=with_(s.caches, 0, cache._replace(closing=True)))
+        requests = [(k, client) for k, client in enumerate(s.clients) if client.cache == 1]
+        for k, client in requests:
+            if cache.closing and not client.done:
+                yield f'0 rejects the write of client {k}', True, s._replace(clients=with_(s.clients, k, client._replace(cache=0)))
+        is_flushed = len(cache.value) == cache.flushed or self.mistake == 'release-unflushed'
+        if s.extra == 'closing' and cache.session and is_flushed and not requests:
+            link = s.links[0]._replace(up=s.links[0].up + (('release',),))
+            if self.mistake != 'release-serving':
+                cache = cache._replace(**NOTHING)._replace(recall=cache.recall)
+            if self.mistake == 'release-serving' or (self.mistake == 'release-late-grant' and cache.asked):
+                cache = cache._replace(closing=False)
+            yield '0 releases its lines', True, s._replace(extra='sent', caches=with_(s.caches, 0, cache), links=with_(s.links, 0, link))
+        if s.extra == 'logged':
+            others = tuple(h for h in row.holders if h[0] != 1)
+            if others != row.holders and not row.orphan:
+                row = self.freed(row)._replace(holders=others)
+            t = s._replace(extra='done', row=row)
+            yield 'the shard frees the released line', True, t if self.mistake == 'release-no-wakeup' else self.serve(t)
+
+    def apply(self, s, session, command):
+        return s._replace(extra='logged') if command == ('release',) else super().apply(s, session, command)
+
+
+class Evictions(Model):
+    """Client 0 writes evictable values, and the other clients permanent ones. The shard evicts the key once, which is one more write."""
+    EXTRA = 1  # evictions left
+    EVICTION = (-1, 0)
+
+    def steps(self, s):
+        yield from super().steps(s)
+        if s.extra and s.row.evictable:
+            t = s._replace(extra=0)
+            skips_recall = self.mistake == ('evict-owned' if s.row.exclusive else 'evict-shared')
+            yield 'the shard chooses the key for eviction', False, self.execute(t) if skips_recall else self.enqueue(t, 'evict')
+
+    def store(self, row, value, source):
+        keeps_mark = source == 'backup' and self.mistake == 'mark-not-backed-up'
+        return row._replace(value=value, evictable=row.evictable if keeps_mark else value[-1][0] == 0)
+
+    def execute(self, s, *_):
+        if not s.row.evictable and self.mistake != 'evict-unchecked':
+            return s
+        newest = max(s.row.value, s.seen, key=len)
+        if newest[-1][0] != 0:
+            raise Violation(f'the permanent value {newest} is evicted')
+        value = s.row.value + (self.EVICTION,)
+        return s._replace(row=self.store(s.row, value, 'log'), seen=value)  # A watcher sees the deletion.
+
+
+class Loads(Model):
+    """Two loaders call getOrSet(). Each write of a client is a change of the database, followed by a deletion of the key."""
+    EXTRA = (('idle', ()),) * 2  # for each loader: its phase, and the number of each client's changes that it read from the database
+    LOADER = -1  # in place of the client of a write
+    IN_LOG = -1  # in place of the cache that has a client's write
+
+    def has_value(self, row):
+        return bool(row.value) and row.value[-1][0] == self.LOADER
+
+    def in_phase(self, s, loader, phase, loaded=()):
+        return s._replace(extra=with_(s.extra, loader - 1, (phase, loaded)))
+
+    def steps(self, s):
+        yield from super().steps(s)
+        row = s.row
+        for loader, (phase, loaded) in enumerate(s.extra, 1):
+            is_next = phase == 'idle' and (loader == 1 or s.extra[0][0] != 'idle')
+            if is_next or (phase == 'waiting' and not row.lease):
+                t = self.in_phase(s, loader, 'asking')
+                request = self.execute if self.mistake == 'lease-beside-owner' else self.enqueue
+                yield f'loader {loader} requests the lease', not is_next, request(t, 'lease', loader)
+            if phase == 'loading':  # A loader can hang or die, so the system must come to rest without this step.
+                t = self.in_phase(s, loader, 'storing', loaded)
+                request = self.execute if self.mistake == 'fill-unrecalled' else self.enqueue
+                if row.lease == loader or self.mistake != 'lease-checked-early':
+                    yield f'loader {loader} sends its value', False, request(t, 'fill', loader)
+        if row.lease and self.mistake != 'lease-endless':
+            yield 'the lease ends with its limit or its session', True, s._replace(row=row._replace(lease=0))
+
+    def forward(self, s, session):
+        """A cache that is refused ownership sends its queued writes through the log."""
+        i = s.born[session - 1]
+        s = s._replace(caches=with_(s.caches, i, s.caches[i]._replace(asked='')))
+        for k, client in enumerate(s.clients):
+            if client.cache == session:
+                s = s._replace(clients=with_(s.clients, k, client._replace(cache=self.IN_LOG)),
+                               row=s.row._replace(waiting=s.row.waiting + ((-k - 1, 'W', 0),)))
+        return s
+
+    def store(self, row, value, source):
+        keeps_lease = source != 'log' or (self.mistake == 'absent-delete-ignored' and not self.has_value(row))
+        return row._replace(value=value, lease=row.lease if keeps_lease else 0)
+
+    def execute(self, s, kind, loader):
+        row, done = s.row, self.in_phase(s, loader, 'done')
+        if kind == 'lease':
+            if self.has_value(row):
+                return done
+            if row.lease:
+                return self.in_phase(s, loader, 'waiting')
+            # The loader reads the database at once, because a later read could only be newer.
+            return self.in_phase(s, loader, 'loading', tuple(c.started for c in s.clients))._replace(row=row._replace(lease=loader))
+        if not (row.lease == loader or (row.lease and self.mistake == 'lease-unnamed') or self.mistake == 'lease-checked-early'):
+            return done
+        loaded = s.extra[loader - 1][1]
+        if any(k != self.LOADER and number > loaded[k] for k, number in row.value):
+            raise Violation(f'loader {loader} stores a stale value after the deletions {row.value}')
+        value = row.value + ((self.LOADER, loader),)
+        return done._replace(row=row._replace(value=value, lease=0), seen=value)
+
+    def quiet(self, s):
+        return super().quiet(s) and all(phase != 'waiting' for phase, _ in s.extra)
 
 
 def explore(model, cap=5_000_000):
@@ -613,6 +796,13 @@ def explore(model, cap=5_000_000):
 
 
 NONE = {'reads': 0, 'evictions': 0}
+SHARD_READS = Run(writes=(1,), model=ShardReads, **NONE)
+RELEASE = Run(writes=(1,), failures=0, evictions=0, model=Releases)
+EVICT = Run(writes=(1, 0, 1), model=Evictions, **NONE)
+EVICT_READ = Run(failures=0, evictions=0, model=Evictions)
+LOAD = Run(writes=(1,), failures=0, evictions=0, model=Loads)
+LOAD_LOGGED = Run(writes=(1,), logged=1, failures=0, evictions=0, model=Loads)
+READS_LOGGED = Run(writes=(1,), logged=1, failures=0, evictions=0, model=ShardReads)
 RUNS = {
     'calm': (Run(failures=0), 'two caches, two writers, a reader, an eviction; nothing fails'),
     'told-again': (Run(failures=0, reads=2, repeats=True), 'the same with two readers, and with recalls that are repeated and late'),
@@ -626,6 +816,12 @@ RUNS = {
     'logged': (Run(logged=1, **NONE), 'one of two writers writes through the log, one failure'),
     'saved': (Run(writes=(2,), saves=1, **NONE), 'a backup does not hear the owner and writes down what it has, one failure'),
     'no-backups': (Run(backups=False, evictions=0), 'without backups: every write waits for its flush'),
+    'shard-reads': (SHARD_READS, 'a writer, two shard reads, one failure'),
+    'shard-reads-logged': (READS_LOGGED, 'a write through the log, a reader, two shard reads'),
+    'release': (RELEASE, 'a writer, a reader, a cache that closes'),
+    'evict-read': (EVICT_READ, 'an evictable and a permanent write at two caches, a reader, an eviction of the key'),
+    'load': (LOAD, 'two loaders, a deletion in memory, a reader'),
+    'load-logged': (LOAD_LOGGED, 'two loaders, a deletion through the log, a reader'),
 }
 SHARED = Run(writes=(1, 0, 1), **NONE)  # Two clients write at the same cache.
 CHANGE = Run(nodes=3, writes=(1, 0, 0, 1), changes=1, **NONE)  # The same, and its owner names another backup though the first is alive.
@@ -637,6 +833,9 @@ LONG = {
     'both-two': (Run(failures=2, together=True, **NONE), 'owner and backup at once, two writers'),
     'crash-told-again': (Run(evictions=0, repeats=True), 'two writers, a read, repeated and late recalls, one failure'),
     'restart-two': (Run(failures=2, restarts=1, **NONE), 'two failures one after the other, a restart, two writers'),
+    'release-crash': (RELEASE._replace(writes=(1, 1), failures=1, reads=0), 'two writers, a cache that closes, one failure'),
+    'evict-crash': (EVICT, 'an evictable and a permanent write at one cache, an eviction of the key, one failure'),
+    'load-crash': (LOAD._replace(failures=1, reads=0), 'two loaders, a deletion in memory, one failure'),
     'all-of-it': (Run(), 'two writers, a read, an eviction, one failure'),
 }
 CRASH = Run(evictions=0)
@@ -658,13 +857,31 @@ MISTAKES = {
     'old-backup-counts': (CHANGE, 'the former backup still counts while another one is being named'),
     'former-life': (Run(writes=(1,), failures=2, restarts=1, **NONE), 'a backup that lost its memory takes records meant for its former life'),
     'backup-unsure': (Run(writes=(1,), failures=2, **NONE), 'a backup takes records though its own session may have ended'),
+    'read-owned': (SHARD_READS, 'a shard read returns the row although a cache owns the line'),
+    'read-orphaned': (SHARD_READS, 'a shard read returns the row before the backup of a dead owner has responded'),
+    'read-joined-late': (READS_LOGGED, 'a call shares a shard read that was sent before the call began'),
+    'release-serving': (RELEASE, 'a cache serves the lines that it has released'),
+    'release-unflushed': (RELEASE, 'a cache releases a line with unflushed writes'),
+    'release-late-grant': (RELEASE, 'a cache uses a grant that arrives after its release'),
+    'release-no-wakeup': (RELEASE, 'the shard does not serve the waiters of a released line'),
+    'evict-owned': (EVICT_READ, 'the shard evicts a key without recalling it from its owner'),
+    'evict-shared': (EVICT_READ, 'the shard evicts a key without recalling its shared copies'),
+    'evict-unchecked': (EVICT_READ, 'the shard does not check the evictable mark again after the recall'),
+    'mark-not-backed-up': (EVICT, 'a value from a backup keeps the evictable mark of the stored value'),
+    'lease-beside-owner': (LOAD, 'a load lease is granted while a cache owns the line'),
+    'lease-then-owner': (LOAD, 'a cache becomes the owner of a key that has a load lease'),
+    'absent-delete-ignored': (LOAD_LOGGED, 'the deletion of an absent key does not void its load lease'),
+    'lease-unnamed': (LOAD_LOGGED, 'a loader stores its value under the lease of its successor'),
+    'lease-checked-early': (LOAD_LOGGED, 'the lease is checked when the loaded value arrives, not after the recalls'),
+    'fill-unrecalled': (LOAD_LOGGED, 'a loaded value is stored while caches hold the key as absent'),
+    'lease-endless': (LOAD_LOGGED, 'the lease of a hung or dead loader never ends'),
 }
 
 
 def check(name, run, mistake=''):
     """One line of the report. True when it is as it should be."""
     began = time.process_time()
-    states, bad = explore(Model(run, mistake))
+    states, bad = explore((run.model or Model)(run, mistake))
     result = f'caught after {len(bad[1])} steps: {bad[0]}' if bad and mistake else f'VIOLATION: {bad[0]}' if bad else 'NOT CAUGHT' if mistake else 'holds'
     print(f'{mistake or name:21}{states:9,} states {time.process_time() - began:5.1f} s  {result}', flush=True)
     if bad and (not mistake or name == 'trace'):
@@ -675,7 +892,7 @@ def check(name, run, mistake=''):
 def main(words):
     if words[:1] == ['--list']:
         for name, (_, what) in {**RUNS, **LONG, **MISTAKES}.items():
-            print(f'{name:21}{what}')
+            print(f'{name:23}{what}')
         return True
     option, name = (words + ['', ''])[:2]
     if option == '--run' and name in {**RUNS, **LONG}:
