@@ -26,6 +26,8 @@ export class SimulatedCluster extends SimulatedNodes {
   onClientActivity: (name: string) => void = () => {};
   /** If true, the test makes a node lose waits, so a repair does not fail it. */
   allowsWaitRepairs = false;
+  /** Decides whether a new client routes and reads keys as those of release 0.7.0 do. */
+  usesTextbookCache: (client: string) => boolean = () => false;
   readonly #clientProcesses = new Map<string, SimulatedProcess>();
   readonly #connectedClients = new Map<string, Client>();
 
@@ -41,6 +43,7 @@ export class SimulatedCluster extends SimulatedNodes {
         network: this.#networkOf(process, identity),
         random: this.streams.get(`client ${name}`),
         verifyWaits_ms: this.options.verifyWaits_ms,
+        usesTextbookCache: this.usesTextbookCache(name),
         deputy: () => {
           const thread = process.addThread();
           const sendCommand = createRenewer({ scheduler: thread, network: this.#networkOf(thread, identity) });
