@@ -21,6 +21,7 @@ import { isLargeValue, type Requester, sendFailure, toFailureFields } from '../n
 import { serveAgain } from '../network/serve-again.js';
 import { buildCacheState, parseCacheAdminRequest } from './admin-requests.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './backup-replication.js';
+import { type LocalShards, ShardLookups } from './shard-lookups.js';
 import { WriteBacklog } from './write-backlog.js';
 import { type CacheWriteOutcome, DEDUPLICATOR_LIMITS, WriteDeduplicator } from './write-deduplicator.js';
 
@@ -83,6 +84,7 @@ export interface NodeCacheHost {
   /** The addresses through which the cache connects to the cluster. */
   nodes(): readonly string[];
   readonly peers: CachePeers;
+  readonly shards: LocalShards;
   onStatusChanged(): void;
   /** True if the disks of this node and of all its peers are nearly full. */
   isLowOnSpace(key: string): boolean;
@@ -115,6 +117,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly #isLowOnSpace: (key: string) => boolean;
   readonly #replicasOf: (group: string) => readonly string[];
   readonly #deduplicator: WriteDeduplicator<PendingCacheRequest>;
+  readonly #lookups: ShardLookups<PendingCacheRequest>;
   readonly #backlog = new WriteBacklog();
   #queuedReads: { readonly client: Requester; readonly message: CacheRead }[] = [];
   readonly #pendingRequests = new Set<PendingCacheRequest>();
@@ -127,7 +130,15 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     id: string,
     env: Env,
     settings: CacheSettings,
-    { nodes, onStatusChanged, peers, isLowOnSpace, isWriteThrough = () => false, replicasOf = () => [] }: NodeCacheHost,
+    {
+      nodes,
+      onStatusChanged,
+      peers,
+      shards,
+      isLowOnSpace,
+      isWriteThrough = () => false,
+      replicasOf = () => [],
+    }: NodeCacheHost,
     buffers = AMPLE_BUFFER_LIMITS,
   ) {
     this.#peers = peers;
@@ -136,6 +147,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     this.#replicasOf = replicasOf;
     const identity = { clientId: `cache:${id}`, cluster: '', nodes };
     this.host = new CacheHost({ ...settings, ...identity, canOwn: true, isWriteThrough }, env, this);
+    this.#lookups = new ShardLookups(this.host, shards, this);
     this.#replication = new BackupReplication(this.host, peers, buffers.cache_backup_bytes_max);
     this.#deduplicator = new WriteDeduplicator({ ...DEDUPLICATOR_LIMITS, bytes_max: buffers.write_outcome_bytes_max });
   }
@@ -167,18 +179,36 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
 
   #serveRead(client: Requester, message: CacheRead, now_ms: number): void {
     const { key, flags, correlation } = message;
+    if (flags & READ_FLAGS.ttl) {
+      this.#serveTtl(client, message, now_ms);
+      return;
+    }
     const line = this.host.tryHit(key, now_ms);
     if (line !== undefined) this.#respondToHit(client, message, line);
     else if (flags & READ_FLAGS.heldOnly && (this.host.controller.stateOf(key) ?? 'I') === 'I')
       client.respond(createReply(correlation, NOT_CACHED_RESPONSE));
+    else if (flags & READ_FLAGS.lookup) this.#lookups.read(this.#addPending(client, message), message);
     else this.host.read(key, this.#addPending(client, message));
+  }
+
+  /** A shared copy knows only a lower bound of the TTL, so only an owned cache line can serve it. */
+  #serveTtl(client: Requester, message: CacheRead, now_ms: number): void {
+    const { key, correlation } = message;
+    const line = this.host.controller.stateOf(key) === 'S' ? undefined : this.host.tryHit(key, now_ms);
+    if (line === undefined) {
+      this.#lookups.read(this.#addPending(client, message), message);
+      return;
+    }
+    const { safeRecord, state } = line;
+    const reply = [safeRecord.value && NO_BYTES, safeRecord.version, state, 'hit', timeToExpiry(safeRecord, now_ms)];
+    client.respond(createReply(correlation, encode(reply)));
   }
 
   #respondToHit(client: Requester, read: CacheRead, line: CacheLine): void {
     const { correlation, flags } = read;
     const { safeRecord, state } = line;
     const value = omitValueIfRequested(flags, safeRecord.value);
-    if (flags === 0 && !isLargeValue(value)) {
+    if (!(flags & READ_FLAGS.noValue) && !isLargeValue(value)) {
       client.respond(createReply(correlation, encodeHit(line)));
       return;
     }
@@ -320,6 +350,10 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     else complete();
   }
 
+  onLookedUp(request: PendingCacheRequest, reply: unknown): void {
+    this.#respond(request, createReply(request.correlation, encode(reply)));
+  }
+
   onConflict(request: PendingCacheRequest, { value, version }: LineRecord): void {
     if (request.valuelessWrite !== undefined) {
       this.#reject(request, ['INVALID', describeFailedIncrement(request.key, value), {}]);
@@ -416,7 +450,8 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   /** If this cache's session may have expired, fails the unstarted requests so that clients retry on another node. */
   #checkLease(): void {
     if (!this.host.hasLease())
-      for (const request of this.host.controller.abandonRequests()) this.onError(request, this.#lostContactError());
+      for (const request of [...this.host.controller.abandonRequests(), ...this.#lookups.abandon()])
+        this.onError(request, this.#lostContactError());
     else for (const group of shardGroupNames(this.host.links.shards)) this.#failIfUnreachable(group);
     if (this.#pendingRequests.size > 0) this.host.timers.set(this.#leaseTimer, LEASE_CHECK_INTERVAL_MS);
   }
@@ -442,7 +477,8 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     const keys = [...this.#pendingRequests]
       .map(({ key }) => key)
       .filter((key) => shardGroupName(shardOf(key, links.shards)) === group);
-    for (const request of controller.abandonRequests(keys)) this.onError(request, error);
+    for (const request of [...controller.abandonRequests(keys), ...this.#lookups.abandon(new Set(keys))])
+      this.onError(request, error);
   }
 
   /** Records a write's outcome before responding, because the client may have resent it on a new connection. */
@@ -461,6 +497,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     request.leaveBacklog?.();
     request.leaveBacklog = undefined;
     this.host.timers.clear(request);
+    this.#lookups.inFlight.delete(request);
     const traced = this.#tracedRequests.delete(request) ? request.client.traceOf(request.correlation) : undefined;
     if (traced !== undefined && request.writer !== 0) traced.awaitedMember = this.backupNode;
     return this.#pendingRequests.delete(request);

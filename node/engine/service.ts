@@ -36,6 +36,8 @@ export interface Instant {
   readonly date: number;
   /** Unix time in ms on a majority's clocks, for cron; 0 or undefined if never known. It jumps on a clock reset. */
   readonly wall?: number;
+  /** True for a read while the clocks of a majority are unknown, as just after a start. `date` can then be too early. */
+  readonly mayOmitDowntime?: boolean;
   /** True once the log has a timestamp entry, so all members run 0.2.0 or later. Until then, 0.1.0's rules apply. */
   readonly hasTimestamp: boolean;
   /**

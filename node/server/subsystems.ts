@@ -405,6 +405,10 @@ export class Subsystems {
       nodes: () => [this.network.localAddress],
       onStatusChanged: this.notifyStatusChanged,
       isLowOnSpace: (key) => this.diskGuard.mustRejectCacheWrite(key, options.shards),
+      shards: {
+        has: (group) => groups.replica(group) !== undefined,
+        read: (client, message) => this.reads.read(client, message),
+      },
       replicasOf: (group) => groups.clusterMap.placement(group)?.replicas ?? [],
       isWriteThrough: (key) => {
         if (!this.stateStorage.reserve.canAbsorb(settings.bytes_max)) return true;

@@ -301,7 +301,14 @@ export class GroupMachine {
   read(operation: number, body: Buffer, name = '', time = this.time, wall = 0, spread = 0, resume?: ReadStep): Outcome {
     const { hasTimestamp } = this.timeline;
     const date = this.timeline.previewDate(time, this.time, wall, spread);
-    const at = { time, date, wall: wall || this.timeline.wallAt(time), hasTimestamp, rulesVersion: this.rules.version };
+    const at = {
+      time,
+      date,
+      wall: wall || this.timeline.wallAt(time),
+      mayOmitDowntime: wall === 0,
+      hasTimestamp,
+      rulesVersion: this.rules.version,
+    };
     const outcome = resume?.(at) ?? this.#operations.read({ operation, body, name }, at, this.#effects);
     this.afterOperation?.(operation);
     return outcome;

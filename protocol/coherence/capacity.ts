@@ -4,7 +4,7 @@ import type { CacheLine } from './cache-line.js';
 import { type EvictionPolicy, LruPolicy, SievePolicy } from './eviction-policy.js';
 
 /** Approximate memory that a cache line uses in addition to its key and value. */
-const LINE_OVERHEAD_BYTES = 300;
+export const LINE_OVERHEAD_BYTES = 300;
 
 export class CacheCapacity<R> {
   lines_max: number;

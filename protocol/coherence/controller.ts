@@ -11,6 +11,7 @@ import { CacheLine, type LineRecord } from './cache-line.js';
 import { type CacheWrite, type KeyChange, readsValue, resolveWrite } from './cache-write.js';
 import { CacheCapacity } from './capacity.js';
 import { CacheHistory } from './history.js';
+import type { CacheLimits } from './recent-reads.js';
 import { TRANSITIONS } from './transitions.js';
 
 /** Evicted clean cache lines are relinquished in a batch, after this delay or when the batch is full. */
@@ -128,6 +129,11 @@ export class CacheController<R> {
       .filter(({ state }) => state === 'M')
       .map((line) => ({ line, version: line.newestRecord.version }));
     return () => pending.every(({ line, version }) => line.state !== 'M' || line.flushedVersion >= version);
+  }
+
+  /** The current limits, which follow `resize`. */
+  get limits(): CacheLimits {
+    return this.#capacity;
   }
 
   get lines_max(): number {
@@ -350,6 +356,16 @@ export class CacheController<R> {
   get heldLineCount(): number {
     const { M, E, S } = this.history.linesByState;
     return M + E + S + this.#evictedGrantByKey.size;
+  }
+
+  /** True if a request for the key's cache line is in flight. */
+  isRequesting(key: string): boolean {
+    return Boolean(this.#lines.get(key)?.takeMode);
+  }
+
+  /** The grant of an evicted cache line that is not relinquished yet, or 0. The shard has all its writes. */
+  evictedGrantOf(key: string): number {
+    return this.#evictedGrantByKey.get(key) ?? 0;
   }
 
   get isAwaitingGrant(): boolean {

@@ -15,6 +15,7 @@ import {
 } from '../../engine/service.js';
 import { firstHoldsOf } from '../../engine/session-holds.js';
 import type { KeyBindings } from './key-bindings.js';
+import { lookUpKey } from './key-lookup.js';
 import type { LineArbiter } from './line-arbiter.js';
 import { toLineRequest } from './line-request.js';
 
@@ -30,6 +31,7 @@ export class KeyService implements GroupService<typeof KEY_SERVICE> {
     'line.expire': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.expire'](argument), ...rest),
     'line.ttl': (_, ...rest) => this.#arbiter.request(toLineRequest['line.ttl'](), ...rest),
     'line.bind': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.bind'](argument), ...rest),
+    'line.lookup': (argument, { name }, now) => lookUpKey(this.#arbiter.directory, name, argument, now),
     'line.binding': (_, { name }) => result(encode(this.#bindings.sessionOf(name))),
     'line.unbound': ({ session, keys }) =>
       result(encode(keys.filter((key) => !this.#bindings.isBoundTo(key, session)))),

@@ -20,7 +20,7 @@ const COMPACTION_SPAN_MIN = 4096;
 const COMPACTION_MOVES_PER_WRITE = 2;
 
 /** Key versions above this are renumbered, which leaves room for owning caches to increment them locally. */
-const VERSION_MAX = 2 ** 52;
+export const VERSION_MAX = 2 ** 52;
 /** Renumbered key versions start here, far above any version reached by incrementing, so that none is reused. */
 const RENUMBERED_VERSION_MIN = 2 ** 51;
 

@@ -11,12 +11,20 @@ import { type HeapTimer, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { allGroupNames } from '../../schema/routing.js';
 import { CACHE_CLIENT_PREFIX, type LineState } from '../../schema/services/cache.js';
 import { cancelledError, onAbort } from '../session/abort.js';
-import { checkName, checkOptions, deriveClientId, describeValue, throwInvalid } from '../session/arguments.js';
+import {
+  checkName,
+  checkOptions,
+  deriveClientId,
+  describeValue,
+  type ResolvedOptions,
+  throwInvalid,
+} from '../session/arguments.js';
 import { createRejecter } from '../session/async-stack.js';
 import { abandonedQueryError, explainKeyOutage } from '../session/call-errors.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { registerListener } from '../session/listeners.js';
 import type { CallOptions } from '../session/types.js';
+import { AbsentKeys } from './absent-keys.js';
 import { CacheHost, type CacheHostHandlers } from './host.js';
 import { forEachConcurrent } from './key-listing.js';
 import { CACHE_OPTIONS } from './options.js';
@@ -48,7 +56,7 @@ class NearCacheRead implements HeapTimer {
   skipsGrace = false;
   readonly key: string;
   readonly fire: () => void;
-  resolve: (value: unknown) => void = () => {};
+  resolve: (record: LineRecord, state?: LineState) => void = () => {};
   reject: (error: ConcordError) => void = () => {};
 
   constructor(key: string, onTimeout: () => void) {
@@ -63,6 +71,9 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
   readonly #remote: RemoteCache<T>;
   readonly #pendingReads = new Set<NearCacheRead>();
   readonly #listeners = new Set<(key: string) => void>();
+  /** The number of `#listeners` that belong to `getMany` calls, not to the application. */
+  #internalListenerCount = 0;
+  readonly #absentKeys: AbsentKeys;
   /** The reads that `cluster.cache()` uses. Each returns a private copy of the value, not the shared frozen object. */
   readonly copyingReads: NearReads<T> = {
     get: async <V extends T = T>(key: string, options?: CallOptions) =>
@@ -94,6 +105,8 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
       env,
       this,
     );
+    const hasListeners = () => this.#listeners.size > this.#internalListenerCount;
+    this.#absentKeys = new AbsentKeys(connection, this.#host.controller.limits, hasListeners);
   }
 
   peek<V extends T = T>(key: string, ...unused: unknown[]): V | undefined {
@@ -173,8 +186,12 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
       if (loaded.has(key)) changed.add(key);
     };
     this.#listeners.add(listener);
+    this.#internalListenerCount++;
     const load = async (key: string) => loaded.set(key, await get(key));
-    await forEachConcurrent(uniqueKeys, load, READS_IN_FLIGHT_MAX).finally(() => this.#listeners.delete(listener));
+    await forEachConcurrent(uniqueKeys, load, READS_IN_FLIGHT_MAX).finally(() => {
+      this.#listeners.delete(listener);
+      this.#internalListenerCount--;
+    });
     // Some keys changed while others were being read. Notify the listeners once the caller has the values.
     for (const key of changed) this.onLineDropped(key);
     const values = new Map<string, V>();
@@ -209,10 +226,24 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
         call.report(error, 'receives no invalidations');
       },
     });
+    for (const [key, version] of this.#absentKeys.drain()) this.#watchAbsentKey(key, version);
     return () => {
       call.close();
       unregister();
     };
+  }
+
+  /** Takes the cache line of a key that was read as absent without one, and reports any change since that read. */
+  #watchAbsentKey(key: string, version: number): void {
+    const pending = new NearCacheRead(key, () => {});
+    pending.reject = () => this.onLineDropped(key);
+    pending.resolve = (record, state) => {
+      if (state === 'I') this.onLineDropped(key);
+      else if (record.value !== null || record.version !== version)
+        this.#host.withController((controller, now_ms) => controller.evict(key, now_ms));
+    };
+    this.#pendingReads.add(pending);
+    this.#host.read(key, pending);
   }
 
   /** Changes the near cache's size limits. An omitted limit keeps its current value. */
@@ -226,8 +257,9 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     return new Promise((resolve) => this.#host.close(resolve));
   }
 
-  onResult(pending: NearCacheRead, record: LineRecord, _state?: LineState): void {
-    if (this.#removePending(pending)) pending.resolve(record);
+  onResult(pending: NearCacheRead, record: LineRecord, state?: LineState): void {
+    this.#absentKeys.forget(pending.key);
+    if (this.#removePending(pending)) pending.resolve(record, state);
   }
 
   /** Never called, because only writes can conflict and a near cache performs none. */
@@ -267,7 +299,8 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
 
   async #loadRecord(key: string, options: CallOptions | undefined): Promise<LineRecord> {
     checkName('the key', key);
-    const { timeout_ms, signal } = this.#connection.checkCall(CACHE_OPTIONS.get.check(options));
+    const resolved = this.#connection.checkCall(CACHE_OPTIONS.get.check(options));
+    const { timeout_ms, signal } = resolved;
     if (signal?.aborted === true) throw cancelledError('the call was cancelled before it was sent');
     const fail = (error: ConcordError) => {
       if (this.#removePending(pending)) pending.reject(error);
@@ -288,12 +321,24 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     this.#pendingReads.add(pending);
     this.#host.timers.set(pending, timeout_ms);
     const unlisten = onAbort(signal, () => fail(abandonedQueryError('CANCELLED', true)));
-    this.#host.read(key, pending);
+    this.#startRead(pending, resolved);
     try {
       return (await loaded) as LineRecord;
     } finally {
       unlisten();
     }
+  }
+
+  #startRead(pending: NearCacheRead, options: ResolvedOptions): void {
+    const { key } = pending;
+    const onLookedUp = (absent?: LineRecord) => {
+      if (absent !== undefined && this.#removePending(pending)) pending.resolve(absent);
+      else if (this.#pendingReads.has(pending)) this.#host.read(key, pending);
+    };
+    this.#host.ensureSession();
+    // A key that is cached, requested or recently invalidated probably exists, so a lookup would only add a round trip.
+    if (this.#host.controller.stateOf(key) === undefined) this.#absentKeys.lookUp(key, options, onLookedUp);
+    else this.#host.read(key, pending);
   }
 
   /** Removes a pending read and clears its timeout. Returns false if the read was no longer pending. */

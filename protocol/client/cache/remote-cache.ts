@@ -12,7 +12,7 @@ import { encode } from '../../encoding/codec.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
-import { LINE_STATUS } from '../../schema/services/cache.js';
+import { LINE_STATUS, READ_FLAGS } from '../../schema/services/cache.js';
 import { INCREMENT_RESULT } from '../../schema/services/key-operations.js';
 import { getOrInsert } from '../../util/maps.js';
 import {
@@ -30,7 +30,7 @@ import type { ClusterConnection } from '../session/connection.js';
 import type { OptionNames } from '../session/option-names.js';
 import type { QuerySpec } from '../session/query.js';
 import { encodeRequestBody } from '../session/request-body.js';
-import { fullResponse, responseValue } from '../session/results.js';
+import { fullResponse, responseValue, withOnReceipt } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { IncrementBatcher, type IncrementSettings } from './increment-batcher.js';
 import { forEachConcurrent, listKeys } from './key-listing.js';
@@ -85,13 +85,22 @@ export class RemoteCache<T> implements Cache<T> {
 
   async get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined> {
     if (this.#usesNearCache(options)) return this.#nearReads().get<V>(key, options);
-    return (await this.entry<V>(key, options))?.value;
+    return (await this.readEntry<V>(key, options, READ_FLAGS.lookup))?.value;
   }
 
-  async entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
+  entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
+    return this.readEntry<V>(key, options, READ_FLAGS.lookup | READ_FLAGS.takeExisting);
+  }
+
+  /** `flags` is a sum of `READ_FLAGS`. */
+  async readEntry<V extends T = T>(
+    key: string,
+    options: CallOptions | undefined,
+    flags: number,
+  ): Promise<CacheEntry<V> | undefined> {
     if (this.#usesNearCache(options)) return this.#nearReads().entry<V>(key, options);
     checkName('the key', key);
-    return decodeEntry<V>(await this.#read(key, this.#connection.checkCall(CACHE_OPTIONS.get.check(options))));
+    return decodeEntry<V>(await this.#read(key, this.#connection.checkCall(CACHE_OPTIONS.get.check(options)), flags));
   }
 
   set(key: string, value: T, options?: SetOptions): Promise<WriteResult> {
@@ -121,10 +130,13 @@ export class RemoteCache<T> implements Cache<T> {
 
   async ttl(key: string, options?: CallOptions): Promise<number | undefined> {
     checkName('the key', key);
-    CACHE_OPTIONS.ttl.check(options);
+    const resolved = this.#connection.checkCall(CACHE_OPTIONS.ttl.check(options));
     this.flushIncrements();
+    const remainingOptions = this.#connection.compatibility.startDeadline(options);
     const decode = responseValue<ResultOf<'line.ttl'>>;
-    const ttl_ms = await this.#connection.runAt(this.#shardFor(key), 'line.ttl', [], options, decode);
+    let ttl_ms = this.#canLookUp(resolved) ? await this.#readTtlAtNode(key, resolved) : undefined;
+    if (ttl_ms === undefined)
+      ttl_ms = await this.#connection.runAt(this.#shardFor(key), 'line.ttl', [], remainingOptions(), decode);
     return ttl_ms === null ? undefined : ttl_ms || Number.POSITIVE_INFINITY;
   }
 
@@ -316,7 +328,26 @@ export class RemoteCache<T> implements Cache<T> {
     return { value, ttl_ms: ttl_ms || Number.POSITIVE_INFINITY };
   }
 
-  #read(key: string, resolved: ResolvedOptions): Promise<CallResponse> {
+  #canLookUp({ node, fence }: ResolvedOptions): boolean {
+    return node === '' && fence === '' && !this.#connection.env.usesTextbookCache;
+  }
+
+  /** Returns what `line.ttl` would, or undefined if that command is needed. */
+  async #readTtlAtNode(key: string, resolved: ResolvedOptions): Promise<number | null | undefined> {
+    // Nodes up to 0.7.0 ignore `ttl`. The other flags keep them from taking the cache line and sending the value.
+    const flags = READ_FLAGS.ttl | READ_FLAGS.heldOnly | READ_FLAGS.noValue;
+    const response = await this.#readAtNode(
+      key,
+      { ...resolved, onReceipt: undefined },
+      flags,
+      this.#canBypassCache,
+    ).catch((error: ConcordError) => (this.#canBypassCache(error) ? undefined : Promise.reject(error)));
+    const [value, _version, _state, _source, ttl_ms] = Array.isArray(response?.value) ? response.value : [];
+    if (response === undefined || typeof ttl_ms !== 'number') return undefined;
+    return withOnReceipt(resolved, () => (value === null ? null : ttl_ms))(response);
+  }
+
+  #read(key: string, resolved: ResolvedOptions, flags: number): Promise<CallResponse> {
     this.flushIncrements();
     const readThroughLog = (options: ResolvedOptions) =>
       this.#connection.runAt(this.#shardFor(key), 'line.read', [], toCallOptions(options), fullResponse);
@@ -324,7 +355,7 @@ export class RemoteCache<T> implements Cache<T> {
     if (resolved.fence !== '') return readThroughLog(resolved);
     return this.#withLogFallback(
       resolved,
-      (isFinal) => this.#readAtNode(key, resolved, 0, isFinal),
+      (isFinal) => this.#readAtNode(key, resolved, this.#canLookUp(resolved) ? flags : 0, isFinal),
       // Without a fence, the command changes nothing that the caller can observe.
       (options) => readThroughLog(options).catch((error: unknown) => Promise.reject(toDefiniteError(error))),
     );
@@ -400,7 +431,8 @@ export class RemoteCache<T> implements Cache<T> {
     return {
       read: async (resolved) => {
         connection.checkCall(undefined);
-        return decodeRead(await this.#read(key, resolved));
+        // A write in memory needs the cache line anyway, and a write through the log would have to recall it.
+        return decodeRead(await this.#read(key, resolved, durability === 'memory' ? 0 : READ_FLAGS.lookup));
       },
       write: async (value, version, expire_ms, resolved) => {
         connection.checkCall(undefined);
@@ -473,6 +505,15 @@ export class RemoteCache<T> implements Cache<T> {
   #shardFor(key: string) {
     return routeOperation('line.write', key, this.#connection.links.shards);
   }
+}
+
+/** Reads a key's value and version at the cost of `get()`. Unlike `entry()`, a first read takes no cache line. */
+export function readVersioned<T>(
+  cache: Cache<T>,
+  key: string,
+  options?: CallOptions,
+): Promise<CacheEntry<T> | undefined> {
+  return cache instanceof RemoteCache ? cache.readEntry(key, options, READ_FLAGS.lookup) : cache.entry(key, options);
 }
 
 /** Rejects a string, which would otherwise be iterated as characters. @throws ConcordError INVALID */

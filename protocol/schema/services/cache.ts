@@ -108,6 +108,15 @@ export const READ_FLAGS = {
   noValue: 1,
   /** If the node does not hold the cache line, it replies with nil and does not request the line. */
   heldOnly: 2,
+  /** A miss takes a cache line only if the key is read repeatedly. Nodes up to 0.7.0 ignore this bit and higher ones. */
+  lookup: 4,
+  /** With `lookup`: a miss always takes the cache line of a key that exists. */
+  takeExisting: 8,
+  /**
+   * The reply has the remaining TTL in ms (0: none) as its fifth item, or is nil if only `line.ttl` can determine it.
+   * The node takes no cache line, and ignores `heldOnly`. Implies `noValue`.
+   */
+  ttl: 16,
 } as const;
 
 /**

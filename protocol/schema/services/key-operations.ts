@@ -1,12 +1,12 @@
 /** Declares counters, expiry changes and ephemeral keys. Each command waits for its key as `line.write` does. */
 
-import { between, list, named, orNull, text, tuple, u53 } from '../../encoding/fields.js';
+import { between, flag, list, named, orNull, text, tuple, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { identifier, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
 import { readAccess, writeAccess } from '../primitives/permissions.js';
-import { CONDITION, EXPIRY, KEY_NAMING, NEW_VALUE } from './cache.js';
+import { CONDITION, EXPIRY, KEY_NAMING, NEW_VALUE, VALUE } from './cache.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
 import { command, limit, read, scaledLimit } from './service.js';
 
@@ -65,6 +65,24 @@ export const KEY_SERVICE = {
       description:
         'Returns the remaining TTL of a cache key in ms: 0 if the key has no expiry, and nil if it does not exist. Argument: `[]`. This is a command because a cache that owns the key must flush it first. If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: (_, name) => `ttl ${name}`,
+    }),
+    'line.lookup': read(142, {
+      since: 8,
+      isUnlogged: true,
+      needs: { fromName: (name: string) => readAccess('key', name) },
+      nameRule: KEY_NAMING,
+      argument: params(
+        param('no_value', flag, 'return empty bytes in place of a value'),
+        param(
+          'evicted_grant',
+          identifier('grant', u53),
+          'a grant of the key that the sender has evicted with all its writes flushed, or 0; it does not count as ownership',
+        ),
+      ),
+      result: orNull(tuple(VALUE, u53, u53)),
+      description:
+        'Reads a cache key without a log entry or a cache line. Result: `[value or nil, version, remaining TTL in ms or 0 for none]`. The result is nil if only a command can determine the value, for example because a cache owns the key or its deletion is due: then send `line.take`, `line.read` or `line.ttl`. Nodes up to 0.7.0 fail with `UNKNOWN_COMMAND`, and so does a request with a fencing token.',
+      text: (_, name) => `look up ${name}`,
     }),
     'line.bind': command(233, {
       needsKeepalive: true,
