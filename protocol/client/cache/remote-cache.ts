@@ -32,6 +32,7 @@ import type { QuerySpec } from '../session/query.js';
 import { encodeRequestBody } from '../session/request-body.js';
 import { fullResponse, responseValue, withOnReceipt } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
+import { HomeRouter } from './home-router.js';
 import { IncrementBatcher, type IncrementSettings } from './increment-batcher.js';
 import { forEachConcurrent, listKeys } from './key-listing.js';
 import { KeyExistenceProbe } from './key-probe.js';
@@ -61,6 +62,7 @@ export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onI
 export class RemoteCache<T> implements Cache<T> {
   readonly #connection: ClusterConnection;
   readonly #nearReads: () => NearReads<T>;
+  readonly #homes: HomeRouter;
   readonly #updates: UpdateBatcher;
   readonly #increments: IncrementBatcher;
   readonly #registrations = new Set<Registration<T>>();
@@ -77,6 +79,7 @@ export class RemoteCache<T> implements Cache<T> {
   constructor(connection: ClusterConnection, near: () => NearReads<T>) {
     this.#connection = connection;
     this.#nearReads = near;
+    this.#homes = new HomeRouter(connection);
     this.#updates = new UpdateBatcher(connection, (key, durability) => this.#createUpdateTarget(key, durability));
     this.#increments = new IncrementBatcher(connection.iterationEnd, (key, by, settings) =>
       tryAsync(() => this.#sendIncrement(key, by, settings, connection.checkCall(undefined))),
@@ -390,7 +393,13 @@ export class RemoteCache<T> implements Cache<T> {
   ): Promise<CallResponse> {
     return this.#connection.query(
       resolved,
-      { hasEffect: false, responseKind: 'reply', group: '', isFinalError },
+      {
+        hasEffect: false,
+        responseKind: 'reply',
+        group: '',
+        isFinalError,
+        route: this.#homes.routeRead(key, resolved.node),
+      },
       (correlation, deadline_ms) => ({ kind: 'cache_read', correlation, deadline_ms, key, flags }),
       fullResponse,
     );
@@ -479,7 +488,8 @@ export class RemoteCache<T> implements Cache<T> {
     this.#writerId ||= (random.uint32() & 0x1f_ffff) * 2 ** 32 + random.uint32() + 1;
     const number = ++this.#lastWriteSequence;
     this.#pendingWrites.add(number);
-    const kind = { hasEffect: true, atMostOnce: true, responseKind: 'reply', group: '', isFinalError } as const;
+    const route = this.#homes.routeWrite(key, resolved.node);
+    const kind = { hasEffect: true, atMostOnce: true, responseKind: 'reply', group: '', isFinalError, route } as const;
     const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) => ({
       kind: 'cache_write',
       correlation,

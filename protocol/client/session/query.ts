@@ -38,6 +38,14 @@ const AT_MOST_ONCE_RETRY_WINDOW_MS = 45_000;
 /** The wire format stores a deadline in 32 bits. */
 const DEADLINE_MS_MAX = 2 ** 32 - 1;
 
+/** Chooses the nodes for one query that any node can serve. */
+export interface QueryRoute {
+  /** If this returns undefined, the query asks again after a backoff, or when the route calls `wake`. */
+  chooseLink(tried: ReadonlySet<Link>, wake: () => void): Link | undefined;
+  readonly onRejected: (error: ConcordError, link: Link) => void;
+  onEnd?(): void;
+}
+
 export interface QuerySpec {
   /** The node that must respond, or '' for any node. */
   readonly node: string;
@@ -46,6 +54,7 @@ export interface QuerySpec {
   readonly needsLeader: boolean;
   /** If true, the query tries the leader first, although any node can serve it. */
   readonly prefersLeader?: boolean | undefined;
+  readonly route?: QueryRoute | undefined;
   /** If false, the query fails on a redirect or a missing route instead of retrying on another node. */
   readonly followsRedirects: boolean;
   /** True if the query changes state, so that its outcome is unknown if the response is lost. */
@@ -270,6 +279,7 @@ export class Query implements HeapTimer, LinkRequest {
   }
 
   #onRejected(error: ConcordError, link: Link): void {
+    this.#spec.route?.onRejected(error, link);
     const action = retryActionFor(error.code);
     if (!error.definite) this.#isInDoubt = true;
     const cannotRedirect = action === 'elsewhere' && (!this.#spec.followsRedirects || this.#isPinnedToWrongNode(error));
@@ -358,6 +368,7 @@ export class Query implements HeapTimer, LinkRequest {
       link !== undefined && !this.#triedLinks.has(link) ? link : undefined;
     if (this.#isBoundToInstance()) return ifUntried(links.connectedLink(this.#lastNode));
     if (node !== '') return ifUntried(links.connectedLink(node));
+    if (this.#spec.route !== undefined) return this.#spec.route.chooseLink(this.#triedLinks, this.#onDrain);
     if (!this.#spec.needsLeader) {
       const first = this.#spec.prefersLeader ? links.leaderLink(group) : links.readLink(group);
       const preferred = ifUntried(links.connectedLink(this.#leaderHint)) ?? ifUntried(first);
@@ -401,7 +412,9 @@ export class Query implements HeapTimer, LinkRequest {
     this.#abandonAttempt();
     this.#queries.timers.clear(this);
     this.#queries.timers.clear(this.#backoffTimer);
-    if (this.#queries.inFlight.delete(this)) addCount(this.#queries.countByFlow, this.flow, -1);
+    if (!this.#queries.inFlight.delete(this)) return;
+    addCount(this.#queries.countByFlow, this.flow, -1);
+    this.#spec.route?.onEnd?.();
   }
 }
 

@@ -12,7 +12,10 @@ import { KIND_FRACTION_MIN, QUEUED_CALLS_MAX } from './send-queue.js';
 import type { CallResponse } from './types.js';
 
 /** A query's properties, and the kind of response message that it expects. */
-export type QueryKind = Pick<QuerySpec, 'hasEffect' | 'group' | 'atMostOnce' | 'prefersLeader' | 'isFinalError'> & {
+export type QueryKind = Pick<
+  QuerySpec,
+  'hasEffect' | 'group' | 'atMostOnce' | 'prefersLeader' | 'route' | 'isFinalError'
+> & {
   readonly responseKind: 'reply' | 'answer';
 };
 
@@ -44,6 +47,7 @@ export function runQuery(
         group: kind.group,
         needsLeader: false,
         prefersLeader: kind.prefersLeader,
+        route: kind.route,
         followsRedirects,
         hasEffect: kind.hasEffect,
         atMostOnce: kind.atMostOnce === true,

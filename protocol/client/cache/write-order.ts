@@ -1,0 +1,87 @@
+/**
+ * Keeps a client's concurrent `memory` writes of one key in call order when the key's home changes. One connection
+ * delivers them in order, so a write waits only while the previous write is on its way to another node.
+ */
+import type { TimerHeap } from '../../platform/timer-heap.js';
+import type { Link } from '../links/link.js';
+import type { QueryRoute } from '../session/query.js';
+
+/** A node that cannot serve rejects a write within this time, or else may hold it until its timeout. */
+const REJECTION_MS_MAX = 500;
+
+/** An element of a key's list of unfinished writes. */
+interface Write {
+  previous: Write | undefined;
+  next: Write | undefined;
+  /** Undefined while the write waits for the previous write, or for any node. */
+  link: Link | undefined;
+  routed_ms: number;
+  /** Defined while the write waits for the previous write. */
+  wake: (() => void) | undefined;
+}
+
+export class WriteOrder {
+  readonly #timers: TimerHeap;
+  readonly #canServe: (link: Link) => boolean;
+  readonly #lastWriteByKey = new Map<string, Write>();
+
+  constructor(timers: TimerHeap, canServe: (link: Link) => boolean) {
+    this.#timers = timers;
+    this.#canServe = canServe;
+  }
+
+  /** Returns the route for one write, which offers no link while the write could overtake the previous one. */
+  wrap(key: string, route: QueryRoute): QueryRoute {
+    // Appended on first use, because a call that fails before its query starts gets no `onEnd`.
+    let write: Write | undefined;
+    return {
+      chooseLink: (tried, wake) => {
+        write ??= this.#append(key);
+        const link = route.chooseLink(tried, wake);
+        // A node rejects writes in order, so their immediate retries need not wait.
+        const mustWait = tried.size === 0 && write.previous !== undefined && this.#canOvertake(write.previous, link);
+        write.link = mustWait ? undefined : link;
+        write.wake = mustWait ? wake : undefined;
+        write.routed_ms = this.#timers.now();
+        if (write.link !== undefined) this.#wakeFrom(write.next);
+        return write.link;
+      },
+      onRejected: route.onRejected,
+      onEnd: () => write && this.#remove(key, write),
+    };
+  }
+
+  #canOvertake({ link, routed_ms }: Write, target: Link | undefined): boolean {
+    if (link === undefined) return true;
+    if (link === target || !link.isUp) return false;
+    return this.#canServe(link) || this.#timers.now() - routed_ms < REJECTION_MS_MAX;
+  }
+
+  #append(key: string): Write {
+    const previous = this.#lastWriteByKey.get(key);
+    const write: Write = { previous, next: undefined, link: undefined, routed_ms: 0, wake: undefined };
+    if (previous !== undefined) previous.next = write;
+    this.#lastWriteByKey.set(key, write);
+    return write;
+  }
+
+  #remove(key: string, write: Write): void {
+    const { previous, next } = write;
+    if (previous !== undefined) previous.next = next;
+    if (next !== undefined) next.previous = previous;
+    else if (previous !== undefined) this.#lastWriteByKey.set(key, previous);
+    else this.#lastWriteByKey.delete(key);
+    this.#wakeFrom(next);
+  }
+
+  /** Deferred, because the previous write is sent only after its link has been chosen. */
+  #wakeFrom(first: Write | undefined): void {
+    if (first?.wake === undefined) return;
+    this.#timers.defer(() => {
+      for (let write: Write | undefined = first; write?.wake !== undefined; write = write.next) {
+        write.wake();
+        if (write.link === undefined) return;
+      }
+    });
+  }
+}
