@@ -5,6 +5,7 @@ import type { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { createBatchMapper } from '../../util/batches.js';
 import { isPrintable } from '../../util/printable.js';
+import { readVersioned } from '../cache/remote-cache.js';
 import type { Cache, Durability } from '../cache/types.js';
 import { checkDuration, checkOptions, checkTimeout, describeValue, throwInvalid } from '../session/arguments.js';
 import { type KeysOf, OptionNames } from '../session/option-names.js';
@@ -77,7 +78,7 @@ export class KeySpace<T> {
 
   async read(id: string): Promise<VersionedValue<T> | undefined> {
     const key = this.keyOf(id);
-    const entry = await this.cache.entry(key, this.readOptions);
+    const entry = await readVersioned(this.cache, key, this.readOptions);
     return entry && { value: this.#decode(key, entry.value)[1], version: entry.version };
   }
 
