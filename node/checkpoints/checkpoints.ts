@@ -71,7 +71,7 @@ const ROW_COUNTS_VERSION = 3;
 const NO_KEY_SPACE = 0;
 
 export interface CheckpointsHost {
-  readonly reserve: Pick<DiskReserve, 'isRefusing' | 'hasBacklog' | 'logLimits' | 'canStore'>;
+  readonly reserve: Pick<DiskReserve, 'isRefusing' | 'isRefusingKeys' | 'hasBacklog' | 'logLimits' | 'canStore'>;
   now(): number;
   replicas(): Iterable<Replica>;
   replica(group: GroupId): Replica | undefined;
@@ -405,8 +405,8 @@ export class Checkpoints {
 
   /** If the disk is short of space, returns the changed replica whose last checkpoint is the oldest. */
   #findReplicaDueForSpace(now: number): Replica | null {
-    const { isRefusing, hasBacklog, logLimits } = this.#host.reserve;
-    if (!isRefusing && !hasBacklog && logLimits.canRetain) return null;
+    const { isRefusingKeys, hasBacklog, logLimits } = this.#host.reserve;
+    if (!isRefusingKeys && !hasBacklog && logLimits.canRetain) return null;
     let due: Replica | null = null;
     let oldest = hasBacklog ? now : now - LOW_SPACE_CHECKPOINT_INTERVAL_MS;
     for (const replica of this.#host.replicas()) {

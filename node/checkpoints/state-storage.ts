@@ -434,8 +434,10 @@ export class StateStorage {
         if (!hasSeenFreeSpace || this.store.isDiskFull || this.checkpoints.isBlocked) this.#log.yieldSpace();
         wake();
       },
-      onRefusalChanged: ({ isRefusing, reserveBytes }) => {
-        event(isRefusing ? 'refusing new data' : 'accepting new data', { reserve_bytes: reserveBytes });
+      onRefusalChanged: (data, isRefusing) => {
+        event(`${isRefusing ? 'refusing' : 'accepting'} new ${data}`, {
+          reserve_bytes: this.reserve.space.reserveBytes,
+        });
         onStatusChanged();
       },
     });

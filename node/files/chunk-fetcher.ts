@@ -75,7 +75,7 @@ export class ChunkFetcher {
   #storePiece(bytes: ChunkData, done: (error: ConcordError | null) => void): void {
     this.fetchedChunks++;
     this.fetchedBytes += bytes.data.length;
-    this.#local.write(bytes, done);
+    this.#local.write(bytes, done, true);
   }
 
   /** Fetches only the bytes that a node stores under the chunk's own hash: the whole chunk, or its appended bytes. */
@@ -121,8 +121,10 @@ export class ChunkFetcher {
       this.fetchedChunks++;
       this.fetchedBytes += value.length;
       // Callers receive the chunk even if it could not be stored locally.
-      this.#local.write({ chunk, data: value, prefix: null }, (writeError) =>
-        this.#finishFetch(chunk, writeError, value),
+      this.#local.write(
+        { chunk, data: value, prefix: null },
+        (writeError) => this.#finishFetch(chunk, writeError, value),
+        true,
       );
     });
   }

@@ -10,7 +10,7 @@ export interface LocalChunksHost {
   /** Cluster time in ms, as of the last entry that this node applied. */
   clusterTime(): number;
   /** Returns a function to call when the chunk's write has ended, or null if the disk has no space for the chunk. */
-  admitChunk(bytes: number): (() => void) | null;
+  admitChunk(bytes: number, isAccepted: boolean): (() => void) | null;
   /** Called when a chunk arrives, whether or not a file references it. */
   onChunkArrived(): void;
 }
@@ -27,10 +27,17 @@ export class LocalChunks {
     this.touch = touch;
   }
 
-  /** Stores a verified chunk; `done` gets the start of its grace period. NO_COPY if the chunk it extends is missing. */
-  write({ chunk, data, prefix }: ChunkData, done: (error: ConcordError | null, time: number) => void): void {
+  /**
+   * Stores a verified chunk; `done` gets the start of its grace period. NO_COPY if the chunk it extends is missing.
+   * `isAccepted`: the chunk is a copy from another node, and not part of an upload.
+   */
+  write(
+    { chunk, data, prefix }: ChunkData,
+    done: (error: ConcordError | null, time: number) => void,
+    isAccepted = false,
+  ): void {
     const { self } = this.#host;
-    const onWriteEnded = this.#host.admitChunk(data.length);
+    const onWriteEnded = this.#host.admitChunk(data.length, isAccepted);
     if (onWriteEnded === null) {
       const note = 'files can use the space of deleted messages and keys only after a compaction';
       done(new ConcordError('NO_SPACE', `the disk of ${self} is nearly full, and ${note}`), 0);

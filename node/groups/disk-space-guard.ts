@@ -4,6 +4,7 @@
  * it. If no further entry or vote fits, it stops leading, voting and following.
  */
 
+import type { NodeState } from '../../protocol/schema/node-state.js';
 import { majorityOf } from '../../protocol/schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
@@ -11,7 +12,7 @@ import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import type { Gossip } from '../network/gossip.js';
 import type { RaftGroup } from '../raft/group.js';
 import type { GroupId } from '../raft/types.js';
-import type { DiskReserve } from '../storage/disk-reserve.js';
+import { type DiskReserve, KEY_PRESSURE } from '../storage/disk-reserve.js';
 import type { LogSpaceStatus, WriteAheadLog } from '../storage/write-ahead-log.js';
 import type { Groups } from './groups.js';
 
@@ -28,6 +29,7 @@ export class DiskSpaceGuard {
   readonly #reserve: DiskReserve;
   readonly #groups: Groups;
   readonly #election_ms: number;
+  readonly #cache_bytes: number;
   readonly #isLowOnSpace: () => boolean;
   readonly #gossip: () => Gossip;
   readonly #connectedPeers: () => readonly string[];
@@ -43,6 +45,7 @@ export class DiskSpaceGuard {
     reserve: DiskReserve,
     groups: Groups,
     election_ms: number,
+    cache_bytes: number,
     isLowOnSpace: () => boolean,
     gossip: () => Gossip,
     connectedPeers: () => readonly string[],
@@ -51,6 +54,7 @@ export class DiskSpaceGuard {
     this.#reserve = reserve;
     this.#groups = groups;
     this.#election_ms = election_ms;
+    this.#cache_bytes = cache_bytes;
     this.#isLowOnSpace = isLowOnSpace;
     this.#gossip = gossip;
     this.#connectedPeers = connectedPeers;
@@ -60,10 +64,37 @@ export class DiskSpaceGuard {
     return this.#log.spaceStatus() === 'full';
   }
 
-  /** `low`: the node refuses new data. `full`: it does not store the entries of some or all Raft groups either. */
+  /** `low`: the node has `refusedData`. `full`: it does not store the entries of some or all Raft groups either. */
   get spaceStatus(): LogSpaceStatus {
     if (this.isFull || (this.#reserve.isOverdrawn && this.#pausedShards.size > 0)) return 'full';
-    return this.#isLowOnSpace() || this.#reserve.isRefusingChunks ? 'low' : 'ok';
+    return this.refusedData.length > 0 ? 'low' : 'ok';
+  }
+
+  get refusedData(): NonNullable<NodeState['refused']> {
+    if (this.#isLowOnSpace()) return ['jobs', 'keys', 'files'];
+    if (this.#reserve.isRefusingKeys) return ['keys', 'files'];
+    return this.#reserve.isRefusingChunks ? ['files'] : [];
+  }
+
+  /** Returns the highest `KEY_PRESSURE` within the best majority of a group's reachable replicas. */
+  keyPressureOf(group: GroupId): number {
+    const gossip = this.#gossip();
+    const own = this.#keyPressure;
+    if (own === KEY_PRESSURE.none && !gossip.hasAnyPeerKeyPressure) return own;
+    const { self } = this.#groups.multiRaft;
+    const peers = this.#connectedPeers();
+    const replicas = this.#groups.clusterMap.placement(group)?.replicas ?? [self, ...peers];
+    const levels = replicas.flatMap((id) => (id === self ? own : peers.includes(id) ? gossip.keyPressureOf(id) : []));
+    return Math.max(KEY_PRESSURE.none, ...levels.sort((a, b) => a - b).slice(0, majorityOf(replicas.length)));
+  }
+
+  /** True if this node's cache must not let the keys of a shard grow in memory. */
+  mustWriteThrough(group: GroupId): boolean {
+    return this.#keyPressure > KEY_PRESSURE.none || this.keyPressureOf(group) > KEY_PRESSURE.none;
+  }
+
+  get #keyPressure(): number {
+    return this.#isLowOnSpace() ? KEY_PRESSURE.noWrites : this.#reserve.keyPressure(this.#cache_bytes);
   }
 
   /**
@@ -82,12 +113,15 @@ export class DiskSpaceGuard {
     return this.isFull || hasTransferFailed;
   }
 
-  /** True if no majority of the replicas of the key's shard has space. This node need not be one of them. */
+  /** True if no majority of the replicas of the key's shard has space for keys. This node need not be one of them. */
   mustRejectCacheWrite(key: string, shards: number): boolean {
+    const group = shardGroupName(shardOf(key, shards));
+    if (this.keyPressureOf(group) >= KEY_PRESSURE.noWrites) return true;
+    // Members of releases up to 0.7.0 report only whether they are low on space.
     const isLow = this.#isLowOnSpace();
     if (!isLow && !this.#gossip().isAnyPeerLowOnSpace) return false;
     const withSpace = [...this.#gossip().peersWithSpace(), ...(isLow ? [] : [this.#groups.multiRaft.self])];
-    const replicas = this.#groups.clusterMap.placement(shardGroupName(shardOf(key, shards)))?.replicas;
+    const replicas = this.#groups.clusterMap.placement(group)?.replicas;
     if (replicas === undefined) return withSpace.length === 0;
     return replicas.filter((id) => withSpace.includes(id)).length < majorityOf(replicas.length);
   }
@@ -147,6 +181,7 @@ export class DiskSpaceGuard {
   #handleLowSpace(now: number): void {
     const isLow = this.#isLowOnSpace();
     this.#gossip().setLowOnSpace(isLow);
+    this.#gossip().setKeyPressure(this.#keyPressure);
     if (!isLow || this.isFull) return;
     const peersWithSpace = this.#gossip().peersWithSpace();
     for (const { raft } of this.#groups.replicas()) {

@@ -43,6 +43,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'peer unreachable',
   'reader aborted',
   'refusing new data',
+  'refusing new keys',
   'removed',
   'schedule problem',
   'shards setting ignored',

@@ -270,6 +270,8 @@ function addDiskMetrics(
   metrics.addWithLimit('log_runs', {}, ENTRY_BATCHES_MAX, () => stateStorage.checkpoints.entryBatchCount);
   for (const state of ['ok', 'low', 'full'] as const)
     metrics.add('disk_space', { state }, () => Number(diskGuard.spaceStatus === state));
+  for (const data of ['jobs', 'keys', 'files'] as const)
+    metrics.add('disk_refusing', { data }, () => Number(diskGuard.refusedData.includes(data)));
   // The available space is infinite until it is measured, and on a file system that reports no size.
   metrics.add('disk_available_bytes', {}, () =>
     Math.floor(Math.min(stateStorage.reserve.space.availableBytes, Number.MAX_SAFE_INTEGER)),

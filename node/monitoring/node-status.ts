@@ -149,6 +149,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     sessions: groups.sessions.size,
     clients: network.clients.applicationCount,
     space: sources.diskGuard.spaceStatus,
+    ...(sources.diskGuard.refusedData.length > 0 && { refused: sources.diskGuard.refusedData }),
     ...(pressure && { pressure }),
     stall: sources.diskWatchdog.stall,
     bytes: { log: log.usedBytes(), base: stateStorage.store.bytes() },

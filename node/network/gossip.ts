@@ -7,7 +7,7 @@ import type { MemberClocks } from './member-clocks.js';
 import type { PeerLinks } from './peer-links.js';
 
 /** The log entry version that introduced each gossip message. From version 4, nodes also send pongs during a frame. */
-const MESSAGE_VERSIONS = { room: 2, behind: 3, clock_ask: 3, addresses: 4, pressure: 6 } as const;
+const MESSAGE_VERSIONS = { room: 2, behind: 3, clock_ask: 3, addresses: 4, pressure: 6, key_pressure: 8 } as const;
 
 /** Time that a link's idle timeout allows for a ping and its pong, in addition to the election timeout. */
 const PING_ALLOWANCE_MS = 1000;
@@ -28,6 +28,8 @@ export class Gossip {
   readonly #peersLowOnSpace = new Set<string>();
   readonly #peersBehind = new Set<string>();
   readonly #pressureByPeer = new Map<string, PressureReport>();
+  readonly #keyPressureByPeer = new Map<string, number>();
+  #keyPressure = 0;
   #pressure = NO_PRESSURE;
   #isLowOnSpace = false;
   #isBehind = true;
@@ -84,6 +86,20 @@ export class Gossip {
     for (const peer of this.#peers.connected()) this.#send(peer, report);
   }
 
+  get hasAnyPeerKeyPressure(): boolean {
+    return this.#keyPressureByPeer.size > 0;
+  }
+
+  keyPressureOf(peer: string): number {
+    return this.#keyPressureByPeer.get(peer) ?? 0;
+  }
+
+  setKeyPressure(level: number): void {
+    if (level === this.#keyPressure) return;
+    this.#keyPressure = level;
+    for (const peer of this.#peers.connected()) this.#send(peer, { kind: 'key_pressure', level });
+  }
+
   isPeerBehind(peer: string): boolean {
     return this.#peersBehind.has(peer);
   }
@@ -109,6 +125,7 @@ export class Gossip {
   onLinkUp(peer: string, isBootstrapped: boolean): void {
     if (this.#isLowOnSpace) this.#send(peer, { kind: 'room', lacking: true });
     if (this.#pressure.level > 0) this.#send(peer, this.#pressure);
+    if (this.#keyPressure > 0) this.#send(peer, { kind: 'key_pressure', level: this.#keyPressure });
     if (this.#isBehind) this.#send(peer, { kind: 'behind', is: true });
     // The clock request precedes all Raft messages, so a member that votes for this node has reported its clock.
     if (this.#features.supports(peer, MESSAGE_VERSIONS.clock_ask)) this.#clocks.onLinkUp(peer);
@@ -121,6 +138,7 @@ export class Gossip {
     this.#peersLowOnSpace.delete(peer);
     this.#peersBehind.delete(peer);
     this.#pressureByPeer.delete(peer);
+    this.#keyPressureByPeer.delete(peer);
     this.#clocks.onLinkDown(peer);
   }
 
@@ -142,6 +160,10 @@ export class Gossip {
         return true;
       case 'pressure':
         this.#pressureByPeer.set(peer, message);
+        return true;
+      case 'key_pressure':
+        if (message.level > 0) this.#keyPressureByPeer.set(peer, message.level);
+        else this.#keyPressureByPeer.delete(peer);
         return true;
       case 'room':
         if (message.lacking) this.#peersLowOnSpace.add(peer);

@@ -1,17 +1,12 @@
-/** Distinguishes the cache keys of BullMQ's queues from an application's keys, which can have names of the same form. */
-import { bullMQKeyOf, parseBullMQKey } from '../../protocol/schema/services/bullmq-format.js';
+/** The leader's checks on the cache keys of BullMQ's queues. */
+import { parseBullMQKey } from '../../protocol/schema/services/bullmq-format.js';
 import { BullMQService } from '../services/queues/bullmq/bullmq-service.js';
-import { hasBullMQSettings } from '../services/queues/retention/requested-retentions.js';
+import { isDeclared } from '../services/queues/bullmq/queue-keys.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 
-/** A backend declares a queue by the metadata that it writes on opening it, or by the settings of an add or fetch. */
 export function isDeclaredQueue(machine: GroupMachine, queue: string): boolean {
   const jobs = machine.service(BullMQService)?.jobs;
-  if (jobs === undefined) return false;
-  return (
-    hasBullMQSettings(jobs.lifecycle.settings.get(queue)) ||
-    jobs.keys.encodedValueOf(bullMQKeyOf(queue, 'meta')) !== null
-  );
+  return jobs !== undefined && isDeclared(jobs, queue);
 }
 
 /**

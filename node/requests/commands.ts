@@ -17,13 +17,14 @@ import { type CommandWaiter, type Replica, toProposal } from '../replicas/replic
 import { LINE_PEEK } from '../services/cache/line-request.js';
 import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions/sessions.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
-import type { Admission } from '../storage/disk-reserve.js';
+import { type Admission, KEY_PRESSURE } from '../storage/disk-reserve.js';
 import { AdmissionControl } from './admission.js';
 import { screenBatch } from './batch-screening.js';
 import { isUncachedKey } from './bullmq-keys.js';
 import { findCronProblem, readCronSchedule } from './cron-check.js';
 import { HeldCommands } from './held-commands.js';
 import { canReleaseHold, isReleasingOwnHold } from './hold-release.js';
+import { checkKeyGrowth } from './key-growth.js';
 import { withLeaderHint } from './redirects.js';
 import { encodeLaneVoid, encodeUnfencedLaneVoid, replaceVoidError } from './rejection.js';
 import { checkReservedLock } from './reserved-lock.js';
@@ -54,6 +55,8 @@ export interface CommandHost {
   now(): number;
   /** True while the Raft group lacks the disk space for commands that add data. */
   lacksSpace(replica: Replica): boolean;
+  /** Returns the Raft group's `KEY_PRESSURE`. */
+  keyPressureOf(replica: Replica): number;
   /** Accounts for the disk space of a command that adds data and is about to be proposed. */
   admitCommand(bytes: number): Admission;
   readonly pressure: Pick<PressureController, 'isExhausted' | 'admitFinishing'>;
@@ -517,7 +520,13 @@ export class CommandHandler {
   /** Accounts for the command's disk space, or returns an error. Its effect matters only if new data would not fit. */
   #admit({ replica, bytes }: PendingCommand): ConcordError | 'backlog' | undefined {
     const host = this.#host;
-    const admission = host.lacksSpace(replica) ? undefined : host.admitCommand(bytes.length);
+    const lacksSpace = host.lacksSpace(replica);
+    const keyPressure = host.keyPressureOf(replica);
+    if (!lacksSpace && keyPressure >= KEY_PRESSURE.noGrowth) {
+      const refusal = checkKeyGrowth(decodeEnvelope(bytes), replica, keyPressure);
+      if (refusal !== undefined) return refusal;
+    }
+    const admission = lacksSpace ? undefined : host.admitCommand(bytes.length);
     if (admission === 'admitted') return undefined;
     const use = spaceUseOf(decodeEnvelope(bytes), replica);
     if (use === 'none') return undefined;

@@ -162,6 +162,7 @@ export class Subsystems {
       this.stateStorage.reserve,
       this.groups,
       options.raft.election_ms,
+      (options.cache ?? DEFAULT_CACHE_SETTINGS).bytes_max,
       this.#isLowOnSpace,
       () => this.network.members.gossip,
       () => this.network.peers.connected(),
@@ -337,6 +338,7 @@ export class Subsystems {
       now,
       notLeaderError,
       lacksSpace: ({ raft }) => this.diskGuard.mustRejectCommands(raft, now()),
+      keyPressureOf: ({ raft }) => this.diskGuard.keyPressureOf(raft.id),
       admitCommand: (bytes) => this.stateStorage.admitCommand(bytes),
       pressure: this.pressure,
       checkPermissions: (user, envelope) =>
@@ -411,8 +413,9 @@ export class Subsystems {
       },
       replicasOf: (group) => groups.clusterMap.placement(group)?.replicas ?? [],
       isWriteThrough: (key) => {
-        if (!this.stateStorage.reserve.canAbsorb(settings.bytes_max)) return true;
-        const shard = groups.replica(shardGroupName(shardOf(key, options.shards)));
+        const group = shardGroupName(shardOf(key, options.shards));
+        if (this.diskGuard.mustWriteThrough(group)) return true;
+        const shard = groups.replica(group);
         return shard?.machine.service(CoherenceService)?.arbiter.directory.isWriteThrough(key) === true;
       },
       peers: {
@@ -450,7 +453,8 @@ export class Subsystems {
     const settings = { directory: `${data}/files`, bootIds: identity.starts, ...files };
     const host: NodeFilesHost = {
       self,
-      admitChunk: (bytes) => (this.#isLowOnSpace() ? null : this.stateStorage.reserve.admitChunk(bytes)),
+      admitChunk: (bytes, isAccepted) =>
+        this.#isLowOnSpace() ? null : this.stateStorage.reserve.admitChunk(bytes, isAccepted),
       nodes: () => [this.network.localAddress],
       members: () => [...groups.clusterMap.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
       quorumOf: (members) => groups.files.quorumOf(members),

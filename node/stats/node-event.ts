@@ -1,6 +1,7 @@
 /** The events that a node logs. An event's name is the `msg` field of its log line. */
 export type NodeEvent =
   | 'accepting new data'
+  | 'accepting new keys'
   | 'audit'
   | 'backup aborted'
   | 'backup not restored: the data directory already holds a node'
@@ -32,6 +33,7 @@ export type NodeEvent =
   | 'reader aborted'
   | 'rebuild requested'
   | 'refusing new data'
+  | 'refusing new keys'
   | 'removed'
   | 'repaired'
   | 'replacement id'

@@ -1,6 +1,7 @@
 /**
  * Divides a node's disk between data and a reserve. The reserve holds the shortest possible write-ahead log, and the
- * pages that a checkpoint writes before it frees others, so that commands which delete data can always run.
+ * pages that a checkpoint writes before it frees others, so that commands which delete data can always run. Keys and
+ * files must also leave the *queue share*, so that they cannot stop the queues.
  *
  * The log is not counted as used space, because its budget shrinks with the free space. The unused pages of the state
  * store count as space for rows, but not for the log or for chunks, because the store's file never shrinks.
@@ -12,6 +13,11 @@ import { SEGMENT_BYTES_MIN } from './segment-preallocator.js';
 
 const RESERVE_DISK_FRACTION = 1 / 4;
 const RESERVE_BYTES_MAX = 512 << 20;
+const QUEUE_SHARE_RESERVE_FRACTION = 1 / 2;
+/** Data that awaits a checkpoint can use this fraction of the queue share, which bounds a fast writer's overshoot. */
+const PENDING_SHARE_FRACTION = 1 / 8;
+/** Overwritten values leave gaps in the state store, so overwrites stop once this fraction of the queue share is used. */
+const OVERWRITE_SHARE_FRACTION = 1 / 2;
 /** Once it refuses new data, a node accepts data again only when this fraction of the reserve is available. */
 const RESUME_RESERVE_FRACTION = 1 / 16;
 /** The space must stay available this long, because a segment that is being created or deleted is counted twice. */
@@ -33,6 +39,12 @@ const READER_RESERVE_FRACTION = 1 / 16;
 
 /** `low`: new work is refused. `overdrawn`: deliveries stop too. `exhausted`: jobs in flight can store little more. */
 export const PRESSURE = { none: 0, low: 1, overdrawn: 2, exhausted: 3 } as const;
+
+/**
+ * `writeThrough`: the caches' unflushed writes might not fit, so leaders must admit all growth. `noGrowth`: new keys
+ * and larger values are refused. `noWrites`: all values are refused. No level applies to the keys of queues.
+ */
+export const KEY_PRESSURE = { none: 0, writeThrough: 1, noGrowth: 2, noWrites: 3 } as const;
 
 const MEASURE_INTERVAL_MS = 1000;
 /** Interval between measurements while the node writes nothing and has plenty of space. */
@@ -64,7 +76,7 @@ export interface DiskReserveHost {
   /** Returns the number of nodes, including this one, that can be proposing entries for this node's log. */
   leaderCount(): number;
   onMeasured(): void;
-  onRefusalChanged(space: DiskSpace): void;
+  onRefusalChanged(data: 'data' | 'keys', isRefusing: boolean): void;
 }
 
 export interface DiskSpace {
@@ -103,6 +115,22 @@ export function segmentBytesFor(totalBytes: number, segment_bytes: number): numb
   return totalBytes === 0 ? segment_bytes : Math.min(segment_bytes, allowed);
 }
 
+/** A refusal begins at once, and ends when the space has been available for `RESUME_DELAY_MS`. */
+class Refusal {
+  isActive = false;
+  /** The monotonic time at which the refusal ends, unless a measurement until then finds too little space. */
+  resumeAt = Number.POSITIVE_INFINITY;
+
+  /** Returns true if the refusal has begun or ended. */
+  update(lacksSpace: boolean, now: number): boolean {
+    const wasActive = this.isActive;
+    this.resumeAt = lacksSpace ? Number.POSITIVE_INFINITY : Math.min(this.resumeAt, now + RESUME_DELAY_MS);
+    this.isActive = lacksSpace || (wasActive && now < this.resumeAt);
+    if (!this.isActive) this.resumeAt = Number.POSITIVE_INFINITY;
+    return this.isActive !== wasActive;
+  }
+}
+
 export class DiskReserve {
   readonly #files: FileSystem;
   readonly #directory: string;
@@ -127,9 +155,7 @@ export class DiskReserve {
   /** The bytes that were written since the last measurement began. */
   #writtenBytes = 0;
   #isMeasuring = false;
-  #isRefusing = false;
-  /** The monotonic time at which the refusal ends, unless a measurement until then finds too little space. */
-  #resumeAt = Number.POSITIVE_INFINITY;
+  readonly #refusals = { data: new Refusal(), keys: new Refusal() };
 
   constructor(files: FileSystem, directory: string, log_budget: number, host: DiskReserveHost) {
     this.#files = files;
@@ -139,12 +165,22 @@ export class DiskReserve {
   }
 
   get space(): DiskSpace {
-    const availableBytes = this.#isRefusing ? 0 : Math.max(0, this.#availableBytes);
-    return { availableBytes, reserveBytes: this.#reserveBytes, isRefusing: this.#isRefusing };
+    const availableBytes = this.isRefusing ? 0 : Math.max(0, this.#availableBytes);
+    return { availableBytes, reserveBytes: this.#reserveBytes, isRefusing: this.isRefusing };
   }
 
   get isRefusing(): boolean {
-    return this.#isRefusing;
+    return this.#refusals.data.isActive;
+  }
+
+  /** True while keys cannot grow. `isRefusing` implies it. */
+  get isRefusingKeys(): boolean {
+    return this.#refusals.keys.isActive;
+  }
+
+  /** The space that the stored data leaves for keys. Negative if it uses part of the queue share. */
+  get keyMarginBytes(): number {
+    return this.#newDataMarginBytes - this.#queueShareBytes;
   }
 
   /** True if a chunk was refused and would still not fit. Chunks run out of space before messages and keys do. */
@@ -183,7 +219,9 @@ export class DiskReserve {
    */
   get hasBacklog(): boolean {
     const { dirtyBytes, unappliedBytes } = this.#usage;
-    const bytes_max = Math.min(this.#freeBytes / 4, this.#newDataMarginBytes);
+    // A row can take twice its size in the state store.
+    const keyBytes_max = Math.max(this.keyMarginBytes / 2, this.#queueShareBytes * PENDING_SHARE_FRACTION);
+    const bytes_max = Math.min(this.#freeBytes / 4, this.#newDataMarginBytes, keyBytes_max);
     return dirtyBytes + unappliedBytes * this.#leaderCount > Math.max(SMALL_TRANSACTION_BYTES, bytes_max);
   }
 
@@ -205,9 +243,13 @@ export class DiskReserve {
     return { spareBytes: this.#newDataMarginBytes, toleratedBytes };
   }
 
-  /** True if every leader's node could add this many bytes that no leader admits, as flushes of its cache do. */
-  canAbsorb(bytes: number): boolean {
-    return this.#availableBytes >= bytes * this.#leaderCount;
+  /** Returns a value of `KEY_PRESSURE`. The cache of every leader's node can flush `cache_bytes` that no leader admits. */
+  keyPressure(cache_bytes: number): number {
+    const marginBytes = this.keyMarginBytes;
+    if (marginBytes < -this.#queueShareBytes * OVERWRITE_SHARE_FRACTION) return KEY_PRESSURE.noWrites;
+    if (this.isRefusingKeys) return KEY_PRESSURE.noGrowth;
+    const canAbsorb = marginBytes - this.#pendingBytes >= cache_bytes * this.#leaderCount;
+    return canAbsorb ? KEY_PRESSURE.none : KEY_PRESSURE.writeThrough;
   }
 
   /** Accounts for a command that adds data, unless it cannot be written now. Does not consider `isRefusing`. */
@@ -234,10 +276,10 @@ export class DiskReserve {
 
   /**
    * Accounts for a chunk, and returns a function to call when its write has ended. Returns null if the chunk would use
-   * the reserve.
+   * the reserve or the queue share. A copy of a chunk that the cluster has already accepted can use the queue share.
    */
-  admitChunk(bytes: number): (() => void) | null {
-    if (bytes > this.#chunkSpaceBytes) {
+  admitChunk(bytes: number, isAccepted: boolean): (() => void) | null {
+    if (bytes > this.#chunkSpaceBytes(isAccepted ? 0 : this.#queueShareBytes)) {
       this.#refusedChunkBytes = bytes;
       return null;
     }
@@ -275,7 +317,8 @@ export class DiskReserve {
   /** Starts a measurement if one is due. Returns the monotonic time at which to call it again. */
   poll(): number {
     if (this.#isMeasuring) return Number.POSITIVE_INFINITY;
-    const dueAt = Math.min(this.#measuredAt + this.#measureInterval_ms, this.#resumeAt);
+    const { data, keys } = this.#refusals;
+    const dueAt = Math.min(this.#measuredAt + this.#measureInterval_ms, data.resumeAt, keys.resumeAt);
     if (this.#host.now() < dueAt && this.#writtenBytes <= this.#freeBytes * MEASURE_AFTER_FREE_FRACTION) return dueAt;
     this.#measure();
     return Number.POSITIVE_INFINITY;
@@ -291,10 +334,14 @@ export class DiskReserve {
     return this.#usage.dirtyBytes + this.#usage.unappliedBytes;
   }
 
-  /** Unused pages of the state store can replace the part of the reserve that the log does not need. */
-  get #chunkSpaceBytes(): number {
+  get #queueShareBytes(): number {
+    return this.#reserveBytes * QUEUE_SHARE_RESERVE_FRACTION;
+  }
+
+  /** Unused pages of the state store can replace `keptBytes`, and the part of the reserve that the log does not need. */
+  #chunkSpaceBytes(keptBytes: number): number {
     const spareBytes = Math.min(
-      this.#usage.unusedBytes - this.#pendingBytes - this.#headroomBytes,
+      this.#usage.unusedBytes - this.#pendingBytes - this.#headroomBytes - keptBytes,
       (this.#reserveBytes * 3) / 4,
     );
     return this.#freeBytes + spareBytes - this.#writingChunkBytes - this.#reserveBytes;
@@ -349,25 +396,19 @@ export class DiskReserve {
         this.#headroomBytes = isKnown ? headroomBytesOf(totalBytes, unfinished) : 0;
         this.#leaderCount = this.#host.leaderCount();
         this.#usage = { ...usage, unappliedBytes: usage.unappliedBytes + commandBytes - before.commandBytes };
-        if (this.#refusedChunkBytes <= this.#chunkSpaceBytes) this.#refusedChunkBytes = 0;
-        this.#updateRefusal();
+        if (this.#refusedChunkBytes <= this.#chunkSpaceBytes(this.#queueShareBytes)) this.#refusedChunkBytes = 0;
+        this.#updateRefusal('keys', this.keyMarginBytes);
+        this.#updateRefusal('data', this.#newDataMarginBytes);
         this.#host.onMeasured();
       }),
     );
   }
 
   /** Pending data delays commands (`hasBacklog`), but does not start a refusal, because its size is an estimate. */
-  #updateRefusal(): void {
-    const resumeBytes = this.#reserveBytes * RESUME_RESERVE_FRACTION;
-    const lacksSpace =
-      this.#usage.isCheckpointBlocked ||
-      (this.#isRefusing ? this.#availableBytes < resumeBytes : this.#newDataMarginBytes < 0);
-    const now = this.#host.now();
-    this.#resumeAt = lacksSpace ? Number.POSITIVE_INFINITY : Math.min(this.#resumeAt, now + RESUME_DELAY_MS);
-    const isRefusing = lacksSpace || (this.#isRefusing && now < this.#resumeAt);
-    if (!isRefusing) this.#resumeAt = Number.POSITIVE_INFINITY;
-    if (isRefusing === this.#isRefusing) return;
-    this.#isRefusing = isRefusing;
-    this.#host.onRefusalChanged(this.space);
+  #updateRefusal(data: 'data' | 'keys', marginBytes: number): void {
+    const refusal = this.#refusals[data];
+    const neededBytes = refusal.isActive ? this.#pendingBytes + this.#reserveBytes * RESUME_RESERVE_FRACTION : 0;
+    const lacksSpace = this.#usage.isCheckpointBlocked || marginBytes < neededBytes;
+    if (refusal.update(lacksSpace, this.#host.now())) this.#host.onRefusalChanged(data, refusal.isActive);
   }
 }

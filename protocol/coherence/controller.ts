@@ -463,8 +463,15 @@ export class CacheController<R> {
     for (const { change, request } of line.writes) {
       const { newestRecord } = line;
       if (readsValue(change) && count >= earlyCount && mayHaveExpired(newestRecord, now_ms)) break;
-      count++;
       const effect = resolveWrite(change, newestRecord);
+      const isGrowing = typeof effect === 'object' && (effect.value?.length ?? -1) > (newestRecord.value?.length ?? -1);
+      if (isGrowing && this.#isWriteThrough(line.key)) {
+        // A shard cannot refuse a flush, so relinquish the cache line and let the leader admit the write.
+        this.#capacity.remove(line);
+        line.isEvicting = true;
+        break;
+      }
+      count++;
       if (typeof effect === 'object') this.#setValue(line, effect, request, now_ms);
       else line.unconfirmedWrites.push({ record: newestRecord, request, isConflict: effect === 'conflict' });
     }
@@ -623,6 +630,8 @@ export class CacheController<R> {
   }
 
   #forwardWrites(line: CacheLine<R>): void {
+    const evictedGrant = this.#evictedGrantByKey.get(line.key);
+    if (evictedGrant !== undefined) this.#relinquishEvicted(line.key, evictedGrant);
     for (const { change, request } of line.writes)
       this.#actions.push({ kind: 'forward', key: line.key, change, request });
     line.writes = [];

@@ -274,7 +274,12 @@ export const METRICS = {
   disk_space: gauge(
     '',
     ['state'],
-    '1 for the current state of the disk: ok, low (the node refuses new data) or full (it cannot store log entries either).',
+    '1 for the current state of the disk: ok, low (the node refuses some or all new data) or full (it cannot store log entries either).',
+  ),
+  disk_refusing: gauge(
+    '',
+    ['data'],
+    '1 while the node has no disk space for new data of a kind: files, keys or jobs. Files and keys stop first, and leave half of the size of the reserve to queues.',
   ),
 
   // Checkpoint, state store and snapshot metrics.

@@ -488,10 +488,12 @@ export interface NodeState {
   /** The number of client applications that are connected to the node. */
   readonly clients: number;
   /**
-   * The node's disk space. `ok`: enough. `low`: the node refuses new data. `full`: the node cannot store log entries
-   * either.
+   * The node's disk space. `ok`: enough. `low`: the node refuses some or all new data. `full`: the node cannot store
+   * log entries either.
    */
   readonly space: 'ok' | 'low' | 'full';
+  /** The new data for which the node has no disk space. Absent if there is none, and in releases up to 0.7.0. */
+  readonly refused?: readonly ('jobs' | 'keys' | 'files')[];
   /** Absent while all disks have space, and in releases up to 0.4.0. */
   readonly pressure?: PressureStatus;
   /** The overdue write if the node's disk is stalled; otherwise null. Absent in releases up to 0.3.0. */

@@ -90,7 +90,7 @@ export const CERT_RENEWAL_ADVICE =
 function nodeProblems(status: ClusterStatus, member: MemberStatus): HealthProblem[] {
   const { id, state } = member;
   if (state === null) return [];
-  const { repair, space, stall, pressure } = state;
+  const { repair, space, stall, pressure, refused } = state;
   const groups = [...modelOf(status).groups.values()];
   const lostLeader = groups.filter(({ detached }) => detached.includes(id)).map((group) => group.id);
   const problems = linkProblems(status, member);
@@ -111,7 +111,12 @@ function nodeProblems(status: ClusterStatus, member: MemberStatus): HealthProble
       `the disk of ${id} is stalled: a write to ${stall.file} has not finished for ${formatAge(stall.since_ms)}`,
       `check the disk of ${id} and the kernel log of its machine, and stop no other node: ${id} resumes automatically when the write finishes`,
     );
-  if (space !== 'ok')
+  if (space === 'low' && refused?.includes('jobs') === false)
+    add(
+      `the disk of ${id} is nearly full, so the node refuses new ${refused.join(' and ')}; queues and locks keep working`,
+      advice`delete keys or files or purge jobs, and run ${suggest('compact --purge')}; write cached data as evictable keys; or add disk space`,
+    );
+  else if (space !== 'ok')
     add(
       `the disk of ${id} is ${space === 'full' ? 'full' : 'nearly full, so the node refuses new data'}`,
       advice`purge completed jobs, dead letters or other messages, delete keys or files and run ${suggest('compact')}, or add disk space, but do not delete anything inside the data directory`,

@@ -100,6 +100,12 @@ export class KeyStore {
     return position === 0 ? null : this.#valueAt(position);
   }
 
+  /** Returns the size of the key's value without loading the value, or undefined if the key has none. */
+  valueBytesOf(key: string): number | undefined {
+    const location = this.#values.find('')?.find(this.#table.get(key)?.position ?? 0);
+    return location && location.page.lengthAt(location.slot) - 2 - Buffer.byteLength(key);
+  }
+
   stateOf(key: string, entry = this.#table.get(key)): { readonly value: Buffer | null; readonly version: number } {
     if (entry === undefined) return { value: null, version: this.versionOf(key) };
     return { value: this.valueOf(key, entry), version: entry.version };

@@ -27,7 +27,7 @@ import {
 import type { Table } from '../../engine/tables/table.js';
 import type { CoherenceDirectory } from './directory.js';
 import type { KeyStore } from './key-store.js';
-import type { CacheLineLimits } from './limits.js';
+import { type CacheLineLimits, queueKeyLimitOf } from './limits.js';
 import {
   decodeLineRequest,
   isConflicting,
@@ -63,6 +63,8 @@ export class LineArbiter {
   readonly directory: CoherenceDirectory;
   readonly limits: CacheLineLimits;
   tryTransaction: WaitingTransactionHook = () => [];
+  /** True if a queue stores this value for its own use. */
+  isQueueKey: (key: string, value: Buffer | null) => boolean = () => false;
   readonly #counts: { recalls: number };
   readonly #keys: KeyStore;
   readonly #lines: Table<string, LineRow>;
@@ -286,13 +288,22 @@ export class LineArbiter {
     if (change === 'conflict')
       return 'by' in write ? rejection('INVALID', describeFailedIncrement(key, current.value)) : this.conflictOf(key);
     if (change === 'unchanged') return result(encode(toWriteResult(write, current, 0)));
-    if (entry === undefined && this.#keys.size >= this.limits.cache_keys_max) return TOO_MANY_KEYS;
+    if (entry === undefined && !this.hasRoomFor([[key, change.value]], at)) return TOO_MANY_KEYS;
     const { ephemeral_keys_max } = this.limits;
     if (boundSession > 0 && bindings.size >= ephemeral_keys_max && !bindings.has(key))
       return rejection('KEY_LIMIT', `ephemeral key limit reached (${ephemeral_keys_max} per shard): delete such a key`);
     const written = { value: change.value, version: this.applyChange(key, change, at, 'keepsValue' in write) };
     if (boundSession > 0) bindings.set(key, boundSession);
     return result(encode(toWriteResult(write, written, 'by' in write ? this.#keys.ttlOf(key, at.date) : 0)));
+  }
+
+  hasRoomFor(newKeys: readonly (readonly [key: string, value: Buffer | null, ...unknown[]])[], at: Position): boolean {
+    const size = this.#keys.size + newKeys.length;
+    if (size <= this.limits.cache_keys_max) return true;
+    return (
+      size <= queueKeyLimitOf(this.limits, at.rulesVersion) &&
+      newKeys.every(([key, value]) => this.isQueueKey(key, value))
+    );
   }
 
   /** Changes a key of which no cache has a copy, and returns its new version. */

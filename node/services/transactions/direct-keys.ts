@@ -6,6 +6,7 @@ import { KEY_NAMING } from '../../../protocol/schema/services/cache.js';
 import { hashedPart } from '../../../protocol/schema/shards.js';
 import type { Instant, Outcome, Position } from '../../engine/service.js';
 import { rejection } from '../../engine/service.js';
+import { queueKeyLimitOf } from '../cache/limits.js';
 import type { LineArbiter } from '../cache/line-arbiter.js';
 import { TOO_MANY_KEYS } from '../cache/line-arbiter.js';
 
@@ -47,6 +48,10 @@ export class DirectKeys {
     this.#arbiter.directory.keys.onWritten = listener;
   }
 
+  identifyQueueKeys(isQueueKey: LineArbiter['isQueueKey']): void {
+    this.#arbiter.isQueueKey = isQueueKey;
+  }
+
   encodedValueOf(key: string): Buffer | null {
     return this.#arbiter.directory.keys.valueOf(key);
   }
@@ -74,14 +79,16 @@ export class DirectKeys {
   }
 
   /** Returns an error response unless the key can get a value in the shard of `queue`. */
-  checkCreation(queue: string, key: string): Outcome | undefined {
+  checkCreation(queue: string, key: string, rulesVersion: number): Outcome | undefined {
     const {
       directory: { keys },
       limits,
     } = this.#arbiter;
     if (!KEY_NAMING.isValid(key) || key.length > LIMITS.name_length_max || hashedPart(key) !== hashedPart(queue))
       return rejection('INVALID', `queue ${queue} needs a {tag} and a shorter name in order to have cache keys`);
-    return keys.find(key) === undefined && keys.size >= limits.cache_keys_max ? TOO_MANY_KEYS : undefined;
+    return keys.find(key) === undefined && keys.size >= queueKeyLimitOf(limits, rulesVersion)
+      ? TOO_MANY_KEYS
+      : undefined;
   }
 
   /** False if the key certainly has no expiry. Unlike a lookup, this needs no read of the state store. */

@@ -53,8 +53,8 @@ export function runTransaction(
     const conflict = arbiter.conflictOf(key, true);
     return at.rulesVersion >= RULES_V6 ? withSnapshot(conflict, arbiter, transaction) : conflict;
   }
-  const newKeyCount = writes.filter(([key, value]) => value !== null && keys.find(key) === undefined).length;
-  if (newKeyCount > 0 && keys.size + newKeyCount > arbiter.limits.cache_keys_max) return TOO_MANY_KEYS;
+  const newKeys = writes.filter(([key, value]) => value !== null && keys.find(key) === undefined);
+  if (newKeys.length > 0 && !arbiter.hasRoomFor(newKeys, at)) return TOO_MANY_KEYS;
   // The queues come first, because their checks can still reject the transaction, and a write cannot.
   const added = jobService.commitAcrossQueues(acks, jobs, at, effects, advancesScheduler(transaction));
   if ('form' in added) return added;

@@ -32,6 +32,7 @@ import { readChildren, readExpiring, readJob, readList, readStatus } from './job
 import { JobSchedulers } from './job-schedulers.js';
 import { JobUploads } from './job-uploads.js';
 import { KeyListings } from './key-listings.js';
+import { isQueueKey } from './queue-keys.js';
 import { readInventory, reserve } from './queue-moves.js';
 import type { BullMQContext } from './stored-jobs.js';
 import { StoredJobs } from './stored-jobs.js';
@@ -51,6 +52,7 @@ export class BullMQService implements GroupService<typeof BULLMQ_SERVICE> {
   constructor(tables: Tables, queues: ShardQueueService, updates: JobUpdateService, transactions: TransactionService) {
     const jobs = new StoredJobs(queues, transactions.keys);
     this.jobs = jobs;
+    jobs.keys.identifyQueueKeys((key, value) => isQueueKey(jobs, key, value));
     this.#transactions = transactions;
     this.#uploads = new JobUploads(tables, jobs);
     this.#attempts = new Attempts(jobs);

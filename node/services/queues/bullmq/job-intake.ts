@@ -59,7 +59,8 @@ export class JobIntake {
     if (fields.dedup === undefined) return undefined;
     const key = dedupKeyOf(queue, fields.dedup);
     return (
-      (dedupTtlOf(fields) > 0 ? this.#jobs.keys.checkCreation(queue, key) : undefined) ?? this.#jobs.keys.findBlock(key)
+      (dedupTtlOf(fields) > 0 ? this.#jobs.keys.checkCreation(queue, key, this.#lifecycle.rules.version) : undefined) ??
+      this.#jobs.keys.findBlock(key)
     );
   }
 

@@ -53,7 +53,7 @@ export class JobSchedulers {
       stored && ({ ...stored, id, next: toCount(stored['next']), ic: toCount(stored['ic']) } as StoredScheduler);
     const fields = fromPairs(pairs);
     if (action === 'upsert')
-      return this.#jobs.keys.checkCreation(queue, key) ?? this.#upsert(id, previous, fields, context);
+      return this.#jobs.keys.checkCreation(queue, key, at.rulesVersion) ?? this.#upsert(id, previous, fields, context);
     if (previous === undefined) return UNCHANGED;
     if (action === 'advance') return this.#advance(previous, fields, context);
     const next = this.#findJob(queue, previous, 'delayed');

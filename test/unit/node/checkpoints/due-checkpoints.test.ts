@@ -17,7 +17,7 @@ function createCheckpoints(replicas: readonly Replica[], pin: SegmentPin | null,
   });
   const logLimits = stub<CheckpointsHost['reserve']['logLimits']>({ budgetBytes: BUDGET_BYTES, canRetain: true });
   const host = stub<CheckpointsHost>({
-    reserve: { canStore: () => true, isRefusing: false, hasBacklog: false, logLimits },
+    reserve: { canStore: () => true, isRefusing: false, isRefusingKeys: false, hasBacklog: false, logLimits },
     now,
     replicas: () => replicas,
     replica: (group) => replicas.find(({ raft }) => raft.id === group),

@@ -572,7 +572,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       cluster.replica('n1', 's0')?.propose(toProposal(entry, RULES_V6), null);
       await cluster.advance(500);
     },
-    increasedMetrics: ['disk_history_dropped_total'],
+    increasedMetrics: ['disk_history_dropped_total', 'disk_refusing'],
   },
   'a node has lost its log': {
     run: async (cluster) => {

@@ -35,6 +35,7 @@ describe('command submission', () => {
         now: () => fixture.now,
         notLeaderError: (replica) => fixture.notLeaderError(replica),
         lacksSpace: () => isDiskFull,
+        keyPressureOf: () => 0,
         admitCommand: () => admission,
         pressure: { isExhausted: () => false, admitFinishing: () => 'admitted' },
         verifyPreconditions: () => false,
