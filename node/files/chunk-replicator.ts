@@ -83,12 +83,10 @@ export class ChunkReplicator {
         if (isFinished) return;
         if (storedCount >= needed) finish(null);
         else if (storedCount + failures.length === members.length) {
-          // Clients retry TOO_FEW_COPIES until their timeout, which does not help if too many disks are full.
-          const fullCount = failures.filter(({ code }) => code === 'NO_SPACE').length;
           const reasons = failures.map(({ message }) => message).join('; ');
           finish(
             new ConcordError(
-              members.length - fullCount < needed ? 'NO_SPACE' : 'TOO_FEW_COPIES',
+              failureCodeOf(failures, members.length - needed),
               `only ${storedCount} of ${members.length} nodes stored the file chunk: ${reasons}`,
             ),
           );
@@ -111,7 +109,7 @@ export class ChunkReplicator {
     const quorum = this.#host.quorumOf(members);
     const needed = wanted === 'all' ? members.length : quorum.nodes;
     const confirmedAt = new Map<string, number>();
-    const reasons: string[] = [];
+    const failures: ConcordError[] = [];
     let remaining = members.length;
     let isFinished = false;
     const finish = (error: ConcordError | null) => {
@@ -123,8 +121,9 @@ export class ChunkReplicator {
       if (confirmedAt.size >= needed && quorum.isMetBy([...confirmedAt.keys()])) finish(null);
       else if (remaining === 0) {
         const zones = quorum.zones > 1 ? ` in at least ${quorum.zones} zones` : '';
-        const message = `${confirmedAt.size} of ${members.length} nodes have the file, but ${needed} are required${zones}: ${reasons.join('; ')}`;
-        finish(new ConcordError('TOO_FEW_COPIES', message, { details: { nodes: [...confirmedAt.keys()], needed } }));
+        const message = `${confirmedAt.size} of ${members.length} nodes have the file, but ${needed} are required${zones}: ${failures.map((error) => error.message).join('; ')}`;
+        const code = failureCodeOf(failures, members.length - needed);
+        finish(new ConcordError(code, message, { details: { nodes: [...confirmedAt.keys()], needed } }));
       }
     };
     const validFrom = this.#holders.validFrom(this.#host.clusterTime());
@@ -142,7 +141,7 @@ export class ChunkReplicator {
         this.#sendMissingChunks(node, chunks, newChunks, (error, time) => {
           remaining--;
           if (error === null) confirmedAt.set(node, time);
-          else reasons.push(error.message);
+          else failures.push(error);
           checkQuorum();
         });
   }
@@ -277,4 +276,9 @@ export class ChunkReplicator {
       else done(null, Number(time), present);
     });
   }
+}
+
+/** Clients retry TOO_FEW_COPIES until their timeout, which does not help if too many disks are full. */
+function failureCodeOf(failures: readonly ConcordError[], spareNodeCount: number) {
+  return failures.filter(({ code }) => code === 'NO_SPACE').length > spareNodeCount ? 'NO_SPACE' : 'TOO_FEW_COPIES';
 }

@@ -522,7 +522,7 @@ export class CommandHandler {
     const host = this.#host;
     const lacksSpace = host.lacksSpace(replica);
     const keyPressure = host.keyPressureOf(replica);
-    if (!lacksSpace && keyPressure >= KEY_PRESSURE.noGrowth) {
+    if (!lacksSpace && keyPressure >= KEY_PRESSURE.backlog) {
       const refusal = checkKeyGrowth(decodeEnvelope(bytes), replica, keyPressure);
       if (refusal !== undefined) return refusal;
     }

@@ -13,8 +13,12 @@ import { spaceUseOf } from './space-use.js';
 /** The value is undefined for an increment, and null for a deletion. */
 type KeyWrite = readonly [key: string, value: Buffer | null | undefined, ...rest: unknown[]];
 
-/** Returns the refusal of a command, if any, at a `pressure` of at least `KEY_PRESSURE.noGrowth`. */
-export function checkKeyGrowth(command: BatchedCommand, replica: Replica, pressure: number): ConcordError | undefined {
+/** Returns why a command cannot be proposed at a `pressure` of at least `KEY_PRESSURE.backlog`, or undefined. */
+export function checkKeyGrowth(
+  command: BatchedCommand,
+  replica: Replica,
+  pressure: number,
+): ConcordError | 'backlog' | undefined {
   const arbiter = replica.suspended ? undefined : replica.machine.service(CoherenceService)?.arbiter;
   const isRefused = ([key, value]: KeyWrite) => {
     if (value === null || arbiter?.isQueueKey(key, value ?? null)) return false;
@@ -25,6 +29,7 @@ export function checkKeyGrowth(command: BatchedCommand, replica: Replica, pressu
   if (!isFile && !keyWritesOf(command).some(isRefused)) return undefined;
   // A transaction that ends a job stores that job's result.
   if (spaceUseOf(command, replica) !== 'new') return undefined;
+  if (pressure === KEY_PRESSURE.backlog) return 'backlog';
   return new ConcordError(
     'NO_SPACE',
     `the ${isFile ? 'file' : 'key'} was not written: the remaining disk space of Raft group ${replica.raft.id} is kept for queues; delete keys or files, purge jobs, or enlarge the disks`,

@@ -41,10 +41,11 @@ const READER_RESERVE_FRACTION = 1 / 16;
 export const PRESSURE = { none: 0, low: 1, overdrawn: 2, exhausted: 3 } as const;
 
 /**
- * `writeThrough`: the caches' unflushed writes might not fit, so leaders must admit all growth. `noGrowth`: new keys
- * and larger values are refused. `noWrites`: all values are refused. No level applies to the keys of queues.
+ * `writeThrough`: the caches' unflushed writes might not fit, so leaders must admit all growth. `backlog`: growth
+ * waits for checkpoints. `noGrowth`: new keys and larger values are refused. `noWrites`: all values are refused. No
+ * level applies to the keys of queues.
  */
-export const KEY_PRESSURE = { none: 0, writeThrough: 1, noGrowth: 2, noWrites: 3 } as const;
+export const KEY_PRESSURE = { none: 0, writeThrough: 1, backlog: 2, noGrowth: 3, noWrites: 4 } as const;
 
 const MEASURE_INTERVAL_MS = 1000;
 /** Interval between measurements while the node writes nothing and has plenty of space. */
@@ -219,9 +220,7 @@ export class DiskReserve {
    */
   get hasBacklog(): boolean {
     const { dirtyBytes, unappliedBytes } = this.#usage;
-    // A row can take twice its size in the state store.
-    const keyBytes_max = Math.max(this.keyMarginBytes / 2, this.#queueShareBytes * PENDING_SHARE_FRACTION);
-    const bytes_max = Math.min(this.#freeBytes / 4, this.#newDataMarginBytes, keyBytes_max);
+    const bytes_max = Math.min(this.#freeBytes / 4, this.#newDataMarginBytes, this.#pendingKeyBytesMax);
     return dirtyBytes + unappliedBytes * this.#leaderCount > Math.max(SMALL_TRANSACTION_BYTES, bytes_max);
   }
 
@@ -248,6 +247,7 @@ export class DiskReserve {
     const marginBytes = this.keyMarginBytes;
     if (marginBytes < -this.#queueShareBytes * OVERWRITE_SHARE_FRACTION) return KEY_PRESSURE.noWrites;
     if (this.isRefusingKeys) return KEY_PRESSURE.noGrowth;
+    if (this.hasBacklog && this.#pendingBytes > this.#pendingKeyBytesMax) return KEY_PRESSURE.backlog;
     const canAbsorb = marginBytes - this.#pendingBytes >= cache_bytes * this.#leaderCount;
     return canAbsorb ? KEY_PRESSURE.none : KEY_PRESSURE.writeThrough;
   }
@@ -332,6 +332,11 @@ export class DiskReserve {
 
   get #pendingBytes(): number {
     return this.#usage.dirtyBytes + this.#usage.unappliedBytes;
+  }
+
+  /** A row can take twice its size in the state store. */
+  get #pendingKeyBytesMax(): number {
+    return Math.max(this.keyMarginBytes / 2, this.#queueShareBytes * PENDING_SHARE_FRACTION);
   }
 
   get #queueShareBytes(): number {

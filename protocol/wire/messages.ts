@@ -410,8 +410,8 @@ export const MESSAGES = {
     targets: list(tuple(group, u53), LIMITS.shards_max),
   }),
   /**
-   * What the sender's disk space allows for keys. `level`: 0 (all writes), 1 (growth only through the log), 2 (no
-   * growth) or 3 (no writes). Sent on change and on connect. Needs entries of version 8.
+   * What the sender's disk space allows for keys. `level`: 0 (all writes), 1 (growth only through the log), 2 (growth
+   * must wait), 3 (no growth) or 4 (no writes). Sent on change and on connect. Needs entries of version 8.
    */
   key_pressure: message(73, 'peer', { level: u32 }),
 } as const;
