@@ -1,4 +1,5 @@
 /** Assembles the state machines of the coordination group `c` and of the shards from their services. */
+
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { FencingTokens } from '../engine/fences.js';
 import type { LaneLimits } from '../engine/lanes.js';
@@ -9,6 +10,7 @@ import { CacheLineCounts, CoherenceService } from '../services/cache/coherence-s
 import { KeyService } from '../services/cache/key-service.js';
 import { ValueStore } from '../services/cache/key-store.js';
 import type { CacheLineLimits } from '../services/cache/limits.js';
+import { LoadService } from '../services/cache/load-service.js';
 import { WatchService } from '../services/cache/watch-service.js';
 import { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { MemberLimits } from '../services/cluster/members.js';
@@ -130,6 +132,7 @@ export function createShardMachine(
       new QueueDiagnosisService(queues, (queue, id, now) => readBullMQFacts(bullmq.jobs, queue, id, now)),
       lines,
       new KeyService(lines.arbiter),
+      new LoadService(lines.arbiter),
       watches,
       transactions,
       bullmq,

@@ -11,6 +11,7 @@ import type { WorkBudget } from '../../engine/tables/work-budget.js';
 import { KeyBindings } from './key-bindings.js';
 import { KeyStore, type KeyUpdate, type ValueStore } from './key-store.js';
 import type { CacheLineLimits } from './limits.js';
+import { LoadLeases } from './load-leases.js';
 import { holdOf, LINE_ROW, type LineHold, type LineRow, RECALL_LEVEL, type WaitingRequest } from './rows.js';
 import { type KeyRequest, WaiterIndex } from './waiter-index.js';
 import { WatchTargets } from './watch-targets.js';
@@ -30,6 +31,7 @@ export class CoherenceDirectory {
   readonly lines: Table<string, LineRow>;
   readonly targets: WatchTargets;
   readonly bindings: KeyBindings;
+  readonly loads: LoadLeases;
   /**
    * Owned keys whose record the backup replica has flushed -> that record's version. The backup replica may have
    * dropped the record since, and an older record from the owner can still arrive.
@@ -55,6 +57,7 @@ export class CoherenceDirectory {
   constructor(tables: Tables, values: ValueStore, limits: CacheLineLimits) {
     this.targets = new WatchTargets(tables, limits);
     this.bindings = new KeyBindings(tables);
+    this.loads = new LoadLeases(tables, limits);
     this.keys = new KeyStore(tables, values);
     this.lines = tables.open('cache.lines', stringKey, LINE_ROW);
     this.backupFlushedVersions = tables.open('cache.saved', stringKey, { ...numberRow, since: 4 });
@@ -76,12 +79,13 @@ export class CoherenceDirectory {
 
   /** True if no cache can own the key, because the shard must see each of its changes. */
   isWriteThrough(key: string): boolean {
-    return this.bindings.has(key) || this.targets.isWatched(key);
+    return this.bindings.has(key) || this.loads.has(key) || this.targets.isWatched(key);
   }
 
   /** Stores a new version of a key. `deletion` is the cause that watchers get if the update has no value. */
   writeKey(key: string, update: KeyUpdate, deletion: 'deleted' | 'expired' = 'deleted'): void {
     this.keys.write(key, update);
+    this.loads.end(key);
     if (update.value === null) this.bindings.delete(key);
     if (update.expires > 0 && this.bindings.has(key)) this.updateExpiry(key);
     this.targets.recordChange(key, update.value === null ? deletion : 'set');

@@ -1,6 +1,8 @@
 /** The limits of a shard's keys, cache lines, watches and transactions, as numbers that a test can lower. */
+
 import { CACHE_SERVICE } from '../../../protocol/schema/services/cache.js';
 import { KEY_SERVICE } from '../../../protocol/schema/services/key-operations.js';
+import { LOAD_SERVICE } from '../../../protocol/schema/services/loads.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import { TRANSACTION_SERVICE } from '../../../protocol/schema/services/transactions.js';
 import { WATCH_SERVICE } from '../../../protocol/schema/services/watches.js';
@@ -11,6 +13,7 @@ const QUEUE_KEYS_FRACTION = 1 / 8;
 const DECLARED_LIMITS = {
   ...CACHE_SERVICE.limits,
   ...KEY_SERVICE.limits,
+  ...LOAD_SERVICE.limits,
   ...WATCH_SERVICE.limits,
   ...TRANSACTION_SERVICE.limits,
 };

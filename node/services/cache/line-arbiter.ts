@@ -37,6 +37,7 @@ import {
   stateAfterRecall,
   toLineRequest,
 } from './line-request.js';
+import { NOT_FILLED, READ_AGAIN } from './load-leases.js';
 import {
   EXPIRY_RECALL_OPERATION,
   holdOf,
@@ -229,10 +230,20 @@ export class LineArbiter {
     this.prepareKey(key, at, effects);
     if ('take' in request)
       return request.peeks ? this.#resultWithoutGrant(key, at) : this.#grantLine(key, session, request.take, at);
+    if ('load' in request) return this.leaseIfMissing(key, session, request.load.ttl_ms, at);
+    if ('lease' in request && !this.directory.loads.isHeld(key, session, request.lease)) return NOT_FILLED;
     if ('write' in request) return this.#applyWrite(key, request.write, request.binds ? session : 0, at);
     const { value, version } = this.#keys.stateOf(key);
     if ('read' in request && request.read === 'ttl') return result(encode(value && this.#keys.ttlOf(key, at.date)));
     return this.#shareOutcome(key, value, ['read', version], () => result(encode([value, version])));
+  }
+
+  /** Grants a load lease, unless the key has a value, a lease, or an owner, whose writes the shard would not see. */
+  leaseIfMissing(key: string, session: number, ttl_ms: number, at: Position): Outcome {
+    const { loads } = this.directory;
+    const mayExist = (this.#keys.find(key)?.position ?? 0) > 0 || (this.#lines.get(key)?.owner ?? 0) > 0;
+    if (mayExist || loads.has(key)) return READ_AGAIN;
+    return loads.checkLimit() ?? loads.grant(key, session, ttl_ms, at);
   }
 
   #refusesOwnership(key: string, take: FieldsOf<'line.take'>): boolean {
@@ -287,6 +298,8 @@ export class LineArbiter {
     const change = resolveWrite(write, current);
     if (change === 'conflict')
       return 'by' in write ? rejection('INVALID', describeFailedIncrement(key, current.value)) : this.conflictOf(key);
+    // Deleting a missing key writes no version, but makes a value that is being loaded stale.
+    if (change === 'unchanged' && 'value' in write) this.directory.loads.end(key);
     if (change === 'unchanged') return result(encode(toWriteResult(write, current, 0)));
     if (entry === undefined && !this.hasRoomFor([[key, change.value]], at)) return TOO_MANY_KEYS;
     const { ephemeral_keys_max } = this.limits;

@@ -19,6 +19,9 @@ export type LineRequest =
   | { readonly take: FieldsOf<'line.take'>; readonly peeks?: true }
   /** With `binds`, the key becomes an ephemeral key of the requesting session. */
   | { readonly write: CacheWrite; readonly binds?: true }
+  /** A write that takes effect only while the requesting session has this load lease. */
+  | { readonly write: CacheWrite; readonly lease: number; readonly binds?: never }
+  | { readonly load: FieldsOf<'line.lease'> }
   | { readonly read: 'value' | 'ttl' }
   | { readonly transaction: keyof typeof TRANSACTION_ACCESS_BODIES }
   /** An internal request to recall the cached copies of a value that has expired or whose session has ended. */
@@ -33,6 +36,11 @@ export const toLineRequest = {
   'line.increment': (write: FieldsOf<'line.increment'>): LineRequest => ({ write }),
   'line.expire': (expiry: FieldsOf<'line.expire'>): LineRequest => ({ write: { keepsValue: true, ...expiry } }),
   'line.bind': (write: FieldsOf<'line.bind'>): LineRequest => ({ write, binds: true }),
+  'line.lease': (load: FieldsOf<'line.lease'>): LineRequest => ({ load }),
+  'line.fill': ({ lease, ...change }: FieldsOf<'line.fill'>): LineRequest => ({
+    write: { ...change, condition: null },
+    lease,
+  }),
   'line.read': (): LineRequest => ({ read: 'value' }),
   'line.ttl': (): LineRequest => ({ read: 'ttl' }),
 };
@@ -64,12 +72,14 @@ export function decodeLineRequest({
 /** Returns the `RECALL_LEVEL` level that the request demands from conflicting caches. */
 export function recallLevelOf(request: LineRequest): number {
   if ('take' in request) return request.take.mode === TAKE_MODE.X ? RECALL_LEVEL.give : RECALL_LEVEL.share;
-  const isRead = 'read' in request || ('transaction' in request && request.transaction === 'check');
+  const isRead =
+    'read' in request || 'load' in request || ('transaction' in request && request.transaction === 'check');
   return isRead ? RECALL_LEVEL.share : RECALL_LEVEL.give;
 }
 
 /** True if the request needs write permission. So does a request that can make a cache the key's owner. */
 export function needsWriteAccess(request: LineRequest): boolean {
+  if ('load' in request) return true;
   return 'take' in request ? request.take.mode !== TAKE_MODE.S : recallLevelOf(request) === RECALL_LEVEL.give;
 }
 

@@ -60,6 +60,7 @@ export function runTransaction(
   if ('form' in added) return added;
   const versions = writes.map(([key, value, expire_ms]) => {
     const isUnchanged = value === null && !hasValue(key);
+    if (isUnchanged) arbiter.directory.loads.end(key);
     return isUnchanged ? keys.versionOf(key) : arbiter.applyChange(key, { value, expire_ms }, at);
   });
   return result(encode([versions, added]));

@@ -32,6 +32,7 @@ import { checkKeys, type NearReads, type RemoteCache } from './remote-cache.js';
 import type {
   CacheEntry,
   Counter,
+  GetOrSetOptions,
   IncrementOptions,
   KeysOptions,
   NearCache,
@@ -125,6 +126,11 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
   async entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
     if (options?.node || options?.fence !== undefined) return this.#remote.entry<V>(key, options);
     return this.#readEntry<V>(key, options, (record) => deepFreeze(decodeRecord(record)));
+  }
+
+  getOrSet<V>(key: string, load: (signal: AbortSignal) => V | PromiseLike<V>, options?: GetOrSetOptions): Promise<V> {
+    const decode = (bytes: Buffer | null) => deepFreeze(decodeCacheValue(bytes));
+    return this.#remote.getOrSetWith({ get: this.get.bind(this), decode, keepsCopy: true }, key, load, options);
   }
 
   set(key: string, value: T, options?: SetOptions): Promise<WriteResult> {

@@ -1,10 +1,11 @@
 /** The option names of cache calls, and the names that ioredis and the Redis commands use for them. */
 import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from '../session/option-names.js';
-import type { KeysOptions, NearCacheOptions, SetOptions, WriteOptions } from './types.js';
+import type { GetOrSetOptions, KeysOptions, NearCacheOptions, SetOptions, WriteOptions } from './types.js';
 import type { RegisterOptions, WatchOptions } from './watch-types.js';
 
 const UPDATE_KEYS: KeysOf<Omit<WriteOptions, 'ifVersion'>> = { expire_ms: true, durability: true, ...CALL_KEYS };
 const SET_KEYS: KeysOf<SetOptions> = { ifVersion: true, ephemeral: true, ...UPDATE_KEYS };
+const LOAD_KEYS: KeysOf<GetOrSetOptions> = { load_timeout_ms: true, onError: true, ...UPDATE_KEYS };
 const REGISTER_KEYS: KeysOf<RegisterOptions> = { ifVersion: true, onError: true, ...CALL_KEYS };
 const WATCH_KEYS: KeysOf<WatchOptions> = { signal: true, timeout_ms: true, onError: true };
 const DELETE_KEYS: KeysOf<Omit<WriteOptions, 'expire_ms'>> = { ifVersion: true, durability: true, ...CALL_KEYS };
@@ -35,6 +36,7 @@ const REGISTER_ALIASES = {
 /** The valid options of each cache call. `entry` and the multi-key calls use those of a single-key call. */
 export const CACHE_OPTIONS = {
   get: callOptionNames('cache.get'),
+  getOrSet: new OptionNames('cache.getOrSet', LOAD_KEYS, UPDATE_SUGGESTIONS),
   set: new OptionNames('cache.set', SET_KEYS, SET_ALIASES),
   cas: new OptionNames('cache.cas', UPDATE_KEYS, UPDATE_SUGGESTIONS),
   update: new OptionNames('cache.update', UPDATE_KEYS, UPDATE_SUGGESTIONS),

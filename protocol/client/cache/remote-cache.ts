@@ -35,6 +35,7 @@ import type { CallOptions, CallResponse } from '../session/types.js';
 import { HomeRouter } from './home-router.js';
 import { IncrementBatcher, type IncrementSettings } from './increment-batcher.js';
 import { forEachConcurrent, listKeys } from './key-listing.js';
+import { KeyLoader, type KeyReader } from './key-loader.js';
 import { KeyExistenceProbe } from './key-probe.js';
 import { type RegisteredKey, Registration } from './key-registration.js';
 import { BufferedKeyWatch, type StreamedWatch, type WatchQuota } from './key-watch.js';
@@ -46,6 +47,7 @@ import type {
   CacheEntry,
   Counter,
   Durability,
+  GetOrSetOptions,
   IncrementOptions,
   KeysOptions,
   NearCache,
@@ -63,6 +65,7 @@ export class RemoteCache<T> implements Cache<T> {
   readonly #connection: ClusterConnection;
   readonly #nearReads: () => NearReads<T>;
   readonly #homes: HomeRouter;
+  readonly #loader: KeyLoader;
   readonly #updates: UpdateBatcher;
   readonly #increments: IncrementBatcher;
   readonly #registrations = new Set<Registration<T>>();
@@ -80,6 +83,7 @@ export class RemoteCache<T> implements Cache<T> {
     this.#connection = connection;
     this.#nearReads = near;
     this.#homes = new HomeRouter(connection);
+    this.#loader = new KeyLoader(connection);
     this.#updates = new UpdateBatcher(connection, (key, durability) => this.#createUpdateTarget(key, durability));
     this.#increments = new IncrementBatcher(connection.iterationEnd, (key, by, settings) =>
       tryAsync(() => this.#sendIncrement(key, by, settings, connection.checkCall(undefined))),
@@ -104,6 +108,21 @@ export class RemoteCache<T> implements Cache<T> {
     if (this.#usesNearCache(options)) return this.#nearReads().entry<V>(key, options);
     checkName('the key', key);
     return decodeEntry<V>(await this.#read(key, this.#connection.checkCall(CACHE_OPTIONS.get.check(options)), flags));
+  }
+
+  getOrSet<V>(key: string, load: (signal: AbortSignal) => V | PromiseLike<V>, options?: GetOrSetOptions): Promise<V> {
+    const reader = { get: this.get.bind(this), decode: decodeCacheValue, keepsCopy: this.#usesNearCache(options) };
+    return this.getOrSetWith(reader, key, load, options);
+  }
+
+  async getOrSetWith<V>(
+    reader: KeyReader,
+    key: string,
+    load: (signal: AbortSignal) => V | PromiseLike<V>,
+    options: GetOrSetOptions | undefined,
+  ): Promise<V> {
+    const { expire_ms = 0 } = parseWriteOptions(CACHE_OPTIONS.getOrSet.check(options));
+    return (await this.#loader.run(reader, key, { load, expire_ms }, options ?? {})) as V;
   }
 
   set(key: string, value: T, options?: SetOptions): Promise<WriteResult> {
@@ -269,6 +288,7 @@ export class RemoteCache<T> implements Cache<T> {
     for (const monitor of this.#monitorByGroup.values()) monitor.clear();
     for (const watch of this.#watches) watch.onError(abandonedQueryError('CLOSED', true));
     this.#updates.close();
+    this.#loader.close();
   }
 
   /** Invalidation listeners only work for keys that the client holds, so reads then go through the near cache. */

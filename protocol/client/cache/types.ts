@@ -39,6 +39,29 @@ export interface SetOptions extends WriteOptions {
   readonly ephemeral?: boolean;
 }
 
+/** Options of `cache.getOrSet()`. `onReceipt` and `trace` apply to each of its reads of the key. */
+export interface GetOrSetOptions extends Omit<WriteOptions, 'ifVersion'> {
+  /** If the call stores a value: the time until the key expires, in milliseconds. Default: 0 (no expiry). */
+  readonly expire_ms?: number;
+  /** The minimum durability. A loaded value is always stored with `quorum`. Default: `memory`. */
+  readonly durability?: Durability;
+  /**
+   * How long `load` can run, from 1 to 3,600,000 milliseconds. After that, its signal is aborted, its call fails with
+   * DEADLINE, and a waiting call takes over. Default: 30,000.
+   */
+  readonly load_timeout_ms?: number;
+  /**
+   * The timeout of the whole call in milliseconds, including `load` and the wait for another call's `load`. Default: the
+   * `timeout_ms` of `connect()` for a hit, plus twice `load_timeout_ms` for a miss.
+   */
+  readonly timeout_ms?: number;
+  /**
+   * Called if an error such as NO_SPACE prevents storing the loaded value, which the call still returns, and if an
+   * outage has lasted 5 s. Default: emit a rate-limited process warning.
+   */
+  readonly onError?: (error: ConcordError) => void;
+}
+
 /** Options of `cache.increment()` and `cache.incrementWithTtl()`. */
 export interface IncrementOptions extends Omit<WriteOptions, 'ifVersion' | 'expire_ms'> {
   /** If the call creates the key: the time until the key expires, in milliseconds. Default: 0 (no expiry). */
@@ -103,6 +126,17 @@ export interface WriteResult {
 export interface Cache<T = unknown> {
   /** Returns the key's value, or undefined if the key does not exist. */
   get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined>;
+  /**
+   * Returns the key's value. If the key does not exist, one call among all clients runs its `load` and stores the result,
+   * while the others wait. If that `load` throws or times out, its call fails and another takes over. A result is
+   * returned but not stored if it is undefined, or if the key was written or deleted while `load` ran.
+   * @throws ConcordError DEADLINE if `load` exceeds `load_timeout_ms`; TOO_BIG if its result exceeds 900,000 bytes
+   */
+  getOrSet<V extends T | undefined = T>(
+    key: string,
+    load: (signal: AbortSignal) => V | PromiseLike<V>,
+    options?: GetOrSetOptions,
+  ): Promise<V>;
   /** Returns the key's value with its version and cache metadata, or undefined if the key does not exist. */
   entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined>;
   /**

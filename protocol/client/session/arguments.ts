@@ -11,7 +11,7 @@ import { HopTracer } from './hop-tracer.js';
 import type { CallOptions, CallResponse } from './types.js';
 
 /** The longest timeout of a call: about 24 days, which is the longest delay of a Node.js timer. */
-const TIMEOUT_MS_MAX = 2 ** 31 - 1;
+export const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
 export interface ResolvedOptions {
   readonly timeout_ms: number;

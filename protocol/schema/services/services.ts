@@ -1,4 +1,5 @@
 /** The list of all services. The registries and the generated reference tables include any service added here. */
+
 import { BACKUP_SERVICE } from './backups.js';
 import { BULLMQ_SERVICE } from './bullmq.js';
 import { CACHE_SERVICE } from './cache.js';
@@ -11,6 +12,7 @@ import { JOB_UPDATE_SERVICE } from './job-updates.js';
 import { JOB_SERVICE } from './jobs.js';
 import { KEY_SERVICE } from './key-operations.js';
 import { LANE_SERVICE } from './lanes.js';
+import { LOAD_SERVICE } from './loads.js';
 import { LOCK_SERVICE } from './locks.js';
 import { QUEUE_BATCH_SERVICE } from './queue-batches.js';
 import { QUEUE_DIAGNOSIS_SERVICE } from './queue-diagnosis.js';
@@ -42,6 +44,7 @@ export const SERVICES = [
   CLUSTER_SERVICE,
   CACHE_SERVICE,
   KEY_SERVICE,
+  LOAD_SERVICE,
   WATCH_SERVICE,
   TRANSACTION_SERVICE,
   FILE_SERVICE,

@@ -1,0 +1,85 @@
+/** Stores which session is loading each missing key, and the commands that wait for those loads. */
+import { encode } from '../../../protocol/encoding/codec.js';
+import { u32, u53 } from '../../../protocol/encoding/fields.js';
+import { type Outcome, type Position, rejection, result } from '../../engine/service.js';
+import { indexBy } from '../../engine/tables/indexes.js';
+import { numberRow, recordRow } from '../../engine/tables/stored-table.js';
+import type { ReadonlyIndex, Table } from '../../engine/tables/table.js';
+import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
+import type { Tables } from '../../engine/tables/tables.js';
+import { type Waiter, WaitQueues, waiterKeyFields } from '../../engine/wait-queues.js';
+import type { CacheLineLimits } from './limits.js';
+
+interface LoadLease {
+  readonly session: number;
+  /** Index of the log entry that granted the lease. */
+  readonly id: number;
+  /** When the lease ends, in ms of cluster time. */
+  readonly deadline: number;
+}
+
+/** Its `deadline` is unused: every lease ahead of the waiter ends, and its client cancels the command at a timeout. */
+interface LoadWaiter extends Waiter {
+  readonly ttl_ms: number;
+}
+
+/** Has no value, because 1,000 cached responses with a large one would exceed `lane_bytes_max`. */
+export const READ_AGAIN = result(encode(['retry', 0]));
+export const NOT_FILLED = result(encode([0]));
+
+const LEASE_ROW = { ...recordRow({ session: u53, id: u53, deadline: u53 }), since: 9 };
+const WAITER_ROW = { ...recordRow({ session: u53, lane: u53, deadline: u53, ttl_ms: u32 }, waiterKeyFields), since: 9 };
+const INDEX_KEY = tupleKey('number', 'string');
+
+export class LoadLeases {
+  readonly waiters: WaitQueues<LoadWaiter>;
+  /** Keys whose lease has ended and whose waiters must be served -> the log index below which waiters get `bypass`. */
+  readonly unserved: Table<string, number>;
+  readonly byDeadline: ReadonlyIndex<readonly [deadline: number, key: string], LoadLease>;
+  readonly #bySession: ReadonlyIndex<readonly [session: number, key: string], LoadLease>;
+  readonly #leases: Table<string, LoadLease>;
+  readonly #limits: CacheLineLimits;
+
+  constructor(tables: Tables, limits: CacheLineLimits) {
+    this.#limits = limits;
+    this.#leases = tables.open('cache.loads', stringKey, LEASE_ROW);
+    this.waiters = new WaitQueues(tables, 'cache.loads.waiters', WAITER_ROW);
+    this.unserved = tables.open('cache.loads.unserved', stringKey, { ...numberRow, since: 9 });
+    this.byDeadline = indexBy(this.#leases, INDEX_KEY, (key, { deadline }) => [deadline, key]);
+    this.#bySession = indexBy(this.#leases, INDEX_KEY, (key, { session }) => [session, key]);
+  }
+
+  get size(): number {
+    return this.#leases.size + this.waiters.size;
+  }
+
+  has(key: string): boolean {
+    return this.#leases.size > 0 && this.#leases.get(key) !== undefined;
+  }
+
+  isHeld(key: string, session: number, id: number): boolean {
+    return this.#bySession.get([session, key])?.id === id;
+  }
+
+  *keysOf(session: number, from = ''): Iterable<string> {
+    for (const [[, key]] of this.#bySession.scan([session, from], [session + 1, ''])) yield key;
+  }
+
+  checkLimit(): Outcome | undefined {
+    const { loads_max } = this.#limits;
+    if (this.size < loads_max) return undefined;
+    return rejection('WAIT_LIMIT', `load limit reached (${loads_max} per shard): load fewer keys at once`);
+  }
+
+  grant(key: string, session: number, ttl_ms: number, at: Position): Outcome {
+    this.#leases.put(key, { session, id: at.index, deadline: at.time + ttl_ms });
+    return result(encode(['granted', at.index]));
+  }
+
+  /** Ends the key's lease, if it has one. The waiters from before the log index `bypassIndex` get no lease. */
+  end(key: string, bypassIndex = 0): void {
+    if (!this.has(key)) return;
+    this.#leases.delete(key);
+    if (this.waiters.lengthOf(key) > 0) this.unserved.put(key, bypassIndex || (this.unserved.get(key) ?? 0));
+  }
+}

@@ -1,0 +1,74 @@
+/** Declares load leases, with which one client computes the value of a missing key while the others wait. */
+
+import { flag, oneOf, tuple, u32, u53 } from '../../encoding/fields.js';
+import { identifier, ranged } from '../primitives/bounds.js';
+import { limitedGauge } from '../primitives/metric.js';
+import { param, params } from '../primitives/params.js';
+import { NO_PERMISSION, writeAccess } from '../primitives/permissions.js';
+import { EXPIRY, KEY_NAMING, NEW_VALUE } from './cache.js';
+import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
+import { command, limit } from './service.js';
+
+const limits = {
+  loads_max: limit(100_000, 'Load leases of a shard, plus the commands that wait for one. At the limit: `WAIT_LIMIT`.'),
+  load_ms_max: limit(3_600_000, 'Duration of a load lease.'),
+};
+
+const KEY_WRITE_ACCESS = { fromName: (name: string) => writeAccess('key', name) };
+const LEASE = param('lease', identifier('lease', u53), 'the ID from `line.lease`');
+
+export const LOAD_SERVICE = {
+  home: 'shard',
+  limits,
+  metrics: {
+    cache_loads: limitedGauge(
+      'loads',
+      ['group'],
+      'Keys of the shard that a client is loading in getOrSet(), plus the requests that wait for those loads.',
+    ),
+  },
+  operations: {
+    'line.lease': command(149, {
+      needsKeepalive: true,
+      lasting: ['wait', 'hold'],
+      since: 8,
+      needs: KEY_WRITE_ACCESS,
+      nameRule: KEY_NAMING,
+      argument: params(
+        param(
+          'ttl_ms',
+          ranged('ttl_ms', u32, 1, limits.load_ms_max.value),
+          'the duration of the lease, from its grant',
+        ),
+      ),
+      result: tuple(oneOf('granted', 'retry', 'bypass'), u53),
+      description:
+        "Requests the load lease of a cache key that does not exist: the right to store its value with `line.fill`. The lease ends with any write or deletion of the key, after `ttl_ms`, or with the sender's session. Result: `[verdict, lease ID or 0]`. After `granted`, compute the value. After `retry`, read the key again. After `bypass`, compute the value and do not store it. While the key has another lease or an owner, the leader responds with `pending` and sends the result later.",
+      text: ({ ttl_ms }, name) => `lease ${name} to load it within ${formatExactMs(ttl_ms)}`,
+    }),
+    'line.fill': command(150, {
+      lasting: ['wait'],
+      since: 8,
+      needs: KEY_WRITE_ACCESS,
+      grows: true,
+      nameRule: KEY_NAMING,
+      argument: params(LEASE, NEW_VALUE, EXPIRY),
+      result: tuple(u53),
+      description:
+        "Writes a cache key if the sender's session still has its load lease, and ends the lease. Result: `[new version, or 0 if the lease had ended]`. If the command has to wait, the leader responds with `pending` and sends the result later.",
+      text: ({ value, expire_ms }, name) => `fill ${name} ${formatMsgpack(value)}${formatMsFlag('expire', expire_ms)}`,
+    }),
+    'line.abandon': command(151, {
+      releasesHold: true,
+      since: 8,
+      // The command affects and reveals only a lease of the caller's own session.
+      needs: NO_PERMISSION,
+      nameRule: KEY_NAMING,
+      argument: params(LEASE, param('bypass', flag, 'the value cannot be stored, so a further lease would be useless')),
+      result: flag,
+      description:
+        "Ends a load lease of the sender's session without a write. The first waiting `line.lease` is granted, or with `bypass`, all of them get that verdict. Result: false if the lease had already ended.",
+      text: (_, name) => `abandon the load of ${name}`,
+    }),
+  },
+} as const;
