@@ -5,10 +5,12 @@ import { median } from '../../../tui/tools/bench/measurement/results.js';
 import { GatewayProcess } from '../../support/processes/gateway.js';
 import { formatMarkdownTable } from '../../support/report.js';
 import { formatMeasurement, formatRatio, measureInTurns } from '../comparisons.js';
-import { connectClient, SYSTEMS, type Target } from './clients.js';
+import { connectClient, SYSTEMS, type System, type Target } from './clients.js';
 import { CandidateProcesses } from './elections.js';
+import { measureFiles } from './files.js';
 import { CONNECTIONS, measureHttpPuts, putInConcord, putInEtcd } from './http-puts.js';
 import { CALLERS, connectConcordCounter, connectRedisCounter, measureIncrements } from './increments.js';
+import { connectLockClient, LOCK_LOADS, measureLocks } from './locks.js';
 import type { ComparisonOptions, LoadId } from './options.js';
 import type { Addresses } from './servers.js';
 import { measureWatches } from './watches.js';
@@ -23,6 +25,8 @@ const LOADS: Readonly<Record<LoadId, { readonly title: string; readonly warmUpRu
   'watch-1000': { title: 'Write to the last of 1,000 watchers', warmUpRuns: 1 },
   election: { title: "Leader's close to its successor", warmUpRuns: 1 },
   'http-puts': { title: `Durable puts over HTTP, ${CONNECTIONS} connections`, warmUpRuns: 10 },
+  locks: { title: 'Lock acquisitions per second', warmUpRuns: 5 },
+  files: { title: 'File throughput', warmUpRuns: 2 },
 };
 /** A load with few samples per second lasts this many times as long as the others. */
 const SLOW_LOAD_FACTOR = 3;
@@ -56,7 +60,35 @@ export class Comparison {
     if (isSelected('election')) rows.push(await this.#compareElections(slowDuration_ms));
     if (rows.length > 0) tables.push(formatMarkdownTable(['Latency in ms', ...LATENCY_COLUMNS], rows));
     if (isSelected('http-puts')) tables.push(await this.#compareHttpPuts(slowDuration_ms));
+    if (isSelected('locks')) tables.push(await this.#compareLocks());
+    if (isSelected('files')) tables.push(await this.#measureFiles());
     return tables;
+  }
+
+  async #compareLocks(): Promise<string> {
+    const rows: string[][] = [];
+    for (const load of LOCK_LOADS) {
+      const runs = await this.#measure('locks', SYSTEMS, (system, prefix) =>
+        measureLocks(() => connectLockClient(this.#targetOf(system)), prefix, load, this.#duration_ms),
+      );
+      const rates = SYSTEMS.map((system) => formatMeasurement(median(runs[system])));
+      rows.push([load.title, ...rates, formatRatio(median(runs.Concord) / median(runs.etcd))]);
+    }
+    return formatMarkdownTable([LOADS.locks.title, ...SYSTEMS, SYSTEMS.join(' ÷ ')], rows);
+  }
+
+  async #measureFiles(): Promise<string> {
+    const { Concord: runs } = await this.#measure('files', ['Concord'], () => measureFiles(this.#addresses.concord));
+    const formatRates = (title: string) =>
+      (['mb_per_second', 'files_per_second'] as const).map((key) =>
+        formatMeasurement(median(runs.map((run) => run.get(title)?.[key] ?? 0))),
+      );
+    const rows = Array.from(runs[0]?.keys() ?? [], (title) => [title, ...formatRates(title)]);
+    return formatMarkdownTable([LOADS.files.title, 'MB/s', 'Files/s'], rows);
+  }
+
+  #targetOf(system: System): Target {
+    return { system, addresses: this.#addresses[system === 'Concord' ? 'concord' : 'etcd'] };
   }
 
   async #compareHttpPuts(duration_ms: number): Promise<string> {
@@ -107,9 +139,7 @@ export class Comparison {
 
   /** Returns a table row with the quantiles of the samples of all runs, because one run has too few for a p99. */
   async #compareLatencies(load: LoadId, measure: (target: Target, name: string) => Promise<number[]>) {
-    const runs = await this.#measure(load, SYSTEMS, (system, name) =>
-      measure({ system, addresses: this.#addresses[system === 'Concord' ? 'concord' : 'etcd'] }, name),
-    );
+    const runs = await this.#measure(load, SYSTEMS, (system, name) => measure(this.#targetOf(system), name));
     const samples = SYSTEMS.map((system) => runs[system].flat().sort((a, b) => a - b));
     return [
       LOADS[load].title,

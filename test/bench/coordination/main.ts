@@ -1,16 +1,17 @@
-/** Compares counters with Redis, and watches and elections with etcd. Run with `npm run bench:coordination`. */
+/** Compares counters with Redis, and watches, elections and locks with etcd. Run with `npm run bench:coordination`. */
 import { createRequire } from 'node:module';
 import { availableParallelism } from 'node:os';
 import { reportOutcome, runAndExit, watchForInterruption } from '../comparisons.js';
 import { Comparison } from './comparison.js';
 import { readEtcd3Version } from './etcd-client.js';
-import { type ComparisonOptions, parseOptions } from './options.js';
+import { type ComparisonOptions, parseOptions, REQUIREMENTS } from './options.js';
 import { BenchServers, describePeers, type PeerId } from './servers.js';
 
 /** Prints the report, unless a signal interrupts the comparison. Returns the exit code after stopping the servers. */
 async function compare(options: ComparisonOptions): Promise<number> {
-  const peers = options.loads.map((load): PeerId => (load === 'increments' ? 'redis' : 'etcd'));
-  const conditions = await describeConditions(options, peers);
+  const requirements = options.loads.flatMap((load) => REQUIREMENTS[load]);
+  const peers = requirements.filter((name) => name !== 'etcd3');
+  const conditions = await describeConditions(options, peers, requirements.includes('etcd3'));
   const ended = watchForInterruption();
   const servers = new BenchServers();
   try {
@@ -21,12 +22,16 @@ async function compare(options: ComparisonOptions): Promise<number> {
   }
 }
 
-async function describeConditions({ runs, seconds }: ComparisonOptions, peers: readonly PeerId[]): Promise<string> {
+async function describeConditions(
+  { runs, seconds }: ComparisonOptions,
+  peers: readonly PeerId[],
+  usesEtcd3: boolean,
+): Promise<string> {
   const ioredis = createRequire(import.meta.url)('ioredis/package.json') as { version: string };
   const versions = [
     ...(await describePeers(peers)),
     ...(peers.includes('redis') ? [`ioredis ${ioredis.version}`] : []),
-    ...(peers.includes('etcd') ? [`etcd3 ${readEtcd3Version()}`] : []),
+    ...(usesEtcd3 ? [`etcd3 ${readEtcd3Version()}`] : []),
     `Node.js ${process.versions.node}`,
   ];
   const method = runs === 1 ? 'One run' : `${runs} interleaved runs`;

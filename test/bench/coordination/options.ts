@@ -2,8 +2,18 @@
 import { Option } from 'commander';
 import { createComparisonCommand } from '../comparisons.js';
 
-const LOAD_IDS = ['increments', 'watch-1', 'watch-1000', 'election', 'http-puts'] as const;
-export type LoadId = (typeof LOAD_IDS)[number];
+/** The servers and the optional client package that each load needs. */
+export const REQUIREMENTS = {
+  increments: ['redis'],
+  'watch-1': ['etcd', 'etcd3'],
+  'watch-1000': ['etcd', 'etcd3'],
+  election: ['etcd', 'etcd3'],
+  'http-puts': ['etcd'],
+  locks: ['etcd'],
+  files: [],
+} as const;
+export type LoadId = keyof typeof REQUIREMENTS;
+const LOAD_IDS = Object.keys(REQUIREMENTS) as LoadId[];
 
 export interface ComparisonOptions {
   readonly runs: number;
@@ -19,8 +29,8 @@ export function parseOptions(args: readonly string[]): ComparisonOptions {
     only = LOAD_IDS,
   } = createComparisonCommand('bench:coordination', { default: 1, max: 10 })
     .description(
-      'Compare counters with Redis, and watches, elections and HTTP puts with etcd. Needs redis-server and etcd in ' +
-        'PATH, and the package etcd3.',
+      'Compare counters with Redis, and watches, elections, HTTP puts and locks with etcd, and measure files. ' +
+        'Needs redis-server and etcd in PATH, and the package etcd3.',
     )
     .addOption(new Option('--only <load...>', 'run only these loads').choices(LOAD_IDS))
     .parse(args, { from: 'user' })

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import type { CoordinationClient } from '../../bench/coordination/clients.js';
 import { type CounterClient, measureIncrements } from '../../bench/coordination/increments.js';
+import { type LockClient, measureLocks } from '../../bench/coordination/locks.js';
 import { measureWatches } from '../../bench/coordination/watches.js';
 
 describe('the checks of the coordination benchmark', () => {
@@ -33,6 +34,12 @@ describe('the checks of the coordination benchmark', () => {
   it('rejects a counter that returns the same value to several callers', async () => {
     const counter = createCounter({ increment: async () => 65, read: async () => 65 });
     await assert.rejects(measureIncrements(counter, 'k', 0), /each number from 1 to 65 once/);
+  });
+
+  it('rejects a lock that never waits only if two clients contend for it', async () => {
+    const connect = async (): Promise<LockClient> => ({ withLock: (_name, run) => run(), close: async () => {} });
+    assert.ok((await measureLocks(connect, 'k', { clientCount: 2, lockCount: 2 }, 0)) > 0);
+    await assert.rejects(measureLocks(connect, 'k', { clientCount: 2, lockCount: 1 }, 0), /two holders/);
   });
 
   it('returns one latency per measured write if all watchers receive each value', async () => {

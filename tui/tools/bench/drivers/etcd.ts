@@ -6,9 +6,8 @@ import { type ClientHttp2Session, connect, constants, type IncomingHttpHeaders }
 import { connectionError, findServerLeader, type ServerWriter, writeRejectedError } from './writer.js';
 
 const SERVER_NAME = 'etcd';
-const PUT_HEADERS = {
+const GRPC_HEADERS = {
   [constants.HTTP2_HEADER_METHOD]: 'POST',
-  [constants.HTTP2_HEADER_PATH]: '/etcdserverpb.KV/Put',
   [constants.HTTP2_HEADER_CONTENT_TYPE]: 'application/grpc',
   [constants.HTTP2_HEADER_TE]: 'trailers',
 };
@@ -45,31 +44,35 @@ class EtcdWriter implements ServerWriter {
   }
 
   write(key: string): Promise<void> {
-    return new Promise((resolve, reject) => {
-      if (this.#session.destroyed || this.#session.closed) throw connectionError(SERVER_NAME, this.#address);
-      const stream = this.#session.request(PUT_HEADERS);
-      const onHeaders = (headers: IncomingHttpHeaders) => {
-        const status = headers['grpc-status'];
-        if (status === '0') resolve();
-        else if (status !== undefined)
-          reject(writeRejectedError(SERVER_NAME, `${headers['grpc-message'] ?? `status ${status}`}`));
-      };
-      // A response without a message carries its status in the headers instead of the trailers.
-      stream.on('response', onHeaders);
-      stream.on('trailers', onHeaders);
-      stream.on('error', (error) => reject(connectionError(SERVER_NAME, this.#address, error.message)));
-      // This rejection has no effect if a response has already settled the promise.
-      stream.on('close', () => reject(connectionError(SERVER_NAME, this.#address)));
-      stream.resume();
-      stream.end(
-        encodeGrpcFrame(Buffer.concat([encodeFieldHeader(KEY_TAG, key.length), Buffer.from(key), this.#value])),
-      );
-    });
+    const message = Buffer.concat([encodeFieldHeader(KEY_TAG, key.length), Buffer.from(key), this.#value]);
+    return callEtcd(this.#session, this.#address, '/etcdserverpb.KV/Put', message);
   }
 
   close(): void {
     this.#session.destroy();
   }
+}
+
+/** Calls a gRPC method, and discards the response's message. */
+export function callEtcd(session: ClientHttp2Session, address: string, method: string, message: Buffer): Promise<void> {
+  return new Promise((resolve, reject) => {
+    if (session.destroyed || session.closed) throw connectionError(SERVER_NAME, address);
+    const stream = session.request({ [constants.HTTP2_HEADER_PATH]: method, ...GRPC_HEADERS });
+    const onHeaders = (headers: IncomingHttpHeaders) => {
+      const status = headers['grpc-status'];
+      if (status === '0') resolve();
+      else if (status !== undefined)
+        reject(writeRejectedError(SERVER_NAME, `${headers['grpc-message'] ?? `status ${status}`}`));
+    };
+    // A response without a message carries its status in the headers instead of the trailers.
+    stream.on('response', onHeaders);
+    stream.on('trailers', onHeaders);
+    stream.on('error', (error) => reject(connectionError(SERVER_NAME, address, error.message)));
+    // This rejection has no effect if a response has already settled the promise.
+    stream.on('close', () => reject(connectionError(SERVER_NAME, address)));
+    stream.resume();
+    stream.end(encodeGrpcFrame(message));
+  });
 }
 
 /** Adds the gRPC prefix to a message: the compression flag (off) and the length. */
@@ -80,7 +83,7 @@ function encodeGrpcFrame(message: Buffer): Buffer {
 }
 
 /** Encodes the header of a length-delimited protobuf field: its tag, and its length as a varint. */
-function encodeFieldHeader(tag: number, length: number): Buffer {
+export function encodeFieldHeader(tag: number, length: number): Buffer {
   const bytes = [tag];
   let remaining = length;
   for (; remaining > 127; remaining >>>= 7) bytes.push((remaining & 127) | 128);
