@@ -36,6 +36,8 @@ export class ShardMover {
   readonly #host: ShardMoverHost;
   /** For each shard, the term in which this node, as its leader, has refreshed the cluster map. */
   readonly #mapRefreshTermByShard = new Map<GroupId, number>();
+  /** Members that could not lead, and have not regained their share. Until then, they are the home of too few keys. */
+  readonly #returningMembers = new Set<NodeId>();
   #isRefreshing = false;
   #nextCheckAt = Number.NEGATIVE_INFINITY;
   #nextTransferAt = Number.NEGATIVE_INFINITY;
@@ -106,10 +108,19 @@ export class ShardMover {
     const eligibleCount = members.filter(({ id }) => this.#host.canLead(id)).length;
     // Poll, because no event signals that a member can lead again.
     if (eligibleCount < members.length) this.#nextCheckAt = Math.min(this.#nextCheckAt, now + REPORT_RETRY_MS);
-    if (led.length <= shardsPerLeaderMax(shards, eligibleCount)) return;
+    const share = Math.floor(shards / Math.max(1, eligibleCount));
+    for (const { id } of members)
+      if (!this.#host.canLead(id)) this.#returningMembers.add(id);
+      else if (this.#returningMembers.has(id) && this.#leadsShare(map, id, share)) this.#returningMembers.delete(id);
+    if (led.length <= share) return;
+    const leadsTooMany = led.length > shardsPerLeaderMax(shards, eligibleCount);
     const transferable = led.filter(
       ({ placement: { leader, settled } }) =>
-        settled && leader !== '' && leader !== this.#host.self && this.#host.canLead(leader),
+        settled &&
+        leader !== '' &&
+        leader !== this.#host.self &&
+        this.#host.canLead(leader) &&
+        (leadsTooMany || this.#returningMembers.has(leader)),
     );
     if (transferable.length === 0) return;
     this.#nextCheckAt = Math.min(this.#nextCheckAt, now + TRANSFER_INTERVAL_MS);
@@ -119,6 +130,13 @@ export class ShardMover {
       replica.raft.canTransferQuickly(placement.leader, now) &&
       replica.raft.transferLeadership(placement.leader, now);
     if (transferable.some(tryTransfer)) this.#nextTransferAt = now + TRANSFER_INTERVAL_MS;
+  }
+
+  /** This node knows only the leaders of its own shards, of which fewer than `share` may prefer the member. */
+  #leadsShare(map: ClusterMap, id: NodeId, share: number): boolean {
+    const shards = [...this.#host.shards()];
+    const preferredCount = shards.filter(({ raft }) => map.placement(raft.id)?.leader === id).length;
+    return shards.filter(({ raft }) => raft.leader === id).length >= Math.min(share, preferredCount);
   }
 }
 
