@@ -4,6 +4,7 @@
  * holds, and no response contains a value.
  */
 import { READ_FLAGS } from '../../schema/services/cache.js';
+import { shardGroupName, shardOf } from '../../schema/shards.js';
 import type { ResolvedOptions } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallResponse } from '../session/types.js';
@@ -37,15 +38,20 @@ export class KeyExistenceProbe {
       if (value !== null) existing.add(key);
     };
     const timeout_ms = Math.min(PROBE_TIMEOUT_MS, options.timeout_ms);
-    for (const node of this.#candidateNodes()) {
+    const probeNode = async (node: string, isCandidate: (key: string) => boolean) => {
       const countBefore = unresolved.size;
       const probeOptions = { ...options, node, timeout_ms, onReceipt: undefined };
       // Ignore this node's errors. One that does not depend on the node, such as CANCELLED, recurs in the final pass.
-      await forEachConcurrent(unresolved, (key) =>
+      await forEachConcurrent([...unresolved].filter(isCandidate), (key) =>
         probe(key, probeOptions, READ_FLAGS.noValue | READ_FLAGS.heldOnly),
       ).catch(() => this.#failedNodes.add(node));
       this.#resolvedCountByNode.set(node, (this.#resolvedCountByNode.get(node) ?? 0) + countBefore - unresolved.size);
-    }
+    };
+    // A key's home is its likeliest owner.
+    const { links } = this.#connection;
+    const homeByKey = new Map(keys.map((key) => [key, links.leaderOf(shardGroupName(shardOf(key, links.shards)))]));
+    for (const node of this.#candidateNodes()) await probeNode(node, (key) => homeByKey.get(key) === node);
+    for (const node of this.#candidateNodes()) await probeNode(node, (key) => homeByKey.get(key) !== node);
     // The remaining keys have moved to another cache since the shard listed them, or their owner is unreachable.
     await forEachConcurrent(unresolved, (key) => probe(key, options, READ_FLAGS.noValue));
     return existing;
