@@ -2,8 +2,10 @@
  * Keeps a client's concurrent `memory` writes of one key in call order when the key's home changes. One connection
  * delivers them in order, so a write waits only while the previous write is on its way to another node.
  */
+import { LIMITS } from '../../limits.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
 import type { Link } from '../links/link.js';
+import type { FlowName } from '../links/request-gate.js';
 import type { QueryRoute } from '../session/query.js';
 
 /** A node that cannot serve rejects a write within this time, or else may hold it until its timeout. */
@@ -11,6 +13,7 @@ const REJECTION_MS_MAX = 500;
 
 /** An element of a key's list of unfinished writes. */
 interface Write {
+  readonly flow: FlowName;
   previous: Write | undefined;
   next: Write | undefined;
   /** Undefined while the write waits for the previous write, or for any node. */
@@ -32,11 +35,13 @@ export class WriteOrder {
 
   /** Returns the route for one write, which offers no link while the write could overtake the previous one. */
   wrap(key: string, route: QueryRoute): QueryRoute {
-    // Appended on first use, because a call that fails before its query starts gets no `onEnd`.
-    let write: Write | undefined;
+    let write: Write;
     return {
+      onStart: (bytes) => {
+        write = this.#append(key, bytes);
+        return write.flow;
+      },
       chooseLink: (tried, wake) => {
-        write ??= this.#append(key);
         const link = route.chooseLink(tried, wake);
         // A node rejects writes in order, so their immediate retries need not wait.
         const mustWait = tried.size === 0 && write.previous !== undefined && this.#canOvertake(write.previous, link);
@@ -47,7 +52,7 @@ export class WriteOrder {
         return write.link;
       },
       onRejected: route.onRejected,
-      onEnd: () => write && this.#remove(key, write),
+      onEnd: () => this.#remove(key, write),
     };
   }
 
@@ -57,9 +62,11 @@ export class WriteOrder {
     return this.#canServe(link) || this.#timers.now() - routed_ms < REJECTION_MS_MAX;
   }
 
-  #append(key: string): Write {
+  #append(key: string, bytes: number): Write {
     const previous = this.#lastWriteByKey.get(key);
-    const write: Write = { previous, next: undefined, link: undefined, routed_ms: 0, wake: undefined };
+    // Small writes need not wait behind the large writes of other keys. Only writes of one flow keep their order.
+    const flow = previous?.flow ?? (bytes > LIMITS.light_bytes_max ? 'large cache_write' : 'cache_write');
+    const write: Write = { flow, previous, next: undefined, link: undefined, routed_ms: 0, wake: undefined };
     if (previous !== undefined) previous.next = write;
     this.#lastWriteByKey.set(key, write);
     return write;

@@ -40,6 +40,8 @@ const DEADLINE_MS_MAX = 2 ** 32 - 1;
 
 /** Chooses the nodes for one query that any node can serve. */
 export interface QueryRoute {
+  /** Returns the flow in which the query waits for its turn on a link. Default: the flow of its kind. */
+  onStart?(bytes: number): FlowName;
   /** If this returns undefined, the query asks again after a backoff, or when the route calls `wake`. */
   chooseLink(tried: ReadonlySet<Link>, wake: () => void): Link | undefined;
   readonly onRejected: (error: ConcordError, link: Link) => void;
@@ -116,6 +118,7 @@ export class Query implements HeapTimer, LinkRequest {
   slot = UNSET_SLOT;
   skipsGrace = false;
   readonly flow: FlowName;
+  readonly #flowOfKind: FlowName;
   readonly #bytes: number;
   readonly #queries: Queries;
   readonly #spec: QuerySpec;
@@ -152,13 +155,14 @@ export class Query implements HeapTimer, LinkRequest {
     this.#queries = queries;
     this.#spec = spec;
     const message = spec.buildMessage(0, 0);
-    this.flow = flowOf(message);
+    this.#flowOfKind = flowOf(message);
     this.#bytes = payloadBytesOf(message);
+    this.flow = spec.route?.onStart?.(this.#bytes) ?? this.#flowOfKind;
     this.#backoff = new Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX, queries.random);
     this.#started_ms = queries.timers.now();
     this.#timeout_ms = timeout_ms;
     queries.inFlight.add(this);
-    addCount(queries.countByFlow, this.flow, 1);
+    addCount(queries.countByFlow, this.#flowOfKind, 1);
     queries.timers.set(this, timeout_ms);
     this.#trySend();
   }
@@ -413,7 +417,7 @@ export class Query implements HeapTimer, LinkRequest {
     this.#queries.timers.clear(this);
     this.#queries.timers.clear(this.#backoffTimer);
     if (!this.#queries.inFlight.delete(this)) return;
-    addCount(this.#queries.countByFlow, this.flow, -1);
+    addCount(this.#queries.countByFlow, this.#flowOfKind, -1);
     this.#spec.route?.onEnd?.();
   }
 }
