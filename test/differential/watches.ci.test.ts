@@ -63,6 +63,7 @@ function runWatches(seed: number, limits: Partial<CacheLineLimits> = LOW_LIMITS)
     for (let i = random.below(5); i > 0; i--)
       send('line.write', random.pick(KEYS), [random.chance(0.3) ? null : encode(i), random.pick([0, 40]), null]);
     if (random.chance(0.3)) pair.restartRebuiltReplica(true);
+    for (const key of KEYS) send('line.lookup', key, [false, 0]);
     for (const [name, isPrefix] of TARGETS) {
       const [cursor = null, startsListing, rows = []] =
         send('watch.changes', '', [name, isPrefix, cursors.get(name) ?? null]) ?? [];
