@@ -43,6 +43,7 @@ import { LOCK_MUTATIONS } from './definitions/locks.js';
 import { OVERLOAD_MUTATIONS } from './definitions/overload.js';
 import { PARTITION_MUTATIONS } from './definitions/partitions.js';
 import { QUEUE_MUTATIONS } from './definitions/queue.js';
+import { QUEUE_SHARE_MUTATIONS } from './definitions/queue-share.js';
 import { READ_MUTATIONS } from './definitions/reads.js';
 import { REPLICATION_MUTATIONS } from './definitions/replication.js';
 import { RETRY_MUTATIONS } from './definitions/retries.js';
@@ -95,4 +96,5 @@ export const MUTATIONS: readonly Mutation[] = [
   ...FILE_MUTATIONS,
   ...HEALTH_MUTATIONS,
   ...OVERLOAD_MUTATIONS,
+  ...QUEUE_SHARE_MUTATIONS,
 ];

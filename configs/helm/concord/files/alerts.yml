@@ -103,7 +103,7 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.node }} is full or nearly full"
           description: >-
-            The node refuses new data. Other nodes take over leadership as long as they have free space. Purge
+            The node refuses new files and keys first, and then jobs: see concord_disk_refusing. Purge
             finished jobs, delete keys or files, or add disk space, but do not delete anything inside the data
             directory. The node resumes automatically.
 
@@ -116,8 +116,8 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} can store only {{ $value | humanize1024 }}B more"
           description: >-
-            The node will then refuse new data with NO_SPACE. Purge finished jobs, delete keys or files, or add
-            disk space.
+            The node will then refuse new jobs with NO_SPACE, and keys and files earlier. Purge finished jobs,
+            delete keys or files, or add disk space.
 
       - alert: ConcordDiskLow
         expr: >-
