@@ -24,6 +24,7 @@
  */
 import { BULLMQ_MUTATIONS } from './definitions/bullmq.js';
 import { CACHE_MUTATIONS } from './definitions/cache.js';
+import { CACHE_HOME_MUTATIONS } from './definitions/cache-homes.js';
 import { CACHE_LOOKUP_MUTATIONS } from './definitions/cache-lookups.js';
 import { CACHE_SHARED_ENTRY_MUTATIONS } from './definitions/cache-shared-entries.js';
 import { CALL_MUTATIONS } from './definitions/calls.js';
@@ -83,6 +84,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...SCHEDULE_MUTATIONS,
   ...DETERMINISM_MUTATIONS,
   ...CACHE_MUTATIONS,
+  ...CACHE_HOME_MUTATIONS,
   ...CACHE_LOOKUP_MUTATIONS,
   ...CACHE_SHARED_ENTRY_MUTATIONS,
   ...JOB_QUEUE_MUTATIONS,
