@@ -1,11 +1,12 @@
 /** Tests `getOrSet()` from the client library through simulated nodes. */
+import { RULES_V7 } from '../../node/engine/rules.js';
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { expect } from 'chai';
 import { CACHE_LINE_LIMITS } from '../../node/services/cache/limits.js';
 import type { Cluster, GetOrSetOptions } from '../../protocol/client/types.js';
-import type { SimulatedCluster } from './cluster.js';
+import { SimulatedCluster } from './cluster.js';
 import { DisruptedCluster, ErrorLog } from './long-running-fixture.js';
-import { expectFailure, leaderOf, startCluster } from './scenario-helpers.js';
+import { expectFailure, leaderOf, makeLeader, startCluster } from './scenario-helpers.js';
 
 const SETTLE_MS = 300;
 
@@ -199,6 +200,13 @@ describe('getOrSet()', () => {
     expect([...outcomesOf(first, second), await stored()]).to.deep.equal(['old', 'new', 'new']);
   });
 
+  it('stores nothing with a superseded fencing token', async () => {
+    const call = await begin(a, { fence: 'lock:1000000' });
+    await run(b.cache().get('k', { fence: 'lock:1000001' }));
+    await call.finish('v');
+    expect([call.outcome, await stored(), loadCount()]).to.deep.equal(['FENCED', undefined, 0]);
+  });
+
   it('keeps the values of nested loads in the near cache', async () => {
     const near = a.nearCache();
     await run(near.getOrSet('outer', async () => [await near.getOrSet('inner', () => 1)]));
@@ -221,6 +229,34 @@ describe('getOrSet() in a restricted cluster', () => {
     const [first, second, third] = [await begin(a, { onError }), await begin(b), await begin(c)];
     for (const call of [first, third, second]) await call.finish('v');
     expect([...outcomesOf(first, second, third), ...codes]).to.deep.equal(['v', 'v', 'v', 'KEY_LIMIT']);
+  });
+
+  it('fails at the limit of leases and waiters', async () => {
+    await start({ loads_max: 2 });
+    expect(outcomesOf(await begin(a), await begin(b), await begin(c))).to.deep.equal([
+      'pending',
+      'pending',
+      'WAIT_LIMIT',
+    ]);
+    expect(
+      (
+        await expectFailure(
+          cluster,
+          c.cache().getOrSet('other', () => 1),
+        )
+      ).code,
+    ).to.equal('WAIT_LIMIT');
+  });
+
+  it('loads without storing, and reports that, while a member runs 0.7.0', async () => {
+    cluster = new SimulatedCluster(1);
+    cluster.machine('n3').entriesVersion = RULES_V7;
+    cluster.start(...cluster.ids);
+    await makeLeader(cluster, 'n1', ...cluster.groups);
+    c = await run(cluster.client('c'));
+    const { onError, codes } = new ErrorLog();
+    const value = await run(c.cache().getOrSet('k', () => 1, { onError }));
+    expect([value, await stored(), ...codes]).to.deep.equal([1, undefined, 'UNKNOWN_COMMAND']);
   });
 
   it('needs read permission on the key for a hit, and write permission for a miss', async () => {

@@ -4,7 +4,7 @@
  */
 import type { Cluster, JobNews } from '../../protocol/client/types.js';
 import { encode } from '../../protocol/encoding/codec.js';
-import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
 import { type BullMQKeyKind, bullMQKeyOf } from '../../protocol/schema/services/bullmq-format.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { LOCK_MODES } from '../../protocol/schema/services/locks.js';
@@ -91,10 +91,15 @@ const createEventCase = (wait: WaitCase['wait']): WaitCase => ({
   },
 });
 
-/** Builds a case in which the other user owns the cache line and ignores the recall until `unblock`. */
-const createCacheLineCase = (wait: WaitCase['wait']): WaitCase => ({
+const requestLoadLease = async (client: Cluster, key: string) =>
+  (await client.command('line.lease', [LONG_WAIT_MS], keyOptions(key))).value as ResultOf<'line.lease'>;
+const isLoadLeaseFree = ({ otherClient, resourceName }: PermissionCaseContext) =>
+  succeeds(otherClient.command('line.lease', [1], { key: resourceName, timeout_ms: 100 }));
+
+/** Builds a case in which the other user holds the cache line and ignores the recall until `unblock`. */
+const createCacheLineCase = (wait: WaitCase['wait'], mode: number = TAKE_MODE.X): WaitCase => ({
   block: async ({ lineOwner, resourceName }) =>
-    ((await lineOwner.command('line.take', [TAKE_MODE.X, 0], keyOptions(resourceName))).value as readonly number[])[0],
+    ((await lineOwner.command('line.take', [mode, 0], keyOptions(resourceName))).value as readonly number[])[0],
   wait,
   unblock: ({ lineOwner, resourceName }, grant) =>
     lineOwner.command(
@@ -219,6 +224,16 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
   'line.bind': createCacheLineCase(({ userClient, resourceName }) =>
     userClient.command('line.bind', [encode(1), 0, null], keyOptions(resourceName)),
   ),
+  'line.lease': {
+    block: ({ otherClient, resourceName }) => requestLoadLease(otherClient, resourceName),
+    wait: ({ userClient, resourceName }) => requestLoadLease(userClient, resourceName),
+    unblock: ({ otherClient, resourceName }) => otherClient.cache().delete(resourceName),
+    isStillAvailable: isLoadLeaseFree,
+  },
+  'line.fill': createCacheLineCase(async ({ userClient, resourceName }) => {
+    const [_verdict, lease] = await requestLoadLease(userClient, resourceName);
+    return userClient.command('line.fill', [lease, encode(1), 0], keyOptions(resourceName));
+  }, TAKE_MODE.S),
   'transaction.commit': createCacheLineCase(({ userClient, resourceName }) =>
     userClient.transaction({ set: [{ key: resourceName, value: 1 }] }, LONG_TIMEOUT_OPTIONS),
   ),
@@ -283,7 +298,11 @@ export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
     isFree: isPermitFree,
   },
   'line.take': {
-    hold: ({ userClient, resourceName }) => userClient.nearCache().get(resourceName),
+    async hold({ userClient, otherClient, resourceName }) {
+      // A near cache takes no line for its first reads of a missing key.
+      await otherClient.cache().set(resourceName, 1, { durability: 'quorum' });
+      await userClient.nearCache().get(resourceName);
+    },
     isFree: async ({ otherClient, resourceName }) =>
       (await otherClient.read('line.find', [], keyOptions(resourceName))).value === null,
     // A near cache serves hits until its lease of 3 seconds ends.
@@ -292,6 +311,10 @@ export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
   'line.bind': {
     hold: ({ userClient, resourceName }) => userClient.cache().set(resourceName, 1, { ephemeral: true }),
     isFree: async ({ otherClient, resourceName }) => (await otherClient.cache().ttl(resourceName)) === undefined,
+  },
+  'line.lease': {
+    hold: ({ userClient, resourceName }) => requestLoadLease(userClient, resourceName),
+    isFree: isLoadLeaseFree,
   },
   'watch.open': {
     hold: ({ userClient, resourceName }) =>

@@ -142,6 +142,13 @@ const LIBRARY_CASES: Partial<Record<OperationName, Cases>> = {
       reportsOutage: true,
     },
   },
+  'line.lease': {
+    'getOrSet()': {
+      prepare: async (context) => WAIT_CASES['line.lease']?.block?.(context),
+      run: ({ userClient, resourceName, onError }) => userClient.cache().getOrSet(resourceName, () => 1, { onError }),
+      reportsOutage: true,
+    },
+  },
   'watch.open': {
     'a watch that is not being iterated': {
       run: ({ userClient, resourceName, onError }) => userClient.cache().watch(resourceName, { onError }).ready,

@@ -5,7 +5,7 @@ import type { ResourceName } from '../../../node/engine/service.js';
 import { FILE_LIMITS } from '../../../node/services/files/file-service.js';
 import { EXCLUSIVE, SHARED } from '../../../node/services/locks/modes.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
 import { type Permission, parsePermissions } from '../../../protocol/schema/primitives/permissions.js';
 import { TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { testMember } from './cluster-map-fixture.js';
@@ -190,6 +190,27 @@ export const SCENARIOS: Record<string, Scenario> = {
     usageOf('cache_ephemeral_keys'),
     { size: 20_000 },
   ),
+  'load leases': holdScenario(
+    's0',
+    (group, session, i) => group.run(session, 'line.lease', [WAIT_MS], `k${i}`),
+    usageOf('cache_loads'),
+    { endings: ['timeout', 'session end', 'revocation'] },
+  ),
+  'waiters for a load': {
+    group: 's0',
+    size: 10_000,
+    endings: ['release', 'cancel', 'session end', 'revocation'],
+    gather(group, size) {
+      const request = (session: number) => group.run(session, 'line.lease', [WAIT_MS], KEY);
+      const loader = group.openSession();
+      const [_verdict, lease] = request(loader) as ResultOf<'line.lease'>;
+      return {
+        sessions: group.addWaiters(size, request),
+        release: () => group.run(loader, 'line.fill', [lease, VALUE, 0], KEY),
+        countHolds: () => Math.max(0, usageOf('cache_loads')(group, loader) - 1),
+      };
+    },
+  },
   watches: holdScenario(
     's0',
     (group, session, i) => group.run(session, 'watch.open', [i, `k${i}`, false]),

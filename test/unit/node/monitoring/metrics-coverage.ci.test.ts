@@ -319,6 +319,16 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'semaphore_waiters',
     ],
   },
+  'a client loads a missing key': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      await expectFailure(
+        cluster,
+        client.cache().getOrSet('k', () => new Promise(() => {}), { timeout_ms: 1000 }),
+      );
+    },
+    increasedMetrics: ['cache_loads'],
+  },
   'a client watches an ephemeral key, and a transaction waits for a cached key': {
     run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));

@@ -115,6 +115,7 @@ describe('unknown options in client calls', () => {
     [`${kind}.get`]: (options) => cluster[kind]().get('k', options),
     [`${kind}.entry`]: (options) => cluster[kind]().entry('k', options),
     [`${kind}.set`]: (options) => cluster[kind]().set('k', 1, options),
+    [`${kind}.getOrSet`]: (options) => cluster[kind]().getOrSet('k', () => 1, options),
     [`${kind}.cas`]: (options) => cluster[kind]().cas('k', 1, 2, options),
     [`${kind}.update`]: (options) => cluster[kind]().update('k', () => 1, options),
     [`${kind}.delete`]: (options) => cluster[kind]().delete('k', options),
