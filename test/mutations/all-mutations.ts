@@ -40,6 +40,7 @@ import { JOB_INTERACTION_MUTATIONS } from './definitions/job-interactions.js';
 import { JOB_QUEUE_MUTATIONS } from './definitions/job-queues.js';
 import { KEYED_JOB_MUTATIONS } from './definitions/keyed-jobs.js';
 import { LEADER_ELECTION_MUTATIONS } from './definitions/leader-elections.js';
+import { LOAD_MUTATIONS } from './definitions/loads.js';
 import { LOCK_MUTATIONS } from './definitions/locks.js';
 import { OVERLOAD_MUTATIONS } from './definitions/overload.js';
 import { PARTITION_MUTATIONS } from './definitions/partitions.js';
@@ -79,6 +80,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...CLIENT_MUTATIONS,
   ...CALL_MUTATIONS,
   ...WATCH_MUTATIONS,
+  ...LOAD_MUTATIONS,
   ...WORKER_HANDLE_MUTATIONS,
   ...WALL_CLOCK_MUTATIONS,
   ...SCHEDULE_MUTATIONS,
