@@ -60,6 +60,7 @@ export interface LineGrant {
   readonly version: number;
   /** Time until the value expires, or 0 if it never expires. */
   readonly expire_left_ms: number;
+  readonly isEvictable?: boolean;
   /** The session of the cache that the shard has recorded as the key's backup replica, or 0 for none. */
   readonly backup: number;
 }

@@ -13,6 +13,13 @@ export interface LineRecord {
   readonly expiresAt_ms: number;
   /** Set if the shard supplied the expiry: the value then expires between `until_ms` and this monotonic time. */
   readonly latest_ms?: number;
+  /** True if the shard can delete the key to make room. */
+  readonly isEvictable?: boolean;
+}
+
+/** Returns the record with that mark. Most records are not evictable, and need neither the field nor a copy. */
+export function withEvictable(record: LineRecord, isEvictable = false): LineRecord {
+  return isEvictable === (record.isEvictable ?? false) ? record : { ...record, isEvictable };
 }
 
 /** A write not yet in the shard or backup replica, or a conflict with one. `request` is unset if no caller waits. */

@@ -10,6 +10,8 @@ export interface KeyChange {
   readonly value: Buffer | null;
   /** Time until the key expires. 0 means never, and null keeps the key's current expiry. */
   readonly expire_ms: number | null;
+  /** True if the shard can delete the key to make room. null keeps the mark of the current value. Default: false. */
+  readonly evictable?: boolean | null;
 }
 
 export interface ValueWrite extends KeyChange {
@@ -20,6 +22,8 @@ export interface Increment {
   readonly by: number;
   /** Time until the key expires if this write creates it. 0 means never. */
   readonly expire_ms: number;
+  /** True if the key is evictable, if this write creates it. */
+  readonly evictable?: boolean;
 }
 
 export interface ExpiryWrite {
@@ -44,10 +48,16 @@ export function resolveWrite(write: CacheWrite, current: KeyState): KeyChange | 
     if (!isConditionMet(write.condition, current)) return 'conflict';
     return write.value === null && value === null ? 'unchanged' : write;
   }
-  if ('keepsValue' in write) return value === null ? 'unchanged' : { value, expire_ms: write.expire_ms };
+  if ('keepsValue' in write)
+    return value === null ? 'unchanged' : { value, expire_ms: write.expire_ms, evictable: null };
   const sum = counterOf(value) + write.by;
   if (!Number.isSafeInteger(sum)) return 'conflict';
-  return { value: encodeValue(sum), expire_ms: value === null ? write.expire_ms : null };
+  if (value !== null) return { value: encodeValue(sum), expire_ms: null, evictable: null };
+  return { value: encodeValue(sum), expire_ms: write.expire_ms, evictable: write.evictable ?? false };
+}
+
+export function isEvictableAfter({ value, evictable = false }: KeyChange, wasEvictable = false): boolean {
+  return value !== null && (evictable ?? wasEvictable);
 }
 
 /** True if the effect of the write depends on the key's current value. */

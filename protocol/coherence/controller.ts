@@ -7,8 +7,8 @@
 import { discountClockDrift } from '../platform/clock.js';
 import type { LineChangeCause, LineState } from '../schema/services/cache.js';
 import type { CacheAction, CacheControllerSettings, EvictionPolicyName, GiveAction, LineGrant } from './actions.js';
-import { CacheLine, type LineRecord } from './cache-line.js';
-import { type CacheWrite, type KeyChange, readsValue, resolveWrite } from './cache-write.js';
+import { CacheLine, type LineRecord, withEvictable } from './cache-line.js';
+import { type CacheWrite, isEvictableAfter, type KeyChange, readsValue, resolveWrite } from './cache-write.js';
 import { CacheCapacity } from './capacity.js';
 import { CacheHistory } from './history.js';
 import type { CacheLimits } from './recent-reads.js';
@@ -155,7 +155,11 @@ export class CacheController<R> {
 
   // ---- events from shards
 
-  onGrant(key: string, { grant, state, value, version, expire_left_ms, backup }: LineGrant, now_ms: number): void {
+  onGrant(
+    key: string,
+    { grant, state, value, version, expire_left_ms, isEvictable, backup }: LineGrant,
+    now_ms: number,
+  ): void {
     const line = this.#lines.get(key);
     if (line === undefined || line.takeMode === '') return;
     if (grant === 0 && line.takeMode === 'X') {
@@ -176,7 +180,7 @@ export class CacheController<R> {
     // The shard measured the value's remaining lifetime at some point between the request and now.
     line.sharedUntil_ms =
       expire_left_ms === 0 ? Number.POSITIVE_INFINITY : line.takeSent_ms + discountClockDrift(expire_left_ms);
-    const record = { value, version, expiresAt_ms: line.sharedUntil_ms };
+    const record = withEvictable({ value, version, expiresAt_ms: line.sharedUntil_ms }, isEvictable);
     const cause = line.takeMode === 'X' ? 'write' : line.state === 'S' ? 'expire' : 'read';
     this.#untrackLine(line);
     line.takeMode = '';
@@ -480,12 +484,15 @@ export class CacheController<R> {
     this.#ackSafeWrites(line);
   }
 
-  #setValue(line: CacheLine<R>, { value, expire_ms }: KeyChange, request: R | undefined, now_ms: number): void {
+  #setValue(line: CacheLine<R>, change: KeyChange, request: R | undefined, now_ms: number): void {
+    const { value, expire_ms } = change;
     const version = line.newestRecord.version + 1;
-    const record =
+    const record = withEvictable(
       expire_ms === null && line.newestRecord.value !== null
         ? { ...line.newestRecord, value, version }
-        : { value, version, expiresAt_ms: expire_ms ? now_ms + expire_ms : Number.POSITIVE_INFINITY };
+        : { value, version, expiresAt_ms: expire_ms ? now_ms + expire_ms : Number.POSITIVE_INFINITY },
+      isEvictableAfter(change, line.newestRecord.isEvictable),
+    );
     this.#capacity.accountForValue(line, value);
     line.newestRecord = record;
     line.sharedUntil_ms = Number.POSITIVE_INFINITY;

@@ -1,13 +1,20 @@
 /** Encodes and decodes the messages between a cache and the shards. */
 import { decodeBody } from '../encoding/body-value.js';
 import { decode, encode } from '../encoding/codec.js';
-import { bytes, type FieldValue, orNull, tuple, u53 } from '../encoding/fields.js';
+import { bytes, either, type FieldValue, flag, orNull, tuple, u53 } from '../encoding/fields.js';
 import { encodeValue } from '../encoding/user-value.js';
 import { ConcordError } from '../errors.js';
 import { type FieldsOf, OPERATIONS } from '../schema/operations.js';
-import { CACHE_SERVICE, HELD_LINE_STATE, KEEP_EXPIRY_MARKER, TAKE_MODE } from '../schema/services/cache.js';
+import {
+  CACHE_SERVICE,
+  EVICTABLE_MARKERS,
+  endsWithMarker,
+  HELD_LINE_STATE,
+  KEEP_EXPIRY_MARKER,
+  TAKE_MODE,
+} from '../schema/services/cache.js';
 import type { GiveAction, LineGrant, TakeMode } from './actions.js';
-import type { LineRecord } from './cache-line.js';
+import { type LineRecord, withEvictable } from './cache-line.js';
 import type { CacheWrite } from './cache-write.js';
 
 const { operations } = CACHE_SERVICE;
@@ -43,7 +50,9 @@ export function encodeGive(gives: readonly GiveAction[], now_ms: number): Buffer
 function toWireRecord(record: LineRecord, now_ms: number): unknown[] {
   const { value, version, expiresAt_ms, latest_ms } = record;
   if (now_ms >= (latest_ms ?? expiresAt_ms)) return [null, version, 0, []];
-  return [value, version, timeToExpiry(record, now_ms), latest_ms === undefined ? [] : [KEEP_EXPIRY_MARKER]];
+  const markers: unknown[] = latest_ms === undefined ? [] : [KEEP_EXPIRY_MARKER];
+  if (record.isEvictable) markers.push(EVICTABLE_MARKERS.written);
+  return [value, version, timeToExpiry(record, now_ms), markers];
 }
 
 /** Time until a record expires, in ms. Because 0 means "never", the result for an expired record is 1. */
@@ -57,13 +66,14 @@ export function timeToExpiry(record: LineRecord, now_ms: number): number {
 /** @throws ConcordError INTERNAL if the response is malformed */
 export function decodeGrant(response: unknown): LineGrant {
   const [grant, state, record, backup] = checkResponse('line.take', response);
-  const [value, version, expire_left_ms] = record;
+  const [value, version, expire_left_ms, writers] = record;
   return {
     grant,
     state: state === HELD_LINE_STATE.E ? 'E' : 'S',
     value: copyIfPooled(value),
     version,
     expire_left_ms,
+    ...(endsWithMarker(writers, EVICTABLE_MARKERS.granted) && { isEvictable: true }),
     backup,
   };
 }
@@ -73,22 +83,21 @@ export function decodeGiveResponse(response: unknown): readonly boolean[] {
   return checkResponse('line.give', response);
 }
 
-/** Encodes a write for a backup replica as [value, version, ms until expiry or 0]. */
+/** Encodes a write for a backup replica as [value, version, ms until expiry or 0], plus true if it is evictable. */
 export function encodeBackupRecord(record: LineRecord, now_ms: number): Buffer {
-  return encode([record.value, record.version, timeToExpiry(record, now_ms)]);
+  const fields = [record.value, record.version, timeToExpiry(record, now_ms)];
+  return encode(record.isEvictable ? [...fields, true] : fields);
 }
 
-const BACKUP_RECORD_FIELD = tuple(orNull(bytes(CACHE_SERVICE.limits.value_bytes_max.value)), u53, u53);
+const BACKUP_RECORD_ITEMS = [orNull(bytes(CACHE_SERVICE.limits.value_bytes_max.value)), u53, u53] as const;
+const BACKUP_RECORD_FIELD = either(tuple(...BACKUP_RECORD_ITEMS), tuple(...BACKUP_RECORD_ITEMS, flag));
 
 /** Decodes a write that another node has sent to this backup replica. Returns undefined if it is malformed. */
 export function decodeBackupRecord(encoded: Buffer, now_ms: number): LineRecord | undefined {
   try {
-    const [value, version, left_ms] = BACKUP_RECORD_FIELD.check(decode(encoded));
-    return {
-      value: copyIfPooled(value),
-      version,
-      expiresAt_ms: left_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + left_ms,
-    };
+    const [value, version, left_ms, isEvictable] = BACKUP_RECORD_FIELD.check(decode(encoded));
+    const expiresAt_ms = left_ms === 0 ? Number.POSITIVE_INFINITY : now_ms + left_ms;
+    return withEvictable({ value: copyIfPooled(value), version, expiresAt_ms }, isEvictable);
   } catch {
     return undefined;
   }
@@ -123,8 +132,8 @@ export function decodeRecallNotice(response: unknown): RecallNotice {
 }
 
 /** The write that a `line.update` describes. */
-export function toValueWrite({ value, version }: FieldsOf<'line.update'>): CacheWrite {
-  return { value, expire_ms: null, condition: ['version', version] };
+export function toValueWrite({ value, version, evictable }: FieldsOf<'line.update'>): CacheWrite {
+  return { value, expire_ms: null, condition: ['version', version], evictable };
 }
 
 /** The operations that a node's cache can also apply in memory. */
@@ -140,34 +149,35 @@ export function decodeCacheWrite(encoded: Buffer): CacheWrite {
   const change = decode(encoded);
   const [first, second] = Array.isArray(change) ? (change as unknown[]) : [];
   if (first === 'line.increment') {
-    const [by, expire_ms] = OPERATIONS[first].argument.check(second);
-    return { by, expire_ms };
+    const [by, expire_ms, evictable = false] = OPERATIONS[first].argument.check(second);
+    return { by, expire_ms, evictable };
   }
   if (first === 'line.expire') {
     const [expire_ms] = OPERATIONS[first].argument.check(second);
     return { keepsValue: true, expire_ms };
   }
-  if (Array.isArray(change) && change.length === 2) {
-    const [value, version] = operations['line.update'].argument.check(change);
-    return toValueWrite({ value: copyIfPooled(value), version });
+  // The third item of a `line.write` is a condition, which is never a boolean.
+  if (Array.isArray(change) && (change.length === 2 || typeof change[2] === 'boolean')) {
+    const [value, version, evictable = null] = operations['line.update'].argument.check(change);
+    return toValueWrite({ value: copyIfPooled(value), version, evictable });
   }
-  const [value, expire_ms, condition] = operations['line.write'].argument.check(change);
-  return { value: copyIfPooled(value), expire_ms, condition };
+  const [value, expire_ms, condition, evictable = false] = operations['line.write'].argument.check(change);
+  return { value: copyIfPooled(value), expire_ms, condition, evictable };
 }
 
 /** Returns the command that applies a write through the shard's log. */
 export function encodeForwardedWrite(write: CacheWrite): { readonly operation: number; readonly body: Buffer } {
-  const command = (name: WriteOperationName, ...argument: unknown[]) => ({
+  const command = (name: WriteOperationName, argument: readonly unknown[]) => ({
     operation: OPERATIONS[name].number,
     body: encode(argument),
   });
-  if ('by' in write) return command('line.increment', write.by, write.expire_ms);
-  if ('keepsValue' in write) return command('line.expire', write.expire_ms);
-  const { value, expire_ms, condition } = write;
+  if ('by' in write) return command('line.increment', OPERATIONS['line.increment'].argument.toTuple(write));
+  if ('keepsValue' in write) return command('line.expire', [write.expire_ms]);
+  const { value, expire_ms, condition, evictable } = write;
   const [, expected] = condition ?? [];
   return expire_ms === null
-    ? command('line.update', value, expected)
-    : command('line.write', value, expire_ms, condition);
+    ? command('line.update', typeof evictable === 'boolean' ? [value, expected, evictable] : [value, expected])
+    : command('line.write', operations['line.write'].argument.toTuple({ ...write, expire_ms }));
 }
 
 /** Copies bytes that share an allocation, because retaining a small pooled Buffer would retain the whole pool. */

@@ -13,6 +13,8 @@ import { type AccessRequirement, readAccess, writeAccess } from '../../../protoc
 import {
   CACHE_RECORD,
   CACHE_SERVICE,
+  EVICTABLE_MARKERS,
+  endsWithMarker,
   GIVEN_LINE,
   HELD_LINE_STATE,
   KEEP_EXPIRY_MARKER,
@@ -21,7 +23,7 @@ import type { HoldClaim, HoldScan } from '../../engine/claims.js';
 import { firstItems, hasBudget, withinBudget } from '../../engine/entry-budget.js';
 import { writeInteger } from '../../engine/fast-codec.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
-import { RULES_V4 } from '../../engine/rules.js';
+import { RULES_V4, RULES_V8 } from '../../engine/rules.js';
 import {
   type ArgumentReaders,
   type CacheNotice,
@@ -63,6 +65,7 @@ const EXPIRED_KEYS_PER_ENTRY_MAX = 1000;
 /** Cache line metrics since this process started, summed over all shards. */
 export class CacheLineCounts {
   recalls = 0;
+  evictedKeys = 0;
   /** Cache lines that were reset to their last flushed value, although the backup replica may have had newer writes. */
   lostLines = 0;
 }
@@ -199,13 +202,16 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     return written;
   }
 
-  #writeRecord(key: string, { value, version, expire_ms, writers }: Decoded<typeof CACHE_RECORD>, at: Position): void {
+  #writeRecord(key: string, record: Decoded<typeof CACHE_RECORD>, at: Position): void {
+    const { value, version, expire_ms } = record;
+    const isEvictable = at.rulesVersion >= RULES_V8 && endsWithMarker(record.writers, EVICTABLE_MARKERS.written);
+    const writers = isEvictable ? record.writers.slice(0, -1) : record.writers;
     // Recomputing the expiry time from the remaining TTL would delay it with each change of owner.
     const keepsExpiry = at.rulesVersion >= RULES_V4 && hasKeepExpiryMarker(writers);
     const stored = keepsExpiry && value !== null ? (this.#keys.find(key)?.expires ?? 0) : 0;
     const expires = stored > 0 ? stored : expiryOf(expire_ms, at);
     const isEmpty = keepsExpiry || writers.length === 0;
-    this.#directory.writeKey(key, { value, version, expires, writers: isEmpty ? NO_WRITERS : writers });
+    this.#directory.writeKey(key, { value, version, expires, writers: isEmpty ? NO_WRITERS : writers, isEvictable });
     this.#directory.updateExpiry(key);
   }
 
@@ -420,7 +426,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
 }
 
 function hasKeepExpiryMarker(writers: LastWrites): boolean {
-  return writers.length === 1 && KEEP_EXPIRY_MARKER.every((number, i) => writers[0]?.[i] === number);
+  return writers.length === 1 && endsWithMarker(writers, KEEP_EXPIRY_MARKER);
 }
 
 function isBackedUpBy(line: LineRow, backup: number, owner: number): boolean {

@@ -9,6 +9,7 @@ import type { Tables } from '../../engine/tables/tables.js';
 import { CounterFloor, counterIndexOf } from '../messages/message-ids.js';
 import { NEW_RECORD } from '../messages/message-page.js';
 import { MessageStore } from '../messages/message-store.js';
+import { EvictionOrder, toRankedKey } from './eviction-order.js';
 import { KEY_ROW, type KeyRow, type LastWrites, NO_WRITERS, VERSION_ROW } from './rows.js';
 
 export const VALUES_TABLE = 'cache.values';
@@ -37,6 +38,7 @@ export interface KeyUpdate {
   readonly version: number;
   readonly expires: number;
   readonly writers: LastWrites;
+  readonly isEvictable?: boolean;
 }
 
 const EXPIRY_KEY = tupleKey('number', 'string');
@@ -44,6 +46,7 @@ const EXPIRY_KEY = tupleKey('number', 'string');
 export class KeyStore {
   /** Called after a key's value is set or deleted. Must not change replicated state. */
   onWritten: ((key: string) => void) | undefined;
+  readonly evictionOrder: EvictionOrder;
   readonly #table: SortedIndex<string, KeyRow>;
   /** Counter number -> the highest version of the deleted keys that hash to this counter. */
   readonly #deletedVersionByHash: Table<number, number>;
@@ -60,6 +63,7 @@ export class KeyStore {
     this.#deletedVersionByHash = tables.open('cache.versions', numberKey, VERSION_ROW);
     this.#versionFloor = new CounterFloor(tables);
     this.#positionCounter = tables.open('cache.places', stringKey, { ...numberRow, since: 3 });
+    this.evictionOrder = new EvictionOrder(tables);
     this.#values = values;
     tables.add(VALUES_TABLE, values);
   }
@@ -122,15 +126,33 @@ export class KeyStore {
     this.#table.put(key, { position: 0, version: this.versionOf(key), expires: 0, writers: NO_WRITERS });
   }
 
-  write(key: string, { value, keepsValue, version, expires, writers }: KeyUpdate): void {
+  write(key: string, { value, keepsValue, version, expires, writers, isEvictable }: KeyUpdate): void {
     const previous = this.#table.get(key);
     // Append before removing, because the new value can share memory with the old value.
     const position = value === null ? 0 : keepsValue ? this.#reappend(previous as KeyRow) : this.#append(key, value);
     this.#removeValue(key, previous);
-    this.#table.put(key, { position, version, expires, writers });
+    const rank = isEvictable && value !== null ? this.evictionOrder.append(toRankedKey(key, value)) : undefined;
+    this.#table.put(key, { position, version, expires, writers, rank });
     if (expires > 0) this.#expiring.put([expires, key], 0);
     this.#compact();
     this.onWritten?.(key);
+  }
+
+  /** Moves a key to the end of the eviction order. Returns false if no key has the rank. */
+  renewRank(rank: number): boolean {
+    const ranked = this.evictionOrder.remove(rank);
+    if (ranked === undefined) return false;
+    this.#table.put(ranked.key, {
+      ...(this.#table.get(ranked.key) as KeyRow),
+      rank: this.evictionOrder.append(ranked),
+    });
+    return true;
+  }
+
+  /** True if the key has left the eviction order and has not been written since, not even by a recalled owner. */
+  isBeingEvicted(key: string): boolean {
+    const rank = this.#table.get(key)?.rank;
+    return rank !== undefined && !this.evictionOrder.has(rank);
   }
 
   /** Skips versions of a key that caches may have seen but that were lost, so that they are never reused. */
@@ -217,6 +239,7 @@ export class KeyStore {
   #removeValue(key: string, entry: KeyRow | undefined): void {
     if (entry === undefined) return;
     if (entry.expires > 0) this.#expiring.delete([entry.expires, key]);
+    if (entry.rank !== undefined) this.evictionOrder.remove(entry.rank);
     if (entry.position > 0) this.#values.find('')?.remove(entry.position);
   }
 

@@ -3,13 +3,14 @@
 import {
   type CacheWrite,
   describeFailedIncrement,
+  isEvictableAfter,
   type KeyChange,
   resolveWrite,
   toWriteResult,
 } from '../../../protocol/coherence/cache-write.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
-import { HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
+import { EVICTABLE_MARKERS, HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { getOrInsert } from '../../../protocol/util/maps.js';
 import { RULES_V4, RULES_V7 } from '../../engine/rules.js';
 import {
@@ -60,19 +61,24 @@ const OWNERSHIP_REFUSED = result(encode([0, HELD_LINE_STATE.S, [null, 0, 0, NO_W
 /** Runs a waiting transaction if it is first in the wait queues of all its keys. Returns those keys if it has run. */
 export type WaitingTransactionHook = (waiter: WaitingRequest, at: Position, effects: Effects) => readonly string[];
 
+interface ArbiterCounts {
+  recalls: number;
+  evictedKeys: number;
+}
+
 export class LineArbiter {
   readonly directory: CoherenceDirectory;
   readonly limits: CacheLineLimits;
   tryTransaction: WaitingTransactionHook = () => [];
   /** True if a queue stores this value for its own use. */
   isQueueKey: (key: string, value: Buffer | null) => boolean = () => false;
-  readonly #counts: { recalls: number };
+  readonly #counts: ArbiterCounts;
   readonly #keys: KeyStore;
   readonly #lines: Table<string, LineRow>;
   /** Set while waiters are served: the outcomes that contain a value, so that equal ones share one copy of it. */
   #sharedOutcomes: Map<string, Outcome> | undefined;
 
-  constructor(directory: CoherenceDirectory, limits: CacheLineLimits, counts: { recalls: number }) {
+  constructor(directory: CoherenceDirectory, limits: CacheLineLimits, counts: ArbiterCounts) {
     this.directory = directory;
     this.limits = limits;
     this.#counts = counts;
@@ -175,7 +181,10 @@ export class LineArbiter {
       if (!this.directory.deferred.admit(key, waiter, at, effects)) return [];
       this.directory.dequeue(key, line);
       if (request !== undefined && 'expiry' in request) {
-        if (this.directory.bindings.isAbandoned(key)) this.applyChange(key, { value: null, expire_ms: 0 }, at);
+        const isEvicted = this.#keys.isBeingEvicted(key);
+        if (isEvicted) this.#counts.evictedKeys++;
+        if (isEvicted || this.directory.bindings.isAbandoned(key))
+          this.applyChange(key, { value: null, expire_ms: 0 }, at);
         else this.expireIfDue(key, at, effects);
         this.directory.updateExpiry(key);
         continue;
@@ -285,7 +294,8 @@ export class LineArbiter {
   #grantResult(key: string, grant: number, state: number, backup: number, at: Position): Outcome {
     const entry = this.#keys.find(key);
     const { value, version } = this.#keys.stateOf(key, entry);
-    const record = [value, version, this.#keys.ttlOf(key, at.date, entry), entry?.writers ?? NO_WRITERS];
+    const writers = entry?.rank === undefined ? (entry?.writers ?? NO_WRITERS) : [EVICTABLE_MARKERS.granted];
+    const record = [value, version, this.#keys.ttlOf(key, at.date, entry), writers];
     const fields = ['grant', version, grant, state, backup];
     return this.#shareOutcome(key, value, fields, () => result(encode([grant, state, record, backup])));
   }
@@ -320,16 +330,20 @@ export class LineArbiter {
   }
 
   /** Changes a key of which no cache has a copy, and returns its new version. */
-  applyChange(key: string, { value, expire_ms }: KeyChange, at: Position, keepsValue = false): number {
+  applyChange(key: string, change: KeyChange, at: Position, keepsValue = false): number {
+    const { value, expire_ms } = change;
     const entry = this.#keys.find(key);
     const version = (entry?.version ?? this.#keys.versionOf(key)) + 1;
     const storedExpiry = entry === undefined || entry.position === 0 ? 0 : entry.expires;
     const expires = value === null ? 0 : expire_ms === null ? storedExpiry : expiryOf(expire_ms, at);
-    this.directory.writeKey(key, { value, keepsValue, version, expires, writers: entry?.writers ?? NO_WRITERS });
+    // An ephemeral key must last as long as its session.
+    const isEvictable = isEvictableAfter(change, entry?.rank !== undefined) && !this.directory.bindings.has(key);
+    const writers = entry?.writers ?? NO_WRITERS;
+    this.directory.writeKey(key, { value, keepsValue, version, expires, writers, isEvictable });
     return version;
   }
 
-  /** Deletes an ephemeral key whose session has ended, after earlier requests and the recall of all its copies. */
+  /** Deletes a key that is evicted or whose session has ended, after earlier requests and the recall of its copies. */
   deleteAbandonedKey(key: string, at: Position, effects: Effects): void {
     if (!this.directory.isExpiring(key)) this.#enqueueDeletion(key, at, effects);
     this.serveWaiters(key, at, effects);

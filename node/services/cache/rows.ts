@@ -1,5 +1,15 @@
 /** The rows that a shard stores for each cache key, and their codecs. */
-import { bytes, type Field, FieldError, flag, list, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+import {
+  bytes,
+  either,
+  type Field,
+  FieldError,
+  flag,
+  list,
+  tuple,
+  u32,
+  u53,
+} from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { plainRow, type RowCodec } from '../../engine/tables/stored-table.js';
 
@@ -14,6 +24,8 @@ export interface KeyRow {
   /** Wall-clock expiry time in ms (0: never). Ignored while a cache owns the key, because the owner expires it. */
   readonly expires: number;
   readonly writers: LastWrites;
+  /** Set if the value is evictable: its number in the `EvictionOrder`. */
+  readonly rank?: number | undefined;
 }
 
 export const NO_WRITERS: LastWrites = [];
@@ -76,17 +88,20 @@ const VERSION_FIELD: Field<number> = {
 export const VERSION_ROW: RowCodec<unknown, number> = { ...plainRow(VERSION_FIELD), since: 3 };
 
 const WRITERS_FIELD = list(tuple(u53, u53, u53), LIMITS.items_max);
-const KEY_FIELDS = tuple(u53, VERSION_FIELD, u53, WRITERS_FIELD);
+const KEY_ITEMS = [u53, VERSION_FIELD, u53, WRITERS_FIELD] as const;
+/** The longer form never appears before `RULES_V8`. */
+const KEY_FIELDS = either(tuple(...KEY_ITEMS), tuple(...KEY_ITEMS, u53));
 const HOLDS_FIELD = list(tuple(u53, u53, u32), LIMITS.items_max);
 const WAITING_FIELD = list(tuple(u53, u53, u53, u32, bytes(LIMITS.body_bytes_max)), LIMITS.items_max);
 const LINE_FIELDS = tuple(HOLDS_FIELD, u53, u53, flag, WAITING_FIELD);
 
 export const KEY_ROW: RowCodec<string, KeyRow> = {
   since: 3,
-  pack: ({ position, version, expires, writers }) => [position, version, expires, writers],
+  pack: ({ position, version, expires, writers, rank }) =>
+    rank === undefined ? [position, version, expires, writers] : [position, version, expires, writers, rank],
   unpack(packed) {
-    const [position, version, expires, writers] = KEY_FIELDS.check(packed);
-    return { position, version, expires, writers: writers.length === 0 ? NO_WRITERS : writers };
+    const [position, version, expires, writers, rank] = KEY_FIELDS.check(packed);
+    return { position, version, expires, writers: writers.length === 0 ? NO_WRITERS : writers, rank };
   },
 };
 

@@ -58,10 +58,10 @@ export function runTransaction(
   // The queues come first, because their checks can still reject the transaction, and a write cannot.
   const added = jobService.commitAcrossQueues(acks, jobs, at, effects, advancesScheduler(transaction));
   if ('form' in added) return added;
-  const versions = writes.map(([key, value, expire_ms]) => {
+  const versions = writes.map(([key, value, expire_ms, evictable = false]) => {
     const isUnchanged = value === null && !hasValue(key);
     if (isUnchanged) arbiter.directory.loads.end(key);
-    return isUnchanged ? keys.versionOf(key) : arbiter.applyChange(key, { value, expire_ms }, at);
+    return isUnchanged ? keys.versionOf(key) : arbiter.applyChange(key, { value, expire_ms, evictable }, at);
   });
   return result(encode([versions, added]));
 }

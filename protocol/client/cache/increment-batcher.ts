@@ -13,6 +13,7 @@ const BATCHED_STEP_MAX = 2 ** 20;
 
 export interface IncrementSettings {
   readonly expire_ms: number;
+  readonly evictable: boolean;
   readonly durability: Durability;
 }
 
@@ -40,8 +41,11 @@ export class IncrementBatcher {
     const isLarge = Math.abs(by) > BATCHED_STEP_MAX;
     // If all steps have one sign, the range check of their sum also covers each call's value.
     const changesSign = by * sum < 0;
-    if (isLarge || changesSign || open.expire_ms !== settings.expire_ms || open.durability !== settings.durability)
-      this.flush();
+    const hasOtherSettings =
+      open.expire_ms !== settings.expire_ms ||
+      open.evictable !== settings.evictable ||
+      open.durability !== settings.durability;
+    if (isLarge || changesSign || hasOtherSettings) this.flush();
     if (isLarge) return this.#send(key, by, settings);
     if (this.#batchByKey.size === 0) this.#iterationEnd.schedule(this.flush);
     const batch = this.#batchByKey.get(key) ?? { settings, calls: [], sum: 0 };

@@ -3,12 +3,21 @@ import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from 
 import type { GetOrSetOptions, KeysOptions, NearCacheOptions, SetOptions, WriteOptions } from './types.js';
 import type { RegisterOptions, WatchOptions } from './watch-types.js';
 
-const UPDATE_KEYS: KeysOf<Omit<WriteOptions, 'ifVersion'>> = { expire_ms: true, durability: true, ...CALL_KEYS };
+const UPDATE_KEYS: KeysOf<Omit<WriteOptions, 'ifVersion'>> = {
+  expire_ms: true,
+  evictable: true,
+  durability: true,
+  ...CALL_KEYS,
+};
 const SET_KEYS: KeysOf<SetOptions> = { ifVersion: true, ephemeral: true, ...UPDATE_KEYS };
 const LOAD_KEYS: KeysOf<GetOrSetOptions> = { load_timeout_ms: true, onError: true, ...UPDATE_KEYS };
 const REGISTER_KEYS: KeysOf<RegisterOptions> = { ifVersion: true, onError: true, ...CALL_KEYS };
 const WATCH_KEYS: KeysOf<WatchOptions> = { signal: true, timeout_ms: true, onError: true };
-const DELETE_KEYS: KeysOf<Omit<WriteOptions, 'expire_ms'>> = { ifVersion: true, durability: true, ...CALL_KEYS };
+const DELETE_KEYS: KeysOf<Omit<WriteOptions, 'expire_ms' | 'evictable'>> = {
+  ifVersion: true,
+  durability: true,
+  ...CALL_KEYS,
+};
 const LIST_KEYS: KeysOf<KeysOptions> = { after: true, onUnavailable: true, ...CALL_KEYS };
 const NEAR_KEYS: KeysOf<NearCacheOptions> = { lines: true, bytes: true };
 

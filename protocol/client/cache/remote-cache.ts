@@ -10,12 +10,13 @@ import {
 } from '../../coherence/wire.js';
 import { encode } from '../../encoding/codec.js';
 import { ConcordError, isUnknownCommand } from '../../errors.js';
-import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
+import { type ArgumentOf, OPERATIONS, type ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
-import { LINE_STATUS, READ_FLAGS } from '../../schema/services/cache.js';
+import { EVICTABLE, LINE_STATUS, READ_FLAGS } from '../../schema/services/cache.js';
 import { INCREMENT_RESULT } from '../../schema/services/key-operations.js';
 import { getOrInsert } from '../../util/maps.js';
 import {
+  checkFlag,
   checkFunction,
   checkName,
   checkOptions,
@@ -139,7 +140,8 @@ export class RemoteCache<T> implements Cache<T> {
     checkName('the key', key);
     const resolved = this.#connection.checkCall(CACHE_OPTIONS.update.check(options));
     const { durability, expire_ms } = parseWriteOptions(options);
-    return (await this.#updates.run(key, durability, { change, expire_ms, options: resolved })) as V;
+    const evictable = this.#parseEvictable(options);
+    return (await this.#updates.run(key, durability, { change, expire_ms, evictable, options: resolved })) as V;
   }
 
   async increment(key: string, by?: number, options?: IncrementOptions): Promise<number> {
@@ -307,14 +309,17 @@ export class RemoteCache<T> implements Cache<T> {
     checkName('the key', key);
     const resolved = this.#connection.checkCall(names.check(options));
     const { durability, expire_ms = 0 } = parseWriteOptions(options);
-    const change: ArgumentOf<'line.write'> = [
-      value(),
+    const evictable = names !== CACHE_OPTIONS.delete && this.#parseEvictable(options);
+    const change = OPERATIONS['line.write'].argument.toTuple({
+      value: value(),
       expire_ms,
-      condition?.() ?? toVersionCondition(options?.ifVersion),
-    ];
+      condition: condition?.() ?? toVersionCondition(options?.ifVersion),
+      evictable,
+    });
     const ephemeral = (names === CACHE_OPTIONS.set && options?.ephemeral) ?? false;
     if (typeof ephemeral !== 'boolean')
       throwInvalid(`\`ephemeral\` must be a boolean, got ${describeValue(ephemeral)}`);
+    if (ephemeral && evictable) throwInvalid('a key cannot be both `ephemeral` and `evictable`: remove one option');
     try {
       return decodeWriteResult(
         await (ephemeral
@@ -324,6 +329,14 @@ export class RemoteCache<T> implements Cache<T> {
     } catch (error) {
       throw withDecodedValue(error);
     }
+  }
+
+  /** Returns undefined if the option is not set. */
+  #parseEvictable(options: WriteOptions | undefined): boolean | undefined {
+    if ((options?.evictable ?? undefined) === undefined) return undefined;
+    const evictable = checkFlag('evictable', options?.evictable);
+    if (evictable) this.#connection.compatibility.checkOption(EVICTABLE);
+    return evictable;
   }
 
   #increment(key: string, by = 1, options: IncrementOptions | undefined): Promise<Counter> {
@@ -336,17 +349,18 @@ export class RemoteCache<T> implements Cache<T> {
     // A batch has one timeout, one route and one receipt.
     const canBatch =
       timeout_ms === this.#connection.settings.timeout_ms && !signal && !node && !fence && !onReceipt && !tracer;
-    const settings = { expire_ms, durability };
+    const settings = { expire_ms, evictable: this.#parseEvictable(options) ?? false, durability };
     return canBatch ? this.#increments.add(key, by, settings) : this.#sendIncrement(key, by, settings, resolved);
   }
 
   async #sendIncrement(
     key: string,
     by: number,
-    { expire_ms, durability }: IncrementSettings,
+    { expire_ms, evictable, durability }: IncrementSettings,
     resolved: ResolvedOptions,
   ): Promise<Counter> {
-    const response = await this.#sendWrite(key, 'line.increment', [by, expire_ms], durability, resolved);
+    const change = OPERATIONS['line.increment'].argument.toTuple({ by, expire_ms, evictable });
+    const response = await this.#sendWrite(key, 'line.increment', change, durability, resolved);
     const { value, ttl_ms } = INCREMENT_RESULT.toFields(response.value as ResultOf<'line.increment'>);
     return { value, ttl_ms: ttl_ms || Number.POSITIVE_INFINITY };
   }
@@ -463,21 +477,34 @@ export class RemoteCache<T> implements Cache<T> {
         // A write in memory needs the cache line anyway, and a write through the log would have to recall it.
         return decodeRead(await this.#read(key, resolved, durability === 'memory' ? 0 : READ_FLAGS.lookup));
       },
-      write: async (value, version, expire_ms, resolved) => {
+      write: async (value, version, { expire_ms, evictable }, resolved) => {
         connection.checkCall(undefined);
-        const write = (ttl_ms: number, remaining: ResolvedOptions) =>
-          this.#sendWrite(key, 'line.write', [value, ttl_ms, ['version', version]], durability, remaining);
+        const write = (ttl_ms: number, mark: boolean | null, options: ResolvedOptions) => {
+          const fields = { value, expire_ms: ttl_ms, condition: ['version', version], evictable: mark } as const;
+          return this.#sendWrite(
+            key,
+            'line.write',
+            OPERATIONS['line.write'].argument.toTuple(fields),
+            durability,
+            options,
+          );
+        };
         // A key that does not exist has no expiry to keep.
-        if (expire_ms !== undefined || version === 0) return write(expire_ms ?? 0, resolved);
+        if (version === 0) return write(expire_ms ?? 0, evictable ?? false, resolved);
         const deadline_ms = connection.timers.now() + resolved.timeout_ms;
+        // No key is evictable until all nodes support it, so there is no mark to keep.
+        const isMarkKnown = connection.compatibility.findOlderNode(EVICTABLE.since) === undefined;
         try {
-          return await this.#sendWrite(key, 'line.update', [value, version], durability, resolved);
+          if (expire_ms !== undefined)
+            return await write(expire_ms, evictable ?? (isMarkKnown ? null : false), resolved);
+          const change = OPERATIONS['line.update'].argument.toTuple({ value, version, evictable });
+          return await this.#sendWrite(key, 'line.update', change, durability, resolved);
         } catch (error) {
-          // Release 0.2.0 has no `line.update`, and its node cache rejects that operation's argument as INVALID.
+          // Release 0.2.0 has no `line.update`, and 0.7.0 no `evictable`. Their caches reject such an argument as INVALID.
           if (!isUnknownCommand(error) && !(error instanceof ConcordError && error.code === 'INVALID')) throw error;
         }
         const remaining = () => ({ ...resolved, timeout_ms: Math.max(1, deadline_ms - connection.timers.now()) });
-        return write(await this.#readTimeToExpiry(key, remaining), remaining());
+        return write(expire_ms ?? (await this.#readTimeToExpiry(key, remaining)), evictable ?? false, remaining());
       },
     };
   }

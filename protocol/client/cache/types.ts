@@ -28,6 +28,11 @@ export interface WriteOptions extends CallOptions {
    * majority of replicas. A fenced write always uses `quorum`. Default: `memory`.
    */
   readonly durability?: Durability;
+  /**
+   * If true, the cluster can delete the key to make room, least recently used first. It cannot be combined with
+   * `ephemeral`. Default: `update()` keeps the key's setting; `set()`, `setMany()` and `cas()` use false.
+   */
+  readonly evictable?: boolean;
 }
 
 /** Options of `cache.set()` and `cache.setMany()`. */
@@ -43,6 +48,8 @@ export interface SetOptions extends WriteOptions {
 export interface GetOrSetOptions extends Omit<WriteOptions, 'ifVersion'> {
   /** If the call stores a value: the time until the key expires, in milliseconds. Default: 0 (no expiry). */
   readonly expire_ms?: number;
+  /** If the call creates the key: whether the cluster can delete the key to make room. Default: false. */
+  readonly evictable?: boolean;
   /** The minimum durability. A loaded value is always stored with `quorum`. Default: `memory`. */
   readonly durability?: Durability;
   /**
@@ -63,7 +70,7 @@ export interface GetOrSetOptions extends Omit<WriteOptions, 'ifVersion'> {
 }
 
 /** Options of `cache.increment()` and `cache.incrementWithTtl()`. */
-export interface IncrementOptions extends Omit<WriteOptions, 'ifVersion' | 'expire_ms'> {
+export interface IncrementOptions extends Omit<WriteOptions, 'ifVersion' | 'expire_ms' | 'evictable'> {
   /** If the call creates the key: the time until the key expires, in milliseconds. Default: 0 (no expiry). */
   readonly expire_ms?: number;
 }
@@ -177,7 +184,11 @@ export interface Cache<T = unknown> {
    * Makes the key expire `expire_ms` milliseconds from now, or with Infinity, removes its expiry. The key keeps its
    * value, and gets a new version. Returns false if the key does not exist.
    */
-  expire(key: string, expire_ms: number, options?: Omit<WriteOptions, 'ifVersion' | 'expire_ms'>): Promise<boolean>;
+  expire(
+    key: string,
+    expire_ms: number,
+    options?: Omit<WriteOptions, 'ifVersion' | 'expire_ms' | 'evictable'>,
+  ): Promise<boolean>;
   /**
    * Sets an ephemeral key, which is deleted when this client's session ends. If the session expires while the process
    * lives, the client sets the key again in its next session, as soon as no other client has it.
@@ -195,7 +206,7 @@ export interface Cache<T = unknown> {
    * Deletes the key. It also succeeds if the key does not exist.
    * @throws ConcordError CONFLICT if `ifVersion` does not match
    */
-  delete(key: string, options?: Omit<WriteOptions, 'expire_ms'>): Promise<WriteResult>;
+  delete(key: string, options?: Omit<WriteOptions, 'expire_ms' | 'evictable'>): Promise<WriteResult>;
   /**
    * Returns the values of the given keys, omitting keys that do not exist. Each key is read separately with its own
    * timeout, so the result is not a snapshot.
@@ -204,7 +215,7 @@ export interface Cache<T = unknown> {
   /** Sets several keys, each separately and with its own timeout. If the call fails, some may have been written. */
   setMany(entries: Iterable<readonly [key: string, value: T]>, options?: SetOptions): Promise<void>;
   /** Deletes several keys, each separately and with its own timeout. If the call fails, some may have been deleted. */
-  deleteMany(keys: Iterable<string>, options?: Omit<WriteOptions, 'expire_ms'>): Promise<void>;
+  deleteMany(keys: Iterable<string>, options?: Omit<WriteOptions, 'expire_ms' | 'evictable'>): Promise<void>;
   /**
    * Lists the keys that start with `prefix`, in sorted order, for use with `for await`. Without a prefix, it lists all
    * keys. A key that is written or deleted during the listing may or may not be included.

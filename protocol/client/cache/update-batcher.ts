@@ -30,16 +30,21 @@ export interface StoredValue {
   readonly version: number;
 }
 
+/** When the cluster can delete a key. An update keeps each setting that is undefined. */
+export interface KeyLifetime {
+  readonly expire_ms?: number | undefined;
+  readonly evictable?: boolean | undefined;
+}
+
 /** Reads and writes one key, with the durability that the `update` calls have requested. */
 export interface UpdateTarget {
   read(options: ResolvedOptions): Promise<StoredValue>;
-  /** Keeps the key's expiry if `expire_ms` is undefined. @throws ConcordError CONFLICT, with the stored bytes */
-  write(value: Buffer, ifVersion: number, expire_ms: number | undefined, options: ResolvedOptions): Promise<unknown>;
+  /** @throws ConcordError CONFLICT, with the stored bytes */
+  write(value: Buffer, ifVersion: number, lifetime: KeyLifetime, options: ResolvedOptions): Promise<unknown>;
 }
 
-export interface UpdateRequest {
+export interface UpdateRequest extends KeyLifetime {
   readonly change: (value: never) => unknown;
-  readonly expire_ms: number | undefined;
   readonly options: ResolvedOptions;
 }
 
@@ -63,7 +68,7 @@ interface UpdateCall extends UpdateRequest {
 interface BatchResult {
   /** The bytes to write, or undefined if no update function returned a value. */
   value: Buffer | undefined;
-  expire_ms: number | undefined;
+  lifetime: KeyLifetime;
   readonly results: Map<UpdateCall, unknown>;
   /** Errors thrown by update functions that ran on an uncommitted value. Reported only if the write succeeds. */
   readonly errors: Map<UpdateCall, unknown>;
@@ -206,12 +211,12 @@ class UpdateQueue {
   async #attemptBatch(known: StoredValue | undefined): Promise<StoredValue | undefined> {
     if (this.#batch.size === 0) return undefined;
     const stored = known ?? (await this.#target.read(this.#requestOptions()));
-    const { value, expire_ms, results, errors } = this.#runUpdateFunctions(stored.value);
+    const { value, lifetime, results, errors } = this.#runUpdateFunctions(stored.value);
     // Remove the calls that contributed no result, because a failure of this write must not reject them.
     for (const call of this.#batch) if (!results.has(call)) this.#batch.delete(call);
     if (value === undefined || this.#batch.size === 0) return undefined;
     try {
-      await this.#target.write(value, stored.version, expire_ms, this.#requestOptions());
+      await this.#target.write(value, stored.version, lifetime, this.#requestOptions());
     } catch (error) {
       if (!(error instanceof ConcordError) || error.code !== 'CONFLICT') throw error;
       this.#markForRetry(error);
@@ -235,7 +240,7 @@ class UpdateQueue {
   }
 
   #runUpdateFunctions(stored: Buffer | null): BatchResult {
-    const applied: BatchResult = { value: undefined, expire_ms: undefined, results: new Map(), errors: new Map() };
+    const applied: BatchResult = { value: undefined, lifetime: {}, results: new Map(), errors: new Map() };
     let bytes = 0;
     for (const call of this.#batch) {
       if (bytes > BATCH_BYTES_MAX) break;
@@ -253,7 +258,8 @@ class UpdateQueue {
         if (!this.#calls.has(call)) continue;
         bytes += value.length;
         applied.value = value;
-        applied.expire_ms = call.expire_ms ?? applied.expire_ms;
+        const { expire_ms, evictable } = applied.lifetime;
+        applied.lifetime = { expire_ms: call.expire_ms ?? expire_ms, evictable: call.evictable ?? evictable };
         applied.results.set(call, result);
         call.isWriting = true;
       } catch (error) {

@@ -416,6 +416,11 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#lacksCoordinator = leader === '';
   }
 
+  /** The newest log entry version of the node, or 0 for a release before 0.6.0, which states none. */
+  get entryVersion(): number {
+    return Number(this.#features.find((feature) => feature.startsWith('entries:'))?.slice('entries:'.length) ?? 0);
+  }
+
   hasFeature(
     name: 'life' | 'appends' | 'batches' | 'order' | 'quorum' | 'receipts' | 'subscriptions' | 'waits',
   ): boolean {

@@ -12,6 +12,7 @@ import { isForeignSecret } from '../../wire/failure-cause.js';
 import {
   FEATURE_FLOW,
   FEATURE_RESERVE,
+  FEATURE_VERSIONS,
   FEATURE_WAKEUP,
   type MessageOf,
   PROTOCOL_VERSION,
@@ -365,7 +366,11 @@ export class LinkPool implements LinkOwner {
       incarnation: '',
       bootstrapped: false,
       address: '',
-      features: withClaim([FEATURE_FLOW, FEATURE_RESERVE, FEATURE_WAKEUP], 'os_user', this.#env.osUser),
+      features: withClaim(
+        [FEATURE_FLOW, FEATURE_RESERVE, FEATURE_WAKEUP, FEATURE_VERSIONS],
+        'os_user',
+        this.#env.osUser,
+      ),
       auth: this.#env.network.identity?.secret() ?? NO_SECRET,
       recorded: '',
       as_of: 0,

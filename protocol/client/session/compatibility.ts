@@ -1,8 +1,9 @@
 /** Knows which operations the cluster supports, and uses `FALLBACKS` for the others, as during a rolling upgrade. */
-import { isUnknownCommand } from '../../errors.js';
+import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
 import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
+import type { Link } from '../links/link.js';
 import type { LinkPool } from '../links/links.js';
 import type { CommandPolicy } from './call.js';
 import { FALLBACKS, type Fallback } from './fallbacks.js';
@@ -45,6 +46,19 @@ export class Compatibility {
   /** True if a connected node runs a release before 0.3.0. An upgrade reconnects the node, so this is never stale. */
   get hasNodeBefore030(): boolean {
     return this.#transport.links.all.some((link) => link.isUp && !link.hasFeature('subscriptions'));
+  }
+
+  /** Returns a connected node that does not support a log entry version. */
+  findOlderNode(version: number): Link | undefined {
+    return this.#transport.links.all.find((link) => link.isUp && link.entryVersion < version);
+  }
+
+  /** An older node would report an appended parameter as a malformed argument. @throws ConcordError UNKNOWN_COMMAND */
+  checkOption({ key, since }: { readonly key: string; readonly since: number }): void {
+    const link = this.findOlderNode(since);
+    if (link === undefined) return;
+    const message = `${link.node} runs a release that does not support \`${key}\`: upgrade that node first, or omit the option`;
+    throw new ConcordError('UNKNOWN_COMMAND', message);
   }
 
   /**

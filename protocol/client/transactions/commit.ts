@@ -1,19 +1,28 @@
 /** Encodes the parts of a transaction, and sends them as one command. */
 import type { WriteCondition } from '../../coherence/cache-write.js';
 import { encodeCacheValue, withDecodedValue } from '../../coherence/wire.js';
+import type { FieldValue } from '../../encoding/fields.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
 import { checkJobValueSize } from '../../schema/job-results.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
+import { EVICTABLE } from '../../schema/services/cache.js';
 import type { AddressedJob } from '../../schema/services/jobs.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { type KeySnapshot, TRANSACTION, TRANSACTION_SERVICE } from '../../schema/services/transactions.js';
+import { type KeySnapshot, TRANSACTION, TRANSACTION_SERVICE, WRITE } from '../../schema/services/transactions.js';
 import { findTransactionProblem } from '../../schema/transaction-rules.js';
 import { Delivery } from '../queues/delivery.js';
 import { encodeJob, toProduceResult } from '../queues/job-options.js';
 import { traceSend } from '../queues/job-spans.js';
-import { checkDuration, checkName, checkVersion, describeValue, throwInvalid } from '../session/arguments.js';
+import {
+  checkDuration,
+  checkFlag,
+  checkName,
+  checkVersion,
+  describeValue,
+  throwInvalid,
+} from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { OptionNames } from '../session/option-names.js';
 import { responseValue } from '../session/results.js';
@@ -24,7 +33,7 @@ import type { KeyCheck, KeyWrite, MessageAck, TransactionResult, TransactionSpec
 const KEYS_MAX = TRANSACTION_SERVICE.limits.transaction_keys_max.value;
 const MESSAGES_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 
-export type EncodedWrite = readonly [key: string, value: Buffer | null, expire_ms: number];
+export type EncodedWrite = FieldValue<typeof WRITE>;
 
 export interface EncodedTransaction {
   readonly checks: (readonly [key: string, condition: WriteCondition])[];
@@ -60,8 +69,13 @@ function encodeCheck(rawCheck: KeyCheck): EncodedTransaction['checks'][number] {
 }
 
 export function encodeWrite(write: KeyWrite): EncodedWrite {
-  const { key, value, expire_ms } = checkPart(TRANSACTION_OPTIONS.write, write, '{ key, value }');
-  return [checkName('the key', key), encodeCacheValue(value), checkDuration('expire_ms', expire_ms)];
+  const { key, value, expire_ms, evictable } = checkPart(TRANSACTION_OPTIONS.write, write, '{ key, value }');
+  return WRITE.toTuple({
+    key: checkName('the key', key),
+    value: encodeCacheValue(value),
+    expire_ms: checkDuration('expire_ms', expire_ms),
+    evictable: checkFlag('evictable', evictable),
+  });
 }
 
 export function encodeDeletion(key: string): EncodedWrite {
@@ -119,6 +133,7 @@ export async function commitTransaction(
   const transaction = { checks, writes, acks: receipts, jobs };
   const problem = findTransactionProblem(name, transaction);
   if (problem !== undefined) throwInvalid(problem);
+  if (writes.some((write) => WRITE.toFields(write).evictable)) connection.compatibility.checkOption(EVICTABLE);
   const destination = routeOperation('transaction.commit', name, connection.links.shards);
   const decode = responseValue<ResultOf<'transaction.commit'>>;
   const toArgument = (newJobs: AddressedJob[]) => TRANSACTION.toTuple({ ...transaction, jobs: newJobs });

@@ -10,7 +10,7 @@ const SPEC_ALIASES = { if: 'check', compare: 'check', put: 'set', write: 'set', 
 const MISPLACED_OPTIONS = Object.fromEntries(
   Object.keys(CALL_KEYS).map((key) => [key, 'the second argument of transaction()']),
 );
-const WRITE_KEYS: KeysOf<KeyWrite> = { key: true, value: true, expire_ms: true };
+const WRITE_KEYS: KeysOf<KeyWrite> = { key: true, value: true, expire_ms: true, evictable: true };
 const WRITE_ALIASES = { ttl: 'expire_ms', ifVersion: 'a check of the key' };
 const ACK_KEYS: KeysOf<MessageAck> = { message: true, result: true };
 const JOB_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, ...JOB_OPTION_KEYS };

@@ -24,6 +24,8 @@ export interface KeyWrite {
   readonly value: unknown;
   /** The time until the key expires, in milliseconds. Default: 0, which removes the key's expiry. */
   readonly expire_ms?: number;
+  /** If true, the cluster can delete the key to make room, least recently used first. Default: false. */
+  readonly evictable?: boolean;
 }
 
 /** A message that a transaction acknowledges, with a job result. */
@@ -64,7 +66,7 @@ export interface Transaction {
    */
   get<T = unknown>(key: string): Promise<T | undefined>;
   /** Sets the key when the transaction commits. */
-  set(key: string, value: unknown, options?: Pick<KeyWrite, 'expire_ms'>): void;
+  set(key: string, value: unknown, options?: Pick<KeyWrite, 'expire_ms' | 'evictable'>): void;
   /** Deletes the key when the transaction commits. */
   delete(key: string): void;
   /** Adds a job when the transaction commits, with the options of `produce()`. */

@@ -120,10 +120,20 @@ export const READ_FLAGS = {
 } as const;
 
 /**
- * As the only item in a record's list: the value keeps the expiry with which the cache line was granted, so the shard
+ * As the only item in a record's list, apart from `EVICTABLE_MARKERS`: the value keeps the expiry with which the cache line was granted, so the shard
  * keeps its stored expiry time. Shards of release 0.2.0 ignore the item, and use the record's remaining TTL.
  */
 export const KEEP_EXPIRY_MARKER = [0, 0, 0] as const;
+
+/**
+ * As the last item in a record's list: the value is evictable. Shards send `granted`, and caches `written`, so that a
+ * cache that returns the list unchanged cannot make a new value evictable.
+ */
+export const EVICTABLE_MARKERS = { granted: [0, 0, 1], written: [0, 0, 2] } as const;
+
+export function endsWithMarker(writers: readonly (readonly number[])[], marker: readonly number[]): boolean {
+  return writers.at(-1)?.every((number, i) => number === marker[i]) ?? false;
+}
 
 const session = identifier('session', u53);
 const key = text(LIMITS.name_length_max);
@@ -136,6 +146,15 @@ const takeMode = named('u32', identifier('mode', between(TAKE_MODE.S, TAKE_MODE.
 export const EXPIRY = param('expire_ms', quantity('expire_ms', u53), 'the time until the key expires, or 0 for never');
 export const VALUE = param('value', value, 'the new value, or nil to delete the key');
 export const NEW_VALUE = param('value', valueBytes, 'the new value');
+export const EVICTABLE = param('evictable', flag, 'let the shard delete the key to make room', {
+  since: 8,
+  default: false,
+});
+const evictableOrKept = (byDefault: false | null) =>
+  param('evictable', orNull(flag), 'whether the shard can delete the key to make room, or nil for no change', {
+    since: EVICTABLE.since,
+    default: byDefault,
+  });
 export const KEY = param('key', key, 'the cache key');
 const BACKUP = param(
   'backup',
@@ -148,7 +167,7 @@ const PAGE = [
 ] as const;
 
 const lastWrites = list(tuple(session, identifier('number', u53), version), limits.writers_max.value);
-/** `writers` was meant for the last writes of clients. Caches send it empty or with `KEEP_EXPIRY_MARKER`. */
+/** `writers` was meant for the last writes of clients. Caches send it empty or with markers. */
 export const CACHE_RECORD = params(
   param('value', value, 'the value of the key, or nil if it has none'),
   param('version', ranged('version', u53, 0, limits.key_version_max.value), 'the version of the value'),
@@ -306,7 +325,7 @@ export const CACHE_SERVICE = {
       malformedMessage: 'invalid argument for line.give: expected [[key, grant, state, backup, record]...]',
       result: list(flag, lines_per_command_max.value),
       description:
-        "Relinquishes or downgrades the sender's cache lines (its copies of keys), and writes their values back to the shard. The argument has one item per key, all of the same shard. `keep` is the state in which the sender keeps the line. Result: a success flag per item. A record whose last item is `[[0, 0, 0]]` keeps the stored expiry.",
+        "Relinquishes or downgrades the sender's cache lines (its copies of keys), and writes their values back to the shard. The argument has one item per key, all of the same shard. `keep` is the state in which the sender keeps the line. Result: a success flag per item. A record whose last item is `[[0, 0, 0]]` keeps the stored expiry. If that list ends with a further `[0, 0, 2]`, the value is evictable; a grant reports this with `[0, 0, 1]`.",
       text: (lines) => {
         const line = lines.length === 1 && lines[0] && GIVEN_LINE.toFields(lines[0]);
         return line
@@ -371,18 +390,18 @@ export const CACHE_SERVICE = {
       needs: { fromName: (name) => writeAccess('key', name) },
       grows: writesValue,
       nameRule: KEY_NAMING,
-      argument: params(VALUE, EXPIRY, CONDITION),
+      argument: params(VALUE, EXPIRY, CONDITION, evictableOrKept(false)),
       malformedMessage: 'invalid argument for line.write: expected [value, expire_ms, condition]',
       result: tuple(u53),
       description:
         "Writes a cache key through the Raft log. Result: `[new version]`. If the condition on the key's version or value does not hold, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.",
-      text: ({ value, expire_ms, condition }, name) => {
+      text: ({ value, expire_ms, condition, evictable }, name) => {
         const [kind, expected] = condition ?? [];
         const versionFlag = kind === 'version' ? ` --if-version ${expected}` : '';
         const from = kind === 'value' ? ` ${formatExpected(expected)}` : '';
         const to = value === null ? '' : ` ${formatMsgpack(value)}`;
         const verb = kind === 'value' ? 'cas' : value === null ? 'del' : 'write';
-        return `${verb} ${name}${from}${to}${versionFlag}${formatMsFlag('expire', expire_ms)}`;
+        return `${verb} ${name}${from}${to}${versionFlag}${formatMsFlag('expire', expire_ms)}${formatEvictable(evictable)}`;
       },
     }),
     'line.update': command(147, {
@@ -391,13 +410,18 @@ export const CACHE_SERVICE = {
       needs: { fromName: (name) => writeAccess('key', name) },
       grows: true,
       nameRule: KEY_NAMING,
-      argument: params(NEW_VALUE, param('version', version, 'the expected version, or 0 if the key must not exist')),
+      argument: params(
+        NEW_VALUE,
+        param('version', version, 'the expected version, or 0 if the key must not exist'),
+        evictableOrKept(null),
+      ),
       result: tuple(u53),
       description:
         'Replaces the value of a cache key if the key has the expected version, and keeps its expiry. Result: `[new version]`. For any other version, the command fails with `CONFLICT` and the details `version` and `value`. If the command has to wait, the leader responds with `pending` and sends the result later.',
-      text: ({ value, version }, name) => `update ${name} ${formatMsgpack(value)} --if-version ${version}`,
-      summary: ({ value, version }, name) =>
-        `write ${name} ${formatMsgpack(value)} --if-version ${version}, keeping its expiry`,
+      text: ({ value, version, evictable }, name) =>
+        `update ${name} ${formatMsgpack(value)} --if-version ${version}${formatEvictable(evictable)}`,
+      summary: ({ value, version, evictable }, name) =>
+        `write ${name} ${formatMsgpack(value)} --if-version ${version}${formatEvictable(evictable)}, keeping its expiry`,
     }),
     'line.read': command(84, {
       isOrdered: true,
@@ -466,6 +490,10 @@ function summarizeGive(lines: readonly { key: string; keep: number; record: unkn
 
 function stateLetterOf(letters: Readonly<Record<string, number>>, number: number): string {
   return Object.keys(letters).find((letter) => letters[letter] === number) ?? '?';
+}
+
+export function formatEvictable(evictable: boolean | null): string {
+  return evictable ? ' --evictable' : '';
 }
 
 function formatExpected(expected: Buffer | null): string {

@@ -6,7 +6,7 @@ import { identifier, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
 import { readAccess, writeAccess } from '../primitives/permissions.js';
-import { CONDITION, EXPIRY, KEY_NAMING, NEW_VALUE, VALUE } from './cache.js';
+import { CONDITION, EVICTABLE, EXPIRY, formatEvictable, KEY_NAMING, NEW_VALUE, VALUE } from './cache.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
 import { command, limit, read, scaledLimit } from './service.js';
 
@@ -38,11 +38,12 @@ export const KEY_SERVICE = {
       needs: KEY_WRITE_ACCESS,
       grows: true,
       nameRule: KEY_NAMING,
-      argument: params(param('by', increment, 'the number to add'), EXPIRY),
+      argument: params(param('by', increment, 'the number to add'), EXPIRY, EVICTABLE),
       result: INCREMENT_RESULT,
       description:
-        'Adds a number to the integer in a cache key. A key that does not exist counts as 0. `expire_ms` applies only if the key does not exist. Result: `[new version, new value, remaining TTL in ms or 0 for none]`. Fails with `INVALID` if the value or the sum is not an integer within ±(2^53 - 1). If the command has to wait, the leader responds with `pending` and sends the result later.',
-      text: ({ by, expire_ms }, name) => `increment ${name} ${by}${formatMsFlag('expire', expire_ms)}`,
+        'Adds a number to the integer in a cache key. A key that does not exist counts as 0. `expire_ms` and `evictable` apply only if the key does not exist. Result: `[new version, new value, remaining TTL in ms or 0 for none]`. Fails with `INVALID` if the value or the sum is not an integer within ±(2^53 - 1). If the command has to wait, the leader responds with `pending` and sends the result later.',
+      text: ({ by, expire_ms, evictable }, name) =>
+        `increment ${name} ${by}${formatMsFlag('expire', expire_ms)}${formatEvictable(evictable)}`,
     }),
     'line.expire': command(231, {
       lasting: ['wait'],
@@ -94,7 +95,7 @@ export const KEY_SERVICE = {
       argument: params(NEW_VALUE, EXPIRY, CONDITION),
       result: tuple(u53),
       description:
-        "Writes a cache key, and binds it to the sender's session. The argument and the result are those of `line.write`, but the value cannot be nil. The shard deletes the key when the session ends. The binding lasts until the key is deleted, expires or is bound to another session. No cache can own a bound key.",
+        "Writes a cache key, and binds it to the sender's session. The argument and the result are those of `line.write`, but the value cannot be nil or evictable. The shard deletes the key when the session ends. The binding lasts until the key is deleted, expires or is bound to another session. No cache can own a bound key.",
       text: ({ value, expire_ms, condition }, name) => {
         const versionFlag = condition?.[0] === 'version' ? ` --if-version ${condition[1]}` : '';
         return `write ${name} ${formatMsgpack(value)} --ephemeral${versionFlag}${formatMsFlag('expire', expire_ms)}`;

@@ -5,6 +5,7 @@ import { BULLMQ_SERVICE } from './bullmq.js';
 import { CACHE_SERVICE } from './cache.js';
 import { CLUSTER_SERVICE } from './cluster.js';
 import { ELECTION_SERVICE } from './elections.js';
+import { EVICTION_SERVICE } from './evictions.js';
 import { FILE_SERVICE } from './files.js';
 import { FLOW_SERVICE } from './flows.js';
 import { JOB_ADMIN_SERVICE } from './job-admin.js';
@@ -44,6 +45,7 @@ export const SERVICES = [
   CLUSTER_SERVICE,
   CACHE_SERVICE,
   KEY_SERVICE,
+  EVICTION_SERVICE,
   LOAD_SERVICE,
   WATCH_SERVICE,
   TRANSACTION_SERVICE,

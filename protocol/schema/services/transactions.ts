@@ -6,7 +6,7 @@ import { LIMITS } from '../../limits.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { type Decoded, param, params } from '../primitives/params.js';
 import { type AccessRequirement, readAccess, writeAccess } from '../primitives/permissions.js';
-import { EXPIRY, KEY, KEY_CONDITION, KEY_NAMING, VALUE } from './cache.js';
+import { EVICTABLE, EXPIRY, KEY, KEY_CONDITION, KEY_NAMING, VALUE } from './cache.js';
 import { ADD_RESULTS, ADDRESSED_JOBS } from './jobs.js';
 import { JOB_RESULT, RECEIPT } from './queue-fields.js';
 import { DEFAULT_QUEUE } from './queue-model.js';
@@ -29,7 +29,7 @@ const { messages_per_command_max } = QUEUE_SERVICE.limits;
 const name = text(LIMITS.name_length_max);
 const KEYS_MAX = limits.transaction_keys_max.value;
 
-export const WRITE = params(KEY, VALUE, EXPIRY);
+export const WRITE = params(KEY, VALUE, EXPIRY, EVICTABLE);
 const ACK = params(param('queue', name, 'the queue of the message'), ...RECEIPT, JOB_RESULT);
 
 export const TRANSACTION = params(

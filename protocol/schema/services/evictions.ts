@@ -1,0 +1,33 @@
+/** Declares the eviction of keys that were written as evictable. */
+
+import { list, u53 } from '../../encoding/fields.js';
+import { identifier } from '../primitives/bounds.js';
+import { param, params } from '../primitives/params.js';
+import { OPERATE_ACCESS } from '../primitives/permissions.js';
+import { formatCounted } from './command-format.js';
+import { command, limit } from './service.js';
+
+const spared_keys_max = limit(200, 'Recently used keys that one `line.evict` exempts from eviction.');
+const rank = identifier('rank', u53);
+
+export const EVICTION_SERVICE = {
+  home: 'shard',
+  limits: { spared_keys_max },
+  metrics: {},
+  operations: {
+    'line.evict': command(144, {
+      isHousekeeping: true,
+      since: 8,
+      needs: OPERATE_ACCESS,
+      argument: params(
+        param('through', rank, 'the highest rank to evict'),
+        param('spared', list(rank, spared_keys_max.value), 'the ranks of the keys that get a new rank instead'),
+      ),
+      result: u53,
+      description:
+        "Deletes a shard's oldest evictable keys. Each stored write of an evictable value gets the shard's next number, its rank, so a key that has been written again is not affected. The deletions continue in later log entries, and each first recalls the key's cached copies. Nodes send this command if the keys exceed their budget. Result: the number of spared keys.",
+      text: ({ through, spared }) => `evict keys through ${through}, spare ${spared.length}`,
+      summary: ({ spared }) => `evict the oldest evictable keys, except ${formatCounted(spared.length, 'key')} in use`,
+    }),
+  },
+} as const;
