@@ -4,6 +4,7 @@ import { CACHE_SESSION_TTL_MS } from '../../protocol/schema/services/cache.js';
 import { SEEDED_VERIFY_WAITS_MS } from './cluster.js';
 import { WAIT_CASES } from './lasting-cases.js';
 import { collectWarnings, ErrorLog, REPORT_LIMIT_MS } from './long-running-fixture.js';
+import { takeNearCopy } from './near-copy.js';
 import { makeLeader, startCluster } from './scenario-helpers.js';
 import { SoftwareFaults } from './software-faults.js';
 
@@ -76,7 +77,7 @@ for (const [title, nodeIds, disrupt] of [
       void (async () => {
         for await (const change of reader.cache().watch('watched')) if ('value' in change) seen.push(change.value);
       })();
-      await cluster.result(near.get('key'));
+      await cluster.result(takeNearCopy(reader, 'key'));
       await cluster.advance(SETTLE_MS);
       await disrupt(faults);
       await cluster.advance(SETTLE_MS);

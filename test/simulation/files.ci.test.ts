@@ -6,6 +6,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import type { SimulatedCluster } from './cluster.js';
 import { FileClient, pseudoRandomBytes, sha256, splitIntoChunks } from './file-client.js';
+import { takeNearCopy } from './near-copy.js';
 import {
   EnqueueLoad,
   leaderOf,
@@ -465,7 +466,7 @@ describe('file storage', () => {
   it("does not count a client's file and cache connections as extra clients, even with a maximum-length name", async () => {
     const app = await cluster.result(cluster.client('p'.repeat(255)));
     await cluster.result(app.files.put('a', Buffer.from('a')));
-    await cluster.result(app.nearCache().get('k'));
+    await cluster.result(takeNearCopy(app, 'k'));
     const { value } = await cluster.result(app.admin('status', {}, { node: 'n1' }));
     // The second client is this suite's `FileClient`.
     expect((value as { clients: number }).clients).to.equal(2);

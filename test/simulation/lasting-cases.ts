@@ -9,6 +9,7 @@ import { type BullMQKeyKind, bullMQKeyOf } from '../../protocol/schema/services/
 import { HELD_LINE_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import { LOCK_MODES } from '../../protocol/schema/services/locks.js';
 import { bullMQJob } from '../support/services/bullmq-jobs.js';
+import { takeNearCopy } from './near-copy.js';
 
 const LONG_WAIT_MS = 60_000;
 const EXPIRING_ID = { dedup: 'id', ttl_ms: 10 * LONG_WAIT_MS };

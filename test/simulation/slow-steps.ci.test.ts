@@ -6,6 +6,7 @@ import { encode } from '../../protocol/encoding/codec.js';
 import type { SimulatedCluster } from './cluster.js';
 import { pseudoRandomBytes } from './file-client.js';
 import { forEachPair } from './link-fixture.js';
+import { takeNearCopy } from './near-copy.js';
 import type { SimulationOptions } from './nodes.js';
 import { EnqueueLoad, leaderOf, startCluster } from './scenario-helpers.js';
 
@@ -50,7 +51,7 @@ describe('a cluster whose disk syncs take seconds', () => {
   it('keeps a new session whose TTL is shorter than one sync', async () => {
     const { cluster, client } = await start();
     slowDisks(cluster, 8000);
-    expect(await cluster.result(client.nearCache().get('key'))).to.equal(undefined);
+    expect(await cluster.result(takeNearCopy(client, 'key'))).to.equal(undefined);
   });
 
   it('sends a large entry to each follower once', async () => {

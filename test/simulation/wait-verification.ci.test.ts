@@ -7,6 +7,7 @@ import { CACHE_CLIENT_PREFIX } from '../../protocol/schema/services/cache.js';
 import { VERIFIED_WAITS_MAX } from '../../protocol/wire/messages.js';
 import type { SimulatedCluster } from './cluster.js';
 import { DisruptedCluster } from './long-running-fixture.js';
+import { takeNearCopy } from './near-copy.js';
 import { RawClient, startCluster } from './scenario-helpers.js';
 
 const INTERVAL_MS = 60_000;
@@ -83,7 +84,7 @@ describe('the verification of waits', () => {
 
   it("repairs a near cache's recalls", async () => {
     await start();
-    await cluster.result(waiter.nearCache().get('key'));
+    await cluster.result(takeNearCopy(waiter, 'key'));
     await forgetConnection();
     await expectOneRepair();
   });
@@ -146,13 +147,10 @@ describe('the verification of waits', () => {
       .lock('deploy')
       .acquire(LONG_WAIT)
       .catch(() => {});
-    await cluster.result(waiter.nearCache().get('key'));
+    await cluster.result(takeNearCopy(waiter, 'key'));
     await cluster.advance(100);
     for (const id of ['n2', 'n3']) cluster.pause(id);
-    waiter
-      .nearCache()
-      .get('another key')
-      .catch(() => {});
+    takeNearCopy(waiter, 'another key').catch(() => {});
     await cluster.advance(SETTLE_MS);
     expect([cluster.replica('n1', 's0')?.raft.isLeader, cluster.node('n1').waits.repairCount]).to.deep.equal([
       false,

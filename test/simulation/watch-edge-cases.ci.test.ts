@@ -4,6 +4,7 @@ import type { Cluster, KeyRegistration, WriteResult } from '../../protocol/clien
 import { LIMITS } from '../../protocol/limits.js';
 import { CACHE_SESSION_TTL_MS, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import type { SimulatedCluster } from './cluster.js';
+import { takeNearCopy } from './near-copy.js';
 import { expectFailure, leaderOf, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
 let cluster: SimulatedCluster;
@@ -123,7 +124,7 @@ describe('forwarded writes', () => {
 
   it('keep their order if more of them wait for a recall than all caches can have pending', async () => {
     await run(watcher.cache().watch('k').ready);
-    await run(watcher.nearCache().get('k'));
+    await run(takeNearCopy(watcher, 'k'));
     cluster.processOf('watcher').pause();
     const writes: Promise<WriteResult>[] = [];
     const write = () => writes.push(writer.cache().set('k', writes.length));
