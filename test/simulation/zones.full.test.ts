@@ -83,7 +83,7 @@ describe('availability zones', () => {
     await cluster.advance(2000);
     for (const id of ['n1', 'n2', 'n3']) expect(cluster.node(id).cache.backupNode).to.be.oneOf(['n4', 'n5']);
     await cluster.result(client.files.put('before', Buffer.from('before')));
-    await cluster.result(client.cache().set('recent', 1, { durability: 'memory' }));
+    await cluster.result(client.cache().set('recent', 1, { durability: 'memory', node: 'n1' }));
     for (const id of ['n1', 'n2', 'n3']) cluster.retire(id);
     await useEveryService(cluster, client);
     expect(String(await cluster.result(client.files.get('before').toArray()))).to.equal('before');

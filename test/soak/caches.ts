@@ -6,6 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Cluster, NearCache } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { realEnv } from '../../protocol/platform/real-env.js';
 import { COORDINATION_GROUP, routeOperation } from '../../protocol/schema/routing.js';
 import { checkLinearizable } from '../simulation/history/check.js';
 import { HistoryRecorder } from '../simulation/history/history.js';
@@ -56,9 +57,11 @@ export async function runCacheSoak(
   const random = new SoakRandom(seed);
   const control = await cluster.client({ clientId: 'control', timeout_ms: PROBE_TIMEOUT_MS });
   await cluster.leader(COORDINATION_GROUP);
+  // With home nodes alone, a key's owner would always be the leader of its shard.
+  const textbook = { env: { ...realEnv(), usesTextbookCache: true } };
   const clients = await Promise.all(
     Array.from({ length: CLIENT_COUNT }, (_, i) =>
-      cluster.client({ clientId: `user-${i}`, timeout_ms: CALL_TIMEOUT_MS }),
+      cluster.client({ clientId: `user-${i}`, timeout_ms: CALL_TIMEOUT_MS, ...(i % 2 === 1 && textbook) }),
     ),
   );
   const kinds = FAULT_ACTIONS.flatMap((action) => FAULT_TARGET_ROLES.map((role): CacheFault => ({ role, action })));
