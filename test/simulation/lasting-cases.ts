@@ -299,11 +299,7 @@ export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
     isFree: isPermitFree,
   },
   'line.take': {
-    async hold({ userClient, otherClient, resourceName }) {
-      // A near cache takes no line for its first reads of a missing key.
-      await otherClient.cache().set(resourceName, 1, { durability: 'quorum' });
-      await userClient.nearCache().get(resourceName);
-    },
+    hold: ({ userClient, resourceName }) => takeNearCopy(userClient, resourceName),
     isFree: async ({ otherClient, resourceName }) =>
       (await otherClient.read('line.find', [], keyOptions(resourceName))).value === null,
     // A near cache serves hits until its lease of 3 seconds ends.
