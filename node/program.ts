@@ -123,7 +123,7 @@ async function main(args: readonly string[]): Promise<void> {
   supervisor?.onClose(() => stopOnce('the supervisor exited'));
 
   const { election_ms, heartbeat_ms, memory_budget, log_budget, faults, faults_hold_writes, ...rest } = config;
-  const { cache_flush_ms: flush_ms, cache_lines: lines_max, cache_bytes: bytes_max } = config;
+  const { cache_flush_ms: flush_ms, cache_lines: lines_max, cache_bytes: bytes_max, evictable_bytes } = config;
   // Spare memory serves the heap first, because fewer garbage collections save more time than larger buffers.
   const buffers = fitBufferLimits(config, memoryLimit - FAST_GROWTH_GARBAGE_BYTES);
   const options = {
@@ -138,7 +138,7 @@ async function main(args: readonly string[]): Promise<void> {
     },
     buffers,
     budgets: { memory_budget, log_budget },
-    cache: { ...DEFAULT_CACHE_SETTINGS, flush_ms, lines_max, bytes_max },
+    cache: { ...DEFAULT_CACHE_SETTINGS, flush_ms, lines_max, bytes_max, evictable_bytes },
     version,
     pid: process.pid,
   };

@@ -14,11 +14,12 @@ import type { Env } from '../../protocol/platform/env.js';
 import { CallbackTimer, type HeapTimer, UNSET_SLOT } from '../../protocol/platform/timer-heap.js';
 import type { CacheState } from '../../protocol/schema/node-state.js';
 import { majorityOf } from '../../protocol/schema/primitives/replication.js';
-import { type LineState, READ_FLAGS } from '../../protocol/schema/services/cache.js';
+import { EVICTABLE, type LineState, READ_FLAGS } from '../../protocol/schema/services/cache.js';
 import { shardGroupName, shardGroupNames, shardOf } from '../../protocol/schema/shards.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import { isLargeValue, type Requester, sendFailure, toFailureFields } from '../network/client.js';
 import { serveAgain } from '../network/serve-again.js';
+import { outdatedMemberError } from '../network/entry-versions.js';
 import { buildCacheState, parseCacheAdminRequest } from './admin-requests.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './backup-replication.js';
 import { type LocalShards, ShardLookups } from './shard-lookups.js';
@@ -35,7 +36,13 @@ const ADMIN_POLL_MS = 5;
 const CACHED_RESPONSE_BYTES_MAX = 1024;
 
 /** The errors of a forwarded write that concern the write itself. */
-const WRITE_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set(['CONFLICT', 'INVALID', 'KEY_LIMIT', 'NO_SPACE']);
+const WRITE_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set([
+  'CONFLICT',
+  'INVALID',
+  'KEY_LIMIT',
+  'NO_SPACE',
+  'UNKNOWN_COMMAND',
+]);
 
 const NO_SPACE_MESSAGE = "cannot write the key: the cluster's disks are nearly full";
 const OVERLOADED_MESSAGE =
@@ -90,6 +97,10 @@ export interface NodeCacheHost {
   isLowOnSpace(key: string): boolean;
   /** True if this node's replica of the key's shard, if it has one, shows that no cache can own the key. */
   isWriteThrough?(key: string): boolean;
+  /** Called for each read of a value. */
+  onRead?(key: string): void;
+  /** Returns a member that does not support a log entry version, or ''. */
+  findOutdatedMember?(version: number): string;
   /** Returns the nodes on which the cluster map places a shard. */
   replicasOf?(group: string): readonly string[];
 }
@@ -100,6 +111,8 @@ export interface CacheSettings {
   readonly policy: 'lru' | 'sieve';
   /** How long a write may stay in the memory of two nodes before it is flushed to its shard. */
   readonly flush_ms: number;
+  /** Default: that of the setting `evictable_bytes`. */
+  readonly evictable_bytes?: number;
 }
 
 export const DEFAULT_CACHE_SETTINGS: CacheSettings = {
@@ -116,6 +129,8 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly #onStatusChanged: () => void;
   readonly #isLowOnSpace: (key: string) => boolean;
   readonly #replicasOf: (group: string) => readonly string[];
+  readonly #onRead: (key: string) => void;
+  readonly #findOutdatedMember: (version: number) => string;
   readonly #deduplicator: WriteDeduplicator<PendingCacheRequest>;
   readonly #lookups: ShardLookups<PendingCacheRequest>;
   readonly #backlog = new WriteBacklog();
@@ -138,6 +153,8 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
       isLowOnSpace,
       isWriteThrough = () => false,
       replicasOf = () => [],
+      onRead = () => {},
+      findOutdatedMember = () => '',
     }: NodeCacheHost,
     buffers = AMPLE_BUFFER_LIMITS,
   ) {
@@ -145,6 +162,8 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     this.#onStatusChanged = onStatusChanged;
     this.#isLowOnSpace = isLowOnSpace;
     this.#replicasOf = replicasOf;
+    this.#onRead = onRead;
+    this.#findOutdatedMember = findOutdatedMember;
     const identity = { clientId: `cache:${id}`, cluster: '', nodes };
     this.host = new CacheHost({ ...settings, ...identity, canOwn: true, isWriteThrough }, env, this);
     this.#lookups = new ShardLookups(this.host, shards, this);
@@ -165,6 +184,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
 
   /** Hot path. Queues the read, to be served with all other reads at the end of the loop iteration. */
   read(client: Requester, message: CacheRead): void {
+    if (!(message.flags & (READ_FLAGS.noValue | READ_FLAGS.ttl))) this.#onRead(message.key);
     this.#queuedReads.push({ client, message });
   }
 
@@ -241,6 +261,12 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
         correlation,
         new ConcordError(fieldErrorCodeOf(error) ?? 'INVALID', (error as Error).message),
       );
+      return;
+    }
+    // An older backup replica or shard would lose the mark.
+    const outdated = 'evictable' in change && change.evictable ? this.#findOutdatedMember(EVICTABLE.since) : '';
+    if (outdated !== '') {
+      sendFailure(client, correlation, outdatedMemberError(outdated, 'evictable keys'));
       return;
     }
     const request = this.#addPending(client, message);

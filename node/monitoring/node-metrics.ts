@@ -70,6 +70,7 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
   addQuorumMetrics(metrics, sources.groups, (id) => sources.network.peers.isUp(id));
   addCacheMetrics(metrics, sources.cache.host.controller.history);
   addCacheLineMetrics(metrics, sources.groups);
+  addEvictionMetrics(metrics, sources);
   addFileMetrics(metrics, sources.files);
   addDiskMetrics(metrics, sources);
   addClientMetrics(metrics, sources.network);
@@ -213,6 +214,14 @@ function addResourceUsageMetrics(metrics: MetricsRegistry, replica: Replica): vo
       () => usage()?.held ?? 0,
     );
   }
+}
+
+function addEvictionMetrics(metrics: MetricsRegistry, { evictor }: MetricSources): void {
+  metrics.add('evictable_keys', {}, () => evictor.state.keys);
+  metrics.add('evictable_budget_keys', {}, () => evictor.state.keys_max);
+  metrics.add('evictable_bytes', {}, () => evictor.state.bytes);
+  metrics.add('evictable_budget_bytes', {}, () => evictor.state.bytes_max);
+  metrics.add('evicted_keys_total', {}, () => evictor.state.evictions);
 }
 
 function addCacheLineMetrics(metrics: MetricsRegistry, groups: Groups): void {

@@ -16,6 +16,7 @@ import { OPERATIONS, type ResultOf } from '../../protocol/schema/operations.js';
 import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
 import { lockModeName } from '../../protocol/schema/services/locks.js';
 import { SESSION_SERVICE } from '../../protocol/schema/services/sessions.js';
+import type { KeyEvictor } from '../cache/key-evictor.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { PressureController } from '../checkpoints/pressure-controller.js';
 import type { StateStorage } from '../checkpoints/state-storage.js';
@@ -57,6 +58,7 @@ export interface StatusSources {
   readonly stateStorage: StateStorage;
   readonly integrity: IntegrityManager;
   readonly cache: NodeCache;
+  readonly evictor: KeyEvictor;
   readonly startedAt: number;
   now(): number;
 }
@@ -120,6 +122,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     };
   }
   const queues = busiestQueues(ledReplicas, groups.sessions);
+  const evictable = sources.evictor.state;
   const pressure = sources.pressure.status;
   const leadsCoordination = groups.coordination.raft.isLeader;
   const isResponsive = (id: string) =>
@@ -155,6 +158,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     bytes: { log: log.usedBytes(), base: stateStorage.store.bytes() },
     repair: stateStorage.repair,
     cache: cache.state,
+    ...(evictable.keys + evictable.evictions > 0 && { evictable }),
     evictions: cache.host.controller.history.latestEvictions,
     queues,
     unlisted_queues: Math.max(0, countQueues(ledReplicas) - queues.length),

@@ -2,6 +2,7 @@
  * Finds members that do not support a log entry version. During a rolling upgrade, a replica on an older release stops
  * at the first entry that it does not support, and if a majority does so, the Raft group stops.
  */
+import { ConcordError } from '../../protocol/errors.js';
 import { ownValue } from '../../protocol/util/records.js';
 import { versionOfBootId } from '../storage/boot-ids.js';
 
@@ -12,6 +13,11 @@ export interface VersionSources {
   readonly bootIds: Readonly<Record<string, string>>;
   /** Entry versions that peers have relayed, for members to which this node may never have connected. */
   readonly relayed: ReadonlyMap<string, number>;
+}
+
+export function outdatedMemberError(member: string, subject = 'this command'): ConcordError {
+  const message = `${member} is not known to run a release that supports ${subject}: upgrade that node first`;
+  return new ConcordError('UNKNOWN_COMMAND', message);
 }
 
 /** Returns the highest log entry version that a member supports, or undefined if it is unknown. */

@@ -13,6 +13,7 @@ import { isUnsequenced, UNSEQUENCED_SINCE } from '../engine/unsequenced.js';
 import { validateArgument } from '../engine/validate.js';
 import type { Groups } from '../groups/groups.js';
 import { type Requester, sendFailure } from '../network/client.js';
+import { outdatedMemberError } from '../network/entry-versions.js';
 import { type CommandWaiter, type Replica, toProposal } from '../replicas/replica.js';
 import { LINE_PEEK } from '../services/cache/line-request.js';
 import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions/sessions.js';
@@ -29,7 +30,7 @@ import { withLeaderHint } from './redirects.js';
 import { encodeLaneVoid, encodeUnfencedLaneVoid, replaceVoidError } from './rejection.js';
 import { checkReservedLock } from './reserved-lock.js';
 import { canUseSpace, type SpaceUse, spaceUseOf } from './space-use.js';
-import { checkArgumentVersion, outdatedMemberError } from './version-check.js';
+import { checkArgumentVersion } from './version-check.js';
 import { WorkBudget } from './work-budget.js';
 
 const SESSION_OPEN = OPERATIONS['session.open'].number;

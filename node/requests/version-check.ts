@@ -1,14 +1,10 @@
 /** Keeps commands that a member of an earlier release would apply differently out of the log. */
 import { decode } from '../../protocol/encoding/codec.js';
-import { ConcordError } from '../../protocol/errors.js';
+import type { ConcordError } from '../../protocol/errors.js';
 import { findOperation } from '../../protocol/schema/operations.js';
+import { outdatedMemberError } from '../network/entry-versions.js';
 import { NEWEST_ENTRY_VERSION } from '../raft/entry-batch.js';
 import type { Replica } from '../replicas/replica.js';
-
-export function outdatedMemberError(member: string, subject = 'this command'): ConcordError {
-  const message = `${member} is not known to run a release that supports ${subject}: upgrade that node first`;
-  return new ConcordError('UNKNOWN_COMMAND', message);
-}
 
 /** Returns an error if the valid argument `body` has an option that a member of the Raft group does not know. */
 export function checkArgumentVersion(

@@ -5,6 +5,8 @@ import type { ConcordError } from '../../protocol/errors.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
 import { DEFAULT_CACHE_SETTINGS, NodeCache, type NodeCacheHost } from '../cache/node-cache.js';
+import { KeyEvictor } from '../cache/key-evictor.js';
+import { SETTINGS } from '../../protocol/config/settings.js';
 import { RecallLimit } from '../cache/recall-limit.js';
 import { RenewalGate } from '../cache/renewal-gate.js';
 import { PressureController } from '../checkpoints/pressure-controller.js';
@@ -115,6 +117,7 @@ export class Subsystems {
   readonly cache: NodeCache;
   readonly renewalGate = new RenewalGate();
   readonly recallLimit: RecallLimit;
+  readonly evictor: KeyEvictor;
   readonly files: NodeFiles;
   readonly network: NodeNetwork;
   readonly addressReporter: AddressReporter;
@@ -192,6 +195,7 @@ export class Subsystems {
     );
     this.cache = this.#createCache();
     this.recallLimit = this.#createRecallLimit();
+    this.evictor = this.#createEvictor();
     this.files = this.#createFiles();
     this.network = this.#createNetwork(input);
     this.addressReporter = new AddressReporter(options, this.network, this.groups, this.cache.host);
@@ -411,6 +415,8 @@ export class Subsystems {
         has: (group) => groups.replica(group) !== undefined,
         read: (client, message) => this.reads.read(client, message),
       },
+      onRead: (key) => this.evictor.onRead(key),
+      findOutdatedMember: (version) => groups.coordination.findOutdatedMember(version),
       replicasOf: (group) => groups.clusterMap.placement(group)?.replicas ?? [],
       isWriteThrough: (key) => {
         const group = shardGroupName(shardOf(key, options.shards));
@@ -444,6 +450,17 @@ export class Subsystems {
           this.network.peers.send(leader, { kind: 'overdue', sessions });
       },
       freeOrphanedLines: (group, backup, done) => this.cache.host.freeOrphanedLines(group, backup, done),
+    });
+  }
+
+  #createEvictor(): KeyEvictor {
+    const { options, cache } = this;
+    return new KeyEvictor(this.groups, {
+      shardCount: options.shards,
+      bytes_max: options.cache?.evictable_bytes ?? SETTINGS.evictable_bytes.default,
+      marginBytes: () => this.stateStorage.reserve.keyMarginBytes,
+      cacheSession: () => cache.host.session.id,
+      evict: (group, plan, done) => cache.host.evictKeys(group, plan, done),
     });
   }
 

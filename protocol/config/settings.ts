@@ -256,6 +256,15 @@ export const SETTINGS = {
     meaning:
       "maximum total size of the keys and values in this node's cache; the default shrinks to fit the memory limit of a container or cgroup",
   },
+  evictable_bytes: {
+    kind: 'number',
+    default: 1024 * MIB,
+    min: MIB,
+    max: 2 ** 40,
+    part: 'memory and disk',
+    meaning:
+      'maximum total size of the evictable keys on this node, above which the least recently used are deleted; lowered to half of the disk space that other data leaves',
+  },
   log_level: {
     kind: 'text',
     default: 'info',

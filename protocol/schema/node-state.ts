@@ -319,6 +319,20 @@ export interface CacheEviction {
   readonly count: number;
 }
 
+/** The keys that were written as evictable, in the shards of which one node has a replica. */
+export interface EvictableKeysState {
+  /** The number of evictable keys. */
+  readonly keys: number;
+  /** The number of evictable keys that the budget allows. */
+  readonly keys_max: number;
+  /** The approximate size of the evictable keys and their values, in bytes. */
+  readonly bytes: number;
+  /** The size that the budget allows, in bytes. */
+  readonly bytes_max: number;
+  /** The number of keys that were deleted to make room since the node started. */
+  readonly evictions: number;
+}
+
 /** Statistics of one node's cache. */
 export interface CacheState {
   /** The number of cache lines in state M (modified), which are newer than the Raft log. */
@@ -509,6 +523,8 @@ export interface NodeState {
   readonly repair: RepairState | null;
   /** Statistics of the node's cache. Absent if the node has no cache. */
   readonly cache?: CacheState;
+  /** The use and the budget of evictable keys. Absent up to 0.7.0, and until the node has had such a key. */
+  readonly evictable?: EvictableKeysState;
   /** The cache's latest eviction with a write-back and its latest without, oldest first. Absent up to 0.6.0. */
   readonly evictions?: readonly CacheEviction[];
   /** Up to 8 most recently used queues of the shards that the node leads. Absent in releases without work queues. */

@@ -7,6 +7,7 @@ import { numberRow, recordRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { numberKey, stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
+import { ReadRecency } from './read-recency.js';
 
 /** A key is stored with its value, in its own row, in this order and in the expiry index. */
 const KEY_COPIES = 4;
@@ -23,6 +24,7 @@ export class EvictionOrder {
   readonly #keysByRank: PagedIndex<number, RankedKey>;
   /** `bytes`: the total of all keys. `last`: the newest rank. `due`: the highest rank that must be evicted. */
   readonly #numbers: Table<string, number>;
+  #reads: ReadRecency | undefined;
 
   constructor(tables: Tables) {
     this.#keysByRank = openPagedV5<number, RankedKey>(tables, 'cache.evictable', numberKey, {
@@ -79,6 +81,18 @@ export class EvictionOrder {
   firstDue(): [rank: number, RankedKey] | undefined {
     const first = this.#keysByRank.first();
     return first !== undefined && first[0] <= this.#dueRank ? first : undefined;
+  }
+
+  /** Changes no replicated state. */
+  recordRead(key: string): void {
+    if (this.size === 0) return;
+    this.#reads ??= new ReadRecency();
+    this.#reads.record(key, this.lastRank);
+  }
+
+  /** Returns the number of ranks since the last read of the key that this replica has seen, or Infinity. */
+  readAgeOf(key: string): number {
+    return this.#reads?.ageOf(key, this.lastRank) ?? Number.POSITIVE_INFINITY;
   }
 
   get #dueRank(): number {

@@ -26,5 +26,6 @@ export function lookUpKey(
   if (bindings.isAbandoned(key)) return UNKNOWN;
   // The next command renumbers this version, so a write that expected it would conflict.
   if (row.version > VERSION_MAX) return UNKNOWN;
+  if (!no_value && row.rank !== undefined) keys.evictionOrder.recordRead(key);
   return result(encode([no_value ? NO_BYTES : keys.valueOf(key, row), row.version, keys.ttlOf(key, now.date, row)]));
 }

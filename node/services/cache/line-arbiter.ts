@@ -236,6 +236,7 @@ export class LineArbiter {
   }
 
   #serveRequest(key: string, session: number, request: LineRequest, at: Position, effects: Effects): Outcome {
+    if (recallLevelOf(request) === RECALL_LEVEL.share) this.#keys.evictionOrder.recordRead(key);
     this.prepareKey(key, at, effects);
     if ('take' in request)
       return request.peeks ? this.#resultWithoutGrant(key, at) : this.#grantLine(key, session, request.take, at);

@@ -22,6 +22,7 @@ import { encode } from '../../encoding/codec.js';
 import { ConcordError } from '../../errors.js';
 import type { Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
+import { type FieldsOf, OPERATIONS } from '../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { CACHE_SESSION_TTL_MS, type LineState } from '../../schema/services/cache.js';
 import { CACHE_SESSION_MARKER } from '../../schema/services/sessions.js';
@@ -306,10 +307,17 @@ export class CacheHost<R> implements ClientService {
     );
   }
 
+  /** Sends `line.evict`. `done` is also called after a failure. */
+  evictKeys(group: string, plan: FieldsOf<'line.evict'>, done: () => void): void {
+    const { number: operation, argument } = OPERATIONS['line.evict'];
+    // The command must not wait behind the writes for which it makes room.
+    this.#submit(group, { operation, body: encode(argument.toTuple(plan)), isUrgent: true }, done);
+  }
+
   /** Runs a command with no timeout. `done` receives its result, or undefined if it failed. */
   #submit(
     group: string,
-    command: Pick<CommandSpec, 'operation' | 'body' | 'mustRun'>,
+    command: Pick<CommandSpec, 'operation' | 'body' | 'mustRun' | 'isUrgent'>,
     done: (value: unknown) => void,
   ): void {
     let result: unknown;

@@ -2,6 +2,7 @@
 
 import { list, u53 } from '../../encoding/fields.js';
 import { identifier } from '../primitives/bounds.js';
+import { counter, gauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
 import { OPERATE_ACCESS } from '../primitives/permissions.js';
 import { formatCounted } from './command-format.js';
@@ -13,7 +14,26 @@ const rank = identifier('rank', u53);
 export const EVICTION_SERVICE = {
   home: 'shard',
   limits: { spared_keys_max },
-  metrics: {},
+  // A full budget is normal, so these are not gauges with a limit, which would raise alerts.
+  metrics: {
+    evictable_keys: gauge('keys', [], 'Evictable keys in the shards that have a replica on this node.'),
+    evictable_budget_keys: gauge('keys', [], "Evictable keys that this node's shards can have before they evict some."),
+    evictable_bytes: gauge(
+      'bytes',
+      [],
+      'Approximate size of the evictable keys in the shards that have a replica on this node.',
+    ),
+    evictable_budget_bytes: gauge(
+      'bytes',
+      [],
+      "Size that the evictable keys of this node's shards can reach before some are evicted.",
+    ),
+    evicted_keys_total: counter(
+      'keys',
+      [],
+      'Evictable keys that were deleted to make room, in the shards that have a replica on this node.',
+    ),
+  },
   operations: {
     'line.evict': command(144, {
       isHousekeeping: true,

@@ -105,6 +105,7 @@ describe('node configuration', () => {
       cache_flush_ms: 1000,
       cache_lines: 50_000,
       cache_bytes: 64 << 20,
+      evictable_bytes: 1 << 30,
       log_level: 'info',
       log_file: '',
       log_file_bytes: 64 << 20,

@@ -329,6 +329,15 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
     },
     increasedMetrics: ['cache_loads'],
   },
+  'one of two evictable keys is evicted': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      for (const key of ['{page}1', '{page}2'])
+        await cluster.result(client.cache().set(key, 1, { evictable: true, durability: 'quorum' }));
+      await cluster.result(client.command('line.evict', [1, []], { key: 'page' }));
+    },
+    increasedMetrics: ['evictable_keys', 'evictable_bytes', 'evicted_keys_total'],
+  },
   'a client watches an ephemeral key, and a transaction waits for a cached key': {
     run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
