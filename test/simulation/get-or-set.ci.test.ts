@@ -207,6 +207,15 @@ describe('getOrSet()', () => {
     expect([call.outcome, await stored(), loadCount()]).to.deep.equal(['FENCED', undefined, 0]);
   });
 
+  it('stores an evictable key only if asked to', async () => {
+    await run(
+      Promise.all([a.cache().getOrSet('k', () => 1, { evictable: true }), a.cache().getOrSet('kept', () => 2)]),
+    );
+    await run(a.command('line.evict', [2 ** 50, []], { key: 'k' }));
+    await cluster.advance(SETTLE_MS);
+    expect([await stored(), await run(c.cache().get('kept'))]).to.deep.equal([undefined, 2]);
+  });
+
   it('keeps the values of nested loads in the near cache', async () => {
     const near = a.nearCache();
     await run(near.getOrSet('outer', async () => [await near.getOrSet('inner', () => 1)]));

@@ -123,7 +123,8 @@ export class RemoteCache<T> implements Cache<T> {
     options: GetOrSetOptions | undefined,
   ): Promise<V> {
     const { expire_ms = 0 } = parseWriteOptions(CACHE_OPTIONS.getOrSet.check(options));
-    return (await this.#loader.run(reader, key, { load, expire_ms }, options ?? {})) as V;
+    const evictable = checkFlag('evictable', options?.evictable);
+    return (await this.#loader.run(reader, key, { load, expire_ms, evictable }, options ?? {})) as V;
   }
 
   set(key: string, value: T, options?: SetOptions): Promise<WriteResult> {

@@ -26,6 +26,7 @@ export type LoadOutcome =
 export interface LoadMember {
   readonly load: (signal: AbortSignal) => unknown;
   readonly expire_ms: number;
+  readonly evictable: boolean;
   onOutcome(outcome: LoadOutcome): void;
   onNotStored(error: ConcordError): void;
 }
@@ -137,12 +138,18 @@ export class SharedLoad {
   }
 
   /** Returns true if the key has the value. A cache that is full or unavailable does not fail the calls. */
-  async #store(lease: number, bytes: Buffer, { expire_ms }: LoadMember): Promise<boolean> {
+  async #store(lease: number, bytes: Buffer, { expire_ms, evictable }: LoadMember): Promise<boolean> {
     const { shard, route } = this.#target;
     const decode = responseValue<ResultOf<'line.fill'>>;
     this.stage = 'storing';
     try {
-      const [version] = await this.#connection.runAt(shard, 'line.fill', [lease, bytes, expire_ms], route, decode);
+      const [version] = await this.#connection.runAt(
+        shard,
+        'line.fill',
+        [lease, bytes, expire_ms, evictable],
+        route,
+        decode,
+      );
       return version > 0;
     } catch (thrown) {
       const error = thrown as ConcordError;

@@ -5,7 +5,7 @@ import { identifier, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
 import { NO_PERMISSION, writeAccess } from '../primitives/permissions.js';
-import { EXPIRY, KEY_NAMING, NEW_VALUE } from './cache.js';
+import { EVICTABLE, EXPIRY, formatEvictable, KEY_NAMING, NEW_VALUE } from './cache.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
 import { command, limit } from './service.js';
 
@@ -52,11 +52,12 @@ export const LOAD_SERVICE = {
       needs: KEY_WRITE_ACCESS,
       grows: true,
       nameRule: KEY_NAMING,
-      argument: params(LEASE, NEW_VALUE, EXPIRY),
+      argument: params(LEASE, NEW_VALUE, EXPIRY, EVICTABLE),
       result: tuple(u53),
       description:
         "Writes a cache key if the sender's session still has its load lease, and ends the lease. Result: `[new version, or 0 if the lease had ended]`. If the command has to wait, the leader responds with `pending` and sends the result later.",
-      text: ({ value, expire_ms }, name) => `fill ${name} ${formatMsgpack(value)}${formatMsFlag('expire', expire_ms)}`,
+      text: ({ value, expire_ms, evictable }, name) =>
+        `fill ${name} ${formatMsgpack(value)}${formatMsFlag('expire', expire_ms)}${formatEvictable(evictable)}`,
     }),
     'line.abandon': command(151, {
       releasesHold: true,
