@@ -10,7 +10,7 @@ import { CandidateProcesses } from './elections.js';
 import { measureFiles } from './files.js';
 import { CONNECTIONS, measureHttpPuts, putInConcord, putInEtcd } from './http-puts.js';
 import { CALLERS, connectConcordCounter, connectRedisCounter, measureIncrements } from './increments.js';
-import { connectLockClient, LOCK_LOADS, measureLocks } from './locks.js';
+import { createLockConnector, LOCK_LOADS, measureLocks } from './locks.js';
 import type { ComparisonOptions, LoadId } from './options.js';
 import type { Addresses } from './servers.js';
 import { measureWatches } from './watches.js';
@@ -68,8 +68,8 @@ export class Comparison {
   async #compareLocks(): Promise<string> {
     const rows: string[][] = [];
     for (const load of LOCK_LOADS) {
-      const runs = await this.#measure('locks', SYSTEMS, (system, prefix) =>
-        measureLocks(() => connectLockClient(this.#targetOf(system)), prefix, load, this.#duration_ms),
+      const runs = await this.#measure('locks', SYSTEMS, async (system, prefix) =>
+        measureLocks(await createLockConnector(this.#targetOf(system)), prefix, load, this.#duration_ms),
       );
       const rates = SYSTEMS.map((system) => formatMeasurement(median(runs[system])));
       rows.push([load.title, ...rates, formatRatio(median(runs.Concord) / median(runs.etcd))]);

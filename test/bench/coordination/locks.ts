@@ -21,13 +21,14 @@ export const LOCK_LOADS = [
 const LEASE_SECONDS = 3600;
 let leaseCount = 0;
 
-export async function connectLockClient({ system, addresses }: Target): Promise<LockClient> {
-  return system === 'Concord' ? await connect({ nodes: addresses }) : await connectEtcdLocks(addresses);
+export async function createLockConnector({ system, addresses }: Target): Promise<() => Promise<LockClient>> {
+  if (system === 'Concord') return () => connect({ nodes: addresses });
+  const leader = await findEtcdLeader(addresses);
+  return () => connectEtcdLocks(leader);
 }
 
 /** Uses etcd's lock service. The lock of etcd3 cannot wait, and costs a new lease for each acquisition. */
-async function connectEtcdLocks(addresses: readonly string[]): Promise<LockClient> {
-  const address = await findEtcdLeader(addresses);
+async function connectEtcdLocks(address: string): Promise<LockClient> {
   const session = connectHttp2(`http://${address}`);
   const call = (method: string, ...fields: (string | number)[]) =>
     callEtcd(session, address, method, encodeMessage(fields));
