@@ -7,12 +7,19 @@ import { createBatchMapper } from '../../util/batches.js';
 import { isPrintable } from '../../util/printable.js';
 import { readVersioned } from '../cache/remote-cache.js';
 import type { Cache, Durability } from '../cache/types.js';
-import { checkDuration, checkOptions, checkTimeout, describeValue, throwInvalid } from '../session/arguments.js';
+import {
+  checkDuration,
+  checkFlag,
+  checkOptions,
+  checkTimeout,
+  describeValue,
+  throwInvalid,
+} from '../session/arguments.js';
 import { type KeysOf, OptionNames } from '../session/option-names.js';
 import type { Cluster } from '../types.js';
 import type { StoreOptions } from './types.js';
 
-export { checkDuration, describeValue, OptionNames, throwInvalid };
+export { checkDuration, checkFlag, describeValue, OptionNames, throwInvalid };
 
 /** The longest prefix and the longest namespace together leave room for the hash of an id. */
 const PREFIX_LENGTH_MAX = 128;
@@ -83,13 +90,18 @@ export class KeySpace<T> {
   }
 
   /** Stores `value` for `ttl_ms`, which can be Infinity. If `ttl_ms` is not positive, the value has already expired. */
-  async write(id: string, value: T, ttl_ms: number, condition?: { readonly ifVersion: number }): Promise<void> {
+  async write(
+    id: string,
+    value: T,
+    ttl_ms: number,
+    { evictable, ...condition }: { readonly ifVersion?: number; readonly evictable?: boolean } = {},
+  ): Promise<void> {
     const key = this.keyOf(id);
     const options = { ...this.writeOptions, ...condition };
     if (ttl_ms <= 0) return void (await this.cache.delete(key, options));
     const stored = this.#isHashed(key) ? ([escapeText(String(id)), value] satisfies HashedValue<T>) : value;
     const expire_ms = ttl_ms > Number.MAX_SAFE_INTEGER ? 0 : Math.ceil(ttl_ms);
-    await this.cache.set(key, stored, { ...options, expire_ms });
+    await this.cache.set(key, stored, { ...options, expire_ms, ...(evictable && { evictable }) });
   }
 
   async delete(id: string, condition?: { readonly ifVersion: number }): Promise<void> {

@@ -2,6 +2,7 @@
 import { EventEmitter } from 'node:events';
 import type { Cluster } from '../types.js';
 import {
+  checkFlag,
   describeValue,
   emitStoreWarning,
   KeySpace,
@@ -16,9 +17,19 @@ import type { StoreOptions } from './types.js';
 
 export type { StoreOptions };
 
+/** Options of the Keyv store. */
+export interface KeyvStoreOptions extends StoreOptions {
+  /**
+   * If true, the cluster can delete the least recently used entries once evictable keys exceed their budget. Use it for
+   * data that the application can load again. Default: false.
+   */
+  readonly evictable?: boolean;
+}
+
 warnOfLibraryVersion('keyv', { majors: [5, 6] });
 
-const OPTIONS = new OptionNames('ConcordKeyvStore', STORE_KEYS, {
+const KEYS = { ...STORE_KEYS, evictable: true } as const;
+const OPTIONS = new OptionNames('ConcordKeyvStore', KEYS, {
   ...STORE_ALIASES,
   namespace: 'new Keyv({ store, namespace })',
   ttl: 'new Keyv({ store, ttl })',
@@ -36,11 +47,13 @@ export class ConcordKeyvStore extends EventEmitter {
   declare namespace?: string;
   #namespace: string | undefined;
   readonly #allNamespaces: KeySpace<unknown>;
+  readonly #evictable: boolean;
 
   /** @throws ConcordError INVALID for an invalid argument */
-  constructor(cluster: Cluster, options?: StoreOptions) {
+  constructor(cluster: Cluster, options?: KeyvStoreOptions) {
     super();
     this.#allNamespaces = KeySpace.create(cluster, OPTIONS.check(options), 'keyv:');
+    this.#evictable = checkFlag('evictable', options?.evictable);
     // Unlike a declared accessor, this keeps the property optional, as Keyv's type of a store requires.
     Object.defineProperty(this, 'namespace', { get: () => this.#namespace, set: this.#setNamespace, enumerable: true });
   }
@@ -63,7 +76,7 @@ export class ConcordKeyvStore extends EventEmitter {
 
   /** Stores the value for `ttl` milliseconds. Without `ttl`, or with 0, the value does not expire. */
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
-    await this.#keys.write(key, value, ttl || Number.POSITIVE_INFINITY);
+    await this.#keys.write(key, value, ttl || Number.POSITIVE_INFINITY, { evictable: this.#evictable });
     return true;
   }
 

@@ -1,5 +1,6 @@
 /** CLI commands for keys and the cache. Each node caches the keys that clients request, and no copy is ever stale. */
 import { ConcordError } from '../../../protocol/errors.js';
+import type { NodeState } from '../../../protocol/schema/node-state.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { routeOperation } from '../../../protocol/schema/routing.js';
 import {
@@ -9,12 +10,13 @@ import {
   type ReportedCacheLine,
 } from '../../../protocol/schema/services/cache.js';
 import { type CommandOutcome, outcomeOf, runWithReceipt } from '../../connection/command-call.js';
+import { describeEvictableUsage } from '../../format/evictable-usage.js';
 import { adminQuery, type MemberResponse, queryMembers } from '../../health/cluster-status.js';
 import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { formatList } from '../../syntax/names.js';
 import { describeEviction, describeRead, withInvalidatedCopies } from './cache-summaries.js';
 import { defineCommand } from './define-command.js';
-import { DURABILITY_FLAG, KEY_ARGUMENT, VALUE_ARGUMENT } from './key-parameters.js';
+import { DURABILITY_FLAG, EVICTABLE_FLAG, KEY_ARGUMENT, VALUE_ARGUMENT } from './key-parameters.js';
 import { fetchClientNames } from './list-sessions.js';
 import { markFailedNodes, PARTIAL_HELP } from './partial-results.js';
 
@@ -83,6 +85,7 @@ export const CACHE_COMMANDS = {
         kind: 'switch',
         help: 'bind the key to this session, and delete the key when the session ends; the durability is always quorum',
       },
+      EVICTABLE_FLAG,
     ],
     supportsFence: true,
     effect: 'changes',
@@ -109,6 +112,7 @@ export const CACHE_COMMANDS = {
             ...(flags.durability === undefined ? {} : { durability: flags.durability }),
             ...(flags.expire === undefined ? {} : { expire_ms: flags.expire }),
             ...(flags.ephemeral && { ephemeral: true }),
+            ...(flags.evictable && { evictable: true }),
           }),
         );
         return toOutcome({ key, ...entry });
@@ -135,6 +139,7 @@ export const CACHE_COMMANDS = {
       },
       { name: 'new', kind: 'value', help: 'the value to store under the key' },
     ],
+    flags: [EVICTABLE_FLAG],
     supportsFence: true,
     effect: 'changes',
     returns: '{key, version}',
@@ -143,10 +148,10 @@ export const CACHE_COMMANDS = {
       'If the key has a different value, nothing is written, and the command fails with CONFLICT and reports the current value.\n`version`: the new version of the key.',
     examples: ['cas seat null 11', 'cas seat 11 12'],
     format: 'record',
-    run: ({ arguments: { key, old, new: next } }, call) =>
+    run: ({ arguments: { key, old, new: next }, flags }, call) =>
       withInvalidatedCopies(key, call, async () => {
         const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-          cluster.cache().cas(key, old ?? undefined, next, options),
+          cluster.cache().cas(key, old ?? undefined, next, { ...options, ...(flags.evictable && { evictable: true }) }),
         );
         return toOutcome({ key, version: entry.version });
       }),
@@ -301,10 +306,11 @@ export const CACHE_COMMANDS = {
       },
     ],
     effect: 'reads',
-    returns: '[{node, hits, misses, invalidations, lines, dirty, backup, lease}]',
+    returns:
+      '[{node, hits, misses, invalidations, lines, dirty, backup, lease, evictable_bytes, budget_bytes, evicted}]',
     help: 'show cache statistics for each node, or tune the caches',
     details:
-      'A change of policy or capacity lasts until the node restarts.\n`lines`: the number of cached keys.\n`dirty`: keys whose newest value is not yet in the Raft log.\n`backup`: the node that keeps a second in-memory copy of the dirty keys.\n`lease`: false while the cache cannot renew its session, and therefore serves none of its keys.',
+      'A change of policy or capacity lasts until the node restarts.\n`lines`: the number of cached keys.\n`dirty`: keys whose newest value is not yet in the Raft log.\n`backup`: the node that keeps a second in-memory copy of the dirty keys.\n`lease`: false while the cache cannot renew its session, and therefore serves none of its keys.\n`evictable_bytes`: the size of the evictable keys in the shards of the node.\n`budget_bytes`: the size above which evictable keys are deleted.\n`evicted`: the number of keys deleted for that reason since the node started.',
     failsIf: PARTIAL_HELP,
     examples: ['cache', 'cache flush', 'cache capacity 1000 @n1'],
     format: 'rows',
@@ -324,7 +330,16 @@ export const CACHE_COMMANDS = {
     successText: (rows, { arguments: { action, value } }) =>
       action === 'capacity' || action === 'policy'
         ? `set the cache ${action} to ${value} on ${formatList(rows.map(({ node }) => node))}`
-        : '',
+        : describeEvictableUsage(
+            rows.map(({ node, evictable_bytes, budget_bytes, evicted }) => ({
+              node,
+              bytes: evictable_bytes ?? 0,
+              bytes_max: budget_bytes ?? 0,
+              evictions: evicted ?? 0,
+            })),
+          ),
+    showsResultRows: true,
+    screenResult: (rows) => rows.map(({ evictable_bytes: _, budget_bytes: __, evicted: ___, ...row }) => row),
   }),
 } as const;
 
@@ -334,7 +349,20 @@ function describeWrite(_: unknown, __: unknown, node: string | null): string {
 
 function toCacheStatsRow(node: string, stats: unknown) {
   const { hits, misses, invalidations, lines, dirty, backup, has_lease } = stats as Readonly<Record<string, unknown>>;
-  return { node, hits, misses, invalidations, lines, dirty, backup: backup || null, lease: has_lease ?? null };
+  const { evictable } = stats as Pick<NodeState, 'evictable'>;
+  return {
+    node,
+    hits,
+    misses,
+    invalidations,
+    lines,
+    dirty,
+    backup: backup || null,
+    lease: has_lease ?? null,
+    evictable_bytes: evictable?.bytes ?? null,
+    budget_bytes: evictable?.bytes_max ?? null,
+    evicted: evictable?.evictions ?? null,
+  };
 }
 
 function toCacheRequest(action: string | undefined, value: string | undefined): Readonly<Record<string, unknown>> {

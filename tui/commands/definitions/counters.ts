@@ -3,7 +3,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import { type CommandOutcome, runWithReceipt } from '../../connection/command-call.js';
 import { formatRoundedDuration } from '../../format/table.js';
 import { defineCommand } from './define-command.js';
-import { DURABILITY_FLAG, KEY_ARGUMENT } from './key-parameters.js';
+import { DURABILITY_FLAG, EVICTABLE_FLAG, KEY_ARGUMENT } from './key-parameters.js';
 
 const NEVER = 'never';
 const TTL_HELP = '`ttl`: the time until the key expires, in milliseconds, or null if the key has no expiry.';
@@ -27,6 +27,7 @@ export const COUNTER_COMMANDS = {
         help: 'if the command creates the key, delete the key after this time (default: never)',
       },
       DURABILITY_FLAG,
+      EVICTABLE_FLAG,
     ],
     supportsFence: true,
     effect: 'changes',
@@ -35,9 +36,11 @@ export const COUNTER_COMMANDS = {
     details: `A key that does not exist counts as 0. An existing key keeps its expiry. If the value of the key is not an integer, nothing changes and the command fails with INVALID.\n\`value\`: the new value of the key.\n${TTL_HELP}`,
     examples: ['increment visits', 'increment stock -5', 'increment requests:alice --expire 1m'],
     format: 'record',
-    async run({ arguments: { key, by }, flags: { expire = 0, durability = 'memory' } }, call) {
+    async run({ arguments: { key, by }, flags: { expire = 0, durability = 'memory', evictable } }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-        cluster.cache().incrementWithTtl(key, by, { ...options, expire_ms: expire, durability }),
+        cluster
+          .cache()
+          .incrementWithTtl(key, by, { ...options, expire_ms: expire, durability, ...(evictable && { evictable }) }),
       );
       return toOutcome({ key, value: entry.value, ttl: toTtlField(entry.ttl_ms) });
     },

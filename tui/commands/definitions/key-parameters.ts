@@ -2,6 +2,11 @@
 
 export const KEY_ARGUMENT = { name: 'key', kind: 'key', help: 'the name of the key' } as const;
 export const VALUE_ARGUMENT = { name: 'value', kind: 'value', help: 'the value to store under the key' } as const;
+export const EVICTABLE_FLAG = {
+  name: 'evictable',
+  kind: 'switch',
+  help: 'let the cluster delete the key, least recently used first, once evictable keys exceed their budget',
+} as const;
 export const DURABILITY_FLAG = {
   name: 'durability',
   kind: 'durability',

@@ -57,7 +57,7 @@ export const TRANSACTION_COMMANDS = {
     details: [
       'All keys and queues must share a {tag}. If a check does not hold, nothing changes, and the command fails with CONFLICT. Each part is an optional list:',
       '`check`: {key, version} or {key, value}. Version 0 means that the key must not exist.',
-      '`set`: {key, value}, with an optional `expire_ms`.',
+      '`set`: {key, value}, with the options `expire_ms` and `evictable`.',
       '`delete`: the names of keys.',
       '`produce`: {queue, body}, with the job options of the library, such as `priority` and `delay_ms`.',
       '`ack`: receipts from `consume`, or {receipt, result} to store a job result.',

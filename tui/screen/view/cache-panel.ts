@@ -1,8 +1,9 @@
-/** The cache panel: recently changed keys, and their state on each node. */
+/** The cache panel: the budget of evictable keys, and recently changed keys with their state on each node. */
 
+import { describeEvictableUsage } from '../../format/evictable-usage.js';
 import { type CacheKeyView, NO_LEASE_TEXT, selectCacheKeys } from '../state/cache-keys.js';
 import type { NodeView, ScreenState } from '../state/screen-state.js';
-import { sortedNodes } from '../state/selectors.js';
+import { isLive, sortedNodes } from '../state/selectors.js';
 import { cacheStateStyle, styleCacheStates } from './cache-states.js';
 import { fittedColumn, type LivePanel, listPanel, type PanelColumn } from './live-panel.js';
 import { maskSessionIds } from './masked-names.js';
@@ -10,13 +11,38 @@ import { dim, type ScreenRow, span, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
 
 const CHANGE_HIGHLIGHT_MS = 1500;
+/** The cells that a summary needs for one key and the count of the others. */
+const KEY_SUMMARY_WIDTH_MIN = 20;
 
+const KEY_LIST = listPanel(selectCacheKeys, cacheColumns, keySummaryRow);
+
+/** If the cluster has evictable keys, their budget is the first entry. */
 export const CACHE_PANEL: LivePanel = {
   name: 'cache',
   example: 'write city Oslo',
   legend: styleCacheStates([dim('M=modified E=exclusive S=shared I=invalid')], /([MESI])/),
-  ...listPanel(selectCacheKeys, cacheColumns, keySummaryRow),
+  count: (state) => KEY_LIST.count(state) + Number(budgetText(state) !== ''),
+  renderTable(state, viewport, theme) {
+    const { width, offset, rows } = viewport;
+    const budget = budgetText(state, width);
+    if (budget === '') return KEY_LIST.renderTable(state, viewport, theme);
+    if (offset > 0) return KEY_LIST.renderTable(state, { width, offset: offset - 1, rows }, theme);
+    return [[span(budget)], ...KEY_LIST.renderTable(state, { width, offset, rows: rows - 1 }, theme)];
+  },
+  renderSummary(state, theme, width = Number.POSITIVE_INFINITY) {
+    const budget = budgetText(state, width - 2);
+    if (budget === '') return KEY_LIST.renderSummary(state, theme, width);
+    const rest = width - budget.length - 2;
+    return [span(` ${budget} `), ...(rest < KEY_SUMMARY_WIDTH_MIN ? [] : KEY_LIST.renderSummary(state, theme, rest))];
+  },
 };
+
+function budgetText(state: ScreenState, width?: number): string {
+  const usages = sortedNodes(state)
+    .filter((node) => isLive(state, node))
+    .flatMap(({ id, told }) => (told.evictable ? { ...told.evictable, node: id } : []));
+  return describeEvictableUsage(usages, width);
+}
 
 function cacheColumns(width: number, _: unknown, state: ScreenState, theme: Theme): PanelColumn<CacheKeyView>[] {
   const copyColumn = ({ id }: NodeView): PanelColumn<CacheKeyView> => ({

@@ -21,6 +21,10 @@ const durability = z
   .enum(['quorum', 'memory'])
   .default('quorum')
   .describe('Responds once the write is on the disks of a majority, or in the memory of two nodes.');
+const evictable = z
+  .boolean()
+  .exactOptional()
+  .describe('Lets the cluster delete the key, least recently used first, once evictable keys exceed their budget.');
 const KEY = { path: '/keys/{key}', headers: CONDITION_HEADERS };
 
 export const KEY_ROUTES = [
@@ -49,7 +53,11 @@ export const KEY_ROUTES = [
     id: 'putKey',
     method: 'PUT',
     summary: 'Set a key to JSON, a string or bytes',
-    query: { expire_ms: integer('The time until the key expires. 0 means no expiry.').default(0), durability },
+    query: {
+      expire_ms: integer('The time until the key expires. 0 means no expiry.').default(0),
+      durability,
+      evictable,
+    },
     takes: 'value',
     result: VERSIONED,
     async run(call) {
@@ -97,6 +105,7 @@ export const KEY_ROUTES = [
         0,
       ),
       durability,
+      evictable,
     },
     example: { by: 1 },
     result: z.object({ value: z.int(), ttl_ms: integer('The time until the key expires, or null.').nullable() }),

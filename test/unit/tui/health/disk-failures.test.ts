@@ -39,6 +39,12 @@ describe('cluster status with a disk that completes no writes', () => {
     expect(computeTolerance(statusWith({ n3: { space: 'low' } })).node_failures_left).to.equal(1);
   });
 
+  it('reports that queues keep working if a node refuses only keys and files', () => {
+    expect(describeProblems(statusWith({ n3: { space: 'low', refused: ['keys', 'files'] } }))).to.deep.equal([
+      'the disk of n3 is nearly full, so the node refuses new keys and files; queues and locks keep working',
+    ]);
+  });
+
   it('reports dropped history and stopped deliveries', () => {
     expect(describeProblems(statusWith({ n1: { pressure: { stopped: ['s0'], dropped: 7 } } }))).to.deep.equal([
       'n1 has dropped job history so that jobs can finish (completed jobs, events and logs: 7)',

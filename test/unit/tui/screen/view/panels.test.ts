@@ -16,10 +16,10 @@ const changes = [...'abcde'].map(
 );
 const cache = { modified: 5, exclusive: 0, shared: 0, invalid: 0, hits: 0, misses: 0, changes };
 
-async function render(columns: number, rows: number): Promise<string> {
+async function render(columns: number, rows: number, state = {}): Promise<string> {
   const screen = new RenderedScreen({ columns, rows }).observe(...healthyEvents());
   for (const node of ['n1', 'n2', 'n3'])
-    screen.observe({ kind: 'status', node, whole: false, state: { locks, cache } });
+    screen.observe({ kind: 'status', node, whole: false, state: { locks, cache, ...state } });
   return await screen.text().finally(() => screen.close());
 }
 
@@ -34,6 +34,19 @@ describe('the panels of the home screen', () => {
         .to.match(lockRow)
         .and.match(/3 more: F4.*2 more: F5/);
       expect(text).to.contain('a:Xk3f***').and.not.contain('Xk3fQ');
+    });
+
+  for (const [columns, rows] of [
+    [70, 20],
+    [80, 24],
+    [120, 40],
+  ] as const)
+    it(`show the use, budget and evictions of evictable keys at ${columns}x${rows}`, async () => {
+      const evictable = { keys: 9, keys_max: 100, bytes: 12_300_000, bytes_max: 45_600_000, evictions: 789 };
+      for (const state of [{ evictable }, { evictable, cache: { ...cache, changes: [] } }])
+        expect(await render(columns, rows, state))
+          .to.contain('12.3 MB of 45.6 MB')
+          .and.contain('789 evicted');
     });
 
   it('count the entries that a one-line summary omits', async () => {
