@@ -375,7 +375,9 @@ export class Subsystems {
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
       describePlacement: (name) => buildRingReport(groups.clusterMap, name),
       handleCache: (command, argument, deadline_ms, done) =>
-        this.cache.runAdminRequest(command, argument, deadline_ms, done),
+        this.cache.runAdminRequest(command, argument, deadline_ms, (value) =>
+          done(command === 'cache' ? { ...(value as object), evictable: this.evictor.state } : value),
+        ),
       // Wait until earlier file commits are applied on this node. Without a leader, the request uses the local state.
       handleFiles: (command, argument, done) =>
         groups.coordination.confirmRead(now() + READ_INDEX_WAIT_MS_MAX, () =>
