@@ -60,6 +60,7 @@ import { UNIQUE_JOB_MUTATIONS } from './definitions/unique-jobs.js';
 import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
 import { WATCH_MUTATIONS } from './definitions/watches.js';
 import { WORKER_HANDLE_MUTATIONS } from './definitions/worker-handle.js';
+import { WEB_CACHE_MUTATIONS } from './definitions/web-cache.js';
 import type { Mutation } from './mutation.js';
 
 export const MUTATIONS: readonly Mutation[] = [
@@ -100,5 +101,6 @@ export const MUTATIONS: readonly Mutation[] = [
   ...FILE_MUTATIONS,
   ...HEALTH_MUTATIONS,
   ...OVERLOAD_MUTATIONS,
+  ...WEB_CACHE_MUTATIONS,
   ...QUEUE_SHARE_MUTATIONS,
 ];

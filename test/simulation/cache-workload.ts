@@ -39,7 +39,7 @@ const POLL_INTERVAL_MS = 100;
  */
 const ALLOWED_CACHE_ERRORS: ReadonlySet<string> = new Set(['UNKNOWN_NODE', 'UNKNOWN_COMMAND']);
 
-const ABSENT_KEY: VersionedValue = { value: null, version: 0 };
+export const ABSENT_KEY: VersionedValue = { value: null, version: 0 };
 
 interface CacheCallSettings {
   readonly timeout_ms: number;
@@ -55,6 +55,7 @@ export class CacheWorkload implements ClientWorkload {
   readonly #recorder = new HistoryRecorder<VersionedKeyInput, VersionedValue>();
   /** The last value and version that any client received, by key. */
   readonly #lastVersionByKey = new Map<string, VersionedValue>();
+  readonly #evictableValues = new Set<string | null>();
   #writeCount = 0;
   #actionCount = 0;
   /** Writes that were acknowledged from memory, before they reached the Raft log. */
@@ -70,11 +71,11 @@ export class CacheWorkload implements ClientWorkload {
   readonly #lossCountByNode = new WeakMap<Node, number>();
   readonly #dataLossEvents: { readonly moment: HistoryPoint; readonly applied: ReadonlyMap<string, number> }[] = [];
 
-  constructor(cluster: SimulatedCluster, config: SeedConfig, dice: Dice) {
+  constructor(cluster: SimulatedCluster, config: SeedConfig, dice: Dice, calls = new CallChecker(cluster)) {
     this.#cluster = cluster;
     this.#config = config;
     this.#dice = dice;
-    this.calls = new CallChecker(cluster);
+    this.calls = calls;
   }
 
   runRandomAction(client: Cluster): Promise<unknown> {
@@ -136,10 +137,20 @@ export class CacheWorkload implements ClientWorkload {
     const history = [...this.#recorder.history()];
     for (const group of this.#cluster.groups.slice(1))
       for (const loss of findCacheLosses(group, this.#cluster.raftChecker.entries(group)))
-        history.push(this.#lossToOperation(group, loss));
+        if (this.#config.caches.keys.includes(loss.key)) history.push(this.#lossToOperation(group, loss));
     history.sort((a, b) => a.called - b.called);
     const { verdict, explanation } = checkLinearizable(versionedKeyModel, history);
     if (verdict !== 'ok') throw new InvariantViolation(`Linearizable: ${explanation}`);
+  }
+
+  /** Returns the node that a call names, or '' for none. */
+  protected pickNode(): string {
+    return this.#dice.pick(['', ...this.#cluster.ids]);
+  }
+
+  /** Decides whether the client's next value is evictable. */
+  protected pickEvictable(_client: Cluster): boolean {
+    return false;
   }
 
   /**
@@ -193,19 +204,19 @@ export class CacheWorkload implements ClientWorkload {
   #readFromRandomCache(client: Cluster, key: string, settings: CacheCallSettings): Promise<string> {
     const dice = this.#dice;
     if (dice.happens(0.4)) return this.#readFromNearCache(client, key, settings);
-    return this.#readFromNode(client, key, settings.mustSucceed ? '' : dice.pick(['', ...this.#cluster.ids]), settings);
+    return this.#readFromNode(client, key, settings.mustSucceed ? '' : this.pickNode(), settings);
   }
 
   #readFromNode(client: Cluster, key: string, node: string, settings: CacheCallSettings): Promise<string> {
     const cache = client.cache<string>();
-    return this.#runCheckedCall(client, key, { op: 'read' }, settings, node, async (options) => {
+    return this.runCheckedCall(client, key, { op: 'read' }, settings, node, async (options) => {
       return this.#recordVersion(key, (await cache.entry(key, options)) ?? ABSENT_KEY);
     });
   }
 
   #readFromNearCache(client: Cluster, key: string, settings: CacheCallSettings): Promise<string> {
     const near = client.nearCache<string>({ lines: this.#config.caches.nearCacheLines_max });
-    return this.#runCheckedCall(client, key, { op: 'read' }, settings, 'itself', async (options) => {
+    return this.runCheckedCall(client, key, { op: 'read' }, settings, 'itself', async (options) => {
       const value = near.peek(key);
       if (value !== undefined) return { value, version: 0 };
       return this.#recordVersion(key, (await near.entry(key, options)) ?? ABSENT_KEY);
@@ -217,7 +228,7 @@ export class CacheWorkload implements ClientWorkload {
     // Only the node that received an in-memory write knows its outcome. If that node dies, even a long timeout does not
     // help, so calls that must succeed use the Raft log.
     if (settings.mustSucceed || dice.happens(QUORUM_WRITE_SHARE)) return this.#writeToLog(client, key, settings);
-    const node = dice.pick(['', ...this.#cluster.ids]);
+    const node = this.pickNode();
     // Two back-to-back writes can be reordered on their way to the backup replica.
     const writes = Array.from({ length: dice.happens(DOUBLE_WRITE_SHARE) ? 2 : 1 }, () =>
       this.#writeRandomChange(client, key, settings, node, {}),
@@ -241,12 +252,15 @@ export class CacheWorkload implements ClientWorkload {
     const value = dice.happens(0.15) ? null : `v${++this.#writeCount}`;
     const roll = dice.fraction();
     const { value: expected, version: at } = this.#lastVersionByKey.get(key) ?? ABSENT_KEY;
+    const isUpdate = roll >= 0.2 && roll < 0.4 && options.durability === 'quorum' && !settings.mustSucceed;
+    // An update keeps the mark of the value that it replaces.
+    const evictable = value !== null && (isUpdate ? this.#evictableValues.has(expected) : this.pickEvictable(client));
+    if (evictable) this.#evictableValues.add(value);
     const write = (callOptions: CallOptions) => {
-      const all = { ...callOptions, ...options };
+      const all = { ...callOptions, ...options, ...(evictable && { evictable }) };
       if (roll < 0.2 && value !== null) return cache.cas(key, expected ?? undefined, value, all);
       // `cache.update` would merge concurrent calls into one version, so the workload sends its command directly.
-      if (roll < 0.4 && value !== null && options.durability === 'quorum' && !settings.mustSucceed)
-        return updateInLog(client, key, value, expected === null ? 0 : at, callOptions);
+      if (isUpdate && value !== null) return updateInLog(client, key, value, expected === null ? 0 : at, callOptions);
       const condition = roll < 0.4 ? { ifVersion: expected === null ? 0 : at } : {};
       return value === null
         ? cache.delete(key, { ...all, ...condition })
@@ -256,7 +270,10 @@ export class CacheWorkload implements ClientWorkload {
     if (roll < 0.4)
       input = { op: 'cas', expected, value, ...((roll >= 0.2 || value === null) && expected !== null && { at }) };
     const calledAt = this.#recorder.moment(this.#cluster.time.now());
-    return this.#runCheckedCall(client, key, input, settings, node, async (callOptions) => {
+    // An eviction deletes this very value, at any later time or never. No other value may disappear.
+    if (evictable)
+      this.#recorder.recordUnknownSince(calledAt, 'eviction', key, { op: 'cas', expected: value, value: null });
+    return this.runCheckedCall(client, key, input, settings, node, async (callOptions) => {
       try {
         const { version, durability } = await write(callOptions);
         if (durability === 'memory') this.#memoryWrites.push({ key, version, calledAt });
@@ -269,7 +286,7 @@ export class CacheWorkload implements ClientWorkload {
     });
   }
 
-  #runCheckedCall(
+  protected runCheckedCall(
     client: Cluster,
     key: string,
     input: VersionedKeyInput,

@@ -18,6 +18,7 @@ import {
 import { MEMBERSHIP_FAULTS } from './membership-faults.js';
 import { SHUTDOWN_FAULTS } from './shutdown-faults.js';
 import { DISCARD_FAULTS, STORAGE_FAULTS } from './storage-faults.js';
+import { UPGRADE_FAULTS } from './upgrade-faults.js';
 import { ZONE_FAULTS } from './zone-faults.js';
 
 /** Interval between checks of whether an isolated leader has a successor, in ms. */
@@ -287,6 +288,7 @@ export const CLUSTER_FAULTS = {
   ...SKEW_FAULTS,
   ...ZONE_FAULTS,
   ...DISCARD_FAULTS,
+  ...UPGRADE_FAULTS,
 };
 
 export type FaultName = keyof typeof CLUSTER_FAULTS;

@@ -51,7 +51,7 @@ export function asOlderRelease(network: Network, entriesVersion: number): Networ
     };
   };
   const wrapHandlers = (handlers: SocketHandlers): SocketHandlers => {
-    const data = rewriteHandshake(upgradeFeature, (chunk) => handlers.data(chunk));
+    const data = joinFirstFrame(rewriteHandshake(upgradeFeature, (chunk) => handlers.data(chunk)));
     return {
       open: () => handlers.open(),
       data,
@@ -96,6 +96,18 @@ export function isRejectedByOlderRelease(message: WireMessage, entriesVersion: n
     });
     return newest > entriesVersion;
   });
+}
+
+/** Holds back received data until the first frame is complete, because the network can split a write. */
+function joinFirstFrame(forward: (data: Buffer) => void): (data: Buffer) => void {
+  let held: Buffer | null = Buffer.alloc(0);
+  return (chunk) => {
+    if (held === null) return forward(chunk);
+    const data = Buffer.concat([held, chunk]);
+    const isComplete = data.length >= LENGTH_PREFIX_BYTES && data.length >= LENGTH_PREFIX_BYTES + data.readUInt32BE(0);
+    held = isComplete ? null : data;
+    if (isComplete) forward(data);
+  };
 }
 
 /**

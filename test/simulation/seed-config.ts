@@ -51,8 +51,8 @@ export const FEATURE_NAMES = [
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 
 /**
- * No seed draws `small-disks` or `overload`. They run only with `--work` or `--each-work`, so that no seed changes its
- * workload.
+ * No seed draws `small-disks`, `overload` or `web-cache`. They run only with `--work` or `--each-work`, so that no seed
+ * changes its workload.
  */
 export const WORKLOAD_NAMES = [
   'queue',
@@ -63,6 +63,7 @@ export const WORKLOAD_NAMES = [
   ...FEATURE_NAMES,
   'small-disks',
   'overload',
+  'web-cache',
 ] as const;
 export type WorkloadName = (typeof WORKLOAD_NAMES)[number];
 
@@ -123,6 +124,8 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly wrongClockError_ms?: number;
   /** Settings of the `overload` workload. */
   readonly overload?: OverloadConfig;
+  /** The nodes that begin the `web-cache` workload with release 0.7.0. */
+  readonly olderNodes?: readonly string[];
 }
 
 /** The wall-clock settings of a seed. */

@@ -65,6 +65,8 @@ import {
   type WorkloadName,
 } from './seed-config.js';
 import { addSmallDisks, SmallDiskWorkload } from './small-disk-workload.js';
+import { addWebCache } from './web-cache/web-cache-config.js';
+import { WebCacheWorkload } from './web-cache/web-cache-workload.js';
 import { WorkerWorkload } from './worker-workload.js';
 import { type ClientWorkload, WorkloadRunner } from './workload-runner.js';
 import { drawZones } from './zone-faults.js';
@@ -113,6 +115,7 @@ const CLOCKS_SALT = 0xda7e;
 const COMPARISONS_SALT = 0xd19e57;
 const ZONES_SALT = 0x20e5;
 const OVERLOAD_SALT = 0x10ad;
+const WEB_CACHE_SALT = 0x3eb;
 const FEATURE_SALT = 0xfea7;
 const FEATURE_CONFIG_SALT = 0xfea75;
 
@@ -125,6 +128,7 @@ const WORKLOADS = {
   files: FileWorkload,
   'small-disks': SmallDiskWorkload,
   overload: OverloadWorkload,
+  'web-cache': WebCacheWorkload,
 };
 const FEATURE_WORKLOADS = {
   jobs: JobFeatureWorkload,
@@ -185,7 +189,7 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
   const config = { ...drawn, queues: drawQueues(dice(QUEUES_SALT)), ...drawCacheConfig(dice(CACHES_SALT)) };
   const workload = work ?? pickFeatureWorkload(dice(FEATURE_SALT)) ?? drawWorkload(dice(WORKLOAD_SALT), drawn.workload);
   const cacheFaults =
-    ['caches', 'watches', 'watched-caches', 'transactions'].includes(workload) && addCacheFaults(drawn);
+    ['caches', 'watches', 'watched-caches', 'transactions', 'web-cache'].includes(workload) && addCacheFaults(drawn);
   // With a short retention period for unused chunks, garbage collection runs while other files are being uploaded.
   const files = workload === 'files' && { files: { keep_ms: dice(FILES_SALT).pick([5000, 20_000, 3_600_000]) } };
   const withMembership = drawMembershipConfig(dice(MEMBERSHIP_SALT), { ...config, workload, ...cacheFaults, ...files });
@@ -198,6 +202,7 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
     : withClocks;
   const withZones = drawZones(dice(ZONES_SALT), withFeatures);
   if (workload === 'overload') return addOverload(dice(OVERLOAD_SALT), withZones);
+  if (workload === 'web-cache') return addWebCache(dice(WEB_CACHE_SALT), withZones);
   return workload === 'small-disks' ? addSmallDisks(withZones) : withZones;
 }
 

@@ -5,13 +5,16 @@ import { runSeeds, type SeedOutcome, type SeedRequest } from './seed-pool.js';
 import { generateSeedConfig } from './seed-run.js';
 import { isResponsive } from './seed-search.js';
 import { DISCARD_FAULTS } from './storage-faults.js';
+import { UPGRADE_FAULTS } from './upgrade-faults.js';
 
 const CANDIDATE_SEEDS = 3000;
 const RUNS_MAX = 30;
 const SCHEDULED_FAULTS_MAX = 12;
 
-/** `small-disks.full.test.ts` covers the faults that only its workload has. */
-const FAULT_NAMES = Object.keys(CLUSTER_FAULTS).filter((name) => !(name in DISCARD_FAULTS)) as FaultName[];
+/** The tests of `small-disks` and `web-cache` cover the faults that only those workloads have. */
+const FAULT_NAMES = Object.keys(CLUSTER_FAULTS).filter(
+  (name) => !(name in DISCARD_FAULTS || name in UPGRADE_FAULTS),
+) as FaultName[];
 
 const findMissingFaults = (outcomes: readonly SeedOutcome[]) =>
   FAULT_NAMES.filter((name) => !outcomes.some((outcome) => !outcome.void && outcome.faults.has(name)));

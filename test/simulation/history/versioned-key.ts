@@ -22,6 +22,9 @@ export type VersionedKeyInput =
    */
   | { readonly op: 'reset'; readonly value: RegisterValue; readonly former: number; readonly version: number };
 
+/** The value of a read that reveals only that the key exists. */
+export const ANY_VALUE = '*';
+
 const CONTRADICTIONS_SHOWN_MAX = 5;
 
 type VersionedKeyModel = SequentialModel<VersionedValue, VersionedKeyInput, VersionedValue>;
@@ -101,6 +104,7 @@ function applyInput(state: VersionedValue, input: VersionedKeyInput): VersionedV
 }
 
 function matchesOutput(state: VersionedValue, { value, version }: VersionedValue): boolean {
+  if (value === ANY_VALUE) return state.value !== null;
   return state.value === value && (version === 0 || state.version === version);
 }
 
