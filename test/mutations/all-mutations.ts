@@ -27,6 +27,7 @@ import { CACHE_MUTATIONS } from './definitions/cache.js';
 import { CACHE_HOME_MUTATIONS } from './definitions/cache-homes.js';
 import { CACHE_LOOKUP_MUTATIONS } from './definitions/cache-lookups.js';
 import { CACHE_SHARED_ENTRY_MUTATIONS } from './definitions/cache-shared-entries.js';
+import { EVICTION_MUTATIONS } from './definitions/evictions.js';
 import { CALL_MUTATIONS } from './definitions/calls.js';
 import { CHECKPOINT_MUTATIONS } from './definitions/checkpoints.js';
 import { CLIENT_MUTATIONS } from './definitions/client.js';
@@ -87,6 +88,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...SCHEDULE_MUTATIONS,
   ...DETERMINISM_MUTATIONS,
   ...CACHE_MUTATIONS,
+  ...EVICTION_MUTATIONS,
   ...CACHE_HOME_MUTATIONS,
   ...CACHE_LOOKUP_MUTATIONS,
   ...CACHE_SHARED_ENTRY_MUTATIONS,

@@ -12,7 +12,7 @@ import { ReadRecency } from './read-recency.js';
 /** A key is stored with its value, in its own row, in this order and in the expiry index. */
 const KEY_COPIES = 4;
 /** The approximate disk space of a key's rows, excluding the key and the value. */
-export const EVICTABLE_KEY_OVERHEAD_BYTES = 200;
+const EVICTABLE_KEY_OVERHEAD_BYTES = 200;
 
 export interface RankedKey {
   readonly key: string;

@@ -3,7 +3,7 @@
  * measured in ranks of the `EvictionOrder`. It differs between replicas, so applying an entry must not depend on it.
  */
 
-export const REMEMBERED_READS_MAX = 2 ** 17;
+const REMEMBERED_READS_MAX = 2 ** 17;
 
 export class ReadRecency {
   readonly #hashes = new Uint32Array(REMEMBERED_READS_MAX);

@@ -48,7 +48,7 @@ export interface SetOptions extends WriteOptions {
 export interface GetOrSetOptions extends Omit<WriteOptions, 'ifVersion'> {
   /** If the call stores a value: the time until the key expires, in milliseconds. Default: 0 (no expiry). */
   readonly expire_ms?: number;
-  /** If the call creates the key: whether the cluster can delete the key to make room. Default: false. */
+  /** If the call stores a value: whether the cluster can delete the key to make room. Default: false. */
   readonly evictable?: boolean;
   /** The minimum durability. A loaded value is always stored with `quorum`. Default: `memory`. */
   readonly durability?: Durability;
@@ -73,6 +73,8 @@ export interface GetOrSetOptions extends Omit<WriteOptions, 'ifVersion'> {
 export interface IncrementOptions extends Omit<WriteOptions, 'ifVersion' | 'expire_ms' | 'evictable'> {
   /** If the call creates the key: the time until the key expires, in milliseconds. Default: 0 (no expiry). */
   readonly expire_ms?: number;
+  /** If the call creates the key: whether the cluster can delete the key to make room. Default: false. */
+  readonly evictable?: boolean;
 }
 
 /** A counter after an increment, returned by `cache.incrementWithTtl()`. */

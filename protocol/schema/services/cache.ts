@@ -27,7 +27,7 @@ const limits = {
   ),
   cache_keys_max: scaledLimit(
     250_000,
-    'Keys in a shard that have a value or are held by a cache. At the limit: `KEY_LIMIT`.',
+    'Keys in a shard that have a value or are held by a cache. At the limit: `KEY_LIMIT`. The keys of BullMQ queues can exceed it by an eighth.',
   ),
   cache_holds_max: limit(
     500_000,

@@ -82,6 +82,8 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'disk_space',
       'disk_available_bytes',
       'disk_reserve_bytes',
+      'evictable_budget_keys',
+      'evictable_budget_bytes',
       'member_up',
       'member_received_bytes_total',
       'member_received_frames_total',
