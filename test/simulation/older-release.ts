@@ -19,6 +19,7 @@ const MIN_VERSION_BY_MESSAGE: Readonly<Record<string, number>> = {
   record: 2,
   clock_ask: 3,
   pressure: 6,
+  key_pressure: 8,
   behind: 3,
   stopping: 3,
   replica_stopped: 4,
