@@ -61,6 +61,7 @@ export class ClientConnection implements Requester {
   readonly #runningBytesByRequest = new Map<number, number>();
   #isClosed = false;
   #inFlightRequests = 0;
+  readonly #unansweredCacheWrites = new Set<number>();
   #isAtRequestLimit = false;
   readonly #largeResponses: LargeResponses;
   /** Request traces by correlation number. Allocated lazily, because few connections trace requests. */
@@ -169,6 +170,19 @@ export class ClientConnection implements Requester {
     this.#session = session;
   }
 
+  noteCacheWrite(correlation: number): void {
+    this.#unansweredCacheWrites.add(correlation);
+  }
+
+  /**
+   * A closing connection discards its input. If every cache write so far has its response, the client can therefore
+   * send its remaining writes to another node.
+   */
+  endForShutdown(node: string): void {
+    if (this.#unansweredCacheWrites.size > 0) this.connection.end();
+    else this.connection.refuse('STOPPING', `${node} is stopping`, { cache_writes_answered: true });
+  }
+
   onKeepalive(): void {
     this.#hasPaused = this.budget.isExhausted;
   }
@@ -199,7 +213,10 @@ export class ClientConnection implements Requester {
     this.#inFlightRequests--;
     if (this.#share !== undefined && !this.#isClosed)
       this.#releaseShare('correlation' in message ? message.correlation : 0);
-    if ('correlation' in message) this.budget.release(message.correlation);
+    if ('correlation' in message) {
+      this.budget.release(message.correlation);
+      this.#unansweredCacheWrites.delete(message.correlation);
+    }
     const fits =
       message.kind !== 'reply' || this.connection.pendingBytes + message.result.length <= QUEUED_RESULT_BYTES_MAX;
     const isWanted =

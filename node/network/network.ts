@@ -181,7 +181,7 @@ export class NodeNetwork {
     this.#shardCountTimer?.cancel();
     this.#idleTimeout.stop();
     this.peers.stop();
-    for (const client of this.clients.all()) client.connection.end();
+    for (const client of this.clients.all()) client.endForShutdown(this.#options.id);
     this.proxy.close();
     if (this.#listener === null) done();
     else this.#listener.close(done);

@@ -256,7 +256,10 @@ export class Node {
     // A pong is not a request, so it gets no response.
     if (message.kind === 'pong' || this.#subsystems.isHalted) return;
     // Only cache writes delay a shutdown, because clients retry all other requests on another node.
-    if (message.kind === 'cache_write') this.#lastCacheWriteAt = this.#subsystems.now();
+    if (message.kind === 'cache_write') {
+      this.#lastCacheWriteAt = this.#subsystems.now();
+      client.noteCacheWrite(message.correlation);
+    }
     serveRequest(this.#requestContext, client, message);
     if (message.kind === 'cache_read') this.#subsystems.loop.wakeForResponses();
     else if (message.kind === 'command' || message.kind === 'cache_write') this.#subsystems.loop.wakeForReplication();

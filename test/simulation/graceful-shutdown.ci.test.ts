@@ -97,6 +97,38 @@ describe('graceful shutdown of a node', () => {
     expect(written).to.be.above(100);
   });
 
+  it('sends a cache write to another node if it crosses the close of its connection', async () => {
+    await setUp();
+    const keys = [...'abcdefghijkl'];
+    const incrementAll = () => Promise.all(keys.map((key) => client.cache().increment(key)));
+    await makeLeader(cluster, 'n1', 's0');
+    await cluster.result(incrementAll());
+    // The client's next writes are lost, and it learns of the shutdown only after sending them.
+    cluster.network.block('a', 'n1');
+    const increments = incrementAll();
+    await cluster.advance(5);
+    await stopAndWait('n1');
+    cluster.network.unblock('a', 'n1');
+    expect(await cluster.result(increments)).to.deep.equal(keys.map(() => 2));
+  });
+
+  it('does not resend a cache write that a node has received but not answered before it closes', async () => {
+    await setUp();
+    await makeLeader(cluster, 'n1', client.groupOf('count'));
+    await cluster.advance(500);
+    await cluster.result(client.cache().increment('count'));
+    // The backup replica gets the next write, but n1 gets no confirmation.
+    for (const id of ['n2', 'n3']) cluster.network.block(id, 'n1');
+    const outcome = client
+      .cache()
+      .increment('count', 1, { timeout_ms: 20_000 })
+      .catch((error: unknown) => error);
+    await cluster.advance(5);
+    cluster.node('n1').halt(() => {});
+    expect(await cluster.result(outcome)).to.include({ code: 'TIMEOUT', definite: false });
+    expect(await cluster.result(client.cache().get('count'))).to.equal(2);
+  });
+
   it('responds with STOPPING to reads and commands while it shuts down', async () => {
     await setUp();
     const rawClient = await new RawClient(cluster, 'n1').waitUntilConnected();

@@ -271,11 +271,13 @@ export class Query implements HeapTimer, LinkRequest {
     }
   }
 
-  onLost(_link: Link, flushCount: number): void {
+  onLost(link: Link, flushCount: number): void {
     this.#correlation = 0;
     this.#spec.tracer?.recordLoss(this.#hop);
     // A request that was never flushed to the socket cannot have run, so it is safe to send it to another node.
-    if (flushCount !== this.#flushCountAtSend) this.#isInDoubt = true;
+    // The same holds for a cache write if the node has closed the connection after answering all that it received.
+    const wasDiscarded = this.isAtMostOnce && link.lastFailure?.error?.details['cache_writes_answered'] === true;
+    if (flushCount !== this.#flushCountAtSend && !wasDiscarded) this.#isInDoubt = true;
     const { hasEffect, node } = this.#spec;
     if (hasEffect && node !== '' && !this.isAtMostOnce)
       this.#fail(new ConcordError('UNREACHABLE', `lost the connection to ${node}`));

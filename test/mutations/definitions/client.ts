@@ -244,6 +244,26 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
+    name: 'discarded-cache-write-not-resent',
+    description: 'A cache write fails although the stopping node has reported that it never began the write.',
+    source: 'analysis of Concord',
+    edits: [{ file: 'protocol/client/session/query.ts', before: ' && !wasDiscarded', after: '' }],
+    caughtBy: {
+      file: 'test/simulation/graceful-shutdown.ci.test.ts',
+      title: 'sends a cache write to another node if it crosses the close of its connection',
+    },
+  },
+  {
+    name: 'unanswered-cache-write-resent',
+    description: 'A stopping node lets its client resend a cache write that has taken effect.',
+    source: 'analysis of Concord',
+    edits: [{ file: 'node/network/clients.ts', before: 'this.#unansweredCacheWrites.size > 0', after: 'false' }],
+    caughtBy: {
+      file: 'test/simulation/graceful-shutdown.ci.test.ts',
+      title: 'does not resend a cache write that a node has received but not answered before it closes',
+    },
+  },
+  {
     name: 'legacy-confirmation-not-flushed',
     description:
       'During a rolling upgrade, a delivery confirmation waits for the end of the loop iteration, which a handler can block.',
