@@ -151,15 +151,14 @@ describe('getOrSet()', () => {
     expect([...outcomesOf(second, third), await stored()]).to.deep.equal(['CANCELLED', 'v', 'v']);
   });
 
-  it('leaves no lease behind if a call is cancelled at any moment', async () => {
-    for (let ms = 0; ms < 30; ms++) {
-      const abort = new AbortController();
-      const call = new LoadCall(a, { signal: abort.signal });
-      await cluster.advance(ms);
-      abort.abort();
-      await cluster.advance(SETTLE_MS);
-      expect([call.outcome, loadCount()]).to.deep.equal(['CANCELLED', 0]);
-    }
+  it('gives up a lease that arrives after a cancellation', async () => {
+    await makeLeader(cluster, 'n1', 's0');
+    const abort = new AbortController();
+    const call = new LoadCall(a, { signal: abort.signal });
+    await cluster.until(() => loadCount() === 1, 10 * SETTLE_MS);
+    abort.abort();
+    await cluster.advance(SETTLE_MS);
+    expect([call.outcome, call.signal, loadCount()]).to.deep.equal(['CANCELLED', undefined, 0]);
   });
 
   it('fails concurrent calls after three failed loads, each in the async context of its own call', async () => {

@@ -99,6 +99,6 @@ export const LOAD_MUTATIONS: readonly Mutation[] = [
     description: 'A load lease that arrives after a cancellation blocks other clients.',
     source: 'analysis of Concord',
     edits: [{ file: CLIENT_FILE, before: '{ onLateResult }', after: '{}' }],
-    caughtBy: { file: SIMULATION_TEST, title: 'cancelled at any moment' },
+    caughtBy: { file: SIMULATION_TEST, title: 'after a cancellation' },
   },
 ];
