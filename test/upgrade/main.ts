@@ -15,6 +15,7 @@ import { buildRelease } from '../support/released/build-release.js';
 import { print, verify } from '../support/report.js';
 import { until } from '../support/until.js';
 import { BasicLoad } from './basic-load.js';
+import { CacheLoad } from './cache-load.js';
 import { CallTimer } from './call-timer.js';
 import { JobLoad } from './job-load.js';
 import { checkLaggingFollowers } from './lagging-follower.js';
@@ -36,6 +37,8 @@ const OLDEST_RELEASE_WITH_SAME_FORMATS = '0.8.0';
 
 /** The oldest release next to which a follower discards its state to make space for a snapshot. */
 const OLDEST_RELEASE_FOR_DISCARDS = '0.4.0';
+/** The oldest release whose clients and nodes share keys with those of this release in the test. */
+const OLDEST_RELEASE_FOR_CACHE_LOAD = '0.7.0';
 
 function isAtLeast(release: string, oldest: string): boolean {
   const { version } = JSON.parse(readFileSync(join(release, 'package.json'), 'utf8')) as { version: string };
@@ -55,6 +58,9 @@ async function testUpgradeFrom(release: string): Promise<void> {
   const timer = new CallTimer();
   const basicLoad = new BasicLoad([oldClient, newClient], timer);
   const jobs = JobLoad.isSupportedBy(oldClient) ? new JobLoad(oldClient, [oldClient, newClient], timer) : null;
+  const cacheLoad = isAtLeast(release, OLDEST_RELEASE_FOR_CACHE_LOAD)
+    ? new CacheLoad(oldClient, newClient, timer)
+    : null;
   await jobs?.start();
   await sleep(UPGRADE_STEP_MS);
 
@@ -82,11 +88,12 @@ async function testUpgradeFrom(release: string): Promise<void> {
   for (const id of ['n2', 'n1']) await replaceNode(id, false);
   for (const id of NODE_IDS) await replaceNode(id, true);
   const jobChecks = (await jobs?.stop()) ?? [];
+  const cacheChecks = (await cacheLoad?.stop()) ?? [];
   const { failures, missing, duplicated } = await basicLoad.stop();
   print(`  the slowest of ${timer.count} calls took ${timer.slowestCall}`);
   verify(failures.length === 0, `no enqueue, dequeue or lock call failed ${failures.slice(0, 3)}`);
   verify(missing === 0 && duplicated === 0, 'each message was dequeued exactly once');
-  for (const [holds, statement] of jobChecks) verify(holds, statement);
+  for (const [holds, statement] of [...jobChecks, ...cacheChecks]) verify(holds, statement);
   for await (const [holds, statement] of checkMixedBackends(release, oldClient, newClient)) verify(holds, statement);
 
   // By now the cluster has stored data in the newest formats of this release.
