@@ -6,6 +6,8 @@ import { entryVersionOf, findOutdatedMember, type VersionSources } from './entry
 
 /** Maximum number of other members' versions in one `hello`: the first release accepts only 64 features. */
 const RELAYED_VERSIONS_MAX = 56;
+/** A `welcome` for a client has the same limit, and more features of other kinds. */
+const CLIENT_VERSIONS_MAX = 32;
 
 /**
  * `start`: the sender's current boot ID. `met`: the receiver's latest boot ID that the sender has seen. `election_ms`:
@@ -57,12 +59,14 @@ export class MemberFeatures {
       .concat(relayed.slice(0, RELAYED_VERSIONS_MAX));
   }
 
-  /** Lists this node's version and those of older peers. A peer that is down could return with any version. */
+  /** Lists this node's version and those of the oldest peers. A peer that is down could return with any version. */
   versionsForClients(connectedPeers: readonly string[]): string[] {
+    const versionOf = (id: string) => this.#announcedVersions.get(id) ?? 1;
     const older = connectedPeers
       .filter((id) => !this.supports(id, NEWEST_ENTRY_VERSION))
-      .map((id) => `entries_of_${id}:${this.#announcedVersions.get(id) ?? 1}`);
-    return [`entries:${NEWEST_ENTRY_VERSION}`, ...older.slice(0, RELAYED_VERSIONS_MAX)];
+      .sort((a, b) => versionOf(a) - versionOf(b))
+      .map((id) => `entries_of_${id}:${versionOf(id)}`);
+    return [`entries:${NEWEST_ENTRY_VERSION}`, ...older.slice(0, CLIENT_VERSIONS_MAX)];
   }
 
   record(peer: string, features: readonly string[]): void {

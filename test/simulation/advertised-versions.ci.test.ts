@@ -1,10 +1,12 @@
 /** Tests the entry versions that a node states to clients, from which a gateway decides whether it can start. */
 import { expect } from 'chai';
+import { MemberFeatures } from '../../node/network/features.js';
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
+import { LIMITS } from '../../protocol/limits.js';
 import { dial } from '../../protocol/wire/connection.js';
 import { VERSIONS_HELLO } from '../../tui/tools/gateway/node-versions.js';
 import { SimulatedCluster } from './cluster.js';
-import { makeLeader } from './scenario-helpers.js';
+import { makeLeader, startCluster } from './scenario-helpers.js';
 
 describe('the entry versions in the welcome of a node', () => {
   it('include that of an older member only while the member is connected', async () => {
@@ -31,5 +33,21 @@ describe('the entry versions in the welcome of a node', () => {
     cluster.kill('n3');
     await cluster.advance(1000);
     expect(await askN1()).to.deep.equal([`entries:${NEWEST_ENTRY_VERSION}`]);
+  });
+
+  it('fit into the welcome during the upgrade of the largest cluster, and include the oldest', async () => {
+    const features = new MemberFeatures(() => expect.fail('the identity is not needed'), 1000);
+    const peers = Array.from({ length: LIMITS.members_max - 1 }, (_, i) => `p${i}`);
+    for (const peer of peers) features.record(peer, [peer === peers.at(-1) ? 'entries:6' : 'entries:7']);
+    const versions = features.versionsForClients(peers);
+    const cluster = await startCluster();
+    const { versionsForClients } = MemberFeatures.prototype;
+    MemberFeatures.prototype.versionsForClients = () => versions;
+    try {
+      await cluster.result(cluster.client('app'));
+    } finally {
+      MemberFeatures.prototype.versionsForClients = versionsForClients;
+    }
+    expect(versions).to.include(`entries_of_${peers.at(-1)}:6`);
   });
 });
