@@ -16,6 +16,10 @@ const MOVE_POLL_MS = 100;
 const TRANSFER_INTERVAL_MS = 250;
 /** A new leader keeps its shard for at least this long, because it is busy right after an election. */
 const LEADER_TENURE_MS_MIN = 2000;
+/** A member with more outages in a row is flapping. The start of this node counts as an outage of its peers. */
+const OUTAGES_MAX = 3;
+/** A member's outages are forgotten once it has been able to lead for this long. */
+const STABLE_MS = 30_000;
 
 export interface ShardMoverHost {
   readonly self: NodeId;
@@ -38,6 +42,7 @@ export class ShardMover {
   readonly #mapRefreshTermByShard = new Map<GroupId, number>();
   /** Members that could not lead, and have not regained their share. Until then, they are the home of too few keys. */
   readonly #returningMembers = new Set<NodeId>();
+  readonly #outagesByMember = new Map<NodeId, { readonly count: number; readonly lastSeenAt: number }>();
   #isRefreshing = false;
   #nextCheckAt = Number.NEGATIVE_INFINITY;
   #nextTransferAt = Number.NEGATIVE_INFINITY;
@@ -110,7 +115,7 @@ export class ShardMover {
     if (eligibleCount < members.length) this.#nextCheckAt = Math.min(this.#nextCheckAt, now + REPORT_RETRY_MS);
     const share = Math.floor(shards / Math.max(1, eligibleCount));
     for (const { id } of members)
-      if (!this.#host.canLead(id)) this.#returningMembers.add(id);
+      if (!this.#host.canLead(id)) this.#recordOutage(id, now);
       else if (this.#returningMembers.has(id) && this.#leadsShare(map, id, share)) this.#returningMembers.delete(id);
     if (led.length <= share) return;
     const leadsTooMany = led.length > shardsPerLeaderMax(shards, eligibleCount);
@@ -126,10 +131,24 @@ export class ShardMover {
     this.#nextCheckAt = Math.min(this.#nextCheckAt, now + TRANSFER_INTERVAL_MS);
     if (now < this.#nextTransferAt) return;
     const tryTransfer = ({ replica, placement }: (typeof transferable)[number]) =>
+      // Each failure of a home blocks its cached keys for seconds.
+      (leadsTooMany || this.#countOutages(placement.leader, now) <= OUTAGES_MAX) &&
       this.#host.timeInRole(placement.group) >= LEADER_TENURE_MS_MIN &&
       replica.raft.canTransferQuickly(placement.leader, now) &&
       replica.raft.transferLeadership(placement.leader, now);
     if (transferable.some(tryTransfer)) this.#nextTransferAt = now + TRANSFER_INTERVAL_MS;
+  }
+
+  /** An outage lasts until the member has regained its share. */
+  #recordOutage(id: NodeId, now: number): void {
+    const count = this.#countOutages(id, now) + (this.#returningMembers.has(id) ? 0 : 1);
+    this.#outagesByMember.set(id, { count, lastSeenAt: now });
+    this.#returningMembers.add(id);
+  }
+
+  #countOutages(id: NodeId, now: number): number {
+    const outages = this.#outagesByMember.get(id);
+    return outages !== undefined && now < outages.lastSeenAt + STABLE_MS ? outages.count : 0;
   }
 
   /** This node knows only the leaders of its own shards, of which fewer than `share` may prefer the member. */

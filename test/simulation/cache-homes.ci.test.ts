@@ -55,6 +55,27 @@ describe('the home nodes of keys', () => {
     await expectHomesAtLeaders();
   });
 
+  it('return to a node that keeps crashing only after it has been stable', async () => {
+    const ledAfterRestart: boolean[] = [];
+    for (let i = 0; i < 4; i++) {
+      cluster.kill('n3');
+      await cluster.advance(2000);
+      cluster.start('n3');
+      await cluster.advance(3000);
+      ledAfterRestart.push(leaders().includes('n3'));
+    }
+    expect([ledAfterRestart[0], ledAfterRestart.at(-1)]).to.deep.equal([true, false]);
+    await cluster.until(() => leaders().includes('n3'), 4 * STEP_TIMEOUT_MS);
+  });
+
+  it('take over the reads in flight to a frozen node before its connection times out', async () => {
+    const client = clients[0] as Cluster;
+    const tag = KEYS[leaders().indexOf('n3')];
+    cluster.pause('n3');
+    await run(Promise.all([client.cache().get(`{${tag}}absent`), client.nearCache().get(`{${tag}}absent`)]));
+    expect(client.members.filter(({ connected }) => connected)).to.have.length(NODES.length);
+  });
+
   it('apply each write once during a rolling restart, and spread over all nodes after each restart', async () => {
     let isRunning = true;
     const counts = Promise.all(

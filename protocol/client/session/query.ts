@@ -186,18 +186,25 @@ export class Query implements HeapTimer, LinkRequest {
 
   /** Reconsiders where to send the query after a link or a leader has changed. */
   wake(): void {
-    const { group } = this.#spec;
     if (this.#correlation === 0) {
       this.#trySend();
       return;
     }
-    if (!this.#spec.needsLeader) return;
-    const leader = this.#queries.links.leaderLink(group);
-    if (leader === undefined || leader === this.#lastLink) return;
-    // The node that received the query is no longer the leader, and may never respond.
+    if (!this.#hasBetterLink()) return;
+    // The node that received the query is no longer the leader or the key's home, and may never respond.
     this.#abandonAttempt();
     this.#triedLinks.clear();
+    this.#leaderHint = '';
     this.#trySend();
+  }
+
+  #hasBetterLink(): boolean {
+    const { node, group, needsLeader, prefersLeader, route, hasEffect } = this.#spec;
+    const leader = needsLeader || prefersLeader ? this.#queries.links.leaderLink(group) : undefined;
+    if (needsLeader) return leader !== undefined && leader !== this.#lastLink;
+    if (hasEffect || node !== '') return false;
+    const best = route?.chooseLink(new Set(), this.#onDrain) ?? leader;
+    return best !== undefined && !this.#triedLinks.has(best);
   }
 
   abandon(reason: 'CANCELLED' | 'CLOSED'): void {

@@ -46,4 +46,24 @@ export const CACHE_HOME_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: 'node/placement/shard-mover.ts', before: ' || this.#returningMembers.has(leader)', after: '' }],
     caughtBy: { file: 'test/simulation/cache-homes.ci.test.ts', title: 'leave an isolated node' },
   },
+  {
+    name: 'flapping-node-regains-shards',
+    description: 'A node in a crash loop becomes a home after each start, so that each crash blocks cached keys.',
+    source: SOURCE,
+    edits: [{ file: 'node/placement/shard-mover.ts', before: ' <= OUTAGES_MAX', after: ' <= OUTAGES_MAX * 100' }],
+    caughtBy: { file: 'test/simulation/cache-homes.ci.test.ts', title: 'keeps crashing' },
+  },
+  {
+    name: 'read-stays-at-frozen-home',
+    description: 'A read waits for the connection to a frozen node to time out, although its key has a new home.',
+    source: SOURCE,
+    edits: [
+      {
+        file: 'protocol/client/session/query.ts',
+        before: "hasEffect || node !== ''",
+        after: "hasEffect || node === ''",
+      },
+    ],
+    caughtBy: { file: 'test/simulation/cache-homes.ci.test.ts', title: 'in flight to a frozen node' },
+  },
 ];
