@@ -1,7 +1,8 @@
 /** Tests graceful shutdown and rolling restarts under load, which clients must not notice. */
 import { expect } from 'chai';
+import { RULES_V7 } from '../../node/engine/rules.js';
 import type { Cluster } from '../../protocol/client/types.js';
-import type { SimulatedCluster } from './cluster.js';
+import { SimulatedCluster } from './cluster.js';
 import {
   drainQueue,
   EnqueueLoad,
@@ -50,7 +51,12 @@ describe('graceful shutdown of a node', () => {
   });
 
   it('transfers leadership in time even if it cannot relinquish all of its cache lines', async () => {
-    await setUp({ raft: { election_ms: 60_000, heartbeat_ms: 100 } });
+    cluster = new SimulatedCluster(1, { raft: { election_ms: 60_000, heartbeat_ms: 100 } });
+    // An older replica rules out `line.release`, so n1 must relinquish its lines in batches.
+    cluster.machine('n3').entriesVersion = RULES_V7;
+    cluster.start(...cluster.ids);
+    await makeLeader(cluster, 'n1', 'c', 's0');
+    client = await cluster.result(cluster.client('a'));
     const entries = Array.from({ length: 20_000 }, (_, i) => [`key-${i}`, i] as const);
     await cluster.result(client.cache().setMany(entries, { node: 'n1' }));
     await cluster.advance(5000);
