@@ -5,11 +5,11 @@
 import type { EvictableKeysState } from '../../protocol/schema/node-state.js';
 import type { FieldsOf } from '../../protocol/schema/operations.js';
 import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
-import type { ServiceCounts } from '../state-machine/create-machines.js';
 import type { Replica } from '../replicas/replica.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';
 import type { EvictionOrder } from '../services/cache/eviction-order.js';
 import type { LineArbiter } from '../services/cache/line-arbiter.js';
+import type { ServiceCounts } from '../state-machine/create-machines.js';
 import { type EvictionBudget, planEviction } from './eviction-plan.js';
 
 const CHECK_INTERVAL_MS = 50;
@@ -19,6 +19,8 @@ const ROOM_FRACTION = 1 / 2;
 const FOLLOWER_ROOM_FRACTION = 3 / 4;
 /** At this multiple of the budget, second chances no longer delay evictions. */
 const URGENT_RATIO = 5 / 4;
+/** The copies of idle near caches must not displace the keys in use, so they protect only this fraction of the keys. */
+const COPY_PROTECTED_FRACTION = 1 / 4;
 
 interface KeyEvictorGroups {
   readonly changeCount: number;
@@ -51,6 +53,8 @@ export class KeyEvictor {
   readonly #groupsInFlight = new Set<string>();
   /** For each shard that exceeds its budget, the number of keys that were spared since it has. */
   readonly #sparedByGroup = new Map<string, number>();
+  /** How many more keys their copies can protect in the current pass over a shard's keys, which ends at `endRank`. */
+  readonly #passByOrder = new WeakMap<EvictionOrder, { readonly endRank: number; protectable: number }>();
   #nextCheckAt = Number.NEGATIVE_INFINITY;
   #checkedChangeCount = -1;
   #isOverBudget = false;
@@ -118,11 +122,15 @@ export class KeyEvictor {
     this.#isOverBudget = true;
     if (this.#groupsInFlight.has(id) || order.firstDue() !== undefined) return;
     const ownSession = this.#host.cacheSession();
+    const pass = this.#passOf(order);
     const readAgeOf = (key: string) => {
       const line = arbiter.directory.lines.get(key);
       // This node cannot see the hits of other caches, so a shared copy there counts as a read of medium age.
       const isShared = line?.owner === 0 && line.holds.some(({ session }) => session !== ownSession);
-      return Math.min(order.readAgeOf(key), isShared ? order.size / 4 : Number.POSITIVE_INFINITY);
+      return Math.min(
+        order.readAgeOf(key),
+        isShared && pass.protectable-- > 0 ? order.size / 4 : Number.POSITIVE_INFINITY,
+      );
     };
     const sparedCount = this.#sparedByGroup.get(id) ?? 0;
     // If all keys are in use, further second chances would only reach the newest ones.
@@ -131,6 +139,14 @@ export class KeyEvictor {
     this.#sparedByGroup.set(id, sparedCount + plan.spared.length);
     this.#groupsInFlight.add(id);
     this.#host.evict(id, plan, () => this.#groupsInFlight.delete(id));
+  }
+
+  #passOf(order: EvictionOrder) {
+    const current = this.#passByOrder.get(order);
+    if (current !== undefined && order.lastRank < current.endRank) return current;
+    const pass = { endRank: order.lastRank + order.size, protectable: order.size * COPY_PROTECTED_FRACTION };
+    this.#passByOrder.set(order, pass);
+    return pass;
   }
 
   #byteBudget(usedBytes: number, isLeader: boolean): number {

@@ -1,15 +1,15 @@
 /** Tests which keys are evictable, and how nodes keep them within their budget. */
 import { expect } from 'chai';
 import { DEFAULT_CACHE_SETTINGS } from '../../node/cache/node-cache.js';
+import { RULES_V7 } from '../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { CACHE_LINE_LIMITS } from '../../node/services/cache/limits.js';
 import type { Cache, SetOptions } from '../../protocol/client/cache/types.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { collectKeys } from './cache-fixture.js';
-import { RULES_V7 } from '../../node/engine/rules.js';
-import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { SimulatedCluster } from './cluster.js';
 import type { SimulationOptions } from './nodes.js';
-import { expectFailure, STEP_TIMEOUT_MS, makeLeader } from './scenario-helpers.js';
+import { expectFailure, makeLeader, STEP_TIMEOUT_MS } from './scenario-helpers.js';
 
 const evictable = true;
 const PAGE = Buffer.alloc(10_000);
@@ -105,6 +105,14 @@ describe('evictable keys', () => {
     cluster.kill('n2');
     expect((await cluster.result(cache.getMany(['permanent', 'page']))).size).to.equal(2);
     expect(await evictAll()).to.deep.equal(['permanent']);
+  });
+
+  it('do not stay for ever because an idle near cache has their copies', async () => {
+    await start(SMALL_BUDGET);
+    for (let i = 0; i < 9; i++)
+      await cluster.result(client.nearCache().getOrSet(`idle${i}`, () => PAGE, { evictable }));
+    const keys = await writePages(100);
+    expect(keys.filter((key) => key.startsWith('idle')).length).to.be.at.most(6);
   });
 
   it('are deleted for near caches and watchers', async () => {
