@@ -63,3 +63,7 @@ cache_lines: 50000
 # Maximum size of the keys and values in each node's cache, in bytes. Range: 1048576 to 68719476736. Default: 67108864
 # (64 MiB), or less under a memory limit. Beyond that, the least recently used keys are evicted.
 #cache_bytes: 67108864
+
+# Maximum size of the keys that were written as evictable, in bytes per node. Range: 1048576 to 1099511627776. Default:
+# 1073741824 (1 GiB), or less on a small disk. Beyond that, the least recently used of those keys are deleted.
+#evictable_bytes: 1073741824

@@ -43,6 +43,8 @@ export interface LocalNodeSettings {
   /** Maximum number of keys in a node's cache. `cache_bytes` limits their total size. */
   readonly cache_lines: number | null;
   readonly cache_bytes: number | null;
+  /** Maximum total size of the evictable keys on a node. */
+  readonly evictable_bytes: number | null;
   /** The replication factor with which a new cluster starts. Default: 3. */
   readonly replicas?: number | undefined;
   /** Number of shards of a temporary cluster. Default: that of the node setting `shards`. */
@@ -83,6 +85,7 @@ const configSchema = z.strictObject({
   cache_flush_ms: nullByDefault(quantitySchema('ms', 10, 60_000)),
   cache_lines: nullByDefault(integerSchema(1, 10_000_000, 'expected a number of keys from 1 to 10000000')),
   cache_bytes: nullByDefault(quantitySchema('bytes', 1 << 20, 2 ** 36)),
+  evictable_bytes: nullByDefault(quantitySchema('bytes', 1 << 20, 2 ** 40)),
   replicas: integerSchema(1, REPLICAS_MAX, REPLICAS_ERROR).optional(),
   zones: z
     .record(nameSchema, z.string({ error: ZONE_ERROR }).regex(ZONE_PATTERN, { error: ZONE_ERROR }), {

@@ -22,7 +22,14 @@ const TEMP_CLUSTER_DEFAULTS = {
   stop_grace_ms: 5000,
   /** No HTTP: the nodes' ports are random, so the ports at an offset from them may be in use. */
   http_offset: null,
-  settings: { memory_budget: null, log_budget: null, cache_flush_ms: 5000, cache_lines: null, cache_bytes: null },
+  settings: {
+    memory_budget: null,
+    log_budget: null,
+    cache_flush_ms: 5000,
+    cache_lines: null,
+    cache_bytes: null,
+    evictable_bytes: null,
+  },
 } as const;
 
 const { values } = parseArgs({

@@ -62,6 +62,7 @@ describe('local cluster configuration', () => {
       cache_flush_ms: null,
       cache_lines: null,
       cache_bytes: null,
+      evictable_bytes: null,
     };
     expect(parseConfig(VALID_CONFIG, '/c.yaml').settings).to.deep.equal(unsetSettings);
     const parsed = parseConfig(`${VALID_CONFIG}memory_budget: 1048576\ncache_flush_ms: 5000\n`, '/c.yaml');
@@ -245,7 +246,7 @@ describe('the fast lookup of the data directory in a configuration file', () => 
 describe('the default configuration file', () => {
   it('documents every option', () => {
     const text = readFileSync(resolveConfigFile(null), 'utf8');
-    const settings = ['memory_budget', 'log_budget', 'cache_flush_ms', 'cache_lines', 'cache_bytes'];
+    const settings = ['memory_budget', 'log_budget', 'cache_flush_ms', 'cache_lines', 'cache_bytes', 'evictable_bytes'];
     for (const option of ['version', 'cluster', 'data', 'nodes', 'http_offset', 'stop_grace_ms', ...settings]) {
       expect(text).to.match(new RegExp(`^# .*\\n(?:# .*\\n)*#?${option}:`, 'm'));
     }
