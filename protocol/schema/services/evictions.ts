@@ -37,6 +37,8 @@ export const EVICTION_SERVICE = {
   operations: {
     'line.evict': command(144, {
       isHousekeeping: true,
+      // Nodes send this command continually while the budget is full.
+      audit: 'if forbidden',
       since: 8,
       needs: OPERATE_ACCESS,
       argument: params(
