@@ -365,8 +365,9 @@ export class CacheHost<R> implements ClientService {
   #releaseAllLines(): void {
     this.#release = 'sent';
     this.#stopServing();
-    let remaining = this.links.shards;
-    for (const group of shardGroupNames(remaining))
+    // A shard that this cache has never used may be unavailable, and must not delay the shutdown.
+    let remaining = this.#takeWindows.size;
+    for (const group of this.#takeWindows.keys())
       this.#submit(group, { operation: LINE_OPERATIONS.release, body: encode([]), mustRun: true }, (result) => {
         if (result === undefined) this.#release = 'failed';
         else if (--remaining === 0) this.#release = 'done';
