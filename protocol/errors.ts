@@ -471,6 +471,8 @@ export class ConcordError extends Error {
   get hint(): string {
     if (this.details['quorum'] !== undefined)
       return this.definite ? QUORUM_HINT : `${QUORUM_HINT} ${CODES.TIMEOUT.hint}`;
+    if (this.details['load_timeout_ms'] !== undefined)
+      return 'Check the data source that the load function queries, or raise `load_timeout_ms`.';
     // Override the hint in `CODES`, which assumes an unknown outcome. A retry after INTERNAL would hit the bug again.
     if (this.definite && !CODES[this.code].definite && this.code !== 'INTERNAL')
       return 'The operation did not happen, so it is safe to retry.';

@@ -18,8 +18,8 @@ import { EVICTABLE, type LineState, READ_FLAGS } from '../../protocol/schema/ser
 import { shardGroupName, shardGroupNames, shardOf } from '../../protocol/schema/shards.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import { isLargeValue, type Requester, sendFailure, toFailureFields } from '../network/client.js';
-import { serveAgain } from '../network/serve-again.js';
 import { outdatedMemberError } from '../network/entry-versions.js';
+import { serveAgain } from '../network/serve-again.js';
 import { buildCacheState, parseCacheAdminRequest } from './admin-requests.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './backup-replication.js';
 import { type LocalShards, ShardLookups } from './shard-lookups.js';
@@ -44,7 +44,8 @@ const WRITE_REJECTION_CODES: ReadonlySet<ErrorCode> = new Set([
   'UNKNOWN_COMMAND',
 ]);
 
-const NO_SPACE_MESSAGE = "cannot write the key: the cluster's disks are nearly full";
+const NO_SPACE_MESSAGE =
+  "cannot write the key: the cluster's disks are nearly full; write cached data as `evictable` to prevent this";
 const OVERLOADED_MESSAGE =
   'keys are written faster than their shard can store them: lower the rate, or raise `timeout_ms`; the write did not take effect';
 

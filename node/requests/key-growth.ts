@@ -32,7 +32,7 @@ export function checkKeyGrowth(
   if (pressure === KEY_PRESSURE.backlog) return 'backlog';
   return new ConcordError(
     'NO_SPACE',
-    `the ${isFile ? 'file' : 'key'} was not written: the remaining disk space of Raft group ${replica.raft.id} is kept for queues; delete keys or files, purge jobs, or enlarge the disks`,
+    `the ${isFile ? 'file' : 'key'} was not written: the remaining disk space of Raft group ${replica.raft.id} is kept for queues${isFile ? '' : '; write cached data as `evictable` to prevent this'}`,
   );
 }
 

@@ -1,7 +1,8 @@
 /** Tests `getOrSet()` from the client library through simulated nodes. */
-import { RULES_V7 } from '../../node/engine/rules.js';
+
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { expect } from 'chai';
+import { RULES_V7 } from '../../node/engine/rules.js';
 import { CACHE_LINE_LIMITS } from '../../node/services/cache/limits.js';
 import type { Cluster, GetOrSetOptions } from '../../protocol/client/types.js';
 import { SimulatedCluster } from './cluster.js';
@@ -122,6 +123,13 @@ describe('getOrSet()', () => {
     await run(c.cache().set('k', 'new'));
     await cluster.advance(SETTLE_MS);
     expect(outcomesOf(...calls)).to.deep.equal(['pending', 'new']);
+  });
+
+  it('names the key and the remedy if a load is too slow or its result too large', async () => {
+    const slow = a.cache().getOrSet('slow', () => new Promise(() => {}), { load_timeout_ms: 100 });
+    expect((await expectFailure(cluster, slow)).hint).to.include('load_timeout_ms');
+    const large = a.cache().getOrSet('large', () => Buffer.alloc(900_001));
+    expect((await expectFailure(cluster, large)).message).to.include('key large');
   });
 
   const failures: Record<string, [fail: (call: LoadCall) => Promise<unknown>, outcome: string, GetOrSetOptions?]> = {

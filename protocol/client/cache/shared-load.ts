@@ -84,7 +84,7 @@ export class SharedLoad {
     let bytes: Buffer | null;
     try {
       const value = await this.#runLoad(loader);
-      bytes = value === undefined ? null : encodeCacheValue(value);
+      bytes = value === undefined ? null : this.#encode(value);
       this.#abort.signal.throwIfAborted();
     } catch (error) {
       this.#abandon(lease, false);
@@ -94,6 +94,21 @@ export class SharedLoad {
     if (bytes === null) this.#abandon(lease, true);
     const isStored = bytes !== null && lease !== NO_LEASE && (await this.#store(lease, bytes, loader));
     return { kind: 'loaded', bytes, isStored };
+  }
+
+  #encode(value: unknown): Buffer {
+    try {
+      return encodeCacheValue(value);
+    } catch (error) {
+      if (!(error instanceof ConcordError)) throw error;
+      const call = { subject: `key ${this.#target.shard.name}`, isDefinite: true };
+      throw callError(
+        error.code,
+        call,
+        `cannot store the result of the load function: ${error.message}`,
+        error.details,
+      );
+    }
   }
 
   async #requestLease(): Promise<ResultOf<'line.lease'>> {
@@ -123,7 +138,9 @@ export class SharedLoad {
     const { signal } = this.#abort;
     const timer = new CallbackTimer(() => {
       const problem = `the load function did not finish within its \`load_timeout_ms\` of ${load_timeout_ms} ms`;
-      this.#abort.abort(callError('DEADLINE', { subject: `key ${shard.name}`, isDefinite: true }, problem));
+      this.#abort.abort(
+        callError('DEADLINE', { subject: `key ${shard.name}`, isDefinite: true }, problem, { load_timeout_ms }),
+      );
     });
     this.stage = 'loading';
     timers.set(timer, load_timeout_ms);
