@@ -1,12 +1,12 @@
 /** Creates the subsystems of a node and connects them to each other. */
 
+import { SETTINGS } from '../../protocol/config/settings.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
-import { DEFAULT_CACHE_SETTINGS, NodeCache, type NodeCacheHost } from '../cache/node-cache.js';
 import { KeyEvictor } from '../cache/key-evictor.js';
-import { SETTINGS } from '../../protocol/config/settings.js';
+import { DEFAULT_CACHE_SETTINGS, NodeCache, type NodeCacheHost } from '../cache/node-cache.js';
 import { RecallLimit } from '../cache/recall-limit.js';
 import { RenewalGate } from '../cache/renewal-gate.js';
 import { PressureController } from '../checkpoints/pressure-controller.js';

@@ -1,8 +1,8 @@
 /** The differential test of evictions that span several log entries or wait for caches. */
 import { expect } from 'chai';
-import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { encodeFirstCommandEntry } from '../../node/engine/log-entries.js';
 import { RULES_V7 } from '../../node/engine/rules.js';
+import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
 import { CoherenceService } from '../../node/services/cache/coherence-service.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../protocol/schema/operations.js';

@@ -27,12 +27,12 @@ import { CACHE_MUTATIONS } from './definitions/cache.js';
 import { CACHE_HOME_MUTATIONS } from './definitions/cache-homes.js';
 import { CACHE_LOOKUP_MUTATIONS } from './definitions/cache-lookups.js';
 import { CACHE_SHARED_ENTRY_MUTATIONS } from './definitions/cache-shared-entries.js';
-import { EVICTION_MUTATIONS } from './definitions/evictions.js';
 import { CALL_MUTATIONS } from './definitions/calls.js';
 import { CHECKPOINT_MUTATIONS } from './definitions/checkpoints.js';
 import { CLIENT_MUTATIONS } from './definitions/client.js';
 import { DETERMINISM_MUTATIONS } from './definitions/determinism.js';
 import { ELECTION_MUTATIONS } from './definitions/election.js';
+import { EVICTION_MUTATIONS } from './definitions/evictions.js';
 import { FILE_MUTATIONS } from './definitions/files.js';
 import { FLOW_MUTATIONS } from './definitions/flows.js';
 import { HEALTH_MUTATIONS } from './definitions/health.js';
@@ -60,8 +60,8 @@ import { TRANSACTION_MUTATIONS } from './definitions/transactions.js';
 import { UNIQUE_JOB_MUTATIONS } from './definitions/unique-jobs.js';
 import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
 import { WATCH_MUTATIONS } from './definitions/watches.js';
-import { WORKER_HANDLE_MUTATIONS } from './definitions/worker-handle.js';
 import { WEB_CACHE_MUTATIONS } from './definitions/web-cache.js';
+import { WORKER_HANDLE_MUTATIONS } from './definitions/worker-handle.js';
 import type { Mutation } from './mutation.js';
 
 export const MUTATIONS: readonly Mutation[] = [

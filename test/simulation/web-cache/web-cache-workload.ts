@@ -2,11 +2,12 @@
  * The cache workload as a web application uses it: most calls name no node, half of the values are evictable, and
  * further keys are filled by `getOrSet()`. Some clients and nodes behave like those of release 0.7.0.
  */
+
+import type { Replica } from '../../../node/replicas/replica.js';
 import type { Node } from '../../../node/server/node.js';
+import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import { OPERATIONS, type ResultOf } from '../../../protocol/schema/operations.js';
-import type { Replica } from '../../../node/replicas/replica.js';
-import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
 import { ABSENT_KEY, CacheWorkload } from '../cache-workload.js';
 import type { SimulatedCluster } from '../cluster.js';
 import { FeatureContext } from '../features/context.js';

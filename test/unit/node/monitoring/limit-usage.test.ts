@@ -35,10 +35,10 @@ const UNMEASURED_LIMITS = {
   'one request or response': `session_rows messages_per_command moves_per_command batch_commands batch_queues
     batch_bytes batch_error_bytes diagnosed_jobs job_attributes locks_per_request lock_rows lock_sessions
     lines_per_command watch_rows transaction_keys files_per_list hashes_per_message missing user_rows
-    bullmq_jobs_per_command transaction_snapshot_bytes checked_keys`,
+    bullmq_jobs_per_command transaction_snapshot_bytes checked_keys spared_keys`,
   'the range of one value': `job_key_bytes visibility_ms max_deliver reason_length stack_length job_value_bytes rate
     bullmq_text_length pause_ms job_log_line_length note_length value_bytes key_version file_bytes chunk_bytes path_bytes
-    content_type_length staged_ms user_ttl_ms bullmq_reserved_id lease_id_length lease_ms_min`,
+    content_type_length staged_ms user_ttl_ms bullmq_reserved_id lease_id_length lease_ms_min load_ms`,
   'the contents of one job, flow, hold, key, watch, file or user': `job_headers job_header_bytes flow_jobs flow_depth
     parent_result_bytes job_state_bytes job_state_entries job_log_lines job_log_bytes reentrancy writers sharers
     watch_prefix_depth prefix_changes versions metadata metadata_length rights secrets`,

@@ -593,7 +593,16 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       cluster.replica('n1', 's0')?.propose(toProposal(entry, RULES_V6), null);
       await cluster.advance(500);
     },
-    increasedMetrics: ['disk_history_dropped_total', 'disk_refusing'],
+    increasedMetrics: ['disk_history_dropped_total'],
+  },
+  'a disk is nearly full': {
+    run: async (cluster) => {
+      const { faults } = cluster.disk('n3');
+      faults.total_bytes = 2 ** 32;
+      faults.setFreeSpace(600 << 20);
+      await cluster.advance(11_000);
+    },
+    increasedMetrics: ['disk_refusing'],
   },
   'a node has lost its log': {
     run: async (cluster) => {

@@ -207,6 +207,8 @@ describe('permissions', () => {
       'lane.confirm',
       'lock.release',
       'lock.news',
+      'line.release',
+      'line.abandon',
       'watch.close',
     ]);
   });
