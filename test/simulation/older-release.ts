@@ -52,7 +52,10 @@ export function asOlderRelease(network: Network, entriesVersion: number): Networ
     };
   };
   const wrapHandlers = (handlers: SocketHandlers): SocketHandlers => {
-    const data = joinFirstFrame(rewriteHandshake(upgradeFeature, (chunk) => handlers.data(chunk)));
+    const data = rewriteHandshake(
+      (feature) => upgradeFeature(feature, entriesVersion),
+      (chunk) => handlers.data(chunk),
+    );
     return {
       open: () => handlers.open(),
       data,
@@ -74,7 +77,7 @@ export function asOlderRelease(network: Network, entriesVersion: number): Networ
 function downgradeFeature(feature: string, entriesVersion: number): string[] {
   if (entriesVersion === 1 || (entriesVersion < 4 && feature.startsWith('subscriptions:'))) return [];
   if (entriesVersion < NEWEST_ENTRY_VERSION && /^(?:waits|quorum):/.test(feature)) return [];
-  const name = entriesVersion < 3 ? feature.replace(/^(start:.*)-\d+$/, '$1') : feature;
+  const name = feature.replace(/^(start:.*)-\d+$/, entriesVersion < 3 ? '$1' : `$1-${entriesVersion}`);
   return [name.replace(/^entries:.*/, `entries:${entriesVersion}`)];
 }
 
@@ -82,8 +85,11 @@ function downgradeFeature(feature: string, entriesVersion: number): string[] {
  * Converts a feature string of an incoming handshake that contains a boot ID to the current format, which the node's
  * data directory uses.
  */
-function upgradeFeature(feature: string): string[] {
-  return [feature.replace(/^met:\d+-[0-9a-f]+$/, `$&-${NEWEST_ENTRY_VERSION}`)];
+function upgradeFeature(feature: string, entriesVersion: number): string[] {
+  // The node runs the current code, so as a leader it would begin the newest rules if it saw only current peers.
+  if (entriesVersion < NEWEST_ENTRY_VERSION && feature === `entries:${NEWEST_ENTRY_VERSION}`)
+    return [`entries:${NEWEST_ENTRY_VERSION - 1}`];
+  return [feature.replace(/^(met:\d+-[0-9a-f]+)(?:-\d+)?$/, `$1-${NEWEST_ENTRY_VERSION}`)];
 }
 
 /** True if a release with the given entry format version would reject this message and close the connection. */
@@ -99,31 +105,21 @@ export function isRejectedByOlderRelease(message: WireMessage, entriesVersion: n
   });
 }
 
-/** Holds back received data until the first frame is complete, because the network can split a write. */
-function joinFirstFrame(forward: (data: Buffer) => void): (data: Buffer) => void {
-  let held: Buffer | null = Buffer.alloc(0);
-  return (chunk) => {
-    if (held === null) return forward(chunk);
-    const data = Buffer.concat([held, chunk]);
-    const isComplete = data.length >= LENGTH_PREFIX_BYTES && data.length >= LENGTH_PREFIX_BYTES + data.readUInt32BE(0);
-    held = isComplete ? null : data;
-    if (isComplete) forward(data);
-  };
-}
-
 /**
- * Wraps one direction of a connection, and rewrites the features in its first frame, which must be a complete hello or
- * welcome.
+ * Wraps one direction of a connection, and rewrites the features in its first frame if that is a hello or welcome. It
+ * holds data back until that frame is complete, because the network and a proxy can split a write.
  */
 function rewriteHandshake<T>(
   mapFeature: (feature: string) => string[],
   forward: (data: Buffer) => T,
-): (data: Buffer) => T {
-  let isHandshakeDone = false;
-  return (data) => {
-    if (isHandshakeDone) return forward(data);
-    isHandshakeDone = true;
-    const end = LENGTH_PREFIX_BYTES + data.readUInt32BE(0);
+): (data: Buffer) => T | true {
+  let held: Buffer | null = Buffer.alloc(0);
+  return (chunk) => {
+    if (held === null) return forward(chunk);
+    const data = Buffer.concat([held, chunk]);
+    const end = LENGTH_PREFIX_BYTES + (data.length < LENGTH_PREFIX_BYTES ? 0 : data.readUInt32BE(0));
+    held = data.length < end ? data : null;
+    if (held !== null) return true;
     const message = decodeMessage(data.subarray(LENGTH_PREFIX_BYTES, end));
     if (message.kind !== 'hello' && message.kind !== 'welcome') return forward(data);
     const writer = new FrameWriter();
