@@ -95,7 +95,7 @@ function finishDueWork({ pair, workload }: ReturnType<typeof createShard>): numb
 
 describe('a replica that is rebuilt while it has watches and ephemeral keys', () => {
   it('matches a replica that only replays the log, at low limits', () => {
-    expect([0, 1, 2].flatMap((seed) => [...runWatches(seed)])).to.include.members([
+    expect([0, 1, 2, 3, 4, 5].flatMap((seed) => [...runWatches(seed)])).to.include.members([
       ...['watch.open result', 'watch.open WAIT_LIMIT', 'watch.close result'],
       ...['line.bind result', 'line.bind pending', 'line.bind KEY_LIMIT'],
       ...['set', 'deleted', 'expired', 'restarted listing', 'blocked listing'],

@@ -147,14 +147,21 @@ describe('an election in the coordination group', () => {
       cluster.start(...cluster.ids);
       await cluster.advance(3000);
       const client = await cluster.result(cluster.client('a'));
+      const homes = cluster.leaders('s0');
+      cluster.usesTextbookCache = () => true;
+      const cli = await cluster.result(cluster.client('cli'));
       const [node = ''] = cluster.leaders('c');
       if (node !== 'n3') await cluster.result(client.admin('transfer', { group: 'c', to: 'n3' }, { node }));
       await cluster.advance(500);
-      await cluster.result(client.cache().set('key', 0));
+      const writers = Object.entries({ client, cli });
+      for (const [key, writer] of writers) await cluster.result(writer.cache().set(key, 0));
       cluster.pause('n3');
       const servers = new Set<string>();
       while (cluster.leaders('c').every((id) => id === 'n3'))
-        await cluster.result(client.cache().set('key', 1, { onReceipt: (receipt) => servers.add(receipt.node) }));
-      expect([...servers]).to.deep.equal(['n1']);
+        for (const [key, writer] of writers)
+          await cluster.result(
+            writer.cache().set(key, 1, { onReceipt: (receipt) => servers.add(`${key} ${receipt.node}`) }),
+          );
+      expect([...servers]).to.deep.equal([`client ${homes}`, 'cli n1']);
     });
 });

@@ -20,6 +20,7 @@ async function startFourNodes() {
   );
   // A client sends increments through the log if it connects before all nodes know the release of the new member.
   await cluster.advance(1000);
+  cluster.usesTextbookCache = (name) => name === 'a';
   const client = await cluster.result(cluster.client('a', { timeout_ms: CALL_TIMEOUT_MS }));
   await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
   await cluster.result(client.cache().increment('key'));
@@ -48,9 +49,12 @@ describe('the planned removal of a node', () => {
     const cache = client.cache<number>();
     // The node forwards the writes of a watched key to the log, and takes a contended key from another node's cache.
     await cluster.result(cache.watch('watched').ready);
+    const routedCache = (await cluster.result(cluster.client('routed'))).cache<number>();
     const loads = [{ key: 'owned' }, { key: 'watched' }, { key: 'contended' }, { key: 'contended', node: 'n2' }];
     // With this many writers, some write is in flight whenever the node exits.
     loads.push(...Array.from({ length: 12 }, (_, i) => ({ key: `owned-${i}` })));
+    const routed = Array.from({ length: 4 }, (_, i) => `routed-${i}`);
+    loads.push(...routed.map((key) => ({ key })));
     const counts: Record<string, number> = {};
     let longest_ms = 0;
     let isDone = false;
@@ -58,7 +62,7 @@ describe('the planned removal of a node', () => {
       loads.map(async ({ key, node }) => {
         while (!isDone) {
           const startedAt = cluster.time.now();
-          await cache.increment(key, 1, node === undefined ? {} : { node });
+          await (routed.includes(key) ? routedCache : cache).increment(key, 1, node === undefined ? {} : { node });
           counts[key] = (counts[key] ?? 0) + 1;
           longest_ms = Math.max(longest_ms, cluster.time.now() - startedAt);
         }
