@@ -58,7 +58,8 @@ export class ShardLookups<R extends { readonly client: Requester; readonly key: 
     }
     const { client } = request;
     const requester = replaceResponse(client, (response) => response);
-    requester.mustDefer = (result) => client.mustDefer?.(result) === true;
+    requester.mustDefer = (result) => client.mustDefer?.(result, 'lookup') === true;
+    requester.queueLargeResponse = (produce) => client.queueLargeResponse(produce, 'lookup');
     requester.respond = (response) => {
       if (this.inFlight.delete(request)) this.#onResponse(request, read, response);
     };

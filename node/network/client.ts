@@ -45,7 +45,7 @@ export class RequestTrace {
 }
 
 /** The large responses of each kind keep their order, and the kinds take turns. */
-export type ResponseKind = 'read' | 'delivery';
+export type ResponseKind = 'read' | 'delivery' | 'lookup';
 
 export interface Requester {
   /** Increases with each new connection, so a higher number identifies a newer connection. */

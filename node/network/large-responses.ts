@@ -19,11 +19,16 @@ export class LargeResponses {
   readonly #connection: Connection;
   readonly #budgets: ResponseBudgets;
   #producingCount = 0;
-  readonly #responseQueues: Record<ResponseKind, Producer[]> = { read: [], delivery: [] };
+  readonly #responseQueues: Record<ResponseKind, Producer[]> = { read: [], delivery: [], lookup: [] };
   /** Separate from `#responseQueues`, whose responses can wait for a slow disk or for another node. */
   readonly #valueQueue: { readonly value: Buffer; readonly send: () => void }[] = [];
   /** Each serves one response of its queue if it can. The one that has waited longest is first. */
-  readonly #servers = new Set([() => this.#sendValue(), () => this.#start('delivery'), () => this.#start('read')]);
+  readonly #servers = new Set([
+    () => this.#sendValue(),
+    () => this.#start('delivery'),
+    () => this.#start('read'),
+    () => this.#start('lookup'),
+  ]);
   #isResuming = false;
   #isClosed = false;
 
