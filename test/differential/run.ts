@@ -2,7 +2,14 @@
 
 import { RULES_V3 } from '../../node/engine/rules.js';
 import { NEWEST_ENTRY_VERSION } from '../../node/raft/entry-batch.js';
-import { type DeclaredOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { decode, encode } from '../../protocol/encoding/codec.js';
+import {
+  type ArgumentOf,
+  type DeclaredOperation,
+  OPERATIONS,
+  type OperationName,
+  type ResultOf,
+} from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { sendBoundaryValues } from './boundaries.js';
 import { BulkLoader, canGrowState, type LimitToExceed } from './bulk.js';
@@ -78,6 +85,7 @@ export function runSequence(seed: number): Iterable<string> {
     pair.rulesVersion = upgradeStep === 0 ? NEWEST_ENTRY_VERSION : RULES_V3;
     if (random.chance(0.9)) workload.proposeHousekeeping('found');
     if (random.chance(0.8)) workload.proposeHousekeeping('date');
+    if (focus.name === 'queue.retry') retryDeadLetter(workload);
     // Send some commands before the random steps, because a settings change is only exercised if it comes early.
     for (const declared of random.subset(relatedCommands(focus), 0.5)) workload.findAcceptedRequest(declared, 3);
     pair.restartRebuiltReplica(true);
@@ -90,6 +98,19 @@ export function runSequence(seed: number): Iterable<string> {
     pair.compareDigests();
   });
   return workload.succeededOperations;
+}
+
+/** Random steps almost never produce, deliver and reject the same job. */
+function retryDeadLetter(workload: DifferentialWorkload): void {
+  const session = workload.pickSession();
+  const send = <N extends OperationName>(operation: N, argument: ArgumentOf<N>) =>
+    workload.clients.send({ declared: declarationOf(operation), session, name: 'a', argument }, true);
+  const outcome = send('queue.produce', [[[encode(1), 0, 4, '', 0]], 0]);
+  if (outcome?.form !== 'result') return;
+  const [[id = 0] = []] = decode(outcome.bytes) as ResultOf<'queue.produce'>;
+  send('queue.consume', [1, 0, 0, false]);
+  send('queue.reject', [id, 1, 'no']);
+  workload.findAcceptedRequest(declarationOf('queue.retry'), 1, () => [id]);
 }
 
 /** Sends the seed's command with all its boundary values, under old and current rules. @throws DifferentialFailure */
