@@ -67,7 +67,9 @@ export const CACHE_LOOKUP_MUTATIONS: readonly Mutation[] = [
     name: 'lookup-hides-creation-from-later-listener',
     description: 'A new listener misses the creation of a key that was read as absent.',
     source: 'the design of lookups',
-    edits: [{ file: 'protocol/client/cache/near-cache.ts', before: 'of this.#absentKeys.drain()', after: 'of []' }],
+    edits: [
+      { file: 'protocol/client/cache/near-cache.ts', before: 'of this.#absentKeys.drain()', after: 'of new Map()' },
+    ],
     caughtBy: { file: CLUSTER_TESTS, title: 'to a listener registered' },
   },
   {

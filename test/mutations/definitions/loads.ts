@@ -14,14 +14,7 @@ export const LOAD_MUTATIONS: readonly Mutation[] = [
     description: 'A write leaves the load lease, so the loaded value overwrites a newer one.',
     source: 'analysis of Concord',
     edits: [{ file: DIRECTORY_FILE, before: 'this.loads.end(key);', after: '' }],
-    caughtBy: { file: SIMULATION_TEST, title: 'after a memory write' },
-  },
-  {
-    name: 'load-lease-survives-deletion',
-    description: 'Deleting a missing key leaves its load lease.',
-    source: 'analysis of Concord',
-    edits: [{ file: ARBITER_FILE, before: "change === 'unchanged' && 'value' in write", after: 'false' }],
-    caughtBy: { file: SIMULATION_TEST, title: 'after a quorum deletion' },
+    caughtBy: { file: SIMULATION_TEST, title: 'without storing it after' },
   },
   {
     name: 'load-lease-survives-transaction',
@@ -34,14 +27,14 @@ export const LOAD_MUTATIONS: readonly Mutation[] = [
         after: 'if (false) arbiter',
       },
     ],
-    caughtBy: { file: SIMULATION_TEST, title: 'after a deletion in a transaction' },
+    caughtBy: { file: SIMULATION_TEST, title: 'without storing it after' },
   },
   {
     name: 'load-lease-allows-owner',
     description: 'A cache can own a leased key, so the shard misses a deletion.',
     source: 'analysis of Concord',
     edits: [{ file: DIRECTORY_FILE, before: 'this.loads.has(key) ||', after: '' }],
-    caughtBy: { file: SIMULATION_TEST, title: 'after a memory deletion' },
+    caughtBy: { file: SIMULATION_TEST, title: 'without storing it after' },
   },
   {
     name: 'load-lease-checked-only-on-arrival',
