@@ -60,7 +60,9 @@ describe('adapters', () => {
       await run?.();
       return result;
     };
-    const get = (_: unknown, name: keyof Cache) => (name === method ? intercepted : cache[name].bind(cache));
+    // The stores read entries through the internal method `readEntry`, which takes no cache line.
+    const target: string = method === 'entry' ? 'readEntry' : method;
+    const get = (_: unknown, name: keyof Cache) => (name === target ? intercepted : cache[name].bind(cache));
     return { cache: () => new Proxy(cache, { get }) } as Cluster;
   }
 
