@@ -103,14 +103,14 @@ describe('manual', () => {
     const quoted = readTable('README.md', 'Load');
     expect(quoted).to.not.be.empty;
     for (const row of quoted) {
-      // The README appends the unit in parentheses.
-      const title = row['Load']?.replace(/ \(.*\)$/, '');
-      const source = measured.find((other) => Object.values(other)[0] === title) ?? {};
-      expect(row).to.deep.equal({
-        Load: row['Load'],
-        'BullMQ on Concord': source['BullMQ on Concord'],
-        'BullMQ on Redis': source['BullMQ on Redis, synced, 2 replicas'],
-      });
+      // The README appends the unit in parentheses. A cache load has a prefix, and is in one table for each unit.
+      const title = row['Load']?.replace(/^Cache: | \(.*\)$/g, '');
+      const sources = measured.filter((other) => Object.values(other)[0] === title);
+      const figures = sources.map((source) => [
+        source['BullMQ on Concord'] ?? source['Concord'],
+        source['BullMQ on Redis, synced, 2 replicas'] ?? source['Redis'] ?? source['etcd'],
+      ]);
+      expect(figures, title).to.deep.include(Object.values(row).slice(1));
     }
   });
 
