@@ -4,7 +4,7 @@ import { RULES_V7 } from '../../node/engine/rules.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { startCacheCluster } from './cache-fixture.js';
 import { SimulatedCluster } from './cluster.js';
-import { expectFailure, makeLeader, STEP_TIMEOUT_MS } from './scenario-helpers.js';
+import { expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from './scenario-helpers.js';
 
 describe('log entries of a node cache', () => {
   let cluster: SimulatedCluster;
@@ -47,6 +47,19 @@ describe('log entries of a node cache', () => {
     expect(history.linesByState.E, 'lines that were not relinquished one by one').to.equal(19);
     expect(holdCount()).to.equal(0);
     expect(await cluster.result(client.cache().get('k0'))).to.equal('unflushed');
+  });
+
+  it('release cache lines only in the shards that the cache has used', async () => {
+    cluster = await startCluster({ shards: 2 });
+    client = await cluster.result(cluster.client('a'));
+    await makeLeader(cluster, 'n2', 'c', 's0', 's1');
+    await set('k', 1);
+    await cluster.advance(1100);
+    const indexes = () => ['s0', 's1'].map((group) => cluster.replica('n2', group)?.applied);
+    const before = indexes();
+    cluster.stop('n1');
+    await cluster.until(() => !cluster.isUp('n1'), STEP_TIMEOUT_MS);
+    expect(indexes().filter((index, i) => index !== before[i])).to.have.length(1);
   });
 
   it('release no cache line that the stopping node still serves', async () => {

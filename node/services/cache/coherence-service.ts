@@ -177,7 +177,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       }
       at.work?.spend(1);
       const line = this.#lines.get(key);
-      if (line !== undefined && isBackedUpBy(line, backup, owner)) this.#evictOwner(key, line, at, effects);
+      if (line !== undefined && isBackedUpBy(line, backup, owner)) this.#freeHold(key, line.owner, at, effects);
     }
   }
 
@@ -303,24 +303,16 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     const keys = this.#directory.orphanedKeysOf(backup, this.#limits.lines_per_command_max);
     for (const key of keys) {
       const line = this.#lines.get(key);
-      if (line !== undefined) this.#evictOwner(key, line, at, effects);
+      if (line !== undefined) this.#freeHold(key, line.owner, at, effects);
     }
     return keys.length;
-  }
-
-  #evictOwner(key: string, line: LineRow, at: Position, effects: Effects): void {
-    const { owner } = line;
-    this.#lines.touch(key);
-    this.#directory.clearOwner(key, line);
-    this.#directory.removeHold(key, line, owner);
-    this.arbiter.serveWaiters(key, at, effects);
   }
 
   /** Resets a cache line to its last flushed value, because its owner and its backup replica are both gone. */
   #resetLostLine(key: string, line: LineRow, at: Position, effects: Effects): void {
     this.#counts.lostLines++;
     this.#keys.skipVersions(key, VERSIONS_SKIPPED_ON_LOSS);
-    this.#evictOwner(key, line, at, effects);
+    this.#freeHold(key, line.owner, at, effects);
   }
 
   extraWaitCount(session: number): number {
@@ -341,7 +333,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     this.#directory.removeWaiters([...requests.values()].flat());
     for (const [session, sessionRequests] of requests) {
       for (const [key] of sessionRequests) changed.add(key);
-      for (const key of withinBudget(at, this.#directory.unorphanedKeysOf(session))) {
+      for (const key of withinBudget(at, this.#unreleasedKeysOf(session))) {
         this.#endHold(key, session, ended, effects);
         // The budget must include the work of serving the key.
         if (at.work === undefined) changed.add(key);
@@ -356,12 +348,15 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
       }
   }
 
+  /** `LineReleases` frees released lines. Their writes are flushed, so the backup replica has nothing to recover. */
+  #unreleasedKeysOf(session: number): Iterable<string> {
+    return this.#releases.has(session) ? [] : this.#directory.unorphanedKeysOf(session);
+  }
+
   #endHold(key: string, session: number, ended: ReadonlySet<number>, effects: Effects): void {
     const line = this.#lines.get(key) as LineRow;
     this.#lines.touch(key);
     this.#directory.work.spend(1);
-    // A cache flushes its writes before it releases its lines, so the backup replica has nothing to recover.
-    if (line.owner === session && this.#releases.has(session)) line.backup = 0;
     if (line.owner !== session) this.#directory.removeHold(key, line, session);
     else if (line.backup === 0) {
       this.#directory.clearOwner(key, line);
@@ -373,8 +368,8 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   hasHolds(session: number): boolean {
-    const directory = this.#directory;
-    return firstItems(directory.unorphanedKeysOf(session), 1).length + directory.orphanedKeysOf(session, 1).length > 0;
+    const orphanedKeys = this.#directory.orphanedKeysOf(session, 1);
+    return firstItems(this.#unreleasedKeysOf(session), 1).length + orphanedKeys.length > 0;
   }
 
   /** Yields the sessions of backup replicas that must recover orphaned cache lines, so that their end is noticed. */

@@ -7,6 +7,12 @@ import { numberKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { CoherenceDirectory } from './directory.js';
 
+/**
+ * How many lines an entry frees that no request waits for. All shards of a node free lines concurrently, in every
+ * entry, so the full work budget would delay each command by a second.
+ */
+const IDLE_LINES_PER_ENTRY = 16;
+
 export class LineReleases {
   readonly #directory: CoherenceDirectory;
   readonly #sessions: Table<number, number>;
@@ -39,6 +45,6 @@ export class LineReleases {
   *#keysOf(session: number): Iterable<string> {
     for (const key of this.#directory.keysRecalledFrom(session))
       if (this.#directory.lines.get(key)?.isOrphaned === false) yield key;
-    yield* this.#directory.unorphanedKeysOf(session);
+    yield* firstItems(this.#directory.unorphanedKeysOf(session), IDLE_LINES_PER_ENTRY);
   }
 }

@@ -1,5 +1,6 @@
 /** Tests `line.release`, which frees all cache lines of a session. */
 import { expect } from 'chai';
+import { encodeSweepEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V8 } from '../../../../../node/engine/rules.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
@@ -23,9 +24,18 @@ describe('line.release of more cache lines than one log entry can free', () => {
 
   it("frees the sender's lines, and no others, in the following entries", () => {
     expect(holdCount()).to.be.within(LINE_COUNT / 2, LINE_COUNT - 1);
-    for (let i = 0; i < 100 && shard.machine.deadline() <= shard.time; i++) shard.advance(0);
+    for (let i = 0; i < 200 && shard.machine.deadline() <= shard.time; i++) shard.advance(0);
     expect(holdCount()).to.equal(1);
     expect(shard.machine.deadline()).to.be.above(shard.time);
+  });
+
+  it('adds little work to each entry, also after the session has ended', () => {
+    const before = holdCount() ?? 0;
+    shard.apply(encodeSweepEntry(10, [OWNER]));
+    shard.execute(OTHER, 2, 'line.take', [TAKE_MODE.X, BACKUP], { name: 'other' });
+    expect(before - (holdCount() ?? 0)).to.be.within(1, 64);
+    for (let i = 0; i < 200 && shard.machine.deadline() <= shard.time; i++) shard.advance(0);
+    expect(holdCount(), 'no line waits for the backup replica').to.equal(1);
   });
 
   it('first frees a line for which a request waits', () => {
