@@ -54,7 +54,7 @@ export const LIMIT_REMEDIES: { readonly [N in ResourceName]?: readonly [subject:
   cache_holds: ['cached copies of keys', 'use fewer or smaller caches'],
   cache_orphans: ['keys whose cache has failed', 'start the nodes that are down'],
   cache_waiting_bytes: ['commands that wait for keys', 'write contended keys less often'],
-  cache_loads: ['loads of missing keys', 'call getOrSet() for fewer keys at once'],
+  cache_loads: ['loads of missing keys', 'call getOrSet() for fewer keys at a time'],
   cache_ephemeral_keys: ['ephemeral keys', 'delete ephemeral keys, or close their clients'],
   cache_watches: ['watches', 'close watches, or watch a prefix instead of many keys'],
   cache_watch_prefix_lengths: ['lengths of watched prefixes', 'close watches, or use prefixes of equal length'],

@@ -68,7 +68,7 @@ export class LoadLeases {
   checkLimit(): Outcome | undefined {
     const { loads_max } = this.#limits;
     if (this.size < loads_max) return undefined;
-    return rejection('WAIT_LIMIT', `load limit reached (${loads_max} per shard): load fewer keys at once`);
+    return rejection('WAIT_LIMIT', `load limit reached (${loads_max} per shard): load fewer keys at a time`);
   }
 
   grant(key: string, session: number, ttl_ms: number, at: Position): Outcome {

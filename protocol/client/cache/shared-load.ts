@@ -177,7 +177,7 @@ export class SharedLoad {
     }
   }
 
-  /** With `bypass`, the waiting clients load at once. Otherwise each would wait for all those before it. */
+  /** With `bypass`, the waiting clients load concurrently. Otherwise each would wait for all those before it. */
   #abandon(lease: number, bypass: boolean): void {
     if (lease === NO_LEASE) return;
     this.#connection
