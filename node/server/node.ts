@@ -475,6 +475,12 @@ export class Node {
     const { audit, network, log, stateStorage } = this.#subsystems;
     audit.close();
     this.integrity.comparer.close();
-    this.files.close(() => network.close(() => log.close(() => stateStorage.close(done))));
+    let openCount = 2;
+    const onClosed = () => {
+      if (--openCount === 0) log.close(() => stateStorage.close(done));
+    };
+    // Clients resend their unanswered requests once they are disconnected, and closing the files can take a second.
+    network.close(onClosed);
+    this.files.close(onClosed);
   }
 }

@@ -219,8 +219,12 @@ export class CacheController<R> {
   }
 
   /** Removes and returns all reads and writes that are waiting for a cache line. */
-  abandonRequests(keys: Iterable<string> = this.#lines.keys()): R[] {
-    return [...keys].flatMap((key) => this.#lines.get(key) ?? []).flatMap((line) => this.#abandonRequestsOf(line));
+  abandonRequests(keys?: readonly string[]): R[] {
+    const lines = keys?.flatMap((key) => this.#lines.get(key) ?? []) ?? [...this.#lines.values()];
+    // Resetting the idle lines of a full cache would block the event loop for 200 ms.
+    return lines
+      .filter(({ state, reads, writes }) => state === 'I' || reads.length + writes.length > 0)
+      .flatMap((line) => this.#abandonRequestsOf(line));
   }
 
   /** Handles a recall: another cache wants to read (S) or write (I) the key. It can repeat, or precede its grant. */

@@ -67,6 +67,24 @@ describe('graceful shutdown of a node', () => {
     expect(await cluster.result(client.cache().get('key-19999'))).to.equal(19_999);
   });
 
+  it('disconnects its clients without waiting for its files to close', async () => {
+    await setUp();
+    await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
+    const { files } = cluster.node('n1');
+    const closeFiles = files.close.bind(files);
+    let resume: (() => void) | undefined;
+    files.close = (done) => {
+      resume = () => closeFiles(done);
+    };
+    cluster.stop('n1');
+    await cluster.until(() => resume !== undefined, STEP_TIMEOUT_MS);
+    await cluster.advance(10);
+    expect(client.members.filter(({ connected }) => connected).map(({ id }) => id)).to.deep.equal(['n2', 'n3']);
+    expect(cluster.isUp('n1')).to.equal(true);
+    resume?.();
+    await cluster.until(() => !cluster.isUp('n1'), STEP_TIMEOUT_MS);
+  });
+
   it('completes accepted commands, and rejects later ones with a definite error', async () => {
     await setUp();
     const noRedirectClient = await cluster.result(cluster.client('impatient', { follow: false }));
