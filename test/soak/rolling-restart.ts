@@ -26,6 +26,8 @@ const CALL_INTERVAL_MS = 20;
 const LOOPS_PER_CALL_KIND = 4;
 /** The delay between two restarts, in which an operator would check that the restarted node works. */
 const RESTART_INTERVAL_MS = 3000;
+/** Only detects a hang. A node that shares two busy cores with its peers needs about 30 s to catch up. */
+const CATCH_UP_TIMEOUT_MS = 120_000;
 
 /** The calls that make up the load. `n` is different for each call. */
 const LOAD_CALLS: Readonly<
@@ -62,7 +64,7 @@ export async function runRollingRestart(
       const stoppedAt = performance.now();
       const duringStop = takeSlowestCall(loads);
       await node.start();
-      await waitUntilCaughtUp(client, node.id);
+      await waitUntilCaughtUp(client, node.id, CATCH_UP_TIMEOUT_MS);
       const readyAt = performance.now();
       const duringStart = takeSlowestCall(loads);
       await sleep(RESTART_INTERVAL_MS);

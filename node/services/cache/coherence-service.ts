@@ -93,7 +93,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     'line.give': (lines, { session }, at, effects) =>
       result(encode(lines.map((item) => this.#relinquishLine(session, item, at, effects)))),
     'line.release': (_, { session }, at, effects) => {
-      this.#releases.add(session);
+      this.#releases.add(session, at);
       this.#freeReleasedLines(at, effects);
       return result(encode([]));
     },
@@ -393,8 +393,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   }
 
   deadline(): number {
-    if (!this.#releases.isEmpty) return 0;
-    return this.#directory.deferred.size > 0 || this.#recoveries.size > 0 ? 0 : Number.POSITIVE_INFINITY;
+    return this.#directory.deferred.size > 0 || this.#recoveries.size > 0 ? 0 : this.#releases.deadline();
   }
 
   dateDeadline(): number {

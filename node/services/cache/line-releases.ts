@@ -1,4 +1,7 @@
-/** Frees the cache lines of sessions that have sent `line.release`, within the work budget of each log entry. */
+/**
+ * Frees the cache lines of sessions that have sent `line.release`: immediately if a request waits, and otherwise at a
+ * steady pace. All shards of a node do this concurrently, so using the work budget would delay calls by seconds.
+ */
 import { firstItems, withinBudget } from '../../engine/entry-budget.js';
 import type { Position } from '../../engine/service.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
@@ -7,14 +10,16 @@ import { numberKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { CoherenceDirectory } from './directory.js';
 
-/**
- * How many lines an entry frees that no request waits for. All shards of a node free lines concurrently, in every
- * entry, so the full work budget would delay each command by a second.
- */
-const IDLE_LINES_PER_ENTRY = 16;
+const LINES_PER_STEP = 32;
+/** The pace would free all of a shard's holds in this time, so a node's work does not depend on its shard count. */
+const SWEEP_MS = 60_000;
+const STEP_INTERVAL_MS_MAX = 1000;
+/** More sessions are not paced, because each log entry checks all paced sessions. */
+const PACED_SESSIONS_MAX = 16;
 
 export class LineReleases {
   readonly #directory: CoherenceDirectory;
+  /** Session -> the cluster time of its next step. */
   readonly #sessions: Table<number, number>;
 
   constructor(tables: Tables, directory: CoherenceDirectory) {
@@ -30,21 +35,37 @@ export class LineReleases {
     return this.#sessions.get(session) !== undefined;
   }
 
-  add(session: number): void {
-    this.#sessions.put(session, 0);
+  /** Many lines wait for their first step, because the stopping node is about to transfer its leaderships. */
+  add(session: number, at: Position): void {
+    const isOneStep = firstItems(this.#directory.unorphanedKeysOf(session), LINES_PER_STEP).length < LINES_PER_STEP;
+    this.#sessions.put(session, isOneStep ? 0 : at.time + STEP_INTERVAL_MS_MAX);
+  }
+
+  deadline(): number {
+    let deadline = Number.POSITIVE_INFINITY;
+    if (this.isEmpty) return deadline;
+    if (!this.#isPaced) return 0;
+    for (const [session, stepTime] of this.#sessions.scan()) {
+      const isAwaited = firstItems(this.#directory.keysRecalledFrom(session), 1).length > 0;
+      deadline = Math.min(deadline, isAwaited ? 0 : stepTime);
+    }
+    return deadline;
   }
 
   advance(at: Position, free: (key: string, session: number) => void): void {
-    for (const [session] of withinBudget(at, this.#sessions.scan())) {
-      for (const key of withinBudget(at, this.#keysOf(session))) free(key, session);
-      if (firstItems(this.#directory.unorphanedKeysOf(session), 1).length === 0) this.#sessions.delete(session);
+    const directory = this.#directory;
+    for (const [session, stepTime] of withinBudget(at, this.#sessions.scan())) {
+      for (const key of withinBudget(at, directory.keysRecalledFrom(session))) free(key, session);
+      if (at.time < stepTime && this.#isPaced) continue;
+      for (const key of withinBudget(at, firstItems(directory.unorphanedKeysOf(session), LINES_PER_STEP)))
+        free(key, session);
+      const interval_ms = Math.min(STEP_INTERVAL_MS_MAX, Math.ceil((SWEEP_MS * LINES_PER_STEP) / directory.holdCount));
+      if (firstItems(directory.unorphanedKeysOf(session), 1).length === 0) this.#sessions.delete(session);
+      else this.#sessions.put(session, at.time + interval_ms);
     }
   }
 
-  /** Recalled keys come first, because requests wait for them. */
-  *#keysOf(session: number): Iterable<string> {
-    for (const key of this.#directory.keysRecalledFrom(session))
-      if (this.#directory.lines.get(key)?.isOrphaned === false) yield key;
-    yield* firstItems(this.#directory.unorphanedKeysOf(session), IDLE_LINES_PER_ENTRY);
+  get #isPaced(): boolean {
+    return this.#sessions.size <= PACED_SESSIONS_MAX;
   }
 }

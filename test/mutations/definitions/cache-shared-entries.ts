@@ -31,7 +31,7 @@ export const CACHE_SHARED_ENTRY_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/services/cache/line-releases.ts',
-        before: 'this.#directory.keysRecalledFrom(session)',
+        before: 'withinBudget(at, directory.keysRecalledFrom(session))',
         after: '[]',
       },
     ],
