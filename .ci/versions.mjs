@@ -10,7 +10,7 @@ const files = [
   'dist/test/unit/protocol/wire/connection-tcp.test.js',
   'dist/test/unit/node/environment/files.test.js',
   'dist/test/unit/node/faults/volatile-files.full.test.js',
-  'dist/test/unit/node/monitoring/metrics-process.test.js',
+  'dist/test/unit/node/monitoring/metrics-process.ci.test.js',
   'dist/test/unit/node/config/node-config.test.js',
   'dist/test/unit/node/runtime/v8-flags.test.js',
   'dist/test/unit/node/environment/packed-rows.test.js',

@@ -28,7 +28,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/checkpoints.ci.test.ts',
+      file: 'test/simulation/checkpoints.full.test.ts',
       title: 'applies only the entries after the checkpoint on restart',
     },
   },

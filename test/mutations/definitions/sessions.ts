@@ -134,7 +134,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/leader/session-sweeper.test.ts',
+      file: 'test/unit/node/leader/session-sweeper.ci.test.ts',
       title: "advances the shard's `sweptIndex` to at least the coordination log index of the session's end",
     },
   },
@@ -221,7 +221,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/unit/node/leader/session-expiry.test.ts',
+      file: 'test/unit/node/leader/session-expiry.ci.test.ts',
       title: 'starts an immediate heartbeat round only for a first keepalive or after a long idle period',
     },
   },
@@ -232,7 +232,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     source: 'etcd pull request 12531: a lease renewed and revoked concurrently',
     edits: [{ file: SESSION_EXPIRY_FILE, before: 'this.#expiryProposedAt.has(session) ||', after: 'false ||' }],
     caughtBy: {
-      file: 'test/unit/node/leader/session-expiry.test.ts',
+      file: 'test/unit/node/leader/session-expiry.ci.test.ts',
       title: "responds to a keepalive with RETRY while the session's expiry is uncommitted",
     },
   },
@@ -248,7 +248,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
         after: 'this.#renewedAtBySession.set(session.id, session.openedAt);\n    this.#nextCheckAt = now;',
       },
     ],
-    caughtBy: { file: 'test/unit/node/leader/session-expiry.test.ts', title: 'restarts the TTL under a new leader' },
+    caughtBy: { file: 'test/unit/node/leader/session-expiry.ci.test.ts', title: 'restarts the TTL under a new leader' },
   },
   {
     name: 'isolated-leader-keeps-shards',

@@ -1,3 +1,3 @@
 import { describeSaturation } from './saturation.js';
 
-describeSaturation([1, 3, 4, 5]);
+describeSaturation([1, 2, 3, 4, 5]);

@@ -1,3 +1,0 @@
-import { describeSaturation } from './saturation.js';
-
-describeSaturation([2]);
