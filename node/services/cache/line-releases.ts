@@ -12,8 +12,8 @@ import type { CoherenceDirectory } from './directory.js';
 
 const LINES_PER_STEP = 32;
 /** The pace would free all of a shard's holds in this time, so a node's work does not depend on its shard count. */
-const SWEEP_MS = 60_000;
-const STEP_INTERVAL_MS_MAX = 1000;
+const SWEEP_MS = 300_000;
+const STEP_INTERVAL_MS_MAX = 3000;
 /** More sessions are not paced, because each log entry checks all paced sessions. */
 const PACED_SESSIONS_MAX = 16;
 

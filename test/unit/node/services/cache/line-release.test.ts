@@ -23,21 +23,21 @@ describe('line.release of more cache lines than one log entry can free', () => {
   });
 
   it("frees the sender's lines, and no others, in the following entries", () => {
-    shard.advance(1000);
+    shard.advance(3000);
     expect(holdCount()).to.be.within(LINE_COUNT / 2, LINE_COUNT - 1);
-    for (let i = 0; i < 100; i++) shard.advance(1000);
+    for (let i = 0; i < 100; i++) shard.advance(3000);
     expect(holdCount()).to.equal(1);
     expect(shard.machine.deadline()).to.be.above(shard.time);
   });
 
   it('frees no idle line between two steps, also after the session has ended', () => {
-    shard.advance(1000);
+    shard.advance(3000);
     const before = holdCount();
     shard.apply(encodeSweepEntry(10, [OWNER]));
     shard.execute(OTHER, 2, 'line.take', [TAKE_MODE.X, BACKUP], { name: 'other' });
     expect(holdCount()).to.equal(before);
     expect(shard.machine.deadline()).to.be.above(shard.time);
-    for (let i = 0; i < 100; i++) shard.advance(1000);
+    for (let i = 0; i < 100; i++) shard.advance(3000);
     expect(holdCount(), 'no line waits for the backup replica').to.equal(1);
   });
 
