@@ -503,3 +503,5 @@ export const FEATURE_FLOW = 'flow:1';
 export const FEATURE_RESERVE = 'reserve:1';
 /** In a client's hello: the client understands `wakeup`. */
 export const FEATURE_WAKEUP = 'wakeup:1';
+/** In a client's hello: the client downloads the job bodies and results that are stored in chunks. */
+export const FEATURE_CHUNKED_VALUES = 'chunked_values:1';

@@ -14,6 +14,7 @@ import {
   u53,
 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
+import { REFERENCE_BYTES } from '../chunked-values.js';
 import { clamped, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
 import type { ValuesByName } from '../primitives/named-values.js';
 import { fromPairs, namedFields } from '../primitives/named-values.js';
@@ -103,6 +104,9 @@ const job: Field<number | string> = {
   ...either(id, jobId),
   check: (value) => (typeof value === 'string' ? jobId : id).check(value),
 };
+
+export { job as JOB_REFERENCE };
+
 const savedEntries = list(
   tuple(
     ranged('name', name, 1, LIMITS.name_length_max),
@@ -188,6 +192,7 @@ const FETCH = namedFields({
 });
 const CHANGE_FIELDS = namedFields({
   text: json,
+  reference: { ...opaqueBytes('reference', REFERENCE_BYTES), since: 8 },
   value: count,
   priority,
   front: flag,
@@ -391,7 +396,7 @@ export const BULLMQ_SERVICE = {
         fields(CHANGE_FIELDS),
       ),
       result: CHANGE_RESULT,
-      description: `Changes one BullMQ job. The fields \`text\` and \`value\` are the arguments of BullMQ's call. Result: \`[the number that BullMQ's call returns, cursor]\`. The removal of a large flow returns a cursor that is not empty, with which the client repeats the command. ${REFUSED} ${WAITS}`,
+      description: `Changes one BullMQ job. The fields \`text\` and \`value\` are the arguments of BullMQ's call. For the action \`data\`, the \`reference\` of a chunked value replaces \`text\`. Result: \`[the number that BullMQ's call returns, cursor]\`. The removal of a large flow returns a cursor that is not empty, with which the client repeats the command. ${REFUSED} ${WAITS}`,
       text: ({ job, action }, queue) => `${queuePrefix(queue)}bullmq ${action} ${JSON.stringify(job)}`,
     }),
     'bullmq.manage': command(45, {

@@ -9,6 +9,7 @@ import { EVICTION_SERVICE } from './evictions.js';
 import { FILE_SERVICE } from './files.js';
 import { FLOW_SERVICE } from './flows.js';
 import { JOB_ADMIN_SERVICE } from './job-admin.js';
+import { JOB_CHUNK_SERVICE } from './job-chunks.js';
 import { JOB_UPDATE_SERVICE } from './job-updates.js';
 import { JOB_SERVICE } from './jobs.js';
 import { KEY_SERVICE } from './key-operations.js';
@@ -38,6 +39,7 @@ export const SERVICES = [
   SCHEDULE_SERVICE,
   JOB_ADMIN_SERVICE,
   JOB_UPDATE_SERVICE,
+  JOB_CHUNK_SERVICE,
   BULLMQ_SERVICE,
   LOCK_SERVICE,
   ELECTION_SERVICE,
