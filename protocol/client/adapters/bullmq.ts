@@ -3,11 +3,13 @@
 import * as bullmq from 'bullmq';
 import type { Cluster, ConnectOptions } from '../types.js';
 import { type BullMQBackendOptions, createFactory } from './bullmq/factory.js';
+import { linkWorkers } from './bullmq/worker-link.js';
 import { checkLibraryVersion } from './library-version.js';
 
 export type { BullMQBackendOptions };
 
 checkLibraryVersion('bullmq', { majors: [6] });
+linkWorkers(bullmq.Worker);
 
 /**
  * Returns a backend factory that stores BullMQ's queues in the cluster. Pass it to BullMQ's

@@ -16,12 +16,16 @@ import { METHOD_RULES, type MethodName, type MethodRule } from './method-table.j
 import { JobMetrics } from './metrics.js';
 import { OrderedQueue } from './ordered-queue.js';
 import { createProducer } from './producer.js';
+import { ClientInstance } from './redis/client-instance.js';
+import { createKeyNames } from './redis/key-names.js';
+import { ConcordProbeClient } from './redis/probe-client.js';
 import { ClientRegistration, listClients } from './registration.js';
 import { Retries } from './retries.js';
 import { createSchedulerMethods } from './schedulers.js';
 import { createSettingsMethods, dropOldWorkerSettings } from './settings.js';
 import type { SharedState } from './shared-state.js';
 import { createWorkerMethods } from './worker.js';
+import type { LinkedWorker } from './worker-link.js';
 
 type Options = Partial<WorkerOptions & Pick<QueueEventsOptions, 'lastEventId'>>;
 type Role = 'queue' | 'worker' | 'listener';
@@ -43,10 +47,12 @@ function openConnection(
     shared.warnOnce(
       `createBullMQBackend(cluster) ignores connection.db ${db}, so all databases share their queues: use the option prefix. createBullMQBackend({ nodes }) separates databases, but does not move existing jobs.`,
     );
+  // On Redis, a worker or listener also has a duplicate of the client, which outlives the original.
+  const instance = role === 'queue' ? ClientInstance.from(connection) : undefined;
   return new Connection(
     shared,
     prefix,
-    { db: isOwned ? db : 0, failsFast: failsFast && role === 'queue', addresses },
+    { db: isOwned ? db : 0, failsFast: failsFast && role === 'queue', addresses, instance },
     onError,
     role === 'worker',
   );
@@ -63,8 +69,10 @@ export function createBackend(
   const { prefix = 'bull' } = options;
   if (prefix === '') unsupported('an empty prefix', 'omit the option prefix');
   const emitter = new EventEmitter();
+  let probeClient: ConcordProbeClient | undefined;
   const onError = (error: unknown) => {
-    if (emitter.listenerCount('error') > 0) emitter.emit('error', toBullMQError(shared.library, error, false));
+    for (const target of [emitter, probeClient])
+      if (target?.listenerCount('error')) target.emit('error', toBullMQError(shared.library, error, false));
   };
   const connection = borrowed ?? openConnection(shared, options, role, onError);
   const queue = new OrderedQueue(connection, prefix, name);
@@ -78,6 +86,7 @@ export function createBackend(
   let stream: EventStream | undefined;
   let starting: Promise<unknown> | undefined;
   let closing: Promise<void> | undefined;
+  let linkedWorker: LinkedWorker | undefined;
   let wasReady = false;
   let checkedAt_ms = performance.now();
 
@@ -102,7 +111,16 @@ export function createBackend(
     await starting;
   }
 
-  const worker = createWorkerMethods(queue, options, metrics, registration, startWorker, new Retries(connection));
+  const fetchesManually = () => linkedWorker?.isRunning() === false;
+  const worker = createWorkerMethods(
+    queue,
+    options,
+    metrics,
+    registration,
+    startWorker,
+    new Retries(connection),
+    fetchesManually,
+  );
 
   async function disconnect(force = false): Promise<void> {
     stream?.close();
@@ -112,6 +130,18 @@ export function createBackend(
     if (!force) await connection.drain();
     await Promise.all([connection.awaitUnlessOutage(metrics.flush()), registration.close()]);
     await connection.close();
+  }
+
+  /** Unlike `close()`, this also ends the application's own Redis client, as BullMQ does. */
+  async function endConnection(method: 'disconnect' | 'quit'): Promise<void> {
+    await (role === 'worker' && !fetchesManually() ? worker.disconnectBlocking() : disconnect());
+    if (role !== 'listener') await ClientInstance.from(options.connection)?.end(method);
+  }
+
+  async function getClient(): Promise<ConcordProbeClient> {
+    await connection.awaitOpen();
+    probeClient ??= new ConcordProbeClient(queue, options.connection, endConnection);
+    return probeClient;
   }
 
   const jobMethods = createJobMethods(queue);
@@ -144,7 +174,7 @@ export function createBackend(
       wasReady = started !== undefined;
       if (!wasReady) throw new ConcordError('CLOSED', 'the worker was closed', { definite: true });
     },
-    disconnect: () => (role === 'worker' ? worker.disconnectBlocking() : disconnect()),
+    disconnect: () => endConnection('disconnect'),
     async reconnectBlocking() {},
     /** `QueueEvents.run()` calls this first. Its events start here. */
     async setName(name) {
@@ -170,14 +200,18 @@ export function createBackend(
     removeDeprecatedPriorityKey: async () => 0,
   };
 
+  const toKey = (type: string) => `${queue.qualifiedName}:${type}`;
   const identity = {
     /** Shows that a queue uses this backend, and its name in Concord. */
     concordQueue: queue.name,
     qualifiedName: queue.qualifiedName,
-    keys: {},
+    keys: createKeyNames(toKey, shared.warnOnce),
     minimumBlockTimeout: 0.001,
     clientName,
-    toKey: (type: string) => `${queue.qualifiedName}:${type}`,
+    toKey,
+    linkWorker(owner: LinkedWorker) {
+      linkedWorker = owner;
+    },
     parseNodeKey: (key: string) => parseNodeKey(key, prefix),
     /** BullMQ calls this for each job of a flow. */
     forQueue(otherName: string, otherPrefix = prefix) {
@@ -236,6 +270,12 @@ export function createBackend(
       return withValue ? await awaitFinish(queue, jobId, poll) : (await poll())[0];
     },
   } satisfies Partial<Methods>);
-  return Object.defineProperty(backend, 'closing', { get: () => closing }) as typeof backend &
-    Pick<IQueueBackend, 'closing'>;
+  // These properties are not enumerable, so that logging or copying a backend does not connect.
+  const client = { get: getClient };
+  return Object.defineProperties(backend, {
+    closing: { get: () => closing },
+    client,
+    blockingClient: role === 'worker' ? client : {},
+    connection: { value: Object.defineProperties({}, { client, status: { get: () => connection.status } }) },
+  }) as typeof backend & Pick<IQueueBackend, 'closing'>;
 }

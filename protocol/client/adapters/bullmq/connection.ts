@@ -4,6 +4,7 @@ import { bullMQTagOf } from '../../../schema/services/bullmq-format.js';
 import { onAbort } from '../../session/abort.js';
 import { tryAsync } from '../../session/arguments.js';
 import { ClientClosedError, hasCode, isUnavailable, unsupported } from './failures.js';
+import type { ClientInstance } from './redis/client-instance.js';
 import { findMerge, listRedisAddresses } from './redis-servers.js';
 import type { ClientUser } from './shared-client.js';
 import type { SharedState } from './shared-state.js';
@@ -18,14 +19,24 @@ const REPORT_INTERVAL_MS = 10_000;
 export const TIMEOUT_MS_MAX = 1_000_000_000;
 /** Limits the memory of a handler that does not await its calls in an outage. Further calls fail. */
 export const WORKER_CALLS_MAX = 100_000;
+/**
+ * How long a queue stays connected without a call, once its Redis client has ended. An application that has no Redis
+ * server can keep using the queue, and must not connect for each call.
+ */
+const LINGER_MS = { first: 500, later: 5000 };
 const REPLACED_TEXT = 'the cluster was replaced, as by a restore, and later calls use the new cluster';
 
 const isRefused = (problem: unknown) => hasCode(problem, 'WRONG_CLUSTER', 'LOGIN_FAILED');
+
+/** Has the meaning of `status` in ioredis. */
+export type ConnectionStatus = 'connecting' | 'ready' | 'reconnecting' | 'end';
 
 export interface RedisOptions {
   readonly db: number;
   readonly failsFast: boolean;
   readonly addresses: readonly string[];
+  /** The application's client, if on Redis no other connection of this object would keep the process alive. */
+  readonly instance?: ClientInstance | undefined;
 }
 
 /** Reads BullMQ's option `connection`: the options of ioredis, or an instance of ioredis or node-redis. */
@@ -47,6 +58,8 @@ interface Waiter {
   readonly position: number;
   /** A call needs only a connected client, which then waits for a leader itself. */
   readonly needsLeader: boolean;
+  /** True if the application's Redis client had already ended, so that its end does not abandon the call. */
+  readonly followsEnd: boolean;
   left_ms: number;
   start(): void;
   reject(error: unknown): void;
@@ -66,6 +79,9 @@ export class Connection implements ClientUser {
   readonly isWorker: boolean;
   /** Runs after a restore, to register a worker or listener again. */
   restore = () => {};
+  /** Runs whenever `status` can have changed. */
+  onChecked = () => {};
+  readonly #instance: ClientInstance | undefined;
   readonly #addresses: readonly string[];
   readonly #queue: string;
   readonly #onError: (error: unknown) => void;
@@ -75,6 +91,11 @@ export class Connection implements ClientUser {
   /** Cancels the requests of all calls. */
   #requests = createController();
   #state: 'open' | 'closing' | 'closed' = 'open';
+  #isAttached = false;
+  #wasReady = false;
+  /** True if the end of the application's Redis client has detached this connection at least once. */
+  #wasReleased = false;
+  #idle_ms = 0;
   #problem_ms = 0;
   /** For how long calls have been in flight without any of them ending, although the cluster seems available. */
   #stalled_ms = 0;
@@ -94,6 +115,7 @@ export class Connection implements ClientUser {
     this.shared = shared;
     this.db = options.db;
     this.failsFast = options.failsFast;
+    this.#instance = options.instance;
     this.#addresses = options.addresses;
     this.#queue = this.tagOf(prefix);
     this.#onError = onError;
@@ -115,6 +137,22 @@ export class Connection implements ClientUser {
 
   get problem(): ConcordError | undefined {
     return this.shared.client.findProblem(this.#queue);
+  }
+
+  get isClosed(): boolean {
+    return this.#state === 'closed';
+  }
+
+  get status(): ConnectionStatus {
+    const { problem } = this;
+    if (this.isClosed || problem?.code === 'CLOSED') return 'end';
+    if (!this.#isAttached) return this.#wasReleased ? 'end' : 'connecting';
+    return problem === undefined ? 'ready' : this.#wasReady ? 'reconnecting' : 'connecting';
+  }
+
+  /** Resolves once the connection has been ready, or has failed to become ready. A later outage does not delay it. */
+  async awaitOpen(): Promise<void> {
+    if (!this.isClosed && !(this.#isAttached && this.#wasReady)) await this.run(async () => {}, true).catch(() => {});
   }
 
   /** Returns the start of the native names of a prefix's queues. */
@@ -200,6 +238,8 @@ export class Connection implements ClientUser {
   check(elapsed_ms: number): void {
     const { problem } = this;
     this.#problem_ms = problem === undefined ? 0 : this.#problem_ms + elapsed_ms;
+    this.#wasReady ||= problem === undefined;
+    const hasEnded = this.#instance?.hasEnded === true;
     const isOutage = this.#problem_ms >= OUTAGE_AFTER_MS;
     for (const watch of this.#watches) {
       watch.left_ms -= elapsed_ms;
@@ -211,18 +251,20 @@ export class Connection implements ClientUser {
     if (replacing !== undefined) return;
     const isClosed = problem?.code === 'CLOSED';
     const givesUp = !isUnavailable(problem) || isClosed || (isOutage && this.failsFast);
-    const isClosingInOutage = isOutage && this.#state !== 'open';
     for (const waiter of [...this.#waiters].sort((a, b) => a.position - b.position)) {
       waiter.left_ms -= elapsed_ms;
       // An earlier waiter can have changed `this.problem`, by opening a session.
       const canStart = problem === undefined || this.#canStart(waiter.needsLeader);
-      const isAbandoned = isClosingInOutage && (waiter.needsLeader || cluster === undefined);
+      const isClosing = this.#state !== 'open' || (hasEnded && !waiter.followsEnd);
+      const isAbandoned = isOutage && isClosing && (waiter.needsLeader || cluster === undefined);
       if (!canStart && !givesUp && !isAbandoned && waiter.left_ms > 0) continue;
       // A call that has started can have checked the waiters again.
       if (!this.#waiters.delete(waiter)) continue;
       if (canStart) waiter.start();
       else waiter.reject(problem);
     }
+    if (hasEnded) this.#releaseIfIdle(elapsed_ms);
+    this.onChecked();
     const isDue = elapsed_ms > 0 && this.#problem_ms % REPORT_INTERVAL_MS === OUTAGE_AFTER_MS;
     if (isDue && !isClosed && this.#state === 'open') this.#onError(problem);
     this.#stalled_ms = problem === undefined && this.#callCount > 0 ? this.#stalled_ms + elapsed_ms : 0;
@@ -250,6 +292,7 @@ export class Connection implements ClientUser {
   async close(): Promise<void> {
     const { client } = this.shared;
     this.#state = 'closed';
+    this.onChecked();
     this.#onIdle();
     this.#onIdle = () => void client.detach(this);
     this.#requests.abort();
@@ -261,6 +304,16 @@ export class Connection implements ClientUser {
     const isReachable = this.problem === undefined;
     const detached = client.detach(this);
     if (isReachable) await detached;
+  }
+
+  /** Lets the process exit. The next call attaches the connection again. */
+  #releaseIfIdle(elapsed_ms: number): void {
+    this.#idle_ms = this.#callCount + this.#waiters.size > 0 ? 0 : this.#idle_ms + elapsed_ms;
+    if (this.#idle_ms < (this.#wasReleased ? LINGER_MS.later : LINGER_MS.first)) return;
+    this.#isAttached = false;
+    this.#wasReleased = true;
+    this.#problem_ms = 0;
+    void this.shared.client.detach(this);
   }
 
   /**
@@ -289,17 +342,23 @@ export class Connection implements ClientUser {
   #start<T>(call: () => Promise<T>, needsLeader: boolean, position: number): Promise<T> {
     const { client } = this.shared;
     client.attach(this);
+    this.#isAttached = true;
+    this.#idle_ms = 0;
     if (this.signal.aborted) this.check(0);
     if (this.signal.aborted && client.replacing === undefined) return Promise.reject(this.problem);
     const isBehindWaiters = this.#outlastsOutages && this.#waiters.size > 0;
-    return this.#canStart(needsLeader) && !isBehindWaiters ? call() : this.#wait(call, needsLeader, position);
+    if (!this.#canStart(needsLeader) || isBehindWaiters) return this.#wait(call, needsLeader, position);
+    this.#wasReady = true;
+    return call();
   }
 
   #wait<T>(call: () => Promise<T>, needsLeader: boolean, position: number): Promise<T> {
     const { client, hasTimeout } = this.shared;
-    const left_ms = hasTimeout || client.cluster !== undefined ? this.timeout_ms : Number.POSITIVE_INFINITY;
+    const followsEnd = this.#instance?.hasEnded === true;
+    const left_ms =
+      hasTimeout || followsEnd || client.cluster !== undefined ? this.timeout_ms : Number.POSITIVE_INFINITY;
     return new Promise((resolve, reject) =>
-      this.#waiters.add({ position, needsLeader, left_ms, reject, start: () => resolve(tryAsync(call)) }),
+      this.#waiters.add({ position, needsLeader, followsEnd, left_ms, reject, start: () => resolve(tryAsync(call)) }),
     );
   }
 }

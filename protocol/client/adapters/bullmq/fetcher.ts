@@ -9,7 +9,6 @@ import { ConcordError } from '../../../errors.js';
 import type { ArgumentOf, ResultOf } from '../../../schema/operations.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQSettlement, FetchFields } from '../../../schema/services/bullmq.js';
-import { workerIdOf } from '../../../schema/services/bullmq-format.js';
 import { CONFIRMATION_MS_MAX } from '../../../schema/services/queue-delivery.js';
 import { JOB_DELIVERY } from '../../../schema/services/queue-fields.js';
 import type { Client } from '../../cluster.js';
@@ -31,6 +30,8 @@ interface Request {
   readonly endedToken?: string | undefined;
   /** The token with which the caller wants the next job. */
   readonly token: string | undefined;
+  /** True if the application has chosen `token`. The fetch then stores the token, and the job belongs to no session. */
+  readonly isManual?: boolean;
   /** Cancels a request without a settlement. */
   readonly signal?: AbortSignal | undefined;
   resolve(fetched: Fetched): void;
@@ -60,12 +61,9 @@ const SCHEDULING_POLL_MS = 10;
  */
 const RESPONSE_MS_MAX = CONFIRMATION_MS_MAX - 3000;
 
-/** The fetch of a job stores a manual token. It does not store those that BullMQ's worker generates. */
-export const isManual = (token: string | undefined) => token !== undefined && workerIdOf(token) === undefined;
-
-function bytesOf({ settlement, token }: Request): number {
+function bytesOf({ settlement, isManual }: Request): number {
   // A stored token is for one job, and a release must return the time of the limiter's window.
-  if (isManual(token) || settlement?.[1] === 'release') return Number.POSITIVE_INFINITY;
+  if (isManual || settlement?.[1] === 'release') return Number.POSITIVE_INFINITY;
   const { result, state = [] } = fromPairs(settlement?.[2] ?? []);
   return state.reduce((sum, [, value]) => sum + 2 * (value?.length ?? 0), result?.length ?? 0);
 }
@@ -108,20 +106,20 @@ export class Fetcher {
     this.#options = options;
   }
 
-  fetch(token: string, signal: AbortSignal | undefined): Promise<Fetched> {
-    if (isManual(token)) this.#isManual = true;
+  fetch(token: string, isManual: boolean, signal: AbortSignal | undefined): Promise<Fetched> {
+    if (isManual) this.#isManual = true;
     else if (this.#received.length > 0 || this.#isQueueEmpty) return Promise.resolve(this.#take(token));
-    return new Promise((resolve, reject) => this.#enqueue({ token, signal, resolve, reject }));
+    return new Promise((resolve, reject) => this.#enqueue({ token, isManual, signal, resolve, reject }));
   }
 
-  settle(settlement: BullMQSettlement, endedToken: string, fetchNext: boolean): Promise<Fetched> {
+  settle(settlement: BullMQSettlement, endedToken: string, fetchNext: boolean, isManual: boolean): Promise<Fetched> {
     const token = fetchNext ? endedToken : undefined;
     return new Promise((resolve, reject) => {
       const fail = (error: unknown) => {
         this.#slots.onEnded(endedToken, performance.now());
         reject(error);
       };
-      this.#enqueue({ settlement, endedToken, token, resolve, reject: fail });
+      this.#enqueue({ settlement, endedToken, token, isManual: fetchNext && isManual, resolve, reject: fail });
     });
   }
 
@@ -293,7 +291,7 @@ export class Fetcher {
   async #send(requests: readonly Request[]): Promise<void> {
     const settlements = requests.flatMap(({ settlement }) => (settlement ? [settlement] : []));
     const tokens = requests.flatMap(({ token, signal }) => (signal?.aborted ? [] : (token ?? [])));
-    const manualToken = tokens.find(isManual);
+    const manualToken = requests.find(({ isManual }) => isManual)?.token;
     const sent_ms = performance.now();
     const isFilling = manualToken === undefined && tokens.length > 0 && settlements.length < requests.length;
     const most = tokens.length + (isFilling ? this.#slots.countToFetch(sent_ms) - 1 : 0);

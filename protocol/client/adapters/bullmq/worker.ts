@@ -10,7 +10,7 @@ import { REFUSALS } from '../../../schema/services/bullmq.js';
 import { type BullMQState, workerIdOf } from '../../../schema/services/bullmq-format.js';
 import { hasCode, isRefusal, rethrowRefusal } from './failures.js';
 import type { Fetched } from './fetcher.js';
-import { Fetcher, isManual } from './fetcher.js';
+import { Fetcher } from './fetcher.js';
 import {
   DATA_BYTES_MAX,
   decodeSavedState,
@@ -60,6 +60,7 @@ export function createWorkerMethods(
   registration: ClientRegistration,
   whenReady: () => Promise<void>,
   retries: Retries,
+  fetchesManually = () => false,
 ) {
   const { locks } = queue.shared;
   const { maxStalledCount = 1, name: workerName } = options;
@@ -74,12 +75,13 @@ export function createWorkerMethods(
   const stalledIds: string[] = [];
   let publishedId: string | undefined;
   const keyOf = (jobId: string) => `${queue.name}:${jobId}`;
+  const isManual = (token: string) => fetchesManually() || workerIdOf(token) === undefined;
 
   async function start(job: Fetched, token: string): Promise<NextJob> {
     if (typeof job !== 'object') return job ? [undefined, undefined, job] : [];
     const [id, body, delivery, failures, propertyList = []] = job;
     const { name, key: jobId = String(id), state, failed_child } = fromPairs(propertyList) as Properties;
-    const workerId = workerIdOf(token);
+    const workerId = isManual(token) ? undefined : workerIdOf(token);
     if (state === null || (workerId !== undefined && publishedId === undefined))
       fetcher.onStartDelayed(PUBLISH_WAIT_MS);
     // A large state is not delivered with its job.
@@ -135,7 +137,12 @@ export function createWorkerMethods(
     const forget = () => locks.get(key) === lock && locks.delete(key);
     try {
       const pairs = toPairs<BullMQSettlement[2][number]>(Object.assign(proof, fields));
-      const fetched = await fetcher.settle([job, action, pairs], token ?? ANY_TOKEN, fetchNext);
+      const fetched = await fetcher.settle(
+        [job, action, pairs],
+        String(token ?? ANY_TOKEN),
+        fetchNext,
+        isManual(String(token)),
+      );
       forget();
       return fetched;
     } catch (error) {
@@ -165,12 +172,13 @@ export function createWorkerMethods(
 
   return {
     async moveToActive(token) {
+      const isManualFetch = isManual(String(token));
       const fetch = async (signal?: AbortSignal) => {
         if (fetcher.consumeTimeout()) return 0;
         await whenReady();
-        return await fetcher.fetch(String(token ?? ANY_TOKEN), signal);
+        return await fetcher.fetch(String(token ?? ANY_TOKEN), isManualFetch, signal);
       };
-      const job = await (isManual(String(token)) ? queue.connection.track(fetch) : retries.run(fetch));
+      const job = await (isManualFetch ? queue.connection.track(fetch) : retries.run(fetch));
       // BullMQ ignores this error. After an empty result, it would emit `drained`.
       if (job === undefined) throw new Error('the worker was paused or closed');
       return await start(job, token);

@@ -13,6 +13,7 @@ export interface CopyListener {
     backends: Pick<typeof BullMQ, 'setDefaultBackendFactory'>,
     errors: Pick<typeof BullMQ, 'ConnectionClosedError' | 'UnrecoverableError'>,
   ): void;
+  onWorkerModule(exports: Pick<typeof BullMQ, 'Worker'>): void;
   onSandboxModule(exports: { Child: { prototype: Sandbox } }): void;
   /** Called for a CommonJS file that contains its own BullMQ. */
   onBundle(file: string): void;
@@ -27,7 +28,7 @@ interface CompilingModule extends Module {
 
 /** The directory can have any name, because of package aliases. */
 const WATCHED_FILE =
-  /^(.*)[\\/]dist[\\/](?:cjs|esm)[\\/](?:classes|utils)[\\/](create-backend|queue-base|child|child-processor)\.js$/;
+  /^(.*)[\\/]dist[\\/](?:cjs|esm)[\\/](?:classes|utils)[\\/](create-backend|queue-base|worker|child|child-processor)\.js$/;
 const JEST_LOADER = /[\\/]jest-runtime[\\/]build[\\/]index\.js$/;
 /** An error message of `QueueBase`, which survives minification. The pattern does not match its own source. */
 const BUNDLED_QUEUE = /Queue name must be\sprovided/;
@@ -57,6 +58,7 @@ export function loadCopy(location: string, listener: CopyListener): void {
   const library = load('bullmq');
   checkVersion(load('bullmq/package.json').version, dirname(load.resolve('bullmq/package.json')));
   listener.onBackendModule(library, library);
+  listener.onWorkerModule(library);
   listener.onSandboxModule(library);
 }
 
@@ -69,6 +71,7 @@ function inspectModule(loaded: Module, file: string, listener: CopyListener): vo
   listener.onFound();
   checkVersion(version, directory);
   if (part === 'create-backend') listener.onBackendModule(loaded.exports, loaded.require('../classes/errors'));
+  if (part === 'worker') listener.onWorkerModule(loaded.exports);
   if (part === 'child') listener.onSandboxModule(loaded.exports);
 }
 
