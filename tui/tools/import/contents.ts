@@ -1,15 +1,22 @@
 /** Reads one side of a queue as items: the jobs, schedulers, limits and deduplication ids that a copy compares. */
-import { hash as digest } from 'node:crypto';
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
+import { type Fingerprint, toFingerprint } from './fingerprints.js';
 import type { DedupId, Hash, Job, LimitName, ListedJob, OnProgress, Reasons, Source } from './queue-ends.js';
 import { keyOf, LIMIT_NAMES, listJobs, toCount } from './queue-ends.js';
 
-export interface Item {
-  /** `scheduler`, `limit` or `dedup`. For a job, its timestamp, which distinguishes it from a later job with its id. */
-  readonly kind: string;
+export const SETTING_KINDS = ['scheduler', 'limit', 'dedup'] as const;
+
+/** Together with an id, identifies an item on either side. */
+export interface ItemType {
+  readonly kind: 'job' | (typeof SETTING_KINDS)[number];
+  /** A job's creation time, which distinguishes it from a later job with its id. */
+  readonly timestamp?: number | undefined;
+}
+
+export interface Item extends ItemType {
   readonly id: string;
-  /** Changes when the application changes the item. It starts with `+` if the item is pending, and otherwise `-`. */
-  readonly fingerprint: string;
+  /** Changes when the application changes the item. */
+  readonly fingerprint: Fingerprint;
   /** The Unix time in ms of a job's last start, or 0. */
   readonly started: number;
   readonly job?: Job;
@@ -26,13 +33,9 @@ export interface Contents {
   readonly busyIds: ReadonlySet<string>;
 }
 
-export const identityOf = (kind: string, id: string) => `${kind} ${id}`;
+export const identityOf = ({ kind, timestamp }: ItemType, id: string) => `${timestamp ?? kind} ${id}`;
 
-/** True for a job that has not finished and for a scheduler: the items that make a worker run. */
-export const isPending = (item: Item | undefined) => item?.fingerprint.startsWith('+') ?? false;
-
-const toFingerprint = (willRun: boolean, fields: unknown) =>
-  (willRun ? '+' : '-') + digest('sha256', JSON.stringify(fields), 'base64url').slice(0, 10);
+export const isPending = (item: Item | undefined) => item?.fingerprint.isPending ?? false;
 
 export function toJobItem(job: Job, now: number): Item {
   const { id, state, due = 0, hash, opts, log, children } = job;
@@ -44,7 +47,7 @@ export function toJobItem(job: Job, now: number): Item {
   const delay = due > now ? hash['delay'] : !isFinished && timestamp + (opts.delay ?? 0) <= now && opts.delay;
   const links = [hash['parentKey'], children.map(({ key, standing }) => standing + key).sort()];
   const fields = [isFinished && state, started, counts, Number(delay) || 0, hash['data'], hash['progress'], log, links];
-  return { kind: String(timestamp), id, fingerprint: toFingerprint(!isFinished, fields), started, job };
+  return { kind: 'job', timestamp, id, fingerprint: toFingerprint(!isFinished, fields), started, job };
 }
 
 /** The fingerprint covers what an upsert sets, and not how far the scheduler has run. */
@@ -70,7 +73,7 @@ export async function readContents(
   for (const { id } of listed) if (problems.has(keyOf(queue, id))) busyIds.add(id);
   const heldIds = new Map(dedupIds.flatMap(({ id, jobId, expires }) => (expires ? [] : [[jobId, id] as const])));
   const items = new Map<string, Item>();
-  const add = (item: Item) => items.set(identityOf(item.kind, item.id), item);
+  const add = (item: Item) => items.set(identityOf(item, item.id), item);
   const now = Date.now();
   for (const job of jobs) {
     const isReady = job.state === 'waiting' || job.state === 'prioritized';

@@ -27,7 +27,7 @@ export async function planCopies(
       readContents(queue.target, createFindings(), progress('checking', queue.target)),
     ]);
     const contents = { source, target };
-    const has = (side: Side, { kind, ids }: Entry) => contents[side].items.has(identityOf(kind, ids[side]));
+    const has = (side: Side, entry: Entry) => contents[side].items.has(identityOf(entry, entry.ids[side]));
     // A job that another queue lacks has not ended.
     const entries = queue.entries.filter(
       (entry) => !replacedSide || has(replacedSide, entry) || !has(otherSide(replacedSide), entry),

@@ -11,13 +11,13 @@ const hasStarted = (item: Item) => item.started > 0 || !isPending(item);
 /** Returns the deduplication id that the job holds on its side. */
 function heldIdOf({ id, job }: Item, { items }: Contents): string | undefined {
   const dedupId = job?.hash['deid'];
-  return dedupId && items.get(identityOf('dedup', dedupId))?.dedup?.jobId === id ? dedupId : job?.dedup;
+  return dedupId && items.get(identityOf({ kind: 'dedup' }, dedupId))?.dedup?.jobId === id ? dedupId : job?.dedup;
 }
 
 /** True if one queue would have kept `job` instead of `rival`. A job that has started, or is in a flow, must stay. */
 function precedes(job: Item, rival: Item, replaces: boolean): boolean {
   if (hasStarted(rival) || isInFlow(rival)) return false;
-  return hasStarted(job) || isInFlow(job) || Number(job.kind) < Number(rival.kind) !== replaces;
+  return hasStarted(job) || isInFlow(job) || (job.timestamp ?? 0) < (rival.timestamp ?? 0) !== replaces;
 }
 
 /** Two jobs with a generated id are unrelated, so one gets a new id. Of two others, only one stays, as in one queue. */

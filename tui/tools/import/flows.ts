@@ -6,6 +6,11 @@ import type { Child, Job, Problems, Side, Source } from './queue-ends.js';
 import { keyOf, listJobs, mapInBatches, SIDES, UNFINISHED_STATES } from './queue-ends.js';
 import { isUnchanged } from './versions.js';
 
+/** Why a flow is postponed. Without `lostKey`, the application has only changed the flow while it was read. */
+interface FlowGap {
+  readonly lostKey?: string | undefined;
+}
+
 const pendingChildrenOf = (job: Job | undefined) =>
   job?.children.flatMap(({ key, standing }) => (standing === 'unprocessed' ? [key] : [])) ?? [];
 
@@ -67,20 +72,20 @@ export async function excludeBrokenFlows(plans: readonly QueuePlan[], problems: 
     current ??= listUnfinishedKeys(plans.map((plan) => plan.source));
     return !problems.has(key) && (await current).has(key) && (await source.isUnfinished(key));
   };
-  /** Returns undefined for a whole flow, and `''` for one that has changed. */
-  async function findCause(source: Source, job: Job): Promise<string | undefined> {
+  /** Returns undefined for a whole flow. */
+  async function findCause(source: Source, job: Job): Promise<FlowGap | undefined> {
     const missing = pendingChildrenOf(job).filter(isMissing);
     const lost: string[] = [];
     for (const key of missing) if (!(await hasAppeared(source, key))) lost.push(key);
     const [reread] = lost.length > 0 ? await source.readJobs([job], new Map(), () => {}) : [];
     const awaited = new Set(pendingChildrenOf(reread));
-    if (missing.length > 0) return lost.find((key) => awaited.has(key)) ?? '';
+    if (missing.length > 0) return { lostKey: lost.find((key) => awaited.has(key)) };
     const { parentKey } = job.hash;
     if (parentKey === undefined || !isMissing(parentKey)) return undefined;
-    if (await hasAppeared(source, parentKey)) return '';
-    return (await source.isUnfinished(parentKey)) ? parentKey : undefined;
+    if (await hasAppeared(source, parentKey)) return {};
+    return (await source.isUnfinished(parentKey)) ? { lostKey: parentKey } : undefined;
   }
-  const causes = new Map<string, string>();
+  const causes = new Map<string, FlowGap>();
   for (const { source, pairs } of plans)
     await mapInBatches(jobsToCopy(pairs), async (job) => {
       const cause = job.state === 'completed' ? undefined : await findCause(source, job);
@@ -90,10 +95,10 @@ export async function excludeBrokenFlows(plans: readonly QueuePlan[], problems: 
   for (const [key, cause] of causes) {
     const pair = pairByKey.get(key) as Pair;
     pair.winner = undefined;
-    if (cause !== '')
+    if (cause.lostKey !== undefined)
       problems.set(
         key,
-        `its flow needs ${cause}, which is missing or not copied: copy all queues of a flow together, within one prefix, or remove the flow`,
+        `its flow needs ${cause.lostKey}, which is missing or not copied: copy all queues of a flow together, within one prefix, or remove the flow`,
       );
     for (const other of relativesOf(pair.source?.job))
       if (pairByKey.get(other)?.winner === 'source' && !causes.has(other)) causes.set(other, cause);

@@ -1,8 +1,8 @@
 /** Pairs the items of a queue's two sides, and decides for each pair what the target must end up with. */
-import { type Contents, type Item, identityOf, isPending } from './contents.js';
+import { type Contents, type Item, type ItemType, identityOf, isPending } from './contents.js';
 import { type Entry, toTargetId } from './ledger.js';
 import { type BySide, SIDES, type Side } from './queue-ends.js';
-import { chooseSide, hasFinishedSince, isDisputed, type Versions } from './versions.js';
+import { chooseSide, hasFinishedSince, isDisputed, isUnchanged, type Versions } from './versions.js';
 
 export interface Pair extends Versions {
   readonly entry: Entry | undefined;
@@ -33,9 +33,9 @@ export const schedulerOfRun = (item: Item | undefined) =>
 
 /** Returns the pairs in the order of the source's items, and the sides that have been resumed since the last copy. */
 export function pairItems(contents: BySide<Contents>, history: History) {
-  const find = (side: Side, kind: string, id: string) => contents[side].items.get(identityOf(kind, id));
+  const find = (side: Side, type: ItemType, id: string) => contents[side].items.get(identityOf(type, id));
   const known = history.entries.map((entry): Pair & { entry: Entry } => {
-    const [source, target] = SIDES.map((side) => find(side, entry.kind, entry.ids[side]));
+    const [source, target] = SIDES.map((side) => find(side, entry, entry.ids[side]));
     return { entry, source, target, winner: undefined, targetId: entry.ids.target };
   });
   const hasRun = (side: Side) => history.ran[side] || known.some((pair) => hasFinishedSince(pair.entry, pair, side));
@@ -48,14 +48,14 @@ export function pairItems(contents: BySide<Contents>, history: History) {
     pair.winner = chooseSide(entry, pair, ran);
     // An upsert replaces a scheduler's run, so a missing run says nothing.
     pair.isDisputed = isDisputed(entry, pair, ran) && schedulerOfRun(itemOf(pair)) === undefined;
-    pair.isPartial = !entry.isSettled && entry.origin === 'source' && entry.fingerprints.source === source?.fingerprint;
+    pair.isPartial = !entry.isSettled && entry.origin === 'source' && isUnchanged(entry, pair, 'source');
     // The application has since used the id that a renamed job got.
     if (source && pair.winner === 'source' && entry.origin === 'target' && ran.source) pair.targetId = source.id;
   }
 
   function pairUnknown(source: Item): Pair {
     const targetId = source.job ? toTargetId(source.id, history.issuedId) : source.id;
-    const found = find('target', source.kind, targetId);
+    const found = find('target', source, targetId);
     const isSame = !pairByItem.has(found) && found?.job?.hash['data'] === source.job?.hash['data'];
     const target = isSame ? found : undefined;
     const pair = { entry: undefined, source, target, targetId, winner: chooseWithoutEntry(source, target) };

@@ -3,6 +3,7 @@
  * any point, a copy in either direction can tell these changes from the application's.
  */
 import { type Item, toJobItem } from './contents.js';
+import { isSameVersion, type RecordedFingerprint } from './fingerprints.js';
 import { indexPairs, renameJob, withCurrentChildren } from './flows.js';
 import { type Entry, toTargetId } from './ledger.js';
 import { itemOf, type Pair } from './pairs.js';
@@ -67,7 +68,7 @@ class QueueWriter {
     const { queue } = this.#copy;
     await queue.mark({ isCopying: true });
     const pairs = this.#changed.filter((pair) => removedItemOf(pair) && (pair.entry || pair.source));
-    await queue.append(pairs.map((pair) => this.#toIntent(pair, pair.target?.id ?? '', '')));
+    await queue.append(pairs.map((pair) => this.#toIntent(pair, (pair.target as Item).id, 'unmatched')));
   }
 
   async remove(): Promise<void> {
@@ -150,31 +151,31 @@ class QueueWriter {
     const { entry, source, target, winner, position, targetId } = pair;
     if (winner === undefined) return undefined;
     if (source === undefined) {
-      if (winner === 'source' && target?.job && found.get(target.id)?.kind === target.kind) {
+      if (winner === 'source' && target?.job && found.get(target.id)?.timestamp === target.timestamp) {
         this.#findings.problems.set(target.job.key, 'its outdated copy could not be deleted: repeat the command');
         return undefined;
       }
       // The entry of an ended job stays, because a listing can miss a job while the application changes it.
-      return entry && (target || Number.isNaN(Number(entry.kind)))
-        ? { ...entry, kind: '', isSettled: true }
+      return entry && (target || entry.kind !== 'job')
+        ? { ...entry, isDeleted: true, isSettled: true }
         : undefined;
     }
     const origin = position ?? 'source';
-    let fingerprint: string | undefined = source.fingerprint;
+    let fingerprint: RecordedFingerprint | undefined = source.fingerprint;
     if (winner === 'target') {
       if (entry?.isSettled && entry.origin === origin && !position && isUnchanged(entry, pair, 'source'))
         return undefined;
-      const isSame = target?.fingerprint === fingerprint || SIDES.every((side) => isUnchanged(entry, pair, side));
-      fingerprint = isSame ? target?.fingerprint : '';
+      const isSame = isSameVersion(fingerprint, target?.fingerprint) || SIDES.every((side) => isUnchanged(entry, pair, side));
+      fingerprint = isSame ? target?.fingerprint : 'unmatched';
     } else if (source.job) fingerprint = this.#compare(pair, source, found.get(targetId));
     if (fingerprint === undefined) return undefined;
     const id = winner === 'target' ? (target?.id ?? targetId) : targetId;
     const fingerprints = { source: source.fingerprint, target: fingerprint };
-    return { ...this.#toIntent(pair, id, ''), fingerprints, origin, isSettled: true };
+    return { ...this.#toIntent(pair, id, source.fingerprint), fingerprints, origin, isSettled: true };
   }
 
-  /** Returns the fingerprint of the job's copy, `''` if the job needs none, or undefined after a problem. */
-  #compare(pair: Pair, original: Item, copy: Item | undefined): string | undefined {
+  /** Returns the fingerprint of the job's copy, `unmatched` if the job needs none, or undefined after a problem. */
+  #compare(pair: Pair, original: Item, copy: Item | undefined): RecordedFingerprint | undefined {
     const { id, key, state, hash } = this.#jobs.get(pair) as Job;
     const { problems } = this.#findings;
     const { source, target } = this.#copy.queue;
@@ -182,29 +183,31 @@ class QueueWriter {
     const isDue = state === 'delayed' && (found === 'waiting' || found === 'prioritized');
     let difference = problems.get(key);
     if (copy === undefined && state === 'completed') difference ??= `the limits of ${target.system} have dropped it`;
-    if (copy && (copy.kind !== original.kind || copy.job?.hash['data'] !== hash['data']))
+    if (copy && (copy.timestamp !== original.timestamp || copy.job?.hash['data'] !== hash['data']))
       difference ??= `job ${id} was changed on ${target.system} during the copy: repeat the command`;
     if (found !== state && !isDue)
       difference ??= `it is ${state} on ${source.system}, but ${found} on ${target.system}: repeat the command`;
     if (difference === undefined) return copy?.fingerprint;
     // The application can have changed what an interrupted copy had added.
-    if (pair.isPartial && pair.target && !problems.has(key)) return '';
+    if (pair.isPartial && pair.target && !problems.has(key)) return 'unmatched';
     problems.set(key, difference);
     if (state === 'completed') leaveBehind(key, this.#findings);
     // A job that has arrived and was changed since is the application's version.
-    return state === 'completed' || (copy?.kind === original.kind && !original.job?.children.length) ? '' : undefined;
+    return state === 'completed' || (copy?.timestamp === original.timestamp && !original.job?.children.length) ? 'unmatched' : undefined;
   }
 
-  #toIntent(pair: Pair, targetId: string, fingerprint: string): Entry {
+  #toIntent(pair: Pair, targetId: string, fingerprint: RecordedFingerprint): Entry {
     const { entry, source, target, winner } = pair;
     const key = entry?.key ?? this.#keys.get(pair) ?? this.#copy.queue.createEntryKey();
     this.#keys.set(pair, key);
+    const { kind, timestamp, id } = itemOf(pair) as Item;
     return {
       key,
-      kind: itemOf(pair)?.kind ?? '',
-      ids: { source: source?.id ?? entry?.ids.source ?? '', target: targetId },
+      kind,
+      timestamp,
+      ids: { source: source?.id ?? entry?.ids.source ?? id, target: targetId },
       // A scheduler that only gets the source's position keeps the target's definition.
-      fingerprints: { source: fingerprint, target: (winner === 'target' && target?.fingerprint) || '' },
+      fingerprints: { source: fingerprint, target: (winner === 'target' && target?.fingerprint) || 'unmatched' },
       origin: 'source',
       isSettled: false,
     };

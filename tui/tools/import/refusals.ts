@@ -78,7 +78,7 @@ function checkIdentity(copy: Copy, { keep, replace, yes }: CopyOptions): Refusal
       remedy,
       nextSteps: [KEEPING_STEP],
     };
-  const moved = pairs.filter(({ entry }) => Number(entry?.kind) > 0);
+  const moved = pairs.filter(({ entry }) => entry?.kind === 'job');
   const isUnrelated =
     isExport &&
     last?.holder === 'source' &&

@@ -3,7 +3,7 @@
  * record's id. A move in the other direction takes the ledger over. BullMQ's `obliterate()` deletes a side's state.
  */
 import { randomUUID } from 'node:crypto';
-import { decodeLedger, type Entry, encodeEntry, reverseEntry } from './ledger.js';
+import { decodeLedger, type Entry, encodeEntry, isReleasedLine, reverseEntry } from './ledger.js';
 import type { History } from './pairs.js';
 import type { BySide, CopyRecord, Side, Target } from './queue-ends.js';
 import { chunksOf, otherSide, swapSides } from './queue-ends.js';
@@ -36,7 +36,7 @@ async function readLastMove(ends: BySide<Target>, states: BySide<EndState>): Pro
   for (const holder of isReturn ? (['source'] as const) : (['target', 'source'] as const)) {
     const lines = await ends[holder].readLedger();
     // Release 0.5.0 deleted its record at the end, and changed all generated ids.
-    const isReleased = lines.some((line) => !line.startsWith('['));
+    const isReleased = lines.some(isReleasedLine);
     const stored = states[holder].record ?? (isReleased && { wasPaused: false, isCopying: false, isDone: true });
     if (!stored) continue;
     const issuedId =
@@ -143,7 +143,7 @@ export class TargetQueue implements History {
   async begin(entries: readonly Entry[], ran: BySide<boolean>, isPreparing: boolean): Promise<void> {
     const isRepeat = this.last?.holder === 'target';
     const kept = new Set(entries);
-    const dropped = this.entries.flatMap((entry) => (kept.has(entry) ? [] : [{ ...entry, kind: '' }]));
+    const dropped = this.entries.flatMap((entry) => (kept.has(entry) ? [] : [{ ...entry, isDeleted: true }]));
     // Until the target has the new record, the source's ledger counts.
     if (!isRepeat) await this.target.removeLedger();
     const issuedId = this.last ? this.issuedId : await this.target.readIssuedId();

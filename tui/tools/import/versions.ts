@@ -3,31 +3,32 @@
  * sides have been resumed since the copy.
  */
 import { type Item, isPending } from './contents.js';
-import { type Entry, UNKNOWN_FINGERPRINT } from './ledger.js';
+import { isSameVersion, wasFinished, wasPending } from './fingerprints.js';
+import type { Entry } from './ledger.js';
 import { type BySide, otherSide, SIDES, type Side } from './queue-ends.js';
 
 export type Versions = BySide<Item | undefined>;
 
-const wasFinished = ({ fingerprints, origin }: Entry) => fingerprints[origin].startsWith('-');
+const wasCopiedFinished = ({ fingerprints, origin }: Entry) => wasFinished(fingerprints[origin]);
 
 export const isUnchanged = (entry: Entry | undefined, versions: Versions, side: Side) =>
-  entry !== undefined && versions[side]?.fingerprint === entry.fingerprints[side];
+  entry !== undefined && isSameVersion(entry.fingerprints[side], versions[side]?.fingerprint);
 
 /** True if the job has finished on `side` since the copy, which proves that the queue was resumed there. */
 export const hasFinishedSince = (entry: Entry, versions: Versions, side: Side) =>
-  entry.fingerprints[side].startsWith('+') && versions[side] !== undefined && !isPending(versions[side]);
+  wasPending(entry.fingerprints[side]) && versions[side] !== undefined && !isPending(versions[side]);
 
 /** If the result lacks the item, the item has ended or was removed. */
 export function chooseSide(entry: Entry, versions: Versions, ran: BySide<boolean>): Side {
   if (!entry.isSettled) return chooseAfterInterruption(entry, versions, ran);
   const hasChanged = (side: Side) =>
-    entry.fingerprints[side] === UNKNOWN_FINGERPRINT ? ran[side] : !isUnchanged(entry, versions, side);
+    entry.fingerprints[side] === 'unrecorded' ? ran[side] : !isUnchanged(entry, versions, side);
   const { source, target } = versions;
   if (source === undefined || target === undefined) {
     const item = source ?? target;
     if (item === undefined) return 'target';
     const holder = source ? 'source' : 'target';
-    const isRenewed = item.job ? wasFinished(entry) && isPending(item) : hasChanged(holder);
+    const isRenewed = item.job ? wasCopiedFinished(entry) && isPending(item) : hasChanged(holder);
     if (isRenewed) return holder;
     if (ran.source && entry.origin === 'source' && !isPending(item)) return 'source';
     // Users clean up the side that they have left. That must not remove anything from a side that is in use.
@@ -35,7 +36,7 @@ export function chooseSide(entry: Entry, versions: Versions, ran: BySide<boolean
   }
   if (hasChanged('source') !== hasChanged('target')) return hasChanged('source') ? 'source' : 'target';
   // `retry()` resets a job's start.
-  if (wasFinished(entry) && isPending(source) !== isPending(target)) return isPending(source) ? 'source' : 'target';
+  if (wasCopiedFinished(entry) && isPending(source) !== isPending(target)) return isPending(source) ? 'source' : 'target';
   if (hasChanged('source') && source.started !== target.started)
     return source.started > target.started ? 'source' : 'target';
   // Equal jobs are copied again from a side that has run, because their order can have changed.
@@ -48,16 +49,16 @@ function chooseAfterInterruption(entry: Entry, versions: Versions, ran: BySide<b
   const [original, copy] = [versions[from], versions[to]];
   if (isUnchanged(entry, versions, to)) return to;
   if (copy === undefined || !ran[to]) return from;
-  return (original ? copy.started > original.started : entry.fingerprints[from] !== '') ? to : from;
+  return (original ? copy.started > original.started : entry.fingerprints[from] !== 'unmatched') ? to : from;
 }
 
 /** True if one side would run the item, and only the user knows whether the other side's end of it counts. */
 export function isDisputed(entry: Entry, versions: Versions, ran: BySide<boolean>): boolean {
   const { source, target } = versions;
   const isForward = entry.origin === 'source';
-  if (!entry.isSettled || wasFinished(entry) || isPending(source) === isPending(target)) return false;
+  if (!entry.isSettled || wasCopiedFinished(entry) || isPending(source) === isPending(target)) return false;
   // A job that has finished on the target can have run in a rehearsal.
   if (SIDES.every((side) => ran[side])) return !source || !target || (isForward && isPending(source));
-  const mayHaveRun = entry.fingerprints.source === UNKNOWN_FINGERPRINT && source?.job?.state === 'completed';
+  const mayHaveRun = entry.fingerprints.source === 'unrecorded' && source?.job?.state === 'completed';
   return isForward && ran.target && (source === undefined || mayHaveRun);
 }
