@@ -315,6 +315,12 @@ describeIf({ 'redis-server': hasRedis() }, 'detours of a BullMQ move', function 
     expect(await work('redis')).to.deep.equal(['job']);
   });
 
+  it('includes the next command in a JSON error', async () => {
+    await add('redis', 'job');
+    const { error } = JSON.parse(/^\{.*/m.exec((await startImport('--json').ended).output)?.[0] ?? '');
+    expect(error.details.next).to.contain('--prepare');
+  });
+
   it('does not suggest pausing the queues after a finished move', async () => {
     await add('redis', 'job');
     await move('concord');

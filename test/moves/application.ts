@@ -83,20 +83,31 @@ export class Application {
   async work(system: System): Promise<boolean> {
     let hasWorked = false;
     for (const name of QUEUE_NAMES) {
-      const stored = await this.#queues.fetch(system, name);
-      if (stored === undefined) continue;
-      const job = this.jobs.get(stored.name) as ModelJob;
-      this.#trace.push(`${system}: run ${job.name}`);
-      assertCanRun(job);
-      for (const { name: child, runs, isRemoved } of job.children)
-        assert(runs > 0 || isRemoved, `a parent runs before its child: ${job.name}, ${child}`);
-      job.runs++;
-      if (job.kind !== 'flow' && this.#random.chance(0.2))
-        await stored.moveToFailed(new Error('failed'), 'token', false);
-      else await stored.moveToCompleted(1, 'token', false);
-      hasWorked = true;
+      const finish = await this.start(system, name);
+      await finish?.();
+      hasWorked ||= finish !== undefined;
     }
     return hasWorked;
+  }
+
+  /** Starts a queue's next job, if it has one. Returns an idempotent function that ends the job. */
+  async start(system: System, name: string): Promise<(() => Promise<unknown>) | undefined> {
+    const stored = await this.#queues.fetch(system, name);
+    if (stored === undefined) return undefined;
+    const job = this.jobs.get(stored.name) as ModelJob;
+    this.#trace.push(`${system}: run ${job.name}`);
+    assertCanRun(job);
+    for (const { name: child, runs, isRemoved } of job.children)
+      assert(runs > 0 || isRemoved, `a parent runs before its child: ${job.name}, ${child}`);
+    job.runs++;
+    const fails = job.kind !== 'flow' && this.#random.chance(0.2);
+    let ending: Promise<unknown> | undefined;
+    return () => {
+      ending ??= fails
+        ? stored.moveToFailed(new Error('failed'), 'token', false)
+        : stored.moveToCompleted(1, 'token', false);
+      return ending;
+    };
   }
 
   /** Each queue's waiting jobs are first, in their order. */

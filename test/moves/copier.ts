@@ -1,5 +1,6 @@
 /** Runs one step of an import or export in this process, counts its writes, and can kill it before any one of them. */
 import type { Cluster } from '../../protocol/client/types.js';
+import { ConcordError } from '../../protocol/errors.js';
 import { exportQueues } from '../../tui/tools/import/export-queues.js';
 import { importQueues } from '../../tui/tools/import/import-queues.js';
 import type { CopyOptions } from '../../tui/tools/import/options.js';
@@ -13,11 +14,15 @@ export interface Faults {
   readonly killAfter?: number;
   /** The number of progress reports after which the step gets SIGINT. */
   readonly interruptAfter?: number;
+  /** Called while the step waits for active jobs. */
+  readonly onWait?: () => void;
 }
 
 export interface StepResult {
   readonly report?: CopyReport;
   readonly error: string;
+  /** True if the error claims that the step had no effect. */
+  readonly isDefinite?: boolean;
   readonly writeCount: number;
 }
 
@@ -28,7 +33,7 @@ export async function runStep(
   servers: { readonly redis: RedisServer; readonly cluster: Cluster },
   target: System,
   options: CopyOptions,
-  { killAfter = Number.POSITIVE_INFINITY, interruptAfter = Number.POSITIVE_INFINITY }: Faults = {},
+  { killAfter = Number.POSITIVE_INFINITY, interruptAfter = Number.POSITIVE_INFINITY, onWait }: Faults = {},
 ): Promise<StepResult> {
   const writes: unknown[] = [];
   const watch = <T extends object>(object: T): T =>
@@ -47,8 +52,9 @@ export async function runStep(
     });
   const [redis, cluster] = [watch(servers.redis), watch(servers.cluster)];
   let reportCount = 0;
-  const onProgress = () => {
-    if (reportCount++ >= interruptAfter) throw new Error('interrupted');
+  const onProgress = (text: string) => {
+    if (text.startsWith('waiting')) onWait?.();
+    if (reportCount++ >= interruptAfter) throw new ConcordError('CANCELLED', 'interrupted', { definite: true });
   };
   const running =
     target === 'redis'
@@ -56,7 +62,7 @@ export async function runStep(
       : importQueues(redis, () => Promise.resolve(cluster), options, onProgress);
   const outcome = await running.then(
     (report) => ({ report, error: '' }),
-    (error) => ({ error: `${error.message}. ${error.hint}` }),
+    (error) => ({ error: `${error.message}. ${error.hint}`, isDefinite: error.definite }),
   );
   await Promise.allSettled(writes);
   return { ...outcome, writeCount: writes.length };

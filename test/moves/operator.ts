@@ -1,5 +1,6 @@
 /** The model's user. They follow, skip, repeat, kill and cancel the manual's steps, while the application works. */
 import assert from 'node:assert/strict';
+import { describeNextStep } from '../../tui/tools/import/format-report.js';
 import type { CopyOptions } from '../../tui/tools/import/options.js';
 import { RandomChoices } from '../differential/random-choices.js';
 import { Application, type ModelJob, otherSystem, QUEUE_NAMES } from './application.js';
@@ -91,10 +92,60 @@ class Operator {
       ...[follow, follow, follow, follow, follow, kill, kill, kill],
       () => this.#step(target, options, { interruptAfter: random.below(12) }),
       () => this.#step(target, { cancel: true }),
+      () => this.#step(target, { cancel: true }, { killAfter: random.below(4) }),
+      () => this.#deployAfterKill(planned),
+      () => this.#deployAfterKill(planned),
+      () => this.#prepareWithActiveJob(planned),
       () => this.#checkAndPrepare(target),
       () => this.#resumeByHand(this.#prepared ? otherSystem(this.#prepared) : random.pick(SYSTEMS)),
       () => this.#pauseAndCopy(planned),
     ])();
+  }
+
+  /** The deployment continues although `--prepare` was killed. Then the user tries again, or gives up. */
+  async #deployAfterKill(target: System): Promise<void> {
+    const random = this.#random;
+    const options = { prepare: true, ...REPLACE };
+    await this.#step(target, options, { killAfter: 10 + random.below(20) });
+    if (random.chance(0.5)) await this.#app.add(target);
+    await random.pick([
+      () => this.#step(target, { cancel: true }),
+      () => this.#step(target, options, { interruptAfter: 4 + random.below(6) }),
+      () => this.#cancelWhileResumed(target),
+      () => this.#cancelAfterProblem(),
+    ])();
+  }
+
+  async #cancelWhileResumed(target: System): Promise<void> {
+    if ((await this.#readRunning(target)).includes(true)) return;
+    this.trace.push(`RESUME ${target} for one step`);
+    await this.#forQueues(target, (queue) => queue.resume());
+    await this.#step(target, { cancel: true });
+    await this.#forQueues(target, (queue) => queue.pause());
+  }
+
+  /** A repeatable job of BullMQ 5 is a problem for an import. */
+  async #cancelAfterProblem(): Promise<void> {
+    const { prefix } = this.#queues;
+    await this.#servers.connection.zadd(`${prefix}:a:repeat`, 1, 'old');
+    const { report } = await runStep(this.#servers, 'concord', { prefix, prepare: true, ...REPLACE });
+    await this.#servers.connection.zrem(`${prefix}:a:repeat`, 'old');
+    const before = await this.#readRunning('redis');
+    await this.#step('concord', { cancel: true });
+    if (report && !describeNextStep('import', report, String).includes('--cancel'))
+      assert.deepEqual(await this.#readRunning('redis'), before, 'the report has not offered --cancel');
+  }
+
+  /** The job ends after the pause or outlasts the wait, so the step can be refused after its first writes. */
+  async #prepareWithActiveJob(target: System): Promise<void> {
+    const [random, source] = [this.#random, otherSystem(target)];
+    if (random.chance(0.6) && (await this.#insist(target, { prepare: true })) && (await this.#insist(target, {})))
+      await this.#resumeByHand(source);
+    if (source === this.#abandoned) return;
+    const finish = await this.#app.start(source, random.pick(QUEUE_NAMES));
+    if (finish && random.chance(0.8)) await this.#step(target, { prepare: true }, { onWait: finish });
+    else await this.#step(target, { prepare: true, wait: 1 });
+    await finish?.();
   }
 
   async #checkAndPrepare(target: System): Promise<void> {
@@ -144,19 +195,28 @@ class Operator {
     const source = otherSystem(target);
     const readBoth = () => Promise.all([this.#readRunning(source), this.#readRunning(target)]);
     const before = await readBoth();
+    const earlierJobs = faults.interruptAfter === undefined ? undefined : await this.#listPending(target);
     const result = await runStep(this.#servers, target, { ...options, prefix: this.#queues.prefix }, faults);
-    const { report, error, writeCount } = result;
+    const { report, error, writeCount, isDefinite } = result;
     const after = await readBoth();
     this.trace.push(`TO ${target} ${JSON.stringify({ ...options, ...faults })}: ${error || 'ok'}`);
     assert.deepEqual(report?.problems.filter(() => !options.dryRun) ?? [], []);
-    for (const i of QUEUE_NAMES.keys())
-      assert(before.every((side) => side[i]) || !after.every((side) => side[i]), 'the step has resumed both sides');
+    for (const [i, name] of QUEUE_NAMES.entries()) {
+      assert(before[1][i] || !after.every((side) => side[i]), 'the step has resumed both sides');
+      if (!before[0][i] && after[0][i]) await this.#checkResumedSource(source, name, after[1][i] === true);
+    }
+    if (isDefinite) {
+      const hasPaused = before.flat().some((wasRunning, i) => wasRunning && !after.flat()[i]);
+      assert(!hasPaused, 'a step without effect has left a queue paused');
+      if (earlierJobs)
+        assert.deepEqual(await this.#listPending(target), earlierJobs, 'a step without effect has copied jobs');
+    }
     if (/interrupted/.test(error))
       assert(
         before[0].every((wasRunning, i) => !wasRunning || after[0][i]),
         'an interrupted step has kept its pause',
       );
-    if (options.dryRun || (error !== '' && !/killed|interrupted/.test(error)))
+    if (options.dryRun || (error !== '' && !/killed|interrupted|nothing was copied/.test(error)))
       assert(writeCount === 0, 'a refusal or a dry run has changed something');
     if (writeCount === 0) return result;
     if (options.replace && this.#home === target && this.#resumed.size === 2) this.#excuseAll();
@@ -166,12 +226,26 @@ class Operator {
     } else if (error === '') await this.#afterCopy(target, options.prepare === true, after[1]);
     else {
       this.#prepared = undefined;
-      this.#incomplete.add(target);
+      if (!isDefinite) this.#incomplete.add(target);
       // The step can have been killed while it resumed the target.
       if (after[1].some((isRunning, i) => isRunning && !before[1][i])) this.#home = target;
     }
     for (const [i, system] of [source, target].entries()) if (after[i]?.includes(true)) this.#resumed.add(system);
     return result;
+  }
+
+  async #checkResumedSource(source: System, queue: string, isTargetRunning: boolean): Promise<void> {
+    const pending = await this.#listPending(source);
+    for (const job of await this.#listPending(otherSystem(source))) {
+      if (job.queue !== queue) continue;
+      assert(!isTargetRunning, 'the step has resumed both sides');
+      const mayBeMissing = job.runs > 0 || job.isRemoved || this.#incomplete.has(source);
+      assert(pending.includes(job) || mayBeMissing, `a cancelled move has stranded a job: ${job.name}`);
+    }
+  }
+
+  async #listPending(system: System): Promise<ModelJob[]> {
+    return (await this.#app.listPending(system)).map(([, job]) => job);
   }
 
   async #afterCopy(target: System, isPrepared: boolean, running: readonly boolean[]): Promise<void> {

@@ -10,7 +10,12 @@ import { shouldOutliveTerminal } from '../platform/nohup.js';
 import { suggestInShell } from '../syntax/advice.js';
 import { escapeHidden } from '../syntax/format-value.js';
 import { exportQueues } from '../tools/import/export-queues.js';
-import { describeNextStep, formatFailure, formatReport } from '../tools/import/format-report.js';
+import {
+  describeNextStep,
+  describeStepAfterFailure,
+  formatFailure,
+  formatReport,
+} from '../tools/import/format-report.js';
 import { ImportError } from '../tools/import/import-error.js';
 import { importQueues } from '../tools/import/import-queues.js';
 import { lockMove } from '../tools/import/move-lock.js';
@@ -39,8 +44,9 @@ export async function runCopy(verb: Verb, url: string, options: Options): Promis
   try {
     report = await runStep(verb, url, options, interruption.signal).finally(stopListening);
   } catch (error) {
-    const code = await reportFailure(`${verb} bullmq`, error, options, standardOutput());
-    const lines = formatFailure(verb, error, toCommand);
+    const next = describeStepAfterFailure(verb, error, toCommand);
+    const code = await reportFailure(`${verb} bullmq`, error, options, standardOutput(), { next });
+    const lines = [...formatFailure(verb, error), `next: ${next}`];
     if (!options.json) for (const line of lines) await standardError().writeLine(escapeHidden(line));
     return interruption.signal.aborted ? EXIT.interrupted : code;
   }

@@ -33,8 +33,10 @@ export async function reportFailure(
   error: unknown,
   { json, place }: Pick<GlobalOptions, 'json' | 'place'>,
   out: OutputWriter,
+  extraDetails: object = {},
 ): Promise<number> {
-  const reply = errorReply(command, error, null, place);
+  const { error: failure, ...rest } = errorReply(command, error, null, place);
+  const reply = { ...rest, error: failure && { ...failure, details: { ...failure.details, ...extraDetails } } };
   await (json ? out.writeLine(renderJson(reply)) : standardError().writeLine(renderText(reply, null)));
   return exitCodeOf(reply);
 }

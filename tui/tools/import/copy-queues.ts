@@ -1,19 +1,29 @@
-/** The steps of an import or export. Each plans first, so that a refusal changes nothing. */
+/** The steps of an import or export. Each plans before it pauses a queue, and again if jobs can have run meanwhile. */
 import { onAbort } from '../../../protocol/client/session/abort.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { withTimeout } from '../../platform/control-flow.js';
+import { checkCancellation, describeCancellation } from './cancellation.js';
 import { checkCapacities, describePlan, planCopies } from './copy-plans.js';
 import { ImportError, MoveError } from './import-error.js';
 import { ACTIVE_WAIT_MS, type CopyOptions } from './options.js';
 import { itemOf } from './pairs.js';
-import { cancelMove, describeActivity, finishMove, PATIENCE_MS, pauseSources, undoPauses } from './pauses.js';
+import type { StepState } from './pauses.js';
+import {
+  canCancel,
+  cancelMove,
+  describeActivity,
+  finishMove,
+  PATIENCE_MS,
+  pauseSources,
+  undoPauses,
+} from './pauses.js';
 import { createFindings, type Findings } from './plan.js';
 import type { BySide, Problems, Target, Verb } from './queue-ends.js';
 import { keyOf, listJobs, mapInBatches, UNFINISHED_STATES } from './queue-ends.js';
 import { type Copy, type Progress, writeCopies } from './queue-writer.js';
 import type { RedisKeyIndex } from './redis-keys.js';
 import type { RedisServer } from './redis-queues.js';
-import { checkCancellation, checkOutdated, findRefusal, type Refusal } from './refusals.js';
+import { checkOutdated, describeEarlyResume, findRefusal, type Refusal } from './refusals.js';
 import { type CopyReport, readActiveQueues, summarize, toReport } from './report.js';
 import { TargetQueue } from './target-queue.js';
 
@@ -22,8 +32,8 @@ export interface Move {
   readonly ends: readonly BySide<Target>[];
   readonly options: CopyOptions;
   readonly notes: readonly string[];
-  readonly redis: RedisServer;
-  readonly keys: RedisKeyIndex;
+  readonly redis: Pick<RedisServer, 'reconnect'>;
+  readonly keys: Pick<RedisKeyIndex, 'scan'>;
   /** Interrupts the step if it throws. */
   onProgress(text: string): void;
 }
@@ -45,10 +55,12 @@ export const toProgress =
 export async function copyQueues(move: Move): Promise<CopyReport> {
   const { options, ends } = move;
   const { dryRun = false, prepare = false, cancel = false } = options;
+  const state: StepState = { hasEffect: false, hasCopied: false, isWriting: false };
+  let queues: TargetQueue[] = [];
   try {
-    const queues = await mapInBatches(ends, (pair) => TargetQueue.load(pair, prepare));
+    queues = await mapInBatches(ends, (pair) => TargetQueue.load(pair, prepare));
     const step = cancel ? cancelStep : dryRun ? checkStep : copyStep;
-    const { copies, findings } = await step(move, queues);
+    const { copies, findings } = await step(move, queues, state);
     const active = await readActiveQueues(ends);
     const running = active[move.verb === 'import' ? 'concord' : 'redis'];
     const staysPaused = ({ record, target }: TargetQueue) =>
@@ -61,6 +73,7 @@ export async function copyQueues(move: Move): Promise<CopyReport> {
         paused: dryRun || cancel ? [] : queues.filter(staysPaused).map(({ target }) => target.label),
         active,
         needs_replace: dryRun && copies.some((copy) => checkOutdated(copy, {})),
+        can_cancel: canCancel(queues, active),
         was_moved:
           copies.length > 0 &&
           copies.every(({ queue, ran }) => queue.last?.holder === 'target' && ran.target && !ran.source),
@@ -68,7 +81,8 @@ export async function copyQueues(move: Move): Promise<CopyReport> {
     );
   } catch (error) {
     const cause = error instanceof ConcordError ? error : new ConcordError('INTERNAL', String(error));
-    throw new MoveError(cause, await readActiveQueues(ends, PATIENCE_MS));
+    const active = await readActiveQueues(ends, PATIENCE_MS);
+    throw new MoveError(cause, { active, canCancel: !cancel && canCancel(queues, active), hasEffect: state.hasEffect });
   }
 }
 
@@ -90,20 +104,24 @@ async function plan({ options, notes, onProgress }: Move, queues: readonly Targe
   };
 }
 
-function refuse(results: readonly (Refusal | undefined)[]): void {
+function refuse(results: readonly (Refusal | undefined)[], { hasEffect, hasCopied }: StepState): void {
   const refusals = results.flatMap((refusal) => refusal ?? []);
   if (refusals.length === 0) return;
+  const effect = hasCopied ? 'the copy is incomplete' : hasEffect ? 'nothing was copied' : 'nothing was changed';
   throw new ImportError(
     refusals[0]?.code ?? 'WRONG_STATE',
-    `nothing was changed: ${refusals.map(({ reason }) => reason).join('; ')}`,
+    `${effect}: ${refusals.map(({ reason }) => reason).join('; ')}`,
     [...new Set(refusals.map(({ remedy }) => remedy))].join(' '),
     { nextSteps: refusals[0]?.nextSteps ?? [] },
   );
 }
 
-async function planOrRefuse(move: Move, queues: readonly TargetQueue[]): Promise<Outcome> {
+async function planOrRefuse(move: Move, queues: readonly TargetQueue[], state: StepState): Promise<Outcome> {
   const { copies, findings } = await plan(move, queues);
-  refuse(copies.map((copy) => findRefusal(copy, move.options) ?? checkOutdated(copy, move.options)));
+  refuse(
+    copies.map((copy) => findRefusal(copy, move.options) ?? checkOutdated(copy, move.options)),
+    state,
+  );
   const tooLarge = await checkCapacities(copies, findings, move.options.place);
   if (tooLarge.length > 0)
     throw new ImportError('QUEUE_FULL', `nothing was copied: ${tooLarge.join('; ')}`, `Then repeat the ${move.verb}.`);
@@ -121,45 +139,42 @@ async function checkStep(move: Move, queues: readonly TargetQueue[]): Promise<Ou
   return { copies, findings };
 }
 
-async function cancelStep(move: Move, queues: readonly TargetQueue[]): Promise<Outcome> {
-  // The application cannot have moved before --prepare has succeeded, so the jobs of such a queue need no check.
-  const { copies } = await plan(
-    move,
-    queues.filter(({ last }) => last?.holder !== 'target' || !last.record.isPreparing),
-  );
-  refuse(copies.map(checkCancellation));
+async function cancelStep(move: Move, queues: readonly TargetQueue[], state: StepState): Promise<Outcome> {
+  const { copies } = await plan(move, queues);
+  refuse(copies.map(checkCancellation), state);
+  state.hasEffect = true;
   for (const queue of queues)
     if (queue.last?.holder === 'target' && !queue.last.record.isCancelled) await cancelMove(queue);
-  return { copies: [], findings: createFindings() };
+  return { copies: [], findings: createFindings(copies.flatMap(describeCancellation)) };
 }
 
-async function copyStep(move: Move, queues: readonly TargetQueue[]): Promise<Outcome> {
+async function copyStep(move: Move, queues: readonly TargetQueue[], state: StepState): Promise<Outcome> {
   const { prepare = false } = move.options;
   const activities = await mapInBatches(queues, ({ source }) => describeActivity(source));
   const remedy = 'Run the step --prepare first, or select other queues with --queue.';
   if (!prepare)
     refuse(
       activities.map((reason) => (reason === undefined ? undefined : { reason, remedy, nextSteps: [['--prepare']] })),
+      state,
     );
-  let outcome = await planOrRefuse(move, queues);
-  if (prepare && outcome.findings.problems.size > 0) return outcome;
-  let isWriting = true;
-  const copying = pauseAndCopy(move, outcome, activities.some(Boolean)).finally(() => {
-    isWriting = false;
+  const first = await planOrRefuse(move, queues, state);
+  if (prepare && first.findings.problems.size > 0) return first;
+  state.hasEffect = true;
+  state.isWriting = true;
+  const copying = pauseAndCopy(move, first, activities.some(Boolean), state).finally(() => {
+    state.isWriting = false;
   });
-  try {
-    outcome = await unlessInterrupted(copying, move.options);
-  } catch (error) {
+  const outcome = await unlessInterrupted(copying, move.options).catch(async (error: unknown) => {
     await move.redis.reconnect?.();
-    await undoPauses(queues, prepare, isWriting);
+    state.hasEffect = !(await undoPauses(first.copies, prepare, state));
     throw error;
-  }
-  if (outcome.findings.problems.size > 0) await undoPauses(queues, prepare);
-  else await mapInBatches(queues, (queue) => (prepare ? queue.mark({ isPreparing: false }) : finishMove(queue)));
+  });
+  if (outcome.findings.problems.size > 0) await undoPauses(first.copies, prepare, state);
+  else if (!prepare) await mapInBatches(queues, finishMove);
   return outcome;
 }
 
-async function pauseAndCopy(move: Move, first: Outcome, wasSourceRunning: boolean): Promise<Outcome> {
+async function pauseAndCopy(move: Move, first: Outcome, wasSourceRunning: boolean, state: StepState): Promise<Outcome> {
   const { prepare = false, wait = ACTIVE_WAIT_MS } = move.options;
   const queues = first.copies.map(({ queue }) => queue);
   const issuedIds = queues.map(({ issuedId }) => issuedId);
@@ -180,10 +195,14 @@ async function pauseAndCopy(move: Move, first: Outcome, wasSourceRunning: boolea
     queues.some(({ issuedId }, i) => issuedId !== issuedIds[i]) ||
     first.copies.some(({ queue, contents }) => !queue.states.target.isPaused && contents.target.items.size > 0);
   if (isOutdated) await move.keys.scan();
-  const outcome = isOutdated ? await planOrRefuse(move, queues) : first;
+  const outcome = isOutdated ? await planOrRefuse(move, queues, state) : first;
   const { copies, findings } = outcome;
   if (prepare && findings.problems.size > 0) return outcome;
-  await writeCopies(copies, findings, toProgress(move.onProgress));
+  move.options.interruption?.throwIfAborted();
+  state.hasCopied = true;
+  await writeCopies(copies, findings, toProgress(move.onProgress), async (copy) => {
+    if (!(await copy.queue.target.readStatus()).isPaused) refuse([describeEarlyResume(copy, 'target')], state);
+  });
   for (const copy of copies) {
     findings.notes.push(...describePlan(copy, true));
     const activity = await describeActivity(copy.source);
@@ -191,6 +210,7 @@ async function pauseAndCopy(move: Move, first: Outcome, wasSourceRunning: boolea
       findings.problems.set(keyOf(copy.source, 'meta'), `${activity}: repeat the step --prepare`);
     if (!prepare) await findChanges(move.verb, copy, findings.problems);
   }
+  if (prepare && findings.problems.size === 0) for (const queue of queues) await queue.mark({ isPreparing: false });
   return outcome;
 }
 

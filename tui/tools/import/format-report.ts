@@ -25,14 +25,21 @@ function describeActive({ redis, concord, neither }: ActiveQueues): string {
   return sides.join('; ');
 }
 
-/** Returns the lines that follow the error of a step. */
-export function formatFailure(verb: Verb, error: unknown, toCommand: ToCommand): string[] {
-  const [source, target] = systemsOf(verb);
+const offerCancellation = (verb: Verb, toCommand: ToCommand) =>
+  `; to resume ${systemsOf(verb)[0]} instead, run ${toCommand(['--cancel'])}`;
+
+export function describeStepAfterFailure(verb: Verb, error: unknown, toCommand: ToCommand): string {
   const steps = error instanceof ImportError && error.nextSteps.length > 0 ? error.nextSteps : [undefined];
+  const orCancel = error instanceof MoveError && error.canCancel ? offerCancellation(verb, toCommand) : '';
+  return `as the error describes, run ${steps.map((flags) => toCommand(flags)).join(' or ')}${orCancel}`;
+}
+
+/** Returns the lines between the error of a step and its next command. */
+export function formatFailure(verb: Verb, error: unknown): string[] {
+  const [source, target] = systemsOf(verb);
   const active = error instanceof MoveError ? error.active : undefined;
   const lines = [
     `active: ${active ? describeActive(active) : 'the same side as before, because no queue was changed'}`,
-    `next: as described above, run ${steps.map((flags) => toCommand(flags)).join(' or ')}`,
   ];
   const [own, other] = verb === 'import' ? [active?.redis, active?.concord] : [active?.concord, active?.redis];
   const mayBePaused = own === null || (other === null && own?.length === 0);
@@ -45,14 +52,16 @@ export function formatFailure(verb: Verb, error: unknown, toCommand: ToCommand):
 
 export function describeNextStep(verb: Verb, report: CopyReport, toCommand: ToCommand): string {
   const [source, target] = systemsOf(verb);
-  const { problems, dry_run, prepared, cancelled, was_moved, needs_replace } = report;
+  const { problems, dry_run, prepared, cancelled, was_moved, needs_replace, can_cancel } = report;
+  const orCancel = can_cancel ? offerCancellation(verb, toCommand) : '';
   const [prepare, finish] = [needs_replace ? REPLACING_STEP : ['--prepare'], []].map((flags) => toCommand(flags));
-  if (problems.length > 0) return `fix the problems, and run ${toCommand()}`;
+  if (problems.length > 0) return `fix the problems, and run ${toCommand()}${orCancel}`;
   if (was_moved && (dry_run || prepared))
     return `the queues have already moved; to copy later changes and keep running on ${target}, run ${finish}`;
-  if (dry_run) return `stop the application, unless the move is live, and run ${prepare}`;
+  if (dry_run) return `stop the application, unless the move is live, and run ${prepare}${orCancel}`;
   if (cancelled) return `do not resume any copies on ${target}; to move later, run ${prepare}`;
-  if (prepared) return `once no process uses ${source}, run ${finish}; to stay on ${source}, add --cancel`;
+  if (prepared)
+    return `once no process uses ${source}, run ${finish}${can_cancel ? `; to stay on ${source}, add --cancel` : ''}`;
   return `run the application on ${target}; if a process still adds jobs on ${source}, stop it and run ${finish}`;
 }
 

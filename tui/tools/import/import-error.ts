@@ -26,11 +26,16 @@ export class ImportError extends ConcordError {
 /** The failure of a step, with the queues that are active after it. */
 export class MoveError extends ImportError {
   readonly active: ActiveQueues;
+  readonly canCancel: boolean;
 
-  constructor(cause: ConcordError, active: ActiveQueues) {
+  constructor(
+    cause: ConcordError,
+    { active, canCancel, hasEffect }: Pick<MoveError, 'active' | 'canCancel'> & { hasEffect: boolean },
+  ) {
     const { code, message, definite, details } = cause;
     const { hint = 'It is safe to repeat the command.', nextSteps = [] } = cause instanceof ImportError ? cause : {};
-    super(code, message, hint, { definite, details: { ...details, active }, nextSteps });
+    super(code, message, hint, { definite: definite && !hasEffect, details: { ...details, active }, nextSteps });
     this.active = active;
+    this.canCancel = canCancel;
   }
 }

@@ -54,7 +54,10 @@ Every step can be repeated. It holds the jobs of both sides in memory.`;
     .addOption(
       new Option('--cancel', `undo --prepare, and resume the ${source} queues`).conflicts(['prepare', 'dryRun']),
     )
-    .option('--keep', `keep the jobs of ${target} as they are, where the ${verb} cannot tell which side is right`)
+    .option(
+      '--keep',
+      `keep the jobs of ${target} as they are, where the ${verb} cannot tell which side is right, even with --replace`,
+    )
     .option('--replace', `replace the jobs that an earlier move has left on ${target}`)
     .option('--yes', 'confirm --replace')
     .addHelpText('after', details);

@@ -91,7 +91,7 @@ export interface CopyRecord {
   /** True if the source has got a marker with this record's id. */
   readonly isMarked?: boolean;
   readonly hasPausedSource?: boolean;
-  /** True from the pause of the source until `--prepare` succeeds. Until then, the application must not move. */
+  /** True from the start of a move until `--prepare` succeeds. Until then, the application must not move. */
   readonly isPreparing?: boolean;
   readonly isCancelled?: boolean;
 }

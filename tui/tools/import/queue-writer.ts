@@ -24,8 +24,16 @@ export function removedItemOf({ target, winner, position, isPartial }: Pair): It
   return (target?.job ? winner === 'source' && !isPartial : position === 'source') ? target : undefined;
 }
 
-/** A flow can span queues, so each phase covers all queues before the next one starts. */
-export async function writeCopies(copies: readonly Copy[], findings: Findings, progress: Progress): Promise<void> {
+/**
+ * A flow can span queues, so each phase covers all queues before the next one starts. `confirm` throws if a copy
+ * must not be recorded as complete.
+ */
+export async function writeCopies(
+  copies: readonly Copy[],
+  findings: Findings,
+  progress: Progress,
+  confirm: (copy: Copy) => Promise<void>,
+): Promise<void> {
   const pairByKey = indexPairs(copies, 'source');
   const renamed = copies.filter(({ queue }) => queue.issuedId > 0);
   const renameKey = (key: string) => {
@@ -41,7 +49,7 @@ export async function writeCopies(copies: readonly Copy[], findings: Findings, p
   for (const writer of writers) await writer.add(renameKey);
   const jobs = new Map(Array.from(pairByKey, ([key, { source }]) => [renameKey(key), source?.job as Job]));
   for (const writer of writers) await writer.attachChildren(jobs);
-  for (const writer of writers) await writer.settle();
+  for (const writer of writers) await writer.settle(confirm);
 }
 
 class QueueWriter {
@@ -134,7 +142,7 @@ class QueueWriter {
   }
 
   /** Reads the changed jobs back, and records what both sides now have. */
-  async settle(): Promise<void> {
+  async settle(confirm: (copy: Copy) => Promise<void>): Promise<void> {
     const { queue, pairs, ran } = this.#copy;
     const { target } = queue;
     const ids = new Set(this.#changed.flatMap((pair) => (itemOf(pair)?.job ? [pair.targetId, pair.target?.id] : [])));
@@ -143,6 +151,7 @@ class QueueWriter {
     const now = Date.now();
     const found = new Map(jobs.map((job) => [job.id, toJobItem(job, now)]));
     const entries = pairs.flatMap((pair) => this.#settlePair(pair, found) ?? []);
+    await confirm(this.#copy);
     await queue.commit(entries, { isCopying: false, ran: { source: false, target: ran.target && !ran.source } });
   }
 
@@ -156,16 +165,15 @@ class QueueWriter {
         return undefined;
       }
       // The entry of an ended job stays, because a listing can miss a job while the application changes it.
-      return entry && (target || entry.kind !== 'job')
-        ? { ...entry, isDeleted: true, isSettled: true }
-        : undefined;
+      return entry && (target || entry.kind !== 'job') ? { ...entry, isDeleted: true, isSettled: true } : undefined;
     }
     const origin = position ?? 'source';
     let fingerprint: RecordedFingerprint | undefined = source.fingerprint;
     if (winner === 'target') {
       if (entry?.isSettled && entry.origin === origin && !position && isUnchanged(entry, pair, 'source'))
         return undefined;
-      const isSame = isSameVersion(fingerprint, target?.fingerprint) || SIDES.every((side) => isUnchanged(entry, pair, side));
+      const isSame =
+        isSameVersion(fingerprint, target?.fingerprint) || SIDES.every((side) => isUnchanged(entry, pair, side));
       fingerprint = isSame ? target?.fingerprint : 'unmatched';
     } else if (source.job) fingerprint = this.#compare(pair, source, found.get(targetId));
     if (fingerprint === undefined) return undefined;
@@ -193,7 +201,9 @@ class QueueWriter {
     problems.set(key, difference);
     if (state === 'completed') leaveBehind(key, this.#findings);
     // A job that has arrived and was changed since is the application's version.
-    return state === 'completed' || (copy?.timestamp === original.timestamp && !original.job?.children.length) ? 'unmatched' : undefined;
+    return state === 'completed' || (copy?.timestamp === original.timestamp && !original.job?.children.length)
+      ? 'unmatched'
+      : undefined;
   }
 
   #toIntent(pair: Pair, targetId: string, fingerprint: RecordedFingerprint): Entry {

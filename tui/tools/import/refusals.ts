@@ -3,10 +3,9 @@ import type { ErrorCode } from '../../../protocol/errors.js';
 import { type Item, isPending } from './contents.js';
 import type { ImportError } from './import-error.js';
 import type { CopyOptions } from './options.js';
-import { itemOf, type Pair, schedulerOfRun } from './pairs.js';
+import type { Pair } from './pairs.js';
 import type { Side } from './queue-ends.js';
 import { type Copy, removedItemOf } from './queue-writer.js';
-import { isUnchanged } from './versions.js';
 
 export interface Refusal {
   readonly code?: ErrorCode;
@@ -48,8 +47,12 @@ export function findRefusal(copy: Copy, options: CopyOptions): Refusal | undefin
 function checkInterruptedCopy(copy: Copy): Refusal | undefined {
   const { last, states } = copy.queue;
   if (!last?.record.isCopying || states[last.holder].isPaused) return undefined;
+  return describeEarlyResume(copy, last.holder);
+}
+
+export function describeEarlyResume(copy: Copy, side: Side): Refusal {
   return {
-    reason: `${nameQueue(copy, last.holder)} was resumed during an unfinished copy, so a job that has run there and was removed would run again`,
+    reason: `${nameQueue(copy, side)} was resumed during an unfinished copy, so a job that has run there and was removed would run again`,
     remedy: 'To accept that, pause the queue and repeat the command.',
   };
 }
@@ -122,42 +125,5 @@ export function checkOutdated(copy: Copy, { replace, yes }: CopyOptions): Refusa
     reason: `${nameQueue(copy, 'target')} still has its earlier ${countItems(outdated)}, which --replace --yes deletes`,
     remedy: 'They would run again, so repeat the command with --replace --yes.',
     nextSteps: [REPLACING_STEP],
-  };
-}
-
-/** Cancelling resumes the source as it is, so the target must have nothing newer. */
-export function checkCancellation(copy: Copy): Refusal | undefined {
-  const { queue, pairs, ran } = copy;
-  const { last, record, states, source } = queue;
-  if (last === undefined || last.record.isCancelled || (!states.source.isPaused && states.target.isPaused))
-    return undefined;
-  const verb = source.system === 'Redis' ? 'export' : 'import';
-  if (last.holder === 'source')
-    return {
-      reason: `the last move of queue ${source.name} was an ${verb}`,
-      remedy: `Finish or cancel that ${verb}, or move the jobs to ${queue.target.system}.`,
-      nextSteps: [['--dry-run']],
-    };
-  if (record.isPreparing) return undefined;
-  const remedy = `Finish the move, or bring the jobs back to ${source.system} with the steps of an ${verb}.`;
-  if (ran.target)
-    return {
-      reason: `${nameQueue(copy, 'target')} has been resumed, so jobs can have run there`,
-      remedy,
-      nextSteps: [[]],
-    };
-  const newer = pairs.filter(
-    (pair) =>
-      pair.winner === 'target' &&
-      itemOf(pair)?.job &&
-      schedulerOfRun(itemOf(pair)) === undefined &&
-      (isPending(pair.source) || isPending(pair.target)) &&
-      !(pair.source && pair.entry?.isSettled && isUnchanged(pair.entry, pair, 'target')),
-  );
-  if (newer.length === 0) return undefined;
-  return {
-    reason: `${nameQueue(copy, 'target')} has added, changed or removed jobs: ${nameItems(newer.map(itemOf))}`,
-    remedy,
-    nextSteps: [[]],
   };
 }

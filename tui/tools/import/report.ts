@@ -60,7 +60,8 @@ export function toReport(
     active,
     needs_replace = false,
     was_moved = false,
-  }: { paused: string[]; active: ActiveQueues; needs_replace?: boolean; was_moved?: boolean },
+    can_cancel = false,
+  }: { paused: string[]; active: ActiveQueues; needs_replace?: boolean; was_moved?: boolean; can_cancel?: boolean },
 ) {
   const toList = (reasons: Problems) => Array.from(reasons, ([key, reason]) => ({ key, reason }));
   return {
@@ -75,5 +76,6 @@ export function toReport(
     active,
     needs_replace,
     was_moved,
+    can_cancel,
   };
 }

@@ -24,6 +24,8 @@ interface LastMove extends ReturnType<typeof decodeLedger> {
   readonly record: CopyRecord & { readonly issuedId: number };
 }
 
+const isOpen = ({ isDone, isCancelled }: CopyRecord) => !isDone && !isCancelled;
+
 async function readEnd(end: Target) {
   const [record, marker, { isPaused }] = await Promise.all([end.readRecord(), end.readMarker(), end.readStatus()]);
   // A marker is obsolete once its queue has been a target again.
@@ -56,7 +58,8 @@ function isPausedByUser(last: LastMove | undefined, { source, target }: BySide<E
   const { holder, record } = last;
   if (!source.isPaused)
     return holder === 'target' && target.isPaused && record.wasPaused && record.hasPausedSource === true;
-  if (!record.isDone && !record.isCancelled) return record.wasPaused && target.isPaused;
+  // A killed --prepare may not have paused its target yet.
+  if (isOpen(record)) return record.wasPaused && (target.isPaused || record.isPreparing === true);
   return (record.isDone ? holder : otherSide(holder)) === 'source' ? isOwnPause : target.isPaused;
 }
 
@@ -68,6 +71,8 @@ export class TargetQueue implements History {
   readonly last: LastMove | undefined;
   record: CopyRecord & { readonly id: string; readonly issuedId: number };
   entries: readonly Entry[];
+  /** True if the target has the record of a move in this direction that is neither finished nor cancelled. */
+  isMoving: boolean;
   #lastRound: number;
   #keyCount = 0;
 
@@ -83,6 +88,7 @@ export class TargetQueue implements History {
     this.last = last;
     this.record = record;
     this.entries = last?.holder === 'source' ? last.entries.map(reverseEntry) : (last?.entries ?? []);
+    this.isMoving = last?.holder === 'target' && isOpen(last.record);
     this.#lastRound = last?.lastRound ?? 0;
   }
 
@@ -97,7 +103,7 @@ export class TargetQueue implements History {
       storedRan[side] ||
       (last?.holder === side && last.record.isDone === true) ||
       (!states[side].isPaused && Boolean(last?.entries.length));
-    const isContinued = repeated !== undefined && !repeated.isDone && !repeated.isCancelled;
+    const isContinued = repeated !== undefined && isOpen(repeated);
     // A new id makes the target's own marker obsolete.
     const id = (target.marker === undefined && repeated?.id) || randomUUID();
     const follows = repeated?.follows ?? source.record?.id;
@@ -111,7 +117,7 @@ export class TargetQueue implements History {
       ran: { source: hasRun('source'), target: hasRun('target') },
       isMarked: source.marker?.id === id,
       hasPausedSource: !source.isPaused || (isContinued && repeated.hasPausedSource === true),
-      isPreparing: !source.isPaused || (isContinued && repeated.isPreparing === true),
+      isPreparing: !source.isPaused || (isContinued ? repeated.isPreparing === true : isPreparing && !repeated?.isDone),
     });
   }
 
@@ -183,6 +189,7 @@ export class TargetQueue implements History {
   async mark(change: Partial<CopyRecord>): Promise<void> {
     const record = { ...this.record, ...change };
     await this.target.writeRecord(record);
+    this.isMoving = isOpen(record);
     this.record = record;
   }
 }

@@ -15,8 +15,11 @@ export const isUnchanged = (entry: Entry | undefined, versions: Versions, side: 
   entry !== undefined && isSameVersion(entry.fingerprints[side], versions[side]?.fingerprint);
 
 /** True if the job has finished on `side` since the copy, which proves that the queue was resumed there. */
-export const hasFinishedSince = (entry: Entry, versions: Versions, side: Side) =>
-  wasPending(entry.fingerprints[side]) && versions[side] !== undefined && !isPending(versions[side]);
+export function hasFinishedSince(entry: Entry, versions: Versions, side: Side): boolean {
+  // An intent has only the original's fingerprint, and the copy began in the same state.
+  const recorded = entry.fingerprints[entry.isSettled ? side : entry.origin];
+  return wasPending(recorded) && versions[side] !== undefined && !isPending(versions[side]);
+}
 
 /** If the result lacks the item, the item has ended or was removed. */
 export function chooseSide(entry: Entry, versions: Versions, ran: BySide<boolean>): Side {
@@ -36,7 +39,8 @@ export function chooseSide(entry: Entry, versions: Versions, ran: BySide<boolean
   }
   if (hasChanged('source') !== hasChanged('target')) return hasChanged('source') ? 'source' : 'target';
   // `retry()` resets a job's start.
-  if (wasCopiedFinished(entry) && isPending(source) !== isPending(target)) return isPending(source) ? 'source' : 'target';
+  if (wasCopiedFinished(entry) && isPending(source) !== isPending(target))
+    return isPending(source) ? 'source' : 'target';
   if (hasChanged('source') && source.started !== target.started)
     return source.started > target.started ? 'source' : 'target';
   // Equal jobs are copied again from a side that has run, because their order can have changed.

@@ -1,0 +1,51 @@
+/** Mutations of the steps of `concord import` and `concord export`. */
+import type { Mutation } from '../../mutation.js';
+
+const source = 'a review of killed and refused steps';
+const file = 'test/unit/tui/tools/import/steps.test.ts';
+const edit = (name: string, before: string, after: string) => [{ file: `tui/tools/import/${name}`, before, after }];
+
+export const MOVE_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'move-cancel-unchecked',
+    description: 'After a killed --prepare, --cancel resumes the source although the target is in use.',
+    source,
+    edits: edit('cancellation.ts', 'if (reason === undefined)', 'if (reason === undefined || last.record.isPreparing)'),
+    caughtBy: { file, title: 'refuses --cancel without a write' },
+  },
+  {
+    name: 'move-undo-unchecked',
+    description: 'The failed repeat of a killed --prepare resumes the source although the target is in use.',
+    source,
+    edits: edit('pauses.ts', '!copies.some(checkCancellation)', 'true'),
+    caughtBy: { file, title: 'keeps the source paused if the repeat fails' },
+  },
+  {
+    name: 'move-refusal-keeps-pause',
+    description: 'A refusal after the pause leaves the live target paused.',
+    source,
+    edits: edit('pauses.ts', '!states.target.isPaused && withTimeout', 'false && withTimeout'),
+    caughtBy: { file, title: 'restores both sides after a refusal that follows the pause' },
+  },
+  {
+    name: 'move-partial-copy-definite',
+    description: 'The error after a partial copy claims that the step had no effect.',
+    source,
+    edits: edit('import-error.ts', 'definite && !hasEffect', 'definite'),
+    caughtBy: { file, title: 'marks an error as definite only if nothing has changed' },
+  },
+  {
+    name: 'move-forgets-user-pause',
+    description: 'After a killed --prepare, the move resumes a queue that the user had paused.',
+    source,
+    edits: edit('target-queue.ts', '(target.isPaused || record.isPreparing === true)', 'target.isPaused'),
+    caughtBy: { file, title: 'pause after a kill of --prepare at any point' },
+  },
+  {
+    name: 'move-ignores-early-resume',
+    description: '--prepare reports that both sides are paused although the target was resumed during the copy.',
+    source,
+    edits: edit('queue-writer.ts', 'await confirm(this.#copy);', ''),
+    caughtBy: { file, title: 'if the target is resumed during the copy' },
+  },
+];
