@@ -34,6 +34,7 @@ export function resolveDuplicates(
       if (!pair.source) rivalByDedupId.set(heldIdOf(pair.target, contents.target), pair);
     }
   rivalByDedupId.delete(undefined);
+  const pairByDedupId = new Map(pairs.filter(({ source }) => source?.dedup).map((pair) => [pair.source?.id, pair]));
   const copied = pairs.filter(({ source, winner }) => source?.job && winner === 'source');
   // A job that the target already has keeps its id there.
   const ownerById = new Map(
@@ -63,9 +64,13 @@ export function resolveDuplicates(
       keepOne(pair, rivalById.get(pair.targetId), 'job id', false);
       continue;
     }
-    const rival = pair.target ? undefined : rivalByDedupId.get(heldIdOf(source, contents.source));
+    const dedupId = heldIdOf(source, contents.source);
+    const rival = pair.target ? undefined : rivalByDedupId.get(dedupId);
     const rivals = [source, rival?.target as Item];
-    if (rival?.winner === 'target' && !rivals.some(isInFlow) && !rivals.every(hasStarted))
-      keepOne(pair, rival, 'deduplication id', source.job?.opts.deduplication?.replace === true);
+    if (rival?.winner !== 'target' || rivals.some(isInFlow) || rivals.every(hasStarted)) continue;
+    keepOne(pair, rival, 'deduplication id', source.job?.opts.deduplication?.replace === true);
+    // The job that stays must keep the id, or the repeat of a killed step would not find the duplicate.
+    const idPair = pairByDedupId.get(dedupId);
+    if (idPair && pair.winner === 'target') idPair.winner = 'target';
   }
 }

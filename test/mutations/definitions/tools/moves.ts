@@ -2,7 +2,7 @@
 import type { Mutation } from '../../mutation.js';
 
 const source = 'a review of killed and refused steps';
-const file = 'test/unit/tui/tools/import/steps.test.ts';
+const file = 'test/unit/tui/tools/import/steps.ci.test.ts';
 const edit = (name: string, before: string, after: string) => [{ file: `tui/tools/import/${name}`, before, after }];
 
 export const MOVE_MUTATIONS: readonly Mutation[] = [
@@ -47,5 +47,15 @@ export const MOVE_MUTATIONS: readonly Mutation[] = [
     source,
     edits: edit('queue-writer.ts', 'await confirm(this.#copy);', ''),
     caughtBy: { file, title: 'if the target is resumed during the copy' },
+  },
+  {
+    name: 'move-takes-deduplication-id',
+    description: 'A dropped duplicate takes the deduplication id, so the repeat of a killed step copies it.',
+    source: 'the model of a move',
+    edits: edit('duplicates.ts', "idPair.winner = 'target';", 'continue;'),
+    caughtBy: {
+      file: 'test/unit/tui/tools/import/planner.test.ts',
+      title: 'leaves a deduplication id with the duplicate that stays',
+    },
   },
 ];

@@ -33,18 +33,14 @@ const LEDGERS = {
   announced: [{ ...COPIED, isSettled: false, fingerprints: { source: WAITING, target: 'unmatched' } }],
 } satisfies Record<string, Entry[]>;
 
+type Items = Item | Item[] | undefined;
 type Version = keyof typeof VERSIONS;
 type Resumed = Side | 'both' | 'neither';
 
-async function plan(
-  source: Item | undefined,
-  target: Item | undefined,
-  entries: Entry[] = [],
-  resumed: Resumed = 'neither',
-) {
-  const toContents = (item: Item | undefined): Contents => ({
+async function plan(source: Items, target: Items, entries: Entry[] = [], resumed: Resumed = 'neither') {
+  const toContents = (items: Items): Contents => ({
     listed: [],
-    items: new Map(item && [[identityOf(item, item.id), item]]),
+    items: new Map([items ?? []].flat().map((item) => [identityOf(item, item.id), item])),
     busyIds: new Set(),
   });
   const ends = {
@@ -104,6 +100,15 @@ describe('the planner of a move', () => {
       const winners = pairs.filter((pair) => pair.winner && pair[pair.winner]);
       expect(winners.map(({ winner, targetId }) => `${winner} ${targetId}`)).to.deep.equal(kept);
     });
+
+  it('leaves a deduplication id with the duplicate that stays', async () => {
+    const toItems = (jobId: string, timestamp: string): Item[] => [
+      toItem(jobId, 'waiting', { timestamp, deid: 'd' }),
+      { kind: 'dedup', id: 'd', fingerprint: FAILED, started: 0, dedup: { id: 'd', jobId, expires: 1 } },
+    ];
+    const pairs = await plan(toItems('newer', '2000'), toItems('older', '1000'), [], 'source');
+    expect(pairs.map(({ winner }) => winner)).to.deep.equal(['target', 'target', 'target']);
+  });
 });
 
 describe('the ledger of a move', () => {
