@@ -56,6 +56,7 @@ import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
 import { STEP_MUTATIONS } from './definitions/steps.js';
 import { STORAGE_MUTATIONS } from './definitions/storage.js';
 import { THROTTLE_MUTATIONS } from './definitions/throttles.js';
+import { MOVE_MUTATIONS } from './definitions/tools/moves.js';
 import { TRANSACTION_MUTATIONS } from './definitions/transactions.js';
 import { UNIQUE_JOB_MUTATIONS } from './definitions/unique-jobs.js';
 import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
@@ -104,5 +105,6 @@ export const MUTATIONS: readonly Mutation[] = [
   ...HEALTH_MUTATIONS,
   ...OVERLOAD_MUTATIONS,
   ...WEB_CACHE_MUTATIONS,
+  ...MOVE_MUTATIONS,
   ...QUEUE_SHARE_MUTATIONS,
 ];
