@@ -134,6 +134,11 @@ export class Client implements Cluster {
     return links.length > 0 && links.every((link) => link.hasFeature('order'));
   }
 
+  /** True while commands wait for the upload of a chunked value. Not part of the public `Cluster`. */
+  get isUploading(): boolean {
+    return this.#connection.isUploading;
+  }
+
   groupOf(queue = DEFAULT_QUEUE): string {
     return this.#queues.targetOf(queue).group;
   }
@@ -177,6 +182,11 @@ export class Client implements Cluster {
     const destination = this.#destinationOf(name, options.queue);
     const run = () => this.#connection.compatibility.request(destination, name, argument, options, policy);
     return await this.#reportOutages(name, destination, options, run);
+  }
+
+  /** Resolves a body or result of a raw response (see `Downloads.load`). Not part of the public `Cluster`. */
+  async download(queue: string, stored: Buffer, options?: CallOptions): Promise<Buffer> {
+    return await this.#connection.downloads.load(this.#queues.targetOf(queue), stored, options);
   }
 
   #reportOutages<T>(

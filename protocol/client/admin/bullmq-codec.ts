@@ -2,7 +2,12 @@
 import { isDeepStrictEqual } from 'node:util';
 import { escapeText, hashIfLonger } from '../../encoding/key-encoding.js';
 import { LIMITS } from '../../limits.js';
-import type { BullMQState, JobBody, StoredScheduler } from '../../schema/services/bullmq-format.js';
+import {
+  type BullMQState,
+  isJobBody,
+  type JobBody,
+  type StoredScheduler,
+} from '../../schema/services/bullmq-format.js';
 import { PRIORITY } from '../../schema/services/queue-model.js';
 import type { SingleJobOptions } from '../queues/job-options.js';
 import { throwInvalid } from '../session/arguments.js';
@@ -11,11 +16,6 @@ import type { JobInfo, Schedule } from '../types.js';
 export const OPTIONS_ATTRIBUTE = 'BullMQ options';
 export const SCHEDULER_ATTRIBUTE = 'BullMQ scheduler';
 const DEFAULT_BACKOFF_MS = 1000;
-
-function isJobBody(body: unknown): body is JobBody {
-  const { data, opts } = (body ?? {}) as Partial<JobBody>;
-  return typeof data === 'string' && typeof opts === 'string';
-}
 
 /** Also accepts a job that was produced with the native API, whose body becomes its data. */
 export function parseBody(body: unknown, nativeName?: string): JobBody {

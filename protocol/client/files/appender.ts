@@ -6,10 +6,10 @@
 import { ConcordError } from '../../errors.js';
 import { Backoff } from '../../platform/backoff.js';
 import { FIND_RESULT } from '../../schema/services/files.js';
+import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { abortableSleep, type ChunkClient, type ChunkOptions } from './chunk-client.js';
 import { CHUNK_BYTES, readFirstChunk } from './chunks.js';
-import { ConcurrencyLimiter } from './concurrency-limiter.js';
 import { fetchChunk, fetchChunkHashes, fetchChunks } from './download.js';
 import { type CatalogFileRow, type FileCatalog, type FileWrite, REPLICATE_ATTEMPTS_MAX } from './file-catalog.js';
 import { ResumableSha256 } from './resumable-sha256.js';

@@ -11,10 +11,10 @@ import type { LinkPool } from '../links/links.js';
 import { onAbort } from '../session/abort.js';
 import type { ResolvedOptions } from '../session/arguments.js';
 import { abandonedQueryError, explainOutage } from '../session/call-errors.js';
+import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
 import { Queries, type QuerySpec } from '../session/query.js';
 import { type QueryKind, runQuery } from '../session/run-query.js';
 import type { CallResponse } from '../session/types.js';
-import { ConcurrencyLimiter } from './concurrency-limiter.js';
 
 /** Minimum timeout of a chunk transfer, and idle seconds before a link is dropped. Both allow for slow networks. */
 const TRANSFER_TIMEOUT_MS_MIN = 60_000;

@@ -6,7 +6,9 @@ import { decode } from '../../encoding/codec.js';
 import type { FieldValue } from '../../encoding/fields.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError, type ErrorDetails } from '../../errors.js';
-import { checkJobValueSize } from '../../schema/job-results.js';
+import { CallbackTimer } from '../../platform/timer-heap.js';
+import { parseReference } from '../../schema/chunked-values.js';
+import { isLargeResult } from '../../schema/job-results.js';
 import { type ArgumentOf, OPERATIONS } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import { formatReceipt } from '../../schema/receipt.js';
@@ -16,8 +18,9 @@ import type { AddressedJob } from '../../schema/services/jobs.js';
 import { QUEUE_DEFAULTS } from '../../schema/services/queue-settings.js';
 import type { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { checkName, checkOptions, throwInvalid, tryAsync } from '../session/arguments.js';
-import { ACK_POLICY, type CommandPolicy } from '../session/call.js';
+import { ACK_POLICY, type CommandPolicy, RENEWAL_POLICY } from '../session/call.js';
 import { emitErrorWarning } from '../session/callbacks.js';
+import { rereadIfGone } from '../session/chunked/downloads.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { callOptionNames } from '../session/option-names.js';
 import { OptionalPromise } from '../session/optional-promise.js';
@@ -31,6 +34,7 @@ import { decodeHeaders, type JobHeaders } from './job-headers.js';
 import { encodeJob } from './job-options.js';
 import { traceSend } from './job-spans.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
+import { QueueInspector } from './queue-inspector.js';
 import type { RetentionCheck } from './retention-check.js';
 import { checkLogLine, decodeEntries, encodeStateChanges, type SavedState, toSavedState } from './saved-state.js';
 import * as settlements from './settlements.js';
@@ -46,6 +50,8 @@ const OPTION_NAMES = {
 };
 /** Unlike an ack, a release with changes is not idempotent, so it is not resent in the next session. */
 const RELEASE_POLICY: CommandPolicy = { mustRun: true };
+/** A transfer first extends its delivery after this time, and learns the visibility timeout from the response. */
+const FIRST_RENEWAL_MS = 250;
 
 /** A delivered message in wire format: [id, body, delivery, failures, properties if it has any]. */
 export type DeliveryFields = FieldValue<QueueOperations['queue.work']['result']>[number];
@@ -61,7 +67,8 @@ export interface QueueContext {
 
 export class Delivery<Job> implements Message<Job> {
   readonly id: number;
-  readonly body: Job;
+  /** Undefined while `needsDownload` is true. */
+  body: Job;
   readonly deliveries: number;
   readonly failures: number;
   readonly headers: JobHeaders;
@@ -84,11 +91,14 @@ export class Delivery<Job> implements Message<Job> {
   /** Created lazily, because most handlers use neither state nor steps. */
   #savedState: Promise<SavedState> | undefined;
   #hasWarned = false;
+  /** The reference to a chunked body, until that is downloaded. */
+  #reference: Buffer | undefined;
 
   constructor(context: QueueContext, [id, body, delivery, failures, properties]: DeliveryFields) {
     this.#context = context;
     this.id = id;
-    this.body = decodeBody(body) as Job;
+    this.#reference = parseReference(body) && Buffer.from(body);
+    this.body = (this.#reference ? undefined : decodeBody(body)) as Job;
     this.deliveries = delivery;
     this.failures = failures;
     this.headers = decodeHeaders(properties);
@@ -128,12 +138,55 @@ export class Delivery<Job> implements Message<Job> {
     return formatReceipt({ group, queue: name, id: this.id, delivery: this.deliveries });
   }
 
+  get needsDownload(): boolean {
+    return this.#reference !== undefined;
+  }
+
+  /** Downloads a chunked body, or the body that has replaced it. If the job is gone, the message becomes `lost`. */
+  async loadBody(options: CallOptions): Promise<void> {
+    if (this.#reference === undefined) return;
+    const { connection, target } = this.#context;
+    const body = await rereadIfGone(async (isRepeat) => {
+      const inspector = new QueueInspector(connection.compatibility, target);
+      const stored = isRepeat ? await inspector.storedBody(this.id, options) : this.#reference;
+      return stored && (await connection.downloads.load(target, stored, options));
+    });
+    this.#reference = undefined;
+    if (body) this.body = decodeBody(body) as Job;
+    else {
+      this.#markEnded('lost');
+      this.#sendRelease();
+    }
+  }
+
+  /** Extends the delivery while `transfer` runs. A `visibility_ms` of 0 is that of the queue. */
+  async keepDuring<T>(transfer: Promise<T>, visibility_ms: number): Promise<T> {
+    const { timers } = this.#context.connection;
+    let isRunning = true;
+    const timer = new CallbackTimer(() => void renew());
+    const renew = async () => {
+      const extension = settlements.extend(this.#deliveryKey, { visibility_ms });
+      const extended_ms = await this.#send(extension, undefined, RENEWAL_POLICY, Number).catch((error: unknown) => {
+        if (!this.isSettleRequested) this.#onError(error);
+        return 0;
+      });
+      if (isRunning && this.finalState === undefined) timers.set(timer, extended_ms / 4 || FIRST_RENEWAL_MS);
+    };
+    timers.set(timer, FIRST_RENEWAL_MS);
+    try {
+      return await transfer;
+    } finally {
+      isRunning = false;
+      timers.clear(timer);
+    }
+  }
+
   ack(rawOptions?: AckOptions): Promise<{ readonly late: boolean }> {
     if (rawOptions === undefined) return this.#ackInBatch();
     return this.#settleOrWarn('ack', 'done', () => {
       const { produce, result, ...options } = checkOptions(QUEUE_OPTION_NAMES.ack.check(rawOptions));
       const followUps = (produce ?? []).map(encodeFollowUp);
-      const encodedResult = result === undefined ? null : checkJobValueSize('result', encodeValue(result));
+      const encodedResult = result === undefined ? null : encodeValue(result);
       if (followUps.length > 0)
         return traceSend(this.#context.connection, followUps, options, (jobs, callOptions) =>
           this.#sendAck(encodedResult, jobs, callOptions),
@@ -268,12 +321,14 @@ export class Delivery<Job> implements Message<Job> {
 
   extendVisibility(visibility_ms: number | undefined, options: CallOptions | undefined): Promise<number> {
     return this.#runTracked(() =>
-      this.#send(settlements.extend(this.#deliveryKey, { visibility_ms }), options, {}, Number),
+      this.#send(settlements.extend(this.#deliveryKey, { visibility_ms }), options, RENEWAL_POLICY, Number),
     );
   }
 
   protected ackWithResult(result: Buffer, options: CallOptions): Promise<unknown> {
-    return this.#settle('done', () => this.#sendAck(result, [], options));
+    // The worker's other jobs need not wait for the upload.
+    const policy = isLargeResult(result) ? { ...ACK_POLICY, uploadOrder: this } : ACK_POLICY;
+    return this.#settle('done', () => this.#sendAck(result, [], options, policy));
   }
 
   protected beforeSettling(): void {}
@@ -419,9 +474,14 @@ export class Delivery<Job> implements Message<Job> {
     return settling;
   }
 
-  #sendAck(result: Buffer | null, jobs: AddressedJob[], options: CallOptions): Promise<{ readonly late: boolean }> {
+  #sendAck(
+    result: Buffer | null,
+    jobs: AddressedJob[],
+    options: CallOptions,
+    ackPolicy = ACK_POLICY,
+  ): Promise<{ readonly late: boolean }> {
     // The cluster can reject the follow-up messages. The application must then settle the message again.
-    const policy = jobs.length > 0 ? {} : ACK_POLICY;
+    const policy = jobs.length > 0 ? {} : ackPolicy;
     return this.#send(settlements.ack([this.#deliveryKey], result, jobs), options, policy, ({ statuses: [status] }) => {
       const failure = toAckError(this.target.name, this.#deliveryKey, status);
       if (failure !== undefined) throw failure;

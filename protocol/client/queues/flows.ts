@@ -1,5 +1,6 @@
 /** Creates flows, and reads the children of a job. */
 
+import { parseReference } from '../../schema/chunked-values.js';
 import { describeTagMismatch, findForbiddenOption } from '../../schema/flow-rules.js';
 import { decodeResult } from '../../schema/job-results.js';
 import type { ResultOf } from '../../schema/operations.js';
@@ -7,6 +8,8 @@ import { type RequestDestination, routeQueue } from '../../schema/routing.js';
 import { DEAD_CHILD_POLICIES, FLOW_SERVICE } from '../../schema/services/flows.js';
 import { ADD_RESULT, type AddressedJob, COMMIT_RESULT } from '../../schema/services/jobs.js';
 import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
+import { PRODUCER_POLICY } from '../session/call.js';
+import { rereadIfGone } from '../session/chunked/downloads.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { responseValue } from '../session/results.js';
 import type { CallOptions } from '../session/types.js';
@@ -29,7 +32,7 @@ export async function addFlow(
   const target = routeQueue(root.queue, connection.links.shards);
   const decode = responseValue<ResultOf<'queue.commit'>>;
   const committed = await traceSend(connection, jobs, options, (traced, callOptions) =>
-    connection.runAt(target, 'queue.commit', [[], traced], callOptions, decode),
+    connection.runAt(target, 'queue.commit', [[], traced], callOptions, decode, PRODUCER_POLICY),
   );
   const added = COMMIT_RESULT.toFields(committed).added.map(ADD_RESULT.toFields);
   const { id: rootId = 0, status } = added[0] ?? {};
@@ -89,8 +92,16 @@ export async function listChildren<Result>(
   options?: CallOptions,
 ): Promise<ChildJob<Result>[]> {
   QUEUE_OPTION_NAMES.children.check(options);
-  const rows = await collectChildren(target.name, id, readChildPages(connection.compatibility, target, id, options));
-  return rows.map(decodeChild<Result>);
+  return await rereadIfGone(async () => {
+    const pages = readChildPages(connection.compatibility, target, id, options);
+    const children: ChildJob<Result>[] = [];
+    for (const [queue, childId, state, stored, error] of await collectChildren(target.name, id, pages)) {
+      const result =
+        stored && parseReference(stored) ? await connection.downloads.load(target, stored, options) : stored;
+      children.push(decodeChild([queue, childId, state, result, error]));
+    }
+    return children;
+  });
 }
 
 function decodeChild<Result>([queue, id, state, result, error]: ChildRow): ChildJob<Result> {

@@ -1,6 +1,7 @@
 /** The methods that read and change the jobs of a queue by their ids or keys. */
 
 import { decodeBody } from '../../encoding/body-value.js';
+import { parseReference } from '../../schema/chunked-values.js';
 import { decodeResult } from '../../schema/job-results.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import { fromPairs } from '../../schema/primitives/named-values.js';
@@ -33,7 +34,7 @@ import type {
 } from './job-types.js';
 import { RemoteJobUpdates } from './job-updates.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
-import { type JobRow, QueueInspector } from './queue-inspector.js';
+import { type JobPart, type JobRow, QueueInspector } from './queue-inspector.js';
 import { decodeSavedAttribute } from './saved-state.js';
 import { readDiagnosis } from './why.js';
 
@@ -50,15 +51,15 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
   }
 
   readonly get = async (job: JobReference, options?: CallOptions): Promise<JobInfo<Job, Result> | undefined> =>
-    await this.#jobs.find(job, QUEUE_OPTION_NAMES.get.check(options), async (id, callOptions) => {
-      for (;;) {
-        const row = await this.#request('queue.get', [id], callOptions);
-        if (row === null) return undefined;
-        // If the job has changed its state before its large body was read, read the job again.
-        const whole = await this.#inspector().withBody(row, callOptions);
-        if (whole !== undefined) return decodeJob<Job, Result>(whole);
-      }
+    await this.readJob(job, QUEUE_OPTION_NAMES.get.check(options), ['body', 'result']);
+
+  /** Like `get`, but downloads only the chunked values in `downloads`. Not part of the public `Queue`. */
+  readJob(job: JobReference, options: CallOptions | undefined, downloads: readonly JobPart[]) {
+    return this.#jobs.find(job, options, async (id, callOptions) => {
+      const row = await this.#inspector().job(id, callOptions, downloads);
+      return row && decodeJob<Job, Result>(row);
     });
+  }
 
   readonly why = async (job?: JobReference, options?: CallOptions): Promise<Diagnosis> =>
     await readDiagnosis(this.#compatibility, this.#destination(), job, QUEUE_OPTION_NAMES.why.check(options));
@@ -102,7 +103,10 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
     const { after, ...listing } = checkOptions(QUEUE_OPTION_NAMES.completed.check(rawOptions));
     const [selection, options] = parseListingOptions(listing);
     const cursor = after === undefined || after === null ? undefined : cursorAfter(checkAfter(after));
-    const rows = await this.#inspector().jobs({ ...selection, state: 'completed', cursor }, options);
+    const rows = await this.#inspector().jobs(
+      { ...selection, state: 'completed', cursor, downloads: ['body', 'result'] },
+      options,
+    );
     return rows.map((row) => decodeJob(row) as CompletedJob<Job, Result>);
   };
 
@@ -142,6 +146,7 @@ export function cursorAfter({ id, position }: NonNullable<CompletedOptions['afte
   return [checkMessageId(id), checkInteger('`position`', position, 0, Number.MAX_SAFE_INTEGER), position];
 }
 
+/** A value that was not downloaded is left out, and the attribute `body_bytes` or `result_bytes` has its size. */
 export function decodeJob<Job, Result>(row: JobRow): JobInfo<Job, Result> {
   const [
     id,
@@ -156,7 +161,9 @@ export function decodeJob<Job, Result>(row: JobRow): JobInfo<Job, Result> {
   ] = row;
   const [reason = '', stack = '', failed = null] = error ?? [];
   const [created, started, finished] = times;
-  const { value, ...resultError } = decodeResult(result);
+  const [chunkedBody, chunkedResult] = [parseReference(body), parseReference(result)];
+  const inlineBody = chunkedBody === undefined ? body : chunkedBody.inline.length > 0 ? chunkedBody.inline : null;
+  const { value, ...resultError } = decodeResult(chunkedResult ? null : result);
   const { name = null, key = null, position, ...otherAttributes } = Object.fromEntries(attributes.map(decodeAttribute));
   // The cast is unchecked, because the application declares the types of bodies and results.
   return {
@@ -164,7 +171,7 @@ export function decodeJob<Job, Result>(row: JobRow): JobInfo<Job, Result> {
     name,
     key,
     state,
-    body: body === null ? undefined : decodeBody(body),
+    body: inlineBody === null ? undefined : decodeBody(inlineBody),
     priority,
     group: group || null,
     deliveries,
@@ -177,7 +184,11 @@ export function decodeJob<Job, Result>(row: JobRow): JobInfo<Job, Result> {
     created_at: toDate(created),
     started_at: toDate(started),
     finished_at: toDate(finished),
-    attributes: otherAttributes,
+    attributes: {
+      ...otherAttributes,
+      ...(chunkedBody && { body_bytes: chunkedBody.size }),
+      ...(chunkedResult && { result_bytes: chunkedResult.size }),
+    },
     ...(position !== undefined && { position }),
   } as JobInfo<Job, Result>;
 }

@@ -3,6 +3,7 @@
 import { decodeBody } from '../../encoding/body-value.js';
 import { isUnknownCommand } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
+import { parseReference } from '../../schema/chunked-values.js';
 import { decodeIdBitmap, hasIdBitmap } from '../../schema/job-ids.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs, type ValuesByName } from '../../schema/primitives/named-values.js';
@@ -15,6 +16,7 @@ import type { ClusterConnection } from '../session/connection.js';
 import type { LongRunningCall } from '../session/long-running-calls.js';
 import { responseValue } from '../session/results.js';
 import { Retrier } from '../session/retrier.js';
+import { loadEventResult } from './chunked/results.js';
 import { JobResolver } from './job-references.js';
 import { decodeJobEvent } from './job-status.js';
 import type { JobReference } from './job-types.js';
@@ -85,7 +87,19 @@ export class JobEventReader {
           job,
           lifecycle: this.#hasLifecycle,
         });
-        let error = await this.#subscribe('queue.follow', argument, signal, (page) => this.#receive(fromPairs(page)));
+        let unloaded: FollowResult | undefined;
+        let error = await this.#subscribe('queue.follow', argument, signal, (pairs, unsubscribe) => {
+          const page = fromPairs(pairs);
+          if (!page.events?.some(hasChunkedResult)) return this.#receive(page);
+          // The queue retains the later events, so that none pile up here during the download.
+          unloaded = page;
+          unsubscribe();
+        });
+        if (unloaded !== undefined) {
+          await this.#download(unloaded, signal);
+          retrier.onSuccess();
+          continue;
+        }
         if (hasFallback && isUnknownCommand(error))
           error = await this.#subscribe('queue.events', [this.#cursor ?? null], signal, (page) =>
             this.#receiveOlder(page),
@@ -101,12 +115,29 @@ export class JobEventReader {
       }
   }
 
+  /** Passes on a page in parts with one chunked result each. If it stops early, the next subscription has the rest. */
+  async #download({ last, missed, events = [] }: FollowResult, signal: AbortSignal): Promise<void> {
+    let part = { missed, events: [] as EventPage['events'] };
+    for (const event of events) {
+      if (signal.aborted) return;
+      if (!hasChunkedResult(event)) {
+        part.events.push(event);
+        continue;
+      }
+      const fields = EVENT_ROW.toFields(event);
+      this.#receive({ ...part, last: fields.number - 1 });
+      const value = await loadEventResult(this.#connection.downloads, this.#target, fields.value as Buffer, { signal });
+      part = { missed: 0, events: [EVENT_ROW.toTuple({ ...fields, value })] };
+    }
+    if (!signal.aborted) this.#receive({ ...part, last });
+  }
+
   /** Receives pages from the leader. Resolves with the error that ends them, or when `signal` is aborted. */
   #subscribe<N extends 'queue.follow' | 'queue.events'>(
     name: N,
     argument: ArgumentOf<N>,
     signal: AbortSignal,
-    onPage: (page: ResultOf<N>) => void,
+    onPage: (page: ResultOf<N>, unsubscribe: () => void) => void,
   ): Promise<unknown> {
     const { subscriptions, timers, settings } = this.#connection;
     this.#connection.checkCall(undefined);
@@ -116,7 +147,7 @@ export class JobEventReader {
         call: this.#call,
         onPage: (page) => {
           timers.clear(timeout);
-          onPage(page);
+          onPage(page, () => subscription.end(undefined));
         },
         onEnd: (error) => {
           timers.clear(timeout);
@@ -165,6 +196,10 @@ export class JobEventReader {
     this.#hasStarted = true;
     this.#onPage({ start, missed, events });
   }
+}
+
+function hasChunkedResult([_number, _id, kind, _ago_ms, value]: EventPage['events'][number]): boolean {
+  return kind === 'completed' && parseReference(value) !== undefined;
 }
 
 /** Decodes lazily, because one event of a purge or a redrive stands for up to 1,024 jobs. */

@@ -5,6 +5,7 @@
  */
 
 import { isUnknownCommand } from '../../errors.js';
+import { isLargeResult } from '../../schema/job-results.js';
 import type { ArgumentOf } from '../../schema/operations.js';
 import { CONFIRMATION_MS_MAX } from '../../schema/services/queue-delivery.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
@@ -80,7 +81,8 @@ export class JobFetcher<Job> {
 
   /** Queues a job's ack for the next `send`. */
   acknowledge(job: FinishedJob<Job>): void {
-    if (this.isStopped || this.#isLegacy()) this.#host.ackSeparately(job);
+    const needsUpload = job.result !== null && isLargeResult(job.result);
+    if (this.isStopped || this.#isLegacy() || needsUpload) this.#host.ackSeparately(job);
     else {
       job.task.beginCombinedAck();
       this.#unsentJobs.push(job);

@@ -1,6 +1,7 @@
 /** Implements `queue.result()`. A call that waits is one subscription, which the leader ends with the job's status. */
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
+import { parseReference } from '../../schema/chunked-values.js';
 import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { isFinalEvent } from '../../schema/services/queue-model.js';
@@ -10,6 +11,7 @@ import { abandonedQueryError } from '../session/call-errors.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { checkErrorHandler } from '../session/long-running-calls.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
+import { loadEventResult } from './chunked/results.js';
 import type { JobEventSubscription } from './job-events.js';
 import { decodeJobStatus } from './job-status.js';
 import type { EventFields, JobStatus } from './types.js';
@@ -31,6 +33,8 @@ interface JobLookup {
   /** True if the job is dead-lettered or gone, so waiting is pointless even if no event of the job is retained. */
   readonly hasEnded: boolean;
   readonly status: JobStatus | undefined;
+  /** The reference to a chunked result, which `status` lacks. */
+  readonly reference?: Buffer | undefined;
 }
 
 /** How a wait ends: with the job's status, with an error, or with undefined if the time is up. */
@@ -53,11 +57,16 @@ export async function getJobResult(
   const { signal, node, fence, tracer, onReceipt } = connection.checkCall(options);
   const lookUp = () =>
     connection.compatibility.request(target, 'queue.report', [id], options).then((report) => decodeLookup(id, report));
+  const withResult = async ({ status, reference }: JobLookup) => {
+    if (status === undefined || reference === undefined) return status;
+    const result = await loadEventResult(connection.downloads, target, reference, options);
+    return decodeJobStatus([id, 'completed', status.ago_ms, result]);
+  };
   // A subscription cannot carry these options, so a read applies them. The read also rejects an aborted signal.
   const needsRead = node !== '' || fence !== '' || tracer !== undefined || onReceipt !== undefined || signal?.aborted;
   if (wait === 0 || needsRead) {
-    const { status } = await lookUp();
-    if (wait === 0 || isFinalEvent(status?.kind)) return status;
+    const found = await lookUp();
+    if (wait === 0 || isFinalEvent(found.status?.kind)) return await withResult(found);
     connection.checkCall(options);
   }
   const deadline_ms = connection.timers.now() + wait;
@@ -66,8 +75,8 @@ export async function getJobResult(
     ? undefined
     : await waitFor(connection, deadline_ms, signal, watchJob(connection, target, id, onError));
   if (isShared || isUnknownCommand(outcome)) {
-    const { status } = await lookUp();
-    if (isFinalEvent(status?.kind)) return status;
+    const found = await lookUp();
+    if (isFinalEvent(found.status?.kind)) return await withResult(found);
     outcome = await waitFor(
       connection,
       deadline_ms,
@@ -78,7 +87,7 @@ export async function getJobResult(
     if (isShared && outcome instanceof ConcordError && outcome.code === 'INVALID')
       outcome = await waitFor(connection, deadline_ms, signal, pollJob(connection, lookUp));
   }
-  if (!(outcome instanceof ConcordError)) return (outcome ?? (await lookUp())).status;
+  if (!(outcome instanceof ConcordError)) return await withResult(outcome ?? (await lookUp()));
   // The error was created while a frame was read, so its stack does not show the caller.
   Error.captureStackTrace(outcome);
   throw outcome;
@@ -135,7 +144,7 @@ function watchQueue(
   return (settle) => {
     const recheck = (deadEvent?: JobStatus) =>
       lookUp().then(
-        ({ hasEnded, status }) => hasEnded && settle({ hasEnded, status: status ?? deadEvent }),
+        (found) => found.hasEnded && settle({ ...found, status: found.status ?? deadEvent }),
         (error: ConcordError) => settle(deadEvent === undefined ? error : { hasEnded: true, status: deadEvent }),
       );
     const listening = events.listen(
@@ -184,5 +193,8 @@ function toStatus({ number: _, name: __, key: ___, ...status }: EventFields): Jo
 }
 
 function decodeLookup(id: number, [hasEnded, found]: ResultOf<'queue.report'>): JobLookup {
-  return { hasEnded, status: found === null ? undefined : decodeJobStatus([id, ...found]) };
+  if (found === null) return { hasEnded, status: undefined };
+  const [kind, ago_ms, value] = found;
+  const reference = kind === 'completed' && value && parseReference(value) ? Buffer.from(value) : undefined;
+  return { hasEnded, status: decodeJobStatus([id, kind, ago_ms, value]), reference };
 }

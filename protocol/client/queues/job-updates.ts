@@ -5,6 +5,7 @@ import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import type { JobUpdateField } from '../../schema/services/job-updates.js';
 import { checkFlag, checkInteger, checkOptions, throwInvalid } from '../session/arguments.js';
+import { PRODUCER_POLICY } from '../session/call.js';
 import type { Compatibility } from '../session/compatibility.js';
 import { CALL_KEYS, type KeysOf, OptionNames } from '../session/option-names.js';
 import { checkPriority } from './arguments.js';
@@ -43,7 +44,7 @@ export class RemoteJobUpdates<Job> implements JobUpdates<Job> {
     });
     if (changes.length === 0) throwInvalid('queue.update() takes (id, { body, priority, state }): set at least one');
     await this.#jobs.run(job, options, (id, left) =>
-      this.#compatibility.request(this.#destination(), 'queue.update', [['id', id], ...changes], left),
+      this.#compatibility.request(this.#destination(), 'queue.update', [['id', id], ...changes], left, PRODUCER_POLICY),
     );
   };
 

@@ -203,7 +203,12 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
   async #peek({ state, after, ...listing }: Partial<PeekOptions>): Promise<QueuedMessage<Job>[]> {
     const [selection, options] = parseListingOptions(listing);
     const messages = await RemoteQueueAdmin.inspectorOf(this).messages(
-      { ...selection, state: checkState(state, MESSAGE_STATES), after: checkAfter(after ?? null) ?? undefined },
+      {
+        ...selection,
+        downloads: ['body'],
+        state: checkState(state, MESSAGE_STATES),
+        after: checkAfter(after ?? null) ?? undefined,
+      },
       options,
     );
     return messages.map((message) => ({ ...message, body: decodeBody(message.body) as Job }));

@@ -1,11 +1,13 @@
 /** Reads a queue's jobs and schedules one response at a time, without decoding bodies, for the library and the CLI. */
 
+import { parseReference } from '../../schema/chunked-values.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs, type ValuesByName } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { JOB_ERROR, JOB_ROW, JOB_STANDING } from '../../schema/services/job-admin.js';
 import type { MessageState } from '../../schema/services/queue-model.js';
 import { LISTED_SCHEDULE } from '../../schema/services/schedules.js';
+import { isValueGone, rereadIfGone } from '../session/chunked/downloads.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
 import { type ChildPage, readChildPages } from './child-pages.js';
@@ -15,12 +17,17 @@ import type { QueuedMessage } from './types.js';
 const STACK_TRACES_PER_PAGE = 170;
 const SCHEDULES_PER_PAGE = 1000;
 
+export type JobPart = 'body' | 'result';
 export type JobRow = NonNullable<ResultOf<'queue.get'>>;
 
 /** The fields of `queue.jobs`, with the total number of jobs in place of the page size. */
-export type JobSelection = Omit<ValuesByName<ArgumentOf<'queue.jobs'>[number]>, 'most'> & { readonly n: number };
+export type JobSelection = Omit<ValuesByName<ArgumentOf<'queue.jobs'>[number]>, 'most'> & {
+  readonly n: number;
+  /** The chunked values to download. Default: none, so the rows have their references. */
+  readonly downloads?: readonly JobPart[];
+};
 
-export interface MessageSelection extends Pick<JobSelection, 'n' | 'offset' | 'reverse' | 'priority'> {
+export interface MessageSelection extends Pick<JobSelection, 'n' | 'offset' | 'reverse' | 'priority' | 'downloads'> {
   /** Default: all states. */
   readonly state?: MessageState | undefined;
   /** The last message of the previous page. Default: start at the first message. */
@@ -38,7 +45,7 @@ export class QueueInspector {
 
   /** Returns `n` jobs, or fewer if the queue has no more. With `isOnePage`, stops at the first page that has any. */
   async jobs(
-    { n, ...selection }: JobSelection,
+    { n, downloads, ...selection }: JobSelection,
     options: CallOptions | undefined,
     isOnePage = false,
   ): Promise<JobRow[]> {
@@ -51,7 +58,8 @@ export class QueueInspector {
         offset,
       } = fromPairs(await this.#compatibility.request(this.#target, 'queue.jobs', argument, options));
       for (const row of jobs) {
-        const whole = await this.withBody(row, options);
+        let whole = await this.withBody(row, options);
+        if (whole && downloads) whole = await this.#downloadListed(whole, options, downloads);
         if (whole !== undefined) rows.push(whole);
       }
       if (cursor === undefined || rows.length >= n || (isOnePage && rows.length > 0)) return rows;
@@ -63,6 +71,12 @@ export class QueueInspector {
   async withBody(row: JobRow, options: CallOptions | undefined): Promise<JobRow | undefined> {
     const [id, state, ownBody, ...rest] = row;
     if (ownBody !== null) return row;
+    const body = await this.storedBody(id, options);
+    return body === null && state !== 'completed' ? undefined : [id, state, body, ...rest];
+  }
+
+  /** Returns a job's body or the reference to it, or null if the job is gone. */
+  async storedBody(id: number, options: CallOptions | undefined): Promise<Buffer | null> {
     const argument: ArgumentOf<'queue.lookup'> = [
       ['id', id],
       ['with_body', true],
@@ -70,7 +84,44 @@ export class QueueInspector {
     const { body = null } = fromPairs(
       await this.#compatibility.request(this.#target, 'queue.lookup', argument, options),
     );
-    return body === null && state !== 'completed' ? undefined : [id, state, body, ...rest];
+    return body;
+  }
+
+  /** Reads a job. A chunked value stays a reference unless `downloads` names it. */
+  job(id: number, options: CallOptions | undefined, downloads: readonly JobPart[] = []): Promise<JobRow | undefined> {
+    return rereadIfGone(async () => {
+      for (;;) {
+        const row = await this.#compatibility.request(this.#target, 'queue.get', [id], options);
+        if (row === null) return undefined;
+        // If the job has changed its state before its large body was read, read the job again.
+        const whole = await this.withBody(row, options);
+        if (whole !== undefined) return await this.#download(whole, options, downloads);
+      }
+    });
+  }
+
+  async #download(row: JobRow, options: CallOptions | undefined, parts: readonly JobPart[]): Promise<JobRow> {
+    const fields = { ...JOB_ROW.toFields(row) };
+    for (const part of parts) {
+      const stored = fields[part];
+      if (stored && parseReference(stored))
+        fields[part] = await this.#compatibility.downloads.load(this.#target, stored, options);
+    }
+    return JOB_ROW.toTuple(fields);
+  }
+
+  /** Returns undefined if the job has left its state during the download. */
+  async #downloadListed(row: JobRow, options: CallOptions | undefined, parts: readonly JobPart[]) {
+    try {
+      return await this.#download(row, options, parts);
+    } catch (error) {
+      if (!isValueGone(error)) throw error;
+      const listed = JOB_ROW.toFields(row);
+      const current = await this.job(listed.id, options, parts);
+      if (current === undefined) return undefined;
+      const { state, body, result } = JOB_ROW.toFields(current);
+      return state === listed.state ? JOB_ROW.toTuple({ ...listed, body, result }) : undefined;
+    }
   }
 
   /** Returns `n` messages in delivery order, or fewer if the queue has no more. */

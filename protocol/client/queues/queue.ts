@@ -3,6 +3,7 @@
 import { decodeBody } from '../../encoding/body-value.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
+import { parseReference } from '../../schema/chunked-values.js';
 import { checkJobValueSize } from '../../schema/job-results.js';
 import { type ArgumentOf, DEFAULT_QUEUE } from '../../schema/operations.js';
 import { fromPairs } from '../../schema/primitives/named-values.js';
@@ -23,6 +24,7 @@ import { AckBatcher } from './ack-batcher.js';
 import { checkMessageCount, checkVisibility } from './arguments.js';
 import { awaitJobResult } from './await-result.js';
 import type { ChildJob } from './child-job.js';
+import { ackAsDequeued, loadBodies } from './chunked/receive.js';
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { EnqueueBatcher } from './enqueue-batcher.js';
 import { listChildren } from './flows.js';
@@ -145,9 +147,18 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   readonly dequeue = (rawOptions?: WaitOptions): Promise<{ id: number; body: Job } | undefined> =>
     tryAsync(() => {
       const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTION_NAMES.dequeue.check(rawOptions));
+      const { compatibility, timers } = this.#connection;
+      const waitEnd_ms = wait_ms && timers.now() + wait_ms;
       return this.#waitForMessage(options, () =>
-        this.#connection.compatibility.call(this.#destination(), 'queue.take', [wait_ms], options, decodeDequeued<Job>),
-      );
+        compatibility.call(this.#destination(), 'queue.take', [wait_ms], options, decodeDequeued<Job>),
+      ).catch(async (error: unknown) => {
+        const valueId = error instanceof ConcordError && error.details['valueId'];
+        if (typeof valueId !== 'string') throw error;
+        // A failed download must not lose the message, so it is removed only once its body has arrived.
+        compatibility.request(this.#destination(), 'queue.release_value', [valueId, 'download'], {}).catch(() => {});
+        const [message] = await this.consume({ ...rawOptions, n: 1, wait_ms: Math.max(0, waitEnd_ms - timers.now()) });
+        return message && (await ackAsDequeued(message));
+      });
     });
 
   readonly size = (options?: CallOptions): Promise<number> =>
@@ -214,7 +225,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
         policy,
       ),
     );
-    return await traceReceive(connection, target.name, receiving);
+    const messages = await traceReceive(connection, target.name, receiving);
+    if (!messages.some(({ needsDownload }) => needsDownload)) return messages;
+    return await loadBodies(context, messages, visibility_ms, rawOptions ?? {});
   };
 
   readonly work = (handler: Parameters<Queue<Job>['work']>[0], options?: WorkOptions<Job>): WorkerHandle =>
@@ -277,8 +290,12 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     );
 
   readonly awaitResult = async (job: JobReference, options?: AwaitResultOptions): Promise<unknown> =>
-    await awaitJobResult(this, this.#destination().name, job, QUEUE_OPTION_NAMES.awaitResult.check(options), () =>
-      this.#connection.timers.now(),
+    await awaitJobResult(
+      { get: (found, left) => this.readJob(found, left, ['result']), result: this.result },
+      this.#destination().name,
+      job,
+      QUEUE_OPTION_NAMES.awaitResult.check(options),
+      () => this.#connection.timers.now(),
     );
 
   #context(): QueueContext {
@@ -314,5 +331,8 @@ function decodeDequeued<Job>({ value, node }: CallResponse): { id: number; body:
   const [id, body] = Array.isArray(value) ? (value as unknown[]) : [];
   if (typeof id !== 'number' || !Buffer.isBuffer(body))
     throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a dequeue request`);
+  const valueId = parseReference(body)?.id;
+  // The error makes the lane return the message to its queue.
+  if (valueId !== undefined) throw new ConcordError('RETRY', 'the body is stored in chunks', { details: { valueId } });
   return { id, body: decodeBody(body) as Job };
 }

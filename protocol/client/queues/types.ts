@@ -159,7 +159,7 @@ export interface AckOptions<Result = unknown> extends CallOptions {
   /** Messages to produce atomically with the acknowledgement. Default: none. */
   readonly produce?: readonly FollowUpMessage[];
   /**
-   * The job's result, of up to 64 KiB. It is stored if the job is retained or is a child in a flow, or if the queue has
+   * The job's result, of up to 16 MiB. It is stored if the job is retained or is a child in a flow, or if the queue has
    * a `keep_ms` setting. Default: none.
    */
   readonly result?: Result;
@@ -778,7 +778,7 @@ export type JobStatus<Result = unknown> = EventFields &
         readonly kind: 'completed';
         /** The handler's return value; undefined if it returned nothing, or if `resultError` is set. */
         readonly value: Result;
-        /** Why the handler's return value was not stored, for example because it exceeds 64 KiB. Absent otherwise. */
+        /** Why the handler's return value was not stored, for example because it exceeds 16 MiB. Absent otherwise. */
         readonly resultError?: string;
       }
     | {
@@ -929,7 +929,8 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
     },
   ): Promise<ProduceResult>;
   /**
-   * Adds up to 1,000 messages, of 1 MB in total, atomically: all of them or none. Resolves with one result per body.
+   * Adds up to 1,000 messages atomically: all of them or none. Resolves with one result per body. A body can have 16
+   * MiB, and the bodies of up to 64 KiB can total 1 MB.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
   produceMany(bodies: Iterable<Job>, options?: ProduceManyOptions<Job>): Promise<ProduceResult[]>;

@@ -3,7 +3,7 @@
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
-import { checkJobValueSize, encodeResultError } from '../../schema/job-results.js';
+import { checkJobValueSize, encodeResultError, isLargeResult } from '../../schema/job-results.js';
 import type { ArgumentOf } from '../../schema/operations.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { throwInvalid, tryAsync } from '../session/arguments.js';
@@ -56,6 +56,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   /** Created lazily, because most handlers never access `task.signal`. */
   #abortController: AbortController | undefined;
   #abortReason: { readonly error: unknown } | undefined;
+  #download: AbortController | undefined;
   readonly #timer = new CallbackTimer(() => void this.#onTimer());
   /** The monotonic time of the job timeout, or Infinity if there is none. */
   #jobDeadline_ms = Number.POSITIVE_INFINITY;
@@ -83,6 +84,18 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   start(now_ms: number): void {
     if (this.#jobTimeout_ms > 0) this.#jobDeadline_ms = now_ms + this.#jobTimeout_ms;
     this.#reservedUntil_ms = now_ms + visibilityForJobTimeout(this.#jobTimeout_ms);
+  }
+
+  /** Downloads the body, also across an outage, and then restarts the job timeout. Rejects if the task is aborted. */
+  async download(): Promise<void> {
+    this.stopExtending();
+    this.#download = new AbortController();
+    const options = { ...NO_TIMEOUT, signal: this.#download.signal };
+    const visibility_ms = visibilityForJobTimeout(this.#jobTimeout_ms);
+    await this.keepDuring(this.loadBody(options), visibility_ms);
+    // The extension also proves that no other worker has got the job meanwhile.
+    await super.extendVisibility(visibility_ms, options);
+    this.start(this.#context.connection.timers.now());
   }
 
   get signal(): AbortSignal {
@@ -211,7 +224,9 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
    */
   async finishWithResult(encode: () => Buffer, options: CallOptions): Promise<void> {
     try {
-      await this.ackWithResult(encode(), options);
+      const result = encode();
+      const acking = this.ackWithResult(result, options);
+      await (isLargeResult(result) ? this.keepDuring(acking, visibilityForJobTimeout(this.#jobTimeout_ms)) : acking);
     } catch (error) {
       const [reason] = describeError(error);
       if (this.isUndecided) await this.ackWithResult(encodeResultError(reason), options).catch(() => {});
@@ -283,6 +298,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   /** Aborts the handler's signal and stops extending the visibility timeout. */
   abort(error: unknown): void {
     this.stopExtending();
+    this.#download?.abort();
     this.#abortReason ??= { error };
     this.#abortController?.abort(error);
   }

@@ -3,7 +3,6 @@
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
-import { checkJobValueSize } from '../../schema/job-results.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import {
@@ -395,6 +394,11 @@ export class QueueWorker<Job> implements ControlledWorker {
   readonly #runHandler = async (task: WorkerTask<Job>): Promise<void> => {
     this.#inFlightTasks.add(task);
     this.#running.add(task);
+    if (task.needsDownload) {
+      await task.download().catch((error: unknown) => this.#onDownloadError(task, error));
+      if (!this.#takesJobs || task.isAborted || !task.isUndecided) return this.#skipHandler(task);
+      task.scheduleExtension();
+    }
     try {
       const result = await this.#callHandler(task);
       const { mayHaveSeenAbort } = task;
@@ -425,6 +429,22 @@ export class QueueWorker<Job> implements ControlledWorker {
     if (this.#prefetched.size > 0) queueMicrotask(() => this.#startPrefetched());
   };
 
+  #onDownloadError(task: WorkerTask<Job>, error: unknown): void {
+    if (this.#takesJobs && task.isUndecided && !task.isAborted) this.#onFetchError(error);
+    task.abort(error);
+  }
+
+  /** Returns a job after its download without counting an attempt, unless the closing client has already done so. */
+  #skipHandler(task: WorkerTask<Job>): void {
+    task.stopExtending();
+    this.#inFlightTasks.delete(task);
+    if (this.#running.delete(task) && !task.isSettleRequested) {
+      if (task.isUndecided) this.#requeueUnstarted([task]);
+      else this.#release(task);
+    }
+    this.#scheduleAdvance();
+  }
+
   #callHandler(task: WorkerTask<Job>): unknown {
     const { connection } = this.#context;
     const { telemetry } = connection.settings;
@@ -435,7 +455,7 @@ export class QueueWorker<Job> implements ControlledWorker {
   #ackWithResult(task: WorkerTask<Job>, value: unknown): void {
     let result: Buffer;
     try {
-      result = checkJobValueSize('result', encodeValue(value));
+      result = encodeValue(value);
     } catch (error) {
       void this.#ackSeparatelyWithResult(task, () => {
         throw error;

@@ -48,9 +48,19 @@ export interface CommandPolicy {
    * this to true needs no order with the client's other kinds of command, so those can overtake it too.
    */
   readonly isUrgent?: boolean | undefined;
+  /**
+   * The uploads of chunked values that the command waits for. An object: only those of commands with the same object.
+   * `producer`: all with its shard key, although it is urgent. Default: the order of an overloaded lane.
+   */
+  readonly uploadOrder?: object | 'producer' | undefined;
 }
 
-export type WaitListeners = Pick<CommandPolicy, 'onPending' | 'onWakeup'>;
+export type WaitListeners = Pick<CommandPolicy, 'onPending' | 'onWakeup' | 'uploadOrder'>;
+
+/** Policy for the extension of a delivery, which must not wait for any upload. */
+export const RENEWAL_POLICY = { uploadOrder: {} } as const;
+/** Policy for a producer's call of an operation that also serves job handling. */
+export const PRODUCER_POLICY: CommandPolicy = { uploadOrder: 'producer' };
 
 /** Policy for an ack or another decision about a delivery: the command is resent until the cluster responds. */
 export const ACK_POLICY: CommandPolicy = { mustRun: true, spansSessions: true };
@@ -258,7 +268,12 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
 
   /** Computes the caller's result without resolving the call. Use only if `toResult` has no side effects. */
   peekResult(response: CallResponse): unknown {
-    return this.#toResult?.(response);
+    try {
+      return this.#toResult?.(response);
+    } catch {
+      // `resolve` reports the error.
+      return undefined;
+    }
   }
 
   reject(error: ConcordError): void {

@@ -6,6 +6,7 @@ import type { RequestDestination } from '../../schema/routing.js';
 import type { Link } from '../links/link.js';
 import type { LinkPool } from '../links/links.js';
 import type { CommandPolicy } from './call.js';
+import type { Downloads } from './chunked/downloads.js';
 import { FALLBACKS, type Fallback } from './fallbacks.js';
 import { fullResponse, responseValue } from './results.js';
 import type { CallOptions, CallResponse } from './types.js';
@@ -31,6 +32,7 @@ interface Transport {
   readonly settings: { readonly timeout_ms: number };
   readonly runAt: Send;
   readonly readAt: Send;
+  readonly downloads: Downloads;
 }
 
 export class Compatibility {
@@ -41,6 +43,10 @@ export class Compatibility {
 
   constructor(transport: Transport) {
     this.#transport = transport;
+  }
+
+  get downloads(): Downloads {
+    return this.#transport.downloads;
   }
 
   /** True if a connected node runs a release before 0.3.0. An upgrade reconnects the node, so this is never stale. */

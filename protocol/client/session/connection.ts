@@ -16,6 +16,9 @@ import type { LinkPool, LinksWatcher } from '../links/links.js';
 import { type ResolvedOptions, resolveOptions, tryAsync } from './arguments.js';
 import { createRejecter } from './async-stack.js';
 import type { CommandPolicy, CommandSpec } from './call.js';
+import { Downloads } from './chunked/downloads.js';
+import { type SplitCommand, splitCommand } from './chunked/split-command.js';
+import { Uploads } from './chunked/uploads.js';
 import { Compatibility } from './compatibility.js';
 import { IterationEnd } from './iteration-end.js';
 import { Lane } from './lane.js';
@@ -79,6 +82,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly session: Session;
   readonly iterationEnd: IterationEnd;
   readonly compatibility: Compatibility = new Compatibility(this);
+  readonly downloads: Downloads = new Downloads(this);
+  readonly #uploads: Uploads = new Uploads(this);
   readonly #laneByGroup = new Map<string, Lane>();
   readonly #services: ClientService[] = [];
   readonly #defaultOptions: ResolvedOptions;
@@ -102,6 +107,10 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.session = new Session(this.queries, settings, keepaliveThread);
     this.session.watch(this);
     this.links.watch(new WaitVerifier(this.timers, () => this.#listWaits(), env.verifyWaits_ms));
+  }
+
+  get isUploading(): boolean {
+    return !this.#uploads.isIdle;
   }
 
   /** Registers a service for events. Services are notified in registration order, after the lanes. */
@@ -151,13 +160,17 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   ): Promise<T> {
     return tryAsync(() => {
       const resolved = this.checkCall(options, policy?.spansSessions);
-      const body = encodeRequestBody(name, kind, argument);
+      const encoded =
+        kind === 'read'
+          ? encodeRequestBody(name, kind, argument)
+          : splitCommand(name, argument, destination.name, this.random);
+      const isWhole = Buffer.isBuffer(encoded);
       if (OPERATIONS[name].needsKeepalive) this.session.keepaliveBridge.activate();
       // List each field, because V8 uses a slow path for an object literal with a spread in the middle.
       const spec: CommandSpec = {
         operation: OPERATIONS[name].number,
         name: destination.name,
-        body,
+        body: isWhole ? encoded : encoded.body,
         fence: resolved.fence,
         onLateResult: policy?.onLateResult,
         mustRun: policy?.mustRun,
@@ -167,10 +180,20 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         spansSessions: policy?.spansSessions,
         isUnbatched: policy?.isUnbatched,
         isUrgent: policy?.isUrgent,
+        uploadOrder: policy?.uploadOrder,
         onReceipt: resolved.onReceipt,
         toResult,
         tracer: resolved.tracer,
       };
+      if (!isWhole || this.#uploads.mustWait(spec))
+        return this.#uploads.submit({
+          group: destination.group,
+          spec,
+          options: resolved,
+          hasDeadline: typeof options?.timeout_ms === 'number',
+          values: isWhole ? [] : encoded.values,
+          split: () => splitCommand(name, argument, destination.name, this.random) as SplitCommand,
+        }) as Promise<T>;
       return this.lane(destination.group).submit(spec, resolved) as Promise<T>;
     });
   }
@@ -252,6 +275,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   }
 
   abandonAll(message: string): void {
+    this.#uploads.abandon('all');
     for (const lane of this.#laneByGroup.values()) lane.failAll('CLOSED', message);
     this.queries.abandonAll();
     this.subscriptions.abandonAll();
@@ -321,10 +345,13 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   async #close(): Promise<void> {
     const serviceShutdowns = this.#services.map((service) => service.onClosing?.());
     for (const lane of this.#laneByGroup.values()) lane.abandonAcquisitions('CLOSED');
+    this.#uploads.abandon('acquisitions');
     for (const query of [...this.queries.inFlight]) if (query.isPlainRead) query.abandon('CLOSED');
     this.subscriptions.abandonAll();
     for (const service of this.#services) service.onDraining?.();
     await this.#drain();
+    // An upload would otherwise start again in a new session.
+    this.#uploads.abandon('all');
     // If the session cannot be closed, it expires after its TTL.
     if (this.session.isOpen && this.links.leaderLink(COORDINATION_GROUP) !== undefined)
       await new Promise<void>((resolve) => this.closeSession(this.session.info.id, SESSION_CLOSE_TIMEOUT_MS, resolve));
@@ -349,7 +376,11 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         });
         pollTimer.fire();
       });
-      void Promise.all([queriesDone, ...[...this.#laneByGroup.values()].map((lane) => lane.drain())]).then(() => {
+      const drainLanes = () => [...this.#laneByGroup.values()].map((lane) => lane.drain());
+      const lanesDone = this.#uploads.isIdle
+        ? drainLanes()
+        : [this.#uploads.drain().then(() => Promise.all(this.#isClosed ? [] : drainLanes()))];
+      void Promise.all([queriesDone, ...lanesDone]).then(() => {
         this.timers.clear(timeoutTimer);
         resolve();
       });

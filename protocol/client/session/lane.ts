@@ -81,8 +81,7 @@ export class Lane implements BatchingLane {
    * `mustRun` command is always accepted, because the services limit how many of those exist.
    */
   submit(spec: CommandSpec, { timeout_ms, signal, node }: ResolvedOptions): Promise<unknown> {
-    this.#flushBatch();
-    this.#notifyNextCommand(spec.name);
+    this.flushBefore(spec.name);
     const canReject = spec.mustRun !== true;
     if (canReject && signal?.aborted === true)
       return Promise.reject(cancelledError('the call was cancelled before it was sent'));
@@ -106,8 +105,7 @@ export class Lane implements BatchingLane {
 
   /** Starts a batch of calls that become one command. Calls `submit` in a microtask, or before the next command. */
   startBatch(queue: string, submit: () => void): void {
-    this.#flushBatch();
-    this.#notifyNextCommand(queue);
+    this.flushBefore(queue);
     this.#submitBatch = submit;
     this.#batchQueueName = queue;
     queueMicrotask(() => this.#flushBatch());
@@ -122,6 +120,12 @@ export class Lane implements BatchingLane {
     return () => {
       if (listeners.delete(listener) && listeners.size === 0) this.#listenersByShardKey.delete(shardKey);
     };
+  }
+
+  /** Submits the collected calls that must precede a new command to `queue`. */
+  flushBefore(queue: string): void {
+    this.#flushBatch();
+    this.#notifyNextCommand(queue);
   }
 
   #notifyNextCommand(queue: string): void {

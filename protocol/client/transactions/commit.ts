@@ -4,7 +4,6 @@ import { encodeCacheValue, withDecodedValue } from '../../coherence/wire.js';
 import type { FieldValue } from '../../encoding/fields.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
-import { checkJobValueSize } from '../../schema/job-results.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import { EVICTABLE } from '../../schema/services/cache.js';
@@ -92,7 +91,7 @@ export function encodeAck(ack: NonNullable<TransactionSpec['ack']>[number]): Enc
     throwInvalid(
       `a transaction can acknowledge only a message from consume() or a task, got ${describeValue(message)}`,
     );
-  return { delivery: message, result: result === undefined ? null : checkJobValueSize('result', encodeValue(result)) };
+  return { delivery: message, result: result === undefined ? null : encodeValue(result) };
 }
 
 export function encodeAddressedJob(job: NonNullable<TransactionSpec['produce']>[number]): AddressedJob {

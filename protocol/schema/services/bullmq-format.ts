@@ -14,6 +14,11 @@ export interface JobBody {
   readonly children?: readonly (readonly [jobId: string, policy: string])[];
 }
 
+export function isJobBody(body: unknown): body is JobBody {
+  const { data, opts } = (body ?? {}) as Partial<JobBody>;
+  return typeof data === 'string' && typeof opts === 'string';
+}
+
 /** The entries of a job's saved state. */
 export interface BullMQState {
   readonly attemptsMade?: number;

@@ -131,13 +131,13 @@ describe('client argument validation', () => {
   });
 
   it('fails with TOO_BIG if messages exceed the request limit together but not individually', async () => {
-    const error = await errorOf(cluster.queue().produceMany([1, 2].map(() => 'x'.repeat(600_000))));
+    const error = await errorOf(cluster.queue().produceMany(Array(20).fill('x'.repeat(60_000))));
     expect(error).to.include({ code: 'TOO_BIG', definite: true });
     expect(error.message).to.match(/^queue\.produce: the request has 12\d{5} bytes; the maximum is 1000000$/);
   });
 
   it('fails with TOO_BIG for a value that exceeds the size limit', async () => {
-    const big = [Buffer.alloc(1_000_001), 'x'.repeat(2_000_000), Array.from({ length: 70_000 }, () => 1)];
+    const big = [Buffer.alloc((16 << 20) + 1), 'x'.repeat(17_000_000), Array.from({ length: 70_000 }, () => 1)];
     for (const value of big) {
       expect(await errorOf(cluster.queue().enqueue(value))).to.include({ code: 'TOO_BIG', definite: true });
       if (value !== big[0]) expect(await errorOf(cluster.admin('log', value))).to.include({ code: 'TOO_BIG' });

@@ -29,7 +29,7 @@ function createOlderCluster(responses: { [N in OperationName]?: (argument: unkno
     return toResult(stub<CallResponse>({ value: respond(argument as unknown[]) }));
   };
   const transport = { runAt: send, readAt: send, links: { all: [] }, timers: { now: () => clock.ms } };
-  const compatibility = new Compatibility({ ...transport, settings: { timeout_ms: 5000 } });
+  const compatibility = new Compatibility({ ...transport, downloads: stub({}), settings: { timeout_ms: 5000 } });
   return { compatibility, requests, clock, queue: new RemoteQueueAdmin(compatibility, () => QUEUE) };
 }
 

@@ -1,5 +1,5 @@
 /** Runs a limited number of tasks concurrently, and queues the others in FIFO order. */
-import { cancelledError, onAbort } from '../session/abort.js';
+import { cancelledError, onAbort } from './abort.js';
 
 export class ConcurrencyLimiter {
   readonly #limit: number;
@@ -36,7 +36,7 @@ export class ConcurrencyLimiter {
       };
       const cancel = () => {
         if (this.#waiters.delete(start))
-          reject(cancelledError('the file operation was cancelled while it was queued in the client'));
+          reject(cancelledError('the transfer was cancelled while it was queued in the client'));
       };
       const unlisten = onAbort(signal, cancel);
       this.#waiters.add(start);
