@@ -46,6 +46,7 @@ export const LAYERS = {
     'deduplication partitions',
     'events throttling',
     'delivery order retention',
+    'chunks',
     'core',
   ],
   protocol: ['client', 'coherence tls config backup cron', 'wire', 'schema secrets', 'encoding platform util', '*'],

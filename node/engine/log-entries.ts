@@ -49,6 +49,8 @@ export const ENTRY_KINDS = {
   combinedCommand: 28,
   /** Adapts a shard's queues to a lack of disk space: [`jobs_max`, `dropTarget`] of `PressureDecision`. Version 6. */
   pressure: 29,
+  /** Wraps the entry of a command, and marks its session as able to download chunked job bodies. Version 8. */
+  chunkReader: 30,
   /** Bootstraps the cluster: [full name, shard count, replication factor, initial members]. Only in group `c`. */
   found: 32,
   /** Changes the target replicas of shards: [`ShardMove`...]. Only in group `c`. */
@@ -103,8 +105,18 @@ export interface PressureDecision {
 
 /** A decoded log entry. The body of an envelope shares memory with the entry's bytes. */
 export type DecodedEntry =
-  | { readonly kind: 'command'; readonly envelope: Envelope; readonly preceding?: readonly Envelope[] }
-  | { readonly kind: 'firstCommand'; readonly openAtIndex: number; readonly envelope: Envelope }
+  | {
+      readonly kind: 'command';
+      readonly envelope: Envelope;
+      readonly preceding?: readonly Envelope[];
+      readonly readsChunks?: true;
+    }
+  | {
+      readonly kind: 'firstCommand';
+      readonly openAtIndex: number;
+      readonly envelope: Envelope;
+      readonly readsChunks?: true;
+    }
   | { readonly kind: 'sweep'; readonly horizon: number; readonly sessions: readonly number[] }
   | { readonly kind: 'expire'; readonly sessions: readonly number[] }
   | { readonly kind: 'revoke'; readonly revocations: readonly Revocation[] }
@@ -196,6 +208,10 @@ export function encodeFirstCommandEntry(openAtIndex: number, envelope: Buffer): 
 /** `envelopes` belong to one session that has a lane here, and all but the last must be unsequenced commands. */
 export function encodeCombinedCommandEntry(envelopes: readonly Buffer[]): Buffer {
   return withHeader(ENTRY_KINDS.combinedCommand, 1, encode(envelopes));
+}
+
+export function encodeChunkReaderEntry(commandEntry: Buffer): Buffer {
+  return withHeader(ENTRY_KINDS.chunkReader, 1, commandEntry);
 }
 
 /** Removes up to `ENTRY_SESSIONS_MAX` sessions from a shard. They all had ended by index `horizon` of group `c`. */
@@ -302,6 +318,10 @@ export function decodeEntry(bytes: Buffer): DecodedEntry | undefined {
         const preceding = COMBINED_PAYLOAD.check(decode(bytes.subarray(1))).map((item) => decodeEnvelope(item));
         const envelope = preceding.pop();
         return envelope && { kind: 'command', envelope, preceding };
+      }
+      case ENTRY_KINDS.chunkReader: {
+        const entry = bytes[1] === ENTRY_KINDS.chunkReader ? undefined : decodeEntry(bytes.subarray(1));
+        return entry !== undefined && 'envelope' in entry ? { ...entry, readsChunks: true } : undefined;
       }
       case ENTRY_KINDS.sweep: {
         const [horizon, sessions] = SWEEP_PAYLOAD.check(decode(bytes.subarray(1)));

@@ -9,6 +9,7 @@ import type { Decoded } from '../../protocol/schema/primitives/params.js';
 import type { Operation, ServiceDeclaration } from '../../protocol/schema/services/service.js';
 import type { ChangeFeed } from './change-feed.js';
 import type { InternalEntry } from './log-entries.js';
+import type { Table } from './tables/table.js';
 import type { WorkBudget } from './tables/work-budget.js';
 
 /** A worker's waiting command. `others` is true if further commands wait for the same queue. */
@@ -224,6 +225,8 @@ export interface GroupService<D extends ServiceDeclaration = ServiceDeclaration>
   /** Called before the first log entry of the rules `at.rulesVersion` is applied. */
   onRulesChanged?(previousVersion: number, at: Position): void;
   readonly reservations?: Reservations;
+  /** The sessions that `chunkReader` entries have marked. The service must remove those that end. */
+  readonly chunkReaders?: Table<number, number>;
   /** Required if any of the service's reads declares `subscription`. */
   readonly changes?: ChangeFeed;
   /** Applies an entry that a leader generated. Returns false if the entry is for another service. Never throws. */

@@ -36,6 +36,7 @@ export const LIMIT_REMEDIES: { readonly [N in ResourceName]?: readonly [subject:
     'find the largest queues with `queues`, and `purge` dead letters or let workers complete them after a `redrive`',
   ],
   queue_job_data_bytes: ['per-job data', 'process or `purge` jobs and dead letters'],
+  queue_chunk_bytes: ['large job bodies and results', 'process or `purge` jobs and dead letters'],
   queue_dedup_ids: ['deduplication IDs', 'shorten the window with `queue <name> set dedup-window=<duration>`'],
   queue_recurring_dedup_ids: ['deduplication IDs of recurring jobs', 'cancel unused recurring jobs'],
   queues: ['queues', 'delete unused queues'],

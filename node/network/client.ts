@@ -47,6 +47,8 @@ export class RequestTrace {
 /** The large responses of each kind keep their order, and the kinds take turns. */
 export type ResponseKind = 'read' | 'delivery' | 'lookup';
 
+export type ReplaceReply = (reply: MessageOf<'reply'>) => MessageOf<'reply'>;
+
 export interface Requester {
   /** Increases with each new connection, so a higher number identifies a newer connection. */
   readonly number: number;
@@ -55,6 +57,9 @@ export interface Requester {
   readonly address?: string;
   readonly origin?: ClientOrigin | undefined;
   readonly acceptsWakeups?: boolean;
+  readonly acceptsChunkedValues?: boolean;
+  /** Has the reply to a request pass through `replace`. Unlike `replaceResponse`, it keeps the requester's identity. */
+  replaceReply?(correlation: number, replace: ReplaceReply): void;
   respond(message: WireMessage): void;
   /** Flushes responses now if no other request is in flight. Otherwise they leave when the loop iteration ends. */
   flushIfIdle(): void;

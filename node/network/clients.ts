@@ -11,6 +11,7 @@ import type { WireMessage } from '../../protocol/wire/messages.js';
 import {
   type ClientOrigin,
   type Login,
+  type ReplaceReply,
   type RequestDescription,
   type Requester,
   type RequestTrace,
@@ -50,6 +51,8 @@ export class ClientConnection implements Requester {
   /** True if the client has asked for `delayed` messages. */
   acceptsDelayReports = false;
   acceptsWakeups = false;
+  acceptsChunkedValues = false;
+  #replyReplacers: Map<number, ReplaceReply> | undefined;
   #acceptsCapacityReports = false;
   #session = 0;
   /** True if a byte budget has paused the reading since the last keepalive arrived. */
@@ -94,6 +97,11 @@ export class ClientConnection implements Requester {
     this.name = name;
     this.login = login;
     this.origin = origin;
+  }
+
+  replaceReply(correlation: number, replace: ReplaceReply): void {
+    this.#replyReplacers ??= new Map();
+    this.#replyReplacers.set(correlation, replace);
   }
 
   get user(): string | undefined {
@@ -209,7 +217,15 @@ export class ClientConnection implements Requester {
     this.#largeResponses.close();
   }
 
-  respond(message: WireMessage): void {
+  #applyReplacer(response: WireMessage): WireMessage {
+    if (this.#replyReplacers === undefined || !('correlation' in response)) return response;
+    const replace = this.#replyReplacers.get(response.correlation);
+    this.#replyReplacers.delete(response.correlation);
+    return replace !== undefined && response.kind === 'reply' ? replace(response) : response;
+  }
+
+  respond(response: WireMessage): void {
+    const message = this.#applyReplacer(response);
     this.#inFlightRequests--;
     if (this.#share !== undefined && !this.#isClosed)
       this.#releaseShare('correlation' in message ? message.correlation : 0);

@@ -9,6 +9,7 @@ import { ownValue } from '../../protocol/util/records.js';
 import { findClaim } from '../../protocol/wire/client-claims.js';
 import { accept, type Connection } from '../../protocol/wire/connection.js';
 import {
+  FEATURE_CHUNKED_VALUES,
   FEATURE_FLOW,
   FEATURE_RESERVE,
   FEATURE_VERSIONS,
@@ -261,6 +262,7 @@ export class NodeNetwork {
             });
             client.acceptsDelayReports = hello.features.includes(FEATURE_FLOW);
             client.acceptsWakeups = hello.features.includes(FEATURE_WAKEUP);
+            client.acceptsChunkedValues = hello.features.includes(FEATURE_CHUNKED_VALUES);
             if (hello.features.includes(FEATURE_RESERVE)) client.startCapacityReports();
             if (login !== null) this.#idleTimeout.start();
             this.#handlers.onClientConnected(client);

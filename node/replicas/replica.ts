@@ -812,7 +812,7 @@ function isRevocation({ proposal }: QueuedProposal): boolean {
   return proposal.kind === ENTRY_KINDS.revoke;
 }
 
-function encodeOutcome(outcome: Exclude<Outcome, { form: 'pending' }>): { ok: boolean; result: Buffer } {
+export function encodeOutcome(outcome: Exclude<Outcome, { form: 'pending' }>): { ok: boolean; result: Buffer } {
   if (outcome.form === 'result') return { ok: true, result: outcome.batch?.firstResponse ?? outcome.bytes };
   return {
     ok: false,

@@ -1,19 +1,26 @@
 /** Validates client commands and proposes them, once this node has checked that their sessions are open. */
 
 import { ConcordError } from '../../protocol/errors.js';
-import { findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
+import { findOperation, OPERATIONS, traitsOf } from '../../protocol/schema/operations.js';
 import { CACHE_SESSION_TTL_MS, GIVEN_LINE } from '../../protocol/schema/services/cache.js';
 import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { PressureController } from '../checkpoints/pressure-controller.js';
 import { NULL_VALUE, readArgument } from '../engine/fast-codec.js';
-import { ENTRY_KINDS, encodeCombinedCommandEntry, encodeFirstCommandEntry } from '../engine/log-entries.js';
+import {
+  ENTRY_KINDS,
+  encodeChunkReaderEntry,
+  encodeCombinedCommandEntry,
+  encodeFirstCommandEntry,
+} from '../engine/log-entries.js';
+import { RULES_V8 } from '../engine/rules.js';
 import type { LogPosition } from '../engine/service.js';
 import { isUnsequenced, UNSEQUENCED_SINCE } from '../engine/unsequenced.js';
 import { validateArgument } from '../engine/validate.js';
 import type { Groups } from '../groups/groups.js';
 import { type Requester, sendFailure } from '../network/client.js';
 import { outdatedMemberError } from '../network/entry-versions.js';
+import type { Proposal } from '../raft/types.js';
 import { type CommandWaiter, type Replica, toProposal } from '../replicas/replica.js';
 import { LINE_PEEK } from '../services/cache/line-request.js';
 import { DEFERRED_CLOSE_SINCE, SESSION_USER_SINCE } from '../services/sessions/sessions.js';
@@ -22,6 +29,7 @@ import { type Admission, KEY_PRESSURE } from '../storage/disk-reserve.js';
 import { AdmissionControl } from './admission.js';
 import { screenBatch } from './batch-screening.js';
 import { isUncachedKey } from './bullmq-keys.js';
+import { screenReply } from './chunk-screening.js';
 import { findCronProblem, readCronSchedule } from './cron-check.js';
 import { HeldCommands } from './held-commands.js';
 import { canReleaseHold, isReleasingOwnHold } from './hold-release.js';
@@ -39,6 +47,7 @@ const LINE_TAKE = OPERATIONS['line.take'].number;
 const LINE_PEEK_SINCE = OPERATIONS['line.peek'].since;
 const LINE_GIVE = OPERATIONS['line.give'].number;
 const LANE_CONFIRM = OPERATIONS['lane.confirm'].number;
+const QUEUE_DEQUEUE = OPERATIONS['queue.dequeue'].number;
 const QUEUE_BATCH = OPERATIONS['queue.batch'].number;
 
 /** How long a `lane.confirm`, which no caller awaits, is delayed to share a disk sync with the next command. */
@@ -161,6 +170,7 @@ export class CommandHandler {
       sendFailure(client, correlation, routingError);
       return;
     }
+    if (envelope.fence !== '') screenReply(client, correlation, envelope, replica);
     const invalid =
       validateArgument(envelope.operation, envelope.body) ??
       checkArgumentVersion(replica, envelope.operation, envelope.body) ??
@@ -497,9 +507,9 @@ export class CommandHandler {
     if (spaceError !== undefined) return rejectCommand(command, spaceError);
     const held = hasLane ? this.#held.takeAll(command) : undefined;
     if (held !== undefined) proposeCombined(held, command, waiter, version);
-    else if (hasLane) replica.propose({ kind: ENTRY_KINDS.command, payload: bytes, version }, waiter);
+    else if (hasLane) propose(command, { kind: ENTRY_KINDS.command, payload: bytes, version }, waiter);
     else if (this.#groups.sessions.isOpen(session))
-      replica.propose(toProposal(encodeFirstCommandEntry(knownIndex, bytes), version), waiter);
+      propose(command, toProposal(encodeFirstCommandEntry(knownIndex, bytes), version), waiter);
     else return rejectCommand(command, new ConcordError('SESSION_EXPIRED', `session ${session} has ended`));
     return 0;
   }
@@ -576,13 +586,31 @@ function canCombine({ replica, session }: PendingCommand): boolean {
   );
 }
 
+/** Only the connection shows whether a consumer can download chunks, so the leader logs that once for each session. */
+function propose(
+  { client, session, operation, replica }: PendingCommand,
+  proposal: Proposal,
+  waiter: CommandWaiter,
+): void {
+  const isNewReader =
+    client.acceptsChunkedValues &&
+    (traitsOf(operation).reservesMessages || operation === QUEUE_DEQUEUE) &&
+    !replica.machine.isChunkReader(session) &&
+    replica.findOutdatedMember(RULES_V8) === '';
+  if (isNewReader) {
+    const entry = encodeChunkReaderEntry(Buffer.concat([Buffer.of(proposal.kind), proposal.payload]));
+    replica.propose(toProposal(entry, Math.max(proposal.version ?? 1, RULES_V8)), waiter);
+  } else replica.propose(proposal, waiter);
+}
+
 /** Proposes unsequenced commands and the next command of their session as one log entry. */
 function proposeCombined(
   held: readonly PendingCommand[],
-  { replica, bytes }: PendingCommand,
+  command: PendingCommand,
   waiter: CommandWaiter,
   version: number,
 ): void {
+  const { replica, bytes } = command;
   const entry = encodeCombinedCommandEntry([...held.map((command) => command.bytes), bytes]);
   const onApplied = ({ term, index }: LogPosition) => {
     for (const { client, correlation, operation } of held) {
@@ -594,7 +622,7 @@ function proposeCombined(
     for (const command of held) rejectCommand(command, error);
     waiter.reject(error);
   };
-  replica.propose(toProposal(entry, Math.max(version, UNSEQUENCED_SINCE)), { ...waiter, onApplied, reject });
+  propose(command, toProposal(entry, Math.max(version, UNSEQUENCED_SINCE)), { ...waiter, onApplied, reject });
 }
 
 function noSpaceError({ raft }: Replica): ConcordError {

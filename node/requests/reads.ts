@@ -11,6 +11,7 @@ import { serveAgain } from '../network/serve-again.js';
 import type { Replica } from '../replicas/replica.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
+import { screenReply } from './chunk-screening.js';
 import { withLeaderHint } from './redirects.js';
 import { WorkBudget } from './work-budget.js';
 
@@ -81,6 +82,7 @@ export class ReadHandler {
       reject(invalid);
       return;
     }
+    screenReply(client, correlation, message, replica);
     replica.confirmRead(startedAt + message.deadline_ms, (error) => {
       const traced = client.traceOf(correlation);
       // The member whose confirmation the read waited for: on a leader, the follower that responded last.

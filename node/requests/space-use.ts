@@ -15,6 +15,7 @@ import { readArgument } from '../engine/fast-codec.js';
 import type { Replica } from '../replicas/replica.js';
 import { toCount } from '../services/queues/bullmq/stored-jobs.js';
 import { stateNameAt } from '../services/queues/core/state-names.js';
+import { isForRunningJob } from '../services/queues/extensions/chunk-service.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import { advancesScheduler } from '../services/transactions/run-transaction.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
@@ -52,6 +53,7 @@ const RULES: { readonly [N in OperationName]?: Rule<FieldsOf<N>> } = {
     ),
   'queue.commit': ({ acks, jobs }, queue, queues) =>
     classifyAcks(acks.map(WORK_ACK.toFields), jobs.length, queue, queues),
+  'queue.upload': (upload, queue, { lifecycle }) => (isForRunningJob(lifecycle, queue, upload) ? 'finishing' : 'new'),
   'queue.fail': () => 'essential',
   'queue.reject': () => 'essential',
   'queue.progress': classifyProgress,

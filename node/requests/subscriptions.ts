@@ -19,6 +19,7 @@ import type { Replica } from '../replicas/replica.js';
 import { replicaStoppedError } from '../replicas/stop.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
+import { screenResult } from './chunk-screening.js';
 import type { ReadHost } from './reads.js';
 import { requiredAccessOf } from './required-permissions.js';
 import { TopicIndex } from './topic-index.js';
@@ -376,14 +377,16 @@ export class SubscriptionTable {
 /** No entry is applied while subscriptions are served, so those with equal requests can share one read. */
 function readSharedPage(subscription: Subscription, sharedPages: Map<string, Page>): Page {
   const { group, operation, name, body } = subscription.request;
-  const key = `${group} ${operation} ${body.toString('hex')} ${name}`;
+  const key = `${group} ${operation} ${subscription.subscriber.client.acceptsChunkedValues} ${body.toString('hex')} ${name}`;
   const page = sharedPages.get(key) ?? readPage(subscription);
   sharedPages.set(key, page);
   return page;
 }
 
-function readPage({ source, rules, request, argument }: Subscription): Page {
-  const outcome = source.replica.readState(request);
+function readPage({ subscriber, source, rules, request, argument }: Subscription): Page {
+  let outcome = source.replica.readState(request);
+  if (outcome.form === 'result' && !subscriber.client.acceptsChunkedValues)
+    outcome = screenResult(request, outcome.bytes, source.replica) ?? outcome;
   if (outcome.form !== 'result') return { outcome, isEmpty: false, next: undefined };
   const result = decode(outcome.bytes);
   const next = rules.next(argument, result);

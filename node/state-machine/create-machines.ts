@@ -27,6 +27,7 @@ import { ShardQueueCounts } from '../services/queues/core/counts.js';
 import type { QueueLimits } from '../services/queues/core/limits.js';
 import { QueueDiagnosisService } from '../services/queues/diagnosis/diagnosis-service.js';
 import { QueueBatchService } from '../services/queues/extensions/batches.js';
+import { JobChunkService } from '../services/queues/extensions/chunk-service.js';
 import { FlowService } from '../services/queues/extensions/flow-service.js';
 import { JobAdminService } from '../services/queues/extensions/job-admin.js';
 import { JobUpdateService } from '../services/queues/extensions/job-update-service.js';
@@ -138,6 +139,7 @@ export function createShardMachine(
       watches,
       transactions,
       bullmq,
+      new JobChunkService(queues.lifecycle),
     ],
     undefined,
     limits.lanes,

@@ -12,7 +12,7 @@ import { FencingTokens } from '../engine/fences.js';
 import { CANCELLED, type LaneLimits, Lanes } from '../engine/lanes.js';
 import { decodeEntry, type InternalEntry, type Revocation } from '../engine/log-entries.js';
 import { OperationDispatcher } from '../engine/operation-dispatcher.js';
-import { RULES_V4, RULES_V6, StateMachineRules } from '../engine/rules.js';
+import { RULES_V4, RULES_V6, RULES_V8, StateMachineRules } from '../engine/rules.js';
 import {
   type CacheNotice,
   type CacheNotices,
@@ -97,6 +97,7 @@ export class GroupMachine {
   readonly #idle_ms_max: number;
   readonly #operations: OperationDispatcher;
   readonly #reservations: Reservations | undefined;
+  readonly #chunkReaders: GroupService['chunkReaders'];
   readonly #wakingService: GroupService | undefined;
   /** Defined only in group `c`, which stores the sessions. */
   readonly #sessionService: SessionService | undefined;
@@ -138,6 +139,7 @@ export class GroupMachine {
     this.#idle_ms_max = Math.min(...services.map(({ idle_ms_max }) => idle_ms_max ?? Number.POSITIVE_INFINITY));
     this.#operations = new OperationDispatcher([this.#laneOperations, ...services]);
     this.#reservations = services.find(({ reservations }) => reservations !== undefined)?.reservations;
+    this.#chunkReaders = services.find(({ chunkReaders }) => chunkReaders !== undefined)?.chunkReaders;
     this.#wakingService = services.find(({ predictWakeup }) => predictWakeup !== undefined);
     this.#sessionService = sessionTable;
     this.#lanes = new Lanes(tables, limits, () => this.rules.version);
@@ -243,7 +245,12 @@ export class GroupMachine {
       if (entry.kind === 'command' && entry.preceding !== undefined)
         for (const envelope of entry.preceding)
           if (isUnsequenced(envelope)) this.#applyCommand(envelope, undefined, at);
-      outcome = this.#applyCommand(entry.envelope, entry.kind === 'command' ? undefined : entry.openAtIndex, at);
+      outcome = this.#applyCommand(
+        entry.envelope,
+        entry.kind === 'command' ? undefined : entry.openAtIndex,
+        at,
+        entry.readsChunks,
+      );
     } else if (entry === undefined || !this.#applyInternalEntry(entry, at)) {
       this.ignoredEntries++;
     }
@@ -324,6 +331,10 @@ export class GroupMachine {
   /** True if the session has sequence numbers here. If not, its next command must be a `firstCommand` entry. */
   hasLane(session: number): boolean {
     return this.#sessionService?.isOpen(session) ?? this.#lanes.find(session) !== undefined;
+  }
+
+  isChunkReader(session: number): boolean {
+    return this.#chunkReaders?.get(session) !== undefined;
   }
 
   /** Counts the session's commands that are waiting, or that waited and whose outcome is not yet confirmed. */
@@ -475,7 +486,7 @@ export class GroupMachine {
     }
   }
 
-  #applyCommand(envelope: Envelope, openAtIndex: number | undefined, at: Position): Outcome {
+  #applyCommand(envelope: Envelope, openAtIndex: number | undefined, at: Position, readsChunks = false): Outcome {
     const { session, lane: sequence, operation } = envelope;
     if (envelope.group !== this.group)
       return rejection('INVALID', `the command was sent to Raft group ${this.group}, but names another group`);
@@ -493,6 +504,7 @@ export class GroupMachine {
       if (reason !== undefined) return reason;
       lane = this.#lanes.create(session);
     }
+    if (readsChunks && at.rulesVersion >= RULES_V8) this.#chunkReaders?.put(session, 0);
     const freesSpace =
       operation === LANE_VOID_OPERATION ||
       operation === LANE_CONFIRM_OPERATION ||

@@ -3,6 +3,7 @@
  * to it. It has the form of a result error, which clients before 0.8.0 report instead of a result.
  */
 import { encodeResultError } from './job-results.js';
+import { VALUE_ID_LENGTH } from './services/job-chunks.js';
 
 export interface ChunkedValue {
   /** 32 hexadecimal digits, which the uploading client chooses at random. */
@@ -16,7 +17,8 @@ export interface ValueReference extends ChunkedValue {
   readonly inline: Buffer;
 }
 
-export const VALUE_ID_LENGTH = 32;
+export { VALUE_ID_LENGTH };
+
 const SIZE_DIGITS = 8;
 /** Stored data: this text must never change. */
 const NOTICE = 'the value is stored in chunks, and needs a client of Concord 0.8.0 or later: ';

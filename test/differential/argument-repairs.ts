@@ -2,7 +2,8 @@
 
 import { BullMQService } from '../../node/services/queues/bullmq/bullmq-service.js';
 import type { GroupMachine } from '../../node/state-machine/group-machine.js';
-import type { ArgumentOf, OperationName } from '../../protocol/schema/operations.js';
+import { VALUE_ID_LENGTH } from '../../protocol/schema/chunked-values.js';
+import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { hashedPart } from '../../protocol/schema/shards.js';
 import { listIds } from '../support/services/queue-invariants.js';
 import type { RandomChoices } from './random-choices.js';
@@ -30,6 +31,11 @@ export function repairArgument(
     const [id = 0] = listIds(stored.lifecycle, name, 'active');
     const delivery = id && stored.historyOf(name, id).deliveries;
     return [id, delivery, calls, jobs.map(([, body], i) => [name, body, [['parent', [random.below(i + 1), 'fail']]]])];
+  }
+  // A generated chunk rarely has the size that its position requires.
+  if (operation === 'queue.upload' && random.chance(REPAIR_CHANCE)) {
+    const { chunk, job } = OPERATIONS[operation].argument.toFields(argument as ArgumentOf<'queue.upload'>);
+    return [String(random.below(1000)).padStart(VALUE_ID_LENGTH, '0'), chunk.length, 0, chunk, job];
   }
   const isRepaired = operation === 'transaction.commit' && random.chance(REPAIR_CHANCE);
   return isRepaired ? repairTransaction(name, argument as Transaction, random) : argument;

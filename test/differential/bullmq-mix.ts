@@ -31,14 +31,19 @@ const IDS = ['x', 'y'];
 const LEVELS = [0, 0, 5, 9, 10, 2000];
 const PAGES_MAX = 2000;
 const JOB_TABLES =
-  /^(bullmq|transactions|queues\.(positions(?!\.counter)|flows|successors|results|states|logs|windows|unique|identities|finished(?!\.sequences)|produced|retained|dead_errors|retry_errors))/;
+  /^(bullmq|transactions|queues\.(positions(?!\.counter)|chunks(?!\.readers)|flows|successors|results|states|logs|windows|unique|identities|finished(?!\.sequences)|produced|retained|dead_errors|retry_errors))/;
 
 /** Returns the operations and actions that have succeeded or waited. @throws DifferentialFailure */
-export function runBullMQMix(seed: number): ReadonlySet<string> {
+export function runBullMQMix(
+  seed: number,
+  mode = 'bullmq',
+  prepare?: (shared: SharedJobs) => void,
+): ReadonlySet<string> {
   // These seeds of the job mix have a small work budget, and reach the current rules.
   const mix = new JobMix(12 * seed + ([0, 9, 6][seed % 3] ?? 0));
+  prepare?.(mix.shared);
   const clients = new BullMQClients(mix.shared);
-  return withFailureReport(`--seed ${seed} --mode bullmq`, mix.shared.pair, () => {
+  return withFailureReport(`--seed ${seed} --mode ${mode}`, mix.shared.pair, () => {
     mix.run((queue) => clients.runRound(queue));
     clients.removeEverything();
     return clients.observed;

@@ -3,6 +3,7 @@
  * successful requests.
  */
 import {
+  encodeChunkReaderEntry,
   encodeCombinedCommandEntry,
   encodeCommandEntry,
   encodeFirstCommandEntry,
@@ -67,6 +68,8 @@ export class SimulatedClients {
    * affect other sessions.
    */
   lastRecipientSession = 0;
+  /** Decides whether the leader marks the session as able to download chunked values. */
+  readsChunks = (_session: number) => false;
   readonly #pair: ReplicaPair;
   readonly #onSuccess: (exchange: Exchange) => void;
   /** When testing a shard, the simulated log index of the coordination group, from which session IDs are taken. */
@@ -135,7 +138,7 @@ export class SimulatedClients {
     const laterEntry = held.length > 0 ? encodeCombinedCommandEntry([...held, envelope]) : encodeCommandEntry(envelope);
     const entry = isFirst ? encodeFirstCommandEntry(this.sessionIdBound, envelope) : laterEntry;
     const applied = this.#pair.apply(
-      entry,
+      this.readsChunks(id) ? encodeChunkReaderEntry(entry) : entry,
       () => `${id}.${sequence}/${confirmed} ${describe()}${' after a held command'.repeat(held.length)}`,
     );
     if (session !== undefined) this.#recordSent(session, sequence, request);

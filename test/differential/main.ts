@@ -1,6 +1,7 @@
 /** `npm run differential`: runs seeds of the differential test for a given time, or reproduces one seed. */
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { runBullMQMix } from './bullmq-mix.js';
+import { runChunkMix } from './chunks/chunk-mix.js';
 import { DifferentialFailure, runBoundaries, runBulk, runSequence } from './run.js';
 
 /**
@@ -12,6 +13,7 @@ const MODES = {
   boundaries: { run: runBoundaries, every: 2 },
   bulk: { run: runBulk, every: 10 },
   bullmq: { run: runBullMQMix, every: 4 },
+  chunks: { run: runChunkMix, every: 8 },
 } as const;
 
 interface DifferentialOptions {

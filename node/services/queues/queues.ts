@@ -83,6 +83,7 @@ import type { LimiterWindows } from './throttling/limiter-windows.js';
 
 const { limits: declaredLimits } = QUEUE_SERVICE;
 
+const CHUNKED_SCHEDULE = rejection('TOO_BIG', 'the body of a schedule must fit into one command: use a smaller body');
 const SETTING_NOT_AVAILABLE = rejection('INVALID', 'this queue setting is not available until all nodes are upgraded');
 
 /** Maximum number of queues marked as recently active at startup, so that the node status has queues to show. */
@@ -404,13 +405,14 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
 
   setSchedule(queue: string, argument: FieldsOf<'schedule.set'>, at: Position): Outcome {
     const { body } = SCHEDULE.toFields(argument.schedule);
+    if (this.lifecycle.chunks.referenceIn(body) !== undefined) return CHUNKED_SCHEDULE;
     const rejection = this.#capacity.checkBodySize(body) ?? this.schedules.set(queue, argument, at);
     return rejection ?? result(TRUE_VALUE);
   }
 
   #enqueue(queue: string, body: Buffer, at: Position, effects: Effects): Outcome {
     const rejection =
-      this.#capacity.checkBodySize(body) ?? this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at);
+      this.lifecycle.checkBody(queue, body) ?? this.#capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at);
     if (rejection !== undefined) return rejection;
     const id = this.lifecycle.add(queue, body, NO_OPTIONS, at);
     this.consumers.serveWaiters(queue, at, effects);

@@ -14,7 +14,6 @@ import {
   u53,
 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { REFERENCE_BYTES } from '../chunked-values.js';
 import { clamped, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
 import type { ValuesByName } from '../primitives/named-values.js';
 import { fromPairs, namedFields } from '../primitives/named-values.js';
@@ -192,7 +191,7 @@ const FETCH = namedFields({
 });
 const CHANGE_FIELDS = namedFields({
   text: json,
-  reference: { ...opaqueBytes('reference', REFERENCE_BYTES), since: 8 },
+  reference: { ...opaqueBytes('reference', LIMITS.name_length_max), since: 8 },
   value: count,
   priority,
   front: flag,

@@ -1,5 +1,6 @@
 /** One Raft group of a fake cluster: the real state machine, with a log that commits every entry at once. */
 import {
+  encodeChunkReaderEntry,
   encodeCommandEntry,
   encodeFirstCommandEntry,
   encodeTickEntry,
@@ -104,11 +105,11 @@ export class StateMachineGroup {
 
   /** Applies an encoded envelope. `openAtIndex` is an index of group `c` at which the session is open, if it is. */
   applyCommand(session: number, envelope: Buffer, openAtIndex: number | undefined): Outcome {
-    const { outcome } = this.applyEntry(
+    const entry =
       openAtIndex === undefined || this.machine.hasLane(session)
         ? encodeCommandEntry(envelope)
-        : encodeFirstCommandEntry(openAtIndex, envelope),
-    );
+        : encodeFirstCommandEntry(openAtIndex, envelope);
+    const { outcome } = this.applyEntry(encodeChunkReaderEntry(entry));
     if (outcome === undefined) throw new Error(`Raft group ${this.name} ignored a command of session ${session}`);
     return outcome;
   }

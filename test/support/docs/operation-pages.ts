@@ -3,6 +3,7 @@
 import { BULLMQ_SERVICE } from '../../../protocol/schema/services/bullmq.js';
 import { FLOW_SERVICE } from '../../../protocol/schema/services/flows.js';
 import { JOB_ADMIN_SERVICE } from '../../../protocol/schema/services/job-admin.js';
+import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/job-chunks.js';
 import { JOB_UPDATE_SERVICE } from '../../../protocol/schema/services/job-updates.js';
 import { JOB_SERVICE } from '../../../protocol/schema/services/jobs.js';
 import { SCHEDULE_SERVICE } from '../../../protocol/schema/services/schedules.js';
@@ -12,7 +13,7 @@ import { SERVICES } from '../../../protocol/schema/services/services.js';
 /** An operation belongs to the first page that lists its service or the prefix of its name, or else to "Other". */
 const CONTENTS_BY_PAGE: Readonly<Record<string, readonly (ServiceDeclaration | string)[]>> = {
   Sessions: ['session', 'lane'],
-  Jobs: [JOB_SERVICE, JOB_ADMIN_SERVICE, JOB_UPDATE_SERVICE],
+  Jobs: [JOB_SERVICE, JOB_ADMIN_SERVICE, JOB_UPDATE_SERVICE, JOB_CHUNK_SERVICE],
   BullMQ: [BULLMQ_SERVICE],
   'Flows and schedules': [FLOW_SERVICE, SCHEDULE_SERVICE],
   Queues: ['queue'],

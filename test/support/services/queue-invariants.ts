@@ -16,6 +16,7 @@ import { CHILD_STANDINGS } from '../../../protocol/schema/services/flows.js';
 import { MESSAGE_STATES, type MessageState } from '../../../protocol/schema/services/queue-model.js';
 import { addCount, getOrInsert } from '../../../protocol/util/maps.js';
 import { InvariantViolation } from '../../simulation/invariant-violation.js';
+import { findChunkProblem } from './chunk-invariants.js';
 
 /** The average number of jobs that `onApplied` reads per log entry. */
 const JOBS_PER_ENTRY = 4;
@@ -122,6 +123,8 @@ class QueueCheck {
     this.#checkPartitions();
     this.#checkPositions();
     for (const id of this.#stateById.keys()) this.#checkParent([this.#queue, id]);
+    const chunkProblem = findChunkProblem(this.#service, this.#queue, this.#stateById.keys());
+    if (chunkProblem !== undefined) this.#fail(chunkProblem);
   }
 
   #recordState(id: number, state: MessageState | 'completed'): void {

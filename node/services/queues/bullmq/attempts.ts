@@ -93,6 +93,8 @@ export class Attempts {
         (accepted.has(id) ? 'missingLock' : this.checkLock(queue, id, fields, at));
       if (refusal === undefined) accepted.set(id, [action, fields]);
       else if (action !== 'return') return refuse(refusal);
+      const missing = this.#lifecycle.chunks.check(queue, fields.result);
+      if (missing !== undefined) return missing;
     }
     for (const [id, [action, fields]] of accepted) {
       this.#tokens.delete(queue, id);

@@ -25,7 +25,7 @@ const toFinishDate = (finished: number, { date, wall = 0 }: Instant) =>
 
 /** Retains a job without queueing it, so that no listener sees it complete a second time. Returns its job id. */
 export function restoreCompleted(jobs: StoredJobs, { queue, body, options, fields }: IncomingJob, at: Instant): string {
-  const { ids, identities, retention } = jobs.lifecycle;
+  const { ids, identities, retention, chunks } = jobs.lifecycle;
   const [history, result] = [fields.history as History, fields.result as Buffer];
   const { created, started, finished } = HISTORY.toFields(history);
   const id = ids.next(queue);
@@ -45,6 +45,8 @@ export function restoreCompleted(jobs: StoredJobs, { queue, body, options, field
     finished,
     progressEvent: 0,
   };
+  chunks.hold(queue, id, 'body', body, 'completed');
+  chunks.hold(queue, id, 'result', result, 'completed');
   retention.addCompleted(queue, id, job, toFinishDate(finished, at), at);
   return options.key ?? String(id);
 }

@@ -1,6 +1,7 @@
 /** Handles `bullmq.change`. */
 
 import { clipText } from '../../../../protocol/encoding/fields.js';
+import { LIMITS } from '../../../../protocol/limits.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { ChangeFields } from '../../../../protocol/schema/services/bullmq.js';
@@ -8,6 +9,7 @@ import { type BullMQState, countersOf } from '../../../../protocol/schema/servic
 import { JOB_UPDATE_SERVICE } from '../../../../protocol/schema/services/job-updates.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
+import { rejectMalformed } from '../../../engine/operation-dispatcher.js';
 import type { Instant, Outcome, Position } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
@@ -102,7 +104,7 @@ export class JobChanges {
     if (id === undefined) return WITHOUT_JOB[action] ?? refuse('missingJob');
     switch (action) {
       case 'data':
-        return this.#setData(id, text, context);
+        return this.#setData(id, fields, context);
       case 'progress':
         return this.#setProgress(id, text, context);
       case 'log':
@@ -138,15 +140,18 @@ export class JobChanges {
     }
   }
 
-  #setData(id: number, data: string, context: BullMQContext): Verdict {
+  #setData(id: number, { text: data = '', reference }: ChangeFields, context: BullMQContext): Verdict {
     const { queue, at } = context;
+    if (reference !== undefined && this.#lifecycle.chunks.referenceIn(reference)?.inline.length !== 0)
+      return rejectMalformed('bullmq.change');
     const fields = this.#jobs.bodyOf(queue, id, at) ?? {
       name: this.#lifecycle.identities.get(queue, id)?.name ?? '',
       opts: '{}',
       timestamp: 0,
     };
-    const body = tryEncode({ ...fields, data });
-    return 'form' in body ? body : (this.#updates.apply({ id, body }, context) ?? 0);
+    const inline = tryEncode({ ...fields, data }, LIMITS.body_bytes_max - (reference?.length ?? 0));
+    if ('form' in inline) return inline;
+    return this.#updates.apply({ id, body: reference ? Buffer.concat([reference, inline]) : inline }, context) ?? 0;
   }
 
   #setProgress(id: number, data: string, context: BullMQContext): Verdict {

@@ -1,6 +1,5 @@
 /** Decides what adding a BullMQ job does: it is added, is a duplicate, replaces a job or becomes a successor. */
 
-import { encode } from '../../../../protocol/encoding/codec.js';
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
 import { PARENT, REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
@@ -196,7 +195,7 @@ export class JobIntake {
     const { dedup = '', keep_last, replace, delay_ms = 0 } = fields;
     const id = holder.id as number;
     const succeeds = keep_last && state === 'active';
-    if (succeeds) this.#jobs.queues.successors.jobs.set(queue, id, encode(job.wire));
+    if (succeeds) this.#jobs.queues.successors.set(id, job);
     else if (replace) return holder.jobId;
     // A finished job cannot hold an id until its end, so the id then keeps its TTL.
     const isUnfinished = state !== undefined && state !== 'completed' && state !== 'failed';

@@ -22,6 +22,7 @@ import type { Tables } from '../../../engine/tables/tables.js';
 import { BYTES_PER_ROW } from '../../../engine/tables/work-budget.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
+import type { JobChunks } from '../chunks/job-chunks.js';
 import { encodeResult } from '../commands/commands.js';
 import { volumeOf } from '../commands/produce-handler.js';
 import { addVolumes, ZERO_VOLUME } from '../core/capacity.js';
@@ -73,15 +74,22 @@ const newUpload = (queue: string): Upload => ({
 });
 /** Takes the place of a queue's name in the job table. */
 const ownerOf = (key: UploadKey) => `upload ${key.join('.')}`;
+const valuesOf = (key: UploadKey, { body, fields }: IncomingJob) =>
+  [
+    [`staged body of ${ownerOf(key)}`, body],
+    [`staged result of ${ownerOf(key)}`, fields.result],
+  ] as const;
 
 export class JobUploads {
   readonly #intake: JobIntake;
+  readonly #chunks: JobChunks;
   readonly #uploads: Table<UploadKey, Upload>;
   readonly #closed: ReadonlyIndex<UploadKey, unknown>;
   readonly #staged: JobTable<Buffer>;
 
   constructor(tables: Tables, jobs: StoredJobs) {
     this.#intake = new JobIntake(jobs);
+    this.#chunks = jobs.lifecycle.chunks;
     this.#uploads = tables.open('bullmq.uploads', pairKey, UPLOAD_ROW);
     this.#closed = indexBy(this.#uploads, pairKey, (key, { state }) => (state === 'open' ? undefined : key));
     const row: JobRowCodec<Buffer> = { ...plainRow(bytes(LIMITS.frame_bytes_max)), sizeOf: ({ length }) => length };
@@ -117,15 +125,18 @@ export class JobUploads {
     const rows_max = (at.work?.spent ?? 0) + ROWS_PER_JOB * jobs.length + LIMITS.frame_bytes_max / BYTES_PER_ROW;
     for (const job of jobs) {
       if ((at.work?.spent ?? 0) > rows_max) break;
-      const verdict = checkIncomingJob(queue, job) ?? this.#intake.add(job, atomic, at);
+      const verdict =
+        checkIncomingJob(queue, job) ??
+        (atomic ? undefined : this.#checkReferences(job)) ??
+        this.#intake.add(job, atomic, at);
       if (typeof verdict === 'object' && verdicts.length === 0) return verdict;
       if (typeof verdict === 'object') break;
       verdicts.push(verdict);
     }
     if (atomic) {
-      const rest = wires.slice(verdicts.length);
+      const rest = jobs.slice(verdicts.length);
       const next = upload.next - rest.length;
-      for (const [i, wire] of rest.entries()) this.#staged.put(ownerOf(key), next + i, encode(wire), true);
+      for (const [i, job] of rest.entries()) this.#stageJob(key, next + i, job);
       if (next < upload.end) this.#uploads.put(key, { ...upload, state: 'committed', now, next, volumes: [] });
     }
     return encodeResult(verdicts);
@@ -155,7 +166,7 @@ export class JobUploads {
       return rejection('WAIT_LIMIT', `${UPLOADS_MAX} large flows are being added to this shard: retry with backoff`);
     const refused = this.#check(upload, jobs, at);
     if (refused !== undefined) return refused;
-    for (const [i, wire] of wires.entries()) this.#staged.put(ownerOf(key), upload.end + i, encode(wire), true);
+    for (const [i, job] of jobs.entries()) this.#stageJob(key, upload.end + i, job);
     this.#uploads.put(key, { ...upload, end: upload.end + wires.length, volumes });
     return encodeResult(upload.end + wires.length - upload.next);
   }
@@ -171,7 +182,9 @@ export class JobUploads {
       const upload = this.#uploads.get(key) as Upload;
       const { state, queue, now, next, end } = upload;
       const wire = decode(this.#staged.get(ownerOf(key), next) as Buffer) as BullMQJob;
-      if (state === 'committed') this.#intake.add(toIncomingJob(queue, wire, now, at), true, at);
+      const job = toIncomingJob(queue, wire, now, at);
+      if (state === 'committed') this.#intake.add(job, true, at);
+      for (const [slot] of valuesOf(key, job)) this.#chunks.release(job.queue, next, slot);
       this.#staged.delete(ownerOf(key), next);
       if (next + 1 === end) this.#uploads.delete(key);
       else this.#uploads.put(key, { ...upload, next: next + 1 });
@@ -186,8 +199,18 @@ export class JobUploads {
   }
 
   #check(upload: Upload, jobs: readonly IncomingJob[], at: Instant): Outcome | undefined {
-    const invalid = jobs.map((job) => checkIncomingJob(upload.queue, job)).find(Boolean);
+    const invalid = jobs.map((job) => checkIncomingJob(upload.queue, job) ?? this.#checkReferences(job)).find(Boolean);
     return invalid ?? this.#intake.checkCapacity(volumesOf(upload, jobs), upload.end - upload.next + jobs.length, at);
+  }
+
+  #checkReferences({ queue, body, fields }: IncomingJob): Outcome | undefined {
+    return this.#chunks.check(queue, body) ?? this.#chunks.check(queue, fields.result);
+  }
+
+  /** A committed flow outlives its session, so its chunked values must not depend on that session's leases. */
+  #stageJob(key: UploadKey, number: number, job: IncomingJob): void {
+    this.#staged.put(ownerOf(key), number, encode(job.wire), true);
+    for (const [slot, bytes] of valuesOf(key, job)) this.#chunks.hold(job.queue, number, slot, bytes, 'unfinished');
   }
 
   #discard(key: UploadKey): void {

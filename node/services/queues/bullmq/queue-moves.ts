@@ -4,7 +4,6 @@ import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named
 import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
 import type { Instant, Outcome } from '../../../engine/service.js';
 import { encodeResult } from '../commands/commands.js';
-import { NO_CONTENTS } from '../core/capacity.js';
 import { shardCapacityOf } from '../core/limits.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { saturatingAdd } from '../lifecycle/message-lifecycle.js';
@@ -32,16 +31,16 @@ export function readInventory(
   references: ArgumentOf<'bullmq.inventory'>,
   now: Instant,
 ): Outcome {
-  const { ids, messages, settings, limits, jobTables, retention } = jobs.lifecycle;
-  const own = messages.find(queue) ?? NO_CONTENTS;
+  const { ids, capacity, settings, limits, jobTables, retention } = jobs.lifecycle;
+  const [own, shard] = [capacity.contentsOf(queue), capacity.shardContents];
   const [ownLimit, shardLimit] = [settings.capacityOf(queue), shardCapacityOf(limits)];
   const figures = toPairs({
     last_id: ids.last(queue),
     issued_id: findIssuedId(jobs.lifecycle, queue),
     queue_jobs: [own.size - own.deadLetters.messages, ownLimit.messages],
     queue_bytes: [own.bytes - own.deadLetters.bytes, ownLimit.bytes],
-    shard_jobs: [messages.size - messages.deadLetters.messages, shardLimit.messages],
-    shard_bytes: [messages.bytes - messages.deadLetters.bytes, shardLimit.bytes],
+    shard_jobs: [shard.size - shard.deadLetters.messages, shardLimit.messages],
+    shard_bytes: [shard.bytes - shard.deadLetters.bytes, shardLimit.bytes],
     job_data_bytes: [jobTables.bytes, jobTables.bytes_max],
     completed_jobs: [retention.completed.size, limits.completed_jobs_max],
     completed_bytes: [retention.completed.bytes, limits.completed_bytes_max],

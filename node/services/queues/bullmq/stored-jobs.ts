@@ -130,7 +130,7 @@ export class StoredJobs {
     const bytes = this.rawBodyOf(queue, id);
     at.work?.spend(1, bytes?.length);
     if (required !== undefined && !bytes?.includes(required)) return undefined;
-    const body = Object(tryDecode(bytes));
+    const body = Object(tryDecode(this.lifecycle.chunks.referenceIn(bytes)?.inline ?? bytes));
     return typeof body.data === 'string' && typeof body.opts === 'string' && typeof body.timestamp === 'number'
       ? body
       : undefined;

@@ -66,7 +66,7 @@ export class QueueCommands {
   /** Enqueues each message that fits. Failing the whole batch would make the client retry it out of order. */
   enqueueMany([bodies]: ArgumentOf<'queue.enqueue_many'>, { queue, at }: QueueCommandContext): Outcome {
     for (const body of bodies) {
-      const tooBig = this.#lifecycle.capacity.checkBodySize(body);
+      const tooBig = this.#lifecycle.checkBody(queue, body);
       if (tooBig !== undefined) return tooBig;
     }
     const ids: number[] = [];
@@ -125,6 +125,8 @@ export class QueueCommands {
     { queue, at }: QueueCommandContext,
   ): Outcome {
     const { code, delivery: currentDelivery, location } = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
+    const missing = location && this.#lifecycle.chunks.check(queue, value);
+    if (missing !== undefined) return missing;
     if (location !== undefined) this.#lifecycle.complete(queue, location, value, at);
     else this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     return encodeResult([code, currentDelivery]);
@@ -271,7 +273,7 @@ export class QueueCommands {
     const volumes = new Map(freed);
     for (const { queue: target, body, priority } of followUps.map(FOLLOW_UP.toFields)) {
       const invalid = QUEUE_NAMING.isValid(target)
-        ? this.#produceHandler.validateMessage(body, priority)
+        ? this.#produceHandler.validateMessage(target || DEFAULT_QUEUE, body, priority)
         : rejection('INVALID', QUEUE_NAMING.rule);
       if (invalid !== undefined) return invalid;
       const queue = target || DEFAULT_QUEUE;
@@ -294,7 +296,7 @@ export function volumesFreedBy(
     const location = lifecycle.locate(queue, id);
     if (location?.page.stateAt(location.slot) !== STATES.taken || counted.has(`${id} ${queue}`)) continue;
     counted.add(`${id} ${queue}`);
-    const freed = { messages: -1, bytes: -location.page.lengthAt(location.slot) };
+    const freed = { messages: -1, bytes: -lifecycle.bodyBytesAt(queue, location) };
     volumes.set(queue, addVolumes(volumes.get(queue) ?? ZERO_VOLUME, freed));
   }
   return volumes;

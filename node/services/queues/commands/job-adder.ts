@@ -63,9 +63,9 @@ export class JobAdder {
     freed?: ReadonlyMap<string, MessageVolume>,
     admission: Admission = 'add',
   ): Outcome | undefined {
-    const { capacity, features } = this.#lifecycle;
-    for (const { body, options } of jobs) {
-      const invalid = options.group && options.delay_ms ? GROUP_WITH_DELAY : capacity.checkBodySize(body);
+    const { features } = this.#lifecycle;
+    for (const { queue, body, options } of jobs) {
+      const invalid = options.group && options.delay_ms ? GROUP_WITH_DELAY : this.#lifecycle.checkBody(queue, body);
       if (invalid !== undefined) return invalid;
     }
     const invalid = features.check(jobs, at);

@@ -44,7 +44,11 @@ export function rerunCompleted(
     const message = `cannot retry job ${id} of queue ${queue}: release 0.3.0 did not retain its body; produce a new job`;
     return rejection('WRONG_STATE', message, { queue, id, state: 'completed' });
   }
-  const full = lifecycle.capacity.checkAdd(queue, { messages: 1, bytes: body.length }, at);
+  const full = lifecycle.capacity.checkAdd(
+    queue,
+    { messages: 1, bytes: body.length + lifecycle.chunks.bodyBytesOf(queue, id) },
+    at,
+  );
   if (full === undefined) lifecycle.rerun(queue, id, at);
   return full;
 }
@@ -65,7 +69,7 @@ export function retryJobs(lifecycle: MessageLifecycle, jobs: readonly JobKey[], 
     const location = lifecycle.locate(queue, id);
     if (location === undefined || stateNameAt(location) !== 'dead' || dead.has(`${id} ${queue}`)) continue;
     dead.set(`${id} ${queue}`, [queue, id]);
-    const volume = { messages: 1, bytes: location.page.lengthAt(location.slot) };
+    const volume = { messages: 1, bytes: lifecycle.bodyBytesAt(queue, location) };
     volumes.set(queue, addVolumes(volumes.get(queue) ?? ZERO_VOLUME, volume));
   }
   const full = lifecycle.capacity.checkAddAll(volumes, at, 'redrive');
@@ -111,7 +115,7 @@ export function rescheduleJob(
   const record = location.page.recordAt(location.slot);
   const isRecurring = record.holder > 0;
   if (isRecurring && delay_ms === 0) {
-    const full = lifecycle.capacity.checkAdd(queue, { messages: 1, bytes: location.page.lengthAt(location.slot) }, at);
+    const full = lifecycle.capacity.checkAdd(queue, { messages: 1, bytes: lifecycle.bodyBytesAt(queue, location) }, at);
     if (full !== undefined) return full;
     fireTimer(lifecycle, { queue, id, overdue_ms: 0 }, at);
   } else {

@@ -43,7 +43,7 @@ export class ProduceHandler {
     let volume = ZERO_VOLUME;
     for (const newMessage of newMessages) {
       const { body, priority, dedup: dedupId } = newMessage;
-      const rejection = this.validateMessage(body, priority);
+      const rejection = this.validateMessage(queue, body, priority);
       if (rejection !== undefined) return rejection;
       if (newDedupIds.has(dedupId) || this.#findDuplicate(queue, newMessage, every_ms, at) !== undefined) continue;
       if (isDeduplicated(dedupId)) newDedupIds.add(dedupId);
@@ -63,8 +63,8 @@ export class ProduceHandler {
     return result(encodeProduceResults(results));
   }
 
-  validateMessage(body: Buffer, priority: number): Outcome | undefined {
-    return priority > PRIORITY.highest ? INVALID_PRIORITY : this.#lifecycle.capacity.checkBodySize(body);
+  validateMessage(queue: string, body: Buffer, priority: number): Outcome | undefined {
+    return priority > PRIORITY.highest ? INVALID_PRIORITY : this.#lifecycle.checkBody(queue, body);
   }
 
   /** Returns the ID of an existing duplicate. A recurring one must also match in body, priority, interval and TTL. */

@@ -15,12 +15,13 @@ export class QueueUsage {
   readonly #byDedupIds: FullestQueues<'bytes'>;
 
   constructor(stores: QueueStores) {
-    const { messages, settings, dedupWindow, limits } = stores;
+    const { messages, settings, dedupWindow, limits, capacity, chunks } = stores;
     this.#stores = stores;
     this.#byVolume = new FullestQueues(MEASURES, (queue) =>
-      levelsOf(messages.find(queue) ?? NO_CONTENTS, settings.capacityOf(queue)),
+      levelsOf(capacity.contentsOf(queue), settings.capacityOf(queue)),
     );
     messages.onQueueChanged = this.#byVolume.invalidate;
+    chunks.usage.observe(this.#byVolume.invalidate);
     settings.observe(this.#byVolume.invalidate);
     this.#byDedupIds = new FullestQueues(['bytes'], (queue) => ({
       bytes: { held: dedupWindow.bytesOf(queue), limit: limits.dedup_bytes_max },
@@ -29,9 +30,8 @@ export class QueueUsage {
   }
 
   measure(time: number): GroupResourceUsage {
-    const { messages, capacity, settings, events, rates, queueThrottles, groupHolds, deadLetterReasons, limits } =
-      this.#stores;
-    const shard = levelsOf(messages, shardCapacityOf(limits));
+    const { capacity, settings, events, rates, queueThrottles, groupHolds, deadLetterReasons, limits } = this.#stores;
+    const shard = levelsOf(capacity.shardContents, shardCapacityOf(limits));
     const empty = levelsOf(NO_CONTENTS, { messages: limits.messages_max, bytes: limits.bytes_max });
     const fullest = (measure: Measure) => toFullestLevel(this.#byVolume.list(measure), empty[measure].limit);
     return {

@@ -350,7 +350,7 @@ export class Consumers implements JobFeature, Reservations {
   ): Outcome | undefined {
     const queue = this.#messages.find(name);
     repairPriorities(this.#lifecycle, queue, at);
-    const { partitions } = this.#lifecycle;
+    const { partitions, chunks } = this.#lifecycle;
     let next =
       choice === 'next'
         ? partitions.nextReady(name, queue)
@@ -360,6 +360,12 @@ export class Consumers implements JobFeature, Reservations {
     if (queue === undefined || next === undefined) return undefined;
     const limit = Math.min(choice === 'next' ? request.messages_max : 1, allowedDeliveries(this.#lifecycle, name, at));
     if (limit <= 0) return undefined;
+    if (!chunks.canReceive(session, next.body)) {
+      this.#unconfirmed.delete(session, lane);
+      // BullMQ would conclude that the settlements before the wait have failed. Its next command gets the error.
+      const isSettled = didCommandWait && request.visibility_ms > LOCK_MARGIN_MS;
+      return isSettled ? emptyResponse(request) : rejectOutdatedConsumer(name, next.id);
+    }
     if (request.mode === CONSUME_MODES.notify) {
       this.#notified.add(name, 1, at);
       this.#unconfirmed.delete(session, lane);
@@ -367,6 +373,7 @@ export class Consumers implements JobFeature, Reservations {
     }
     if (request.mode === CONSUME_MODES.dequeue) {
       at.work?.spend(0, next.body.length);
+      chunks.leaseBody(name, next.id, session, at);
       this.#lifecycle.deliverAndComplete(name, next, at);
       return result(writeMessage(next.id, next.body));
     }
@@ -375,13 +382,14 @@ export class Consumers implements JobFeature, Reservations {
     const worker = needsAck(request) ? { session, visibility_ms: request.visibility_ms } : undefined;
     const deliveries: DeliveryTuple[] = [];
     const messages: number[] = [];
-    for (let bytes = 0; next !== undefined; ) {
+    for (let bytes = 0; next !== undefined && chunks.canReceive(session, next.body); ) {
       const properties = this.#propertiesOf(name, next.id, request);
       bytes += next.body.length + (properties?.length ?? 0);
       if (deliveries.length > 0 && bytes > RESPONSE_BYTES_MAX) break;
       const { id, body } = next;
       at.work?.spend(0, body.length + (properties?.length ?? 0));
       const [delivery, failures] = this.#lifecycle.deliver(queue, next, worker, at);
+      if (worker === undefined) chunks.leaseBody(name, id, session, at);
       deliveries.push([id, body, delivery, failures, properties]);
       messages.push(id, delivery);
       next =
@@ -508,6 +516,15 @@ export class Consumers implements JobFeature, Reservations {
 /** A sessionless worker counts as idle and is never isolated, because its session also serves other workers. */
 function quarantineSessionOf(session: number, { mode }: ConsumeRequest): number {
   return mode === CONSUME_MODES.sessionless ? NO_SESSION : session;
+}
+
+/** A worker of a released client reports this code and retries, so it continues once another worker has taken the job. */
+function rejectOutdatedConsumer(queue: string, id: number): Outcome {
+  return rejection(
+    'WRONG_STATE',
+    `job ${id} of queue ${queue} is too large for this client, and stays first in the queue: upgrade the client to Concord 0.8.0 or later`,
+    { queue, id, state: 'ready' },
+  );
 }
 
 function emptyResponse(request: ConsumeRequest): Outcome {

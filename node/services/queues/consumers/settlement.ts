@@ -66,7 +66,12 @@ export function completeJobs(
         id,
         delivery,
       });
-  for (const { id, result: jobResult } of acks.map(WORK_ACK.toFields)) {
+  const jobs = acks.map(WORK_ACK.toFields);
+  for (const job of jobs) {
+    const missing = lifecycle.chunks.check(queue, job.result);
+    if (missing !== undefined) return missing;
+  }
+  for (const { id, result: jobResult } of jobs) {
     // Look the job up again, because each deletion can move other messages, and a job can be listed twice.
     const location = lifecycle.messages.find(queue)?.find(id);
     if (location !== undefined) lifecycle.complete(queue, location, jobResult, at);

@@ -29,7 +29,11 @@ export type Admission = 'add' | 'redrive' | 'handover';
 type Contents = Pick<MessageStore, 'size' | 'bytes' | 'deadLetters'>;
 export const NO_CONTENTS: Contents = { size: 0, bytes: 0, deadLetters: ZERO_VOLUME };
 
+/** The size of the chunked bodies of a queue or shard, of which the message store has only the references. */
+type ChunkedBodies = Readonly<Record<'unfinished' | 'leased' | 'dead', number>>;
+
 interface CapacityHost {
+  readonly chunks: { readonly usage: { readonly total: ChunkedBodies; of(queue: string): ChunkedBodies } };
   readonly settings: { capacityOf(queue: string): MessageVolume };
   readonly jobTables: { readonly bytes_max: number; isOverdrawnBy(queue: string): boolean };
 }
@@ -64,6 +68,14 @@ export class QueueCapacity {
   /** Number of queues that have messages or waiters. */
   get queueCount(): number {
     return this.#messages.nonEmptyQueueCount + this.#emptyQueuesWithWaiters.size;
+  }
+
+  contentsOf(queue: string): Contents {
+    return withChunks(this.#messages.find(queue) ?? NO_CONTENTS, this.#host().chunks.usage.of(queue));
+  }
+
+  get shardContents(): Contents {
+    return withChunks(this.#messages, this.#host().chunks.usage.total);
   }
 
   checkAddAll(
@@ -111,10 +123,15 @@ export class QueueCapacity {
         queue,
         `${volume.bytes} bytes of jobs exceed the limit of queue ${queue} (maximum: ${limit.bytes} bytes): raise its setting max_bytes`,
       );
-    const own = findExcess(this.#messages.find(queue) ?? NO_CONTENTS, volume, limit, admission);
+    const own = findExcess(this.contentsOf(queue), volume, limit, admission);
     if (own !== undefined)
       return queueFullError(queue, `queue ${queue} is full ${own.explanation}, or raise its setting max_${own.unit}`);
-    const shared = findExcess(this.#messages, addVolumes(pending, volume), shardCapacityOf(this.#limits), admission);
+    const shared = findExcess(
+      this.shardContents,
+      addVolumes(pending, volume),
+      shardCapacityOf(this.#limits),
+      admission,
+    );
     if (shared !== undefined) return queueFullError(queue, `the shard of queue ${queue} is full ${shared.explanation}`);
     const isOverdrawn = admission !== 'redrive' && volume.messages > 0 && jobTables.isOverdrawnBy(queue);
     return isOverdrawn ? jobDataFullError(queue, jobTables.bytes_max) : undefined;
@@ -153,8 +170,8 @@ export class QueueCapacity {
     if (rulesVersion < RULES_V6) return this.#hasDeadLetterSpaceV5(queue, bytes);
     const fits = (contents: Contents, limit: MessageVolume) => contents.bytes + bytes <= STORED_FACTOR * limit.bytes;
     return (
-      fits(this.#messages.find(queue) ?? NO_CONTENTS, this.#host().settings.capacityOf(queue)) &&
-      fits(this.#messages, shardCapacityOf(this.#limits))
+      fits(this.contentsOf(queue), this.#host().settings.capacityOf(queue)) &&
+      fits(this.shardContents, shardCapacityOf(this.#limits))
     );
   }
 
@@ -184,6 +201,12 @@ export class QueueCapacity {
     if (this.queueCount + newQueues < queues_max) return undefined;
     return rejection('QUEUE_LIMIT', `queue limit reached (${queues_max} per shard)`);
   }
+}
+
+function withChunks(contents: Contents, { unfinished, leased, dead }: ChunkedBodies): Contents {
+  if (unfinished + leased + dead === 0) return contents;
+  const deadLetters = addVolumes(contents.deadLetters, { messages: 0, bytes: dead });
+  return { size: contents.size, bytes: contents.bytes + unfinished + leased + dead, deadLetters };
 }
 
 function findExcess(

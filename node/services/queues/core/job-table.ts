@@ -18,7 +18,7 @@ type JobKey = TupleKey<readonly ['string', 'number']>;
 /** What each row counts towards the byte limit, in addition to its queue's name and its own data. */
 const ROW_OVERHEAD_BYTES = 40;
 /** Running jobs can exceed the byte limit. This multiple of it also stops new jobs that have no row yet. */
-const OVERDRAFT_FACTOR = 1.25;
+export const OVERDRAFT_FACTOR = 1.25;
 type Usage = { readonly rows: number; readonly bytes: number };
 const NO_USAGE: Usage = { rows: 0, bytes: 0 };
 const USAGE_ROW = recordRow({ rows: u53, bytes: u53 });

@@ -2,6 +2,7 @@
 import { LIMITS } from '../../../../protocol/limits.js';
 import { FLOW_SERVICE } from '../../../../protocol/schema/services/flows.js';
 import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/job-admin.js';
+import { JOB_CHUNK_SERVICE } from '../../../../protocol/schema/services/job-chunks.js';
 import { JOB_SERVICE } from '../../../../protocol/schema/services/jobs.js';
 import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queue-throttles.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
@@ -12,7 +13,7 @@ import type { MessageVolume } from '../../messages/counts.js';
 /** Maximum size of the message bodies that one response contains or loads, unless a single body is larger. */
 export const RESPONSE_BYTES_MAX = 500_000;
 
-export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits> {
+export interface QueueLimits extends LimitValues<typeof FLOW_SERVICE.limits & typeof JOB_CHUNK_SERVICE.limits> {
   /** Maximum size of one message body. Error: `TOO_BIG`. */
   readonly body_bytes_max: number;
   /** Maximum number of messages per queue with the default `max_messages`. Error: `QUEUE_FULL`. */
@@ -72,6 +73,7 @@ const { limits } = QUEUE_SERVICE;
 
 export const QUEUE_LIMITS: QueueLimits = {
   ...toLimitValues(FLOW_SERVICE.limits),
+  ...toLimitValues(JOB_CHUNK_SERVICE.limits),
   body_bytes_max: LIMITS.body_bytes_max,
   messages_max: limits.queue_messages_max.value,
   bytes_max: limits.queue_bytes_max.value,

@@ -92,7 +92,10 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     const problem = describeConflict(update);
     if (problem !== undefined) return rejection('INVALID', `cannot update job ${id} of queue ${queue}: ${problem}`);
     if (endsDelivery(update)) this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
-    const invalid = this.#checkJobExists('update', queue, id, at) ?? this.#checkReceipt(queue, id, update);
+    const invalid =
+      this.#checkJobExists('update', queue, id, at) ??
+      this.#checkReceipt(queue, id, update) ??
+      this.#lifecycle.chunks.check(queue, update.body);
     if (invalid !== undefined) return invalid;
     const location = this.#lifecycle.locate(queue, id);
     // BullMQ saves the counters of a dead letter in order to retry it.
@@ -106,7 +109,10 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
       if (full !== undefined) return full;
     } else if (update.priority !== undefined)
       return rejectChange(this.#lifecycle, 'change the priority of', queue, id, at);
-    else if (update.body !== undefined) this.#lifecycle.retention.completed.setBody(queue, id, update.body);
+    else if (update.body !== undefined) {
+      this.#lifecycle.retention.completed.setBody(queue, id, update.body);
+      this.#lifecycle.chunks.replace(queue, id, 'body', update.body, 'completed');
+    }
     // The state comes first, because ending the delivery can delete the job or deliver it again.
     this.#lifecycle.deadLetterReasons.preserveStack(queue, id, () => this.#records.apply(queue, id, change));
     this.#lifecycle.counts.droppedLogLines += change.droppedLineCount ?? 0;
@@ -135,7 +141,7 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     const tooBig = body && capacity.checkBodySize(body);
     if (tooBig !== undefined || isExemptFromCapacity(location, update, at)) return tooBig;
     const length = body?.length ?? page.lengthAt(slot);
-    const growth = length - page.lengthAt(slot);
+    const growth = length - this.#lifecycle.bodyBytesAt(queue, location);
     if (reject === undefined && growth <= 0) return undefined;
     if (reject === undefined && page.stateAt(slot) !== STATES.dead)
       return capacity.checkAdd(queue, { messages: 0, bytes: growth }, at);
@@ -159,7 +165,8 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     if (delivery !== undefined || !(body || state) || !isUnconfirmed(bits) || stateOf(bits) !== STATES.taken)
       return undefined;
     const size = (body?.length ?? 0) + Math.min(state?.length ?? 0, SMALL_BLOB_BYTES_MAX);
-    if (size * this.#lifecycle.messages.inFlight.countOf(holder) <= RESPONSE_BYTES_MAX) return undefined;
+    const fits = size * this.#lifecycle.messages.inFlight.countOf(holder) <= RESPONSE_BYTES_MAX;
+    if (fits && this.#lifecycle.chunks.canReceive(holder, body)) return undefined;
     const message = `cannot update job ${id} of queue ${queue}: it is being delivered to a worker; retry in a few seconds`;
     return rejection('WRONG_STATE', message, { queue, id, state: 'taken' });
   }

@@ -2,6 +2,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { type AddResult, type AddressedJob, JOB_SERVICE } from '../../../../protocol/schema/services/jobs.js';
+import { WORK_ACK } from '../../../../protocol/schema/services/queue-delivery.js';
 import { ACK_STATUS, queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
 import { RULES_V6 } from '../../../engine/rules.js';
 import {
@@ -102,6 +103,10 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     if ('form' in jobs) return jobs;
     const invalidReceipt = checkAckedJobsExist(lifecycle, acks, at);
     if (invalidReceipt !== undefined) return invalidReceipt;
+    for (const [queue, ...ack] of acks) {
+      const missing = lifecycle.chunks.check(queue, WORK_ACK.toFields(ack).result);
+      if (missing !== undefined) return missing;
+    }
     const acked = new Set(acks.map(([queue, id]) => `${id} ${queue}`));
     const rejection = this.#adder.check(
       jobs,

@@ -14,6 +14,7 @@ import { numberRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { numberKey, type TupleKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import type { JobChunks } from '../chunks/job-chunks.js';
 import type { JobKey } from '../core/job-feature.js';
 import { QueueTotals } from '../core/queue-totals.js';
 
@@ -84,8 +85,10 @@ export class ChildRecords {
   readonly #discarded: PagedIndex<JobKey, number>;
   readonly #resultTotal: Table<number, number>;
   readonly #deletionBudget = new EntryBudget(DELETED_BYTES_PER_ENTRY_MAX);
+  readonly #chunks: JobChunks;
 
-  constructor(tables: Tables) {
+  constructor(tables: Tables, chunks: JobChunks) {
+    this.#chunks = chunks;
     this.#records = openPagedV5(tables, 'queues.flows.children', CHILD_KEY, CHILD_ROW);
     this.totals = new QueueTotals(tables, 'queues.flows.children', {
       rows: this.#records,
@@ -104,7 +107,12 @@ export class ChildRecords {
     return this.#records.size;
   }
 
+  /** The size of all results, including the chunked ones. */
   get resultBytes(): number {
+    return this.#inlineBytes + this.#chunks.usage.total.children;
+  }
+
+  get #inlineBytes(): number {
     return this.#resultTotal.get(RESULT_BYTES_KEY) ?? 0;
   }
 
@@ -120,6 +128,7 @@ export class ChildRecords {
   put(parent: JobKey, position: number, record: ChildRecord, isNew = false): void {
     this.totals.count([...parent, position], isNew ? undefined : this.get(parent, position), record);
     this.#records.put([...parent, position], record, isNew);
+    this.#holdResult(parent, position, record);
     this.#addResultBytes(record.result?.length ?? 0);
   }
 
@@ -127,6 +136,7 @@ export class ChildRecords {
   replace(parent: JobKey, position: number, record: ChildRecord): ChildRecord | undefined {
     const previous = this.get(parent, position);
     this.#records.put([...parent, position], record, previous === undefined);
+    this.#holdResult(parent, position, record);
     this.totals.count([...parent, position], previous, record);
     this.#addResultBytes((record.result?.length ?? 0) - (previous?.result?.length ?? 0));
     return previous;
@@ -148,6 +158,7 @@ export class ChildRecords {
         this.totals.count([...parent, remaining], record, undefined);
         this.#records.delete([...parent, remaining]);
         this.#addResultBytes(-length);
+        this.#chunks.release(...parent, `child ${remaining}`);
         this.#deletionBudget.spend(RECORD_COST_BYTES + length);
       }
       if (remaining === 0) this.#discarded.delete(parent);
@@ -155,9 +166,13 @@ export class ChildRecords {
     }
   }
 
+  #holdResult(parent: JobKey, position: number, { queue, result }: ChildRecord): void {
+    this.#chunks.replace(...parent, `child ${position}`, result, 'children', queue);
+  }
+
   #addResultBytes(delta: number): void {
     if (delta === 0) return;
-    const total = this.resultBytes + delta;
+    const total = this.#inlineBytes + delta;
     if (total === 0) this.#resultTotal.delete(RESULT_BYTES_KEY);
     else this.#resultTotal.put(RESULT_BYTES_KEY, total);
   }

@@ -18,7 +18,6 @@ import type { MessageLocation } from '../../messages/backlog.js';
 import type { AddOptions, BlockReason, JobFeature, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
 import { JOB_NUMBER_ROW, type JobTable, jobRowBytes } from '../core/job-table.js';
 import { historyShareOf, type QueueLimits } from '../core/limits.js';
-import type { QueueTotal } from '../core/queue-totals.js';
 import { stateNameAt } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import type { DropCause } from '../retention/early-drops.js';
@@ -61,19 +60,19 @@ export class Flows implements JobFeature, FlowTables {
     this.parents = lifecycle.jobTables.open('queues.flows.parents', PARENT_ROW, { since: 5 });
     this.links = lifecycle.jobTables.open('queues.flows.links', LINK_ROW, { since: 5 });
     this.#awaitedChildren = lifecycle.jobTables.open('queues.flows.awaited', JOB_NUMBER_ROW, { since: 6 });
-    this.children = new ChildRecords(tables);
+    this.children = new ChildRecords(tables, lifecycle.chunks);
     this.failures = new ParentFailures(tables, lifecycle, (...call) => this.#examineChildren(...call));
     this.open = new OpenFlows(lifecycle, this);
     this.sweeps = new ChildSweeps(tables, lifecycle, this, (job, at) => this.remove(job, 'removed', at));
     this.#shareLimit(
       'queue_flow_children',
-      'rows',
+      (queue) => this.children.totals.of(queue).rows,
       () => this.children.size,
       () => limits.flow_children_max,
     );
     this.#shareLimit(
       'queue_flow_result_bytes',
-      'amount',
+      (queue) => this.children.totals.of(queue).amount + lifecycle.chunks.usage.of(queue).children,
       () => this.children.resultBytes,
       () => limits.flow_result_bytes_max,
     );
@@ -168,7 +167,7 @@ export class Flows implements JobFeature, FlowTables {
   }
 
   /** A completed parent keeps the records of its children. */
-  #shareLimit(cause: DropCause, measure: keyof QueueTotal, held: () => number, max: () => number): void {
+  #shareLimit(cause: DropCause, usageOf: (queue: string) => number, held: () => number, max: () => number): void {
     const { totals } = this.children;
     this.#lifecycle.retention.historyLimits.addShared({
       cause,
@@ -176,7 +175,7 @@ export class Flows implements JobFeature, FlowTables {
       // Records that only wait for their deletion must not cause further jobs to be dropped.
       isNear: () => !this.children.hasDiscarded && held() / max() > historyShareOf(this.#lifecycle.rules.version),
       isCounted: () => totals.isComplete,
-      usageOf: (queue) => totals.of(queue)[measure],
+      usageOf,
       observe: (listener) => totals.observe(listener),
     });
   }

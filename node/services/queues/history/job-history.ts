@@ -70,7 +70,8 @@ export class JobHistory implements JobFeature {
 
   /** Includes the job data of the queue's unfinished jobs, which is not counted separately. */
   #completedBytesOf(queue: string): number {
-    const { rows, amount } = this.#stores.retention.completed.totals.of(queue);
+    const { completed } = this.#stores.retention;
+    const [{ rows }, amount] = [completed.totals.of(queue), completed.bytesOfQueue(queue)];
     return rows === 0 ? 0 : amount + rows * COMPLETED_JOB_BYTES + this.#stores.jobTables.bytesOf(queue);
   }
 

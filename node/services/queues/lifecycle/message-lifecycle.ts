@@ -70,6 +70,7 @@ export class MessageLifecycle extends QueueStores {
     const record = initialRecord(options, group !== '' && this.groups.hasActiveMessage(queue, group), at);
     const id = this.ids.next(queue);
     this.messages.getOrCreate(queue).append(id, body, priority, record);
+    this.chunks.hold(queue, id, 'body', body, 'unfinished');
     this.events.recordCreation(queue, id, needsOwnTimes(options), at);
     this.counts.produced++;
     this.changedQueues.mark(queue);
@@ -181,7 +182,7 @@ export class MessageLifecycle extends QueueStores {
       if (!hasBudget(at, ids.length)) break;
       const location = this.locate(queue, id);
       if (location === undefined) continue;
-      const volume = { messages: 1, bytes: location.page.lengthAt(location.slot) };
+      const volume = { messages: 1, bytes: this.bodyBytesAt(queue, location) };
       if (at.hasTimestamp && this.capacity.checkAdd(queue, volume, at, 'redrive') !== undefined) break;
       ids.push(id);
       this.deadLetterReasons.remove(queue, id);
@@ -201,6 +202,7 @@ export class MessageLifecycle extends QueueStores {
     const bits = this.deliveryNumbers.restore(queue, id, NEW_MESSAGE_BITS, deliveries);
     this.completingDeliveries.put(queue, id, deliveries);
     messageQueue.insert(id, body as Buffer, priority, { ...NEW_RECORD, bits });
+    this.chunks.release(queue, id, 'result');
     this.events.restoreCreation(queue, id, created);
     this.lifecycleEvents.onWaiting(queue, id, COMPLETED_STATE);
     this.#restart(queue, messageQueue.find(id) as MessageLocation, group, at);
@@ -213,6 +215,7 @@ export class MessageLifecycle extends QueueStores {
     const { id } = location;
     const { bits } = location.page.recordAt(location.slot);
     this.#setState(queue, location, { ...NEW_RECORD, bits: withState(resetFailures(bits), STATES.ready) });
+    this.chunks.moveBody(queue, id, 'unfinished');
     this.changedQueues.mark(queue);
     this.counts.latencies.startTiming(queue, id, this.messages.time);
     if (group === '') return;
@@ -280,6 +283,7 @@ export class MessageLifecycle extends QueueStores {
     const messageQueue = this.messages.getOrCreate(queue);
     const { body = backlog.bodyOf(page, slot), priority = messageQueue.priorityOf(location) } = change;
     const record = page.recordAt(slot);
+    this.chunks.replace(queue, id, 'body', body, stateOf(record.bits) === STATES.dead ? 'dead' : 'unfinished');
     messageQueue.removeAt(location);
     messageQueue.insert(id, body, priority, record);
     this.quarantine.setPriority(queue, id, priority);
@@ -309,6 +313,7 @@ export class MessageLifecycle extends QueueStores {
     this.lifecycleEvents.onFinished(queue);
     this.quarantine.remove(queue, id);
     this.#setState(queue, location, { ...NEW_RECORD, bits: withState(bits, STATES.dead) });
+    this.chunks.moveBody(queue, id, 'dead');
     this.counts.deadLettered++;
     this.changedQueues.mark(queue);
     this.pressure.onJobKept(queue);
@@ -335,6 +340,7 @@ export class MessageLifecycle extends QueueStores {
     if (location.page.stateAt(location.slot) === STATES.taken)
       latencies.stopTiming(queue, id, this.messages.time, latencies.processingTimes);
     this.#delete(queue, location, false);
+    this.chunks.onCompleted(queue, id, jobResult, isRetained, this.events.retentionOf(queue) > 0, at);
     this.counts.acknowledged++;
     this.features.onCompleted(queue, id, jobResult, at, isRetained);
   }
@@ -350,6 +356,7 @@ export class MessageLifecycle extends QueueStores {
     this.#reportEnd(queue, location.id);
     if (location.page.stateAt(location.slot) === STATES.dead) this.retention.remove(queue, location.id);
     this.#delete(queue, location, rulesVersion >= RULES_V4 && this.#holdGroup(queue, location));
+    this.chunks.releaseJob(queue, location.id);
     this.features.onDeleted(queue, location.id, at);
   }
 

@@ -1,7 +1,7 @@
 /** The stores that hold the state of a shard's queues. Only `MessageLifecycle` changes the state of a message. */
 
 import { StateMachineRules } from '../../../engine/rules.js';
-import type { Instant } from '../../../engine/service.js';
+import type { Instant, Outcome } from '../../../engine/service.js';
 import { numberRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';
 import { stringKey } from '../../../engine/tables/table-keys.js';
@@ -9,6 +9,7 @@ import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { MessageIds } from '../../messages/message-ids.js';
 import type { MessageStore } from '../../messages/message-store.js';
+import { JobChunks } from '../chunks/job-chunks.js';
 import type { QueueCapacity } from '../core/capacity.js';
 import type { ShardQueueCounts } from '../core/counts.js';
 import { type BlockReason, JobFeatures } from '../core/job-feature.js';
@@ -43,6 +44,7 @@ export abstract class QueueStores {
   readonly limits: QueueLimits;
   readonly capacity: QueueCapacity;
   readonly counts: ShardQueueCounts;
+  readonly chunks: JobChunks;
   readonly settings: QueueSettingsStore;
   /** The deduplication IDs of recurring messages, and of all messages until the shard has wall-clock time. */
   readonly recurringDedupIds: RecurringDedupIds;
@@ -89,6 +91,7 @@ export abstract class QueueStores {
     this.limits = limits;
     this.capacity = capacity;
     this.counts = counts;
+    this.chunks = new JobChunks(tables, limits);
     this.recurringDedupIds = new RecurringDedupIds(tables);
     this.dedupWindow = new DedupWindow(tables, (queue) => this.settings.get(queue).dedup_window_ms);
     this.quarantine = new PoisonQuarantine(tables);
@@ -141,6 +144,16 @@ export abstract class QueueStores {
   onDedupWindowChanged(queue: string): void {
     if (this.settings.get(queue).dedup_window_ms === 0) this.dedupWindow.invalidateUpTo(queue, this.ids.last(queue));
     else this.dedupWindow.updateExpiry(queue);
+  }
+
+  /** Returns an error response unless a job of the queue can have this body. */
+  checkBody(queue: string, body: Buffer): Outcome | undefined {
+    return this.capacity.checkBodySize(body) ?? this.chunks.check(queue, body);
+  }
+
+  /** What a job's body counts towards the size of its queue. */
+  bodyBytesAt(queue: string, { id, page, slot }: MessageLocation): number {
+    return page.lengthAt(slot) + this.chunks.bodyBytesOf(queue, id);
   }
 
   countInStates(queue: string, stateMask: number): number {

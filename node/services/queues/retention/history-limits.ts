@@ -45,7 +45,7 @@ export class HistoryLimits {
     this.#completed = completed;
     this.#limits = limits;
     this.#byCount = this.rankBy((queue) => completed.totals.of(queue).rows);
-    this.#byBytes = this.rankBy((queue) => completed.totals.of(queue).amount);
+    this.#byBytes = this.rankBy((queue) => completed.bytesOfQueue(queue));
     this.addShared({
       cause: 'queue_job_data_bytes',
       max: () => jobTables.bytes_max,
@@ -66,7 +66,7 @@ export class HistoryLimits {
   rankBy(usageOf: (queue: string) => number): UsageRanking {
     const { totals } = this.#completed;
     const ranking = new UsageRanking((queue) => (totals.of(queue).rows > 0 ? usageOf(queue) : 0));
-    totals.observe(ranking.invalidate);
+    this.#completed.observe(ranking.invalidate);
     return ranking;
   }
 

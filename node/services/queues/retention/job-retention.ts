@@ -15,6 +15,7 @@ import { lowestKeyElement, type Table } from '../../../engine/tables/table.js';
 import { numberKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
+import type { JobChunks } from '../chunks/job-chunks.js';
 import type { AddOptions, JobFeature, JobFeatures, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
 import { type JobTable, type JobTables, jobRowBytes } from '../core/job-table.js';
 import type { QueueLimits } from '../core/limits.js';
@@ -45,6 +46,7 @@ interface RetentionHost {
   readonly limits: QueueLimits;
   readonly counts: { droppedCompletedJobs: number };
   readonly jobTables: JobTables;
+  readonly chunks: JobChunks;
   readonly features: JobFeatures;
   readonly events: { retentionOf(queue: string): number };
   readonly settings: { get(queue: string): Readonly<Record<keyof RetentionOptions, number>> & BullMQSettings };
@@ -78,7 +80,7 @@ export class JobRetention implements JobFeature {
   constructor(tables: Tables, host: RetentionHost) {
     this.#host = host;
     this.lists = new FinishedLists(tables);
-    this.completed = new RetainedJobs(tables);
+    this.completed = new RetainedJobs(tables, host.chunks.usage);
     this.historyLimits = new HistoryLimits(this.lists, this.completed, host.jobTables, host.limits);
     this.#requested = openRequestedRetentions(tables);
     this.#options = host.jobTables.open('queues.retention_options', OPTIONS_ROW, { since: 6 });
@@ -191,6 +193,7 @@ export class JobRetention implements JobFeature {
   /** Deletes a retained job and frees its key. Returns the cost of that, in jobs. */
   dropCompleted(queue: string, id: number, at: Instant): number {
     const job = this.takeCompleted(queue, id);
+    this.#host.chunks.releaseJob(queue, id);
     this.#host.features.discard(queue, id, at);
     return 1 + bytesOf(job) / BYTES_PER_DROP;
   }

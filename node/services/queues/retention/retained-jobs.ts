@@ -8,6 +8,7 @@ import { numberRow, plainRow, recordRow } from '../../../engine/tables/stored-ta
 import type { Table } from '../../../engine/tables/table.js';
 import { numberKey, tupleKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
+import type { ChunkUsage } from '../chunks/chunk-usage.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { JobTimeline } from '../core/job-times.js';
 import { QueueTotals } from '../core/queue-totals.js';
@@ -28,7 +29,8 @@ const BYTES_KEY = 0;
 
 export class RetainedJobs {
   /** The total of `bytesOf`. It is a copy of a row, because each log entry reads it. */
-  bytes = 0;
+  #inlineBytes = 0;
+  readonly #chunks: ChunkUsage;
   /** The amount is the total of `bytesOf`. */
   readonly totals: QueueTotals<JobKey, RetainedJob>;
   readonly #jobs: PagedIndex<JobKey, RetainedJob>;
@@ -36,7 +38,8 @@ export class RetainedJobs {
   readonly #order: PagedIndex<number, JobKey>;
   readonly #byteTotal: Table<number, number>;
 
-  constructor(tables: Tables) {
+  constructor(tables: Tables, chunks: ChunkUsage) {
+    this.#chunks = chunks;
     this.#jobs = openPagedV5(tables, 'queues.retained', JOB_KEY, {
       ...recordRow({
         body: orNull(bytes(LIMITS.body_bytes_max)),
@@ -61,8 +64,23 @@ export class RetainedJobs {
     });
     this.#byteTotal = tables.open('queues.retained.totals', numberKey, { ...numberRow, since: 6, isSummary: true });
     this.#byteTotal.observe((_, __, total = 0) => {
-      this.bytes = total;
+      this.#inlineBytes = total;
     });
+  }
+
+  /** The size of all jobs, including their chunked bodies and results. */
+  get bytes(): number {
+    return this.#inlineBytes + this.#chunks.total.completed;
+  }
+
+  bytesOfQueue(queue: string): number {
+    return this.totals.of(queue).amount + this.#chunks.of(queue).completed;
+  }
+
+  /** Calls `listener` after each change of a queue's jobs or of their size. */
+  observe(listener: (queue: string) => void): void {
+    this.totals.observe(listener);
+    this.#chunks.observe(listener);
   }
 
   get size(): number {
@@ -106,8 +124,8 @@ export class RetainedJobs {
   }
 
   #addBytes(delta: number): void {
-    if (this.bytes + delta === 0) this.#byteTotal.delete(BYTES_KEY);
-    else this.#byteTotal.put(BYTES_KEY, this.bytes + delta);
+    if (this.#inlineBytes + delta === 0) this.#byteTotal.delete(BYTES_KEY);
+    else this.#byteTotal.put(BYTES_KEY, this.#inlineBytes + delta);
   }
 }
 

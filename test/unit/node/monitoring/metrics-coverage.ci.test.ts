@@ -168,6 +168,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       await cluster.result(client.flow({ queue: 'flow', body: 1, children: [{ queue: 'flow', body: 2 }] }));
       for (const child of await cluster.result(client.queue('flow').consume()))
         await cluster.result(child.ack({ result: 3 }));
+      await cluster.result(client.command('queue.upload', ['0'.repeat(32), 1, 0, Buffer.of(1), 0]));
       const tenants = client.queue('tenants');
       await cluster.result(
         tenants.settings({ partition_rate: 1, partition_rate_period_ms: 60_000, keep_completed: 1 }),
@@ -176,6 +177,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       for (const job of await cluster.result(tenants.consume())) await cluster.result(job.ack());
     },
     increasedMetrics: [
+      'queue_chunk_bytes',
       'queue_completed_bytes',
       'queue_completed_jobs',
       'queue_dedup_ids',

@@ -28,6 +28,7 @@ const SCALED_RESOURCES = [
   'queue_throttled_groups',
   'queue_throttled_partitions',
   'queue_job_data_bytes',
+  'queue_chunk_bytes',
   'queue_flow_children',
   'queue_flow_result_bytes',
   'queue_completed_jobs',
