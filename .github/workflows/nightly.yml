@@ -27,7 +27,7 @@ jobs:
           - mutations
           - soak:million soak:capacity soak:backlog soak:sizing soak:disk soak:guests
           - soak:locks soak:stuck soak:away soak:power soak:full-disk soak:caches soak:files soak:schedules
-          - soak:restarts soak:members soak:files-join soak:backup soak:workers
+          - soak:restarts soak:members soak:files-join soak:backup soak:workers soak:large-jobs
     steps:
       - uses: actions/checkout@v4
         with:

@@ -7,6 +7,7 @@ import type { Replica } from '../replicas/replica.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import { DROP_REMEDIES, EARLY_DROP_WARNING_MS } from '../services/queues/retention/early-drops.js';
 import { LIMIT_REMEDIES } from './limit-remedies.js';
+import { stateNameAt } from '../services/queues/core/state-names.js';
 
 const WARNING_SHARE = 0.8;
 const WARNINGS_MAX = 16;
@@ -37,7 +38,7 @@ export function findLimitWarnings(groups: Groups): LimitWarning[] {
 
 function warningsOf(replica: Replica): LimitWarning[] {
   const usage = usageOf(replica);
-  const warnings: LimitWarning[] = [];
+  const warnings = blockedQueueWarningsOf(replica);
   for (const [metric, [subject, remedy]] of Object.entries(LIMIT_REMEDIES)) {
     const total = usage[metric as ResourceName];
     if (total === undefined) continue;
@@ -46,6 +47,26 @@ function warningsOf(replica: Replica): LimitWarning[] {
         warnings.push({ metric, group: replica.raft.id, subject, ...level, remedy: remedy + hintFor(metric, replica) });
   }
   return warnings;
+}
+
+/** Reports the queues whose next job is too large for their consumers. */
+function blockedQueueWarningsOf({ machine, time, raft }: Replica): LimitWarning[] {
+  const lifecycle = machine.service(ShardQueueService)?.lifecycle;
+  if (lifecycle === undefined) return [];
+  return lifecycle.chunks.refused.list(time).flatMap(([queue, id]) => {
+    const location = lifecycle.locate(queue, id);
+    const held = location && stateNameAt(location) === 'ready' ? lifecycle.chunks.bodyBytesOf(queue, id) : 0;
+    if (held === 0) return [];
+    return {
+      metric: 'queue_chunk_bytes',
+      group: raft.id,
+      queue,
+      subject: 'job size for clients before 0.8.0',
+      held,
+      limit: Math.min(held, lifecycle.limits.body_bytes_max),
+      remedy: `job ${id} blocks the queue; upgrade the client library of the workers, or cancel that job`,
+    };
+  });
 }
 
 /** Reports the queues that lose completed jobs before the end of a retention that the user has set. */

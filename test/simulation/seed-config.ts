@@ -47,6 +47,7 @@ export const FEATURE_NAMES = [
   'partitions',
   'bullmq',
   'leases',
+  'large-jobs',
 ] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 

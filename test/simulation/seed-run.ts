@@ -70,6 +70,7 @@ import { WebCacheWorkload } from './web-cache/web-cache-workload.js';
 import { WorkerWorkload } from './worker-workload.js';
 import { type ClientWorkload, WorkloadRunner } from './workload-runner.js';
 import { drawZones } from './zone-faults.js';
+import { LargeJobWorkload } from './large-jobs/large-job-workload.js';
 
 /**
  * The length of a run's fault phase. After `duration_ms_min`, the phase ends once the clients have attempted
@@ -144,6 +145,7 @@ const FEATURE_WORKLOADS = {
   partitions: PartitionWorkload,
   bullmq: BullMQWorkload,
   leases: LeaseWorkload,
+  'large-jobs': LargeJobWorkload,
   retries: RetryWorkload,
   unique: UniqueJobWorkload,
   transactions: TransactionWorkload,

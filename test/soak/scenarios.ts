@@ -19,6 +19,7 @@ import { runScheduleSoak, SCHEDULE_SOAK_OPTIONS } from './schedules.js';
 import { CLIENT_CHURN_OPTIONS, runClientChurn } from './short-lived-clients.js';
 import { measureSizing, SIZING_OPTIONS } from './sizing.js';
 import { evaluateStuckHolders, runStuckHolders, STUCK_HOLDERS_OPTIONS } from './stuck-holders.js';
+import { LARGE_JOB_OPTIONS, runLargeJobs } from './large-jobs/large-jobs.js';
 
 export const SOAK_SCENARIOS = {
   locks: defineScenario(
@@ -86,6 +87,11 @@ export const SOAK_SCENARIOS = {
     'produce and process jobs under each kind of fault in turn, while worker processes are killed at random',
     JOB_SOAK_OPTIONS,
     runJobSoak,
+  ),
+  'large-jobs': defineScenario(
+    'move large jobs beside small ones, and again while a leader, a producer and a worker are killed',
+    LARGE_JOB_OPTIONS,
+    runLargeJobs,
   ),
   schedules: defineScenario(
     'run many cron schedules on an idle cluster, kill the leader, and check that each job is produced once',

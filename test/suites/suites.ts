@@ -38,6 +38,7 @@ const smallDisks = requirement('mount namespaces for small disks', () => CAN_MOU
 const SOAK_MINUTES: Readonly<Record<keyof typeof SOAK_SCENARIOS, number>> = {
   locks: 20,
   stuck: 5,
+  'large-jobs': 20,
   million: 45,
   capacity: 45,
   backlog: 20,

@@ -24,7 +24,7 @@ const SEPARATE_DRAWS: { names: [FeatureName, ...FeatureName[]]; share: number }[
   { names: ['keys'], share: 0.03 },
   { names: ['partitions'], share: 0.02 },
   // These run only with `--work` or `--each-work`, so that no other seed changes its workload.
-  { names: ['bullmq', 'leases'], share: 0 },
+  { names: ['bullmq', 'leases', 'large-jobs'], share: 0 },
 ];
 const SEPARATELY_DRAWN = SEPARATE_DRAWS.flatMap(({ names }) => names);
 /** A watcher that misses two changes must list the keys again. */
@@ -34,7 +34,13 @@ const SKEWED_SEED_SHARE = 0.7;
 /** Ratio of clock skew faults to other faults in a seed with a skewed clock. */
 const SKEW_FAULT_RATIO = 0.15;
 /** The other workloads keep the seeds whose network is too slow for their election timeout, and that have no leader. */
-const WORKLOADS_WITH_FITTED_TIMEOUTS: readonly WorkloadName[] = ['bullmq', 'keys', 'partitions', 'unique'];
+const WORKLOADS_WITH_FITTED_TIMEOUTS: readonly WorkloadName[] = [
+  'bullmq',
+  'keys',
+  'partitions',
+  'unique',
+  'large-jobs',
+];
 
 export function isFeatureWorkload(workload: WorkloadName): workload is FeatureName {
   return (FEATURE_NAMES as readonly string[]).includes(workload);

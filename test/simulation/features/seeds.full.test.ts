@@ -171,6 +171,7 @@ const CHECKS_BY_WORKLOAD: Readonly<Record<FeatureName, readonly string[]>> = {
     'renewal after a revocation',
     'renewal without permission',
   ],
+  'large-jobs': ['delivered body in chunks', 'read body in chunks', 'read result in chunks'],
   users: ['permitted request', 'request after a revocation', 'message for a waiting user'],
   backups: ['restored backup', 'fencing token from before a restore'],
   retries: [

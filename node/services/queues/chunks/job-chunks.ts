@@ -21,6 +21,7 @@ import type { QueueLimits } from '../core/limits.js';
 import { ACCOUNTS, type Account, ChunkUsage } from './chunk-usage.js';
 import { ChunkedValues } from './chunked-values.js';
 import { EVENT_LISTENERS, ValueLeases } from './value-leases.js';
+import { RefusedJobs } from './refused-jobs.js';
 
 /** The part of a job that has a reference. A staged job has no ID yet, and uses its number in its upload. */
 type Slot = 'body' | 'result' | 'successor' | `child ${number}` | `staged ${string}`;
@@ -44,6 +45,7 @@ export class JobChunks {
   readonly usage: ChunkUsage;
   readonly values: ChunkedValues;
   readonly leases: ValueLeases;
+  readonly refused = new RefusedJobs();
   /** The sessions of consumers whose client can download chunks. */
   readonly readers: Table<number, number>;
   readonly #holds: PagedIndex<readonly [queue: string, id: number, slot: string], Hold>;

@@ -362,6 +362,7 @@ export class Consumers implements JobFeature, Reservations {
     if (limit <= 0) return undefined;
     if (!chunks.canReceive(session, next.body)) {
       this.#unconfirmed.delete(session, lane);
+      chunks.refused.record(name, next.id, at.time);
       // BullMQ would conclude that the settlements before the wait have failed. Its next command gets the error.
       const isSettled = didCommandWait && request.visibility_ms > LOCK_MARGIN_MS;
       return isSettled ? emptyResponse(request) : rejectOutdatedConsumer(name, next.id);
