@@ -236,9 +236,9 @@ describe('the BullMQ backend', () => {
     const app = createApp();
     await app.add('a', { removeOnComplete: true });
     await app.add('b', { attempts: 2 });
-    app.worker(async () => 'x'.repeat(1_000_000));
+    app.worker(async () => 'x'.repeat(16 << 20));
     const { failedReason, attemptsMade } = await app.reach('b', 'failed');
-    expect(failedReason).to.include('exceeds 980000 bytes');
+    expect(failedReason).to.include('exceeds 16 MiB');
     expect([attemptsMade, await app.states('a')]).to.deep.equal([1, ['unknown']]);
   });
 

@@ -4,6 +4,7 @@ import { FLOW_SCENARIOS, SCHEDULER_SCENARIOS } from '../support/client/bullmq/fl
 import { QUEUE_SCENARIOS } from '../support/client/bullmq/queue-scenarios.js';
 import { defineScenarioTests } from '../support/client/bullmq/suite.js';
 import { WORKER_SCENARIOS } from '../support/client/bullmq/worker-scenarios.js';
+import { LARGE_VALUE_SCENARIOS } from '../support/client/bullmq/large-value-scenarios.js';
 
 describe('a BullMQ application', () =>
   defineScenarioTests([
@@ -12,4 +13,5 @@ describe('a BullMQ application', () =>
     ...DEDUPLICATION_SCENARIOS,
     ...FLOW_SCENARIOS,
     ...SCHEDULER_SCENARIOS,
+    ...LARGE_VALUE_SCENARIOS,
   ]));

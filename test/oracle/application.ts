@@ -8,23 +8,24 @@ import { type Handles, makeCall } from './calls.js';
 import { QueueObserver } from './queue-observer.js';
 import { normalize, repairRedis } from './quirks.js';
 import type { Call, Label, LabelledOptions, Observation, QueueName, Step, View } from './steps.js';
+import { abbreviate } from '../support/client/bullmq/large-values.js';
 
 interface Client extends Record<QueueName, Handles> {
   readonly app: ScenarioApp;
 }
 
-const TEXT_LENGTH_MAX = 1000;
-
 export class Application implements AsyncDisposable {
   readonly #prefix = randomUUID();
   readonly #jobKey = new RegExp(`${this.#prefix}:([pq]):(\\S+)`);
+  readonly #hasLargeValues: boolean;
   readonly #isOnRedis: boolean;
   readonly #clients: readonly [Client, Client];
   readonly #observers: Record<QueueName, QueueObserver>;
   readonly #parents = new Set<Label>();
   #view: View | undefined;
 
-  constructor(server: Server, workerOptions: readonly Partial<bullmq.WorkerOptions>[]) {
+  constructor(server: Server, workerOptions: readonly Partial<bullmq.WorkerOptions>[], hasLargeValues: boolean) {
+    this.#hasLargeValues = hasLargeValues;
     const open = (client: number) =>
       this.#openClient(new ScenarioApp(server.backendFor(bullmq, client)), workerOptions[client]);
     this.#isOnRedis = server.backendFor(bullmq).factory === bullmq.createRedisBackend;
@@ -92,6 +93,7 @@ export class Application implements AsyncDisposable {
       worker: app.worker(null, { ...options, prefix, lockDuration: HOUR_MS, skipStalledCheck: true }, name),
       flows,
       resolveParent,
+      hasLargeValues: this.#hasLargeValues,
     });
     return { app, p: open('p'), q: open('q') };
   }
@@ -116,8 +118,7 @@ export class Application implements AsyncDisposable {
       text.replace(this.#jobKey, (_, name: QueueName, id: string) => `${name}:${this.#observers[name].labelOf(id)}`);
     const convert = (value: unknown, name = ''): unknown => {
       if (typeof value === 'string' && /jobId$/i.test(name)) return this.#observers[queue].labelOf(value);
-      if (typeof value === 'string')
-        return value.length > TEXT_LENGTH_MAX ? `${value.length} characters` : relabel(value);
+      if (typeof value === 'string') return relabel(abbreviate(value));
       if (typeof value !== 'object' || value === null) return value;
       if (Array.isArray(value)) return value.map((item) => convert(item));
       const fields = Object.entries(value).filter(([, field]) => field !== undefined);

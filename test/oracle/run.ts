@@ -7,6 +7,8 @@ import { StepGenerator } from './step-generator.js';
 import { describeStep, type Observation } from './steps.js';
 
 const STEP_COUNT = 40;
+/** The multiples of this number are the seeds with large values, which make a run slower. */
+const LARGE_SEED_INTERVAL = 7;
 /** The two orders in which the calls of a race can take effect. */
 export const RACE_ORDERS = [
   [0, 1],
@@ -23,7 +25,7 @@ export async function runSeed(server: Server, seed: number, raceOrder?: readonly
   const random = new RandomArguments(seed);
   const generator = new StepGenerator(random);
   const workerOptions = [random.workerOptions(), random.workerOptions()];
-  await using application = new Application(server, workerOptions);
+  await using application = new Application(server, workerOptions, seed % LARGE_SEED_INTERVAL === 0);
   const observations: Observation[] = [];
   let last = await application.start();
   while (observations.length < STEP_COUNT - 1) {

@@ -1,7 +1,7 @@
 /** Thousands of unawaited reads and changes on one `Queue`. Each read must see all earlier changes and no later one. */
 import { Job, type JobsOptions } from 'bullmq';
 import { HOUR_MS } from '../../support/client/bullmq/scenario.js';
-import { JOB_CHANGES, JOB_READS } from './job-calls.js';
+import { dataOf, JOB_CHANGES, JOB_READS } from './job-calls.js';
 import { callAll, type Load, times } from './load.js';
 
 type Calls = Readonly<Record<string, (job: Job, value: number) => Promise<unknown>>>;
@@ -12,11 +12,11 @@ export const runBurst: Load = async ({ random, apps: [{ queue }] }) => {
     jobId,
     ...[{}, {}, { priority: 1 + (value % 7) }, { delay: HOUR_MS * (1 + value) }][value % 4],
   });
-  const add = (job: Job, value: number) => queue.add('job', { value }, optionsOf(job, value)).then(({ id }) => id);
+  const add = (job: Job, value: number) => queue.add('job', dataOf(value), optionsOf(job, value)).then(({ id }) => id);
   const changes: Calls = {
     add,
     addBulk: async (job, value) =>
-      (await queue.addBulk([{ name: 'job', data: { value }, opts: optionsOf(job, value) }])).length,
+      (await queue.addBulk([{ name: 'job', data: dataOf(value), opts: optionsOf(job, value) }])).length,
     remove: ({ id = '' }) => queue.remove(id),
     promote: (job) => job.promote(),
     changeDelay: (job, value) => job.changeDelay(HOUR_MS * (1 + value)),

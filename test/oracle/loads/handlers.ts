@@ -3,8 +3,9 @@ import { type Job, type JobsOptions, type MinimalQueue, UnrecoverableError } fro
 import type { RandomChoices } from '../../differential/random-choices.js';
 import { HOUR_MS } from '../../support/client/bullmq/scenario.js';
 import { until } from '../../support/until.js';
-import { describeJob, JOB_CHANGES, JOB_READS } from './job-calls.js';
+import { dataOf, describeJob, JOB_CHANGES, JOB_READS } from './job-calls.js';
 import { callAll, type Load, times } from './load.js';
+import { abbreviate, largeText } from '../../support/client/bullmq/large-values.js';
 
 const FINISH_MS_MAX = 120_000;
 
@@ -31,7 +32,9 @@ export const runHandlers: Load = async ({ random, apps }) => {
   const readShare = random.pick([0, 0.05, 0.2]);
   const plans = new Map(times(100 + random.below(60), (i) => [`j${i}`, planJob(random, readShare)]));
   const concurrencies = [random.pick([60, 100]), random.pick([1, 30])] as const;
-  await queue.addBulk([...plans].map(([jobId, { opts }]) => ({ name: jobId, data: {}, opts: { ...opts, jobId } })));
+  await queue.addBulk(
+    [...plans].map(([jobId, { opts }], i) => ({ name: jobId, data: dataOf(i), opts: { ...opts, jobId } })),
+  );
 
   return async () => {
     const attempts = new Map<string, Promise<unknown>>();
@@ -55,7 +58,7 @@ export const runHandlers: Load = async ({ random, apps }) => {
         outcomes.then((results) => ({ received, ...results })),
       );
       if (failure) throw new failure(name);
-      return name;
+      return job.name.endsWith('7') ? largeText(name) : name;
     }
 
     const workers = apps.map((app, i) => {
@@ -73,7 +76,7 @@ export const runHandlers: Load = async ({ random, apps }) => {
     await Promise.all(workers.map((worker) => worker.close()));
     const readEnd = async (jobId: string) => {
       const [job, { logs }] = await Promise.all([queue.getJob(jobId), queue.getJobLogs(jobId)]);
-      return { ...describeJob(job), result: job?.returnvalue, reason: job?.failedReason, logs };
+      return { ...describeJob(job), result: abbreviate(job?.returnvalue), reason: job?.failedReason, logs };
     };
     return { ...results, ...(await callAll([...plans.keys()].map((id) => [`${id} at the end`, () => readEnd(id)]))) };
   };

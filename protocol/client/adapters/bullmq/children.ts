@@ -9,6 +9,9 @@ import { CHILD_STANDINGS } from '../../../schema/services/flows.js';
 import { toMs, toReference, toReturnValue } from './job-format.js';
 import { getJobData } from './jobs.js';
 import type { NativeQueue } from './native-queue.js';
+import { parseReference } from '../../../schema/chunked-values.js';
+import { rereadIfGone } from '../../session/chunked/downloads.js';
+import type { ArgumentOf } from '../../../schema/operations.js';
 
 type Child = Decoded<typeof BULLMQ_CHILD>;
 
@@ -21,17 +24,25 @@ const CURSOR_NAMES = {
 };
 
 export function createChildMethods(queue: NativeQueue) {
+  const readPage = (argument: ArgumentOf<'bullmq.children'>) =>
+    rereadIfGone(async () => {
+      const [counts, rows, next] = await queue.read('bullmq.children', argument);
+      const children = rows.map(BULLMQ_CHILD.toFields);
+      for (const [i, child] of children.entries())
+        if (parseReference(child.value)) children[i] = { ...child, value: await queue.download(child.value) };
+      return [counts, children, next] as const;
+    });
   async function load(jobId: string, standings: ChildStanding[], cursor = 0, count = Number.POSITIVE_INFINITY) {
     const children: Child[] = [];
     for (let from = cursor; ; ) {
-      const [counts, rows, next] = await queue.read('bullmq.children', [
+      const [counts, rows, next] = await readPage([
         toReference(jobId),
         standings,
         from,
         Math.min(count - children.length, PAGE_MAX),
       ]);
       const countOf = (standing: string) => counts[CHILD_STANDINGS.indexOf(standing as ChildStanding)] ?? 0;
-      if (children.push(...rows.map(BULLMQ_CHILD.toFields)) >= count || next === 0) return { children, next, countOf };
+      if (children.push(...rows) >= count || next === 0) return { children, next, countOf };
       from = next;
     }
   }

@@ -9,6 +9,7 @@ import { FinishWaits } from './finish-waits.js';
 import { toReturnValue } from './job-format.js';
 import { getJobData } from './jobs.js';
 import type { NativeQueue } from './native-queue.js';
+import { RESULT_GONE } from '../../queues/chunked/results.js';
 
 type NativeEvent = Exclude<JobEvent | LifecycleEvent, { kind: 'over' | 'missed' }>;
 type Fields = Readonly<Record<string, unknown>>;
@@ -162,6 +163,7 @@ export class EventStream {
       case 'taken':
         return { event: 'active', jobId, prev: 'waiting' };
       case 'completed':
+        if (event.resultError === RESULT_GONE) await this.#onResultGone(jobId);
         return { event: 'completed', jobId, returnvalue: toReturnValue(event.value), prev: 'active' };
       case 'dead':
         return { event: 'failed', jobId, failedReason: await this.#reasonOf(jobId, event.reason), prev: 'active' };
@@ -182,6 +184,14 @@ export class EventStream {
       default:
         return undefined;
     }
+  }
+
+  async #onResultGone(jobId: string): Promise<void> {
+    const message = `job ${jobId} of queue ${this.#queue.name} has completed, but its large return value was removed before this QueueEvents read it: keep completed jobs for longer`;
+    this.#waits.onJobEnded(jobId, message);
+    this.#onError(new ConcordError('TOO_SLOW', message));
+    // The waits must fail before the event resolves them with null.
+    await new Promise(process.nextTick);
   }
 
   /** The event's own reason must do if the job is gone, or cannot be read now. */

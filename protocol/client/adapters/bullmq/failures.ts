@@ -90,7 +90,7 @@ export function toRefusalError(refusal: number, { jobId, command, parentKey, sta
     [REFUSALS.schedulerCollision]: `Cannot create job scheduler iteration - job ID already exists. ${command}`,
     [REFUSALS.schedulerSlotsBusy]: `Cannot create job scheduler iteration - current and next time slots already have jobs. ${command}`,
     [REFUSALS.activeJobs]: 'Cannot obliterate queue with active jobs',
-    [REFUSALS.resultTooBig]: `the return value of job ${jobId} exceeds 980000 bytes: store it elsewhere, and return a reference`,
+    [REFUSALS.resultTooBig]: `the return value of job ${jobId} exceeds 16 MiB: store it elsewhere, and return a reference`,
   };
   // A retry would repeat the job's work, and be refused again.
   const isFinal = refusal === REFUSALS.failedChildren || refusal === REFUSALS.resultTooBig;

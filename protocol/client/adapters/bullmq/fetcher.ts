@@ -123,6 +123,10 @@ export class Fetcher {
     });
   }
 
+  get untaken(): readonly Delivered[] {
+    return this.#received;
+  }
+
   /** Keeps the other fetched jobs, because BullMQ gets the last one, and so asks for the next, up to `delay_ms` later. */
   onStartDelayed(delay_ms: number): void {
     this.#schedulingUntil_ms = performance.now() + delay_ms + SCHEDULING_MS_MAX;

@@ -55,8 +55,9 @@ export class FinishWaits {
     });
   }
 
-  onJobEnded(jobId: string): void {
-    for (const wait of this.#byJob.get(jobId) ?? []) this.#end(wait, UNFINISHED);
+  /** With `failure`, the job's waits fail instead of ending with its event. */
+  onJobEnded(jobId: string, failure?: string): void {
+    for (const wait of this.#byJob.get(jobId) ?? []) this.#end(wait, failure ? [-1, failure] : UNFINISHED);
   }
 
   fail(reason: string): void {

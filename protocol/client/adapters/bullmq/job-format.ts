@@ -14,8 +14,8 @@ import type { SharedState } from './shared-state.js';
 
 export { parseBody, toReturnValue } from '../../admin/bullmq-codec.js';
 
-/** The limit on a job's data, and on its return value. It leaves room for the options within a native body. */
-export const DATA_BYTES_MAX = 980_000;
+/** The limit on a job's data, and on its return value, as JSON text. */
+export const DATA_BYTES_MAX = 16 << 20;
 /** Native job names are not empty, and have no control characters. */
 const NATIVE_NAME = /^[^\p{C}\p{Zl}\p{Zp}]{1,255}$/u;
 

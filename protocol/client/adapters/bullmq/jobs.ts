@@ -25,6 +25,8 @@ import {
 } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';
 import { sliceRange } from './native-queue.js';
+import { parseReference } from '../../../schema/chunked-values.js';
+import { rereadIfGone } from '../../session/chunked/downloads.js';
 
 type Part = ArgumentOf<'bullmq.job'>[1][number];
 
@@ -43,11 +45,20 @@ export async function readJob(queue: Pick<NativeQueue, 'read'>, jobId: string, n
   }
 }
 
+/** Like `readJob`, and downloads the parts that are stored in chunks. */
+function loadJob(queue: NativeQueue, jobId: string, names: Part[], nativeName?: string) {
+  return rereadIfGone(async () => {
+    const job = await readJob(queue, jobId, names, nativeName);
+    if (!job?.parts.some(parseReference)) return job;
+    return { ...job, parts: await Promise.all(job.parts.map((part) => queue.download(part, nativeName))) };
+  });
+}
+
 export const describeFailedChild = (queue: NativeQueue, child: readonly [string, string]) =>
   `child ${queue.jobKeyOf(...child)} failed`;
 
 export async function getJobData(queue: NativeQueue, jobId: string, nativeName?: string): Promise<JobJson | undefined> {
-  const job = await readJob(queue, jobId, ['body', 'saved', 'result'], nativeName);
+  const job = await loadJob(queue, jobId, ['body', 'saved', 'result'], nativeName);
   if (job === undefined) return undefined;
   const {
     state,
@@ -82,7 +93,7 @@ export function createJobMethods(queue: NativeQueue) {
     getState,
     isJobInState: async (state, jobId) => (await getState(jobId)) === toJobState(state),
     async isFinished(jobId) {
-      const job = await readJob(queue, jobId, ['result']);
+      const job = await loadJob(queue, jobId, ['result']);
       let status: [number, string] = [0, ''];
       if (job === undefined)
         status = [

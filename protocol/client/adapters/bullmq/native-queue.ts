@@ -15,6 +15,7 @@ import type { Connection } from './connection.js';
 import { unsupported } from './failures.js';
 import { COMMAND_BYTES_MAX, COMMAND_JOBS_MAX, type Pipeline } from './pipeline.js';
 import type { SharedState } from './shared-state.js';
+import { parseReference } from '../../../schema/chunked-values.js';
 
 type Options = { readonly timeout_ms: number; readonly signal?: AbortSignal };
 
@@ -121,13 +122,19 @@ export class NativeQueue {
       argument,
       { ...options, queue: this.name },
       isWorker,
-      listeners,
+      isWorker ? { uploadOrder: this.pipeline, ...listeners } : listeners,
     );
     return response.value as ResultOf<N>;
   }
 
   async read<N extends OperationName>(name: N, argument: ArgumentOf<N>, queue = this.name): Promise<ResultOf<N>> {
     return (await this.cluster.read(name, argument, { ...this.options, queue })).value as ResultOf<N>;
+  }
+
+  /** Returns the value that `stored` refers to, or `stored` itself (see `Downloads.load`). */
+  async download(stored: Buffer | null | undefined, queue = this.name, options = this.options): Promise<Buffer | null> {
+    if (!stored || parseReference(stored) === undefined) return stored ?? null;
+    return await (this.cluster as Client).download(queue, stored, options);
   }
 
   /** Simultaneous calls without fields, such as a dashboard's, share one request. */
@@ -146,13 +153,11 @@ export class NativeQueue {
     job: string | number,
     action: ArgumentOf<'bullmq.change'>[1],
     fields: ChangeFields = {},
+    policy?: WaitListeners,
   ): Promise<number> {
     for (let cursor: number[] | undefined; ; ) {
-      const [value, next] = await this.command('bullmq.change', [
-        job,
-        action,
-        toPairs<ArgumentOf<'bullmq.change'>[2][number]>({ ...fields, cursor }),
-      ]);
+      const pairs = toPairs<ArgumentOf<'bullmq.change'>[2][number]>({ ...fields, cursor });
+      const [value, next] = await this.command('bullmq.change', [job, action, pairs], undefined, policy);
       if (next.length === 0) return value;
       cursor = next;
     }

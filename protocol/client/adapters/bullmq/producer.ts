@@ -16,6 +16,7 @@ import { hasCode, isUnavailable, toRefusalError } from './failures.js';
 import { checkSize, DATA_BYTES_MAX, toMs, toNativeName, toPlacement, toReference } from './job-format.js';
 import { NativeQueue, nextChunk } from './native-queue.js';
 import type { Batcher } from './pipeline.js';
+import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
 
 type FlowEntry = Parameters<IQueueBackend['addFlow']>[0][number];
 
@@ -199,7 +200,7 @@ function toWire(
   if (
     children.length > 0 &&
     children.length <= LISTED_CHILDREN_MAX &&
-    JSON.stringify([body, children]).length < DATA_BYTES_MAX / 3
+    JSON.stringify([body, children]).length < INLINE_JSON_BYTES_MAX / 3
   )
     Object.assign(body, { children });
   const fields: BullMQJobFields = Object.assign(

@@ -6,9 +6,10 @@ import { toPairs } from '../../../schema/primitives/named-values.js';
 import { SCHEDULED_JOB, SCHEDULERS_RESULT, type SchedulerFields } from '../../../schema/services/bullmq.js';
 import type { StoredScheduler } from '../../../schema/services/bullmq-format.js';
 import { rethrowRefusal } from './failures.js';
-import { checkSize, DATA_BYTES_MAX, toMs, toPlacement } from './job-format.js';
+import { checkSize, toMs, toPlacement } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';
 import { resolveRange, sliceRange } from './native-queue.js';
+import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
 
 const PAGE_MAX = 1000;
 
@@ -53,7 +54,7 @@ export function createSchedulerMethods(queue: NativeQueue) {
       send(id, 'upsert', {
         ...describeNextJob(cronTime, jobOptions),
         name: String(repeat.name),
-        data: checkSize(data, DATA_BYTES_MAX, `data of the scheduler ${id}`),
+        data: checkSize(data, INLINE_JSON_BYTES_MAX, `data of the scheduler ${id}`),
         opts: JSON.stringify(templateOptions),
         pattern: repeat.pattern || undefined,
         tz: repeat.tz || undefined,

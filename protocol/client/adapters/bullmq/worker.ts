@@ -9,7 +9,7 @@ import type { BullMQSettlement, SettlementFields } from '../../../schema/service
 import { REFUSALS } from '../../../schema/services/bullmq.js';
 import { type BullMQState, workerIdOf } from '../../../schema/services/bullmq-format.js';
 import { hasCode, isRefusal, rethrowRefusal } from './failures.js';
-import type { Fetched } from './fetcher.js';
+import type { Delivered, Fetched } from './fetcher.js';
 import { Fetcher } from './fetcher.js';
 import {
   DATA_BYTES_MAX,
@@ -26,6 +26,11 @@ import type { NativeQueue } from './native-queue.js';
 import type { ClientRegistration } from './registration.js';
 import type { Retries } from './retries.js';
 import { StalledCheck } from './stalled-check.js';
+import { parseReference } from '../../../schema/chunked-values.js';
+import { rereadIfGone } from '../../session/chunked/downloads.js';
+import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
+import { RENEWAL_POLICY, type WaitListeners } from '../../session/call.js';
+import { type HeldLock, TransferLocks } from './transfer-locks.js';
 
 /** The fields that BullMQ stores after a failed attempt. `tm` is the telemetry metadata. */
 type FailureFields = { readonly failedReason?: string; readonly stacktrace?: string; readonly tm?: string };
@@ -72,14 +77,41 @@ export function createWorkerMethods(
       options.limiter?.max === undefined ? undefined : [toMs(options.limiter.max), toMs(options.limiter.duration)],
   }));
   const stalledCheck = new StalledCheck(queue, options.stalledInterval ?? 30_000, lock_ms());
+  const transferLocks = new TransferLocks(queue, lock_ms, () => fetcher.untaken);
   const stalledIds: string[] = [];
   let publishedId: string | undefined;
   const keyOf = (jobId: string) => `${queue.name}:${jobId}`;
   const isManual = (token: string) => fetchesManually() || workerIdOf(token) === undefined;
 
+  /** Returns nothing if the job is gone, or the worker is paused or closed. Unless it succeeds, the job is returned. */
+  async function download(job: Delivered, token: string): Promise<Buffer | null | undefined> {
+    const [id, reference, delivery] = job;
+    const load = (signal = queue.connection.signal) =>
+      rereadIfGone(async (isRepeat) => {
+        const [stored] = isRepeat
+          ? (fromPairs(await queue.read('bullmq.job', [id, ['body']])).parts ?? [])
+          : [reference];
+        return await queue.download(stored, queue.name, { ...queue.options, signal });
+      });
+    let body: Buffer | null | undefined;
+    fetcher.onStartDelayed(lock_ms());
+    try {
+      body = await transferLocks.duringDownload(job, isManual(token) ? load() : retries.run(load));
+      return body;
+    } finally {
+      fetcher.onStartDelayed(0);
+      if (!body)
+        await queue.connection.awaitUnlessOutage(
+          fetcher.settle([id, 'return', [['delivery', delivery]]], token, false, false).catch(() => {}),
+        );
+    }
+  }
+
   async function start(job: Fetched, token: string): Promise<NextJob> {
     if (typeof job !== 'object') return job ? [undefined, undefined, job] : [];
-    const [id, body, delivery, failures, propertyList = []] = job;
+    const [id, stored, delivery, failures, propertyList = []] = job;
+    const body = parseReference(stored) ? await download(job, token) : stored;
+    if (!body) return [];
     const { name, key: jobId = String(id), state, failed_child } = fromPairs(propertyList) as Properties;
     const workerId = isManual(token) ? undefined : workerIdOf(token);
     if (state === null || (workerId !== undefined && publishedId === undefined))
@@ -111,10 +143,7 @@ export function createWorkerMethods(
   }
 
   /** Returns the job's reference, and the proof that `token` holds its lock. */
-  function prove(
-    jobId: string,
-    token: string | undefined,
-  ): [job: number | string, proof: { delivery?: number; token?: string }] {
+  function prove(jobId: string, token: string | undefined): HeldLock {
     const lock = locks.get(keyOf(jobId));
     if (lock !== undefined && lock.token === token) return [lock.id, { delivery: lock.delivery }];
     if (token === undefined || token === null || token === ANY_TOKEN) return [toReference(jobId), {}];
@@ -131,12 +160,14 @@ export function createWorkerMethods(
     fields: SettlementFields,
     fetchNext = false,
   ): Promise<Fetched | undefined> {
-    const [job, proof] = prove(jobId, token);
+    const held = prove(jobId, token);
+    const [job, proof] = held;
     const key = keyOf(jobId);
     const lock = proof.token === undefined && locks.get(key);
     const forget = () => locks.get(key) === lock && locks.delete(key);
+    transferLocks.onSettling(held);
     try {
-      const pairs = toPairs<BullMQSettlement[2][number]>(Object.assign(proof, fields));
+      const pairs = toPairs<BullMQSettlement[2][number]>(Object.assign({}, proof, fields));
       const fetched = await fetcher.settle(
         [job, action, pairs],
         String(token ?? ANY_TOKEN),
@@ -155,19 +186,18 @@ export function createWorkerMethods(
       if (isRefusal(error, REFUSALS.missingJob, REFUSALS.missingLock, REFUSALS.lockMismatch)) forget();
       if (isRefusal(error, REFUSALS.noPendingChildren)) return undefined;
       return rethrowRefusal({ jobId, command: COMMAND_NAMES[action], state: 'active' })(error);
+    } finally {
+      transferLocks.onSettled(held);
     }
   }
 
   /** The previous job has been settled, so a failure must not fail it. */
   const startNext = (job: Fetched | undefined, token: string) => start(job ?? 0, token).catch(() => undefined);
 
-  function extendLock(jobId: string, token: string, duration_ms: number): Promise<number> {
+  function extendLock(jobId: string, token: string, duration_ms: number, policy?: WaitListeners): Promise<number> {
     const [job, proof] = prove(jobId, token);
-    return queue.change(job, 'extend', {
-      token: token === ANY_TOKEN ? '' : String(token ?? ''),
-      ...proof,
-      value: toMs(duration_ms),
-    });
+    const fields = { token: token === ANY_TOKEN ? '' : String(token ?? ''), ...proof, value: toMs(duration_ms) };
+    return queue.change(job, 'extend', fields, policy);
   }
 
   return {
@@ -198,15 +228,27 @@ export function createWorkerMethods(
 
     async moveToCompleted({ id: jobId = '' }, returnValue, retention, token, fetchNext) {
       const text = JSON.stringify(returnValue) as string | undefined;
-      const outcome =
-        text && (Buffer.byteLength(text) > DATA_BYTES_MAX ? { oversized: true } : { result: encodeValue(text) });
-      const next = await settle(
-        jobId,
-        token,
-        'complete',
-        Object.assign(toRetention(retention ?? options.removeOnComplete), outcome),
-        fetchNext,
-      );
+      const size = Buffer.byteLength(text ?? '');
+      const complete = (outcome?: SettlementFields) =>
+        settle(
+          jobId,
+          token,
+          'complete',
+          Object.assign(toRetention(retention ?? options.removeOnComplete), outcome),
+          fetchNext,
+        );
+      let next: Fetched | undefined;
+      try {
+        next = await complete(size > DATA_BYTES_MAX ? { oversized: true } : text ? { result: encodeValue(text) } : {});
+      } catch (error) {
+        if (size <= INLINE_JSON_BYTES_MAX || !hasCode(error, 'TOO_BIG', 'QUEUE_FULL', 'NO_SPACE')) throw error;
+        // The cluster has refused the upload. The job still completes if nothing stores or receives its result.
+        next = await complete({ oversized: true }).catch((refusal) => {
+          if (refusal.code === 'TOO_BIG')
+            refusal.message = `cannot store the return value of job ${jobId}: ${error.message}`;
+          throw refusal;
+        });
+      }
       metrics.count('completed');
       return { finishedOn: Date.now(), result: fetchNext ? await startNext(next, token) : [] };
     },
@@ -255,9 +297,11 @@ export function createWorkerMethods(
       );
     },
 
-    extendLock,
+    extendLock: (jobId, token, duration_ms) => extendLock(jobId, token, duration_ms),
     async extendLocks(jobIds, tokens, duration_ms) {
-      const results = await Promise.all(jobIds.map((jobId, i) => extendLock(jobId, tokens[i] ?? '', duration_ms)));
+      const results = await Promise.all(
+        jobIds.map((jobId, i) => extendLock(jobId, tokens[i] ?? '', duration_ms, RENEWAL_POLICY)),
+      );
       return jobIds.filter((_, i) => results[i] === 0);
     },
     /** The cluster itself requeues the jobs of an ended session. The worker that receives such a job reports it. */

@@ -1,0 +1,98 @@
+/** Bugs in how clients upload and download chunked values. */
+import type { Mutation } from '../mutation.js';
+
+export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'small-job-overtakes-upload',
+    description: 'A command does not wait for an earlier upload, so jobs change their order.',
+    source: 'analysis: a transfer takes several requests',
+    edits: [
+      {
+        file: 'protocol/client/session/chunked/uploads.ts',
+        before: 'return !this.isIdle && ',
+        after: 'return this.isIdle && ',
+      },
+    ],
+    caughtBy: {
+      file: 'test/simulation/chunked/client.full.test.ts',
+      title: 'keeps the order of unawaited small and large calls',
+    },
+  },
+  {
+    name: 'failed-call-keeps-chunks',
+    description: 'The client does not release an unused upload, which fills the queue until its lease ends.',
+    source: 'analysis: a transfer takes several requests',
+    edits: [
+      {
+        file: 'protocol/client/session/chunked/uploads.ts',
+        before: 'started.add(value);',
+        after: 'started.delete(value);',
+      },
+    ],
+    caughtBy: {
+      file: 'test/simulation/chunked/client.full.test.ts',
+      title: 'frees the chunks of a duplicate, and of a batch that exceeds the queue',
+    },
+  },
+  {
+    name: 'upload-ends-with-session',
+    description: 'An upload is not repeated in the next session, although the calls behind it continue.',
+    source: 'analysis: a transfer takes several requests',
+    edits: [
+      {
+        file: 'protocol/client/session/chunked/uploads.ts',
+        before: 'const ATTEMPTS_MAX = 3;',
+        after: 'const ATTEMPTS_MAX = 1;',
+      },
+    ],
+    caughtBy: { file: 'test/simulation/chunked/client.full.test.ts', title: 'repeats an upload whose session has ended' },
+  },
+  {
+    name: 'download-outlasts-visibility',
+    description: 'A worker does not extend a job during its download, so the job fails before its handler starts.',
+    source: 'analysis: a transfer takes several requests',
+    edits: [
+      {
+        file: 'protocol/client/queues/delivery.ts',
+        before: 'const FIRST_RENEWAL_MS = 250;',
+        after: 'const FIRST_RENEWAL_MS = 250_000;',
+      },
+    ],
+    caughtBy: {
+      file: 'test/simulation/chunked/client.full.test.ts',
+      title: 'counts neither a slow nor a failed download against the job',
+    },
+  },
+  {
+    name: 'upload-outlasts-bullmq-lock',
+    description: 'A lock is not renewed during the upload of a result, so the finished job runs again.',
+    source: 'analysis: a transfer takes several requests',
+    edits: [
+      {
+        file: 'protocol/client/adapters/bullmq/transfer-locks.ts',
+        before: 'this.#settling.add(lock);',
+        after: 'this.#settling.delete(lock);',
+      },
+    ],
+    caughtBy: {
+      file: 'test/simulation/chunked/bullmq.full.test.ts',
+      title: 'keeps the locks of all fetched jobs during a slow download and a slow upload',
+    },
+  },
+  {
+    name: 'download-outlasts-bullmq-locks',
+    description: 'The jobs that were fetched together with a large job lose their locks during its download.',
+    source: 'analysis: a transfer takes several requests',
+    edits: [
+      {
+        file: 'protocol/client/adapters/bullmq/transfer-locks.ts',
+        before: '[...this.#downloading, ...this.#untaken()]',
+        after: '[...this.#downloading]',
+      },
+    ],
+    caughtBy: {
+      file: 'test/simulation/chunked/bullmq.full.test.ts',
+      title: 'keeps the locks of all fetched jobs during a slow download and a slow upload',
+    },
+  },
+];

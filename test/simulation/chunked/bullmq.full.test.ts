@@ -1,0 +1,92 @@
+/** Tests a BullMQ application whose transfers of large values are slow or fail. */
+// BullMQ's dependencies define globals, which must exist before the first test.
+import 'bullmq';
+import type * as BullMQ from 'bullmq';
+import { expect } from 'chai';
+import { ConcordError } from '../../../protocol/errors.js';
+import { largeText } from '../../support/client/bullmq/large-values.js';
+import type { SimulatedCluster } from '../cluster.js';
+import { loadBullMQ } from '../features/bullmq-backend-loader.js';
+import { startCluster } from '../scenario-helpers.js';
+import { beforeTransfer, sleep } from './interference.js';
+
+const LARGE = largeText('a');
+const LOCK_MS = 1000;
+const OPTIONS = { connection: {}, lockDuration: LOCK_MS, stalledInterval: LOCK_MS };
+
+describe('chunked values in the BullMQ backend', () => {
+  let cluster: SimulatedCluster;
+  let bullmq: typeof BullMQ;
+  let queue: BullMQ.Queue;
+  let errors: string[];
+
+  beforeEach(async () => {
+    cluster = await startCluster({ segment_bytes: 4 << 20 });
+    bullmq = loadBullMQ(cluster, await cluster.result(cluster.client('a')));
+    queue = new bullmq.Queue('media', OPTIONS);
+    errors = [];
+  });
+
+  const add = (jobId: string, data: unknown, options?: BullMQ.JobsOptions) =>
+    cluster.result(queue.add(jobId, data, { jobId, ...options }));
+  const work = (processor: BullMQ.Processor, concurrency = 1) =>
+    new bullmq.Worker('media', processor, { ...OPTIONS, concurrency }).on('error', ({ message }) =>
+      errors.push(message),
+    );
+  const delayTransfer = () => beforeTransfer(() => sleep(cluster, 3 * LOCK_MS));
+
+  it('keeps the locks of all fetched jobs during a slow download and a slow upload', async () => {
+    await add('a', LARGE);
+    await add('b', 1);
+    const started: string[] = [];
+    delayTransfer();
+    work(async ({ name, data }) => {
+      if (started.push(name) === 1) delayTransfer();
+      return data;
+    }, 2);
+    await cluster.advance(8 * LOCK_MS);
+    expect([started, errors, await cluster.result(queue.getCompletedCount())]).to.eql([['a', 'b'], [], 2]);
+  });
+
+  it('returns a job without an attempt if its worker closes during the download', async () => {
+    const job = await add('a', LARGE);
+    delayTransfer();
+    const worker = work(async () => {});
+    await cluster.advance(LOCK_MS);
+    await cluster.result(worker.close());
+    expect([await cluster.result(job.getState()), errors]).to.eql(['waiting', []]);
+    expect((await cluster.result(queue.getJob('a')))?.attemptsStarted).to.equal(0);
+  });
+
+  it('gives the processor the new data of a job that changes during its download', async () => {
+    const job = await add('a', LARGE);
+    beforeTransfer(() => job.updateData('new'));
+    work(async ({ data }) => data.slice(0, 3));
+    await cluster.advance(LOCK_MS);
+    expect((await cluster.result(queue.getJob('a')))?.returnvalue).to.equal('new');
+  });
+
+  it('fails a job on an older cluster only if its large result would be stored', async () => {
+    const removed = await add('a', 1, { removeOnComplete: true });
+    await add('b', 1);
+    work(async () => {
+      beforeTransfer(() => Promise.reject(new ConcordError('UNKNOWN_COMMAND')));
+      return LARGE;
+    });
+    await cluster.advance(LOCK_MS);
+    expect(await cluster.result(removed.getState())).to.equal('unknown');
+    expect((await cluster.result(queue.getJob('b')))?.failedReason).to.include('needs Concord 0.8.0 on all nodes');
+  });
+
+  it('fails waitUntilFinished() if the result is gone before its download', async () => {
+    const events = new bullmq.QueueEvents('media', OPTIONS).on('error', ({ message }) => errors.push(message));
+    await cluster.result(events.waitUntilReady());
+    const waiting = (await add('a', 1, { removeOnComplete: true })).waitUntilFinished(events).catch(String);
+    await cluster.advance(100);
+    const gone = new ConcordError('NOT_FOUND', '', { details: { download: '' } });
+    beforeTransfer(async () => beforeTransfer(() => Promise.reject(gone)));
+    work(async () => LARGE);
+    expect(await cluster.result(waiting)).to.include('its large return value was removed');
+    expect(errors).to.have.length(1);
+  });
+});
