@@ -64,6 +64,7 @@ import { WATCH_MUTATIONS } from './definitions/watches.js';
 import { WEB_CACHE_MUTATIONS } from './definitions/web-cache.js';
 import { WORKER_HANDLE_MUTATIONS } from './definitions/worker-handle.js';
 import type { Mutation } from './mutation.js';
+import { CHUNKED_TRANSFER_MUTATIONS } from './definitions/chunked-transfers.js';
 
 export const MUTATIONS: readonly Mutation[] = [
   ...ELECTION_MUTATIONS,
@@ -101,6 +102,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...KEYED_JOB_MUTATIONS,
   ...STEP_MUTATIONS,
   ...BULLMQ_MUTATIONS,
+  ...CHUNKED_TRANSFER_MUTATIONS,
   ...FILE_MUTATIONS,
   ...HEALTH_MUTATIONS,
   ...OVERLOAD_MUTATIONS,

@@ -142,6 +142,10 @@ export class Delivery<Job> implements Message<Job> {
     return this.#reference !== undefined;
   }
 
+  get downloadBytes(): number {
+    return parseReference(this.#reference)?.size ?? 0;
+  }
+
   /** Downloads a chunked body, or the body that has replaced it. If the job is gone, the message becomes `lost`. */
   async loadBody(options: CallOptions): Promise<void> {
     if (this.#reference === undefined) return;

@@ -134,6 +134,18 @@ describe('chunked values in the client library', () => {
       await expectNoChunks();
     });
 
+  it('gives each concurrent dequeue() a message, even if a job has only one attempt', async () => {
+    await cluster.result(jobs.settings({ max_deliver: 1 }));
+    const waiting = jobs.dequeue({ wait_ms: 5000 });
+    await cluster.advance(100);
+    await cluster.result(jobs.produce(OTHER));
+    expect(nameOf((await cluster.result(waiting))?.body)).to.equal('OTHER');
+    await cluster.result(jobs.produceMany([LARGE, 1, RESULT]));
+    const messages = await cluster.result(Promise.all([jobs.dequeue(), jobs.dequeue(), jobs.dequeue()]));
+    expect(messages.map((message) => nameOf(message?.body))).to.eql(['LARGE', 1, 'RESULT']);
+    expect(await cluster.result(jobs.get(1))).to.include({ state: 'completed', failures: 0 });
+  });
+
   it('gives the handler the new body of a job that changes during its download', async () => {
     const { id } = await cluster.result(jobs.produce(LARGE));
     beforeTransfer(() => jobs.update(id, { body: OTHER }));

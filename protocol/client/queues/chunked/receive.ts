@@ -4,13 +4,22 @@ import type { CallOptions } from '../../session/types.js';
 import { Delivery, type QueueContext } from '../delivery.js';
 import type { Message } from '../types.js';
 
+/** One `consume()` returns its further messages to the queue once their chunked bodies exceed this size. */
+const CONSUMED_BYTES_MAX = 64 << 20;
+
 /** Leaves out the messages that were removed meanwhile. If a download fails, all messages return to their queue. */
 export async function loadBodies<Job>(
   context: QueueContext,
-  messages: Delivery<Job>[],
+  received: Delivery<Job>[],
   visibility_ms: number,
   options: CallOptions,
 ): Promise<Delivery<Job>[]> {
+  let bytes = 0;
+  const messages = received.filter(({ downloadBytes }) => {
+    bytes += downloadBytes;
+    return bytes <= CONSUMED_BYTES_MAX;
+  });
+  if (messages.length < received.length) void Delivery.returnUnstarted(context, received.slice(messages.length));
   const loading = (async () => {
     for (const message of messages) await message.loadBody(options);
   })();
