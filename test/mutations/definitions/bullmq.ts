@@ -23,6 +23,56 @@ export const BULLMQ_MUTATIONS: readonly Mutation[] = [
     caughtBy: { file: COMMANDS_TEST, title: 'refuses the delivery and the token of a worker whose job has stalled' },
   },
   {
+    name: 'bullmq-manual-job-ends-with-session',
+    description: 'A manually fetched job runs again when the fetching process exits, although its lock is valid.',
+    source: SOURCE,
+    edits: [
+      {
+        file: 'node/services/queues/bullmq/attempts.ts',
+        before: 'if (at.rulesVersion < RULES_V8) return;',
+        after: 'if (at.rulesVersion > 0) return;',
+      },
+    ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/bullmq-manual-jobs.test.ts',
+      title: "outlives its session, unlike a processor's job",
+    },
+  },
+  {
+    name: 'bullmq-removed-manual-job-blocks',
+    description:
+      'A manually fetched job that was removed blocks its unique key for 30 days after its lock has expired.',
+    source: SOURCE,
+    edits: [
+      {
+        file: 'node/services/queues/lifecycle/message-lifecycle.ts',
+        before: 'hasMargin ? due - LOCK_MARGIN_MS : due',
+        after: 'due',
+      },
+    ],
+    caughtBy: {
+      file: 'test/differential/bullmq-mix.ci.test.ts',
+      title:
+        'matches a replica that only replays the log, keeps positions and open flows consistent, and leaks no rows',
+    },
+  },
+  {
+    name: 'bullmq-ping-skips-quorum',
+    description: 'A readiness probe passes although the cluster has just lost its quorum.',
+    source: SOURCE,
+    edits: [
+      {
+        file: 'protocol/client/adapters/bullmq/redis/probe-client.ts',
+        before: 'await cluster.ping({ timeout_ms: PROBE_TIMEOUT_MS });',
+        after: '',
+      },
+    ],
+    caughtBy: {
+      file: 'test/simulation/bullmq-raw-access.ci.test.ts',
+      title: 'fails the probe without a quorum, and emits the changes',
+    },
+  },
+  {
     name: 'bullmq-limiter-forgets-window',
     description: "A fetch replaces the count of the limiter's window, so that the window admits too many jobs.",
     source: SOURCE,

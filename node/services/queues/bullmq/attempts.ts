@@ -6,7 +6,7 @@ import type { BullMQSettlement, FetchFields, SettlementFields } from '../../../.
 import { BULLMQ_SERVICE, type REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import { bullMQKeyOf, countersOf, workerIdOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
-import { RULES_V7 } from '../../../engine/rules.js';
+import { RULES_V7, RULES_V8 } from '../../../engine/rules.js';
 import type { Command, Effects, Instant, Outcome, Position } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { MessageLocation } from '../../messages/backlog.js';
@@ -15,6 +15,7 @@ import { encodeResult } from '../commands/commands.js';
 import { releaseJob } from '../consumers/settlement.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { JobRowCodec } from '../core/job-table.js';
+import { NO_SESSION } from '../delivery/sessionless-deliveries.js';
 import { CONSUME_MODES } from '../delivery/unconfirmed-deliveries.js';
 import { WHOLE_QUEUE } from '../events/lifecycle-events.js';
 import { isSameJob } from '../flows/open-flows.js';
@@ -117,12 +118,13 @@ export class Attempts {
     // A waiter stores neither a limiter nor a token, so its worker fetches the job with its next command.
     const mode = wait_ms > 0 && (limiter ?? token) !== undefined ? CONSUME_MODES.notify : CONSUME_MODES.work;
     const messages_max = Math.min(most, allowed, bullmq_jobs_per_command_max.value);
-    const visibility_ms = visibilityOfLock(lock_ms || this.#lifecycle.settings.get(queue).visibility_ms);
+    const duration_ms = lock_ms || this.#lifecycle.settings.get(queue).visibility_ms;
+    const visibility_ms = visibilityOfLock(duration_ms);
     const outcome = consumers.consume(queue, { mode, messages_max, visibility_ms }, wait_ms, command, at, effects);
     if ((limiter ?? token ?? worker) === undefined) return outcome;
     let started = 0;
     for (const [id, delivery] of consumers.receiptsOf(command)) {
-      if (token !== undefined) this.#tokens.put(queue, id, { delivery, token });
+      if (token !== undefined) this.#lockWithToken([queue, id], delivery, token, duration_ms, at);
       if (worker !== undefined) this.#jobs.save(queue, id, { processedBy: worker }, at);
       if (flows.open.failedChildOf([queue, id]) === undefined) started++;
     }
@@ -135,6 +137,17 @@ export class Attempts {
         options.limiter && Math.max(1, options.limiter[0]),
       );
     return outcome;
+  }
+
+  /**
+   * The application can hand a manually fetched job to another process and exit, even before its confirmation commits.
+   * The job therefore belongs to its token from the fetch on, and only the end of its lock makes it stall.
+   */
+  #lockWithToken([queue, id]: JobKey, delivery: number, token: string, lock_ms: number, at: Instant): void {
+    this.#tokens.put(queue, id, { delivery, token });
+    if (at.rulesVersion < RULES_V8) return;
+    this.#lifecycle.sessionless.setVisibility(queue, id, delivery, lock_ms);
+    this.#lifecycle.extendDelivery(queue, this.#locate(queue, id), NO_SESSION, at.time + visibilityOfLock(lock_ms));
   }
 
   /** BullMQ emits no `drained` if the worker's fetch finds a pause, a delayed job or the rate limit. */
