@@ -139,6 +139,11 @@ export class Client implements Cluster {
     return this.#connection.isUploading;
   }
 
+  /** Lets small commands overtake uploads. Used by the HTTP gateway, and not part of the public `Cluster`. */
+  allowOvertakingUploads(): void {
+    this.#connection.waitsForUploads = false;
+  }
+
   groupOf(queue = DEFAULT_QUEUE): string {
     return this.#queues.targetOf(queue).group;
   }

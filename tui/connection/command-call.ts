@@ -9,7 +9,7 @@ import { withTimeout } from '../platform/control-flow.js';
 import type { Supervisor } from '../supervisor/types.js';
 import { type CommandPlace, DEFAULT_PLACE, type Text } from '../syntax/advice.js';
 import { findClosestName } from '../syntax/closest-name.js';
-import { WAIT_MS_MAX } from '../syntax/limits.js';
+import { uploadTimeOf, WAIT_MS_MAX } from '../syntax/limits.js';
 import { compareNames } from '../syntax/names.js';
 import { waitForBootstrap } from './bootstrap-wait.js';
 import { CONNECTION_WAIT_MS, waitForConnection } from './connection-wait.js';
@@ -128,7 +128,7 @@ export async function runWithReceipt<T>(
 export interface CommonCommandFields {
   readonly node: string | null;
   readonly line: string;
-  readonly flags: { readonly timeout?: number; readonly json?: true; readonly fence?: Fence };
+  readonly flags: { readonly timeout?: number; readonly json?: true; readonly raw?: true; readonly fence?: Fence };
 }
 
 export class CommandCall {
@@ -146,6 +146,8 @@ export class CommandCall {
   traceReport: TraceReport | undefined;
   /** Warnings that the reply has if the command succeeds. */
   readonly notes = new Set<string>();
+  /** The size of the job data that the command sends, which extends its default timeout. */
+  uploadBytes = 0;
   #lastProgressText = '';
 
   constructor(
@@ -169,7 +171,12 @@ export class CommandCall {
   }
 
   get timeout_ms(): number {
-    return this.explicit_timeout_ms ?? this.#context.options.timeout_ms;
+    return this.explicit_timeout_ms ?? this.#context.options.timeout_ms + uploadTimeOf(this.uploadBytes);
+  }
+
+  /** True with `--raw`, which prints nothing but values. */
+  get isRaw(): boolean {
+    return this.#command.flags.raw === true;
   }
 
   get place(): CommandPlace {

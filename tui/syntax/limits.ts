@@ -16,4 +16,7 @@ export const WAIT_MS_MAX = 2 ** 31 - 1;
 
 export const LINE_BYTES_MAX = 1 << 20;
 
+/** The time that a default timeout gains for the upload of large job data: 1 s per whole MB. */
+export const uploadTimeOf = (bytes: number) => 1000 * Math.floor(bytes / 1_000_000);
+
 export const SEMAPHORE_PERMITS_MAX = 2 ** 32 - 1;

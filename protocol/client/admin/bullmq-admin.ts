@@ -1,4 +1,5 @@
 /** Lets the CLI, the browser and Bull Board administer a BullMQ queue with the methods of a native queue. */
+
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { decodeResult } from '../../schema/job-results.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
@@ -12,8 +13,10 @@ import {
 } from '../../schema/services/bullmq.js';
 import { bullMQKeyOf, type StoredScheduler } from '../../schema/services/bullmq-format.js';
 import type { JobState } from '../../schema/services/job-admin.js';
+import type { RemoteJobAdmin } from '../queues/job-admin.js';
 import { missingJobError } from '../queues/job-references.js';
 import { rethrowWithCount } from '../queues/queue-admin.js';
+import type { JobPart } from '../queues/queue-inspector.js';
 import { throwInvalid } from '../session/arguments.js';
 import type { CallOptions, Cluster, JobChange, JobChangeOptions, JobInfo, Queue, Schedule } from '../types.js';
 import {
@@ -30,6 +33,7 @@ import { isBullMQQueue, unlessCode } from './bullmq-detection.js';
 
 /** The methods that a native queue and `BullMQAdmin` have in common. */
 export type AdministeredQueue = Omit<BullMQAdmin, 'schedulersAfter'>;
+type NativeQueue = Queue & Pick<RemoteJobAdmin<unknown>, 'readJob'>;
 type ManageField = ArgumentOf<'bullmq.manage'>[1][number];
 
 const BULLMQ_STATES_BY_STATE: Readonly<Record<JobState, readonly BullMQJobState[]>> = {
@@ -48,25 +52,36 @@ export async function administerQueue(
   options?: CallOptions,
   onNote: (text: string) => void = () => {},
 ): Promise<AdministeredQueue> {
-  return (await isBullMQQueue(cluster, name, options)) ? new BullMQAdmin(cluster, name, onNote) : cluster.queue(name);
+  return (await isBullMQQueue(cluster, name, options))
+    ? new BullMQAdmin(cluster, name, onNote)
+    : (cluster.queue(name) as NativeQueue);
 }
 
 /** Nodes of 0.4.0 have no `bullmq.*` operations. There, each method uses the native call, or refuses if that is unsafe. */
 export class BullMQAdmin {
   readonly #cluster: Cluster;
   readonly #name: string;
-  readonly #native: Queue;
+  readonly #native: NativeQueue;
   readonly #onNote: (text: string) => void;
 
   constructor(cluster: Cluster, name: string, onNote: (text: string) => void) {
     this.#cluster = cluster;
     this.#name = name;
-    this.#native = cluster.queue(name);
+    this.#native = cluster.queue(name) as NativeQueue;
     this.#onNote = onNote;
   }
 
-  async get(id: number, options?: CallOptions): Promise<JobInfo | undefined> {
-    const job = await this.#native.get(id, options);
+  get(id: number, options?: CallOptions): Promise<JobInfo | undefined> {
+    return this.readJob(id, options, ['body', 'result']);
+  }
+
+  /** Like `get`, but downloads only the chunked values in `downloads`. */
+  async readJob(
+    id: number,
+    options: CallOptions | undefined,
+    downloads: readonly JobPart[],
+  ): Promise<JobInfo | undefined> {
+    const job = await this.#native.readJob(id, options, downloads);
     if (job?.state !== 'completed' || job.resultError === undefined) return job && decodeBullMQJob(job);
     // The native read omits a result of more than 64 KiB.
     const read = this.#cluster.read('bullmq.job', [id, ['result']], { ...options, queue: this.#name });
@@ -100,13 +115,13 @@ export class BullMQAdmin {
     const from = completed && state === 'completed' ? state : 'failed';
     if ((await this.#change(id, 'retry', { state: from, front }, options)) === undefined)
       return await this.#native.retry(id, { ...options, completed });
-    return 'children' in attributes && (await this.get(id, options))?.state === 'blocked' ? 'blocked' : 'ready';
+    return 'children' in attributes && (await this.readJob(id, options, []))?.state === 'blocked' ? 'blocked' : 'ready';
   }
 
   /** BullMQ has no such call, so the failed jobs are retried one at a time, children first. */
   async retryFlow(id: number, options: CallOptions = {}): Promise<number> {
     const parent = (await this.#require(id, options)).attributes['parent'] as { queue: string; id: number } | undefined;
-    if (parent && (await this.#adminOf(parent.queue).get(parent.id, options)))
+    if (parent && (await this.#adminOf(parent.queue).readJob(parent.id, options, [])))
       return await this.#adminOf(parent.queue).retryFlow(parent.id, options);
     return await this.#retryTree(id, options);
   }
@@ -125,7 +140,11 @@ export class BullMQAdmin {
     // The native call explains the option `completed`.
     if (job.state === 'completed' && !completed) return await this.#native.cancel(id, options);
     const removed = await this.#change(id, 'remove', {}, options);
-    if (removed === 0) throw this.#refusal(job, 'a BullMQ worker has locked it: wait for its end, or stop the worker');
+    if (removed === 0)
+      throw this.#refusal(
+        job,
+        'a BullMQ worker has locked it: wait for its end, or stop the worker and wait until the job has stalled',
+      );
     if (removed !== undefined) return job.state;
     if (SCHEDULER_ATTRIBUTE in job.attributes && job.deliveries === 0) throw this.#schedulerRefusal(job);
     return await this.#native.cancel(id, { ...options, completed });
@@ -195,7 +214,8 @@ export class BullMQAdmin {
   async *schedulersAfter(after: string, options: CallOptions): AsyncGenerator<[key: string, scheduler: Schedule]> {
     for (const key of (await this.#keysFrom(this.#schedulerKey(), options, after)) ?? []) {
       const stored = await this.#cluster.cache().get<StoredScheduler>(key, options);
-      if (stored) yield [key, decodeScheduler(stored, await this.#native.get({ key: nextJobIdOf(stored) }, options))];
+      if (stored)
+        yield [key, decodeScheduler(stored, await this.#native.readJob({ key: nextJobIdOf(stored) }, options, []))];
     }
   }
 
@@ -212,7 +232,7 @@ export class BullMQAdmin {
   }
 
   async #retryTree(id: number, options: CallOptions): Promise<number> {
-    const job = await this.get(id, options);
+    const job = await this.readJob(id, options, []);
     let count = 0;
     for (const child of job?.attributes['children'] ? await this.#native.children(id, options) : [])
       if (child.state !== 'completed' && child.state !== 'removed')
@@ -238,7 +258,7 @@ export class BullMQAdmin {
   }
 
   async #require(id: number, options: CallOptions): Promise<JobInfo> {
-    const job = await this.get(id, options);
+    const job = await this.readJob(id, options, []);
     if (job === undefined) throw missingJobError(this.#name, id);
     return job;
   }

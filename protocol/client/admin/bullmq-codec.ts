@@ -63,7 +63,7 @@ export function decodeBullMQJob<Job extends JobInfo>(job: Job): Job {
   return {
     ...job,
     name: name ? String(name) : job.name,
-    body: decodeData(job.body),
+    body: 'body_bytes' in attributes ? undefined : decodeData(job.body),
     failures: Number(attemptsMade),
     error: job.state === 'dead' ? (job.error ?? savedError) : (savedError ?? job.error),
     progress: decodeJson(progress) ?? job.progress,

@@ -83,6 +83,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly iterationEnd: IterationEnd;
   readonly compatibility: Compatibility = new Compatibility(this);
   readonly downloads: Downloads = new Downloads(this);
+  /** If false, a command without chunked values can overtake an earlier command that has some. */
+  waitsForUploads = true;
   readonly #uploads: Uploads = new Uploads(this);
   readonly #laneByGroup = new Map<string, Lane>();
   readonly #services: ClientService[] = [];
@@ -185,7 +187,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         toResult,
         tracer: resolved.tracer,
       };
-      if (!isWhole || this.#uploads.mustWait(spec))
+      if (!isWhole || (this.waitsForUploads && this.#uploads.mustWait(spec)))
         return this.#uploads.submit({
           group: destination.group,
           spec,

@@ -1,14 +1,17 @@
 /** Reads a local file for use as a message body, or as the JSON argument of a command. */
 import { open } from 'node:fs/promises';
 import { ConcordError } from '../../../protocol/errors.js';
-import { LIMITS } from '../../../protocol/limits.js';
 import { describeSystemError } from '../../../protocol/platform/system-error.js';
+import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/job-chunks.js';
 import { decodeTextFile, TextDecodingError } from '../../../protocol/util/text-decoding.js';
+import type { CommandCall } from '../../connection/command-call.js';
 import { parseJson } from '../../syntax/json.js';
 
+const BYTES_MAX = JOB_CHUNK_SERVICE.limits.chunked_value_bytes_max.value;
+
 /** Reads at most one byte more than the message body limit. @throws ConcordError INVALID, TOO_BIG */
-export async function readBodyFile(path: string): Promise<Buffer> {
-  const buffer = Buffer.alloc(LIMITS.body_bytes_max + 1);
+export async function readBodyFile(path: string, call?: CommandCall): Promise<Buffer> {
+  const buffer = Buffer.alloc(BYTES_MAX + 1);
   let length = 0;
   try {
     await using file = await open(path);
@@ -18,13 +21,18 @@ export async function readBodyFile(path: string): Promise<Buffer> {
   } catch (error) {
     throw new ConcordError('INVALID', `${path} cannot be read: ${describeSystemError(error)}`);
   }
-  if (length === buffer.length) throw bodyTooBigError(`${path} is larger`);
+  if (length === buffer.length)
+    throw new ConcordError(
+      'TOO_BIG',
+      `${path} exceeds ${BYTES_MAX >> 20} MiB: store it with \`put\`, and pass its path`,
+    );
+  if (call !== undefined) call.uploadBytes = length;
   return buffer.subarray(0, length);
 }
 
 /** Decodes a file as a batch file, and parses it as a JSON argument. @throws ConcordError INVALID, TOO_BIG */
-export async function readJsonFile(path: string): Promise<unknown> {
-  const bytes = await readBodyFile(path);
+export async function readJsonFile(path: string, call?: CommandCall): Promise<unknown> {
+  const bytes = await readBodyFile(path, call);
   let text = '';
   try {
     text = decodeTextFile(bytes);
@@ -36,8 +44,4 @@ export async function readJsonFile(path: string): Promise<unknown> {
     const column = (lines.at(-1) ?? '').length + 1;
     throw new ConcordError('INVALID', `${path}, line ${lines.length}, column ${column}: ${error.message}`);
   }
-}
-
-export function bodyTooBigError(detail: string): ConcordError {
-  return new ConcordError('TOO_BIG', `a message body is limited to ${LIMITS.body_bytes_max} bytes: ${detail}`);
 }

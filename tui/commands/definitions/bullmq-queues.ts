@@ -1,7 +1,9 @@
 /** What the queue commands need in order to follow BullMQ's rules on BullMQ's queues. */
+
 import { type AdministeredQueue, administerQueue } from '../../../protocol/client/admin/bullmq-admin.js';
 import { decodeJson, invertPriority } from '../../../protocol/client/admin/bullmq-codec.js';
 import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
+import type { JobPart } from '../../../protocol/client/queues/queue-inspector.js';
 import type { JobInfo, QueueSettings } from '../../../protocol/client/types.js';
 
 import type { CommandCall } from '../../connection/command-call.js';
@@ -59,12 +61,15 @@ export async function readListedJobs(
   queue: string,
   listed: readonly Pick<JobInfo, 'id' | 'state'>[],
   call: CommandCall,
+  downloads: readonly JobPart[] = [],
 ) {
   const handle = await openQueue(queue, call);
   const jobs: (JobInfo | undefined)[] = [];
   while (jobs.length < listed.length) {
     const batch = listed.slice(jobs.length, jobs.length + CONCURRENT_READS);
-    jobs.push(...(await Promise.all(batch.map(({ id }) => handle.get(id, call.callOptions(call.node))))));
+    jobs.push(
+      ...(await Promise.all(batch.map(({ id }) => handle.readJob(id, call.callOptions(call.node), downloads)))),
+    );
   }
   return jobs.map((job, i) => (job?.state === listed[i]?.state ? job : undefined));
 }

@@ -5,11 +5,14 @@ import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js
 import type { FlowJob, FlowResult } from '../../../protocol/client/types.js';
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { parseReference } from '../../../protocol/schema/chunked-values.js';
 import { decodeResult } from '../../../protocol/schema/job-results.js';
+import { CHILD_ROW } from '../../../protocol/schema/services/flows.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { pluralize } from '../../format/format.js';
 import { readJsonFile } from './body-file.js';
 import { FLOW_ADVICE, findResultDecoder, warnOfBullMQ } from './bullmq-queues.js';
+import { sizeColumn, sizeHelp } from './chunked-values.js';
 import { defineCommand } from './define-command.js';
 import { findJobId, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS } from './job-selection.js';
 import { omitUsualColumns } from './screen-columns.js';
@@ -47,7 +50,7 @@ export const FLOW_COMMANDS = {
       if (flow === undefined && file === undefined)
         throw new ConcordError('USAGE', 'missing the flow: pass it as JSON, or name a JSON file with --file');
       // The library validates the flow.
-      const root = (file === undefined ? flow : await readJsonFile(file)) as FlowJob;
+      const root = (file === undefined ? flow : await readJsonFile(file, call)) as FlowJob;
       await warnOfBullMQ(listFlowQueues(root), FLOW_ADVICE, call);
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) => cluster.flow(root, options));
       return toOutcome(toFlowRows(entry, null));
@@ -67,8 +70,7 @@ export const FLOW_COMMANDS = {
     effect: 'reads',
     returns: '[{queue, id, state, result, error}]',
     help: 'list the children of a job of a flow, with their results',
-    details:
-      'Works while the queue has or retains the parent job.\n`state`: completed, dead, removed (also if purged or expired), or the state of an unfinished child.\n`error`: the reason of a dead child, or why the result of a completed child was not stored; otherwise null.',
+    details: `Works while the queue has or retains the parent job.\n\`state\`: completed, dead, removed (also if purged or expired), or the state of an unfinished child.\n\`error\`: the reason of a dead child, or why the result of a completed child was not stored; otherwise null.${sizeHelp('result')}`,
     examples: ['children "ship{shop}" 1'],
     format: 'rows',
     async run({ arguments: { queue, id: givenId }, flags }, call) {
@@ -77,11 +79,15 @@ export const FLOW_COMMANDS = {
         collectChildren(queue, id, RemoteQueueAdmin.inspectorOf(cluster.queue(queue)).childPages(id, options)),
       );
       const decode = await findResultDecoder(queue, call);
+      const children = entry.map(CHILD_ROW.toFields);
+      const sizes = children.map(({ result }) => parseReference(result)?.size);
+      const sizeOf = sizeColumn('result', sizes, call);
       return toOutcome(
-        entry.map(([queue, id, state, bytes, error]) => {
+        children.map(({ queue, id, state, result: stored, error }, i) => {
+          const bytes = sizes[i] === undefined ? stored : null;
           const { resultError } = decodeResult(bytes);
           const result = bytes === null || resultError !== undefined ? null : decode(decodePlainBody(bytes));
-          return { queue, id, state, result, error: resultError ?? (error || null) };
+          return { queue, id, state, result, error: resultError ?? (error || null), ...sizeOf(i) };
         }),
       );
     },

@@ -1,6 +1,10 @@
 /** CLI commands that show and change one job by its ID or key, and list completed jobs. */
+
 import type { AdministeredQueue } from '../../../protocol/client/admin/bullmq-admin.js';
 import { decodeBullMQJob } from '../../../protocol/client/admin/bullmq-codec.js';
+import { parseListingOptions } from '../../../protocol/client/queues/arguments.js';
+import { cursorAfter, decodeJob } from '../../../protocol/client/queues/job-admin.js';
+import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import type { JobChangeOptions, JobInfo } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { runWithReceipt } from '../../connection/command-call.js';
@@ -8,6 +12,7 @@ import { formatDuration, pluralize } from '../../format/format.js';
 import { AdviceError, advice, suggest } from '../../syntax/advice.js';
 import { escapeHidden, formatValue } from '../../syntax/format-value.js';
 import { isBullMQ, openQueue, readListedJobs } from './bullmq-queues.js';
+import { noteOmitted, sizeColumn, sizeHelp } from './chunked-values.js';
 import { defineCommand } from './define-command.js';
 import { explainRetention } from './job-events.js';
 import { findJobId, identityColumns, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS, LISTING_FLAGS } from './job-selection.js';
@@ -113,7 +118,9 @@ export const JOB_COMMANDS = {
         const changeOptions = { ...options, ...(flags.completed && { completed: true }) };
         if (action !== undefined)
           return { queue, id, state: await changeJob(handle, id, action, delay ?? 0, changeOptions) };
-        const job = await handle.get(id, options);
+        // The screen would show only the start of a chunked value.
+        const job = await handle.readJob(id, options, call.view.display ? [] : ['body', 'result']);
+        if (job?.attributes['body_bytes'] ?? job?.attributes['result_bytes']) noteOmitted(call);
         if (job !== undefined) return toJobRow(queue, job);
         const message = `queue ${queue} has no job ${id}; completed jobs are retained only with the queue setting keep-completed or keep`;
         throw new ConcordError('NOT_FOUND', message, { details: { queue, id } });
@@ -154,38 +161,51 @@ export const JOB_COMMANDS = {
     effect: 'reads',
     returns: '[{id, body, result, failures, created, started, finished}]',
     help: 'list the completed jobs of a queue, newest first',
-    details:
-      'A queue retains completed jobs only after `queue <queue> set keep-completed=1000`, `keep-completed-for=1d` or `keep=1h`.\n`name`, `key`: added if a listed job has one.\n`failures`: how many attempts failed before the job completed.\n`created`, `started`, `finished`: when the job was produced, was last delivered, and completed, as ISO 8601 times.',
+    details: `A queue retains completed jobs only after \`queue <queue> set keep-completed=1000\`, \`keep-completed-for=1d\` or \`keep=1h\`.\n\`name\`, \`key\`: added if a listed job has one.\n\`failures\`: how many attempts failed before the job completed.\n\`created\`, \`started\`, \`finished\`: when the job was produced, was last delivered, and completed, as ISO 8601 times.${sizeHelp('body')}${sizeHelp('result')}`,
     examples: ['completed jobs', 'completed jobs 50 --after 17'],
     format: 'rows',
     async run({ arguments: { queue, n }, flags: { after, offset = 0, reverse = false, priority } }, call) {
-      const handle = (await call.cluster()).queue(queue);
-      if (after !== undefined && (await handle.get(after, call.callOptions(call.node)))?.state !== 'completed')
+      const inspector = RemoteQueueAdmin.inspectorOf((await call.cluster()).queue(queue));
+      const last = after === undefined ? undefined : await inspector.job(after, call.callOptions(call.node));
+      if (after !== undefined && (last && decodeJob(last))?.state !== 'completed')
         throw new ConcordError(
           'NOT_FOUND',
           `queue ${queue} retains no completed job ${after}: pass the last ID of the previous page to --after, or omit --after`,
         );
-      const { entry, toOutcome } = await runWithReceipt(call, (options) =>
-        explainRetention(
-          queue,
-          call,
-          handle.completed({
-            ...options,
-            n,
-            offset,
-            reverse,
-            ...(priority !== undefined && { priority }),
-            ...(after !== undefined && { after: { id: after } }),
-          }),
-        ),
+      const [selection] = parseListingOptions({ n, offset, reverse, ...(priority !== undefined && { priority }) });
+      const cursor = after === undefined ? undefined : cursorAfter({ id: after });
+      const downloads = call.isRaw ? (['result'] as const) : [];
+      const { entry: rows, toOutcome } = await runWithReceipt(call, (options) =>
+        explainRetention(queue, call, inspector.jobs({ ...selection, state: 'completed', cursor, downloads }, options)),
       );
-      const bullMQJobs = (await isBullMQ(queue, call)) ? await readListedJobs(queue, entry, call) : undefined;
+      const entry = rows.map(decodeJob);
+      const bullMQJobs = (await isBullMQ(queue, call))
+        ? await readListedJobs(queue, entry, call, downloads)
+        : undefined;
       const jobs = bullMQJobs ? entry.map((job, i) => bullMQJobs[i] ?? decodeBullMQJob(job)) : entry;
       const identityOf = identityColumns(jobs);
+      const columnOf = (part: 'body' | 'result') =>
+        sizeColumn(
+          part,
+          jobs.map(({ attributes }) => attributes[`${part}_bytes`]),
+          call,
+        );
+      const [bodySizeOf, resultSizeOf] = [columnOf('body'), columnOf('result')];
       return toOutcome(
-        jobs.map((job) => {
+        jobs.map((job, i) => {
           const { id, body, result, failures, created, started, finished } = toJobRow(queue, job);
-          return { id, body, result, failures, created, started, finished, ...identityOf(job) };
+          return {
+            id,
+            body,
+            result,
+            failures,
+            created,
+            started,
+            finished,
+            ...identityOf(job),
+            ...bodySizeOf(i),
+            ...resultSizeOf(i),
+          };
         }),
       );
     },

@@ -28,6 +28,7 @@ import type {
 import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { parseReference } from '../../../protocol/schema/chunked-values.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../protocol/schema/receipt.js';
 import type { AddressedJob } from '../../../protocol/schema/services/jobs.js';
@@ -50,6 +51,7 @@ import {
   WORKER_ADVICE,
   warnOfBullMQ,
 } from './bullmq-queues.js';
+import { loadRemovedBody, sizeColumn } from './chunked-values.js';
 import { JOB_FLAGS, type JobFlags, toJobOptions } from './job-flags.js';
 import { identityColumns } from './job-selection.js';
 import { describeProduced } from './produced-text.js';
@@ -90,6 +92,7 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
   const { n = 1, wait = 0, visibility = 0 } = flags;
   await warnOfBullMQ([queue], WORKER_ADVICE, call);
   const cluster = await call.cluster();
+  const bodyById = new Map<number, unknown>();
   const consuming = flags['auto-ack']
     ? cluster.command('queue.consume', [n, wait, visibility, true], {
         ...call.callOptions(call.node, wait),
@@ -101,10 +104,18 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
         cluster
           .queue(queue)
           .consume({ ...options, n, wait_ms: wait, visibility_ms: visibility, onError: call.onError }),
-      ).then(({ receipt }) => receipt);
+      ).then(({ receipt, value }) => {
+        for (const { id, body } of value) bodyById.set(id, body);
+        return receipt;
+      });
   const receipt = await call.withWaitNotice(`waiting for a message in ${queue}`, wait, consuming);
   if (receipt === undefined) throw new ConcordError('INTERNAL', 'the response to `consume` has no metadata');
-  const messages = receipt.value as ConsumeResponse;
+  const delivered = receipt.value as ConsumeResponse;
+  for (const [id, body] of delivered)
+    if (!parseReference(body)) bodyById.set(id, decodePlainBody(body));
+    else if (flags['auto-ack']) bodyById.set(id, await loadRemovedBody(queue, body, call));
+  // The library omits a message that was removed during its download.
+  const messages = delivered.filter(([id]) => bodyById.has(id));
   const propertyLists = messages.map((message) => JOB_DELIVERY.toFields(message).properties);
   const headers = propertyLists
     .map((properties) => decodeHeaders(properties))
@@ -114,9 +125,9 @@ export async function consumeMessages(queue: string, flags: ConsumeFlags, call: 
     (properties): Pick<QueuedMessage, 'name' | 'key'> => Object.fromEntries(properties),
   );
   const identityOf = identityColumns(identities);
-  const rows = messages.map(([id, body, delivery, failures], i) => ({
+  const rows = messages.map(JOB_DELIVERY.toFields).map(({ id, delivery, failures }, i) => ({
     id,
-    body: decodePlainBody(body),
+    body: bodyById.get(id),
     receipt: flags['auto-ack'] ? null : formatReceipt({ group: receipt.group, queue, id, delivery }),
     deliveries: delivery,
     failures,
@@ -219,21 +230,24 @@ export async function peekMessages(
   const [selection] = parseListingOptions(listing);
   const inspector = RemoteQueueAdmin.inspectorOf((await call.cluster()).queue(queue));
   const { entry, toOutcome } = await runWithReceipt(call, (options) =>
-    inspector.messages({ ...selection, state }, options),
+    inspector.messages({ ...selection, state, downloads: call.isRaw ? ['body'] : [] }, options),
   );
   const stacks = withStacks ? await inspector.stackTraces(entry, call.callOptions(call.node)) : [];
   const bullMQJobs = (await isBullMQ(queue, call)) ? await readListedJobs(queue, entry, call) : undefined;
   const identityOf = identityColumns(entry);
+  const sizes = entry.map(({ body }) => parseReference(body)?.size);
+  const sizeOf = sizeColumn('body', sizes, call);
   return toOutcome(
     entry.map((message, i) => {
       const { id, state, body, deliveries, failures, until_ms, reason } = message;
-      const [job, value] = [bullMQJobs?.[i], decodePlainBody(body)];
+      const [job, value] = [bullMQJobs?.[i], sizes[i] === undefined ? decodePlainBody(body) : null];
       return {
         ...{ id, state, body: bullMQJobs ? decodeData(value) : value, deliveries, failures: job?.failures ?? failures },
         until: state === 'delayed' || state === 'taken' ? until_ms : null,
         reason: job?.error?.reason || reason || null,
         ...(withStacks && { stack: stacks[i] || null }),
         ...identityOf(message),
+        ...sizeOf(i),
       };
     }),
   );

@@ -1,9 +1,6 @@
 /** CLI commands for queues and their messages. */
 
 import { extend, nack, reject } from '../../../protocol/client/queues/settlements.js';
-import { decodePlainBody } from '../../../protocol/encoding/body-value.js';
-import { encode } from '../../../protocol/encoding/codec.js';
-import { LIMITS } from '../../../protocol/limits.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
 import type { JobState } from '../../../protocol/schema/services/job-admin.js';
@@ -14,7 +11,8 @@ import { formatDuration, pluralize } from '../../format/format.js';
 import { advice, suggest } from '../../syntax/advice.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { formatList } from '../../syntax/names.js';
-import { bodyTooBigError, readBodyFile } from './body-file.js';
+import { readBodyFile } from './body-file.js';
+import { loadRemovedBody, sizeHelp } from './chunked-values.js';
 import { defineCommand } from './define-command.js';
 import { JOB_FLAGS, toJobOptions } from './job-flags.js';
 import { LISTING_FLAGS } from './job-selection.js';
@@ -81,7 +79,7 @@ export const QUEUE_COMMANDS = {
       'enqueue takes one value. To use a queue other than `default`: produce jobs 5. Quote a string that contains spaces: enqueue "hello world"',
     format: 'record',
     async run({ arguments: { x }, flags }, call) {
-      const body = await readBody(x, flags.file);
+      const body = flags.file === undefined ? x : await readBodyFile(flags.file, call);
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.queue().enqueue(body, options),
       );
@@ -114,7 +112,7 @@ export const QUEUE_COMMANDS = {
       const body = message === null ? undefined : TAKEN_MESSAGE.toFields(message).body;
       return body === undefined
         ? { ...outcomeOf(receipt, null), found: false }
-        : outcomeOf(receipt, decodePlainBody(body));
+        : outcomeOf(receipt, await loadRemovedBody(DEFAULT_QUEUE, body, call));
     },
     rawValues: (value) => [value],
     notFoundText: () => 'queue default is empty',
@@ -171,7 +169,8 @@ export const QUEUE_COMMANDS = {
     format: 'record',
     async run({ arguments: { queue, body }, flags }, call) {
       const job = toJobOptions(flags);
-      return await produceMessage(queue, await readBody(body, flags.file), job, flags.every ?? 0, call);
+      const value = flags.file === undefined ? body : await readBodyFile(flags.file, call);
+      return await produceMessage(queue, value, job, flags.every ?? 0, call);
     },
     successText: describeProduced,
   }),
@@ -340,8 +339,7 @@ export const QUEUE_COMMANDS = {
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason}]',
     help: 'list the messages in a queue without consuming them',
-    details:
-      'Messages are listed in delivery order, apart from the turns of partitions.\n`name`, `key`: added if a listed job has one.\n`until`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\n`reason`: the last error of the message, or the reason given to `reject`.',
+    details: `Messages are listed in delivery order, apart from the turns of partitions.\n\`name\`, \`key\`: added if a listed job has one.\n\`until\`: milliseconds until a delayed message is ready, or until the visibility timeout of a message in flight expires.\n\`deliveries\`, \`failures\`: how many times the message has been delivered, and how many times it has failed.\n\`reason\`: the last error of the message, or the reason given to \`reject\`.${sizeHelp('body')}`,
     examples: ['peek jobs', 'peek jobs 100', 'peek jobs delayed 5'],
     format: 'rows',
     run: ({ arguments: { queue, state, n }, flags }, call) =>
@@ -355,8 +353,7 @@ export const QUEUE_COMMANDS = {
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason, stack}]',
     help: "list the messages in a queue's dead-letter queue",
-    details:
-      'Dead letters failed too often or were rejected, and are not delivered. Retry them with `redrive`, retry one with `job <queue> <id> retry`, or delete one with `job <queue> <id> cancel`.\n`reason`, `stack`: the message and stack trace of the last error, or the reason given to `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.',
+    details: `Dead letters failed too often or were rejected, and are not delivered. Retry them with \`redrive\`, retry one with \`job <queue> <id> retry\`, or delete one with \`job <queue> <id> cancel\`.\n\`reason\`, \`stack\`: the message and stack trace of the last error, or the reason given to \`reject\`.\n\`deliveries\`, \`failures\`: how many times the message has been delivered, and how many times it has failed.${sizeHelp('body')}`,
     examples: ['dead jobs'],
     format: 'rows',
     run: ({ arguments: { queue, n }, flags }, call) => peekMessages(queue, { ...flags, n, state: 'dead' }, call, true),
@@ -515,11 +512,4 @@ export const QUEUE_COMMANDS = {
 
 function getBodies(messages: readonly { readonly body: unknown }[]): unknown[] {
   return messages.map(({ body }) => body);
-}
-
-async function readBody(value: unknown, path: string | undefined): Promise<unknown> {
-  const body = path === undefined ? value : await readBodyFile(path);
-  const { length } = encode(body);
-  if (length > LIMITS.body_bytes_max) throw bodyTooBigError(`this value has ${length} bytes`);
-  return body;
 }

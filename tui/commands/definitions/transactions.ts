@@ -8,7 +8,6 @@ import { withDecodedValue } from '../../../protocol/coherence/wire.js';
 import { isPlainObject } from '../../../protocol/encoding/codec.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { checkJobValueSize } from '../../../protocol/schema/job-results.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt, parseReceipt } from '../../../protocol/schema/receipt.js';
 import type { AddResult } from '../../../protocol/schema/services/jobs.js';
@@ -73,7 +72,7 @@ export const TRANSACTION_COMMANDS = {
     format: 'rows',
     async run({ arguments: { transaction }, flags: { file } }, call) {
       const { checks, writes, acks, jobs } = parseTransaction(
-        file === undefined ? transaction : await readJsonFile(file),
+        file === undefined ? transaction : await readJsonFile(file, call),
       );
       // The library acknowledges only its own message objects, but a receipt can come from another process.
       const deliveries = acks.map(
@@ -142,7 +141,7 @@ function parseAck(item: unknown): ReceiptAck {
   const receipt = typeof text === 'string' ? parseReceipt(text) : undefined;
   if (receipt === undefined)
     throwInvalid(`an ack needs a receipt from \`consume\`, such as "s7.jobs.1042.1", got ${describeValue(text)}`);
-  return { receipt, result: result === undefined ? null : checkJobValueSize('result', encodeValue(result)) };
+  return { receipt, result: result === undefined ? null : encodeValue(result) };
 }
 
 function isJsonObject(value: unknown): value is Record<string, unknown> {

@@ -4,6 +4,7 @@ import { administerQueue } from '../../../protocol/client/admin/bullmq-admin.js'
 import { decodeBullMQJob } from '../../../protocol/client/admin/bullmq-codec.js';
 import { isBullMQQueue, unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
+import type { JobPart } from '../../../protocol/client/queues/queue-inspector.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
 import { isUnknownCommand } from '../../../protocol/errors.js';
 import { CHILD_ROW } from '../../../protocol/schema/services/flows.js';
@@ -13,7 +14,7 @@ import { formatAge, formatCount } from '../../format/format.js';
 import { CELL_LENGTH_MAX, formatTable } from '../../format/table.js';
 import { formatValue } from '../../syntax/format-value.js';
 import type { ClusterRequest, Collection, JobFilter, ListItem, ListSummary, TextBlock } from './collection.js';
-import { describeJob, describeRemoval, JOB_ACTIONS, jobLink, stateText } from './job-details.js';
+import { chunkedSizeText, describeJob, describeRemoval, JOB_ACTIONS, jobLink, stateText } from './job-details.js';
 import { cursorOf, jobPages } from './job-pages.js';
 import { createClientLookup } from './optional-reads.js';
 import { BLOCK_LENGTH_MAX, cellText, textBlock, valueText } from './value-text.js';
@@ -53,7 +54,7 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
         yield jobs
           .map((job) => (isBullMQ ? decodeBullMQJob(job) : job))
           .filter((job) =>
-            request.matches(() => [job.id, job.name, job.key, bodyText(job.body), outcomeText(job)].join('\n')),
+            request.matches(() => [job.id, job.name, job.key, partText(job, 'body'), outcomeText(job)].join('\n')),
           )
           .map((job) => toItem(job, state));
     },
@@ -98,7 +99,7 @@ export function createJobCollection(queue: string, state: JobFilter): Collection
 }
 
 async function readJob({ cluster, options }: ClusterRequest, queue: string, id: string): Promise<JobInfo | undefined> {
-  return await (await administerQueue(cluster, queue, options)).get(Number(id), options);
+  return await (await administerQueue(cluster, queue, options)).readJob(Number(id), options, []);
 }
 
 async function summarizeQueue(
@@ -154,12 +155,12 @@ async function readChildren(
   return [textBlock(title, formatTable(rows, CELL_LENGTH_MAX))];
 }
 
-function bodyText(body: unknown): string {
-  return body === undefined ? '' : valueText(body);
+function partText(job: JobInfo, part: JobPart): string {
+  return chunkedSizeText(job, part) ?? (job[part] === undefined ? '' : valueText(job[part]));
 }
 
-function outcomeText({ state, result, error }: JobInfo): string {
-  return state === 'completed' ? bodyText(result) : (error?.reason ?? '');
+function outcomeText(job: JobInfo): string {
+  return job.state === 'completed' ? partText(job, 'result') : (job.error?.reason ?? '');
 }
 
 function timeText({ state, until_ms, finished_at, error }: JobInfo, filter: JobFilter): string {
@@ -169,7 +170,7 @@ function timeText({ state, until_ms, finished_at, error }: JobInfo, filter: JobF
 }
 
 function toItem(job: JobInfo, filter: JobFilter): ListItem {
-  const { id, state, name, key, body, failures, until_ms } = job;
+  const { id, state, name, key, failures, until_ms } = job;
   return {
     id: String(id),
     cursor: cursorOf(job),
@@ -181,7 +182,7 @@ function toItem(job: JobInfo, filter: JobFilter): ListItem {
       escapeHidden(key ?? ''),
       failures === 0 ? '' : String(failures),
       timeText(job, filter),
-      cellText(bodyText(body)),
+      cellText(partText(job, 'body')),
       { text: cellText(outcomeText(job)), tone: state === 'completed' ? 'plain' : 'bad' },
     ],
     actions: JOB_ACTIONS[state],

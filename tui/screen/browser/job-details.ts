@@ -2,12 +2,13 @@
 
 import { OPTIONS_ATTRIBUTE, SCHEDULER_ATTRIBUTE } from '../../../protocol/client/admin/bullmq-codec.js';
 import type { Diagnosis } from '../../../protocol/client/queues/diagnosis-types.js';
+import type { JobPart } from '../../../protocol/client/queues/queue-inspector.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
 import { LOCK_MARGIN_MS } from '../../../protocol/schema/services/bullmq.js';
 import type { JobState } from '../../../protocol/schema/services/job-admin.js';
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { escapeHidden } from '../../../protocol/util/printable.js';
-import { formatAge, formatCount } from '../../format/format.js';
+import { formatAge, formatCount, formatSize } from '../../format/format.js';
 import type { ItemAction, ItemDetails, Link, RemovalCheck, StyledText, TextBlock } from './collection.js';
 import { cellText, textBlock, valueBlock, valueText } from './value-text.js';
 
@@ -62,15 +63,29 @@ export function jobLink({ queue, id }: { readonly queue: string; readonly id: nu
   return { address: { collection: 'jobs', queue, state: 'all' }, id: String(id) };
 }
 
+/** Returns what the browser shows in place of a value that is stored in chunks, which it never downloads. */
+export function chunkedSizeText({ attributes }: JobInfo, part: JobPart): string | undefined {
+  const size = attributes[`${part}_bytes`];
+  return typeof size === 'number' ? `(${formatSize(size)}, not loaded)` : undefined;
+}
+
 /** `wall_ms` is the current time, in milliseconds since 1970. */
 export function describeJob(queue: string, job: JobInfo, wall_ms: number, context: JobContext): ItemDetails {
   const { state, error, until_ms } = job;
   const { diagnosis, client } = context;
-  const { parent, children, steps, saved_state, ...attributes } = job.attributes as FlowAttributes &
-    JobInfo['attributes'];
+  const {
+    parent,
+    children,
+    steps,
+    saved_state,
+    body_bytes: _body,
+    result_bytes: _result,
+    ...attributes
+  } = job.attributes as FlowAttributes & JobInfo['attributes'];
   const timeText = (date: Date | null | undefined) =>
     date ? `${date.toISOString().replace(/\.\d+/, '')} (${formatAge(wall_ms - date.getTime())} ago)` : '';
   const optionalBlock = (title: string, value: unknown) => (value === undefined ? [] : [valueBlock(title, value)]);
+  const omitted = (part: JobPart) => chunkedSizeText(job, part)?.concat(' In a shell, the command `job` prints it.');
   return {
     fields: [
       ['state', state === 'taken' ? 'taken (in flight)' : stateText(state)],
@@ -95,9 +110,9 @@ export function describeJob(queue: string, job: JobInfo, wall_ms: number, contex
     blocks: [
       ...(error === null ? [] : errorBlocks(error)),
       ...context.children,
-      job.body === undefined ? textBlock('Body', '(not retained)') : valueBlock('Body', job.body),
+      job.body === undefined ? textBlock('Body', omitted('body') ?? '(not retained)') : valueBlock('Body', job.body),
       ...optionalBlock('Progress', job.progress),
-      ...optionalBlock('Result', job.result),
+      ...optionalBlock('Result', omitted('result') ?? job.result),
       ...optionalBlock('Why the result was not stored', state === 'completed' ? job.resultError : undefined),
       ...optionalBlock('Completed steps', steps),
       ...optionalBlock('Saved state', saved_state),

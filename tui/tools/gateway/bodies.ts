@@ -33,12 +33,16 @@ export const bodyTooBig = (bytes_max: number) =>
 
 /** The body of one request. It counts towards `buffered_bytes_max` until `release`, because its value stays in memory. */
 export class RequestBody {
+  /** The bytes that have arrived. */
+  length = 0;
   readonly #request: IncomingMessage;
   readonly #caller: string;
   readonly #contentType: string;
+  readonly #bytes_max: number;
   #bytes = 0;
 
-  constructor(request: IncomingMessage, caller: string) {
+  constructor(request: IncomingMessage, caller: string, bytes_max: number = body_bytes_max) {
+    this.#bytes_max = bytes_max;
     this.#request = request;
     this.#caller = caller;
     this.#contentType = request.headers['content-type'] ?? '';
@@ -88,7 +92,8 @@ export class RequestBody {
       const onData = (chunk: Buffer) => {
         chunks.push(chunk);
         const error = this.#count(chunk.length);
-        if (this.#bytes > body_bytes_max) finish(bodyTooBig(body_bytes_max));
+        this.length += chunk.length;
+        if (this.length > this.#bytes_max) finish(bodyTooBig(this.#bytes_max));
         else if (error) finish(error);
       };
       const onTimeout = () =>

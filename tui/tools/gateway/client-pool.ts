@@ -94,6 +94,8 @@ export class ClientPool {
       void cluster.close();
       throw overloaded(clients_max, 'secrets with requests in flight');
     }
+    // Concurrent requests have no order, and the renewal of one caller must not wait for the upload of another.
+    cluster.allowOvertakingUploads();
     cluster.onConnectionChange(({ state, error }) => {
       const subject = secret ? `the client of user ${secret.split('@')[0]}` : 'the client';
       if (state !== 'closed') this.#log(`${subject} is ${state}${error ? `: ${error.message}` : ''}`);

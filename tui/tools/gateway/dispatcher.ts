@@ -7,6 +7,7 @@ import { pipeline } from 'node:stream/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { checkName } from '../../../protocol/client/session/arguments.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { uploadTimeOf } from '../../syntax/limits.js';
 import { redactPath } from './access-log.js';
 import { JSON_TYPE, RequestBody, stringify } from './bodies.js';
 import type { ClientPool, PooledClient } from './client-pool.js';
@@ -64,7 +65,7 @@ export class Dispatcher {
       if (!slots.hasRoom(caller, 1)) throw overloaded(slots.max, 'concurrent requests on this route');
       slots.add(caller, 1);
       client.requestCount++;
-      const body = new RequestBody(request.raw, caller);
+      const body = new RequestBody(request.raw, caller, route.body_bytes_max);
       let freeWaitSlot: (() => void) | undefined;
       try {
         const call = await parse(request, client, body);
@@ -102,13 +103,15 @@ export class Dispatcher {
       const { '*': rest = '', [parameter ?? '']: name = rest, id = '1' } = params as Record<string, string>;
       if (parameter === 'name') checkName('the name in the path', name);
       if (!/^[1-9]\d{0,14}$/.test(id)) throw badRequest('the id of a job must be a positive integer');
-      const { timeout_ms = this.#settings.timeout_ms, ...query } = parseQuery(queryText);
+      const { timeout_ms, ...query } = parseQuery(queryText);
       const fence = headers['concord-fence'] as string | undefined;
-      const options = fence === undefined ? { timeout_ms } : { timeout_ms, fence: parseFenceHeader(fence) };
+      const fenceOption = fence === undefined ? {} : { fence: parseFenceHeader(fence) };
       // The body of a request that has ended during its login would never arrive.
       if (request.socket.destroyed || this.isStopping) throw stopping();
       const signal = this.#signalOf(request.socket);
       const body = route.takes === 'file' ? {} : await readBody(requestBody);
+      const upload_ms = route.body_bytes_max === undefined ? 0 : uploadTimeOf(requestBody.length);
+      const options = { timeout_ms: timeout_ms ?? this.#settings.timeout_ms + upload_ms, ...fenceOption };
       return {
         cluster: client.cluster,
         client,

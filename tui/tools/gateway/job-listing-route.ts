@@ -11,7 +11,7 @@ import { JOB_STATES } from '../../../protocol/schema/services/job-admin.js';
 import { priority } from '../../../protocol/schema/services/queue-fields.js';
 import { describeJob, JOB } from './job-routes.js';
 import { AFTER, type Listing, NEXT, pageLength, readPage } from './pages.js';
-import { defineRoute, FENCE_HEADER, type RouteCall, toSchema } from './route.js';
+import { defineRoute, FENCE_HEADER, integer, type RouteCall, toSchema } from './route.js';
 
 const QUERY = z.object({
   state: z.enum(JOB_STATES).exactOptional().describe('Lists only jobs in this state. Default: all except `completed`.'),
@@ -21,10 +21,17 @@ const QUERY = z.object({
   n: pageLength('jobs', DEFAULT_LISTING_COUNT),
 });
 
+const omittedSize = (field: string) =>
+  integer(
+    `The size of a ${field} that is stored in chunks. \`${field}\` is then null: look up the job.`,
+  ).exactOptional();
+const SIZES = z.object({ body_bytes: omittedSize('body'), result_bytes: omittedSize('result') });
+const LISTED_JOB = JOB.extend(SIZES.shape);
+
 /** The cursor is a position, so the listing also continues if that job has ended or was removed. */
 const cursorOf = (job: JobInfo) => (job.state === 'completed' ? cursorAfter(job) : [job.priority, job.id]);
 
-async function* listJobs(call: RouteCall<z.infer<typeof QUERY>, unknown>): Listing<z.infer<typeof JOB>> {
+async function* listJobs(call: RouteCall<z.infer<typeof QUERY>, unknown>): Listing<z.infer<typeof LISTED_JOB>> {
   const { cluster, name, options } = call;
   const { after, n, reverse, ...filters } = call.query;
   const inspector = RemoteQueueAdmin.inspectorOf(cluster.queue(name));
@@ -38,7 +45,8 @@ async function* listJobs(call: RouteCall<z.infer<typeof QUERY>, unknown>): Listi
     for (const row of rows) {
       const job = decodeJob(row);
       cursor = cursorOf(job);
-      yield [cursor.join('.'), describeJob(isBullMQ ? await toBullMQJob(job, call) : job)];
+      const listed = isBullMQ ? await toBullMQJob(job, call) : job;
+      yield [cursor.join('.'), { ...describeJob(listed), ...SIZES.parse(listed.attributes) }];
     }
   }
 }
@@ -46,7 +54,7 @@ async function* listJobs(call: RouteCall<z.infer<typeof QUERY>, unknown>): Listi
 /** A listing omits a large result of BullMQ, which only a lookup returns. */
 async function toBullMQJob(job: JobInfo, { cluster, name, options }: RouteCall<unknown, unknown>): Promise<JobInfo> {
   if (job.state !== 'completed' || job.resultError === undefined) return decodeBullMQJob(job);
-  const whole = await (await administerQueue(cluster, name, options)).get(job.id, options);
+  const whole = await (await administerQueue(cluster, name, options)).readJob(job.id, options, []);
   return whole?.state === job.state ? whole : decodeBullMQJob(job);
 }
 
@@ -57,7 +65,7 @@ export const JOB_LISTING_ROUTE = defineRoute({
   summary: 'List jobs in delivery order, or completed jobs newest first',
   headers: FENCE_HEADER,
   query: QUERY.shape,
-  result: z.object({ jobs: z.array(JOB), next: NEXT }),
+  result: z.object({ jobs: z.array(LISTED_JOB), next: NEXT }),
   async run(call) {
     const [jobs, next] = await readPage(listJobs(call), call.query.n);
     return { jobs, next };

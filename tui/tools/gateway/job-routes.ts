@@ -12,14 +12,26 @@ import { PUBLIC_JOB_OPTIONS } from '../../../protocol/schema/services/job-option
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { delay } from '../../platform/control-flow.js';
 import { fromJson } from './bodies.js';
+import { runDownload } from './job-downloads.js';
+import { GATEWAY_LIMITS } from './limits.js';
 import { badRequest, HttpError } from './problems.js';
-import { defineRoute, FENCE_HEADER, integer, type RouteCall, runWait, toSchema, VALUE, WAIT_MS } from './route.js';
+import {
+  defineRoute,
+  FENCE_HEADER,
+  integer,
+  JOB_VALUE,
+  type RouteCall,
+  runWait,
+  toSchema,
+  VALUE,
+  WAIT_MS,
+} from './route.js';
 import { parseIdempotencyKey } from './validation.js';
 
 const RETENTION_POLL_MS = 500;
 
 const NEW_JOB = {
-  body: VALUE,
+  body: JOB_VALUE,
   ...Object.fromEntries(PUBLIC_JOB_OPTIONS.map(({ key, declared }) => [key, toSchema(declared).exactOptional()])),
 };
 const JOBS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
@@ -135,6 +147,7 @@ export const JOB_ROUTES = [
     summary: 'Add a job',
     headers: [...FENCE_HEADER, 'idempotency-key'],
     body: NEW_JOB,
+    body_bytes_max: GATEWAY_LIMITS.job_body_bytes_max,
     example: { body: { to: 'ada@example.com' }, keep_completed_ms: 3_600_000 },
     result: ADDED,
     async run(call) {
@@ -149,6 +162,7 @@ export const JOB_ROUTES = [
     summary: 'Add several jobs atomically',
     headers: [...FENCE_HEADER, 'idempotency-key'],
     body: { jobs: NEW_JOBS },
+    body_bytes_max: GATEWAY_LIMITS.job_body_bytes_max,
     example: { jobs: [{ body: 1 }, { body: 2, priority: 9 }] },
     result: z.object({ jobs: z.array(ADDED) }),
     async run(call) {
@@ -168,8 +182,13 @@ export const JOB_ROUTES = [
     summary: 'Look up a job that is unfinished, dead or retained',
     headers: FENCE_HEADER,
     result: JOB,
-    async run({ cluster, name, id, options }) {
-      const job = await (await administerQueue(cluster, name, options)).get(id, options);
+    async run(call) {
+      const { cluster, name, id, options, signal } = call;
+      const queue = await administerQueue(cluster, name, options);
+      const found = await queue.readJob(id, options, []);
+      const { body_bytes = 0, result_bytes = 0 } = found?.attributes ?? {};
+      const bytes = Number(body_bytes) + Number(result_bytes);
+      const job = bytes === 0 ? found : await runDownload(call, bytes, () => queue.get(id, { ...options, signal }));
       if (job === undefined) throw missingJobError(name, id);
       return describeJob(job);
     },

@@ -14,6 +14,10 @@ export const GATEWAY_LIMITS = {
   transfers_max: 64,
   /** Leaves room for the escapes and base64 of a value of 1 MB. */
   body_bytes_max: 4 << 20,
+  /** Of a request with jobs or a result. Escaping all non-ASCII characters can triple a value of 16 MiB. */
+  job_body_bytes_max: 50 << 20,
+  /** Requests that download chunked bodies. Further ones wait. */
+  job_downloads_max: 4,
   /** The bodies of all requests in flight, except those of files. */
   buffered_bytes_max: 128 << 20,
   /** The responses and watch events that callers have not read yet, except files. */

@@ -10,6 +10,7 @@ import type { Field, FieldValue } from '../../../protocol/encoding/fields.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { Param } from '../../../protocol/schema/primitives/params.js';
+import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/job-chunks.js';
 import type { PooledClient } from './client-pool.js';
 import { GATEWAY_LIMITS } from './limits.js';
 import type { ResponseBuffers } from './response-buffers.js';
@@ -76,6 +77,8 @@ export interface Route<
   readonly query?: Query;
   /** The fields of a JSON body. */
   readonly body?: Body;
+  /** Default: that of `GATEWAY_LIMITS`. */
+  readonly body_bytes_max?: number;
   readonly example?: object;
   /** A body without fields. A `value` becomes `body.value`, and the route reads a `file` from `request`. */
   readonly takes?: 'value' | 'file';
@@ -132,9 +135,12 @@ export const VALUE = z
   .describe(
     'Any JSON value. Bytes are `{"$bytes": "AP8="}` and a date is `{"$date": "2030-01-01T00:00:00.000Z"}`, in exactly these forms.',
   );
+export const JOB_VALUE = VALUE.describe(
+  `${VALUE.description} It can have ${JOB_CHUNK_SERVICE.limits.chunked_value_bytes_max.value >> 20} MiB.`,
+);
 export const COMMON_QUERY = {
   timeout_ms: integer(
-    "The timeout of the gateway's request to the cluster, without `wait_ms`. Default: `--timeout` (5,000).",
+    "The timeout of the gateway's request to the cluster, without `wait_ms`. Default: `--timeout` (5,000), plus 1,000 per MB of a job's body or result.",
     1,
     60_000,
   ).exactOptional(),

@@ -15,8 +15,9 @@ const MESSAGE_LENGTH_MAX = 200;
 /** An error for each of a million items would block the event loop for seconds. Zod's types lack this option. */
 const FIRST_ERROR_ONLY: object = { abortEarly: true };
 
-export function checkHeaders({ method, takes, headers: declared = [] }: Route, headers: IncomingHttpHeaders): void {
-  const bytes_max = takes === 'file' ? FILE_SERVICE.limits.file_bytes_max.value : GATEWAY_LIMITS.body_bytes_max;
+export function checkHeaders(route: Route, headers: IncomingHttpHeaders): void {
+  const { method, takes, headers: declared = [], body_bytes_max = GATEWAY_LIMITS.body_bytes_max } = route;
+  const bytes_max = takes === 'file' ? FILE_SERVICE.limits.file_bytes_max.value : body_bytes_max;
   if (Number(headers['content-length']) > bytes_max) throw bodyTooBig(bytes_max);
   if ((headers['content-encoding'] || 'identity').toLowerCase() !== 'identity')
     throw badRequest('the gateway does not decompress requests: send the body without Content-Encoding', 415);

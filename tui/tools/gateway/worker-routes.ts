@@ -20,10 +20,22 @@ import {
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { fromJson } from './bodies.js';
 import { confirmDeliveries } from './job-confirmation.js';
+import { fitResponse, loadBodies, runDownload } from './job-downloads.js';
 import { JOB_FIELDS, JOB_STATE } from './job-routes.js';
 import { type Jobs, receiptOf } from './job-waits.js';
+import { GATEWAY_LIMITS } from './limits.js';
 import { badRequest, HttpError } from './problems.js';
-import { defineRoute, FENCE_HEADER, integer, type RouteCall, runWait, schemaOf, VALUE, WAIT_MS } from './route.js';
+import {
+  defineRoute,
+  FENCE_HEADER,
+  integer,
+  JOB_VALUE,
+  type RouteCall,
+  runWait,
+  schemaOf,
+  VALUE,
+  WAIT_MS,
+} from './route.js';
 
 const { messages_per_command_max, reason_length_max } = QUEUE_SERVICE.limits;
 const RECEIPT = z.string().describe('Identifies one delivery of a job.');
@@ -54,9 +66,22 @@ async function takeJobs(call: ConsumeCall): Promise<Jobs> {
   const end_ms = performance.now() + body.wait_ms;
   for (let { wait_ms } = body; ; ) {
     const fetched = await runWait(call, wait_ms, (options) => client.jobWaits.take(queue, body.n, wait_ms, options));
-    const jobs = await confirmJobs(call, fetched);
+    const jobs = await deliverJobs(call, fetched);
     wait_ms = Math.floor(end_ms - performance.now());
     if (jobs.length > 0 || fetched.length === 0 || wait_ms <= 0) return jobs;
+  }
+}
+
+/** The download precedes the confirmation, so that it uses none of the worker's visibility timeout. */
+async function deliverJobs(call: ConsumeCall, fetched: Jobs): Promise<Jobs> {
+  const { count, bytes } = fitResponse(fetched);
+  const jobs = fetched.slice(0, count);
+  if (count < fetched.length) call.client.jobWaits.giveBack(call.name, fetched.slice(count));
+  try {
+    return await runDownload(call, bytes, async () => await confirmJobs(call, await loadBodies(call, jobs)));
+  } catch (error) {
+    call.client.jobWaits.giveBack(call.name, jobs);
+    throw error;
   }
 }
 
@@ -68,17 +93,12 @@ async function confirmJobs(call: ConsumeCall, jobs: Jobs): Promise<Jobs> {
   if (jobs.length === 0) return jobs;
   const { cluster, name: queue, body } = call;
   const deliveries = jobs.map(receiptOf);
-  try {
-    // Giving up at the request's timeout would return the jobs, and the next request would repeat all this work.
-    const lost = await runWait(call, CONFIRMATION_MS_MAX, (options) =>
-      confirmDeliveries(cluster, deliveries, body.visibility_ms, { ...options, queue }),
-    );
-    if (call.signal.aborted) throw cancelledError('the request for jobs was cancelled');
-    return jobs.filter((_, index) => !lost.has(index));
-  } catch (error) {
-    call.client.jobWaits.giveBack(call.name, jobs);
-    throw error;
-  }
+  // Giving up at the request's timeout would return the jobs, and the next request would repeat all this work.
+  const lost = await runWait(call, CONFIRMATION_MS_MAX, (options) =>
+    confirmDeliveries(cluster, deliveries, body.visibility_ms, { ...options, queue }),
+  );
+  if (call.signal.aborted) throw cancelledError('the request for jobs was cancelled');
+  return jobs.filter((_, index) => !lost.has(index));
 }
 
 export const WORKER_ROUTES = [
@@ -130,13 +150,14 @@ export const WORKER_ROUTES = [
     path: '/queues/{name}/ack',
     summary: 'Complete a job',
     headers: FENCE_HEADER,
-    body: { receipt: RECEIPT, result: VALUE.exactOptional() },
+    body: { receipt: RECEIPT, result: JOB_VALUE.exactOptional() },
+    body_bytes_max: GATEWAY_LIMITS.job_body_bytes_max,
     example: { ...example, result: { sent: true } },
     result: z.object({ late: z.boolean().describe('True if the job had already ended or returned to its queue.') }),
     async run(call) {
       const { name, body } = call;
       const key = parseDelivery(call);
-      const result = body.result === undefined ? null : checkJobValueSize('result', encodeValue(fromJson(body.result)));
+      const result = body.result === undefined ? null : encodeValue(fromJson(body.result));
       const [status] = (await send(call, ack([key], result))).statuses;
       const error = toAckError(name, key, status);
       if (error !== undefined) throw error;

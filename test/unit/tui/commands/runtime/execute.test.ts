@@ -49,7 +49,7 @@ describe('CLI queue commands', () => {
       await writeFile(file, Buffer.from([0, 255, 10]));
       await runForResult(createCommandContext(cluster), `enqueue --file "${file}"`);
       expect(cluster.requests.map(bodyOf)).to.deep.equal([Buffer.from([0, 255, 10])]);
-      await writeFile(file, Buffer.alloc(LIMITS.body_bytes_max + 1));
+      await writeFile(file, Buffer.alloc(17 << 20));
       expect(await runForErrorCode(createCommandContext(cluster), `enqueue --file "${file}"`)).to.equal('TOO_BIG');
       expect(await runForErrorCode(createCommandContext(cluster), `enqueue --file "${directory}/none"`)).to.equal(
         'INVALID',
@@ -60,12 +60,10 @@ describe('CLI queue commands', () => {
     }
   });
 
-  it('rejects an oversized enqueue body before sending any request', async () => {
+  it('passes a body above the limit of one command to the library', async () => {
     const cluster = new FakeCluster({ 'queue.enqueue': 1 });
-    expect(
-      await runForErrorCode(createCommandContext(cluster), `enqueue ${'x'.repeat(LIMITS.body_bytes_max)}`),
-    ).to.equal('TOO_BIG');
-    expect(cluster.requests).to.be.empty;
+    await runForResult(createCommandContext(cluster), `enqueue ${'x'.repeat(LIMITS.body_bytes_max)}`);
+    expect(cluster.requests).to.have.length(1);
   });
 
   it('returns the bare value from dequeue, and distinguishes an empty queue from a null message', async () => {
