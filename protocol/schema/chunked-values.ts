@@ -17,8 +17,6 @@ export interface ValueReference extends ChunkedValue {
   readonly inline: Buffer;
 }
 
-export { VALUE_ID_LENGTH };
-
 const SIZE_DIGITS = 8;
 /** Stored data: this text must never change. */
 const NOTICE = 'the value is stored in chunks, and needs a client of Concord 0.8.0 or later: ';

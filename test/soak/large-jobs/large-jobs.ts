@@ -40,14 +40,14 @@ export async function runLargeJobs(config: LargeJobConfig, report: (line: string
   for (const [name, run] of Object.entries({ backlog: runBacklog, kills: runWithKills })) {
     using phase = new Phase(cluster, client, config);
     const startedAt = performance.now();
-    for (const result of await run(phase)) results.push({ ...result, criterion: `${name}: ${result.criterion}` });
+    for (const result of await run(phase, report)) results.push({ ...result, criterion: `${name}: ${result.criterion}` });
     report(`${name}: ${formatSeconds(performance.now() - startedAt)}; peak RssAnon ${memory}`);
   }
   const criterion = `each node stays within ${formatMib(memory_limit)}`;
   return [...results, { criterion, observed: `${memory}`, passed: memory.max <= memory_limit }];
 }
 
-async function runBacklog(phase: Phase): Promise<CriterionResult[]> {
+async function runBacklog(phase: Phase, report: (line: string) => void): Promise<CriterionResult[]> {
   const { cluster, client } = phase;
   const readTerms = async () => {
     const { groups } = (await client.admin('status', {}, { node: 'n1' })).value as NodeState;
@@ -68,6 +68,7 @@ async function runBacklog(phase: Phase): Promise<CriterionResult[]> {
   };
   const results = await run().finally(() => stop.abort());
   const after = await readTerms();
+  if (after !== before) report(cluster.tail());
   const elections = { criterion: 'no election', observed: `terms ${before}, then ${after}`, passed: before === after };
   return [...results, elections, await bystander];
 }

@@ -6,7 +6,6 @@ import { oneOf, text, u32 } from '../../../../protocol/encoding/fields.js';
 import {
   type ChunkedValue,
   parseReference,
-  VALUE_ID_LENGTH,
   type ValueReference,
 } from '../../../../protocol/schema/chunked-values.js';
 import { RULES_V8, StateMachineRules } from '../../../engine/rules.js';
@@ -22,6 +21,7 @@ import { ACCOUNTS, type Account, ChunkUsage } from './chunk-usage.js';
 import { ChunkedValues } from './chunked-values.js';
 import { EVENT_LISTENERS, ValueLeases } from './value-leases.js';
 import { RefusedJobs } from './refused-jobs.js';
+import { VALUE_ID_LENGTH } from '../../../../protocol/schema/services/job-chunks.js';
 
 /** The part of a job that has a reference. A staged job has no ID yet, and uses its number in its upload. */
 type Slot = 'body' | 'result' | 'successor' | `child ${number}` | `staged ${string}`;
