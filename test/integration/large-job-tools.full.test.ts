@@ -117,7 +117,7 @@ describe('large jobs in the tools', function () {
         isReversed: false,
         matches: () => true,
       });
-      const shown: unknown[] = [await collection.describe?.(request, String(id))];
+      const shown: unknown[] = [await collection.describe?.(request, String(id), null)];
       for await (const page of collection.list(request)) shown.push(page);
       expect(JSON.stringify(shown).match(/1\.2 MB, not loaded/g)).to.have.lengthOf(2);
       await run(`job "${queue}" ${id} cancel --yes`);

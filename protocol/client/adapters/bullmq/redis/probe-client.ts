@@ -1,8 +1,9 @@
 /** What `getBackend().client` resolves with. It reports the health of the cluster, and refuses other Redis commands. */
 import { EventEmitter } from 'node:events';
 import { ConcordError } from '../../../../errors.js';
+import type { NodeState } from '../../../../schema/node-state.js';
 import { tryAsync } from '../../../session/arguments.js';
-import type { Cluster, NodeState } from '../../../types.js';
+import type { Cluster } from '../../../types.js';
 import type { ConnectionStatus } from '../connection.js';
 import { ignoring, toBullMQError, unsupported } from '../failures.js';
 import type { NativeQueue } from '../native-queue.js';
