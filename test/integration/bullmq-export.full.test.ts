@@ -1,4 +1,5 @@
 /** Exports BullMQ queues to a real Redis, and checks the outcome through BullMQ. */
+import { hash, randomBytes } from 'node:crypto';
 import * as bullmq from 'bullmq';
 import { expect } from 'chai';
 import type { Redis } from 'ioredis';
@@ -75,7 +76,9 @@ describeIf({ 'redis-server': hasRedis() }, 'concord export bullmq', function () 
     const describeJob = async (job: bullmq.Job) => {
       // Only Redis sets these two, from the options.
       const { deduplicationId: _id, debounceId: _old, ...json } = job.toJSON() as Record<string, unknown>;
-      return [json, await queue.getJobLogs(job.id ?? ''), await job.getDependencies()];
+      // On Redis, the unprocessed children are a set.
+      const { unprocessed, ...children } = await job.getDependencies();
+      return [json, await queue.getJobLogs(job.id ?? ''), children, unprocessed?.sort()];
     };
     const jobs = await Promise.all(
       states.map(async (state) => Promise.all((await queue.getJobs([state])).map(describeJob))),
@@ -157,6 +160,33 @@ describeIf({ 'redis-server': hasRedis() }, 'concord export bullmq', function () 
     expect(await runImport({ prepare: true }).catch(String)).to.contain('on Concord still has its earlier jobs');
     await move(runImport, REPLACE);
     expect([await readAll('concord'), await open('concord').isPaused()]).to.deep.equal([await readAll('redis'), false]);
+  });
+
+  it('carries data and return values of 16 MiB each to Concord and back, also in a flow', async () => {
+    // As JSON, with its quotes, a text has `bytes` bytes.
+    const createText = (bytes: number) => `é${randomBytes(bytes / 2 - 2).toString('hex')}`;
+    const sizes = [16 << 20, 600_000];
+    await track(new bullmq.FlowProducer({ prefix, connection }, factoryOf('redis'))).add({
+      name: 'parent',
+      queueName: 'a',
+      data: createText(1_500_000),
+      children: [...sizes, 10, 2_000_000, 10].map((bytes) => ({
+        name: 'child',
+        queueName: 'a',
+        data: createText(bytes),
+      })),
+    });
+    for (const bytes of sizes) await (await fetchJob('redis')).moveToCompleted(createText(bytes), 'token', false);
+    const readDigests = async (side: Side) =>
+      JSON.parse(
+        JSON.stringify(await readAll(side), (_, value) => (value?.length > 1000 ? hash('sha256', value) : value)),
+      );
+    const original = await readDigests('redis');
+    await move(runImport);
+    expect(await readDigests('concord')).to.deep.equal(original);
+    await open('redis').obliterate();
+    await move(runExport);
+    expect(await readDigests('redis')).to.deep.equal(original);
   });
 
   it('refuses a Redis that still has the imported jobs, and with --replace --yes deletes only those', async () => {

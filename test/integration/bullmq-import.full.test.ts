@@ -119,7 +119,7 @@ describe('concord import bullmq', function () {
   });
 
   it('names a job that is too large and its whole flow, and stays paused until a repeat copies them', async () => {
-    const { problems } = await run({ ...flow(), 'a:1': childHash({}, { data: 'x'.repeat(990_000) }) });
+    const { problems } = await run({ ...flow(), 'a:1': childHash({}, { data: 'x'.repeat((16 << 20) + 1) }) });
     expect(problems.map(({ key }) => key.slice(prefix.length))).to.have.members([':a:1', ':b:7', ':a:bad']);
     expect([await open('b').count(), await open('b').isPaused()]).to.deep.equal([0, true]);
     await run(flow());
@@ -317,7 +317,7 @@ describe('concord import bullmq', function () {
       ...ONE_JOB,
       'a:1:logs': Array.from({ length: 1001 }, String),
       'a:completed': ['2', 1],
-      'a:2': jobHash({ returnvalue: 'x'.repeat(990_000) }),
+      'a:2': jobHash({ returnvalue: 'x'.repeat((16 << 20) + 1) }),
       'a:metrics:completed': {},
     });
     const keys = report.left_behind.map(({ key }) => key.slice(prefix.length + 3));

@@ -54,7 +54,12 @@ export class Application {
 
   async addFlow(system: System): Promise<void> {
     const parent = this.#create(system, 'flow', [this.#create(system, 'flow'), this.#create(system, 'flow')]);
-    const toNode = ({ name, queue }: ModelJob) => ({ name, queueName: queue, data: {}, opts: this.#commonOptions() });
+    const toNode = ({ name, queue }: ModelJob) => ({
+      name,
+      queueName: queue,
+      data: dataOf(name),
+      opts: this.#commonOptions(),
+    });
     this.#trace.push(`${system}: add the flow ${[parent, ...parent.children].map(({ name }) => name)}`);
     await this.#queues.flowsOn(system).add({ ...toNode(parent), children: parent.children.map(toNode) });
   }
@@ -97,6 +102,7 @@ export class Application {
     const job = this.jobs.get(stored.name) as ModelJob;
     this.#trace.push(`${system}: run ${job.name}`);
     assertCanRun(job);
+    assert(job.updates > 0 || stored.data.text === dataOf(job.name).text, `a job has wrong data: ${job.name}`);
     for (const { name: child, runs, isRemoved } of job.children)
       assert(runs > 0 || isRemoved, `a parent runs before its child: ${job.name}, ${child}`);
     job.runs++;
@@ -170,10 +176,15 @@ export class Application {
       jobId: { jobId: name, removeOnComplete: false },
       deduplicated: { deduplication: { id: name, ttl: DAY_MS }, removeOnComplete: false },
     };
-    const { id } = await this.#queues.on(system, queue).add(name, {}, { ...this.#commonOptions(), ...options[kind] });
+    const { id } = await this.#queues
+      .on(system, queue)
+      .add(name, dataOf(name), { ...this.#commonOptions(), ...options[kind] });
     this.#trace.push(`${system}: add ${name} (${id})`);
   }
 }
+
+/** Every fifth job is so large that a plan omits its data. */
+const dataOf = (name: string) => ({ text: name.padEnd(Number.parseInt(name, 10) % 5 === 0 ? 70_000 : 0) });
 
 const isKeyed = ({ kind }: ModelJob) => kind === 'jobId' || kind === 'deduplicated';
 

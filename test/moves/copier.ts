@@ -26,7 +26,7 @@ export interface StepResult {
   readonly writeCount: number;
 }
 
-const REDIS_READS = /^(scan|get|pttl|exists|info|hgetall|hmget|lrange|zrange|zscore|smembers)$/;
+const REDIS_READS = /^(scan|get|pttl|exists|info|hgetall|hmget|hkeys|hstrlen|hexists|lrange|zrange|zscore|smembers)$/;
 const WRITING_METHODS = /^(withQueue|command|settings|set|update|delete|deleteMany)$/;
 
 export async function runStep(

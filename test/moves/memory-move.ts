@@ -72,7 +72,7 @@ export class MemoryQueue {
           job.state === state && !this.activeIds.has(job.id) ? [{ id: job.id, state }] : [],
         ),
       listActiveIds: async () => [...this.activeIds],
-      readJobs: async (listed) => listed.flatMap(({ id }) => this.jobs.get(id) ?? []),
+      readJobs: async (listed, convert) => listed.flatMap(({ id }) => this.jobs.get(id) ?? []).map(convert),
       readSchedulers: async () => [],
       readDedupIds: async () => [],
       readRecord: async () => this.record,

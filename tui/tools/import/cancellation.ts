@@ -1,5 +1,6 @@
 /** Decides whether a move can be cancelled. That resumes the source as it is, so the target must have nothing newer. */
 import { isPending } from './contents.js';
+import { hasSameData } from './job-values.js';
 import { itemOf, type Pair, schedulerOfRun } from './pairs.js';
 import type { Copy } from './queue-writer.js';
 import { nameQueue, nameSome, type Refusal } from './refusals.js';
@@ -13,9 +14,7 @@ function isNewerOnTarget(pair: Pair): boolean {
   if (!isPartial || !source || !target) return false;
   // A killed step has recorded no fingerprint of its copy, and the copy can still lack its links.
   return (
-    target.started > source.started ||
-    isPending(target) !== isPending(source) ||
-    target.job?.hash['data'] !== source.job?.hash['data']
+    target.started > source.started || isPending(target) !== isPending(source) || !hasSameData(target.job, source.job)
   );
 }
 

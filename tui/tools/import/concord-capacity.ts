@@ -6,6 +6,7 @@ import { QUEUE_LIMIT_DECLARATIONS } from '../../../protocol/schema/services/queu
 import { advice, suggest } from '../../syntax/advice.js';
 import { formatName } from '../../syntax/format-value.js';
 import { toBody } from './concord-jobs.js';
+import { bytesOfField } from './job-values.js';
 import type { Excess, Job } from './queue-ends.js';
 
 type Inventory = ValuesByName<ResultOf<'bullmq.inventory'>[0][number]>;
@@ -22,17 +23,18 @@ const DROPPED = 'the shard will drop its oldest completed jobs';
 function measure(jobs: readonly Job[]) {
   const total = { jobs: 0, bytes: 0, data: 0, completed: 0, completedBytes: 0 };
   for (const job of jobs) {
-    const { progress = '', stacktrace = '', failedReason = '', returnvalue = '' } = job.hash;
+    const { progress = '', stacktrace = '', failedReason = '' } = job.hash;
+    const bodyBytes = toBody(job).length + (job.omitted?.data?.bytes ?? 0);
     if (job.state === 'completed') {
       total.completed++;
-      total.completedBytes += toBody(job).length + Buffer.byteLength(returnvalue);
+      total.completedBytes += bodyBytes + bytesOfField(job, 'returnvalue');
       continue;
     }
     total.data +=
       ROW_BYTES + Buffer.byteLength([job.id, job.id, progress, stacktrace, failedReason, ...job.log].join(''));
     if (job.state === 'failed') continue;
     total.jobs++;
-    total.bytes += toBody(job).length;
+    total.bytes += bodyBytes;
   }
   return total;
 }

@@ -1,4 +1,7 @@
 /** Converts a job to Concord's format, and finds what exceeds a limit of that format. */
+
+import { DATA_BYTES_MAX } from '../../../protocol/client/adapters/bullmq/job-format.js';
+import { INLINE_JSON_BYTES_MAX } from '../../../protocol/client/session/chunked/value-positions.js';
 import { clipText } from '../../../protocol/encoding/fields.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { LIMITS } from '../../../protocol/limits.js';
@@ -17,11 +20,11 @@ import {
   QUEUE_LIMIT_DECLARATIONS,
   QUEUE_NAMING,
 } from '../../../protocol/schema/services/queue-model.js';
+import { bytesOfField, bytesOfResult } from './job-values.js';
 import type { Hash, Job } from './queue-ends.js';
 import { toCount } from './queue-ends.js';
 
 const VALUE_BYTES_MAX = QUEUE_LIMIT_DECLARATIONS.job_value_bytes_max.value - 3;
-const DATA_BYTES_MAX = 980_000;
 const REASON_LENGTH_MAX = 20_000;
 const { job_log_lines_max, job_log_bytes_max, job_log_line_length_max } = JOB_UPDATE_SERVICE.limits;
 const POLICIES = [
@@ -44,18 +47,26 @@ export function policyOf(job: Job | undefined): OpenChildPolicy {
 }
 
 /** @throws if the job is corrupt, or has a value that the cluster would reject */
-export function checkJob(job: Job, prefix: string): string | { shortened: string } | undefined {
+export function checkJob(job: Job, prefix: string, storesChunks = true): string | { shortened: string } | undefined {
   const { id, hash, log, children } = job;
-  const { data = '', returnvalue = '', progress, failedReason, stacktrace } = hash;
-  const sizes: (readonly [subject: string, text: string | undefined, bytes_max: number])[] = [
-    ['its id', id, JOB_KEY_BYTES_MAX],
-    [returnvalue ? 'its data with its return value' : 'its data', data + returnvalue, DATA_BYTES_MAX],
-    ['its progress', progress, VALUE_BYTES_MAX],
-    ...children.map(({ key, result }) => [`the result of its child ${key}`, result, DATA_BYTES_MAX] as const),
+  const { progress = '', failedReason, stacktrace } = hash;
+  const [dataBytes, resultBytes] = [bytesOfField(job, 'data'), bytesOfField(job, 'returnvalue')];
+  const sizes: (readonly [subject: string, bytes: number, bytes_max: number])[] = [
+    ['its id', Buffer.byteLength(id), JOB_KEY_BYTES_MAX],
+    ['its data', dataBytes, DATA_BYTES_MAX],
+    ['its return value', resultBytes, DATA_BYTES_MAX],
+    ['its progress', Buffer.byteLength(progress), VALUE_BYTES_MAX],
+    ...children.map((child) => [`the result of its child ${child.key}`, bytesOfResult(child), DATA_BYTES_MAX] as const),
   ];
-  for (const [subject, text = '', bytes_max] of sizes)
-    if (Buffer.byteLength(text) > bytes_max)
-      return `${subject} has ${Buffer.byteLength(text)} bytes (maximum: ${bytes_max}): shrink or remove the job on Redis`;
+  for (const [subject, bytes, bytes_max] of sizes)
+    if (bytes > bytes_max)
+      return `${subject} has ${bytes} bytes (maximum: ${bytes_max}): shrink or remove the job on Redis`;
+  // Without chunks, one command must carry both the data and the return value.
+  if (
+    !storesChunks &&
+    [dataBytes + resultBytes, ...children.map(bytesOfResult)].some((bytes) => bytes > INLINE_JSON_BYTES_MAX)
+  )
+    return `its data and results exceed ${INLINE_JSON_BYTES_MAX} bytes, which needs nodes of 0.8.0 or later: upgrade all nodes first`;
   const foreign = children.find(({ key }) => !key.startsWith(`${prefix}:`));
   if (foreign !== undefined) return `its child ${foreign.key} has another prefix`;
   if (Number(hash['priority']) > BULLMQ_PRIORITY_MAX)

@@ -1,7 +1,7 @@
 /** What both directions of a copy read from a BullMQ queue on Concord. Its record and ledger are cache keys. */
 import type { Cache, Cluster, Queue } from '../../../protocol/client/types.js';
 import { decodeBody } from '../../../protocol/encoding/body-value.js';
-import { ConcordError } from '../../../protocol/errors.js';
+import { isUnknownCommand } from '../../../protocol/errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import {
@@ -13,6 +13,7 @@ import {
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
 import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
 import { CHILD_STANDINGS } from '../../../protocol/schema/services/flows.js';
+import { VALUE_ID_LENGTH } from '../../../protocol/schema/services/job-chunks.js';
 import type { CopiedState, CopyRecord, Hash, ListedJob, QueueEnd, QueueStatus, SourceMarker } from './queue-ends.js';
 import { mapInBatches } from './queue-ends.js';
 
@@ -22,6 +23,8 @@ export interface ConcordServer {
   readonly tag: string;
   /** False if the nodes run a release before 0.6.0. */
   readonly isCurrent: boolean;
+  /** False if the nodes run a release before 0.8.0. */
+  readonly storesChunks: boolean;
 }
 
 export const CALL_OPTIONS = { timeout_ms: 30_000 };
@@ -29,13 +32,14 @@ const PAGE_MAX = 1000;
 
 /** `name` is any queue that the user can read. */
 export async function describeServer(cluster: Cluster, tag: string, name: string): Promise<ConcordServer> {
-  try {
-    await cluster.read('bullmq.inventory', [], { ...CALL_OPTIONS, queue: tag + name });
-    return { cluster, tag, isCurrent: true };
-  } catch (error) {
-    if (error instanceof ConcordError && error.code === 'UNKNOWN_COMMAND') return { cluster, tag, isCurrent: false };
-    throw error;
-  }
+  const supports = <N extends OperationName>(operation: N, argument: ArgumentOf<N>) =>
+    cluster.read(operation, argument, { ...CALL_OPTIONS, queue: tag + name }).then(
+      () => true,
+      (error: unknown) => (isUnknownCommand(error) ? false : Promise.reject(error)),
+    );
+  const isCurrent = await supports('bullmq.inventory', []);
+  const storesChunks = isCurrent && (await supports('queue.download', ['0'.repeat(VALUE_ID_LENGTH), 0]));
+  return { cluster, tag, isCurrent, storesChunks };
 }
 
 export class ConcordQueue implements QueueEnd {
@@ -159,8 +163,12 @@ export class ConcordQueue implements QueueEnd {
     return (await this.server.cluster.read(name, argument, { ...CALL_OPTIONS, queue })).value as ResultOf<N>;
   }
 
-  async command<N extends OperationName>(name: N, argument: ArgumentOf<N>): Promise<ResultOf<N>> {
-    const { value } = await this.server.cluster.command(name, argument, { ...CALL_OPTIONS, queue: this.label });
+  async command<N extends OperationName>(
+    name: N,
+    argument: ArgumentOf<N>,
+    options = CALL_OPTIONS,
+  ): Promise<ResultOf<N>> {
+    const { value } = await this.server.cluster.command(name, argument, { ...options, queue: this.label });
     return value as ResultOf<N>;
   }
 }

@@ -2,13 +2,16 @@
 import { decodeSavedState, toJobJson } from '../../../protocol/client/adapters/bullmq/job-format.js';
 import { readJob } from '../../../protocol/client/adapters/bullmq/jobs.js';
 import { parseBody, toReturnValue } from '../../../protocol/client/admin/bullmq-codec.js';
+import type { Client } from '../../../protocol/client/cluster.js';
+import { rereadIfGone } from '../../../protocol/client/session/chunked/downloads.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decodeBody } from '../../../protocol/encoding/body-value.js';
 import { isHash, unescapeText } from '../../../protocol/encoding/key-encoding.js';
+import { parseReference } from '../../../protocol/schema/chunked-values.js';
 import { decodeResult } from '../../../protocol/schema/job-results.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
-import { BULLMQ_SERVICE, INVENTORY_RESULT } from '../../../protocol/schema/services/bullmq.js';
+import { BULLMQ_CHILD, BULLMQ_SERVICE, INVENTORY_RESULT } from '../../../protocol/schema/services/bullmq.js';
 import { bullMQKeyOf, parseBullMQKey, parseBullMQQueue } from '../../../protocol/schema/services/bullmq-format.js';
 import { CALL_OPTIONS, ConcordQueue } from './concord-queue.js';
 import type { Child, DedupId, Job, ListedJob, OnProgress, Problems, Reasons, Source } from './queue-ends.js';
@@ -33,15 +36,24 @@ export async function findConcordQueues(cluster: Cluster, tag: string) {
 }
 
 export class ConcordSource extends ConcordQueue implements Source {
-  async readJobs(listed: readonly ListedJob[], problems: Problems, onProgress: OnProgress): Promise<Job[]> {
-    const jobs: Job[] = [];
+  async readJobs<T>(
+    listed: readonly ListedJob[],
+    convert: (job: Job) => T,
+    problems: Problems,
+    onProgress: OnProgress,
+  ): Promise<T[]> {
+    const results: T[] = [];
     for (const chunk of chunksOf(listed, JOBS_MAX)) {
       const details = await this.#readDetails(chunk);
-      const read = await Promise.all(chunk.map((job, i) => this.#readJob(job, details[i] as Details, problems)));
-      jobs.push(...read.flat());
-      onProgress(jobs.length, listed.length);
+      const readAt = async (i: number, downloads: boolean) =>
+        (await this.#readJob(chunk[i] as ListedJob, details[i] as Details, problems, downloads))?.map(convert);
+      for (const [i, inline] of (await Promise.all(chunk.map((_, i) => readAt(i, false)))).entries()) {
+        if (inline === undefined) onProgress(results.length, listed.length);
+        results.push(...(inline ?? (await rereadIfGone(() => readAt(i, true))) ?? []));
+      }
+      onProgress(results.length, listed.length);
     }
-    return jobs;
+    return results;
   }
 
   async readDedupIds(jobs: readonly Job[], { leftBehind }: Reasons): Promise<DedupId[]> {
@@ -86,7 +98,13 @@ export class ConcordSource extends ConcordQueue implements Source {
     ).details;
   }
 
-  async #readJob({ id }: ListedJob, [due, childCount, hasSuccessor]: Details, problems: Problems): Promise<Job[]> {
+  /** Unless `downloads` is true, returns undefined for a job that has chunked values. */
+  async #readJob(
+    { id }: ListedJob,
+    [due, childCount, hasSuccessor]: Details,
+    problems: Problems,
+    downloads: boolean,
+  ): Promise<Job[] | undefined> {
     const key = keyOf(this, id);
     const stored = await readJob(this, id, ['body', 'saved', 'result', 'log']);
     if (stored === undefined) return [];
@@ -101,7 +119,11 @@ export class ConcordSource extends ConcordQueue implements Source {
         `${key}:next`,
         'this successor of keepLastIfActive is not a job yet: let its predecessor end, or remove that job',
       );
-    const [body, savedBytes, result = null, log] = parts;
+    const [storedBody = null, savedBytes, storedResult = null, log] = parts;
+    const rows = childCount === 0 ? [] : (await this.readChildren(id)).map((row) => BULLMQ_CHILD.toFields(row));
+    if (!downloads && [storedBody, storedResult, ...rows.map(({ value }) => value)].some(parseReference))
+      return undefined;
+    const [body, result] = [await this.#download(storedBody), await this.#download(storedResult)];
     const saved = decodeSavedState(savedBytes);
     const json = toJobJson(id, parseBody(body && decodeBody(body), stored.name), state, failures, saved);
     const childFailure = failed_child && `child ${this.#keyOfChild(...failed_child)} failed`;
@@ -140,17 +162,26 @@ export class ConcordSource extends ConcordQueue implements Source {
         ),
         opts: json.opts,
         log: log ? (decodeBody(log) as string[]) : [],
-        children: childCount === 0 ? [] : await this.#readChildren(id),
+        children: await this.#toChildren(rows),
       },
     ];
   }
 
-  async #readChildren(id: string): Promise<Child[]> {
-    const children = (await this.readChildren(id)).flatMap(([standing, queue, jobId, bytes]): Child[] => {
-      if (standing === 'none') return [];
+  async #download(stored: Buffer | null): Promise<Buffer | null> {
+    return stored && (await (this.server.cluster as Client).download(this.label, stored, CALL_OPTIONS));
+  }
+
+  async #toChildren(rows: readonly ReturnType<typeof BULLMQ_CHILD.toFields>[]): Promise<Child[]> {
+    const children: Child[] = [];
+    for (const { standing, queue, jobId, value } of rows) {
+      if (standing === 'none') continue;
       const toText = standing === 'processed' ? toReturnValue : standing === 'ignored' ? String : undefined;
-      return [{ key: this.#keyOfChild(queue, jobId), standing, result: toText?.(decodeResult(bytes).value) }];
-    });
+      children.push({
+        key: this.#keyOfChild(queue, jobId),
+        standing,
+        result: toText?.(decodeResult(await this.#download(value)).value),
+      });
+    }
     return children.sort((a, b) => Number(a.standing === 'unprocessed') - Number(b.standing === 'unprocessed'));
   }
 

@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
 import {
   BULLMQ_SERVICE,
   type BullMQJob,
@@ -17,6 +18,7 @@ import { checkCapacity } from './concord-capacity.js';
 import { checkJob, policyOf, toAddition, toWire } from './concord-jobs.js';
 import { CALL_OPTIONS } from './concord-queue.js';
 import { ConcordSource } from './concord-source.js';
+import { restoreValues } from './job-values.js';
 import type { CopyRecord, Hash, Job, LimitName, OnProgress, Problems, SourceMarker, Target } from './queue-ends.js';
 import { mapInBatches, toCount } from './queue-ends.js';
 
@@ -26,6 +28,13 @@ type Addition = readonly [key: string, item: BullMQJob];
 const WRITE_OPTIONS = { ...CALL_OPTIONS, durability: 'quorum' } as const;
 const JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 const COMMAND_BYTES_MAX = 256 << 10;
+/** A command's timeout includes the upload of its values, so it allows for this rate. */
+const UPLOAD_BYTES_PER_MS_MIN = 200;
+
+function sizeOf([body, name, id, pairs]: BullMQJob): number {
+  const { result, ...fields } = fromPairs(pairs);
+  return body.length + (result?.length ?? 0) + encode([name, id, toWire(fields)]).length;
+}
 
 export class ConcordTarget extends ConcordSource implements Target {
   /** Nodes of 0.5.0 can neither reserve ids nor import completed jobs. */
@@ -35,7 +44,7 @@ export class ConcordTarget extends ConcordSource implements Target {
 
   checkJob(job: Job) {
     if (job.state === 'completed' && !this.server.isCurrent) return 'nodes before 0.6.0 cannot import a completed job';
-    return checkJob(job, this.prefix);
+    return checkJob(job, this.prefix, this.server.storesChunks);
   }
 
   async checkCapacity(jobs: readonly Job[], earlier: readonly Job[], isRepeat: boolean) {
@@ -153,10 +162,11 @@ export class ConcordTarget extends ConcordSource implements Target {
 
   /** A child can still be linked to a deleted copy of its parent. Adding the child again replaces that link. */
   async #adoptChildren(parent: Job, children: Job['children'], jobs: ReadonlyMap<string, Job>, problems: Problems) {
-    const additions: Addition[] = [];
-    for (const [i, { key, standing }] of children.entries()) {
-      const child = jobs.get(key);
-      if (child === undefined || standing !== 'unprocessed' || !(await this.isUnfinished(key))) return;
+    for (const { key, standing } of children)
+      if (!jobs.has(key) || standing !== 'unprocessed' || !(await this.isUnfinished(key))) return;
+    for (const [i, { key }] of children.entries()) {
+      const child = await restoreValues(jobs.get(key) as Job);
+      if (child === undefined) return;
       const [queue, id] = this.locate(key);
       const link = JSON.stringify({ ...JSON.parse(child.hash['parent'] ?? '{}'), id: parent.id });
       const fields = {
@@ -165,9 +175,8 @@ export class ConcordTarget extends ConcordSource implements Target {
         expected: i === children.length - 1,
         children: undefined,
       } satisfies BullMQJobFields;
-      additions.push([parent.key, toAddition({ ...child, id }, fields)]);
+      await this.#add([[parent.key, toAddition({ ...child, id }, fields)]], problems);
     }
-    await this.#add(additions, problems);
   }
 
   async #findMissingChildren({ id, children }: Job) {
@@ -180,7 +189,7 @@ export class ConcordTarget extends ConcordSource implements Target {
   }
 
   async #add(additions: readonly Addition[], problems: Problems, onProgress?: OnProgress): Promise<void> {
-    const sizes = additions.map(([_id, [body, ...rest]]) => body.length + encode(rest).length);
+    const sizes = additions.map(([, item]) => sizeOf(item));
     // After a rejection, the items of that command are sent one by one, to find the invalid one.
     for (let start = 0, singleUntil = 0; start < additions.length; onProgress?.(start, additions.length)) {
       let bytes = 0;
@@ -188,8 +197,9 @@ export class ConcordTarget extends ConcordSource implements Target {
         bytes += sizes[start + i] ?? 0;
         return i === 0 || bytes <= COMMAND_BYTES_MAX ? [item] : [];
       });
+      const timeout_ms = CALL_OPTIONS.timeout_ms + Math.floor((sizes[start] ?? 0) / UPLOAD_BYTES_PER_MS_MIN);
       try {
-        start += (await this.command('bullmq.add', [Date.now(), items, []])).length;
+        start += (await this.command('bullmq.add', [Date.now(), items, []], { timeout_ms })).length;
       } catch (error) {
         if (!(error instanceof ConcordError && ['INVALID', 'TOO_BIG'].includes(error.code))) throw error;
         if (items.length > 1) singleUntil = start + items.length;

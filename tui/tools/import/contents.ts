@@ -1,7 +1,8 @@
 /** Reads one side of a queue as items: the jobs, schedulers, limits and deduplication ids that a copy compares. */
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
 import { type Fingerprint, toFingerprint } from './fingerprints.js';
-import type { DedupId, Hash, Job, LimitName, ListedJob, OnProgress, Reasons, Source } from './queue-ends.js';
+import { omitLargeValues } from './job-values.js';
+import type { DedupId, Hash, Job, LimitName, ListedJob, OnProgress, Problems, Reasons, Source } from './queue-ends.js';
 import { keyOf, LIMIT_NAMES, listJobs, toCount } from './queue-ends.js';
 
 export const SETTING_KINDS = ['scheduler', 'limit', 'dedup'] as const;
@@ -50,6 +51,12 @@ export function toJobItem(job: Job, now: number): Item {
   return { kind: 'job', timestamp, id, fingerprint: toFingerprint(!isFinished, fields), started, job };
 }
 
+/** The fingerprints cover the large values, which the jobs omit. */
+export function readJobItems(queue: Source, listed: readonly ListedJob[], problems: Problems, onProgress: OnProgress) {
+  const convert = (job: Job) => ({ ...toJobItem(job, Date.now()), job: omitLargeValues(job, queue) });
+  return queue.readJobs(listed, convert, problems, onProgress);
+}
+
 /** The fingerprint covers what an upsert sets, and not how far the scheduler has run. */
 function toSchedulerItem(scheduler: StoredScheduler): Item {
   const { id, next: _next, ic: _ic, offset: _offset, opts, ...definition } = scheduler;
@@ -67,18 +74,19 @@ export async function readContents(
   const { limits } = await queue.readStatus();
   const listed = await listJobs(queue);
   const schedulers = await queue.readSchedulers(problems);
-  const jobs = await queue.readJobs(listed, problems, onProgress);
+  const jobItems = await readJobItems(queue, listed, problems, onProgress);
+  const jobs = jobItems.map(({ job }) => job);
   const dedupIds = await queue.readDedupIds(jobs, { problems, leftBehind });
   for (const id of await queue.listActiveIds()) busyIds.add(id);
   for (const { id } of listed) if (problems.has(keyOf(queue, id))) busyIds.add(id);
   const heldIds = new Map(dedupIds.flatMap(({ id, jobId, expires }) => (expires ? [] : [[jobId, id] as const])));
   const items = new Map<string, Item>();
   const add = (item: Item) => items.set(identityOf(item, item.id), item);
-  const now = Date.now();
-  for (const job of jobs) {
+  for (const item of jobItems) {
+    const { job } = item;
     const isReady = job.state === 'waiting' || job.state === 'prioritized';
     const state = isReady ? (toCount(job.hash['priority']) ? 'prioritized' : 'waiting') : job.state;
-    if (!busyIds.has(job.id)) add(toJobItem({ ...job, state, dedup: heldIds.get(job.id) }, now));
+    if (!busyIds.has(job.id)) add({ ...item, job: { ...job, state, dedup: heldIds.get(job.id) } });
   }
   for (const scheduler of schedulers) add(toSchedulerItem(scheduler));
   for (const dedup of dedupIds)

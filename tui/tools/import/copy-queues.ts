@@ -225,5 +225,6 @@ async function findChanges(verb: Verb, { source, contents, pairs }: Copy, proble
   for (const { id } of await listJobs(source, UNFINISHED_STATES)) if (!gone.delete(id)) report(id, 'it was added');
   for (const id of gone) report(id, 'it was removed');
   for (const { source: item, winner, targetId } of pairs)
-    if (item && winner === undefined && !contents.target.busyIds.has(targetId)) report(item.id, 'its flow changed');
+    if (item && winner === undefined && !contents.target.busyIds.has(targetId))
+      report(item.id, 'it or its flow changed');
 }

@@ -5,7 +5,7 @@ import type { Pair } from './pairs.js';
 import type { BySide, Problems, QueueEnd } from './queue-ends.js';
 
 const isGenerated = (id: string) => GENERATED_ID.test(id.replace(/^(redis-|concord-)+/, ''));
-const isInFlow = ({ job }: Item) => job?.hash['parentKey'] !== undefined || Boolean(job?.children.length);
+export const isInFlow = ({ job }: Item) => job?.hash['parentKey'] !== undefined || Boolean(job?.children.length);
 const hasStarted = (item: Item) => item.started > 0 || !isPending(item);
 
 /** Returns the deduplication id that the job holds on its side. */

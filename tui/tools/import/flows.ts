@@ -52,7 +52,14 @@ export function withCurrentChildren(job: Job, pairByKey: ReadonlyMap<string, Pai
     const { winner, target } = pairByKey.get(child.key) ?? {};
     if (child.standing !== 'unprocessed' || winner !== 'target') return [child];
     if (target?.job?.state !== 'completed') return target ? [child] : [];
-    return [{ key: child.key, standing: 'processed', result: target.job.hash['returnvalue'] }];
+    return [
+      {
+        key: child.key,
+        standing: 'processed',
+        result: target.job.hash['returnvalue'],
+        omitted: target.job.omitted?.returnvalue,
+      },
+    ];
   });
   children.sort((a, b) => Number(a.standing === 'unprocessed') - Number(b.standing === 'unprocessed'));
   const isReleased = job.state === 'waiting-children' && children.at(-1)?.standing !== 'unprocessed';
@@ -77,8 +84,8 @@ export async function excludeBrokenFlows(plans: readonly QueuePlan[], problems: 
     const missing = pendingChildrenOf(job).filter(isMissing);
     const lost: string[] = [];
     for (const key of missing) if (!(await hasAppeared(source, key))) lost.push(key);
-    const [reread] = lost.length > 0 ? await source.readJobs([job], new Map(), () => {}) : [];
-    const awaited = new Set(pendingChildrenOf(reread));
+    const [reread] = lost.length > 0 ? await source.readJobs([job], pendingChildrenOf, new Map(), () => {}) : [];
+    const awaited = new Set(reread);
     if (missing.length > 0) return { lostKey: lost.find((key) => awaited.has(key)) };
     const { parentKey } = job.hash;
     if (parentKey === undefined || !isMissing(parentKey)) return undefined;

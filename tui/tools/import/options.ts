@@ -33,7 +33,8 @@ NODE_EXTRA_CA_CERTS can name the CA file for rediss://.
 Run it with --prepare, which pauses both sides and copies the jobs of all states
 with their ids. Once no process uses ${source}, run it again without --prepare. That
 copies what has changed, and resumes the ${target} queues if both sides agree.
-Every step can be repeated. It holds the jobs of both sides in memory.`;
+Every step can be repeated. It holds the jobs of both sides in memory, without
+their large data and results.`;
   const command = new Command(verb)
     .description(verb === 'import' ? 'copy paused BullMQ queues from Redis' : 'copy paused BullMQ queues to Redis')
     .addArgument(new Argument('<library>', 'the library that wrote the queues').choices(['bullmq']))

@@ -1,5 +1,6 @@
 /** Pairs the items of a queue's two sides, and decides for each pair what the target must end up with. */
 import { type Contents, type Item, type ItemType, identityOf, isPending } from './contents.js';
+import { hasSameData } from './job-values.js';
 import { type Entry, toTargetId } from './ledger.js';
 import { type BySide, SIDES, type Side } from './queue-ends.js';
 import { chooseSide, hasFinishedSince, isDisputed, isUnchanged, type Versions } from './versions.js';
@@ -56,7 +57,7 @@ export function pairItems(contents: BySide<Contents>, history: History) {
   function pairUnknown(source: Item): Pair {
     const targetId = source.job ? toTargetId(source.id, history.issuedId) : source.id;
     const found = find('target', source, targetId);
-    const isSame = !pairByItem.has(found) && found?.job?.hash['data'] === source.job?.hash['data'];
+    const isSame = !pairByItem.has(found) && hasSameData(found?.job, source.job);
     const target = isSame ? found : undefined;
     const pair = { entry: undefined, source, target, targetId, winner: chooseWithoutEntry(source, target) };
     pairByItem.set(target, pair);

@@ -8,6 +8,7 @@ import type { Text } from '../../syntax/advice.js';
 export type Verb = 'import' | 'export';
 export type Side = 'source' | 'target';
 export type BySide<T> = Readonly<Record<Side, T>>;
+export type ValueField = (typeof VALUE_FIELDS)[number];
 export type LimitName = (typeof LIMIT_NAMES)[number];
 /** The names of the queues whose workers get jobs, on each system. Null if a system did not respond. */
 export type ActiveQueues = Readonly<Record<'redis' | 'concord', string[] | null> & { neither: string[] }>;
@@ -22,6 +23,7 @@ export const COPIED_STATES = ['waiting', 'prioritized', 'waiting-children', 'com
 /** A failed job can be retried, and its parent can be waiting for that. */
 export const UNFINISHED_STATES = COPIED_STATES.filter((state) => state !== 'completed');
 export const LIMIT_NAMES = ['concurrency', 'rate'] as const;
+export const VALUE_FIELDS = ['data', 'returnvalue'] as const;
 export const SIDES = ['source', 'target'] as const;
 
 export interface Reasons {
@@ -38,11 +40,24 @@ export interface ListedJob {
   readonly due?: number | undefined;
 }
 
+export interface JobOrigin extends ListedJob {
+  readonly queue: Source;
+}
+
+/** Takes the place of a large value in a plan (see `job-values.ts`). */
+export interface OmittedValue {
+  readonly origin: JobOrigin;
+  readonly place: ValueField | { readonly childKey: string };
+  readonly bytes: number;
+  readonly digest: string;
+}
+
 export interface Child {
   readonly key: string;
   readonly standing: 'unprocessed' | 'processed' | 'ignored' | 'failed';
   /** The return value as JSON text, or the reason of an ignored failure. */
   readonly result?: string | undefined;
+  readonly omitted?: OmittedValue | undefined;
 }
 
 export interface Job extends ListedJob {
@@ -50,6 +65,7 @@ export interface Job extends ListedJob {
   readonly key: string;
   /** The fields of BullMQ's hash in Redis, without the options. */
   readonly hash: Hash;
+  readonly omitted?: Partial<Record<ValueField, OmittedValue>> | undefined;
   readonly opts: JobsOptions;
   readonly log: readonly string[];
   /** The unprocessed children are last. */
@@ -118,8 +134,16 @@ export interface QueueEnd {
 }
 
 export interface Source extends QueueEnd {
-  /** Omits the jobs that are gone, and adds what it cannot read to `problems`. */
-  readJobs(listed: readonly ListedJob[], problems: Problems, onProgress: OnProgress): Promise<Job[]>;
+  /**
+   * Omits the jobs that are gone, and adds what it cannot read to `problems`. It keeps only the results of `convert`, and
+   * reads few large jobs at a time.
+   */
+  readJobs<T>(
+    listed: readonly ListedJob[],
+    convert: (job: Job) => T,
+    problems: Problems,
+    onProgress: OnProgress,
+  ): Promise<T[]>;
   readDedupIds(jobs: readonly Job[], reasons: Reasons): Promise<DedupId[]>;
   /** True if a job of any queue exists and has not completed. */
   isUnfinished(key: string): Promise<boolean>;

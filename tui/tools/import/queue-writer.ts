@@ -2,9 +2,11 @@
  * Carries out the plans on the paused target. The ledger announces each change before it is made, so after a kill at
  * any point, a copy in either direction can tell these changes from the application's.
  */
-import { type Item, toJobItem } from './contents.js';
+import { type Item, readJobItems } from './contents.js';
+import { isInFlow } from './duplicates.js';
 import { isSameVersion, type RecordedFingerprint } from './fingerprints.js';
 import { indexPairs, renameJob, withCurrentChildren } from './flows.js';
+import { batchByBytes, hasSameData, omittedBytesOf, restoreValues } from './job-values.js';
 import { type Entry, toTargetId } from './ledger.js';
 import { itemOf, type Pair } from './pairs.js';
 import { type Findings, leaveBehind, type QueuePlan } from './plan.js';
@@ -124,7 +126,9 @@ class QueueWriter {
       if (expire_ms > 0) await target.addDedupId(id, holder, expire_ms);
     });
     // A job that an interruption left without its deduplication id could get a duplicate.
-    await target.addJobs([...this.#jobs.values()], this.#findings.problems, this.#progress('copying', source));
+    await this.#writeInBatches([...this.#jobs], 'copying', (jobs, onProgress) =>
+      target.addJobs(jobs, this.#findings.problems, onProgress),
+    );
     const { window } = await source.readStatus();
     const left_ms = window.expires - Date.now();
     if (window.count > 0 && left_ms > 0 && (ran.source || !ran.target)) await target.addWindow(window.count, left_ms);
@@ -133,12 +137,38 @@ class QueueWriter {
   /** `jobs` has the jobs of all queues, by their key on the target. */
   async attachChildren(jobs: ReadonlyMap<string, Job>): Promise<void> {
     const { problems } = this.#findings;
-    const parents = [...this.#jobs.values()].filter(({ key, children }) => {
+    const parents = [...this.#jobs].filter(([, { key, children }]) => {
       const rejected = children.find((child) => problems.has(jobs.get(child.key)?.key ?? ''));
       if (rejected?.standing === 'unprocessed') problems.set(key, `its child ${rejected.key} is not copied`);
       return children.length > 0 && !problems.has(key);
     });
-    await this.#copy.queue.target.attachChildren(parents, jobs, problems);
+    await this.#writeInBatches(parents, 'linking', (batch) =>
+      this.#copy.queue.target.attachChildren(batch, jobs, problems),
+    );
+  }
+
+  /** Passes the jobs to `write` with their large values, which are in memory only during that call. */
+  async #writeInBatches(
+    planned: readonly (readonly [Pair, Job])[],
+    step: string,
+    write: (jobs: readonly Job[], onProgress: OnProgress) => Promise<void>,
+  ): Promise<void> {
+    const { source } = this.#copy;
+    const onProgress = this.#progress(step, source);
+    let doneCount = 0;
+    for (const batch of batchByBytes(planned, ([, job]) => omittedBytesOf(job))) {
+      if (doneCount > 0) onProgress(doneCount, planned.length);
+      const jobs = await mapInBatches(batch, async ([pair, job]) => {
+        const whole = await restoreValues(job);
+        if (whole) return [whole];
+        // The next step copies a single pending job. A flow would be incomplete until then.
+        if (job.state !== 'completed' && !isInFlow(pair.source as Item)) pair.winner = undefined;
+        else this.#findings.problems.set(job.key, `it was changed or removed on ${source.system} during the copy`);
+        return [];
+      });
+      await write(jobs.flat(), (count) => onProgress(doneCount + count, planned.length));
+      doneCount += batch.length;
+    }
   }
 
   /** Reads the changed jobs back, and records what both sides now have. */
@@ -147,9 +177,8 @@ class QueueWriter {
     const { target } = queue;
     const ids = new Set(this.#changed.flatMap((pair) => (itemOf(pair)?.job ? [pair.targetId, pair.target?.id] : [])));
     const listed = ids.size === 0 ? [] : (await listJobs(target)).filter(({ id }) => ids.has(id));
-    const jobs = await target.readJobs(listed, new Map(), this.#progress('comparing', target));
-    const now = Date.now();
-    const found = new Map(jobs.map((job) => [job.id, toJobItem(job, now)]));
+    const items = await readJobItems(target, listed, new Map(), this.#progress('comparing', target));
+    const found = new Map(items.map((item) => [item.id, item]));
     const entries = pairs.flatMap((pair) => this.#settlePair(pair, found) ?? []);
     await confirm(this.#copy);
     await queue.commit(entries, { isCopying: false, ran: { source: false, target: ran.target && !ran.source } });
@@ -184,14 +213,14 @@ class QueueWriter {
 
   /** Returns the fingerprint of the job's copy, `unmatched` if the job needs none, or undefined after a problem. */
   #compare(pair: Pair, original: Item, copy: Item | undefined): RecordedFingerprint | undefined {
-    const { id, key, state, hash } = this.#jobs.get(pair) as Job;
+    const { id, key, state } = this.#jobs.get(pair) as Job;
     const { problems } = this.#findings;
     const { source, target } = this.#copy.queue;
     const found = copy?.job?.state ?? 'missing';
     const isDue = state === 'delayed' && (found === 'waiting' || found === 'prioritized');
     let difference = problems.get(key);
     if (copy === undefined && state === 'completed') difference ??= `the limits of ${target.system} have dropped it`;
-    if (copy && (copy.timestamp !== original.timestamp || copy.job?.hash['data'] !== hash['data']))
+    if (copy && (copy.timestamp !== original.timestamp || !hasSameData(copy.job, original.job)))
       difference ??= `job ${id} was changed on ${target.system} during the copy: repeat the command`;
     if (found !== state && !isDue)
       difference ??= `it is ${state} on ${source.system}, but ${found} on ${target.system}: repeat the command`;

@@ -2,6 +2,7 @@
 import type { JobsOptions, Queue } from 'bullmq';
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
 import { tryOr } from '../../platform/control-flow.js';
+import { batchByBytes } from './job-values.js';
 import type {
   Child,
   CopiedState,
@@ -130,7 +131,12 @@ export class RedisQueue implements Source {
     return this.redis.withQueue(this.prefix, this.name, (queue) => (isPaused ? queue.pause() : queue.resume()));
   }
 
-  async readJobs(listed: readonly ListedJob[], problems: Problems, onProgress: OnProgress): Promise<Job[]> {
+  async readJobs<T>(
+    listed: readonly ListedJob[],
+    convert: (job: Job) => T,
+    problems: Problems,
+    onProgress: OnProgress,
+  ): Promise<T[]> {
     const read = async (job: ListedJob): Promise<Job[]> => {
       const {
         hash: { opts, ...hash },
@@ -147,7 +153,30 @@ export class RedisQueue implements Source {
         return [];
       }
     };
-    return (await mapInBatches(listed, read, onProgress)).flat();
+    // Redis buffers the responses to all pipelined calls, so the sizes come first.
+    const sizes = await mapInBatches(listed, (job) => this.#measureJob(job));
+    const results: T[][] = [];
+    for (const batch of batchByBytes(listed, (_, i) => sizes[i] ?? 0)) {
+      const report = (count: number) => onProgress(results.length + count, listed.length);
+      for (const result of await mapInBatches(batch, async (job) => (await read(job)).map(convert), report))
+        results.push(result);
+    }
+    return results.flat();
+  }
+
+  /** Returns the size of a job's data, its return value and its children's results. */
+  async #measureJob(job: ListedJob): Promise<number> {
+    const key = keyOf(this, job.id);
+    const childKeys = this.#mayHave(job, 'processed') ? await this.redis.call('hkeys', `${key}:processed`) : [];
+    const fields = [[key, 'data'], ...childKeys.map((child) => [`${key}:processed`, child])];
+    if (job.state === 'completed') fields.push([key, 'returnvalue']);
+    const sizes = await mapInBatches(fields, (field) => this.redis.call<number>('hstrlen', ...field));
+    return sizes.reduce((sum, size) => sum + size, 0);
+  }
+
+  /** A scan can miss some keys of a parent that is added meanwhile. */
+  #mayHave({ id, state }: ListedJob, part: string): boolean {
+    return state === 'waiting-children' || !this.keys.has(id) || this.keys.has(`${id}:${part}`);
   }
 
   async readSchedulers(problems: Problems): Promise<StoredScheduler[]> {
@@ -197,8 +226,8 @@ export class RedisQueue implements Source {
   }
 
   async isUnfinished(key: string): Promise<boolean> {
-    const { timestamp, returnvalue } = await this.redis.call<Hash>('hgetall', key);
-    return timestamp !== undefined && returnvalue === undefined;
+    const has = async (field: string) => (await this.redis.call<number>('hexists', key, field)) === 1;
+    return (await has('timestamp')) && !(await has('returnvalue'));
   }
 
   hasMetrics(): Promise<boolean> {
@@ -206,8 +235,7 @@ export class RedisQueue implements Source {
   }
 
   async #readJob({ id, state }: ListedJob) {
-    // A scan can miss some keys of a parent that is added meanwhile.
-    const has = (part: string) => state === 'waiting-children' || !this.keys.has(id) || this.keys.has(`${id}:${part}`);
+    const has = (part: string) => this.#mayHave({ id, state }, part);
     const children: Child[] = [];
     for (const [part, standing] of [
       ['processed', 'processed'],

@@ -4,6 +4,7 @@
  */
 import type { JobsOptions } from 'bullmq';
 import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
+import { omittedBytesOf } from './job-values.js';
 import type {
   CopyRecord,
   Excess,
@@ -69,6 +70,9 @@ const IDS_PER_COMMAND = 1000;
 const JOB_BYTES = 300;
 
 export class RedisTarget extends RedisQueue implements Target {
+  /** Keeps the order of the delayed jobs that have one due time, across batches. */
+  readonly #countByDue = new Map<number, number>();
+
   /** The application uses Concord's ids, so only a job whose id is taken gets another one. */
   readIssuedId(): Promise<number> {
     return Promise.resolve(0);
@@ -87,7 +91,9 @@ export class RedisTarget extends RedisQueue implements Target {
     );
     if (!(max > 0) || jobs.length === 0) return [];
     const bytesOf = ({ hash, opts, log }: Job) => JOB_BYTES + Buffer.byteLength(JSON.stringify([hash, opts, log]));
-    const total = earlier.concat(jobs).reduce((sum, job) => sum + bytesOf(job), isRepeat ? 0 : used);
+    const total = earlier
+      .concat(jobs)
+      .reduce((sum, job) => sum + bytesOf(job) + omittedBytesOf(job), isRepeat ? 0 : used);
     const text = `Redis would need about ${total} bytes (maximum: ${max}): raise its maxmemory, or remove jobs on Concord`;
     return total > max ? [{ text, isFatal: true }] : [];
   }
@@ -99,15 +105,14 @@ export class RedisTarget extends RedisQueue implements Target {
   async addJobs(jobs: readonly Job[], _problems: Problems, onProgress: OnProgress): Promise<void> {
     // One connection keeps the order of its calls, and each job takes its counter value before the first `await`.
     let counter = (await this.redis.call<number>('incrby', keyOf(this, 'pc'), jobs.length)) - jobs.length;
-    const countByDue = new Map<number, number>();
     const toEntry = ({ id, state, due = 0, hash }: Job): Command => {
       if (state === 'waiting') return ['LPUSH', keyOf(this, 'wait'), id];
       let score = Number(hash['finishedOn'] ?? hash['timestamp']);
       if (state === 'prioritized')
         score = Number(hash['priority']) * SCORES_PER_PRIORITY + (++counter % SCORES_PER_PRIORITY);
       if (state === 'delayed') {
-        const count = countByDue.get(due) ?? 0;
-        countByDue.set(due, count + 1);
+        const count = this.#countByDue.get(due) ?? 0;
+        this.#countByDue.set(due, count + 1);
         score = due * SCORES_PER_MS + Math.min(count, SCORES_PER_MS - 1);
       }
       return ['ZADD', keyOf(this, state), score, id];

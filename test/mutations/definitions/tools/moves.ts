@@ -58,4 +58,11 @@ export const MOVE_MUTATIONS: readonly Mutation[] = [
       title: 'leaves a deduplication id with the duplicate that stays',
     },
   },
+  {
+    name: 'move-copies-lost-value',
+    description: 'A large job that is removed after the plan is copied without its data.',
+    source,
+    edits: edit('job-values.ts', 'isCurrent &&= digestOf(text) === planned;', ''),
+    caughtBy: { file: 'test/unit/tui/tools/import/job-values.test.ts', title: 'between the plan and the copy' },
+  },
 ];

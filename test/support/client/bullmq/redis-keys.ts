@@ -19,6 +19,10 @@ export class RedisKeys implements RedisServer {
     if (command === 'pttl') return (/:(expiring|limiter)$/.test(String(key)) ? 3_600_000 : -1) as T;
     const stored = this.values[String(key).slice(this.prefix.length + 1)];
     if (command === 'exists') return Number(stored !== undefined) as T;
+    const hash = Object(stored);
+    if (command === 'hkeys') return Object.keys(hash) as T;
+    if (command === 'hexists') return Number(String(field) in hash) as T;
+    if (command === 'hstrlen') return Buffer.byteLength(hash[String(field)] ?? '') as T;
     if (command === 'hset') Object.assign(stored as object, { [String(field)]: value });
     return (stored ?? (command === 'hgetall' ? {} : [])) as T;
   }
