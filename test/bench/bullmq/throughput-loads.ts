@@ -1,13 +1,15 @@
 /** The loads whose result is a number of jobs per second. */
+import { randomBytes } from 'node:crypto';
 import { setImmediate as nextCallback } from 'node:timers/promises';
 import { createDeferred, withTimeout } from '../../../tui/platform/control-flow.js';
-import type { ResultMode, WorkerSettings } from './job-system.js';
+import type { BenchJob, ResultMode, WorkerSettings } from './job-system.js';
 import { JOB, JOB_RESULT, type Load, type LoadRun } from './load.js';
 
 const CONCURRENT_REQUESTS = 64;
 const PRIORITY = 5;
 const FLOW_CHILDREN = [JOB, JOB, JOB];
 const BACKLOG_BATCH_SIZE = 1000;
+const LARGE_JOB_BYTES = 5_000_000;
 
 export interface ThroughputLoad extends Load<number> {
   /** True if the load handles one job at a time, on BullMQ at least. */
@@ -39,6 +41,8 @@ export const THROUGHPUT_LOADS: readonly ThroughputLoad[] = [
     excludes: 'bullmq-postgres',
     measure: (run) => addAndWait(run, CONCURRENT_REQUESTS),
   },
+  { title: 'Jobs of 5 MB: add and work, one at a time', measure: (run) => passLargeJobs(run, 1) },
+  { title: 'Jobs of 5 MB: add and work, 4 at a time', measure: (run) => passLargeJobs(run, 4) },
 ];
 
 async function addSequentially(run: LoadRun): Promise<number> {
@@ -75,6 +79,27 @@ async function addAndWait(run: LoadRun, requestCount: number): Promise<number> {
   return await repeatCalls(
     run,
     createRequests(requestCount, () => queue.addAndWait(JOB)),
+  );
+}
+
+/** Each request adds its next job once the worker has received one, which bounds the memory of the servers. */
+async function passLargeJobs(run: LoadRun, requestCount: number): Promise<number> {
+  const queue = await run.openQueue('dropped');
+  // The text is random, because some systems compress what they store.
+  const job = { text: randomBytes((LARGE_JOB_BYTES * 3) / 4).toString('base64') };
+  const waiters: (() => void)[] = [];
+  const handle = () => {
+    waiters.shift()?.();
+    return JOB_RESULT;
+  };
+  queue.startWorker(handle, { concurrency: requestCount });
+  const pass = (body: BenchJob) =>
+    Promise.all([new Promise<void>((resolve) => waiters.push(resolve)), queue.add(body)]);
+  // The first job is not measured, because it waits for the worker to start.
+  await pass(JOB);
+  return await repeatCalls(
+    run,
+    createRequests(requestCount, () => pass(job)),
   );
 }
 
