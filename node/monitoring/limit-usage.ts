@@ -4,10 +4,10 @@ import { EARLY_DROP_METRIC } from '../../protocol/schema/services/queue-metrics.
 import type { GroupResourceUsage, ResourceName } from '../engine/service.js';
 import type { Groups } from '../groups/groups.js';
 import type { Replica } from '../replicas/replica.js';
+import { stateNameAt } from '../services/queues/core/state-names.js';
 import { ShardQueueService } from '../services/queues/queues.js';
 import { DROP_REMEDIES, EARLY_DROP_WARNING_MS } from '../services/queues/retention/early-drops.js';
 import { LIMIT_REMEDIES } from './limit-remedies.js';
-import { stateNameAt } from '../services/queues/core/state-names.js';
 
 const WARNING_SHARE = 0.8;
 const WARNINGS_MAX = 16;

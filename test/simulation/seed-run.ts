@@ -41,6 +41,7 @@ import { WatchWorkload } from './features/watch-workload.js';
 import { WatchedCacheWorkload } from './features/watched-cache-workload.js';
 import { FileWorkload } from './file-workload.js';
 import { InvariantViolation } from './invariant-violation.js';
+import { LargeJobWorkload } from './large-jobs/large-job-workload.js';
 import { LockWorkload } from './lock-workload.js';
 import { replayLog } from './log-replay.js';
 import { drawMembershipConfig } from './membership-config.js';
@@ -70,7 +71,6 @@ import { WebCacheWorkload } from './web-cache/web-cache-workload.js';
 import { WorkerWorkload } from './worker-workload.js';
 import { type ClientWorkload, WorkloadRunner } from './workload-runner.js';
 import { drawZones } from './zone-faults.js';
-import { LargeJobWorkload } from './large-jobs/large-job-workload.js';
 
 /**
  * The length of a run's fault phase. After `duration_ms_min`, the phase ends once the clients have attempted

@@ -8,6 +8,7 @@ import { CATCH_UP_OPTIONS, evaluateCatchUp, runCatchUp } from './follower-catch-
 import { FULL_DISK_OPTIONS, runFullDisk } from './full-disk.js';
 import { INTERRUPTED_PUTS_OPTIONS, runInterruptedPuts } from './interrupted-puts.js';
 import { JOB_SOAK_OPTIONS, runJobSoak } from './jobs.js';
+import { LARGE_JOB_OPTIONS, runLargeJobs } from './large-jobs/large-jobs.js';
 import { LARGE_QUEUE_OPTIONS, runLargeQueueSoak } from './large-queue.js';
 import { LOCK_SOAK_OPTIONS, runRandomLockFaults } from './locks.js';
 import { MEMBERSHIP_SOAK_OPTIONS, runMembershipSoak } from './members.js';
@@ -19,7 +20,6 @@ import { runScheduleSoak, SCHEDULE_SOAK_OPTIONS } from './schedules.js';
 import { CLIENT_CHURN_OPTIONS, runClientChurn } from './short-lived-clients.js';
 import { measureSizing, SIZING_OPTIONS } from './sizing.js';
 import { evaluateStuckHolders, runStuckHolders, STUCK_HOLDERS_OPTIONS } from './stuck-holders.js';
-import { LARGE_JOB_OPTIONS, runLargeJobs } from './large-jobs/large-jobs.js';
 
 export const SOAK_SCENARIOS = {
   locks: defineScenario(

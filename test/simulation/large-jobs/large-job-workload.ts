@@ -6,14 +6,13 @@ import type { Cluster, Task } from '../../../protocol/client/types.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { encodeReference } from '../../../protocol/schema/chunked-values.js';
 import { toPairs } from '../../../protocol/schema/primitives/named-values.js';
-import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../protocol/schema/services/job-chunks.js';
+import { chunkCountOf, JOB_CHUNK_BYTES, VALUE_ID_LENGTH } from '../../../protocol/schema/services/job-chunks.js';
 import type { JobUpdateField } from '../../../protocol/schema/services/job-updates.js';
 import { QUEUE_LIMIT_DECLARATIONS } from '../../../protocol/schema/services/queue-model.js';
 import type { CallChecker } from '../call-checker.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from '../features/context.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { ClientWorkload } from '../workload-runner.js';
-import { VALUE_ID_LENGTH } from '../../../protocol/schema/services/job-chunks.js';
 
 const WORKER_LIFETIME_MS_MAX = 8000;
 const WORK_OPTIONS = { signals: false, onFailure() {} };

@@ -40,7 +40,8 @@ export async function runLargeJobs(config: LargeJobConfig, report: (line: string
   for (const [name, run] of Object.entries({ backlog: runBacklog, kills: runWithKills })) {
     using phase = new Phase(cluster, client, config);
     const startedAt = performance.now();
-    for (const result of await run(phase, report)) results.push({ ...result, criterion: `${name}: ${result.criterion}` });
+    for (const result of await run(phase, report))
+      results.push({ ...result, criterion: `${name}: ${result.criterion}` });
     report(`${name}: ${formatSeconds(performance.now() - startedAt)}; peak RssAnon ${memory}`);
   }
   const criterion = `each node stays within ${formatMib(memory_limit)}`;

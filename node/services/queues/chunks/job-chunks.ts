@@ -3,11 +3,8 @@
  * body, and bytes that only look like a reference hold nothing.
  */
 import { oneOf, text, u32 } from '../../../../protocol/encoding/fields.js';
-import {
-  type ChunkedValue,
-  parseReference,
-  type ValueReference,
-} from '../../../../protocol/schema/chunked-values.js';
+import { type ChunkedValue, parseReference, type ValueReference } from '../../../../protocol/schema/chunked-values.js';
+import { VALUE_ID_LENGTH } from '../../../../protocol/schema/services/job-chunks.js';
 import { RULES_V8, StateMachineRules } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
@@ -19,9 +16,8 @@ import type { Tables } from '../../../engine/tables/tables.js';
 import type { QueueLimits } from '../core/limits.js';
 import { ACCOUNTS, type Account, ChunkUsage } from './chunk-usage.js';
 import { ChunkedValues } from './chunked-values.js';
-import { EVENT_LISTENERS, ValueLeases } from './value-leases.js';
 import { RefusedJobs } from './refused-jobs.js';
-import { VALUE_ID_LENGTH } from '../../../../protocol/schema/services/job-chunks.js';
+import { EVENT_LISTENERS, ValueLeases } from './value-leases.js';
 
 /** The part of a job that has a reference. A staged job has no ID yet, and uses its number in its upload. */
 type Slot = 'body' | 'result' | 'successor' | `child ${number}` | `staged ${string}`;
