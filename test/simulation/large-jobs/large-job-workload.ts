@@ -5,6 +5,7 @@
 import type { Cluster, Task } from '../../../protocol/client/types.js';
 import { encodeValue } from '../../../protocol/encoding/user-value.js';
 import { encodeReference } from '../../../protocol/schema/chunked-values.js';
+import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { toPairs } from '../../../protocol/schema/primitives/named-values.js';
 import { chunkCountOf, JOB_CHUNK_BYTES, VALUE_ID_LENGTH } from '../../../protocol/schema/services/job-chunks.js';
 import type { JobUpdateField } from '../../../protocol/schema/services/job-updates.js';
@@ -63,8 +64,8 @@ export class LargeJobWorkload implements ClientWorkload {
 
   probe(client: Cluster, timeout_ms?: number): Promise<string> {
     const add = async (body: Buffer, options: object) => {
-      const { value } = await client.command('queue.enqueue', [body], options);
-      this.#producedIds.push(value as number);
+      const { value } = await client.command('queue.add', [[[body, []]]], options);
+      for (const [id] of value as ResultOf<'queue.add'>) this.#producedIds.push(id);
     };
     return this.#store(client, 'add a chunked job', add, timeout_ms);
   }
