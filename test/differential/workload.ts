@@ -197,6 +197,11 @@ export class DifferentialWorkload {
     const usualName = related?.name || random.pick(mix.names);
     const name = isFreeName ? (this.valueGenerator.generate(ENVELOPE_FIELDS.name, options) as string) : usualName;
     const fence = random.chance(mix.fenceChance) ? this.#generateFence() : '';
+    // A custom event needs two settings, which a random sequence rarely has together.
+    if (declared.name === 'queue.emit' && random.chance(0.5)) {
+      const settings = Object.entries({ keep_ms: 5000, lifecycle_events: true });
+      this.clients.send({ declared: declarationOf('queue.configure'), session, name, argument: [settings] });
+    }
     // A spawn needs a job in flight, which a random sequence rarely has.
     if (declared.name === 'queue.spawn' && random.chance(0.5))
       this.clients.send({ declared: declarationOf('queue.consume'), session, name, argument: [1, 0, 0, false] });
