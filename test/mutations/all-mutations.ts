@@ -29,6 +29,7 @@ import { CACHE_LOOKUP_MUTATIONS } from './definitions/cache-lookups.js';
 import { CACHE_SHARED_ENTRY_MUTATIONS } from './definitions/cache-shared-entries.js';
 import { CALL_MUTATIONS } from './definitions/calls.js';
 import { CHECKPOINT_MUTATIONS } from './definitions/checkpoints.js';
+import { CHUNKED_TRANSFER_MUTATIONS } from './definitions/chunked-transfers.js';
 import { CLIENT_MUTATIONS } from './definitions/client.js';
 import { DETERMINISM_MUTATIONS } from './definitions/determinism.js';
 import { ELECTION_MUTATIONS } from './definitions/election.js';
@@ -64,7 +65,6 @@ import { WATCH_MUTATIONS } from './definitions/watches.js';
 import { WEB_CACHE_MUTATIONS } from './definitions/web-cache.js';
 import { WORKER_HANDLE_MUTATIONS } from './definitions/worker-handle.js';
 import type { Mutation } from './mutation.js';
-import { CHUNKED_TRANSFER_MUTATIONS } from './definitions/chunked-transfers.js';
 
 export const MUTATIONS: readonly Mutation[] = [
   ...ELECTION_MUTATIONS,

@@ -2,13 +2,13 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as bullmq from 'bullmq';
+import { abbreviate } from '../support/client/bullmq/large-values.js';
 import { HOUR_MS, ScenarioApp } from '../support/client/bullmq/scenario.js';
 import type { Server } from '../support/client/bullmq/servers.js';
 import { type Handles, makeCall } from './calls.js';
 import { QueueObserver } from './queue-observer.js';
 import { normalize, repairRedis } from './quirks.js';
 import type { Call, Label, LabelledOptions, Observation, QueueName, Step, View } from './steps.js';
-import { abbreviate } from '../support/client/bullmq/large-values.js';
 
 interface Client extends Record<QueueName, Handles> {
   readonly app: ScenarioApp;

@@ -1,8 +1,8 @@
 /** Makes the call of a step, and converts its result to a value that does not depend on the time. */
 import type { FlowJob, Job, JobsOptions, JobType } from 'bullmq';
+import { largeText } from '../support/client/bullmq/large-values.js';
 import { HOUR_MS, type ScenarioApp, TOKEN } from '../support/client/bullmq/scenario.js';
 import type { Call, LabelledOptions } from './steps.js';
-import { largeText } from '../support/client/bullmq/large-values.js';
 
 export interface Handles {
   readonly queue: ScenarioApp['queue'];

@@ -45,7 +45,10 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
         after: 'const ATTEMPTS_MAX = 1;',
       },
     ],
-    caughtBy: { file: 'test/simulation/chunked/client.full.test.ts', title: 'repeats an upload whose session has ended' },
+    caughtBy: {
+      file: 'test/simulation/chunked/client.full.test.ts',
+      title: 'repeats an upload whose session has ended',
+    },
   },
   {
     name: 'download-outlasts-visibility',

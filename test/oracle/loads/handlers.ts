@@ -1,11 +1,11 @@
 /** Running workers whose handlers return or throw without awaiting their calls. */
 import { type Job, type JobsOptions, type MinimalQueue, UnrecoverableError } from 'bullmq';
 import type { RandomChoices } from '../../differential/random-choices.js';
+import { abbreviate, largeText } from '../../support/client/bullmq/large-values.js';
 import { HOUR_MS } from '../../support/client/bullmq/scenario.js';
 import { until } from '../../support/until.js';
 import { dataOf, describeJob, JOB_CHANGES, JOB_READS } from './job-calls.js';
 import { callAll, type Load, times } from './load.js';
-import { abbreviate, largeText } from '../../support/client/bullmq/large-values.js';
 
 const FINISH_MS_MAX = 120_000;
 

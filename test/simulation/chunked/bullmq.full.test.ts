@@ -12,7 +12,7 @@ import { beforeTransfer, sleep } from './interference.js';
 
 const LARGE = largeText('a');
 const LOCK_MS = 1000;
-const OPTIONS = { connection: {}, lockDuration: LOCK_MS, stalledInterval: LOCK_MS };
+const OPTIONS = { connection: {}, lockDuration: LOCK_MS, stalledInterval: LOCK_MS / 5 };
 
 describe('chunked values in the BullMQ backend', () => {
   let cluster: SimulatedCluster;
@@ -43,7 +43,7 @@ describe('chunked values in the BullMQ backend', () => {
     work(async ({ name, data }) => {
       if (started.push(name) === 1) delayTransfer();
       return data;
-    }, 2);
+    }, 2).on('stalled', (jobId) => errors.push(`${jobId} stalled`));
     await cluster.advance(8 * LOCK_MS);
     expect([started, errors, await cluster.result(queue.getCompletedCount())]).to.eql([['a', 'b'], [], 2]);
   });

@@ -159,7 +159,8 @@ describe('chunked values in the client library', () => {
       throw new ConcordError('OVERLOADED');
     });
     const handler: Handler = (body, { failures }) => [nameOf(body), failures];
-    expect(await runJob(id, handler, { limit_ms: 1000, onFailure() {} })).to.eql(['LARGE', 0]);
+    expect(await runJob(id, handler, { limit_ms: 1000, concurrency: 2, onFailure() {} })).to.eql(['LARGE', 0]);
+    expect(await cluster.result(jobs.get(id))).to.include({ failures: 0 });
   });
 
   it('passes large results to a parent, and to listeners in the order of the events', async () => {

@@ -1,17 +1,17 @@
 /** Reads the children of a job in a flow. */
 
 import type { IQueueBackend } from 'bullmq';
+import { parseReference } from '../../../schema/chunked-values.js';
 import { decodeResult } from '../../../schema/job-results.js';
+import type { ArgumentOf } from '../../../schema/operations.js';
 import type { Decoded } from '../../../schema/primitives/params.js';
 import { BULLMQ_CHILD } from '../../../schema/services/bullmq.js';
 import type { ChildStanding } from '../../../schema/services/flows.js';
 import { CHILD_STANDINGS } from '../../../schema/services/flows.js';
+import { rereadIfGone } from '../../session/chunked/downloads.js';
 import { toMs, toReference, toReturnValue } from './job-format.js';
 import { getJobData } from './jobs.js';
 import type { NativeQueue } from './native-queue.js';
-import { parseReference } from '../../../schema/chunked-values.js';
-import { rereadIfGone } from '../../session/chunked/downloads.js';
-import type { ArgumentOf } from '../../../schema/operations.js';
 
 type Child = Decoded<typeof BULLMQ_CHILD>;
 

@@ -3,13 +3,13 @@ import type { StreamReadRaw } from 'bullmq';
 import { ConcordError } from '../../../errors.js';
 import { fromPairs } from '../../../schema/primitives/named-values.js';
 import { isChildFailure } from '../../../wire/released-texts.js';
+import { RESULT_GONE } from '../../queues/chunked/results.js';
 import type { Cluster, JobEvent, LifecycleEvent } from '../../types.js';
 import { hasCode } from './failures.js';
 import { FinishWaits } from './finish-waits.js';
 import { toReturnValue } from './job-format.js';
 import { getJobData } from './jobs.js';
 import type { NativeQueue } from './native-queue.js';
-import { RESULT_GONE } from '../../queues/chunked/results.js';
 
 type NativeEvent = Exclude<JobEvent | LifecycleEvent, { kind: 'over' | 'missed' }>;
 type Fields = Readonly<Record<string, unknown>>;

@@ -2,12 +2,14 @@
 import type { IQueueBackend, JobJson } from 'bullmq';
 import { decodeBody } from '../../../encoding/body-value.js';
 import { clipText } from '../../../encoding/fields.js';
+import { parseReference } from '../../../schema/chunked-values.js';
 import { decodeResult } from '../../../schema/job-results.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import { fromPairs } from '../../../schema/primitives/named-values.js';
 import type { ChangeFields } from '../../../schema/services/bullmq.js';
 import { REFUSALS } from '../../../schema/services/bullmq.js';
 import { JOB_UPDATE_SERVICE } from '../../../schema/services/job-updates.js';
+import { rereadIfGone } from '../../session/chunked/downloads.js';
 import type { RefusedCall } from './failures.js';
 import { isRefusal, rethrowRefusal, toRefusalError } from './failures.js';
 import {
@@ -25,8 +27,6 @@ import {
 } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';
 import { sliceRange } from './native-queue.js';
-import { parseReference } from '../../../schema/chunked-values.js';
-import { rereadIfGone } from '../../session/chunked/downloads.js';
 
 type Part = ArgumentOf<'bullmq.job'>[1][number];
 

@@ -2,6 +2,7 @@
 
 import { decodeBody } from '../../../encoding/body-value.js';
 import { ConcordError } from '../../../errors.js';
+import { parseReference } from '../../../schema/chunked-values.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../schema/operations.js';
 import type { ValuesByName } from '../../../schema/primitives/named-values.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
@@ -15,7 +16,6 @@ import type { Connection } from './connection.js';
 import { unsupported } from './failures.js';
 import { COMMAND_BYTES_MAX, COMMAND_JOBS_MAX, type Pipeline } from './pipeline.js';
 import type { SharedState } from './shared-state.js';
-import { parseReference } from '../../../schema/chunked-values.js';
 
 type Options = { readonly timeout_ms: number; readonly signal?: AbortSignal };
 

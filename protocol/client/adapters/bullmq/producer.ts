@@ -10,13 +10,13 @@ import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
 import type { JobBody } from '../../../schema/services/bullmq-format.js';
 import type { OpenChildPolicy } from '../../../schema/services/flows.js';
 import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queue-model.js';
+import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
 import { bytesOf, sendAlone, type Verdict } from './add-batcher.js';
 import type { Connection } from './connection.js';
 import { hasCode, isUnavailable, toRefusalError } from './failures.js';
 import { checkSize, DATA_BYTES_MAX, toMs, toNativeName, toPlacement, toReference } from './job-format.js';
 import { NativeQueue, nextChunk } from './native-queue.js';
 import type { Batcher } from './pipeline.js';
-import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
 
 type FlowEntry = Parameters<IQueueBackend['addFlow']>[0][number];
 

@@ -5,11 +5,11 @@ import type { ArgumentOf } from '../../../schema/operations.js';
 import { toPairs } from '../../../schema/primitives/named-values.js';
 import { SCHEDULED_JOB, SCHEDULERS_RESULT, type SchedulerFields } from '../../../schema/services/bullmq.js';
 import type { StoredScheduler } from '../../../schema/services/bullmq-format.js';
+import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
 import { rethrowRefusal } from './failures.js';
 import { checkSize, toMs, toPlacement } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';
 import { resolveRange, sliceRange } from './native-queue.js';
-import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
 
 const PAGE_MAX = 1000;
 

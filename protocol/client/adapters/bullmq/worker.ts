@@ -4,10 +4,14 @@ import type { IQueueBackend, JobJson, WorkerOptions } from 'bullmq';
 import { decodeBody } from '../../../encoding/body-value.js';
 import { clipText } from '../../../encoding/fields.js';
 import { encodeValue } from '../../../encoding/user-value.js';
+import { parseReference } from '../../../schema/chunked-values.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQSettlement, SettlementFields } from '../../../schema/services/bullmq.js';
 import { REFUSALS } from '../../../schema/services/bullmq.js';
 import { type BullMQState, workerIdOf } from '../../../schema/services/bullmq-format.js';
+import { RENEWAL_POLICY, type WaitListeners } from '../../session/call.js';
+import { rereadIfGone } from '../../session/chunked/downloads.js';
+import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
 import { hasCode, isRefusal, rethrowRefusal } from './failures.js';
 import type { Delivered, Fetched } from './fetcher.js';
 import { Fetcher } from './fetcher.js';
@@ -26,10 +30,6 @@ import type { NativeQueue } from './native-queue.js';
 import type { ClientRegistration } from './registration.js';
 import type { Retries } from './retries.js';
 import { StalledCheck } from './stalled-check.js';
-import { parseReference } from '../../../schema/chunked-values.js';
-import { rereadIfGone } from '../../session/chunked/downloads.js';
-import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
-import { RENEWAL_POLICY, type WaitListeners } from '../../session/call.js';
 import { type HeldLock, TransferLocks } from './transfer-locks.js';
 
 /** The fields that BullMQ stores after a failed attempt. `tm` is the telemetry metadata. */
