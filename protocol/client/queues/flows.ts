@@ -92,12 +92,13 @@ export async function listChildren<Result>(
   options?: CallOptions,
 ): Promise<ChildJob<Result>[]> {
   QUEUE_OPTION_NAMES.children.check(options);
+  const remaining = connection.compatibility.startOwnDeadline(options);
   return await rereadIfGone(async () => {
-    const pages = readChildPages(connection.compatibility, target, id, options);
+    const pages = readChildPages(connection.compatibility, target, id, remaining());
     const children: ChildJob<Result>[] = [];
     for (const [queue, childId, state, stored, error] of await collectChildren(target.name, id, pages)) {
       const result =
-        stored && parseReference(stored) ? await connection.downloads.load(target, stored, options) : stored;
+        stored && parseReference(stored) ? await connection.downloads.load(target, stored, remaining()) : stored;
       children.push(decodeChild([queue, childId, state, result, error]));
     }
     return children;

@@ -57,9 +57,10 @@ export async function getJobResult(
   const { signal, node, fence, tracer, onReceipt } = connection.checkCall(options);
   const lookUp = () =>
     connection.compatibility.request(target, 'queue.report', [id], options).then((report) => decodeLookup(id, report));
+  const remaining = wait === 0 ? connection.compatibility.startOwnDeadline(options) : () => options;
   const withResult = async ({ status, reference }: JobLookup) => {
     if (status === undefined || reference === undefined) return status;
-    const result = await loadEventResult(connection.downloads, target, reference, options);
+    const result = await loadEventResult(connection.downloads, target, reference, remaining());
     return decodeJobStatus([id, 'completed', status.ago_ms, result]);
   };
   // A subscription cannot carry these options, so a read applies them. The read also rejects an aborted signal.

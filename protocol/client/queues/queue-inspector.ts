@@ -50,6 +50,7 @@ export class QueueInspector {
     isOnePage = false,
   ): Promise<JobRow[]> {
     const rows: JobRow[] = [];
+    const remaining = this.#compatibility.startOwnDeadline(options);
     for (let position = {}; ; ) {
       const argument = toPairs<ArgumentOf<'queue.jobs'>[number]>({ ...selection, ...position, most: n - rows.length });
       const {
@@ -59,7 +60,7 @@ export class QueueInspector {
       } = fromPairs(await this.#compatibility.request(this.#target, 'queue.jobs', argument, options));
       for (const row of jobs) {
         let whole = await this.withBody(row, options);
-        if (whole && downloads) whole = await this.#downloadListed(whole, options, downloads);
+        if (whole && downloads) whole = await this.#downloadListed(whole, remaining, downloads);
         if (whole !== undefined) rows.push(whole);
       }
       if (cursor === undefined || rows.length >= n || (isOnePage && rows.length > 0)) return rows;
@@ -89,35 +90,36 @@ export class QueueInspector {
 
   /** Reads a job. A chunked value stays a reference unless `downloads` names it. */
   job(id: number, options: CallOptions | undefined, downloads: readonly JobPart[] = []): Promise<JobRow | undefined> {
+    const remaining = this.#compatibility.startOwnDeadline(options);
     return rereadIfGone(async () => {
       for (;;) {
-        const row = await this.#compatibility.request(this.#target, 'queue.get', [id], options);
+        const row = await this.#compatibility.request(this.#target, 'queue.get', [id], remaining());
         if (row === null) return undefined;
         // If the job has changed its state before its large body was read, read the job again.
-        const whole = await this.withBody(row, options);
-        if (whole !== undefined) return await this.#download(whole, options, downloads);
+        const whole = await this.withBody(row, remaining());
+        if (whole !== undefined) return await this.#download(whole, remaining, downloads);
       }
     });
   }
 
-  async #download(row: JobRow, options: CallOptions | undefined, parts: readonly JobPart[]): Promise<JobRow> {
+  async #download(row: JobRow, remaining: () => CallOptions | undefined, parts: readonly JobPart[]): Promise<JobRow> {
     const fields = { ...JOB_ROW.toFields(row) };
     for (const part of parts) {
       const stored = fields[part];
       if (stored && parseReference(stored))
-        fields[part] = await this.#compatibility.downloads.load(this.#target, stored, options);
+        fields[part] = await this.#compatibility.downloads.load(this.#target, stored, remaining());
     }
     return JOB_ROW.toTuple(fields);
   }
 
   /** Returns undefined if the job has left its state during the download. */
-  async #downloadListed(row: JobRow, options: CallOptions | undefined, parts: readonly JobPart[]) {
+  async #downloadListed(row: JobRow, remaining: () => CallOptions | undefined, parts: readonly JobPart[]) {
     try {
-      return await this.#download(row, options, parts);
+      return await this.#download(row, remaining, parts);
     } catch (error) {
       if (!isValueGone(error)) throw error;
       const listed = JOB_ROW.toFields(row);
-      const current = await this.job(listed.id, options, parts);
+      const current = await this.job(listed.id, remaining(), parts);
       if (current === undefined) return undefined;
       const { state, body, result } = JOB_ROW.toFields(current);
       return state === listed.state ? JOB_ROW.toTuple({ ...listed, body, result }) : undefined;

@@ -148,6 +148,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     tryAsync(() => {
       const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTION_NAMES.dequeue.check(rawOptions));
       const { compatibility, timers } = this.#connection;
+      const remaining = compatibility.startOwnDeadline(rawOptions);
       const waitEnd_ms = wait_ms && timers.now() + wait_ms;
       return this.#waitForMessage(options, () =>
         compatibility.call(this.#destination(), 'queue.take', [wait_ms], options, decodeDequeued<Job>),
@@ -156,7 +157,11 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
         if (typeof valueId !== 'string') throw error;
         // A failed download must not lose the message, so it is removed only once its body has arrived.
         compatibility.request(this.#destination(), 'queue.release_value', [valueId, 'download'], {}).catch(() => {});
-        const [message] = await this.consume({ ...rawOptions, n: 1, wait_ms: Math.max(0, waitEnd_ms - timers.now()) });
+        const [message] = await this.consume({
+          ...(wait_ms ? rawOptions : remaining()),
+          n: 1,
+          wait_ms: Math.max(0, waitEnd_ms - timers.now()),
+        });
         return message && (await ackAsDequeued(message));
       });
     });
@@ -214,6 +219,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     const { connection, target } = context;
     const decode = ({ value }: CallResponse) =>
       (value as DeliveryFields[]).map((fields) => new Delivery<Job>(context, fields));
+    const remaining = connection.compatibility.startOwnDeadline<CallOptions>(
+      rawOptions?.timeout_ms ? options : (rawOptions ?? {}),
+    );
     const policy = { confirmsEagerly: true };
     const receiving = this.#waitForMessage(options, () =>
       connection.compatibility.call(
@@ -227,7 +235,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     );
     const messages = await traceReceive(connection, target.name, receiving);
     if (!messages.some(({ needsDownload }) => needsDownload)) return messages;
-    return await loadBodies(context, messages, visibility_ms, rawOptions ?? {});
+    return await loadBodies(context, messages, visibility_ms, remaining);
   };
 
   readonly work = (handler: Parameters<Queue<Job>['work']>[0], options?: WorkOptions<Job>): WorkerHandle =>

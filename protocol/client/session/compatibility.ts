@@ -144,6 +144,11 @@ export class Compatibility {
     return toResult({ ...last, value });
   };
 
+  /** Like `startDeadline`, but leaves the default timeout to restart with each chunk of a download. */
+  startOwnDeadline<O extends CallOptions | undefined>(options: O): () => O {
+    return typeof options?.timeout_ms === 'number' ? this.startDeadline(options) : () => options;
+  }
+
   /** Starts a call's timeout. The function returns the call's options with the time that is left. */
   startDeadline<O extends CallOptions | undefined>(options: O): () => O {
     const { timers, settings } = this.#transport;

@@ -12,7 +12,7 @@ export async function loadBodies<Job>(
   context: QueueContext,
   received: Delivery<Job>[],
   visibility_ms: number,
-  options: CallOptions,
+  remaining: () => CallOptions,
 ): Promise<Delivery<Job>[]> {
   let bytes = 0;
   const messages = received.filter(({ downloadBytes }) => {
@@ -21,7 +21,7 @@ export async function loadBodies<Job>(
   });
   if (messages.length < received.length) void Delivery.returnUnstarted(context, received.slice(messages.length));
   const loading = (async () => {
-    for (const message of messages) await message.loadBody(options);
+    for (const message of messages) await message.loadBody(remaining());
   })();
   try {
     await Promise.all(messages.map((message) => message.keepDuring(loading, visibility_ms)));

@@ -35,8 +35,9 @@ export class Downloads {
   }
 
   /**
-   * Returns the encoded value that `stored` refers to, or `stored` itself if it is no reference. The timeout applies to
-   * each chunk. @throws ConcordError, for which `isValueGone` is true if the job was changed or removed
+   * Returns the encoded value that `stored` refers to, or `stored` itself if it is no reference. The default timeout
+   * restarts with each chunk.
+   * @throws ConcordError, for which `isValueGone` is true if the job was changed or removed
    */
   async load(target: RequestDestination, stored: Buffer, options?: CallOptions): Promise<Buffer> {
     const reference = parseReference(stored);
@@ -62,7 +63,8 @@ export class Downloads {
     });
     const window = getOrInsert(this.#windowByGroup, target.group, () => new ChunkWindow(this.#host, target.group));
     const stop = new AbortController();
-    const call = { subject: `queue ${target.name}`, isDefinite: true, signal, timeout_ms, isPerChunk: true };
+    const isPerChunk = typeof options?.timeout_ms !== 'number';
+    const call = { subject: `queue ${target.name}`, isDefinite: true, signal, timeout_ms, isPerChunk };
     const unwatch = window.watch(call, (error) => stop.abort(error));
     await window.run(transfers, stop.signal).finally(unwatch);
     return value ?? head;

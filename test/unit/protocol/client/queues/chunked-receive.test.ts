@@ -26,7 +26,7 @@ describe('consume() with chunked bodies', () => {
     const context = stub<QueueContext>({ connection, inFlight, target: { group: 's0', name: 'jobs' } });
     const reference = encodeReference({ id: '0'.repeat(32), size: 16 << 20 });
     const received = [1, 2, 3, 4, 5].map((id) => new Delivery(context, [id, reference, 1, 0]));
-    expect((await loadBodies(context, received, 0, {})).map(({ id }) => id)).to.eql([1, 2, 3, 4]);
+    expect((await loadBodies(context, received, 0, () => ({}))).map(({ id }) => id)).to.eql([1, 2, 3, 4]);
     expect(requests).to.eql(['queue.return', [[[5, 1]]]]);
   });
 });
