@@ -67,6 +67,7 @@ const OTHER_CALLS_BY_COUNT: Readonly<Record<number, Calls>> = {
     reconnectBlocking: [],
     forQueue: ['other'],
     toKey: ['a'],
+    linkWorker: [{ isRunning: () => true }],
     parseNodeKey: ['bull:other:a'],
     clientName: [],
     removeOrphanedJobs: [],

@@ -16,9 +16,15 @@ export function projectRoot(): string {
  * Returns the sorted paths, relative to `root`, of the simulator's non-test files and of all files that they import.
  */
 export function simulatorFiles(root: string): string[] {
-  const pending = readdirSync(join(root, SIMULATOR_DIRECTORY), { encoding: 'utf8', recursive: true })
+  const paths = readdirSync(join(root, SIMULATOR_DIRECTORY), { encoding: 'utf8', recursive: true })
     .filter((path) => path.endsWith('.ts') && !path.endsWith('.test.ts'))
     .map((path) => join(SIMULATOR_DIRECTORY, path));
+  return withImports(root, paths);
+}
+
+/** Returns `paths` and all files that they import, directly or indirectly, in sorted order. */
+export function withImports(root: string, paths: readonly string[]): string[] {
+  const pending = [...paths];
   const visited = new Set<string>();
   for (let path = pending.pop(); path !== undefined; path = pending.pop()) {
     if (visited.has(path)) continue;

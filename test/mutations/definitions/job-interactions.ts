@@ -157,7 +157,7 @@ export const JOB_INTERACTION_MUTATIONS: readonly Mutation[] = [
     name: 'chunks-gone-before-event',
     description: 'The result of a job that is not retained is deleted before listeners download it.',
     source: 'analysis of Concord',
-    edits: [{ file: 'node/services/queues/chunks/job-chunks.ts', before: '&& hasEvent', after: '&& false' }],
+    edits: [{ file: 'node/services/queues/chunks/job-chunks.ts', before: '&& hasEvent', after: '&& isRetained' }],
     caughtBy: { file: CHUNK_TEST, title: 'stay for the listeners' },
   },
   {

@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import { MUTATIONS } from '../../mutations/all-mutations.js';
 import { checkMutations } from '../../mutations/check.js';
 import { isSeed, type Mutation } from '../../mutations/mutation.js';
-import { importsOf, projectRoot, simulatorFiles } from '../../mutations/project-files.js';
+import { projectRoot, simulatorFiles, withImports } from '../../mutations/project-files.js';
 import { listCandidateSeeds, replaceSeed } from '../../mutations/search.js';
 import { findSeeds } from '../../simulation/seed-search.js';
 
@@ -36,7 +36,7 @@ describe('list of mutations (injected bugs)', () => {
     for (const { name, edits, caughtBy } of MUTATIONS) {
       expect(edits, name).to.not.have.length(0);
       for (const { file, before, after } of edits) {
-        const isImported = files.has(file) || (!isSeed(caughtBy) && importsOf(root, caughtBy.file).includes(file));
+        const isImported = files.has(file) || (!isSeed(caughtBy) && withImports(root, [caughtBy.file]).includes(file));
         expect(isImported, `${name}: ${file} is imported`).to.equal(true);
         expect(after, name).to.not.equal(before);
       }

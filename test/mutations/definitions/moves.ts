@@ -1,5 +1,5 @@
 /** Mutations of the steps of `concord import` and `concord export`. */
-import type { Mutation } from '../../mutation.js';
+import type { Mutation } from '../mutation.js';
 
 const source = 'a review of killed and refused steps';
 const file = 'test/unit/tui/tools/import/steps.ci.test.ts';
@@ -43,7 +43,7 @@ export const MOVE_MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'move-ignores-early-resume',
-    description: '--prepare reports that both sides are paused although the target was resumed during the copy.',
+    description: 'A step reports that both sides are paused although the target was resumed during the copy.',
     source,
     edits: edit('queue-writer.ts', 'await confirm(this.#copy);', ''),
     caughtBy: { file, title: 'if the target is resumed during the copy' },
