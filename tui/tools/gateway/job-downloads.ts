@@ -36,7 +36,7 @@ export async function runDownload<T>(call: Call, bytes: number, download: () => 
 /** Returns how many of the jobs fit one response, and the size of their chunked bodies. */
 export function fitResponse(jobs: Jobs): { readonly count: number; readonly bytes: number } {
   let bytes = 0;
-  for (const [count, [, body]] of jobs.entries()) {
+  for (const [count, [_id, body]] of jobs.entries()) {
     const size = parseReference(body)?.size ?? 0;
     if (bytes + size > RESPONSE_BYTES_MAX) return { count, bytes };
     bytes += size;

@@ -25,6 +25,7 @@ const FIGURE_BY_LIMIT: Readonly<Record<string, string>> = {
   stacks_max: 'queue_error_stacks',
   job_events_max: 'queue_events',
   job_events_bytes_max: 'queue_event_bytes',
+  job_chunk_bytes_max: 'queue_chunk_bytes',
   session_holds_max: 'lock_session_holds',
   user_leases_max: 'lock_user_leases',
   described_max: 'file_descriptions',
@@ -38,7 +39,8 @@ const UNMEASURED_LIMITS = {
     bullmq_jobs_per_command transaction_snapshot_bytes checked_keys spared_keys`,
   'the range of one value': `job_key_bytes visibility_ms max_deliver reason_length stack_length job_value_bytes rate
     bullmq_text_length pause_ms job_log_line_length note_length value_bytes key_version file_bytes chunk_bytes path_bytes
-    content_type_length staged_ms user_ttl_ms bullmq_reserved_id lease_id_length lease_ms_min load_ms`,
+    content_type_length staged_ms user_ttl_ms bullmq_reserved_id lease_id_length lease_ms_min load_ms
+    chunked_value_bytes value_lease_ms event_value_ms`,
   'the contents of one job, flow, hold, key, watch, file or user': `job_headers job_header_bytes flow_jobs flow_depth
     parent_result_bytes job_state_bytes job_state_entries job_log_lines job_log_bytes reentrancy writers sharers
     watch_prefix_depth prefix_changes versions metadata metadata_length rights secrets`,
