@@ -7,7 +7,7 @@ import { bullMQKeyOf } from '../../protocol/schema/services/bullmq-format.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { HOUR_MS, ScenarioApp, TOKEN } from '../support/client/bullmq/scenario.js';
 
-type Backend = library.IQueueBackend;
+type Backend = library.IQueueBackend & { linkWorker(worker: { isRunning(): boolean }): void };
 type Method = Exclude<
   { [Name in keyof Backend]-?: Backend[Name] extends (...args: never[]) => unknown ? Name : never }[keyof Backend],
   keyof NodeJS.EventEmitter

@@ -311,6 +311,10 @@ describe('file storage', () => {
     });
 
     it('counts time before a graceful node restart towards the grace period, but starts the period again after a crash', async () => {
+      // A restart can leave a gap of two seconds in cluster time, which must stay within `DOWNTIME_FRACTION_MAX`.
+      const keep_ms = 4 * GRACE_PERIOD_MS;
+      cluster = await startCluster({ files: { keep_ms } });
+      client = await FileClient.connect(cluster);
       const restart = async (shutDown: (id: string) => void) => {
         for (const id of cluster.ids) shutDown(id);
         await cluster.until(() => cluster.ids.every((id) => !cluster.isUp(id)), STEP_TIMEOUT_MS);
@@ -324,11 +328,11 @@ describe('file storage', () => {
       const staged = await client.stageChunks(pseudoRandomBytes(10), 'n1', 'all');
       await restart((id) => cluster.stop(id));
       // Chunks that were staged before the restart still exist.
-      await cluster.advance(GRACE_PERIOD_MS / 4);
+      await cluster.advance(keep_ms / 4);
       expect([chunks(), await client.commit('y', pseudoRandomBytes(10), staged)]).to.deep.equal([9, 2]);
       for (let i = 0; i < 4; i++) {
         await restart((id) => cluster.stop(id));
-        await cluster.advance(GRACE_PERIOD_MS / 2);
+        await cluster.advance(keep_ms / 2);
       }
       expect(chunks()).to.equal(5);
       expect((await client.get('x', 'n2'))?.equals(data)).to.equal(true);
@@ -336,7 +340,7 @@ describe('file storage', () => {
       await client.stageChunks(pseudoRandomBytes(MULTI_CHUNK_BYTES, 3), 'n1', 'all');
       for (let i = 0; i < 4; i++) {
         await restart((id) => cluster.kill(id));
-        await cluster.advance(GRACE_PERIOD_MS / 2);
+        await cluster.advance(keep_ms / 2);
       }
       expect(chunks()).to.equal(9);
     });

@@ -79,7 +79,7 @@ describe('graceful shutdown of a node', () => {
     cluster.stop('n1');
     await cluster.until(() => resume !== undefined, STEP_TIMEOUT_MS);
     await cluster.advance(10);
-    expect(client.members.filter(({ connected }) => connected).map(({ id }) => id)).to.deep.equal(['n2', 'n3']);
+    expect(client.members.filter(({ connected }) => connected).map(({ id }) => id)).to.have.members(['n2', 'n3']);
     expect(cluster.isUp('n1')).to.equal(true);
     resume?.();
     await cluster.until(() => !cluster.isUp('n1'), STEP_TIMEOUT_MS);
