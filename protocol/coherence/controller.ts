@@ -221,7 +221,7 @@ export class CacheController<R> {
   /** Removes and returns all reads and writes that are waiting for a cache line. */
   abandonRequests(keys?: readonly string[]): R[] {
     const lines = keys?.flatMap((key) => this.#lines.get(key) ?? []) ?? [...this.#lines.values()];
-    // Resetting the idle lines of a full cache would block the event loop for 200 ms.
+    // Resetting the idle lines of a full cache would block the event loop.
     return lines
       .filter(({ state, reads, writes }) => state === 'I' || reads.length + writes.length > 0)
       .flatMap((line) => this.#abandonRequestsOf(line));

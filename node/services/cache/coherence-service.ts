@@ -128,7 +128,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     this.#keys = this.#directory.keys;
     this.#lines = this.#directory.lines;
     this.#queries = new CacheLineQueries(this.#directory);
-    this.#releases = new LineReleases(tables, this.#directory);
+    this.#releases = new LineReleases(tables, this.#directory, limits);
     this.#recoveries = tables.open('cache.recoveries', pairKey, {
       ...plainRow(text(LIMITS.name_length_max)),
       since: 7,

@@ -9,6 +9,7 @@ import type { Table } from '../../engine/tables/table.js';
 import { numberKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { CoherenceDirectory } from './directory.js';
+import type { CacheLineLimits } from './limits.js';
 
 const LINES_PER_STEP = 32;
 /** The pace would free all of a shard's holds in this time, so a node's work does not depend on its shard count. */
@@ -19,11 +20,14 @@ const PACED_SESSIONS_MAX = 16;
 
 export class LineReleases {
   readonly #directory: CoherenceDirectory;
+  /** Released lines count towards the limit of holds, and must not cause a write to be refused. */
+  readonly #pacedHoldsMax: number;
   /** Session -> the cluster time of its next step. */
   readonly #sessions: Table<number, number>;
 
-  constructor(tables: Tables, directory: CoherenceDirectory) {
+  constructor(tables: Tables, directory: CoherenceDirectory, limits: CacheLineLimits) {
     this.#directory = directory;
+    this.#pacedHoldsMax = limits.cache_holds_max / 2;
     this.#sessions = tables.open('cache.releases', numberKey, { ...numberRow, since: 9 });
   }
 
@@ -66,6 +70,6 @@ export class LineReleases {
   }
 
   get #isPaced(): boolean {
-    return this.#sessions.size <= PACED_SESSIONS_MAX;
+    return this.#sessions.size <= PACED_SESSIONS_MAX && this.#directory.holdCount <= this.#pacedHoldsMax;
   }
 }

@@ -2,6 +2,8 @@
 import { expect } from 'chai';
 import { encodeSweepEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V8 } from '../../../../../node/engine/rules.js';
+import { Tables } from '../../../../../node/engine/tables/tables.js';
+import { CACHE_LINE_LIMITS } from '../../../../../node/services/cache/limits.js';
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { TAKE_MODE } from '../../../../../protocol/schema/services/cache.js';
 import { TestReplica } from '../../../../support/services/test-replica.js';
@@ -44,5 +46,34 @@ describe('line.release of more cache lines than one log entry can free', () => {
   it('first frees a line for which a request waits', () => {
     expect(shard.execute(OTHER, 2, 'line.take', [TAKE_MODE.X, 0], { name: 'k999' })).to.equal('PENDING');
     expect(shard.advance(0).settled).to.have.length(1);
+  });
+});
+
+describe('the pace of line.release', () => {
+  function releaseLines(sessions: number, linesPerSession: number, cache_holds_max: number): TestReplica {
+    const limits = { cacheLines: { ...CACHE_LINE_LIMITS, cache_holds_max } };
+    const shard = new TestReplica(createShardMachine('s0', new Tables(), limits));
+    shard.version = RULES_V8;
+    for (let session = 1; session <= sessions; session++) {
+      for (let i = 0; i < linesPerSession; i++)
+        shard.execute(session, i + 1, 'line.take', [TAKE_MODE.X, 0], { name: `k${session}-${i}`, confirmed: i });
+      shard.execute(session, linesPerSession + 1, 'line.release', []);
+    }
+    return shard;
+  }
+
+  it('does not keep a writer from taking lines in a nearly full shard', () => {
+    const shard = releaseLines(1, 200, 200);
+    for (let i = 0; i < 200; i++) {
+      const outcome = shard.execute(OTHER, i + 1, 'line.take', [TAKE_MODE.X, 0], { name: `new${i}`, confirmed: i });
+      expect(outcome).to.be.an('array');
+    }
+  });
+
+  it('applies to at most 16 sessions', () => {
+    const shard = releaseLines(17, 100, 10_000);
+    for (let i = 0; i < 10; i++) shard.advance(0);
+    expect(shard.machine.resourceUsage()['cache_holds']?.held).to.be.at.most(16 * 100);
+    expect(shard.machine.deadline()).to.be.above(shard.time);
   });
 });
