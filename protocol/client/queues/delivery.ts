@@ -20,7 +20,6 @@ import type { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { checkName, checkOptions, throwInvalid, tryAsync } from '../session/arguments.js';
 import { ACK_POLICY, type CommandPolicy, RENEWAL_POLICY } from '../session/call.js';
 import { emitErrorWarning } from '../session/callbacks.js';
-import { rereadIfGone } from '../session/chunked/downloads.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { callOptionNames } from '../session/option-names.js';
 import { OptionalPromise } from '../session/optional-promise.js';
@@ -150,11 +149,7 @@ export class Delivery<Job> implements Message<Job> {
   async loadBody(options: CallOptions): Promise<void> {
     if (this.#reference === undefined) return;
     const { connection, target } = this.#context;
-    const body = await rereadIfGone(async (isRepeat) => {
-      const inspector = new QueueInspector(connection.compatibility, target);
-      const stored = isRepeat ? await inspector.storedBody(this.id, options) : this.#reference;
-      return stored && (await connection.downloads.load(target, stored, options));
-    });
+    const body = await new QueueInspector(connection.compatibility, target).loadBody(this.id, this.#reference, options);
     this.#reference = undefined;
     if (body) this.body = decodeBody(body) as Job;
     else {

@@ -72,12 +72,20 @@ export class QueueInspector {
   async withBody(row: JobRow, options: CallOptions | undefined): Promise<JobRow | undefined> {
     const [id, state, ownBody, ...rest] = row;
     if (ownBody !== null) return row;
-    const body = await this.storedBody(id, options);
+    const body = await this.#storedBody(id, options);
     return body === null && state !== 'completed' ? undefined : [id, state, body, ...rest];
   }
 
+  /** Downloads the chunked body of a delivery, or the body that has replaced it. Returns null if the job is gone. */
+  loadBody(id: number, reference: Buffer, { onReceipt: _, ...options }: CallOptions): Promise<Buffer | null> {
+    return rereadIfGone(async (isRepeat) => {
+      const stored = isRepeat ? await this.#storedBody(id, options) : reference;
+      return stored && (await this.#compatibility.downloads.load(this.#target, stored, options));
+    });
+  }
+
   /** Returns a job's body or the reference to it, or null if the job is gone. */
-  async storedBody(id: number, options: CallOptions | undefined): Promise<Buffer | null> {
+  async #storedBody(id: number, options: CallOptions | undefined): Promise<Buffer | null> {
     const argument: ArgumentOf<'queue.lookup'> = [
       ['id', id],
       ['with_body', true],

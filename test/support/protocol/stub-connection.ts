@@ -20,7 +20,7 @@ export function stubConnection(respond: Responder, members: Partial<ClusterConne
   const compatibility = new Compatibility({
     runAt: send,
     readAt: send,
-    downloads: stub({}),
+    downloads: members.downloads ?? stub({}),
     links: { all: [] },
     timers: { now: () => 0 },
     settings: { timeout_ms: 5000 },

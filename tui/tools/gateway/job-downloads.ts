@@ -1,6 +1,5 @@
 /** Bounds the memory of the job bodies and results that the gateway downloads in chunks. */
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
-import { rereadIfGone } from '../../../protocol/client/session/chunked/downloads.js';
 import { ConcurrencyLimiter } from '../../../protocol/client/session/concurrency-limiter.js';
 import { parseReference } from '../../../protocol/schema/chunked-values.js';
 import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/job-chunks.js';
@@ -45,17 +44,11 @@ export function fitResponse(jobs: Jobs): { readonly count: number; readonly byte
 }
 
 /** Omits the jobs that were removed in the meantime. */
-export async function loadBodies({ cluster, name, options: own, signal }: Call, jobs: Jobs): Promise<Jobs> {
-  const options = { ...own, signal };
-  const load = (id: number, reference: Buffer) =>
-    rereadIfGone(async (isRepeat) => {
-      const inspector = RemoteQueueAdmin.inspectorOf(cluster.queue(name));
-      const stored = isRepeat ? await inspector.storedBody(id, options) : reference;
-      return stored && (await cluster.download(name, stored, options));
-    });
+export async function loadBodies({ cluster, name, options, signal }: Call, jobs: Jobs): Promise<Jobs> {
+  const inspector = RemoteQueueAdmin.inspectorOf(cluster.queue(name));
   const loaded: Jobs[number][] = [];
   for (const [id, stored, ...rest] of jobs) {
-    const body = parseReference(stored) ? await load(id, stored) : stored;
+    const body = parseReference(stored) ? await inspector.loadBody(id, stored, { ...options, signal }) : stored;
     if (body !== null) loaded.push([id, body, ...rest]);
   }
   return loaded;
