@@ -3,7 +3,6 @@
 import { decodeBody } from '../../encoding/body-value.js';
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
-import { parseReference } from '../../schema/chunked-values.js';
 import { checkJobValueSize } from '../../schema/job-results.js';
 import { type ArgumentOf, DEFAULT_QUEUE } from '../../schema/operations.js';
 import { fromPairs } from '../../schema/primitives/named-values.js';
@@ -24,7 +23,7 @@ import { AckBatcher } from './ack-batcher.js';
 import { checkMessageCount, checkVisibility } from './arguments.js';
 import { awaitJobResult } from './await-result.js';
 import type { ChildJob } from './child-job.js';
-import { ackAsDequeued, loadBodies } from './chunked/receive.js';
+import { consumeRefused, loadBodies, refuseChunkedBodies } from './chunked/receive.js';
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { EnqueueBatcher } from './enqueue-batcher.js';
 import { listChildren } from './flows.js';
@@ -153,16 +152,13 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       return this.#waitForMessage(options, () =>
         compatibility.call(this.#destination(), 'queue.take', [wait_ms], options, decodeDequeued<Job>),
       ).catch(async (error: unknown) => {
-        const valueId = error instanceof ConcordError && error.details['valueId'];
-        if (typeof valueId !== 'string') throw error;
-        // A failed download must not lose the message, so it is removed only once its body has arrived.
-        compatibility.request(this.#destination(), 'queue.release_value', [valueId, 'download'], {}).catch(() => {});
-        const [message] = await this.consume({
-          ...(wait_ms ? rawOptions : remaining()),
-          n: 1,
-          wait_ms: Math.max(0, waitEnd_ms - timers.now()),
-        });
-        return message && (await ackAsDequeued(message));
+        const left = { ...(wait_ms ? rawOptions : remaining()), wait_ms: Math.max(0, waitEnd_ms - timers.now()) };
+        const [message] = await consumeRefused(
+          error,
+          (lease) => compatibility.request(this.#destination(), 'queue.release_value', lease, {}),
+          () => this.consume({ ...left, n: 1 }),
+        );
+        return message && { id: message.id, body: message.body };
       });
     });
 
@@ -339,8 +335,6 @@ function decodeDequeued<Job>({ value, node }: CallResponse): { id: number; body:
   const [id, body] = Array.isArray(value) ? (value as unknown[]) : [];
   if (typeof id !== 'number' || !Buffer.isBuffer(body))
     throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a dequeue request`);
-  const valueId = parseReference(body)?.id;
-  // The error makes the lane return the message to its queue.
-  if (valueId !== undefined) throw new ConcordError('RETRY', 'the body is stored in chunks', { details: { valueId } });
+  refuseChunkedBodies([body]);
   return { id, body: decodeBody(body) as Job };
 }

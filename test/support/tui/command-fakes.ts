@@ -115,10 +115,9 @@ export class FakeCluster implements Cluster {
     const consume = async (options: ConsumeOptions = {}) => {
       const { n, wait_ms, visibility_ms } = options;
       const argument = [n, wait_ms, visibility_ms, false];
-      options.onReceipt?.(
-        await this.#respond({ name: 'queue.consume', argument, options: { queue } }, this.groupOf(queue)),
-      );
-      return [];
+      const receipt = await this.#respond({ name: 'queue.consume', argument, options: { queue } }, this.groupOf(queue));
+      options.onReceipt?.(receipt);
+      return (receipt.value as [number][]).map(([id]) => ({ id }));
     };
     return Object.assign(new QueueService(connection).handleFor<Job, unknown>(queue), { consume });
   }

@@ -4,6 +4,7 @@ import type { AdministeredQueue } from '../../../protocol/client/admin/bullmq-ad
 import { decodeData, encodeBullMQJob } from '../../../protocol/client/admin/bullmq-codec.js';
 import { isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
 import { parseListingOptions } from '../../../protocol/client/queues/arguments.js';
+import { consumeRefused, refuseChunkedBodies } from '../../../protocol/client/queues/chunked/receive.js';
 import type { DeliveryKey } from '../../../protocol/client/queues/in-flight-messages.js';
 import { decodeHeaders } from '../../../protocol/client/queues/job-headers.js';
 import {
@@ -33,13 +34,7 @@ import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../protocol/schema/receipt.js';
 import type { AddressedJob } from '../../../protocol/schema/services/jobs.js';
 import { JOB_DELIVERY } from '../../../protocol/schema/services/queue-fields.js';
-import {
-  type CommandCall,
-  type CommandOutcome,
-  captureReceipt,
-  outcomeOf,
-  runWithReceipt,
-} from '../../connection/command-call.js';
+import { type CommandCall, type CommandOutcome, outcomeOf, runWithReceipt } from '../../connection/command-call.js';
 import type { MessageArgument } from '../../syntax/command-spec.js';
 import {
   isBullMQ,
@@ -51,11 +46,12 @@ import {
   WORKER_ADVICE,
   warnOfBullMQ,
 } from './bullmq-queues.js';
-import { loadRemovedBody, sizeColumn } from './chunked-values.js';
+import { sizeColumn } from './chunked-values.js';
 import { JOB_FLAGS, type JobFlags, toJobOptions } from './job-flags.js';
 import { identityColumns } from './job-selection.js';
 import { describeProduced } from './produced-text.js';
 
+type StoredMessage = NonNullable<ResultOf<'queue.dequeue'>>;
 type ConsumeResponse = ResultOf<'queue.work'>;
 
 interface ConsumeFlags {
@@ -88,35 +84,61 @@ function toProducedMessage(queue: string, { id, duplicate, replaced, blockedBy }
   return { queue, id, duplicate, replaced: replaced ?? null, blockedBy: blockedBy ?? null };
 }
 
-export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {
-  const { n = 1, wait = 0, visibility = 0 } = flags;
-  await warnOfBullMQ([queue], WORKER_ADVICE, call);
+/** Returns the response, and the bodies of those of its messages that have not returned to the queue or been removed. */
+export async function receiveMessages(
+  queue: string,
+  mode: 'consume' | 'auto-ack' | 'dequeue',
+  { n = 1, wait = 0, visibility = 0 }: ConsumeFlags,
+  call: CommandCall,
+): Promise<{ readonly receipt: Receipt; readonly bodyById: ReadonlyMap<number, unknown> }> {
   const cluster = await call.cluster();
-  const bodyById = new Map<number, unknown>();
-  const consuming = flags['auto-ack']
-    ? cluster.command('queue.consume', [n, wait, visibility, true], {
-        ...call.callOptions(call.node, wait),
-        queue,
-        onError: call.onError,
-      })
-    : captureReceipt(call.callOptions(call.node), (options) =>
-        // Consume through the client library, which requeues unacknowledged messages when the CLI exits.
-        cluster
-          .queue(queue)
-          .consume({ ...options, n, wait_ms: wait, visibility_ms: visibility, onError: call.onError }),
-      ).then(({ receipt, value }) => {
-        for (const { id, body } of value) bodyById.set(id, body);
-        return receipt;
-      });
-  const receipt = await call.withWaitNotice(`waiting for a message in ${queue}`, wait, consuming);
+  const { onError } = call;
+  const start_ms = performance.now();
+  let receipt: Receipt | undefined;
+  const onReceipt = (response: Receipt) => {
+    receipt = response;
+  };
+  // The client library requeues unacknowledged messages when the CLI exits.
+  const consume = (wait_ms: number) =>
+    cluster
+      .queue(queue)
+      .consume({ ...call.callOptions(call.node), n, wait_ms, visibility_ms: visibility, onError, onReceipt });
+  let messages: { readonly id: number; readonly body: unknown }[];
+  if (mode === 'consume') messages = await consume(wait);
+  else {
+    const listOf = ({ value }: Receipt) => (mode === 'dequeue' && value ? [value] : (value ?? [])) as StoredMessage[];
+    const refuse = (response: Receipt) => refuseChunkedBodies(listOf(response).map(([_id, body]) => body));
+    const options = { ...call.callOptions(call.node, wait), queue, onError, onReceipt: refuse };
+    try {
+      receipt = await (mode === 'dequeue'
+        ? cluster.command('queue.dequeue', [wait], options)
+        : cluster.command('queue.consume', [n, wait, visibility, true], options));
+      return { receipt, bodyById: new Map(listOf(receipt).map(([id, body]) => [id, decodePlainBody(body)])) };
+    } catch (error) {
+      messages = await consumeRefused(
+        error,
+        (lease) => cluster.command('queue.release_value', lease, { queue }),
+        () => consume(Math.max(0, Math.floor(start_ms + wait - performance.now()))),
+      );
+    }
+  }
   if (receipt === undefined) throw new ConcordError('INTERNAL', 'the response to `consume` has no metadata');
-  const delivered = receipt.value as ConsumeResponse;
-  for (const [id, body] of delivered)
-    if (!parseReference(body)) bodyById.set(id, decodePlainBody(body));
-    else if (flags['auto-ack']) bodyById.set(id, await loadRemovedBody(queue, body, call));
-  // The library omits a message that was removed during its download.
-  const messages = delivered.filter(([id]) => bodyById.has(id));
-  const propertyLists = messages.map((message) => JOB_DELIVERY.toFields(message).properties);
+  const bodyById = new Map(messages.map(({ id, body }) => [id, body]));
+  for (const [id, body] of receipt.value as StoredMessage[])
+    if (bodyById.has(id) && !parseReference(body)) bodyById.set(id, decodePlainBody(body));
+  return { receipt, bodyById };
+}
+
+export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {
+  await warnOfBullMQ([queue], WORKER_ADVICE, call);
+  const receiving = receiveMessages(queue, flags['auto-ack'] ? 'auto-ack' : 'consume', flags, call);
+  const { receipt, bodyById } = await call.withWaitNotice(
+    `waiting for a message in ${queue}`,
+    flags.wait ?? 0,
+    receiving,
+  );
+  const messages = (receipt.value as ConsumeResponse).filter(([id]) => bodyById.has(id));
+  const propertyLists = messages.map((message) => (flags['auto-ack'] ? [] : JOB_DELIVERY.toFields(message).properties));
   const headers = propertyLists
     .map((properties) => decodeHeaders(properties))
     .map((object) => (Object.keys(object).length === 0 ? null : object));

@@ -1,10 +1,9 @@
 /** CLI commands for queues and their messages. */
 
 import { extend, nack, reject } from '../../../protocol/client/queues/settlements.js';
-import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
 import type { JobState } from '../../../protocol/schema/services/job-admin.js';
-import { NACK_PARAMS, REJECT_PARAMS, TAKEN_MESSAGE } from '../../../protocol/schema/services/queue-delivery.js';
+import { NACK_PARAMS, REJECT_PARAMS } from '../../../protocol/schema/services/queue-delivery.js';
 import type { MessageState } from '../../../protocol/schema/services/queue-model.js';
 import { outcomeOf, runWithReceipt } from '../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../format/format.js';
@@ -12,7 +11,7 @@ import { advice, suggest } from '../../syntax/advice.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { formatList } from '../../syntax/names.js';
 import { readBodyFile } from './body-file.js';
-import { loadRemovedBody, sizeHelp } from './chunked-values.js';
+import { sizeHelp } from './chunked-values.js';
 import { defineCommand } from './define-command.js';
 import { JOB_FLAGS, toJobOptions } from './job-flags.js';
 import { LISTING_FLAGS } from './job-selection.js';
@@ -22,6 +21,7 @@ import {
   consumeMessages,
   peekMessages,
   produceMessage,
+  receiveMessages,
   runBulkOperation,
 } from './messages.js';
 import { flagsOf, toOptions } from './param-flags.js';
@@ -101,18 +101,12 @@ export const QUEUE_COMMANDS = {
     tooManyArgumentsMessage: 'dequeue reads only the queue `default`. For another queue: consume jobs --auto-ack',
     format: 'value',
     async run({ flags: { wait = 0 } }, call) {
-      const cluster = await call.cluster();
-      const options = { ...call.callOptions(call.node, wait), onError: call.onError };
-      const receipt = await call.withWaitNotice(
-        'waiting for a message',
-        wait,
-        cluster.command('queue.dequeue', [wait], options),
-      );
-      const message = receipt.value as ResultOf<'queue.dequeue'>;
-      const body = message === null ? undefined : TAKEN_MESSAGE.toFields(message).body;
-      return body === undefined
-        ? { ...outcomeOf(receipt, null), found: false }
-        : outcomeOf(receipt, await loadRemovedBody(DEFAULT_QUEUE, body, call));
+      // The notice must not appear while the CLI is still connecting.
+      await call.cluster();
+      const receiving = receiveMessages(DEFAULT_QUEUE, 'dequeue', { wait }, call);
+      const { receipt, bodyById } = await call.withWaitNotice('waiting for a message', wait, receiving);
+      const [body] = bodyById.values();
+      return bodyById.size === 0 ? { ...outcomeOf(receipt, null), found: false } : outcomeOf(receipt, body);
     },
     rawValues: (value) => [value],
     notFoundText: () => 'queue default is empty',

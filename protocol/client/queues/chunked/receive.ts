@@ -1,5 +1,7 @@
 /** Completes a `consume()` or `dequeue()` that has met a chunked body. */
-import type { ConcordError } from '../../../errors.js';
+import { ConcordError } from '../../../errors.js';
+import { parseReference } from '../../../schema/chunked-values.js';
+import type { ArgumentOf } from '../../../schema/operations.js';
 import type { CallOptions } from '../../session/types.js';
 import { Delivery, type QueueContext } from '../delivery.js';
 import type { Message } from '../types.js';
@@ -32,10 +34,39 @@ export async function loadBodies<Job>(
   return messages.filter(({ finalState }) => finalState === undefined);
 }
 
-/** Removes a message whose body has arrived. The client resends the ack until it succeeds, so a timeout is no failure. */
-export async function ackAsDequeued<Job>(message: Message<Job>): Promise<{ id: number; body: Job }> {
-  await message.ack().catch((error: ConcordError) => {
-    if (error.definite) throw error;
-  });
-  return { id: message.id, body: message.body };
+/**
+ * Call while a command that needs no ack is resolving. The error makes the lane return all its messages to their queue,
+ * because a failed download would lose them. Pass the error to `consumeRefused`.
+ */
+export function refuseChunkedBodies(bodies: readonly Buffer[]): void {
+  if (!bodies.some(parseReference)) return;
+  const valueIds = bodies.flatMap((body) => parseReference(body)?.id ?? []);
+  throw new ConcordError('RETRY', 'a body is stored in chunks', { details: { valueIds } });
+}
+
+/**
+ * Receives refused messages again with `consume`, and removes them once their bodies have arrived.
+ * @throws `error`, unless it is that of `refuseChunkedBodies`
+ */
+export async function consumeRefused<Job>(
+  error: unknown,
+  release: (lease: ArgumentOf<'queue.release_value'>) => Promise<unknown>,
+  consume: () => Promise<Message<Job>[]>,
+): Promise<Message<Job>[]> {
+  const valueIds = error instanceof ConcordError && error.details['valueIds'];
+  if (!Array.isArray(valueIds)) throw error;
+  for (const id of valueIds) release([id, 'download']).catch(() => {});
+  const messages = await consume();
+  // The client resends an ack until it succeeds, so a timeout is no failure.
+  const failures = await Promise.all(
+    messages.map((message) =>
+      message.ack().then(
+        () => false,
+        (failure: ConcordError) => failure.definite && failure,
+      ),
+    ),
+  );
+  const removed = messages.filter((_, index) => !failures[index]);
+  if (removed.length === 0 && failures[0]) throw failures[0];
+  return removed;
 }
