@@ -1,16 +1,28 @@
 /** Tests job bodies and results that are stored in chunks through the HTTP gateway, the CLI and the TUI's browser. */
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { IncomingMessage } from 'node:http';
+import { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
+import { ConcordBoardAdapter } from '../../protocol/client/adapters/bull-board.js';
+import type { Client } from '../../protocol/client/cluster.js';
+import { ChunkWindow } from '../../protocol/client/session/chunked/chunk-window.js';
 import { Downloads } from '../../protocol/client/session/chunked/downloads.js';
 import type { Cluster } from '../../protocol/client/types.js';
+import { executeLine } from '../../tui/commands/runtime/execute.js';
 import type { ListRequest } from '../../tui/screen/browser/collection.js';
 import { createJobCollection } from '../../tui/screen/browser/job-collection.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { JOB_ROUTES } from '../../tui/tools/gateway/job-routes.js';
+import { GATEWAY_LIMITS } from '../../tui/tools/gateway/limits.js';
+import { ResponseBuffers } from '../../tui/tools/gateway/response-buffers.js';
+import type { Route } from '../../tui/tools/gateway/route.js';
+import { beforeTransfer } from '../simulation/chunked/interference.js';
+import { startBoardServer } from '../support/client/board-server.js';
 import { GatewayProcess } from '../support/processes/gateway.js';
 import { stub } from '../support/stub.js';
 import { createCommandContext, runForErrorCode, runForResult } from '../support/tui/command-fakes.js';
@@ -83,6 +95,110 @@ describe('large jobs in the tools', function () {
     for (const line of [`job default ${id}`, 'peek default --raw', 'consume default', 'consume default --auto-ack'])
       expectSame((await run(line)).body, bytes);
     expectSame(await run('dequeue'), bytes);
+  });
+
+  for (const line of ['dequeue', 'consume interrupted --auto-ack --n 2'])
+    it(`keeps the messages if a download is interrupted: ${line}`, async () => {
+      const queue = cluster.queue(line.split(' ')[1]);
+      await queue.purge();
+      const bodies = line === 'dequeue' ? [TEXT] : [1, TEXT];
+      const [first] = await queue.produceMany(bodies, { max_deliver: 1, ...RETAINED });
+      const abort = new AbortController();
+      beforeTransfer(async () => abort.abort());
+      const context = createCommandContext(cluster);
+      expect((await executeLine(line, context, abort.signal)).error).to.include({ code: 'CANCELLED', definite: true });
+      const rows = [await runForResult(context, line)].flat();
+      expectSame(
+        rows.map((row) => Object(row).body ?? row),
+        bodies,
+      );
+      expect((await queue.get(Number(first?.id)))?.state).to.equal('completed');
+    });
+
+  it('prints the new body of a message that changes during its download', async () => {
+    const queue = cluster.queue('changed');
+    const { id } = await queue.produce(TEXT);
+    beforeTransfer(() => queue.update(id, { body: 'new' }));
+    expect(await run('consume changed')).to.include({ id, body: 'new' });
+  });
+
+  it('includes a download in the timeout of a command only with --timeout', async () => {
+    await cluster.queue('slow').produceMany([TEXT, TEXT]);
+    const watch = mock.method(ChunkWindow.prototype, 'watch');
+    await runForResult(createCommandContext(cluster), 'consume slow');
+    await run('consume slow');
+    expect(watch.mock.calls.map(({ arguments: [{ isPerChunk }] }) => isPerChunk)).to.eql([true, false]);
+  });
+
+  async function completeLargeJob(name: string): Promise<void> {
+    const queue = cluster.queue(name);
+    await queue.settings({ keep_ms: 600_000 });
+    await queue.produce(TEXT);
+    await (await queue.consume())[0]?.ack({ result: TEXT });
+  }
+
+  it('downloads the results of `events` only if it prints them one at a time', async () => {
+    await completeLargeJob('events');
+    const transfer = mock.method(ChunkWindow.prototype, 'run');
+    const line = 'events events --after 0 --n 1';
+    const { value, reason } = await run(line);
+    expect(transfer.mock.callCount()).to.equal(0);
+    expect([value, reason.includes(TEXT_BYTES)]).to.eql([null, true]);
+    const printed: string[] = [];
+    await runForResult({ ...createCommandContext(cluster), printLine: async (text) => printed.push(text) > 0 }, line);
+    expectSame(JSON.parse(String(printed)).value, TEXT);
+  });
+
+  it("downloads values for Bull Board only on a job's page, and never stores a placeholder", async () => {
+    await completeLargeJob('board');
+    const { id } = await cluster.queue('board').produce(TEXT, { delay_ms: 600_000 });
+    const flow = await cluster.flow({ queue: 'board', body: 0, children: [{ queue: 'board', body: TEXT }] });
+    await (await cluster.queue('board').consume())[0]?.ack({ result: TEXT });
+    await using board = await startBoardServer();
+    board.add(new ConcordBoardAdapter(cluster, 'board'));
+    const transfer = mock.method(ChunkWindow.prototype, 'run');
+    const { jobs } = await board.page('board');
+    await board.flow('board', flow.id);
+    await board.call('PUT', '/board/promote');
+    expect(transfer.mock.callCount()).to.equal(0);
+    expect(JSON.stringify(jobs).split(`${TEXT_BYTES} bytes`).length - 1).to.equal(5);
+    const data = jobs.at(-1)?.data;
+    expect((await board.send('PATCH', `/board/${id}/update-data`, { jobData: data })).text).to.contain(
+      'nothing was saved',
+    );
+    expect((await board.send('POST', '/board/add', { name: '', data, options: {} })).text).to.contain(
+      'nothing was saved',
+    );
+    expectSame((await board.job('board', id)).job.data, TEXT);
+  });
+
+  it('limits the concurrent downloads of the result route, before and after the job has completed', async () => {
+    const queue = cluster.queue('results');
+    const { id } = await queue.produce(1, RETAINED);
+    const route = JOB_ROUTES.find((each) => each.id === 'awaitJob');
+    const call = stub<Parameters<Route['run']>[0]>({
+      ...{
+        cluster: cluster as Client,
+        name: 'results',
+        id,
+        query: { wait_ms: 30_000 },
+        options: { timeout_ms: 30_000 },
+      },
+      request: new IncomingMessage(new Socket()),
+      signal: new AbortController().signal,
+      buffers: new ResponseBuffers(),
+    });
+    const { run: transfer } = ChunkWindow.prototype;
+    const counts = { running: 0, peak: 0 };
+    mock.method(ChunkWindow.prototype, 'run', function (this: ChunkWindow, ...args: Parameters<typeof transfer>) {
+      counts.peak = Math.max(counts.peak, ++counts.running);
+      return transfer.apply(this, args).finally(() => counts.running--);
+    });
+    const request = () => Promise.all(Array.from({ length: 12 }, () => route?.run(call)));
+    const waiting = request();
+    await (await queue.consume())[0]?.ack({ result: TEXT });
+    for (const response of [...(await waiting), ...(await request())]) expectSame(response, { result: TEXT });
+    expect(counts.peak).to.be.at.most(GATEWAY_LIMITS.job_downloads_max);
   });
 
   it('shows the size of a result in listings, and the result itself on request', async () => {

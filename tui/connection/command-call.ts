@@ -1,5 +1,6 @@
 /** What a running CLI command can use: the cluster, the supervisor of local nodes, a timeout and cancellation. */
 import type { Readable } from 'node:stream';
+import { gateDownloads } from '../../protocol/client/session/chunked/download-gate.js';
 import type { CallOptions, Cluster, Receipt, Trace, TraceReport } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { type Fence, formatFence } from '../../protocol/schema/fence.js';
@@ -292,12 +293,17 @@ export class CommandCall {
   /** Returns options for a library call to `node`, or to any node. `extra_ms` is added to the timeout. */
   callOptions(node: string | undefined, extra_ms = 0): CallOptions {
     const { fence } = this.#command.flags;
-    return {
-      timeout_ms: Math.min(this.timeout_ms + extra_ms, WAIT_MS_MAX),
+    const options = {
       signal: this.#signal,
       ...(node === undefined ? {} : { node }),
       ...(fence === undefined ? {} : { fence: formatFence(fence) }),
       ...(this.trace === undefined ? {} : { trace: this.trace }),
+    };
+    return {
+      ...options,
+      timeout_ms: Math.min(this.timeout_ms + extra_ms, WAIT_MS_MAX),
+      // Without `timeout_ms`, the timeout of a download restarts with each chunk.
+      ...(this.explicit_timeout_ms === undefined && gateDownloads((_, download) => download(options))),
     };
   }
 

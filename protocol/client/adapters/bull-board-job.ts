@@ -6,6 +6,7 @@ import type { JobState } from '../../schema/services/job-admin.js';
 import { type AdministeredQueue, administerQueue } from '../admin/bullmq-admin.js';
 import type { ChildJob } from '../queues/child-job.js';
 import type { JobFields } from '../queues/job-types.js';
+import { NO_DOWNLOADS } from '../session/chunked/download-gate.js';
 import type { Cluster } from '../types.js';
 import { throwInvalid } from './key-space.js';
 
@@ -45,6 +46,17 @@ export const STATUS_BY_STATE: Readonly<Record<JobState, JobStatus>> = {
   dead: 'failed',
   delayed: 'delayed',
 };
+
+/** The key of the placeholder that a listing shows for a chunked value. */
+const NOT_LOADED = 'not loaded by Concord';
+
+const placeholderOf = (size: unknown) => size && { [NOT_LOADED]: `${size} bytes: open the job's page` };
+
+/** The forms "Duplicate" and "Update data" start with the displayed data, which must not be stored if it is a placeholder. */
+export function checkLoaded(body: unknown): void {
+  if (NOT_LOADED in Object(body))
+    throwInvalid("nothing was saved: a listing has only the size of large data; repeat the action on the job's page");
+}
 
 /** Bull Board finds the adapter of a parent or child by this name, which must differ from that of a BullMQ queue. */
 export function qualifyQueueName({ prefix, name }: BoardQueue): string {
@@ -88,12 +100,13 @@ export class BoardJob implements QueueJob {
     const timestamp = job.created_at?.getTime() ?? 0;
     // Bull Board shows `timestamp + delay` as the time of the next run, and doubts it unless `opts.delay` is the same.
     const delay = state === 'delayed' ? Date.now() + (job.until_ms ?? 0) - timestamp : 0;
-    const options = { jobId: key ?? undefined, priority, group: group ?? undefined, resultError, ...attributes };
+    const { body_bytes, result_bytes, ...others } = attributes ?? {};
+    const options = { jobId: key ?? undefined, priority, group: group ?? undefined, resultError, ...others };
     return {
       id: this.id,
       name: name ?? '',
-      data: toJson(job.body),
-      returnvalue: toJson(job.result),
+      data: placeholderOf(body_bytes) ?? toJson(job.body),
+      returnvalue: placeholderOf(result_bytes) ?? toJson(job.result),
       progress: toJson(job.progress ?? 0) as QueueJobJson['progress'],
       // A duplicate of the job gets these options, so they must not have a delay that counts from 1970.
       opts: toJson({ ...options, delay: (timestamp && delay) || undefined }),
@@ -133,6 +146,7 @@ export class BoardJob implements QueueJob {
   }
 
   async updateData(body: unknown): Promise<void> {
+    checkLoaded(body);
     if (!isDeepStrictEqual(toJson(this.#job.body), this.#job.body))
       throwInvalid(
         `Bull Board cannot edit job ${this.id}: its body has a value such as a Buffer or a Date, which would become a string; use queue.update()`,
@@ -149,8 +163,8 @@ export async function readFlow(
   knownState?: ChildJob['state'],
 ): Promise<FlowNode> {
   const queue = source.cluster.queue(source.name);
-  const job = await (await openQueue(source)).get(id);
-  const children = job?.attributes['children'] === undefined ? [] : await queue.children(id);
+  const job = await (await openQueue(source)).get(id, NO_DOWNLOADS);
+  const children = job?.attributes['children'] === undefined ? [] : await queue.children(id, NO_DOWNLOADS);
   const state = job?.state ?? knownState ?? 'removed';
   const count = (...states: string[]) => children.filter((child) => states.includes(child.state)).length;
   const [processed, failed] = [count('completed'), count('dead', 'removed')];

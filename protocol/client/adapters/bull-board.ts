@@ -17,11 +17,13 @@ import { decodeBullMQJob, encodeBullMQJob } from '../admin/bullmq-codec.js';
 import { isBullMQQueue, unlessCode } from '../admin/bullmq-detection.js';
 import type { JobInfo } from '../queues/job-types.js';
 import type { Queue } from '../queues/types.js';
+import { NO_DOWNLOADS } from '../session/chunked/download-gate.js';
 import type { KeysOf } from '../session/option-names.js';
 import type { Cluster } from '../types.js';
 import {
   BoardJob,
   type BoardQueue,
+  checkLoaded,
   type FlowWindow,
   openQueue,
   qualifyQueueName,
@@ -125,6 +127,7 @@ export class ConcordBoardAdapter extends BaseAdapter {
   }
 
   override async addJob(name: string, body: unknown, options: AddJobOptions): Promise<QueueJob> {
+    checkLoaded(body);
     const { delay, attempts, jobId, priority } = ADD_OPTIONS.checkExact(options);
     const jobName = name === '' || name === UNNAMED ? undefined : name;
     const job = {
@@ -177,7 +180,8 @@ export class ConcordBoardAdapter extends BaseAdapter {
     // The count ends the loop while producers add delayed jobs. The cursor passes recurring jobs, which stay delayed.
     let left = (await this.#queue.counts()).delayed;
     for (let cursor = {}; left > 0; left -= PROMOTIONS_PER_PAGE) {
-      const page = await this.#queue.peek({ state: 'delayed', n: Math.min(left, PROMOTIONS_PER_PAGE), ...cursor });
+      const n = Math.min(left, PROMOTIONS_PER_PAGE);
+      const page = await this.#queue.peek({ state: 'delayed', n, ...cursor, ...NO_DOWNLOADS });
       if (page.length === 0) break;
       await Promise.all(page.map(({ id }) => promote(id)));
       cursor = { after: page.at(-1) };
@@ -262,12 +266,12 @@ export class ConcordBoardAdapter extends BaseAdapter {
   async #list(state: JobState, offset: number, n: number): Promise<JobInfo[]> {
     if (n <= 0) return [];
     if (state === 'completed') {
-      const completed = await this.#queue.completed({ offset, n });
+      const completed = await this.#queue.completed({ offset, n, ...NO_DOWNLOADS });
       return (await this.#isBullMQ()) ? completed.map(decodeBullMQJob) : completed;
     }
     return await this.#load(
       state,
-      (await this.#queue.peek({ state, offset, n })).map(({ id }) => id),
+      (await this.#queue.peek({ state, offset, n, ...NO_DOWNLOADS })).map(({ id }) => id),
     );
   }
 
@@ -295,7 +299,7 @@ export class ConcordBoardAdapter extends BaseAdapter {
   /** A listing has no times, stack traces or progress. */
   async #load(state: JobState, ids: number[]): Promise<JobInfo[]> {
     const queue = await openQueue(this.#source);
-    const jobs = await mapInBatches(ids, (id) => queue.get(id));
+    const jobs = await mapInBatches(ids, (id) => queue.get(id, NO_DOWNLOADS));
     return jobs.filter((job): job is JobInfo => job?.state === state);
   }
 }

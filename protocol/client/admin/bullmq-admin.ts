@@ -18,6 +18,7 @@ import { missingJobError } from '../queues/job-references.js';
 import { rethrowWithCount } from '../queues/queue-admin.js';
 import type { JobPart } from '../queues/queue-inspector.js';
 import { throwInvalid } from '../session/arguments.js';
+import { NO_DOWNLOADS } from '../session/chunked/download-gate.js';
 import type { CallOptions, Cluster, JobChange, JobChangeOptions, JobInfo, Queue, Schedule } from '../types.js';
 import {
   decodeBullMQJob,
@@ -234,7 +235,9 @@ export class BullMQAdmin {
   async #retryTree(id: number, options: CallOptions): Promise<number> {
     const job = await this.readJob(id, options, []);
     let count = 0;
-    for (const child of job?.attributes['children'] ? await this.#native.children(id, options) : [])
+    for (const child of job?.attributes['children']
+      ? await this.#native.children(id, { ...options, ...NO_DOWNLOADS })
+      : [])
       if (child.state !== 'completed' && child.state !== 'removed')
         count += await this.#adminOf(child.queue).#retryTree(child.id, options);
     if (job?.state !== 'dead') return count;

@@ -12,6 +12,7 @@ import { EVENT_ROW } from '../../schema/services/queue-events.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { onAbort } from '../session/abort.js';
 import { checkFlag, checkInteger, timeoutWithWait } from '../session/arguments.js';
+import { gateDownloads, gateOf } from '../session/chunked/download-gate.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { LongRunningCall } from '../session/long-running-calls.js';
 import { responseValue } from '../session/results.js';
@@ -45,6 +46,7 @@ export class JobEventReader {
   #cursor: number | undefined;
   #hasStarted = false;
   readonly #hasLifecycle: boolean;
+  readonly #downloadOptions: object;
   /** The selected job. A key is replaced by the job's id before the first subscription. */
   #job: JobReference | undefined;
 
@@ -53,13 +55,14 @@ export class JobEventReader {
     connection: ClusterConnection,
     target: RequestDestination,
     call: LongRunningCall,
-    { after, job, lifecycle }: EventSelection,
+    { after, job, lifecycle, ...options }: EventSelection,
     onPage: (page: EventPage) => void,
   ) {
     if (after !== undefined && after !== null)
       this.#cursor = checkInteger('`after`', after, 0, Number.MAX_SAFE_INTEGER);
     this.#job = job ?? undefined;
     this.#hasLifecycle = checkFlag('lifecycle', lifecycle);
+    this.#downloadOptions = gateDownloads(gateOf(options));
     this.#connection = connection;
     this.#target = target;
     this.#call = call;
@@ -117,6 +120,7 @@ export class JobEventReader {
 
   /** Passes on a page in parts with one chunked result each. If it stops early, the next subscription has the rest. */
   async #download({ last, missed, events = [] }: FollowResult, signal: AbortSignal): Promise<void> {
+    const options = { ...this.#downloadOptions, signal };
     let part = { missed, events: [] as EventPage['events'] };
     for (const event of events) {
       if (signal.aborted) return;
@@ -126,7 +130,7 @@ export class JobEventReader {
       }
       const fields = EVENT_ROW.toFields(event);
       this.#receive({ ...part, last: fields.number - 1 });
-      const value = await loadEventResult(this.#connection.downloads, this.#target, fields.value as Buffer, { signal });
+      const value = await loadEventResult(this.#connection.downloads, this.#target, fields.value as Buffer, options);
       part = { missed: 0, events: [EVENT_ROW.toTuple({ ...fields, value })] };
     }
     if (!signal.aborted) this.#receive({ ...part, last });

@@ -98,4 +98,24 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
       title: 'keeps the locks of all fetched jobs during a slow download and a slow upload',
     },
   },
+  {
+    name: 'cli-removes-before-download',
+    description: 'The CLI removes a message before it has its chunked body.',
+    source: 'analysis: a transfer takes several requests',
+    edits: [{ file: 'tui/commands/definitions/messages.ts', before: ', onReceipt: refuse', after: '' }],
+    caughtBy: {
+      file: 'test/integration/large-job-tools.full.test.ts',
+      title: 'keeps the messages if a download is interrupted',
+    },
+  },
+  {
+    name: 'download-ignores-gate',
+    description: 'A download ignores its gate, so the gateway and Bull Board hold any number of values.',
+    source: 'analysis: a transfer takes several requests',
+    edits: [{ file: 'protocol/client/session/chunked/downloads.ts', before: 'gateOf(options)', after: 'gateOf({})' }],
+    caughtBy: {
+      file: 'test/integration/large-job-tools.full.test.ts',
+      title: 'limits the concurrent downloads of the result route, before and after the job has completed',
+    },
+  },
 ];

@@ -1,6 +1,8 @@
 /** The CLI commands that follow a queue's job events and wait for a job's result. */
+import { gateDownloads } from '../../../protocol/client/session/chunked/download-gate.js';
 import type { JobEvent, LifecycleEvent, Queue } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { encodeResultError } from '../../../protocol/schema/job-results.js';
 import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
 import { formatTableOrNone } from '../../format/table.js';
 import { AdviceError, advice, suggest } from '../../syntax/advice.js';
@@ -14,6 +16,10 @@ const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } 
 const RETENTION_HELP = 'The queue must retain events: enable that with `queue <queue> set keep=1h`.';
 const FIELDS_HELP =
   '`kind`: progress, failed, released, redriven, completed, dead, removed, replaced, purged or expired.\n`value`: the result of a completed job, or the reported progress.\n`reason`: why the job failed or ended, or why its result was not stored.\n`replacedBy`: the ID of the unique job that replaced the job, or null.';
+/** One reply would hold the results of all its events in memory. */
+const OMIT_LARGE_RESULTS = gateDownloads(async ({ size }) =>
+  encodeResultError(`the result of ${size} bytes is omitted: the command \`result\` prints it`),
+);
 
 type QueueEvent = Exclude<JobEvent, { kind: 'over' }> | LifecycleEvent;
 type EventRow = ReturnType<typeof toEventRow>;
@@ -50,7 +56,7 @@ export const JOB_EVENT_COMMANDS = {
     effect: 'reads',
     returns: '[{id, kind, value, reason, replacedBy, number, name, key}]',
     help: 'follow the events of the jobs in a queue',
-    details: `Prints each new event as one line of JSON, until Ctrl-C. With --json, in the TUI and in a batch file, the command instead returns the events as one reply. ${RETENTION_HELP} If the queue discarded events before the command read them, an event of the kind \`missed\` has their number as its value.\n${FIELDS_HELP}\n\`number\`: the value of --after that continues after the event.\n\`name\`, \`key\`: the name and key of the job, or null.`,
+    details: `Prints each new event as one line of JSON, until Ctrl-C. With --json, in the TUI and in a batch file, the command instead returns the events as one reply, which omits results that are stored in chunks. ${RETENTION_HELP} If the queue discarded events before the command read them, an event of the kind \`missed\` has their number as its value.\n${FIELDS_HELP}\n\`number\`: the value of --after that continues after the event.\n\`name\`, \`key\`: the name and key of the job, or null.`,
     examples: ['events jobs', 'events jobs --key order-7 --lifecycle', 'events jobs --n 5 --wait 1m'],
     format: {
       description: 'one line of JSON per event, or a table for one reply',
@@ -67,6 +73,7 @@ export const JOB_EVENT_COMMANDS = {
         lifecycle: flags.lifecycle ?? false,
         ...(job !== undefined && { job }),
         ...(signal && { signal }),
+        ...(call.printLine === undefined && OMIT_LARGE_RESULTS),
       });
       await events.ready;
       call.reportProgress(`following the events of queue ${queue}`);

@@ -6,6 +6,7 @@ import { decodeJson, encodeBullMQJob } from '../../../protocol/client/admin/bull
 import { isBullMQQueue } from '../../../protocol/client/admin/bullmq-detection.js';
 import type { SingleJobOptions } from '../../../protocol/client/queues/job-options.js';
 import { missingJobError } from '../../../protocol/client/queues/job-references.js';
+import { gateDownloads } from '../../../protocol/client/session/chunked/download-gate.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { PUBLIC_JOB_OPTIONS } from '../../../protocol/schema/services/job-options.js';
@@ -117,11 +118,12 @@ async function awaitResult(call: RouteCall<{ wait_ms: number }, unknown>): Promi
   const { cluster, name, id, query, options, signal } = call;
   const isBullMQ = await isBullMQQueue(cluster, name, options);
   const end_ms = performance.now() + query.wait_ms;
+  const inTurn = gateDownloads(({ size }, download) => runDownload(call, size, download));
   for (;;) {
     const wait_ms = Math.max(0, Math.floor(end_ms - performance.now()));
     try {
       const result = await runWait(call, wait_ms, (waitOptions) =>
-        cluster.queue(name).awaitResult(id, { ...waitOptions, timeout_ms: options.timeout_ms, wait_ms }),
+        cluster.queue(name).awaitResult(id, { ...waitOptions, ...inTurn, timeout_ms: options.timeout_ms, wait_ms }),
       );
       return isBullMQ ? decodeJson(result) : result;
     } catch (error) {

@@ -2,7 +2,7 @@
 import { decodeBody } from '../../../encoding/body-value.js';
 import { encodeValue } from '../../../encoding/user-value.js';
 import { ConcordError } from '../../../errors.js';
-import { parseReference } from '../../../schema/chunked-values.js';
+import { parseReference, type ValueReference } from '../../../schema/chunked-values.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import type { RequestDestination } from '../../../schema/routing.js';
 import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../schema/services/job-chunks.js';
@@ -11,6 +11,7 @@ import { type ResolvedOptions, TIMEOUT_MS_MAX } from '../arguments.js';
 import { responseValue } from '../results.js';
 import type { CallOptions, CallResponse } from '../types.js';
 import { ChunkWindow, type WindowHost } from './chunk-window.js';
+import { gateOf } from './download-gate.js';
 
 /** Bounds the reads of a job whose body changes faster than it can be downloaded. */
 const READS_MAX = 8;
@@ -42,7 +43,11 @@ export class Downloads {
   async load(target: RequestDestination, stored: Buffer, options?: CallOptions): Promise<Buffer> {
     const reference = parseReference(stored);
     if (reference === undefined) return stored;
-    const { id, size, inline } = reference;
+    const download = (own = options) => this.#download(target, reference, own);
+    return await (gateOf(options)?.({ size: reference.size, stored }, download) ?? download());
+  }
+
+  async #download(target: RequestDestination, { id, size, inline }: ValueReference, options?: CallOptions) {
     const { timeout_ms, signal, node } = this.#host.checkCall(options);
     const head = encodeHead(inline);
     // A download that waits for its turn holds no memory.
