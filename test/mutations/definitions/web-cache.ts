@@ -30,7 +30,7 @@ export const WEB_CACHE_MUTATIONS: readonly Mutation[] = [
     description: 'An eviction deletes the permanent value that the recalled owner has written back.',
     source,
     edits: [{ file: ARBITER_FILE, before: 'isEvicted = this.#keys.isBeingEvicted(key)', after: 'isEvicted = true' }],
-    caughtBy: { workload: 'web-cache', seed: 2 },
+    caughtBy: { workload: 'web-cache', seed: 2600025 },
   },
   {
     name: 'web-cache-stale-load',
