@@ -39,21 +39,20 @@ export const BULLMQ_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: 'bullmq-removed-manual-job-blocks',
+    name: 'bullmq-manual-job-never-returns',
     description:
-      'A manually fetched job that was removed blocks its unique key for 30 days after its lock has expired.',
+      "Without a stalled check, a dead process's manually fetched job stays active after its lock has expired.",
     source: SOURCE,
     edits: [
       {
-        file: 'node/services/queues/lifecycle/message-lifecycle.ts',
-        before: 'hasMargin ? due - LOCK_MARGIN_MS : due',
-        after: 'due',
+        file: 'node/services/queues/consumers/settlement.ts',
+        before: 'NO_SESSION, due - LOCK_MARGIN_MS',
+        after: 'NO_SESSION, due',
       },
     ],
     caughtBy: {
-      file: 'test/differential/bullmq-mix.ci.test.ts',
-      title:
-        'matches a replica that only replays the log, keeps positions and open flows consistent, and leaks no rows',
+      file: 'test/unit/node/services/queues/bullmq-manual-jobs.test.ts',
+      title: 'returns without a stalled check once its lock has expired',
     },
   },
   {

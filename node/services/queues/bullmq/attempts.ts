@@ -15,7 +15,6 @@ import { encodeResult } from '../commands/commands.js';
 import { releaseJob } from '../consumers/settlement.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { JobRowCodec } from '../core/job-table.js';
-import { NO_SESSION } from '../delivery/sessionless-deliveries.js';
 import { CONSUME_MODES } from '../delivery/unconfirmed-deliveries.js';
 import { WHOLE_QUEUE } from '../events/lifecycle-events.js';
 import { isSameJob } from '../flows/open-flows.js';
@@ -124,7 +123,7 @@ export class Attempts {
     if ((limiter ?? token ?? worker) === undefined) return outcome;
     let started = 0;
     for (const [id, delivery] of consumers.receiptsOf(command)) {
-      if (token !== undefined) this.#lockWithToken([queue, id], delivery, token, duration_ms, at);
+      if (token !== undefined) this.#lockWithToken([queue, id], delivery, token, duration_ms, command, at);
       if (worker !== undefined) this.#jobs.save(queue, id, { processedBy: worker }, at);
       if (flows.open.failedChildOf([queue, id]) === undefined) started++;
     }
@@ -141,13 +140,20 @@ export class Attempts {
 
   /**
    * The application can hand a manually fetched job to another process and exit, even before its confirmation commits.
-   * The job therefore belongs to its token from the fetch on, and only the end of its lock makes it stall.
+   * The fetch therefore confirms the delivery, and marks it to become sessionless when the session ends.
    */
-  #lockWithToken([queue, id]: JobKey, delivery: number, token: string, lock_ms: number, at: Instant): void {
+  #lockWithToken(
+    [queue, id]: JobKey,
+    delivery: number,
+    token: string,
+    lock_ms: number,
+    { session }: Command,
+    at: Instant,
+  ): void {
     this.#tokens.put(queue, id, { delivery, token });
     if (at.rulesVersion < RULES_V8) return;
     this.#lifecycle.sessionless.setVisibility(queue, id, delivery, lock_ms);
-    this.#lifecycle.extendDelivery(queue, this.#locate(queue, id), NO_SESSION, at.time + visibilityOfLock(lock_ms));
+    this.#lifecycle.extendDelivery(queue, this.#locate(queue, id), session, at.time + visibilityOfLock(lock_ms));
   }
 
   /** BullMQ emits no `drained` if the worker's fetch finds a pause, a delayed job or the rate limit. */

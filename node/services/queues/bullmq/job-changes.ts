@@ -4,7 +4,7 @@ import { clipText } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import type { ChangeFields } from '../../../../protocol/schema/services/bullmq.js';
+import { type ChangeFields, LOCK_MARGIN_MS } from '../../../../protocol/schema/services/bullmq.js';
 import { type BullMQState, countersOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import { JOB_UPDATE_SERVICE } from '../../../../protocol/schema/services/job-updates.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
@@ -16,6 +16,7 @@ import type { BlockedKey } from '../../transactions/direct-keys.js';
 import { encodeResult } from '../commands/commands.js';
 import { redriveJob, rerunCompleted, rescheduleJob } from '../commands/job-commands.js';
 import type { JobKey } from '../core/job-feature.js';
+import { NO_SESSION } from '../delivery/sessionless-deliveries.js';
 import type { JobUpdateService } from '../extensions/job-update-service.js';
 import type { ChildRecord } from '../flows/child-records.js';
 import { OPEN_FLOW_DEPTH_MAX, standingOf } from '../flows/open-flows.js';
@@ -190,8 +191,11 @@ export class JobChanges {
   #extendLock(id: number, fields: ChangeFields, { queue, session, at }: BullMQContext): number {
     if (this.#attempts.checkLock(queue, id, fields, at) !== undefined) return 0;
     this.#attempts.storeToken(queue, id, fields.token, at);
+    const location = this.#lifecycle.locate(queue, id) as MessageLocation;
     const until = at.time + visibilityOfLock(fields.value ?? 0);
-    this.#lifecycle.extendDelivery(queue, this.#lifecycle.locate(queue, id) as MessageLocation, session, until);
+    // A job that has outlived its session returns at the end of its lock.
+    const isSessionless = location.page.recordAt(location.slot).holder === NO_SESSION;
+    this.#lifecycle.extendDelivery(queue, location, session, isSessionless ? until - LOCK_MARGIN_MS : until);
     return 1;
   }
 

@@ -1,6 +1,7 @@
 /** Ends deliveries: by acknowledgement, failure, release or rejection, by the end of a session, or by a timer. */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
+import { LOCK_MARGIN_MS } from '../../../../protocol/schema/services/bullmq.js';
 import { WORK_ACK } from '../../../../protocol/schema/services/queue-delivery.js';
 import { ACK_STATUS } from '../../../../protocol/schema/services/queue-model.js';
 import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
@@ -13,6 +14,7 @@ import { FAILURES_MAX, failuresOf, isUnconfirmed, STATES, stateOf } from '../../
 import type { DeliveryFailureCause } from '../core/counts.js';
 import { backoffDelay, jitterDelay } from '../delivery/backoff.js';
 import type { FailureDetails } from '../delivery/dead-letter-reasons.js';
+import { NO_SESSION } from '../delivery/sessionless-deliveries.js';
 import { dueTimeAfter, type MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 
 export interface ReceiptStatus {
@@ -122,7 +124,13 @@ export function recoverJob(
   at: Instant,
 ): void {
   const messageQueue = lifecycle.messages.getOrCreate(queue);
-  const { bits } = location.page.recordAt(location.slot);
+  const { bits, due } = location.page.recordAt(location.slot);
+  const delivery = lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits);
+  // A manually fetched BullMQ job keeps its lock. Its timer then requeues it, even if no worker checks for stalled jobs.
+  if (due - LOCK_MARGIN_MS > at.time && lifecycle.sessionless.find(queue, location.id, delivery)) {
+    lifecycle.extendDelivery(queue, location, NO_SESSION, due - LOCK_MARGIN_MS);
+    return;
+  }
   if (!lifecycle.settings.get(queue).quarantine) {
     lifecycle.quarantine.remove(queue, location.id);
     if (isUnconfirmed(bits)) lifecycle.requeue(queue, location, 'unstarted', 0, at);
@@ -139,7 +147,7 @@ export function recoverJob(
     wasAlone,
   );
   // Shards do not coordinate, so jitter keeps the messages of one worker from being redelivered together.
-  const delay_ms = jitterDelay(queue, location.id, lifecycle.deliveryNumbers.lastNumber(queue, location.id, bits));
+  const delay_ms = jitterDelay(queue, location.id, delivery);
   if (!wasAlone) lifecycle.events.recordSinceV4(queue, location.id, 'released', at);
   if (wasAlone) failJob(lifecycle, queue, location, 'lost', delay_ms, at);
   else lifecycle.requeue(queue, location, 'interrupted', delay_ms, at);

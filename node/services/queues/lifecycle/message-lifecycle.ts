@@ -6,13 +6,11 @@
 
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { encodeResultError, isLargeResult } from '../../../../protocol/schema/job-results.js';
-import { LOCK_MARGIN_MS } from '../../../../protocol/schema/services/bullmq.js';
 import { CONFIRMATION_MS_MAX } from '../../../../protocol/schema/services/queue-delivery.js';
 import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
 import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
 import { EntryBudget, hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
-import { RULES_V4, RULES_V5, RULES_V8 } from '../../../engine/rules.js';
+import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { NEW_RECORD, type StateRecord } from '../../messages/message-page.js';
@@ -134,7 +132,9 @@ export class MessageLifecycle extends QueueStores {
     const { bits, holder, expiry } = location.page.recordAt(location.slot);
     this.quarantine.cancelIdleSessionWait(queue, location.id);
     const delivery = this.deliveryNumbers.lastNumber(queue, location.id, bits);
-    const isSessionless = session === NO_SESSION || this.sessionless.find(queue, location.id, delivery) !== undefined;
+    const isSessionless =
+      session === NO_SESSION ||
+      (holder === NO_SESSION && this.sessionless.find(queue, location.id, delivery) !== undefined);
     if (isSessionless) this.quarantine.endIsolation(queue, location.id);
     this.#setState(queue, location, {
       bits: withState(bits, STATES.taken),
@@ -357,7 +357,7 @@ export class MessageLifecycle extends QueueStores {
     }
     this.#reportEnd(queue, location.id);
     if (location.page.stateAt(location.slot) === STATES.dead) this.retention.remove(queue, location.id);
-    this.#delete(queue, location, rulesVersion >= RULES_V4 && this.#holdGroup(queue, location, at));
+    this.#delete(queue, location, rulesVersion >= RULES_V4 && this.#holdGroup(queue, location));
     this.chunks.releaseJob(queue, location.id);
     this.features.onDeleted(queue, location.id, at);
   }
@@ -485,19 +485,14 @@ export class MessageLifecycle extends QueueStores {
   }
 
   /** If the job is in flight, keeps its message group or unique key blocked for its delivery and returns true. */
-  #holdGroup(queue: string, { id, page, slot }: MessageLocation, at: Instant): boolean {
+  #holdGroup(queue: string, { id, page, slot }: MessageLocation): boolean {
     if (page.stateAt(slot) !== STATES.taken) return false;
     if (this.groups.groupOf(queue, id) === '' && !this.uniqueJobs.canBlockOthers(queue, id)) return false;
     const { bits, holder, due } = page.recordAt(slot);
-    // Neither a session nor a stalled check ends the hold of a manually fetched BullMQ job, so it ends with the lock.
-    const hasMargin =
-      at.rulesVersion >= RULES_V8 &&
-      holder === NO_SESSION &&
-      due - at.time > QUEUE_SERVICE.limits.visibility_ms_max.value;
     return this.groupHolds.add(queue, id, {
       session: holder,
       delivery: this.deliveryNumbers.lastNumber(queue, id, bits),
-      expiresAt: hasMargin ? due - LOCK_MARGIN_MS : due,
+      expiresAt: due,
     });
   }
 

@@ -6,8 +6,8 @@ import { BullMQShard, CLIENT, NOW, OTHER_CLIENT, QUEUE } from '../../../../suppo
 
 const LOCK_MS = 120_000;
 
-/** The session ends before it has confirmed the job `manual`. */
-function afterEndOfSession(rulesVersion = RULES_V8): BullMQShard {
+/** The session does not confirm the job `manual`. */
+function afterFetch(rulesVersion: number = RULES_V8): BullMQShard {
   const shard = new BullMQShard({}, rulesVersion);
   shard.add(bullMQJob('ordinary'), bullMQJob('manual'));
   shard.fetch();
@@ -20,6 +20,10 @@ function afterEndOfSession(rulesVersion = RULES_V8): BullMQShard {
       ['lock_ms', LOCK_MS],
     ],
   ]);
+  return shard;
+}
+
+function afterEndOfSession(shard = afterFetch()): BullMQShard {
   shard.endSession(CLIENT);
   shard.pair.restartRebuiltReplica(true);
   return shard.pass();
@@ -34,13 +38,20 @@ describe('a manually fetched BullMQ job', () => {
   });
 
   it('ends with its session before the rules of version 8', () => {
-    expect(afterEndOfSession(RULES_V7).list('active')).to.eql([]);
+    expect(afterEndOfSession(afterFetch(RULES_V7)).list('active')).to.eql([]);
   });
 
-  it('stalls once its lock has expired, and then belongs to the session of its next worker', () => {
+  it('stays active beyond its lock until a stalled check or the end of its session', () => {
+    const afterExpiry = () => afterFetch().pass(2 * LOCK_MS);
+    expect(afterExpiry().stateOf('manual')).to.equal('active');
+    expect(checkStalled(afterExpiry())).to.include('manual');
+    expect(afterEndOfSession(afterExpiry()).stateOf('manual')).to.equal('waiting');
+  });
+
+  it('returns without a stalled check once its lock has expired, and then belongs to the session of its next worker', () => {
     const shard = afterEndOfSession();
     expect(checkStalled(shard.pass(LOCK_MS - 1000))).to.eql([]);
-    expect(checkStalled(shard.pass(2000))).to.eql(['manual']);
+    expect(shard.pass(2000).stateOf('manual')).to.equal('waiting');
     expect(shard.send('bullmq.work', [NOW, [], [['most', 2]]], QUEUE, OTHER_CLIENT)).to.have.lengthOf(2);
     shard.endSession(OTHER_CLIENT);
     expect(shard.pass().list('active')).to.eql([]);
@@ -64,6 +75,7 @@ describe('a manually fetched BullMQ job', () => {
     expect(checkStalled(shard.pass(2 * LOCK_MS))).to.eql([]);
     shard.endSession(OTHER_CLIENT);
     expect(shard.pass().list('active')).to.eql(['manual']);
+    expect(shard.pass(LOCK_MS + 1000).list('active')).to.eql([]);
   });
 
   for (const [action, state] of [
