@@ -7,7 +7,10 @@ import { bullMQKeyOf } from '../../protocol/schema/services/bullmq-format.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { HOUR_MS, ScenarioApp, TOKEN } from '../support/client/bullmq/scenario.js';
 
-type Backend = library.IQueueBackend & { linkWorker(worker: { isRunning(): boolean }): void };
+type Backend = library.IQueueBackend & {
+  linkWorker(worker: { isRunning(): boolean }): void;
+  ownClientIf(isDuplicate: boolean): void;
+};
 type Method = Exclude<
   { [Name in keyof Backend]-?: Backend[Name] extends (...args: never[]) => unknown ? Name : never }[keyof Backend],
   keyof NodeJS.EventEmitter
@@ -67,6 +70,7 @@ const OTHER_CALLS_BY_COUNT: Readonly<Record<number, Calls>> = {
     reconnectBlocking: [],
     forQueue: ['other'],
     toKey: ['a'],
+    ownClientIf: [false],
     linkWorker: [{ isRunning: () => true }],
     parseNodeKey: ['bull:other:a'],
     clientName: [],

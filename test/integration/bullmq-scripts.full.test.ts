@@ -56,11 +56,11 @@ describeIf({ 'redis-server': hasRedis() }, 'a BullMQ script with its own Redis c
   });
   after(() => Promise.all([nodes?.close(), processes.stopAndDeleteData()]));
 
-  function start(source: string): void {
+  function start(source: string, version = 'bullmq'): void {
     program = ChildProgram.fromSource(`
       process.env.CONCORD_NODES = '${nodes.addresses}';
       ${USES_REDIS ? '' : importOf('../../protocol/client/adapters/bullmq-register.js')};
-      const { FlowProducer, Queue, QueueEvents, Worker } = ${importOf('bullmq')};
+      const { FlowProducer, Queue, QueueEvents, Worker } = ${importOf(version)};
       const { Redis } = ${importOf('ioredis')};
       const name = '${app.name}';
       const connection = new Redis(${JSON.stringify({ ...address, maxRetriesPerRequest: null })});
@@ -83,6 +83,18 @@ describeIf({ 'redis-server': hasRedis() }, 'a BullMQ script with its own Redis c
       start(source);
       await expectExit();
       expect(await app.queue.count()).to.equal(2);
+    });
+
+  for (const version of ['bullmq', 'bullmq-oldest'])
+    it(`keeps its client when it closes a QueueEvents, and then exits (${version})`, async () => {
+      const source = `
+        const events = new QueueEvents(name, { connection });
+        await Promise.all([events.waitUntilReady(), addTwo()]);
+        await events.close();
+        await connection.ping();
+        await connection.quit();`;
+      start(source, version);
+      await expectExit();
     });
 
   it('keeps running after quit() until its QueueEvents closes', async () => {

@@ -9,6 +9,7 @@ import { TIMEOUT_MS_MAX } from './bullmq/connection.js';
 import { createFactory } from './bullmq/factory.js';
 import { type CopyListener, loadCopy, watchCopies } from './bullmq/preload/copies.js';
 import { pinNodeOptions, preloadSandboxes } from './bullmq/preload/inheritance.js';
+import { linkListeners } from './bullmq/redis/listener-client.js';
 import { linkWorkers } from './bullmq/worker-link.js';
 import { describeValue, emitStoreWarning, throwInvalid } from './key-space.js';
 
@@ -94,6 +95,7 @@ function register(): void {
     onBackendModule: (backends, errors) =>
       backends.setDefaultBackendFactory(createFactory(errors, readConnectOptions())),
     onWorkerModule: ({ Worker }) => linkWorkers(Worker),
+    onEventsModule: ({ QueueEvents }) => linkListeners(QueueEvents),
     onSandboxModule: ({ Child }) => preloadSandboxes(Child.prototype, location),
     onBundle: (file) => warn(`cannot reach the BullMQ bundled in ${file}: its queues stay on Redis. ${BUNDLE_ADVICE}`),
     onJest() {

@@ -3,6 +3,7 @@
 import * as bullmq from 'bullmq';
 import type { Cluster, ConnectOptions } from '../types.js';
 import { type BullMQBackendOptions, createFactory } from './bullmq/factory.js';
+import { linkListeners } from './bullmq/redis/listener-client.js';
 import { linkWorkers } from './bullmq/worker-link.js';
 import { checkLibraryVersion } from './library-version.js';
 
@@ -10,6 +11,8 @@ export type { BullMQBackendOptions };
 
 checkLibraryVersion('bullmq', { majors: [6] });
 linkWorkers(bullmq.Worker);
+// A Vitest mock throws on access to an export that it lacks.
+if ('QueueEvents' in bullmq) linkListeners(bullmq.QueueEvents);
 
 /**
  * Returns a backend factory that stores BullMQ's queues in the cluster. Pass it to BullMQ's

@@ -87,6 +87,7 @@ export function createBackend(
   let starting: Promise<unknown> | undefined;
   let closing: Promise<void> | undefined;
   let linkedWorker: LinkedWorker | undefined;
+  let endsClient = role !== 'listener';
   let wasReady = false;
   let checkedAt_ms = performance.now();
 
@@ -135,7 +136,7 @@ export function createBackend(
   /** Unlike `close()`, this also ends the application's own Redis client, as BullMQ does. */
   async function endConnection(method: 'disconnect' | 'quit'): Promise<void> {
     await (role === 'worker' && !fetchesManually() ? worker.disconnectBlocking() : disconnect());
-    if (role !== 'listener') await ClientInstance.from(options.connection)?.end(method);
+    if (endsClient) await ClientInstance.from(options.connection)?.end(method);
   }
 
   async function getClient(): Promise<ConcordProbeClient> {
@@ -211,6 +212,9 @@ export function createBackend(
     toKey,
     linkWorker(owner: LinkedWorker) {
       linkedWorker = owner;
+    },
+    ownClientIf(isDuplicate: boolean) {
+      endsClient = isDuplicate;
     },
     parseNodeKey: (key: string) => parseNodeKey(key, prefix),
     /** BullMQ calls this for each job of a flow. */

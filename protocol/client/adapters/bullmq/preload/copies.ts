@@ -14,6 +14,7 @@ export interface CopyListener {
     errors: Pick<typeof BullMQ, 'ConnectionClosedError' | 'UnrecoverableError'>,
   ): void;
   onWorkerModule(exports: Pick<typeof BullMQ, 'Worker'>): void;
+  onEventsModule(exports: Pick<typeof BullMQ, 'QueueEvents'>): void;
   onSandboxModule(exports: { Child: { prototype: Sandbox } }): void;
   /** Called for a CommonJS file that contains its own BullMQ. */
   onBundle(file: string): void;
@@ -28,7 +29,7 @@ interface CompilingModule extends Module {
 
 /** The directory can have any name, because of package aliases. */
 const WATCHED_FILE =
-  /^(.*)[\\/]dist[\\/](?:cjs|esm)[\\/](?:classes|utils)[\\/](create-backend|queue-base|worker|child|child-processor)\.js$/;
+  /^(.*)[\\/]dist[\\/](?:cjs|esm)[\\/](?:classes|utils)[\\/](create-backend|queue-base|queue-events|worker|child|child-processor)\.js$/;
 const JEST_LOADER = /[\\/]jest-runtime[\\/]build[\\/]index\.js$/;
 /** An error message of `QueueBase`, which survives minification. The pattern does not match its own source. */
 const BUNDLED_QUEUE = /Queue name must be\sprovided/;
@@ -59,6 +60,7 @@ export function loadCopy(location: string, listener: CopyListener): void {
   checkVersion(load('bullmq/package.json').version, dirname(load.resolve('bullmq/package.json')));
   listener.onBackendModule(library, library);
   listener.onWorkerModule(library);
+  listener.onEventsModule(library);
   listener.onSandboxModule(library);
 }
 
@@ -72,6 +74,7 @@ function inspectModule(loaded: Module, file: string, listener: CopyListener): vo
   checkVersion(version, directory);
   if (part === 'create-backend') listener.onBackendModule(loaded.exports, loaded.require('../classes/errors'));
   if (part === 'worker') listener.onWorkerModule(loaded.exports);
+  if (part === 'queue-events') listener.onEventsModule(loaded.exports);
   if (part === 'child') listener.onSandboxModule(loaded.exports);
 }
 
