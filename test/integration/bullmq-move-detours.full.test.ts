@@ -315,6 +315,41 @@ describeIf({ 'redis-server': hasRedis() }, 'detours of a BullMQ move', function 
     expect(await work('redis')).to.deep.equal(['job']);
   });
 
+  for (const [source, target] of DIRECTIONS)
+    it(`refuses --cancel if ${target} has run and removed a job of a killed copy`, async () => {
+      await add(source, 'first', 'second');
+      for (let killAfter = 0; (await queues.on(target).count()) === 0; killAfter++) {
+        await succeed(target, { cancel: true });
+        await step(target, PREPARE, { killAfter });
+      }
+      await queues.on(target).resume();
+      expect(await work(target, 1)).to.deep.equal(['first']);
+      await queues.on(target).pause();
+      await expectRefusal(target, { cancel: true }, 'up to 1 of these jobs can have run');
+    });
+
+  async function withoutCommands<T>(commands: readonly string[], run: () => Promise<T>): Promise<T> {
+    const setRules = (...rules: string[]) => servers.connection.call('acl', 'setuser', 'default', ...rules);
+    await setRules(...commands.map((name) => `-${name}`));
+    return await run().finally(() => setRules('+@all'));
+  }
+
+  it('imports with only the Redis commands that release 0.7.0 needs', async () => {
+    await queues
+      .flowsOn('redis')
+      .add({ name: 'parent', queueName: 'a', children: [{ name: 'child', queueName: 'a' }] });
+    await work('redis', 1);
+    await withoutCommands(['hstrlen', 'hkeys', 'hexists'], () => move('concord'));
+    expect(await work('concord')).to.deep.equal(['parent']);
+  });
+
+  it('exits with 1 after a failure that leaves changes', async () => {
+    await add('redis', 'job');
+    await succeed('concord', PREPARE);
+    const { code, output } = await withoutCommands(['hdel'], () => startImport('--cancel', '--json').ended);
+    expect([code, output.includes('"definite":false')]).to.deep.equal([1, true]);
+  });
+
   it('includes the next command in a JSON error', async () => {
     await add('redis', 'job');
     const { error } = JSON.parse(/^\{.*/m.exec((await startImport('--json').ended).output)?.[0] ?? '');

@@ -40,6 +40,7 @@ export class MemoryQueue {
   readonly jobs = new Map<string, Job>();
   readonly activeIds = new Set<string>();
   isPaused = false;
+  lastId = 1;
   record: CopyRecord | undefined;
   marker: SourceMarker | undefined;
   ledger: string[] = [];
@@ -65,7 +66,7 @@ export class MemoryQueue {
         limits: { max: undefined },
         window: { count: 0, expires: 0 },
       }),
-      readLastId: async () => 0,
+      readLastId: async () => this.lastId,
       readIssuedId: async () => 0,
       listIds: async (state) =>
         [...this.jobs.values()].flatMap((job) =>
@@ -89,7 +90,12 @@ export class MemoryQueue {
       removeLedger: () => set('ledger', { ledger: [] }),
       appendToLedger: (lines) => set('ledger', { ledger: [...this.ledger, ...lines] }),
       addJobs: async (jobs) => {
-        for (const job of jobs) await write(`add ${job.id}`, () => this.jobs.has(job.id) || this.jobs.set(job.id, job));
+        for (const job of jobs)
+          await write(`add ${job.id}`, () => {
+            if (this.jobs.has(job.id)) return;
+            this.jobs.set(job.id, job);
+            this.lastId++;
+          });
       },
       removeJobs: async (ids) => {
         for (const id of ids) await write(`remove ${id}`, () => this.jobs.delete(id));

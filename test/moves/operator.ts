@@ -95,6 +95,7 @@ class Operator {
       () => this.#step(target, { cancel: true }, { killAfter: random.below(4) }),
       () => this.#deployAfterKill(planned),
       () => this.#deployAfterKill(planned),
+      () => this.#cancelAfterUse(planned),
       () => this.#prepareWithActiveJob(planned),
       () => this.#checkAndPrepare(target),
       () => this.#resumeByHand(this.#prepared ? otherSystem(this.#prepared) : random.pick(SYSTEMS)),
@@ -122,6 +123,28 @@ class Operator {
     await this.#forQueues(target, (queue) => queue.resume());
     await this.#step(target, { cancel: true });
     await this.#forQueues(target, (queue) => queue.pause());
+  }
+
+  /** The target of a killed copy runs jobs, which `removeOnComplete` can remove, and is paused again. */
+  async #cancelAfterUse(target: System): Promise<void> {
+    const source = otherSystem(target);
+    // A kill during the deletion of earlier copies leaves no evidence.
+    if ((await this.#listPending(target)).length > 0) return;
+    const options = { prepare: true, ...REPLACE };
+    await this.#step(target, options, { killAfter: 17 + this.#random.below(10) });
+    for (const system of SYSTEMS) if ((await this.#readRunning(system)).includes(true)) return;
+    const unstarted = (await this.#listPending(source)).filter(({ runs }) => runs === 0);
+    this.trace.push(`RESUME ${target} for one job of each queue`);
+    await this.#forQueues(target, (queue) => queue.resume());
+    await this.#app.work(target);
+    await this.#forQueues(target, (queue) => queue.pause());
+    const { error } = await this.#step(target, { cancel: true });
+    for (const job of unstarted.filter(({ runs }) => runs > 0)) {
+      assert(error !== '', `a cancelled move repeats a job: ${job.name}`);
+      // This user ignores the advice to remove the job from the source.
+      job.isExcused = true;
+    }
+    await this.#insist(target, options);
   }
 
   /** A repeatable job of BullMQ 5 is a problem for an import. */

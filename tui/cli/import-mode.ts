@@ -1,8 +1,9 @@
 /** The subcommands `concord import` and `concord export`: they copy BullMQ queues, and print the report. */
 import { ConcordError } from '../../protocol/errors.js';
 import { bullMQTagOf } from '../../protocol/schema/services/bullmq-format.js';
+import { errorReply } from '../commands/runtime/execute.js';
 import type { GlobalOptions } from '../config/global-options.js';
-import { EXIT } from '../line-mode/exit-code.js';
+import { EXIT, exitCodeOf } from '../line-mode/exit-code.js';
 import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
 import { onSignals } from '../platform/control-flow.js';
@@ -16,7 +17,7 @@ import {
   formatFailure,
   formatReport,
 } from '../tools/import/format-report.js';
-import { ImportError } from '../tools/import/import-error.js';
+import { ImportError, MoveError } from '../tools/import/import-error.js';
 import { importQueues } from '../tools/import/import-queues.js';
 import { lockMove } from '../tools/import/move-lock.js';
 import { type CopyOptions, formatCopyCommand } from '../tools/import/options.js';
@@ -45,10 +46,12 @@ export async function runCopy(verb: Verb, url: string, options: Options): Promis
     report = await runStep(verb, url, options, interruption.signal).finally(stopListening);
   } catch (error) {
     const next = describeStepAfterFailure(verb, error, toCommand);
-    const code = await reportFailure(`${verb} bullmq`, error, options, standardOutput(), { next });
+    await reportFailure(`${verb} bullmq`, error, options, standardOutput(), { next });
     const lines = [...formatFailure(verb, error), `next: ${next}`];
     if (!options.json) for (const line of lines) await standardError().writeLine(escapeHidden(line));
-    return interruption.signal.aborted ? EXIT.interrupted : code;
+    // Scripts depend on the exit code of the failure itself, even if the step leaves changes.
+    const cause = error instanceof MoveError ? error.cause : error;
+    return interruption.signal.aborted ? EXIT.interrupted : exitCodeOf(errorReply(verb, cause, null, options.place));
   }
   const next = describeNextStep(verb, report, toCommand);
   return await runAndReport(

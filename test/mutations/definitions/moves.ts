@@ -14,6 +14,13 @@ export const MOVE_MUTATIONS: readonly Mutation[] = [
     caughtBy: { file, title: 'refuses --cancel without a write' },
   },
   {
+    name: 'move-misses-removed-copies',
+    description: 'After a killed copy, --cancel repeats the jobs that the target has run and removed.',
+    source,
+    edits: edit('cancellation.ts', 'if (count <= 0)', 'if (count <= 1)'),
+    caughtBy: { file, title: 'refuses --cancel without a write' },
+  },
+  {
     name: 'move-undo-unchecked',
     description: 'The failed repeat of a killed --prepare resumes the source although the target is in use.',
     source,

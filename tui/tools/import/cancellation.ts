@@ -27,6 +27,18 @@ function describeNewerJobs(copy: Copy): string | undefined {
   return `${nameQueue(copy, 'target')} has added, changed or removed jobs: ${nameSome(ids)}`;
 }
 
+/** After a killed copy, the ledger cannot distinguish a copy that has run and was removed from one that never arrived. */
+export function describeLostCopies(copy: Copy): string | undefined {
+  const { record, lastId } = copy.queue.states.target;
+  if (record?.idGap === undefined) return undefined;
+  const missing = copy.pairs.filter(
+    ({ entry, source, target }) => entry?.isSettled === false && isPending(source) && !target,
+  );
+  const count = Math.min(missing.length, lastId - copy.contents.target.listed.length - record.idGap);
+  if (count <= 0) return undefined;
+  return `since the unfinished copy, up to ${count} of these jobs can have run on ${copy.queue.target.system} and been removed from queue ${copy.queue.target.label}: ${nameSome(missing.map(({ targetId }) => targetId))}`;
+}
+
 export function checkCancellation(copy: Copy): Refusal | undefined {
   const { last, states, source, target } = copy.queue;
   if (last === undefined || (!states.source.isPaused && states.target.isPaused)) return undefined;
@@ -42,6 +54,13 @@ export function checkCancellation(copy: Copy): Refusal | undefined {
   const reason = copy.ran.target
     ? `${nameQueue(copy, 'target')} has been resumed, so jobs can have run there`
     : describeNewerJobs(copy);
+  const lost = describeLostCopies(copy);
+  if (reason === undefined && lost !== undefined)
+    return {
+      reason: lost,
+      remedy: `Remove the jobs that have run from ${source.system}, or they run again. Then repeat --prepare, and finish or cancel the move.`,
+      nextSteps: [['--prepare']],
+    };
   if (reason === undefined) return undefined;
   return {
     reason,

@@ -81,7 +81,7 @@ export class ConcordQueue implements QueueEnd {
   }
 
   async readLastId(): Promise<number> {
-    return (await this.readInventory()).last_id ?? 0;
+    return this.server.isCurrent ? ((await this.readInventory()).last_id ?? 0) : 0;
   }
 
   async listIds(state: CopiedState): Promise<ListedJob[]> {

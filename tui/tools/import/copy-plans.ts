@@ -1,6 +1,7 @@
 /** Plans the copy of all selected queues, and checks it against the target's limits. */
 
 import { DEFAULT_PLACE } from '../../syntax/advice.js';
+import { describeLostCopies } from './cancellation.js';
 import { identityOf, readContents } from './contents.js';
 import { excludeBrokenFlows, replaceWholeFlows } from './flows.js';
 import type { Entry } from './ledger.js';
@@ -84,6 +85,8 @@ export function describePlan(copy: Copy, isDone: boolean): string[] {
     if (selected.length > 0)
       notes.push(`${target.label}: ${text}: ${nameSome(selected.map(({ targetId }) => targetId))}`);
   };
+  const lost = describeLostCopies(copy);
+  if (lost !== undefined) notes.push(`${lost}; such a job runs again unless you remove it`);
   const outdated = findOutdated(copy);
   if (outdated.length > 0 && isDone)
     notes.push(`deleted the earlier ${countItems(outdated)} of ${nameQueue(copy, 'target')}`);

@@ -1,4 +1,4 @@
-/** The steps of an import or export. Each plans before it pauses a queue, and again if jobs can have run meanwhile. */
+/** The steps of an import or export. Each plans before it pauses a queue, and again if jobs can have run since. */
 import { onAbort } from '../../../protocol/client/session/abort.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { withTimeout } from '../../platform/control-flow.js';

@@ -27,6 +27,7 @@ export class ImportError extends ConcordError {
 export class MoveError extends ImportError {
   readonly active: ActiveQueues;
   readonly canCancel: boolean;
+  override readonly cause: ConcordError;
 
   constructor(
     cause: ConcordError,
@@ -35,6 +36,7 @@ export class MoveError extends ImportError {
     const { code, message, definite, details } = cause;
     const { hint = 'It is safe to repeat the command.', nextSteps = [] } = cause instanceof ImportError ? cause : {};
     super(code, message, hint, { definite: definite && !hasEffect, details: { ...details, active }, nextSteps });
+    this.cause = cause;
     this.active = active;
     this.canCancel = canCancel;
   }

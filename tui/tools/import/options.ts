@@ -57,7 +57,7 @@ their large data and results.`;
     )
     .option(
       '--keep',
-      `keep the jobs of ${target} as they are, where the ${verb} cannot tell which side is right, even with --replace`,
+      `keep the jobs of ${target} as they are, if the ${verb} cannot determine which side is current, even with --replace`,
     )
     .option('--replace', `replace the jobs that an earlier move has left on ${target}`)
     .option('--yes', 'confirm --replace')

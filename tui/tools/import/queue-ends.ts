@@ -94,6 +94,11 @@ export interface CopyRecord {
   readonly wasPaused: boolean;
   /** True while the queue can have incomplete copies, so that it must not run. */
   readonly isCopying: boolean;
+  /**
+   * The target's last id minus its number of jobs, before an unfinished copy added jobs. Each copied job uses up one id,
+   * so the gap grows if a job leaves the target.
+   */
+  readonly idGap?: number | undefined;
   readonly isDone?: boolean;
   readonly id?: string;
   /** The id of the source's own record, if this copy takes the queue back. */

@@ -1,6 +1,6 @@
 /**
  * Carries out the plans on the paused target. The ledger announces each change before it is made, so after a kill at
- * any point, a copy in either direction can tell these changes from the application's.
+ * any point, a copy in either direction can distinguish these changes from the application's.
  */
 import { type Item, readJobItems } from './contents.js';
 import { isInFlow } from './duplicates.js';
@@ -100,6 +100,9 @@ class QueueWriter {
   async add(renameKey: (key: string) => string): Promise<void> {
     const { queue, pairs, source, ran } = this.#copy;
     const { target } = queue;
+    // Nodes of 0.5.0 report no last id.
+    const lastId = this.#jobs.size > 0 ? await target.readLastId() : 0;
+    if (lastId > 0) await queue.mark({ idGap: lastId - (await listJobs(target)).length });
     await queue.append(
       this.#changed.flatMap((pair) =>
         pair.source ? this.#toIntent(pair, pair.targetId, pair.source.fingerprint) : [],
@@ -181,7 +184,11 @@ class QueueWriter {
     const found = new Map(items.map((item) => [item.id, item]));
     const entries = pairs.flatMap((pair) => this.#settlePair(pair, found) ?? []);
     await confirm(this.#copy);
-    await queue.commit(entries, { isCopying: false, ran: { source: false, target: ran.target && !ran.source } });
+    await queue.commit(entries, {
+      isCopying: false,
+      idGap: undefined,
+      ran: { source: false, target: ran.target && !ran.source },
+    });
   }
 
   /** Returns the pair's new entry, or undefined to keep the one that it has. */

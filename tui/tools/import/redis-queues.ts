@@ -153,8 +153,9 @@ export class RedisQueue implements Source {
         return [];
       }
     };
-    // Redis buffers the responses to all pipelined calls, so the sizes come first.
-    const sizes = await mapInBatches(listed, (job) => this.#measureJob(job));
+    // Redis buffers the responses to all pipelined calls, so the sizes come first. The user's ACL can forbid
+    // reading them, and any other failure repeats in `read`.
+    const sizes = await mapInBatches(listed, (job) => this.#measureJob(job).catch(() => 0));
     const results: T[][] = [];
     for (const batch of batchByBytes(listed, (_, i) => sizes[i] ?? 0)) {
       const report = (count: number) => onProgress(results.length + count, listed.length);
@@ -174,7 +175,7 @@ export class RedisQueue implements Source {
     return sizes.reduce((sum, size) => sum + size, 0);
   }
 
-  /** A scan can miss some keys of a parent that is added meanwhile. */
+  /** A scan can miss some keys of a parent that is added during the scan. */
   #mayHave({ id, state }: ListedJob, part: string): boolean {
     return state === 'waiting-children' || !this.keys.has(id) || this.keys.has(`${id}:${part}`);
   }
@@ -226,7 +227,11 @@ export class RedisQueue implements Source {
   }
 
   async isUnfinished(key: string): Promise<boolean> {
-    const has = async (field: string) => (await this.redis.call<number>('hexists', key, field)) === 1;
+    // HEXISTS transfers no large value, but the user's ACL can forbid it.
+    const has = (field: string) =>
+      this.redis
+        .call('hexists', key, field)
+        .then(Boolean, async () => field in (await this.redis.call<Hash>('hgetall', key)));
     return (await has('timestamp')) && !(await has('returnvalue'));
   }
 

@@ -127,6 +127,8 @@ export class RedisTarget extends RedisQueue implements Target {
         ...(log.length > 0 ? [['RPUSH', `${key}:logs`, ...log]] : []),
         ...(dedup === undefined ? [] : [['SETNX', keyOf(this, `de:${dedup}`), id]]),
         toEntry(job),
+        // `CopyRecord.idGap` depends on this.
+        ['INCRBY', keyOf(this, 'id'), 1],
       ]);
     };
     await mapInBatches(jobs, add, onProgress);

@@ -28,8 +28,9 @@ const isOpen = ({ isDone, isCancelled }: CopyRecord) => !isDone && !isCancelled;
 
 async function readEnd(end: Target) {
   const [record, marker, { isPaused }] = await Promise.all([end.readRecord(), end.readMarker(), end.readStatus()]);
+  const lastId = record?.idGap === undefined ? 0 : await end.readLastId();
   // A marker is obsolete once its queue has been a target again.
-  return { record, marker: marker?.follows === record?.id ? marker : undefined, isPaused };
+  return { record, marker: marker?.follows === record?.id ? marker : undefined, isPaused, lastId };
 }
 
 async function readLastMove(ends: BySide<Target>, states: BySide<EndState>): Promise<LastMove | undefined> {
@@ -113,6 +114,7 @@ export class TargetQueue implements History {
       issuedId: repeated?.issuedId ?? (last ? 0 : await ends.target.readIssuedId()),
       wasPaused: isPausedByUser(last, states, isPreparing),
       isCopying: repeated?.isCopying ?? false,
+      idGap: isContinued ? repeated.idGap : undefined,
       rounds: repeated?.rounds ?? [],
       ran: { source: hasRun('source'), target: hasRun('target') },
       isMarked: source.marker?.id === id,

@@ -97,6 +97,7 @@ describe('the steps of a move', () => {
     ['has an active job', (target) => target.activeIds.add('x'), 'jobs: x'],
     ['has attempted a job', (target) => target.put('x', 'delayed', STARTED), 'jobs: x'],
     ['has completed a job', (target) => target.put('x', 'completed', STARTED), 'has been resumed'],
+    ['has run and removed a job', (target) => target.jobs.delete('x'), 'up to 1 of these jobs can have run'],
   ];
   for (const [use, act, reason] of uses)
     describe(`after a killed --prepare whose target ${use}`, () => {
@@ -138,6 +139,14 @@ describe('the steps of a move', () => {
     expect((await move.step(CANCEL)).report?.notes.join())
       .to.contain('jobs: new')
       .and.contain('was unfinished');
+  });
+
+  it('warns of removed copies in the repeat of a killed --prepare, and then accepts --cancel', async () => {
+    const move = await killDuringCopy();
+    move.concord.jobs.delete('x');
+    expect((await move.step(PREPARE)).report?.notes.join()).to.contain('runs again unless you remove it');
+    await move.step(CANCEL);
+    expect(move.running).to.deep.equal(['redis']);
   });
 
   it('refuses a second --cancel if the copies are running', async () => {
