@@ -1,4 +1,5 @@
 /** The invariants of a shard's queues, which hold after every log entry. node/docs/design/queues.md lists them. */
+
 import { RULES_V4 } from '../../../node/engine/rules.js';
 import type { MessageLocation } from '../../../node/services/messages/backlog.js';
 import { STATES } from '../../../node/services/messages/state-bits.js';
@@ -12,6 +13,7 @@ import { DELAYED_LEVEL, FIRST_POSITION } from '../../../node/services/queues/ord
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import type { BullMQJobState } from '../../../protocol/schema/services/bullmq.js';
+import { LOCK_MARGIN_MS } from '../../../protocol/schema/services/bullmq.js';
 import { CHILD_STANDINGS } from '../../../protocol/schema/services/flows.js';
 import { MESSAGE_STATES, type MessageState } from '../../../protocol/schema/services/queue-model.js';
 import { addCount, getOrInsert } from '../../../protocol/util/maps.js';
@@ -182,8 +184,10 @@ class QueueCheck {
 
   #checkHolder({ id, page, slot }: Job): void {
     const { sessionless, deliveryNumbers } = this.#lifecycle;
-    const { bits, holder } = page.recordAt(slot);
+    const { bits, holder, due } = page.recordAt(slot);
     if (page.stateAt(slot) !== STATES.taken) return;
+    // A manually fetched BullMQ job has both a holder and a row until its session ends.
+    if (holder !== NO_SESSION && due > LOCK_MARGIN_MS) return;
     const row = sessionless.find(this.#queue, id, deliveryNumbers.lastNumber(this.#queue, id, bits));
     if ((holder === NO_SESSION) !== (row !== undefined))
       this.#fail(`job ${id} has the holder ${holder}, and ${row ? 'a' : 'no'} sessionless delivery`);
