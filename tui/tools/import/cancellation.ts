@@ -3,7 +3,7 @@ import { isPending } from './contents.js';
 import { hasSameData } from './job-values.js';
 import { itemOf, type Pair, schedulerOfRun } from './pairs.js';
 import type { Copy } from './queue-writer.js';
-import { nameQueue, nameSome, type Refusal } from './refusals.js';
+import { checkOutdated, nameQueue, nameSome, type Refusal } from './refusals.js';
 import { isUnchanged } from './versions.js';
 
 function isNewerOnTarget(pair: Pair): boolean {
@@ -55,17 +55,18 @@ export function checkCancellation(copy: Copy): Refusal | undefined {
     ? `${nameQueue(copy, 'target')} has been resumed, so jobs can have run there`
     : describeNewerJobs(copy);
   const lost = describeLostCopies(copy);
+  const preparingSteps = checkOutdated(copy, {})?.nextSteps ?? [['--prepare']];
   if (reason === undefined && lost !== undefined)
     return {
       reason: lost,
       remedy: `Remove the jobs that have run from ${source.system}, or they run again. Then repeat --prepare, and finish or cancel the move.`,
-      nextSteps: [['--prepare']],
+      nextSteps: preparingSteps,
     };
   if (reason === undefined) return undefined;
   return {
     reason,
     remedy: `Finish the move, or bring the jobs back to ${source.system} with the steps of an ${verb}.`,
-    nextSteps: [copy.queue.record.isPreparing ? ['--prepare'] : []],
+    nextSteps: copy.queue.record.isPreparing ? preparingSteps : [[]],
   };
 }
 

@@ -60,7 +60,8 @@ export async function copyQueues(move: Move): Promise<CopyReport> {
   try {
     queues = await mapInBatches(ends, (pair) => TargetQueue.load(pair, prepare));
     const step = cancel ? cancelStep : dryRun ? checkStep : copyStep;
-    const { copies, findings } = await step(move, queues, state);
+    const { copies: planned, findings } = await step(move, queues, state);
+    const copies = cancel ? [] : planned;
     const active = await readActiveQueues(ends);
     const running = active[move.verb === 'import' ? 'concord' : 'redis'];
     const staysPaused = ({ record, target }: TargetQueue) =>
@@ -72,7 +73,7 @@ export async function copyQueues(move: Move): Promise<CopyReport> {
       {
         paused: dryRun || cancel ? [] : queues.filter(staysPaused).map(({ target }) => target.label),
         active,
-        needs_replace: dryRun && copies.some((copy) => checkOutdated(copy, {})),
+        needs_replace: (dryRun || cancel) && planned.some((copy) => checkOutdated(copy, {})),
         can_cancel: canCancel(queues, active),
         was_moved:
           copies.length > 0 &&
@@ -145,7 +146,7 @@ async function cancelStep(move: Move, queues: readonly TargetQueue[], state: Ste
   state.hasEffect = true;
   for (const queue of queues)
     if (queue.last?.holder === 'target' && !queue.last.record.isCancelled) await cancelMove(queue);
-  return { copies: [], findings: createFindings(copies.flatMap(describeCancellation)) };
+  return { copies, findings: createFindings(copies.flatMap(describeCancellation)) };
 }
 
 async function copyStep(move: Move, queues: readonly TargetQueue[], state: StepState): Promise<Outcome> {

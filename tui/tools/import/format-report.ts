@@ -73,7 +73,7 @@ export function formatReport(verb: Verb, report: CopyReport, place = DEFAULT_PLA
   let outcome = `${source} and ${target} agree; keep the ${source} queues paused, or their jobs run twice`;
   if (problems.length > 0) outcome = `these problems prevent the ${verb}`;
   if (prepared) outcome = `both sides are paused, and ${target} has the jobs: the application can start on ${target}`;
-  if (cancelled) outcome = `no ${verb} is in progress`;
+  if (cancelled) outcome = `cancelled: no ${verb} is in progress`;
   const lines = [
     ...queues.flatMap(({ name, target, jobs, schedulers, changed_ids }) => {
       const counts = Object.entries({ ...jobs, schedulers }).map((entry) => entry.join(' '));

@@ -149,6 +149,15 @@ describe('the steps of a move', () => {
     expect(move.running).to.deep.equal(['redis']);
   });
 
+  for (const isRefused of [false, true])
+    it(`suggests --replace after ${isRefused ? 'a refused' : 'an accepted'} --cancel if outdated jobs remain`, async () => {
+      const move = new MemoryMove();
+      await move.finish();
+      await move.step({ ...PREPARE, ...REPLACE }, killAt('Redis pause'), 'export');
+      if (isRefused) move.redis.put('new');
+      expect((await move.step(CANCEL, undefined, 'export')).next).to.contain('--prepare --replace --yes');
+    });
+
   it('refuses a second --cancel if the copies are running', async () => {
     const move = await killDuringCopy();
     await move.step(CANCEL);
