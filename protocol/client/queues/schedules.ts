@@ -2,6 +2,8 @@
 import { types } from 'node:util';
 import { decodeBody } from '../../encoding/body-value.js';
 import { encodeValue } from '../../encoding/user-value.js';
+import { ConcordError } from '../../errors.js';
+import { LIMITS } from '../../limits.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
@@ -40,9 +42,15 @@ export async function setSchedule(
   if (![undefined, null, 'allow', 'skip'].includes(overlap))
     throwInvalid(`\`overlap\` must be "allow" or "skip", got ${describeValue(overlap)}`);
   const [startAt, endAt] = [checkTime('start_at', start_at), checkTime('end_at', end_at)];
+  const encoded = encodeValue(body);
+  if (encoded.length > LIMITS.body_bytes_max)
+    throw new ConcordError(
+      'TOO_BIG',
+      `the schedule's body has ${encoded.length} bytes, and the limit is ${LIMITS.body_bytes_max}`,
+    );
   const schedule: ArgumentOf<'schedule.set'>[0] = [
     checkName('the schedule name', name),
-    encodeValue(body),
+    encoded,
     checkPriority(priority),
     expression,
     zone,

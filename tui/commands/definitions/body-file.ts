@@ -6,6 +6,7 @@ import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/job-chunks.
 import { decodeTextFile, TextDecodingError } from '../../../protocol/util/text-decoding.js';
 import type { CommandCall } from '../../connection/command-call.js';
 import { parseJson } from '../../syntax/json.js';
+import { isBullMQ } from './bullmq-queues.js';
 
 const BYTES_MAX = JOB_CHUNK_SERVICE.limits.chunked_value_bytes_max.value;
 
@@ -21,13 +22,13 @@ export async function readBodyFile(path: string, call?: CommandCall): Promise<Bu
   } catch (error) {
     throw new ConcordError('INVALID', `${path} cannot be read: ${describeSystemError(error)}`);
   }
-  if (length === buffer.length)
-    throw new ConcordError(
-      'TOO_BIG',
-      `${path} exceeds ${BYTES_MAX >> 20} MiB: store it with \`put\`, and pass its path`,
-    );
+  if (length === buffer.length) throw new ConcordError('TOO_BIG', `${path} exceeds ${BYTES_MAX >> 20} MiB`);
   if (call !== undefined) call.uploadBytes = length;
   return buffer.subarray(0, length);
+}
+
+export async function readJobFile(queue: string, path: string, call: CommandCall): Promise<unknown> {
+  return (await isBullMQ(queue, call)) ? await readJsonFile(path, call) : await readBodyFile(path, call);
 }
 
 /** Decodes a file as a batch file, and parses it as a JSON argument. @throws ConcordError INVALID, TOO_BIG */

@@ -4,6 +4,7 @@ import { ConcordError } from '../../../protocol/errors.js';
 import { JOB_UPDATE_SERVICE } from '../../../protocol/schema/services/job-updates.js';
 import { runWithReceipt } from '../../connection/command-call.js';
 import { escapeHidden } from '../../syntax/format-value.js';
+import { readJobFile } from './body-file.js';
 import { isBullMQ, noteBullMQPriority, openQueue } from './bullmq-queues.js';
 import { defineCommand } from './define-command.js';
 import { findJobId, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS } from './job-selection.js';
@@ -17,6 +18,11 @@ export const JOB_UPDATE_COMMANDS = {
     flags: [
       ...JOB_SELECTION_FLAGS,
       { name: 'body', kind: 'value', help: 'replace the body of the job' },
+      {
+        name: 'file',
+        kind: 'path',
+        help: 'replace the body with the bytes of this local file; for a BullMQ job, parse the file as JSON',
+      },
       { name: 'priority', kind: 'priority', help: 'set the priority of the job, from 0 (lowest) to 9 (highest)' },
       { name: 'state', kind: 'value', help: "store the entries of this JSON object in the job's saved state" },
       { name: 'unset', kind: 'text', placeholder: 'name', help: "delete this entry of the job's saved state" },
@@ -34,9 +40,12 @@ export const JOB_UPDATE_COMMANDS = {
     ],
     format: 'record',
     async run({ arguments: { queue, id: givenId }, flags }, call) {
-      const { body, priority, state, unset } = flags;
+      const { file, priority, state, unset } = flags;
+      if (file !== undefined && flags.body !== undefined)
+        throw new ConcordError('USAGE', 'pass only one of --body and --file');
+      const body = file === undefined ? flags.body : await readJobFile(queue, file, call);
       if ([body, priority, state, unset].every((flag) => flag === undefined))
-        throw new ConcordError('USAGE', 'missing the change: pass --body, --priority, --state or --unset');
+        throw new ConcordError('USAGE', 'missing the change: pass --body, --file, --priority, --state or --unset');
       if (state !== undefined && (typeof state !== 'object' || state === null || Symbol.iterator in state))
         throw new ConcordError('USAGE', '--state needs a JSON object, such as {offset: 0}');
       const change: JobChange = {

@@ -10,7 +10,7 @@ import { formatDuration, pluralize } from '../../format/format.js';
 import { advice, suggest } from '../../syntax/advice.js';
 import { formatValue } from '../../syntax/format-value.js';
 import { formatList } from '../../syntax/names.js';
-import { readBodyFile } from './body-file.js';
+import { readBodyFile, readJobFile } from './body-file.js';
 import { sizeHelp } from './chunked-values.js';
 import { defineCommand } from './define-command.js';
 import { JOB_FLAGS, toJobOptions } from './job-flags.js';
@@ -45,7 +45,7 @@ const PEEK_COUNT_ARGUMENT = {
 const BODY_FILE_FLAG = {
   name: 'file',
   kind: 'path',
-  help: 'use the contents of this local file as the message body',
+  help: 'use the bytes of this local file as the message body',
 } as const;
 
 const MESSAGE_STATES = {
@@ -143,7 +143,7 @@ export const QUEUE_COMMANDS = {
         kind: 'span',
         help: 'repeat the message at this interval until `job <queue> <id> cancel`; replaces a recurring message with the same --dedup ID',
       },
-      BODY_FILE_FLAG,
+      { ...BODY_FILE_FLAG, help: `${BODY_FILE_FLAG.help}; for a BullMQ job, parse the file as JSON` },
     ],
     supportsFence: true,
     effect: 'changes',
@@ -163,8 +163,10 @@ export const QUEUE_COMMANDS = {
     format: 'record',
     async run({ arguments: { queue, body }, flags }, call) {
       const job = toJobOptions(flags);
-      const value = flags.file === undefined ? body : await readBodyFile(flags.file, call);
-      return await produceMessage(queue, value, job, flags.every ?? 0, call);
+      const { file, every = 0 } = flags;
+      // A recurring message is native in every queue.
+      const value = file === undefined ? body : await (every > 0 ? readBodyFile(file) : readJobFile(queue, file, call));
+      return await produceMessage(queue, value, job, every, call);
     },
     successText: describeProduced,
   }),
