@@ -20,6 +20,8 @@ export function collectLimitWarnings(reports: Reports): LimitWarning[] {
 export function summarizeLimit({ metric, queue, group, held, limit }: LimitWarning): string {
   const owner = queue === undefined ? `Raft group ${group}` : `queue ${escapeHidden(queue)}`;
   if (metric === EARLY_DROP_METRIC) return `${owner} has lost part of its history`;
+  // The total of this metric is limited only per shard.
+  if (metric === 'queue_chunk_bytes' && queue !== undefined) return `${owner} is blocked by the limit`;
   return `${owner} is at ${Math.floor((100 * held) / limit)}% of its limit`;
 }
 

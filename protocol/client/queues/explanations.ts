@@ -75,11 +75,11 @@ const WORDINGS: Record<Cause, (context: Context) => Wording> = {
   'disk-full': ({ queue }) => ({
     message: `the disks have no space for more jobs of queue ${queue} to finish: purge dead letters or other jobs, delete keys or files, or enlarge the disks; deliveries then resume automatically`,
   }),
-  'no-workers': ({ queue }) => ({
-    message: `no worker is requesting or holding jobs of queue ${queue} right now: start a worker, unless one is paused, reconnecting, polling or using another queue name`,
+  'no-workers': ({ queue, facts }) => ({
+    message: `no worker is requesting or holding jobs of queue ${queue} right now: start a worker, unless one is paused, reconnecting, polling or using another queue name${adviseOnSize(facts)}`,
   }),
-  busy: ({ queue, facts: { taken, ready } }) => ({
-    message: `queue ${queue} has ${taken} in flight and ${ready} ready, and no request for more: its workers may be busy, paused, closing or disconnected; if they are busy, add workers or raise their concurrency`,
+  busy: ({ queue, facts }) => ({
+    message: `queue ${queue} has ${facts.taken} in flight and ${facts.ready} ready, and no request for more: its workers may be busy, paused, closing or disconnected; if they are busy, add workers or raise their concurrency${adviseOnSize(facts)}`,
   }),
   delayed(context) {
     const { recurring, scheduled } = context.facts;
@@ -138,6 +138,13 @@ const WORDINGS: Record<Cause, (context: Context) => Wording> = {
     message: `queue ${queue} has no such job: it was never added, was removed, has expired, or has ended and is not retained${adviseOnName(queue, facts)}`,
   }),
 };
+
+/** The shard rejects the request of an older worker, which therefore never appears as waiting. */
+function adviseOnSize({ id, chunked }: QueueFacts): string {
+  return chunked
+    ? `; job ${id} is too large for workers before Concord 0.8.0, which stop at it: upgrade any such worker`
+    : '';
+}
 
 function describeSchedules({ schedules }: QueueFacts): string {
   return schedules ? `, and has ${schedules === 1 ? 'a schedule' : `${schedules} schedules`}` : '';

@@ -87,6 +87,7 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
     return {
       id,
       state,
+      chunked: this.#lifecycle.chunks.bodyBytesOf(queue, id) > 0 || undefined,
       isolating: (state !== 'dead' && this.#queues.consumers.areWaitersReserved(queue, { priority, id })) || undefined,
       ...this.#groupFacts(queue, id, now),
       ...this.#partitionFacts(queue, id, now),
