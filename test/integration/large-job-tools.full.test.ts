@@ -1,15 +1,12 @@
 /** Tests job bodies and results that are stored in chunks through the HTTP gateway, the CLI and the TUI's browser. */
 import { randomBytes } from 'node:crypto';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { IncomingMessage } from 'node:http';
-import { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { expect } from 'chai';
 import { ConcordBoardAdapter } from '../../protocol/client/adapters/bull-board.js';
-import type { Client } from '../../protocol/client/cluster.js';
 import { ChunkWindow } from '../../protocol/client/session/chunked/chunk-window.js';
 import { Downloads } from '../../protocol/client/session/chunked/downloads.js';
 import type { Cluster } from '../../protocol/client/types.js';
@@ -17,10 +14,9 @@ import { executeLine } from '../../tui/commands/runtime/execute.js';
 import type { ListRequest } from '../../tui/screen/browser/collection.js';
 import { createJobCollection } from '../../tui/screen/browser/job-collection.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
-import { JOB_ROUTES } from '../../tui/tools/gateway/job-routes.js';
+import { ClientPool } from '../../tui/tools/gateway/client-pool.js';
 import { GATEWAY_LIMITS } from '../../tui/tools/gateway/limits.js';
-import { ResponseBuffers } from '../../tui/tools/gateway/response-buffers.js';
-import type { Route } from '../../tui/tools/gateway/route.js';
+import { type GatewaySettings, startGateway } from '../../tui/tools/gateway/server.js';
 import { beforeTransfer } from '../simulation/chunked/interference.js';
 import { startBoardServer } from '../support/client/board-server.js';
 import { GatewayProcess } from '../support/processes/gateway.js';
@@ -172,29 +168,58 @@ describe('large jobs in the tools', function () {
     expectSame((await board.job('board', id)).job.data, TEXT);
   });
 
+  /** Runs a gateway in this process, where a test can observe its downloads. */
+  async function startLocalGateway() {
+    const shared = { timeout_ms: 30_000 };
+    const pool = new ClientPool({ ...shared, nodes: nodes.addresses }, false, () => {});
+    const settings = stub<GatewaySettings>({ ...shared, pool, listen: '127.0.0.1:0', allowedHosts: [], log() {} });
+    const { url, close } = await startGateway({ ...settings });
+    const headers = { 'content-type': 'application/json' };
+    return {
+      call: async (method: string, path: string) =>
+        (await fetch(`${url}/v1/queues/${path}`, { method, headers })).json(),
+      [Symbol.asyncDispose]: () => close().then(() => pool.shutDown()),
+    };
+  }
+
+  it('includes a download in the timeout of an HTTP request only with timeout_ms', async () => {
+    await completeLargeJob('patient');
+    const { id } = await cluster.queue('patient').produce(TEXT);
+    await using gateway = await startLocalGateway();
+    const watch = mock.method(ChunkWindow.prototype, 'watch');
+    await gateway.call('POST', 'patient/consume');
+    for (const path of [id, `${id - 1}/result`, `${id}?timeout_ms=30000`])
+      await gateway.call('GET', `patient/jobs/${path}`);
+    expect(watch.mock.calls.map(({ arguments: [{ isPerChunk }] }) => isPerChunk)).to.eql([true, true, true, false]);
+  });
+
+  it('reads --file as JSON for a BullMQ job, and as bytes for a native job', async () => {
+    const file = join(directory, 'rows.json');
+    await writeFile(file, JSON.stringify([TEXT]));
+    for (const [queue, body] of Object.entries({ '"{bull}rows"': [TEXT], rows: Buffer.from(JSON.stringify([TEXT])) })) {
+      const [added, updated] = [await run(`produce ${queue} --file "${file}"`), await run(`produce ${queue} 1`)];
+      await run(`job-update ${queue} ${updated.id} --file "${file}"`);
+      for (const { id } of [added, updated]) expectSame((await run(`job ${queue} ${id}`)).body, body);
+    }
+  });
+
+  it('states the size and the limit if the body of a schedule is too large', async () => {
+    const error = await cluster.queue('big').schedule('s', TEXT, { every_ms: 60_000 }).catch(String);
+    expect(error).to.contain(`${TEXT_BYTES} bytes, and the limit is 1000000`);
+  });
+
   it('limits the concurrent downloads of the result route, before and after the job has completed', async () => {
     const queue = cluster.queue('results');
     const { id } = await queue.produce(1, RETAINED);
-    const route = JOB_ROUTES.find((each) => each.id === 'awaitJob');
-    const call = stub<Parameters<Route['run']>[0]>({
-      ...{
-        cluster: cluster as Client,
-        name: 'results',
-        id,
-        query: { wait_ms: 30_000 },
-        options: { timeout_ms: 30_000 },
-      },
-      request: new IncomingMessage(new Socket()),
-      signal: new AbortController().signal,
-      buffers: new ResponseBuffers(),
-    });
+    await using gateway = await startLocalGateway();
     const { run: transfer } = ChunkWindow.prototype;
     const counts = { running: 0, peak: 0 };
     mock.method(ChunkWindow.prototype, 'run', function (this: ChunkWindow, ...args: Parameters<typeof transfer>) {
       counts.peak = Math.max(counts.peak, ++counts.running);
       return transfer.apply(this, args).finally(() => counts.running--);
     });
-    const request = () => Promise.all(Array.from({ length: 12 }, () => route?.run(call)));
+    const request = () =>
+      Promise.all(Array.from({ length: 12 }, () => gateway.call('GET', `results/jobs/${id}/result`)));
     const waiting = request();
     await (await queue.consume())[0]?.ack({ result: TEXT });
     for (const response of [...(await waiting), ...(await request())]) expectSame(response, { result: TEXT });

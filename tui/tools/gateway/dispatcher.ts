@@ -122,6 +122,7 @@ export class Dispatcher {
         query,
         body,
         options,
+        downloadOptions: { ...fenceOption, signal, ...(timeout_ms && { timeout_ms }) },
         signal,
         buffers: this.#buffers,
       };

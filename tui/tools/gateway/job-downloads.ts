@@ -44,11 +44,11 @@ export function fitResponse(jobs: Jobs): { readonly count: number; readonly byte
 }
 
 /** Omits the jobs that were removed in the meantime. */
-export async function loadBodies({ cluster, name, options, signal }: Call, jobs: Jobs): Promise<Jobs> {
+export async function loadBodies({ cluster, name, downloadOptions }: Call, jobs: Jobs): Promise<Jobs> {
   const inspector = RemoteQueueAdmin.inspectorOf(cluster.queue(name));
   const loaded: Jobs[number][] = [];
   for (const [id, stored, ...rest] of jobs) {
-    const body = parseReference(stored) ? await inspector.loadBody(id, stored, { ...options, signal }) : stored;
+    const body = parseReference(stored) ? await inspector.loadBody(id, stored, downloadOptions) : stored;
     if (body !== null) loaded.push([id, body, ...rest]);
   }
   return loaded;

@@ -118,7 +118,7 @@ async function awaitResult(call: RouteCall<{ wait_ms: number }, unknown>): Promi
   const { cluster, name, id, query, options, signal } = call;
   const isBullMQ = await isBullMQQueue(cluster, name, options);
   const end_ms = performance.now() + query.wait_ms;
-  const inTurn = gateDownloads(({ size }, download) => runDownload(call, size, download));
+  const inTurn = gateDownloads(({ size }, download) => runDownload(call, size, () => download(call.downloadOptions)));
   for (;;) {
     const wait_ms = Math.max(0, Math.floor(end_ms - performance.now()));
     try {
@@ -185,12 +185,12 @@ export const JOB_ROUTES = [
     headers: FENCE_HEADER,
     result: JOB,
     async run(call) {
-      const { cluster, name, id, options, signal } = call;
+      const { cluster, name, id, options, downloadOptions } = call;
       const queue = await administerQueue(cluster, name, options);
       const found = await queue.readJob(id, options, []);
       const { body_bytes = 0, result_bytes = 0 } = found?.attributes ?? {};
       const bytes = Number(body_bytes) + Number(result_bytes);
-      const job = bytes === 0 ? found : await runDownload(call, bytes, () => queue.get(id, { ...options, signal }));
+      const job = bytes === 0 ? found : await runDownload(call, bytes, () => queue.get(id, downloadOptions));
       if (job === undefined) throw missingJobError(name, id);
       return describeJob(job);
     },

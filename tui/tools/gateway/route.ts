@@ -40,6 +40,8 @@ export interface RouteCall<Query, Body> {
   readonly query: Query;
   readonly body: Body;
   readonly options: CallOptions & { readonly timeout_ms: number };
+  /** Has `signal`, and only the caller's own `timeout_ms`, so that the default timeout restarts with each chunk. */
+  readonly downloadOptions: CallOptions;
   /** Aborted if the caller disconnects or the gateway shuts down. */
   readonly signal: AbortSignal;
   readonly buffers: ResponseBuffers;
@@ -140,7 +142,7 @@ export const JOB_VALUE = VALUE.describe(
 );
 export const COMMON_QUERY = {
   timeout_ms: integer(
-    "The timeout of the gateway's request to the cluster, without `wait_ms`. Default: `--timeout` (5,000), plus 1,000 per MB of a job's body or result.",
+    "The timeout of the gateway's request to the cluster, without `wait_ms`. Default: `--timeout` (5,000), plus 1,000 per MB of an uploaded job body or result.",
     1,
     60_000,
   ).exactOptional(),
