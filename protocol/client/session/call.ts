@@ -53,9 +53,11 @@ export interface CommandPolicy {
    * `producer`: all with its shard key, although it is urgent. Default: the order of an overloaded lane.
    */
   readonly uploadOrder?: object | 'producer' | undefined;
+  /** Called when a command that has waited for uploads enters its lane. */
+  readonly onUploaded?: (() => void) | undefined;
 }
 
-export type WaitListeners = Pick<CommandPolicy, 'onPending' | 'onWakeup' | 'uploadOrder'>;
+export type WaitListeners = Pick<CommandPolicy, 'onPending' | 'onWakeup' | 'uploadOrder' | 'onUploaded'>;
 
 /** Policy for the extension of a delivery, which must not wait for any upload. */
 export const RENEWAL_POLICY = { uploadOrder: {} } as const;

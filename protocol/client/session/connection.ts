@@ -193,6 +193,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
           spec,
           options: resolved,
           hasDeadline: typeof options?.timeout_ms === 'number',
+          onUploaded: policy?.onUploaded,
           values: isWhole ? [] : encoded.values,
           split: () => splitCommand(name, argument, destination.name, this.random) as SplitCommand,
         }) as Promise<T>;

@@ -4,6 +4,7 @@ import 'bullmq';
 import type * as BullMQ from 'bullmq';
 import { expect } from 'chai';
 import { ConcordError } from '../../../protocol/errors.js';
+import { CONFIRMATION_MS_MAX } from '../../../protocol/schema/services/queue-delivery.js';
 import { largeText } from '../../support/client/bullmq/large-values.js';
 import type { SimulatedCluster } from '../cluster.js';
 import { loadBullMQ } from '../features/bullmq-backend-loader.js';
@@ -46,6 +47,27 @@ describe('chunked values in the BullMQ backend', () => {
     }, 2).on('stalled', (jobId) => errors.push(`${jobId} stalled`));
     await cluster.advance(8 * LOCK_MS);
     expect([started, errors, await cluster.result(queue.getCompletedCount())]).to.eql([['a', 'b'], [], 2]);
+  });
+
+  it('renews the lock of a running job while its closing worker waits for the upload of another result', async () => {
+    await add('a', 1);
+    await add('b', 1);
+    delayTransfer();
+    const worker = work(async ({ name }) => (name === 'a' ? LARGE : await sleep(cluster, 4 * LOCK_MS)), 2);
+    await cluster.advance(LOCK_MS / 4);
+    work(async ({ name }) => errors.push(`${name} ran twice`));
+    await cluster.result(worker.close());
+    expect([errors, await cluster.result(queue.getCompletedCount())]).to.eql([[], 2]);
+  });
+
+  it('starts the job that a settlement fetches after a slow upload', async () => {
+    await add('a', 1);
+    await add('b', 1);
+    const events: string[] = [];
+    beforeTransfer(() => sleep(cluster, CONFIRMATION_MS_MAX));
+    work(async ({ name }) => events.push(name) === 1 && LARGE).on('drained', () => events.push('drained'));
+    await cluster.advance(CONFIRMATION_MS_MAX + LOCK_MS);
+    expect(events).to.eql(['a', 'b', 'drained']);
   });
 
   it('returns a job without an attempt if its worker closes during the download', async () => {

@@ -158,7 +158,7 @@ export class Fetcher {
   /** Runs the settlements and waits for jobs for `wanted` slots. Calls `onPending` if the queue has none. */
   async #sendWait(settlements: BullMQSettlement[], wanted: number, onPending: () => void): Promise<void> {
     const idleWait = this.#idleWait;
-    const sent_ms = performance.now();
+    let sent_ms = performance.now();
     const isDelivering = this.#areJobsFrequent && !this.#isManual;
     const fields = isDelivering
       ? { most: wanted - 1 + this.#slots.countToFetch(sent_ms), wait_ms: DELIVERING_WAIT_MS }
@@ -179,6 +179,9 @@ export class Fetcher {
           clearTimeout(timer);
           idleWait.onPending(command);
           onPending();
+        },
+        onUploaded: () => {
+          sent_ms = performance.now();
         },
         onWakeup: (hasOthers) => {
           this.#wakeup = { hasOthers };
@@ -296,16 +299,18 @@ export class Fetcher {
     const settlements = requests.flatMap(({ settlement }) => (settlement ? [settlement] : []));
     const tokens = requests.flatMap(({ token, signal }) => (signal?.aborted ? [] : (token ?? [])));
     const manualToken = requests.find(({ isManual }) => isManual)?.token;
-    const sent_ms = performance.now();
+    let sent_ms = performance.now();
     const isFilling = manualToken === undefined && tokens.length > 0 && settlements.length < requests.length;
     const most = tokens.length + (isFilling ? this.#slots.countToFetch(sent_ms) - 1 : 0);
     try {
       if (tokens.length > 0 && !isFilling && manualToken === undefined && this.#canSettleAndWait)
         return await this.#settleAndWait(requests, settlements, tokens.length);
-      const jobs = await this.#queue.command(
-        'bullmq.work',
-        this.#toArgument(settlements, { most, token: manualToken }),
-      );
+      const argument = this.#toArgument(settlements, { most, token: manualToken });
+      const jobs = await this.#queue.command('bullmq.work', argument, undefined, {
+        onUploaded: () => {
+          sent_ms = performance.now();
+        },
+      });
       const now_ms = performance.now();
       const isOwn = typeof jobs !== 'number' && manualToken === undefined;
       if (isOwn) this.#receive(jobs, most, sent_ms);

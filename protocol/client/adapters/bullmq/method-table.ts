@@ -55,7 +55,8 @@ export const METHOD_RULES: Readonly<Record<MethodName, MethodRule>> = {
   moveJobFromActiveToWait: BATCHED,
   retryJob: BATCHED,
   extendLock: COMMAND,
-  extendLocks: CHANGE,
+  // An earlier call can wait for a transfer that takes longer than a lock lasts.
+  extendLocks: { outage: 'fail' },
   moveStalledJobsToWait: { order: 'change', outage: 'retry' },
 
   updateData: COMMAND,

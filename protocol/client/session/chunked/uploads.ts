@@ -34,7 +34,7 @@ interface UploadHost extends WindowHost {
   lane(group: string): Lane;
 }
 
-interface Command {
+interface Command extends Pick<CommandSpec, 'onUploaded'> {
   readonly group: string;
   readonly spec: CommandSpec;
   readonly options: ResolvedOptions;
@@ -114,6 +114,7 @@ export class Uploads {
       if (!spec.mustRun) unwatch();
       const timeout_ms = hasDeadline ? Math.max(1, deadline_ms - timers.now()) : options.timeout_ms;
       const limits = spec.mustRun ? { timeout_ms: TIMEOUT_MS_MAX, signal: undefined } : { timeout_ms };
+      command.onUploaded?.();
       const response = this.#host.lane(group).submit({ ...spec, body }, { ...options, ...limits });
       isSubmitted = true;
       leave();
