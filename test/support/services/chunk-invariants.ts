@@ -5,6 +5,9 @@ import type { ShardQueueService } from '../../../node/services/queues/queues.js'
 import { parseReference } from '../../../protocol/schema/chunked-values.js';
 import { chunkCountOf } from '../../../protocol/schema/services/job-chunks.js';
 
+/** An import can reserve millions of IDs. */
+const CHECKED_IDS_MAX = 1000;
+
 /** `ids` are all jobs that the queue has or retains. */
 export function findChunkProblem(
   { lifecycle, flows }: ShardQueueService,
@@ -35,9 +38,15 @@ export function findChunkProblem(
       counted[account] += value.size;
     }
   }
+  for (let id = Math.min(lifecycle.ids.last(queue), CHECKED_IDS_MAX); id > 0; id--)
+    if (!lifecycle.hasJob(queue, id) && lifecycle.chunks.bodyBytesOf(queue, id) > 0)
+      return `the deleted job ${id} still holds the chunks of its body`;
   const stored = usage.of(queue);
   // Staged jobs, successors and the records of deleted parents count too.
-  const isCovered = stored.unfinished >= counted.unfinished && stored.children >= counted.children;
+  const hasOrphans = flows.children.hasDiscarded || flows.sweeps.isActive;
+  const isCovered =
+    stored.unfinished >= counted.unfinished &&
+    (hasOrphans ? stored.children >= counted.children : stored.children === counted.children);
   if (isCovered && stored.dead === counted.dead && stored.completed === counted.completed) return undefined;
   return `its chunked values count as ${JSON.stringify(stored)}, but its jobs have ${JSON.stringify(counted)}`;
 }
