@@ -76,7 +76,7 @@ describe('job results and events', () => {
 
   it('warns that a job with an oversized result has completed', async () => {
     const { report } = await runOneJob(() => Buffer.alloc(17_000_000));
-    expect(report).to.have.property('resultError').that.contains('17000005 bytes, and the limit is 16777221');
+    expect(report).to.have.property('resultError').that.contains('17000005 bytes, and the limit is 16 MiB');
     expect(warnings.join()).to.match(
       /^queue jobs: message 1 completed, but its result was not stored: the job's result has/,
     );

@@ -80,9 +80,8 @@ function createValueId(random: Random): string {
 }
 
 function createSizeError(kind: string, size: number): ConcordError {
-  const advice = 'store the data in a file, and pass only the path';
   return new ConcordError(
     'TOO_BIG',
-    `the job's ${kind} has ${size} bytes, and the limit is ${VALUE_BYTES_MAX}: ${advice}`,
+    `the job's ${kind} has ${size} bytes, and the limit is ${VALUE_BYTES_MAX >> 20} MiB`,
   );
 }
