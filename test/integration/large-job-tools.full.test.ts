@@ -97,7 +97,7 @@ describe('large jobs in the tools', function () {
     it(`keeps the messages if a download is interrupted: ${line}`, async () => {
       const queue = cluster.queue(line.split(' ')[1]);
       await queue.purge();
-      const bodies = line === 'dequeue' ? [TEXT] : [1, TEXT];
+      const bodies = line === 'dequeue' ? [TEXT] : [TEXT, 1];
       const [first] = await queue.produceMany(bodies, { max_deliver: 1, ...RETAINED });
       const abort = new AbortController();
       beforeTransfer(async () => abort.abort());

@@ -23,7 +23,7 @@ import { AckBatcher } from './ack-batcher.js';
 import { checkMessageCount, checkVisibility } from './arguments.js';
 import { awaitJobResult } from './await-result.js';
 import type { ChildJob } from './child-job.js';
-import { consumeRefused, loadBodies, refuseChunkedBodies } from './chunked/receive.js';
+import { consumeRefused, loadBodies } from './chunked/receive.js';
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { EnqueueBatcher } from './enqueue-batcher.js';
 import { listChildren } from './flows.js';
@@ -153,11 +153,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
         compatibility.call(this.#destination(), 'queue.take', [wait_ms], options, decodeDequeued<Job>),
       ).catch(async (error: unknown) => {
         const left = { ...(wait_ms ? rawOptions : remaining()), wait_ms: Math.max(0, waitEnd_ms - timers.now()) };
-        const [message] = await consumeRefused(
-          error,
-          (lease) => compatibility.request(this.#destination(), 'queue.release_value', lease, {}),
-          () => this.consume({ ...left, n: 1 }),
-        );
+        const [message] = await consumeRefused(error, () => this.consume({ ...left, n: 1 }));
         return message && { id: message.id, body: message.body };
       });
     });
@@ -335,6 +331,5 @@ function decodeDequeued<Job>({ value, node }: CallResponse): { id: number; body:
   const [id, body] = Array.isArray(value) ? (value as unknown[]) : [];
   if (typeof id !== 'number' || !Buffer.isBuffer(body))
     throw new ConcordError('INTERNAL', `node ${node} sent a malformed response to a dequeue request`);
-  refuseChunkedBodies([body]);
   return { id, body: decodeBody(body) as Job };
 }

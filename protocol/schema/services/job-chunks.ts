@@ -1,6 +1,6 @@
 /** Declares the operations that transfer a job's body or result in chunks, if it is too large for one command. */
 
-import { oneOf, orNull, text, u32 } from '../../encoding/fields.js';
+import { orNull, text, u32 } from '../../encoding/fields.js';
 import { identifier, opaqueBytes, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
@@ -23,10 +23,7 @@ const limits = {
     12 * 2 ** 30,
     'Total size of the chunked job bodies and results in a shard, including uploads. Error: `QUEUE_FULL`.',
   ),
-  value_lease_ms_max: limit(
-    600_000,
-    'Time for which a shard keeps an unused upload after its last chunk, and the chunks of a dequeued message.',
-  ),
+  value_lease_ms_max: limit(600_000, 'Time for which a shard keeps an unused upload after its last chunk.'),
   event_value_ms_max: limit(
     60_000,
     'Time for which the listeners of job events can download a chunked result if its job is not retained.',
@@ -84,11 +81,11 @@ export const JOB_CHUNK_SERVICE = {
       isHousekeeping: true,
       nameRule: QUEUE_NAMING,
       needs: QUEUE_WRITE_ACCESS,
-      argument: params(ID, param('lease', oneOf('upload', 'download'), 'the lease to end')),
+      argument: params(ID),
       result: orNull(u32),
       description:
-        "Ends the session's lease on a chunked value: on an upload that no command has stored, or on the body of a message that was delivered without acknowledgement. A value that a job has stays. Result: nil.",
-      text: ({ lease }, queue) => `${queuePrefix(queue)}end the ${lease} of a chunked value`,
+        "Ends the session's lease on an upload that no command has stored. A value that a job has stays. Result: nil.",
+      text: (_, queue) => `${queuePrefix(queue)}end the upload of a chunked value`,
     }),
   },
 } as const;

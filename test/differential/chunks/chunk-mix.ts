@@ -30,7 +30,7 @@ function chunkRequests({ random, pair, workload: { clients } }: SharedJobs, obse
     const run = (operation: OperationName, ...argument: unknown[]) =>
       send({ declared: declarationOf(operation), session, name, argument }, false);
     run('queue.upload', value.id, value.size, 0, chunk, random.below(5));
-    if (random.chance(0.03)) run('queue.release_value', value.id, 'upload');
+    if (random.chance(0.03)) run('queue.release_value', value.id);
     run('queue.download', String(random.below(valueCount)).padStart(VALUE_ID_LENGTH, '0'), 0);
     return encodeReference(value, inline);
   }

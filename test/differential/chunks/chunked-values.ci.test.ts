@@ -49,9 +49,9 @@ describe('an upload of a chunked value', () => {
   it('ends with its release, its lease or its session', () => {
     const shard = new ChunkShard();
     const [first] = [shard.upload(), shard.upload()];
-    shard.send('queue.release_value', [idOf(first), 'upload'], { session: OTHER_CLIENT });
+    shard.send('queue.release_value', [idOf(first)], { session: OTHER_CLIENT });
     expect(shard.storedAfter()).to.equal(2 * SIZE);
-    shard.send('queue.release_value', [idOf(first), 'upload']);
+    shard.send('queue.release_value', [idOf(first)]);
     expect([shard.storedAfter(value_lease_ms_max - 1), shard.storedAfter(1)]).to.eql([SIZE, 0]);
     for (let i = 0; i < 9; i++) shard.upload();
     shard.endSession(CLIENT);
@@ -110,17 +110,14 @@ describe('a reference to a chunked value', () => {
 });
 
 describe('the chunks of a job', () => {
-  it('stay after a delivery without acknowledgement until the consumer releases them', () => {
+  it('are not delivered without acknowledgement', () => {
     const shard = new ChunkShard();
-    for (const operation of ['queue.dequeue', 'queue.take'] as const) {
-      const body = shard.upload();
-      shard.send('queue.enqueue', [body]);
-      shard.send(operation, [0]);
-      shard.send('queue.release_value', [idOf(body), 'upload']);
-      expect(shard.storedAfter()).to.equal(SIZE);
-      shard.send('queue.release_value', [idOf(body), 'download']);
-      expect(shard.storedAfter()).to.equal(0);
-    }
+    const [, id] = shard.send('queue.enqueue_many', [[SMALL, shard.upload()]]);
+    const takeAll = () => shard.send('queue.consume', [9, 0, 0, true]);
+    expect(takeAll()).to.have.length(1);
+    for (const take of [takeAll, () => shard.send('queue.dequeue', [0]), () => shard.send('queue.take', [0])])
+      expect(take).to.throw(/^WRONG_STATE .*"chunked"/);
+    expect(shard.consume()).to.eql([id, 1]);
   });
 
   it('stay for the listeners of a result whose job is not retained', () => {
@@ -201,10 +198,10 @@ describe('the limits on chunked values', () => {
     expect(() => shard.upload({ job: id })).to.throw('QUEUE_FULL');
   });
 
-  it('bound what the leases of running jobs and of dequeued messages keep', () => {
+  it('bound what the leases of running jobs keep', () => {
     const shard = new ChunkShard({ bytes_max: 1.5 * SIZE, chunked_value_bytes_max: SIZE });
-    const [, job] = shard.send('queue.enqueue_many', [[shard.upload(), SMALL]]);
-    shard.send('queue.dequeue', [0]);
+    const job = shard.send('queue.enqueue', [SMALL]);
+    shard.upload();
     expect(() => shard.upload()).to.throw('QUEUE_FULL');
     shard.consume();
     for (let i = 0; i < 2; i++) shard.upload({ job });

@@ -99,13 +99,29 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
-    name: 'cli-removes-before-download',
-    description: 'The CLI removes a message before it has its chunked body.',
+    name: 'renewal-waits-for-upload',
+    description: 'A closing worker renews no lock during the upload of a result, so its running jobs stall.',
     source: 'analysis: a transfer takes several requests',
-    edits: [{ file: 'tui/commands/definitions/messages.ts', before: ', onReceipt: refuse', after: '' }],
+    edits: [
+      {
+        file: 'protocol/client/adapters/bullmq/method-table.ts',
+        before: "extendLocks: { outage: 'fail' }",
+        after: 'extendLocks: CHANGE',
+      },
+    ],
     caughtBy: {
-      file: 'test/integration/large-job-tools.full.test.ts',
-      title: 'keeps the messages if a download is interrupted',
+      file: 'test/simulation/chunked/bullmq.full.test.ts',
+      title: 'renews the lock of a running job while its closing worker',
+    },
+  },
+  {
+    name: 'upload-makes-jobs-late',
+    description: 'The upload of a result counts as a delay of the next job, which the worker returns unstarted.',
+    source: 'analysis: a transfer takes several requests',
+    edits: [{ file: 'protocol/client/session/chunked/uploads.ts', before: 'command.onUploaded?.();', after: '' }],
+    caughtBy: {
+      file: 'test/simulation/chunked/bullmq.full.test.ts',
+      title: 'starts the job that a settlement fetches after a slow upload',
     },
   },
   {

@@ -147,11 +147,11 @@ export const JOB_INTERACTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/services/queues/consumers/consumers.ts',
-        before: 'if (worker === undefined) chunks.leaseBody',
-        after: 'if (false) chunks.leaseBody',
+        before: 'next.body, needsAck(request))',
+        after: 'next.body)',
       },
     ],
-    caughtBy: { file: CHUNK_TEST, title: 'stay after a delivery without' },
+    caughtBy: { file: CHUNK_TEST, title: 'are not delivered without' },
   },
   {
     name: 'chunks-gone-before-event',
@@ -207,7 +207,7 @@ export const JOB_INTERACTION_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'node/services/queues/consumers/consumers.ts',
-        before: ' && chunks.canReceive(session, next.body)',
+        before: ' && chunks.canReceive(session, next.body, worker !== undefined)',
         after: '',
       },
     ],

@@ -146,6 +146,16 @@ describe('chunked values in the client library', () => {
     expect(await cluster.result(jobs.get(1))).to.include({ state: 'completed', failures: 0 });
   });
 
+  it('counts a dequeue() once towards the rate limit', async () => {
+    await cluster.result(Promise.all([jobs.settings({ rate: 1, rate_period_ms: 60_000 }), jobs.produce(LARGE)]));
+    expect(nameOf((await cluster.result(jobs.dequeue()))?.body)).to.equal('LARGE');
+  });
+
+  it('keeps the turn of a partition whose next message dequeue() must download', async () => {
+    await cluster.result(Promise.all([jobs.produce(LARGE, { partition: 'a' }), jobs.produce(1, { partition: 'b' })]));
+    expect(nameOf((await cluster.result(jobs.dequeue()))?.body)).to.equal('LARGE');
+  });
+
   it('gives the handler the new body of a job that changes during its download', async () => {
     const { id } = await cluster.result(jobs.produce(LARGE));
     beforeTransfer(() => jobs.update(id, { body: OTHER }));

@@ -4,7 +4,7 @@ import type { AdministeredQueue } from '../../../protocol/client/admin/bullmq-ad
 import { decodeData, encodeBullMQJob } from '../../../protocol/client/admin/bullmq-codec.js';
 import { isLateAck, toAckError } from '../../../protocol/client/queues/ack-batcher.js';
 import { parseListingOptions } from '../../../protocol/client/queues/arguments.js';
-import { consumeRefused, refuseChunkedBodies } from '../../../protocol/client/queues/chunked/receive.js';
+import { consumeRefused } from '../../../protocol/client/queues/chunked/receive.js';
 import type { DeliveryKey } from '../../../protocol/client/queues/in-flight-messages.js';
 import { decodeHeaders } from '../../../protocol/client/queues/job-headers.js';
 import {
@@ -107,18 +107,15 @@ export async function receiveMessages(
   if (mode === 'consume') messages = await consume(wait);
   else {
     const listOf = ({ value }: Receipt) => (mode === 'dequeue' && value ? [value] : (value ?? [])) as StoredMessage[];
-    const refuse = (response: Receipt) => refuseChunkedBodies(listOf(response).map(([_id, body]) => body));
-    const options = { ...call.callOptions(call.node, wait), queue, onError, onReceipt: refuse };
+    const options = { ...call.callOptions(call.node, wait), queue, onError };
     try {
       receipt = await (mode === 'dequeue'
         ? cluster.command('queue.dequeue', [wait], options)
         : cluster.command('queue.consume', [n, wait, visibility, true], options));
       return { receipt, bodyById: new Map(listOf(receipt).map(([id, body]) => [id, decodePlainBody(body)])) };
     } catch (error) {
-      messages = await consumeRefused(
-        error,
-        (lease) => cluster.command('queue.release_value', lease, { queue }),
-        () => consume(Math.max(0, Math.floor(start_ms + wait - performance.now()))),
+      messages = await consumeRefused(error, () =>
+        consume(Math.max(0, Math.floor(start_ms + wait - performance.now()))),
       );
     }
   }

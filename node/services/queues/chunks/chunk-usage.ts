@@ -6,7 +6,7 @@ import { stringKey } from '../../../engine/tables/table-keys.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 
 /**
- * `unfinished`: bodies of jobs that can still run. `leased`: values that sessions are transferring. `dead`: bodies of
+ * `unfinished`: bodies of jobs that can still run. `leased`: values that sessions are uploading. `dead`: bodies of
  * dead letters. `completed`: bodies and results of retained jobs. `children`: results that the queue's parent jobs have.
  * These five count a value once for each holder. `stored` counts it once, until its last chunk is deleted.
  */

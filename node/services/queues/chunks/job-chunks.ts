@@ -74,9 +74,9 @@ export class JobChunks {
     return rejectMissingUpload(queue, reference.id);
   }
 
-  /** False if the session's client would take the reference for the job's body. */
-  canReceive(session: number, body: StoredBytes): boolean {
-    return this.referenceIn(body) === undefined || this.readers.get(session) !== undefined;
+  /** A chunked body needs a client that can download it, and an acknowledgement that keeps the job until then. */
+  canReceive(session: number, body: StoredBytes, willAck = true): boolean {
+    return this.referenceIn(body) === undefined || (willAck && this.readers.get(session) !== undefined);
   }
 
   /** The size of a job's chunked body, or 0. */
@@ -132,18 +132,11 @@ export class JobChunks {
   ): void {
     const value = this.#endUpload(queue, result);
     if (value !== undefined && hasEvent)
-      this.leases.grant([EVENT_LISTENERS, value.id, 'download'], at.time + this.#limits.event_value_ms_max);
+      this.leases.grant([EVENT_LISTENERS, value.id], at.time + this.#limits.event_value_ms_max);
     if (isRetained) {
       this.moveBody(queue, id, 'completed');
       this.hold(queue, id, 'result', result, 'completed');
     } else this.releaseJob(queue, id);
-  }
-
-  /** Call for a delivery without acknowledgement, which deletes the job before the session has downloaded its body. */
-  leaseBody(queue: string, id: number, session: number, at: Instant): void {
-    const hold = this.#find(queue, id, 'body');
-    if (hold !== undefined)
-      this.leases.grant([session, hold.id, 'download'], at.time + this.#limits.value_lease_ms_max);
   }
 
   /** Returns undefined unless `bytes` is a reference to a value of the queue. */
@@ -151,7 +144,7 @@ export class JobChunks {
     const reference = this.referenceIn(bytes);
     const value = reference && this.values.findComplete(queue, reference);
     if (reference === undefined || value === undefined) return undefined;
-    this.leases.end([value.uploader, reference.id, 'upload']);
+    this.leases.end([value.uploader, reference.id]);
     return reference;
   }
 

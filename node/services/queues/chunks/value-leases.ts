@@ -11,8 +11,7 @@ import type { Tables } from '../../../engine/tables/tables.js';
 import type { ChunkUsage } from './chunk-usage.js';
 import type { ChunkedValues } from './chunked-values.js';
 
-/** `purpose` is `upload` or `download`. One session can have both, if it dequeues its own message. */
-export type Lease = readonly [session: number, id: string, purpose: string];
+export type Lease = readonly [session: number, id: string];
 
 /** Takes the place of the session in the lease of a job event, which must not fill its queue. No client has it. */
 export const EVENT_LISTENERS = 0;
@@ -28,8 +27,8 @@ export class ValueLeases {
     this.#values = values;
     this.#usage = usage;
     const row = { ...numberRow, since: 9, bytesOf: () => 100 };
-    this.#expiries = openPagedV5(tables, 'queues.chunks.leases', tupleKey('number', 'string', 'string'), row);
-    const expiryKey = tupleKey('number', 'number', 'string', 'string');
+    this.#expiries = openPagedV5(tables, 'queues.chunks.leases', tupleKey('number', 'string'), row);
+    const expiryKey = tupleKey('number', 'number', 'string');
     this.#byExpiry = openPagedV5(tables, 'queues.chunks.by_expiry', expiryKey, row, true);
     maintainIndex(
       this.#expiries,
@@ -44,7 +43,7 @@ export class ValueLeases {
   }
 
   firstOf(session: number): Lease | undefined {
-    const [row] = this.#expiries.size === 0 ? [] : this.#expiries.scan([session, '', ''], [session + 1, '', '']);
+    const [row] = this.#expiries.size === 0 ? [] : this.#expiries.scan([session, ''], [session + 1, '']);
     return row?.[0];
   }
 

@@ -360,12 +360,13 @@ export class Consumers implements JobFeature, Reservations {
     if (queue === undefined || next === undefined) return undefined;
     const limit = Math.min(choice === 'next' ? request.messages_max : 1, allowedDeliveries(this.#lifecycle, name, at));
     if (limit <= 0) return undefined;
-    if (!chunks.canReceive(session, next.body)) {
+    if (!chunks.canReceive(session, next.body, needsAck(request))) {
       this.#unconfirmed.delete(session, lane);
+      if (chunks.canReceive(session, next.body)) return rejectChunkedJob(name, next.id, 'unacknowledged');
       chunks.refused.record(name, next.id, at.time);
       // BullMQ would conclude that the settlements before the wait have failed. Its next command gets the error.
       const isSettled = didCommandWait && request.visibility_ms > LOCK_MARGIN_MS;
-      return isSettled ? emptyResponse(request) : rejectOutdatedConsumer(name, next.id);
+      return isSettled ? emptyResponse(request) : rejectChunkedJob(name, next.id, 'outdated');
     }
     if (request.mode === CONSUME_MODES.notify) {
       this.#notified.add(name, 1, at);
@@ -374,7 +375,6 @@ export class Consumers implements JobFeature, Reservations {
     }
     if (request.mode === CONSUME_MODES.dequeue) {
       at.work?.spend(0, next.body.length);
-      chunks.leaseBody(name, next.id, session, at);
       this.#lifecycle.deliverAndComplete(name, next, at);
       return result(writeMessage(next.id, next.body));
     }
@@ -383,14 +383,13 @@ export class Consumers implements JobFeature, Reservations {
     const worker = needsAck(request) ? { session, visibility_ms: request.visibility_ms } : undefined;
     const deliveries: DeliveryTuple[] = [];
     const messages: number[] = [];
-    for (let bytes = 0; next !== undefined && chunks.canReceive(session, next.body); ) {
+    for (let bytes = 0; next !== undefined && chunks.canReceive(session, next.body, worker !== undefined); ) {
       const properties = this.#propertiesOf(name, next.id, request);
       bytes += next.body.length + (properties?.length ?? 0);
       if (deliveries.length > 0 && bytes > RESPONSE_BYTES_MAX) break;
       const { id, body } = next;
       at.work?.spend(0, body.length + (properties?.length ?? 0));
       const [delivery, failures] = this.#lifecycle.deliver(queue, next, worker, at);
-      if (worker === undefined) chunks.leaseBody(name, id, session, at);
       deliveries.push([id, body, delivery, failures, properties]);
       messages.push(id, delivery);
       next =
@@ -520,11 +519,15 @@ function quarantineSessionOf(session: number, { mode }: ConsumeRequest): number 
 }
 
 /** A worker of a released client reports this code and retries, so it continues once another worker has taken the job. */
-function rejectOutdatedConsumer(queue: string, id: number): Outcome {
+function rejectChunkedJob(queue: string, id: number, cause: 'outdated' | 'unacknowledged'): Outcome {
+  const [subject, remedy] =
+    cause === 'outdated'
+      ? ['this client', 'upgrade the client to Concord 0.8.0 or later']
+      : ['a delivery without acknowledgement', 'consume and acknowledge the job'];
   return rejection(
     'WRONG_STATE',
-    `job ${id} of queue ${queue} is too large for this client, and stays first in the queue: upgrade the client to Concord 0.8.0 or later`,
-    { queue, id, state: 'ready' },
+    `job ${id} of queue ${queue} is too large for ${subject}, and stays first in the queue: ${remedy}`,
+    { queue, id, state: 'ready', chunked: true },
   );
 }
 

@@ -38,8 +38,8 @@ export class JobChunkService implements GroupService<typeof JOB_CHUNK_SERVICE> {
     'queue.download': withQueueName(({ id, index }, queue) =>
       encodeResult(this.#chunks.values.readChunk(queue, id, index) ?? null),
     ),
-    'queue.release_value': ({ id, lease }, { session }) => {
-      this.#chunks.leases.end([session, id, lease]);
+    'queue.release_value': ({ id }, { session }) => {
+      this.#chunks.leases.end([session, id]);
       return DONE;
     },
   };
@@ -85,7 +85,7 @@ export class JobChunkService implements GroupService<typeof JOB_CHUNK_SERVICE> {
     const { values, leases } = this.#chunks;
     if (!/^[0-9a-f]+$/.test(id) || chunk.length === 0 || chunk.length !== chunkSizeAt(size, index))
       return MALFORMED_CHUNK;
-    const lease: Lease = [session, id, 'upload'];
+    const lease: Lease = [session, id];
     const value = values.get(id);
     if (value === undefined && index === 0) {
       const full = this.#checkCapacity(queue, upload, at);

@@ -1,7 +1,5 @@
 /** Completes a `consume()` or `dequeue()` that has met a chunked body. */
 import { ConcordError } from '../../../errors.js';
-import { parseReference } from '../../../schema/chunked-values.js';
-import type { ArgumentOf } from '../../../schema/operations.js';
 import type { CallOptions } from '../../session/types.js';
 import { Delivery, type QueueContext } from '../delivery.js';
 import type { Message } from '../types.js';
@@ -35,27 +33,15 @@ export async function loadBodies<Job>(
 }
 
 /**
- * Call while a command that needs no ack is resolving. The error makes the lane return all its messages to their queue,
- * because a failed download would lose them. Pass the error to `consumeRefused`.
- */
-export function refuseChunkedBodies(bodies: readonly Buffer[]): void {
-  if (!bodies.some(parseReference)) return;
-  const valueIds = bodies.flatMap((body) => parseReference(body)?.id ?? []);
-  throw new ConcordError('RETRY', 'a body is stored in chunks', { details: { valueIds } });
-}
-
-/**
- * Receives refused messages again with `consume`, and removes them once their bodies have arrived.
- * @throws `error`, unless it is that of `refuseChunkedBodies`
+ * A shard refuses to deliver a chunked body without acknowledgement. This receives the messages with `consume` instead,
+ * and removes them once their bodies have arrived.
+ * @throws `error`, unless it is that refusal
  */
 export async function consumeRefused<Job>(
   error: unknown,
-  release: (lease: ArgumentOf<'queue.release_value'>) => Promise<unknown>,
   consume: () => Promise<Message<Job>[]>,
 ): Promise<Message<Job>[]> {
-  const valueIds = error instanceof ConcordError && error.details['valueIds'];
-  if (!Array.isArray(valueIds)) throw error;
-  for (const id of valueIds) release([id, 'download']).catch(() => {});
+  if (!(error instanceof ConcordError && error.details['chunked'])) throw error;
   const messages = await consume();
   // The client resends an ack until it succeeds, so a timeout is no failure.
   const failures = await Promise.all(

@@ -191,7 +191,7 @@ export class Uploads {
   /** Frees the chunks unless a job has the value. If this fails, they go with the session or with their lease. */
   #release({ id, queue }: OutgoingValue, isUrgent: boolean): void {
     if (!this.#host.session.isOpen) return;
-    const spec = toSpec('queue.release_value', [id, 'upload'], queue, isUrgent);
+    const spec = toSpec('queue.release_value', [id], queue, isUrgent);
     this.#laneOf(queue).submitInternal(spec, Number.POSITIVE_INFINITY, () => {});
   }
 
