@@ -30,7 +30,7 @@ interface Request {
   readonly endedToken?: string | undefined;
   /** The token with which the caller wants the next job. */
   readonly token: string | undefined;
-  /** True if the application has chosen `token`. The fetch then stores the token, and the job belongs to no session. */
+  /** True if the application has chosen `token`. The fetch then stores the token, and the lock outlives the session. */
   readonly isManual?: boolean;
   /** Cancels a request without a settlement. */
   readonly signal?: AbortSignal | undefined;
