@@ -36,8 +36,8 @@ export class CacheController<R> {
   #hasLease = false;
   /** The session of the cache that shards should record as backup replica, or 0 if there is none. */
   #backupSession = 0;
-  /** Grant IDs, by key, of evicted clean cache lines that have not been relinquished to their shards yet. */
-  readonly #evictedGrantByKey = new Map<string, number>();
+  /** Grants, by key, of evicted clean cache lines that have not been relinquished to their shards yet. */
+  readonly #evictedGrantByKey = new Map<string, { readonly id: number; readonly wasOwned: boolean }>();
   #relinquishDue_ms = Number.POSITIVE_INFINITY;
   /** Cache lines that are newer than the shard's value and have no flush in flight, oldest first. */
   readonly #dirtyLines = new Set<CacheLine<R>>();
@@ -229,7 +229,7 @@ export class CacheController<R> {
 
   /** Handles a recall: another cache wants to read (S) or write (I) the key. It can repeat, or precede its grant. */
   onRecall(key: string, grant: number, to: 'S' | 'I', now_ms: number): void {
-    if (this.#evictedGrantByKey.get(key) === grant) {
+    if (this.#evictedGrantByKey.get(key)?.id === grant) {
       this.#relinquishEvicted(key, grant);
       return;
     }
@@ -371,9 +371,11 @@ export class CacheController<R> {
     return Boolean(this.#lines.get(key)?.takeMode);
   }
 
-  /** The grant of an evicted cache line that is not relinquished yet, or 0. The shard has all its writes. */
+  /** The grant of an evicted cache line that is not relinquished yet, if the shard has all its writes; otherwise 0. */
   evictedGrantOf(key: string): number {
-    return this.#evictedGrantByKey.get(key) ?? 0;
+    const grant = this.#evictedGrantByKey.get(key);
+    // A line becomes shared as soon as its write-back is sent, before the shard has stored it.
+    return grant?.wasOwned ? grant.id : 0;
   }
 
   get isAwaitingGrant(): boolean {
@@ -602,7 +604,8 @@ export class CacheController<R> {
       this.#transition(line, 'S', event, now_ms);
       return;
     }
-    if (event === 'evict' && isClean) this.#evictedGrantByKey.set(line.key, line.grantId);
+    if (event === 'evict' && isClean)
+      this.#evictedGrantByKey.set(line.key, { id: line.grantId, wasOwned: line.isOwned });
     else this.#emitGive(line, 'I', 0);
     this.#untrackLine(line);
     this.#transition(line, 'I', event, now_ms);
@@ -642,7 +645,7 @@ export class CacheController<R> {
 
   #forwardWrites(line: CacheLine<R>): void {
     const evictedGrant = this.#evictedGrantByKey.get(line.key);
-    if (evictedGrant !== undefined) this.#relinquishEvicted(line.key, evictedGrant);
+    if (evictedGrant !== undefined) this.#relinquishEvicted(line.key, evictedGrant.id);
     for (const { change, request } of line.writes)
       this.#actions.push({ kind: 'forward', key: line.key, change, request });
     line.writes = [];
@@ -694,7 +697,7 @@ export class CacheController<R> {
   }
 
   #relinquishAllEvicted(): void {
-    for (const [key, grant] of this.#evictedGrantByKey) this.#relinquishEvicted(key, grant);
+    for (const [key, grant] of this.#evictedGrantByKey) this.#relinquishEvicted(key, grant.id);
     this.#relinquishDue_ms = Number.POSITIVE_INFINITY;
   }
 

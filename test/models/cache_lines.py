@@ -572,6 +572,13 @@ class ShardReads(Model):
 
     EXTRA = Reads()
 
+    def is_evicted(self, s):
+        """The owner has evicted a clean exclusive line and not relinquished it yet, so a read can name that grant."""
+        session, grant = s.row.holders[0]
+        gives = [command[2:4] for command in s.links[session - 1].up if command[:2] == ('give', grant)]
+        was_shared = any(keep == 'S' for keep, _ in gives)
+        return ('I', None) in gives and (not was_shared or self.mistake == 'read-evicted-shared')
+
     def steps(self, s):
         yield from super().steps(s)
         reads, row = s.extra, s.row
@@ -589,7 +596,7 @@ class ShardReads(Model):
                     raise Violation(f'a shard read returns {reads.response[0]} to a call that began after {seen} was seen')
             yield 'the callers receive the value', True, to(sharing=(), response=())
         elif reads.sharing:
-            if row.exclusive and self.mistake != ('read-orphaned' if row.orphan else 'read-owned'):
+            if row.exclusive and not self.is_evicted(s) and self.mistake != ('read-orphaned' if row.orphan else 'read-owned'):
                 yield 'the shard refuses the read', True, to(sharing=())  # The callers take the line, as in the other runs.
             else:
                 yield 'the shard reads the row', True, to(response=(row.value,))._replace(seen=max(s.seen, row.value, key=len))
@@ -803,6 +810,7 @@ EVICT_READ = Run(failures=0, evictions=0, model=Evictions)
 LOAD = Run(writes=(1,), failures=0, evictions=0, model=Loads)
 LOAD_LOGGED = Run(writes=(1,), logged=1, failures=0, evictions=0, model=Loads)
 READS_LOGGED = Run(writes=(1,), logged=1, failures=0, evictions=0, model=ShardReads)
+READS_EVICTED = Run(writes=(1,), failures=0, model=ShardReads)
 RUNS = {
     'calm': (Run(failures=0), 'two caches, two writers, a reader, an eviction; nothing fails'),
     'told-again': (Run(failures=0, reads=2, repeats=True), 'the same with two readers, and with recalls that are repeated and late'),
@@ -818,6 +826,7 @@ RUNS = {
     'no-backups': (Run(backups=False, evictions=0), 'without backups: every write waits for its flush'),
     'shard-reads': (SHARD_READS, 'a writer, two shard reads, one failure'),
     'shard-reads-logged': (READS_LOGGED, 'a write through the log, a reader, two shard reads'),
+    'shard-reads-evicted': (READS_EVICTED, 'a writer, a reader, an eviction, two shard reads'),
     'release': (RELEASE, 'a writer, a reader, a cache that closes'),
     'evict-read': (EVICT_READ, 'an evictable and a permanent write at two caches, a reader, an eviction of the key'),
     'load': (LOAD, 'two loaders, a deletion in memory, a reader'),
@@ -860,6 +869,7 @@ MISTAKES = {
     'read-owned': (SHARD_READS, 'a shard read returns the row although a cache owns the line'),
     'read-orphaned': (SHARD_READS, 'a shard read returns the row before the backup of a dead owner has responded'),
     'read-joined-late': (READS_LOGGED, 'a call shares a shard read that was sent before the call began'),
+    'read-evicted-shared': (READS_EVICTED, 'a shard read names an evicted grant whose write-back is still in flight'),
     'release-serving': (RELEASE, 'a cache serves the lines that it has released'),
     'release-unflushed': (RELEASE, 'a cache releases a line with unflushed writes'),
     'release-late-grant': (RELEASE, 'a cache uses a grant that arrives after its release'),

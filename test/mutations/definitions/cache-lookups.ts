@@ -27,6 +27,14 @@ export const CACHE_LOOKUP_MUTATIONS: readonly Mutation[] = [
     caughtBy: { file: UNIT_TESTS, title: 'an owned or orphaned key' },
   },
   {
+    name: 'lookup-overtakes-write-back',
+    description:
+      'A lookup names the grant of an evicted shared line, and misses the write that its recall is flushing.',
+    source: 'the simulator workload `web-cache`',
+    edits: [{ file: 'protocol/coherence/controller.ts', before: 'wasOwned: line.isOwned', after: 'wasOwned: true' }],
+    caughtBy: { file: 'test/unit/protocol/coherence/cache-controller.test.ts', title: 'names no evicted grant' },
+  },
+  {
     name: 'lookup-returns-expired-value',
     description: 'A lookup returns a value whose expiry is due.',
     source: 'the design of lookups',

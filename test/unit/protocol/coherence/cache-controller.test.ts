@@ -62,6 +62,21 @@ describe('the cache controller with a single cache line', () => {
     expect(controller.history.counts.write_backs).to.equal(9);
   });
 
+  it('names no evicted grant in a lookup while the write-back of a recall can be in flight', () => {
+    const controller = controllerInState('I');
+    controller.setBackupReplica(9, 0);
+    controller.write('k', change, 'writer', 0);
+    controller.onGrant('k', { ...createGrant('E'), backup: 9 }, 0);
+    controller.onBackupAck('k', 9, 8, 0);
+    controller.onRecall('k', 1, 'S', 0);
+    expect(controller.evict('k', 0)).to.equal(true);
+    expect(controller.evictedGrantOf('k')).to.equal(0);
+
+    const clean = controllerInState('E');
+    clean.evict('k', 0);
+    expect(clean.evictedGrantOf('k')).to.equal(1);
+  });
+
   it('reports no eviction for the cache lines that it drops to shut down', () => {
     const controller = controllerInState('E');
     controller.evictAll(0);
