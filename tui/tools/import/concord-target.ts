@@ -18,7 +18,7 @@ import { checkCapacity } from './concord-capacity.js';
 import { checkJob, policyOf, toAddition, toWire } from './concord-jobs.js';
 import { CALL_OPTIONS } from './concord-queue.js';
 import { ConcordSource } from './concord-source.js';
-import { restoreValues } from './job-values.js';
+import { batchByBytes, omittedBytesOf, restoreValues } from './job-values.js';
 import type { CopyRecord, Hash, Job, LimitName, OnProgress, Problems, SourceMarker, Target } from './queue-ends.js';
 import { mapInBatches, toCount } from './queue-ends.js';
 
@@ -164,18 +164,22 @@ export class ConcordTarget extends ConcordSource implements Target {
   async #adoptChildren(parent: Job, children: Job['children'], jobs: ReadonlyMap<string, Job>, problems: Problems) {
     for (const { key, standing } of children)
       if (!jobs.has(key) || standing !== 'unprocessed' || !(await this.isUnfinished(key))) return;
-    for (const [i, { key }] of children.entries()) {
-      const child = await restoreValues(jobs.get(key) as Job);
-      if (child === undefined) return;
-      const [queue, id] = this.locate(key);
-      const link = JSON.stringify({ ...JSON.parse(child.hash['parent'] ?? '{}'), id: parent.id });
-      const fields = {
-        queue,
-        parent: [this.label, parent.id, policyOf(child), link],
-        expected: i === children.length - 1,
-        children: undefined,
-      } satisfies BullMQJobFields;
-      await this.#add([[parent.key, toAddition({ ...child, id }, fields)]], problems);
+    for (const batch of batchByBytes(children, ({ key }) => omittedBytesOf(jobs.get(key) as Job))) {
+      const additions: Addition[] = [];
+      for (const { key } of batch) {
+        const child = await restoreValues(jobs.get(key) as Job);
+        if (child === undefined) return;
+        const [queue, id] = this.locate(key);
+        const link = JSON.stringify({ ...JSON.parse(child.hash['parent'] ?? '{}'), id: parent.id });
+        const fields = {
+          queue,
+          parent: [this.label, parent.id, policyOf(child), link],
+          expected: key === children.at(-1)?.key,
+          children: undefined,
+        } satisfies BullMQJobFields;
+        additions.push([parent.key, toAddition({ ...child, id }, fields)]);
+      }
+      await this.#add(additions, problems);
     }
   }
 
