@@ -68,7 +68,7 @@ class ValueEncoder {
   #write(value: unknown): void {
     if (++this.#itemCount > LIMITS.items_max) {
       this.#hasThrown = true;
-      const message = `cannot store a value of more than ${LIMITS.items_max} items: split it, or store it as a string`;
+      const message = `cannot store a value of more than ${LIMITS.items_max} items (each key and value counts): pass it as JSON text or a Buffer, or split it`;
       throw new ConcordError('TOO_BIG', message);
     }
     if (typeof value === 'string') this.#writeString(value);

@@ -23,15 +23,15 @@ export function encodeRequestBody(name: OperationName, kind: 'command' | 'read',
     throw new ConcordError(code, `${name}: ${(error as Error).message}`);
   }
   const body = isSingleBuffer(argument) ? encodeSingleBufferFast(argument[0]) : encode(argument);
-  checkLength(name, body.length);
+  checkLength(name, body.length, ': if it is a batch, split it into several calls');
   return body;
 }
 
-function checkLength(name: OperationName, length: number): void {
+function checkLength(name: OperationName, length: number, advice = ''): void {
   if (length <= LIMITS.body_bytes_max) return;
   throw new ConcordError(
     'TOO_BIG',
-    `${name}: the request has ${length} bytes; the maximum is ${LIMITS.body_bytes_max}`,
+    `${name}: the request has ${length} bytes; the maximum is ${LIMITS.body_bytes_max}${advice}`,
   );
 }
 

@@ -41,7 +41,8 @@ export function scanJson(text: string, items_max: number): number {
       items++;
       if (char === ':') checkKey(lastString, keyCounts);
     } else if (isDigit(char)) at = skipNumber(text, at) - 1;
-    if (items > items_max) throw new RangeError(`it has more than ${items_max} items`);
+    if (items > items_max)
+      throw new RangeError(`it has more than ${items_max} items: send a long list as a string of JSON text`);
   }
   return items;
 }

@@ -133,7 +133,9 @@ describe('client argument validation', () => {
   it('fails with TOO_BIG if messages exceed the request limit together but not individually', async () => {
     const error = await errorOf(cluster.queue().produceMany(Array(20).fill('x'.repeat(60_000))));
     expect(error).to.include({ code: 'TOO_BIG', definite: true });
-    expect(error.message).to.match(/^queue\.produce: the request has 12\d{5} bytes; the maximum is 1000000$/);
+    expect(error.message).to.match(
+      /^queue\.produce: the request has 12\d{5} bytes; the maximum is 1000000: .* batch, split it/,
+    );
   });
 
   it('fails with TOO_BIG for a value that exceeds the size limit', async () => {

@@ -145,5 +145,6 @@ describe('encoding of user values', () => {
     expect(encodeErrorOf(nested(LIMITS.depth_max + 1)).code).to.equal('INVALID');
     expect(roundTrip(Array(LIMITS.items_max - 1).fill(-1))).to.have.length(LIMITS.items_max - 1);
     expect(encodeErrorOf(Array(LIMITS.items_max).fill(-1)).code).to.equal('TOO_BIG');
+    expect(encodeErrorOf(Array(50_000).fill({ i: 1, n: 'a' })).message).to.include('JSON text or a Buffer');
   });
 });
