@@ -43,6 +43,18 @@ export async function confirmDeliveries(
   return new Set(errorByPosition.keys());
 }
 
+/** Restarts the time for the confirmation. The jobs still end with the gateway's session. */
+export function renewDeliveries(
+  cluster: Client,
+  deliveries: readonly DeliveryKey[],
+  { fence: _fence, ...options }: Options,
+): Promise<unknown> {
+  const extensions = deliveries.map(([id, delivery]) =>
+    EXTEND_PARAMS.toTuple({ id, delivery, visibility_ms: CONFIRMATION_MS_MAX, sessionless: false }),
+  );
+  return extendAll(cluster, extensions, options);
+}
+
 async function extendAll(
   cluster: Client,
   extensions: readonly Extension[],

@@ -4,15 +4,16 @@ import { ConcurrencyLimiter } from '../../../protocol/client/session/concurrency
 import { parseReference } from '../../../protocol/schema/chunked-values.js';
 import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/job-chunks.js';
 import { CONFIRMATION_MS_MAX } from '../../../protocol/schema/services/queue-delivery.js';
-import type { Jobs } from './job-waits.js';
+import { renewDeliveries } from './job-confirmation.js';
+import { type Jobs, receiptOf } from './job-waits.js';
 import { GATEWAY_LIMITS } from './limits.js';
 import { overloaded } from './problems.js';
-import type { RouteCall } from './route.js';
+import { type RouteCall, runWait } from './route.js';
 
 const { job_downloads_max, unsent_bytes_max } = GATEWAY_LIMITS;
 const RESPONSE_BYTES_MAX = JOB_CHUNK_SERVICE.limits.chunked_value_bytes_max.value;
-/** Leaves a fetched job the time for its download and its confirmation. */
-const TURN_WAIT_MS_MAX = CONFIRMATION_MS_MAX / 2;
+const TURN_WAIT_MS_MAX = 15_000;
+const RENEWAL_INTERVAL_MS = CONFIRMATION_MS_MAX / 3;
 
 const turns = new ConcurrencyLimiter(job_downloads_max);
 
@@ -41,6 +42,22 @@ export function fitResponse(jobs: Jobs): { readonly count: number; readonly byte
     bytes += size;
   }
   return { count: jobs.length, bytes };
+}
+
+/** Keeps fetched jobs and the caller's connection. The returned function ends that, and is true after a renewal. */
+export function startRenewals(call: Call, jobs: Jobs): () => Promise<boolean> {
+  let renewal: Promise<unknown> | undefined;
+  const timer = setInterval(() => {
+    // The confirmation reports a lost job.
+    renewal = runWait(call, RENEWAL_INTERVAL_MS, (options) =>
+      renewDeliveries(call.cluster, jobs.map(receiptOf), { ...options, queue: call.name }),
+    ).catch(() => {});
+  }, RENEWAL_INTERVAL_MS);
+  return async () => {
+    clearInterval(timer);
+    await renewal;
+    return renewal !== undefined;
+  };
 }
 
 /** Omits the jobs that were removed in the meantime. */

@@ -20,7 +20,7 @@ import {
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
 import { fromJson } from './bodies.js';
 import { confirmDeliveries } from './job-confirmation.js';
-import { fitResponse, loadBodies, runDownload } from './job-downloads.js';
+import { fitResponse, loadBodies, runDownload, startRenewals } from './job-downloads.js';
 import { JOB_FIELDS, JOB_STATE } from './job-routes.js';
 import { type Jobs, receiptOf } from './job-waits.js';
 import { GATEWAY_LIMITS } from './limits.js';
@@ -77,9 +77,18 @@ async function deliverJobs(call: ConsumeCall, fetched: Jobs): Promise<Jobs> {
   const { count, bytes } = fitResponse(fetched);
   const jobs = fetched.slice(0, count);
   if (count < fetched.length) call.client.jobWaits.giveBack(call.name, fetched.slice(count));
+  const stopRenewals = bytes > 0 ? startRenewals(call, jobs) : undefined;
   try {
-    return await runDownload(call, bytes, async () => await confirmJobs(call, await loadBodies(call, jobs)));
+    return await runDownload(call, bytes, async () => {
+      const loaded = await loadBodies(call, jobs);
+      let { visibility_ms } = call.body;
+      // After a renewal, 0 would keep the rest of the renewal's time if the queue's timeout is shorter.
+      if (await stopRenewals?.())
+        visibility_ms ||= (await call.cluster.queue(call.name).settings({}, call.options)).visibility_ms;
+      return await confirmJobs(call, loaded, visibility_ms);
+    });
   } catch (error) {
+    await stopRenewals?.();
     call.client.jobWaits.giveBack(call.name, jobs);
     throw error;
   }
@@ -89,13 +98,13 @@ async function deliverJobs(call: ConsumeCall, fetched: Jobs): Promise<Jobs> {
  * Hands the jobs over to their receipts. The response waits for this, so that a worker never gets a job that the end of
  * the gateway could requeue. Omits the jobs that were removed or redelivered in the meantime.
  */
-async function confirmJobs(call: ConsumeCall, jobs: Jobs): Promise<Jobs> {
+async function confirmJobs(call: ConsumeCall, jobs: Jobs, visibility_ms: number): Promise<Jobs> {
   if (jobs.length === 0) return jobs;
-  const { cluster, name: queue, body } = call;
+  const { cluster, name: queue } = call;
   const deliveries = jobs.map(receiptOf);
   // Giving up at the request's timeout would return the jobs, and the next request would repeat all this work.
   const lost = await runWait(call, CONFIRMATION_MS_MAX, (options) =>
-    confirmDeliveries(cluster, deliveries, body.visibility_ms, { ...options, queue }),
+    confirmDeliveries(cluster, deliveries, visibility_ms, { ...options, queue }),
   );
   if (call.signal.aborted) throw cancelledError('the request for jobs was cancelled');
   return jobs.filter((_, index) => !lost.has(index));
