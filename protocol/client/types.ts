@@ -248,6 +248,7 @@ export interface Cluster extends AsyncDisposable {
   /**
    * Ends the session, which releases its locks and messages, and closes the connections. Reads, and calls that are
    * waiting for a message or a lock, fail immediately with CLOSED. Other calls in flight get up to 3 s to complete.
+   * Before that, uploads of large jobs and results continue until they end, or make no progress for 10 s.
    */
   close(): Promise<void>;
 }

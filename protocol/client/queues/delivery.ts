@@ -8,7 +8,6 @@ import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError, type ErrorDetails } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { parseReference } from '../../schema/chunked-values.js';
-import { isLargeResult } from '../../schema/job-results.js';
 import { type ArgumentOf, OPERATIONS } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import { formatReceipt } from '../../schema/receipt.js';
@@ -49,6 +48,7 @@ const OPTION_NAMES = {
 };
 /** Unlike an ack, a release with changes is not idempotent, so it is not resent in the next session. */
 const RELEASE_POLICY: CommandPolicy = { mustRun: true };
+const UPLOAD_RENEWAL_POLICY: CommandPolicy = { ...RENEWAL_POLICY, runsWhileClosing: true };
 /** A transfer first extends its delivery after this time, and learns the visibility timeout from the response. */
 const FIRST_RENEWAL_MS = 250;
 
@@ -159,13 +159,13 @@ export class Delivery<Job> implements Message<Job> {
   }
 
   /** Extends the delivery while `transfer` runs. A `visibility_ms` of 0 is that of the queue. */
-  async keepDuring<T>(transfer: Promise<T>, visibility_ms: number): Promise<T> {
+  async keepDuring<T>(transfer: Promise<T>, visibility_ms: number, policy: CommandPolicy = RENEWAL_POLICY): Promise<T> {
     const { timers } = this.#context.connection;
     let isRunning = true;
     const timer = new CallbackTimer(() => void renew());
     const renew = async () => {
       const extension = settlements.extend(this.#deliveryKey, { visibility_ms });
-      const extended_ms = await this.#send(extension, undefined, RENEWAL_POLICY, Number).catch((error: unknown) => {
+      const extended_ms = await this.#send(extension, undefined, policy, Number).catch((error: unknown) => {
         if (!this.isSettleRequested) this.#onError(error);
         return 0;
       });
@@ -178,6 +178,32 @@ export class Delivery<Job> implements Message<Job> {
       isRunning = false;
       timers.clear(timer);
     }
+  }
+
+  /** Returns the policy of a command that settles `deliveries`. Its upload delays neither fetches nor batched acks. */
+  static settlementPolicy(deliveries: readonly Delivery<unknown>[], policy?: CommandPolicy): CommandPolicy {
+    const onUploading = (wait: Promise<void>) => {
+      for (const delivery of deliveries) void delivery.#keepDuringUpload(wait);
+    };
+    return { ...policy, uploadOrder: deliveries[0]?.uploadOrder ?? 'producer', onUploading };
+  }
+
+  /** The settlements of a queue's consumed messages keep their order, and so do their follow-up jobs. */
+  protected get uploadOrder(): object {
+    return this.#context;
+  }
+
+  /** The visibility timeout during an upload, or 0 for that of the queue. */
+  protected get uploadVisibility_ms(): number {
+    return 0;
+  }
+
+  async #keepDuringUpload(wait: Promise<void>): Promise<void> {
+    const { inFlight } = this.#context;
+    // A closing client would requeue the message ahead of its settlement.
+    inFlight.delete(this.#deliveryKey);
+    await this.keepDuring(wait, this.uploadVisibility_ms, UPLOAD_RENEWAL_POLICY);
+    if (this.finalState === undefined && !this.isSettleRequested) inFlight.add(this.#deliveryKey, this.target);
   }
 
   ack(rawOptions?: AckOptions): Promise<{ readonly late: boolean }> {
@@ -325,9 +351,7 @@ export class Delivery<Job> implements Message<Job> {
   }
 
   protected ackWithResult(result: Buffer, options: CallOptions): Promise<unknown> {
-    // The worker's other jobs need not wait for the upload.
-    const policy = isLargeResult(result) ? { ...ACK_POLICY, uploadOrder: this } : ACK_POLICY;
-    return this.#settle('done', () => this.#sendAck(result, [], options, policy));
+    return this.#settle('done', () => this.#sendAck(result, [], options));
   }
 
   protected beforeSettling(): void {}
@@ -397,7 +421,7 @@ export class Delivery<Job> implements Message<Job> {
           'queue.spawn',
           [this.id, this.deliveries, counts, traced],
           callOptions,
-          RELEASE_POLICY,
+          Delivery.settlementPolicy([this], RELEASE_POLICY),
         ),
       );
     });
@@ -473,14 +497,9 @@ export class Delivery<Job> implements Message<Job> {
     return settling;
   }
 
-  #sendAck(
-    result: Buffer | null,
-    jobs: AddressedJob[],
-    options: CallOptions,
-    ackPolicy = ACK_POLICY,
-  ): Promise<{ readonly late: boolean }> {
+  #sendAck(result: Buffer | null, jobs: AddressedJob[], options: CallOptions): Promise<{ readonly late: boolean }> {
     // The cluster can reject the follow-up messages. The application must then settle the message again.
-    const policy = jobs.length > 0 ? {} : ackPolicy;
+    const policy = jobs.length > 0 ? {} : ACK_POLICY;
     return this.#send(settlements.ack([this.#deliveryKey], result, jobs), options, policy, ({ statuses: [status] }) => {
       const failure = toAckError(this.target.name, this.#deliveryKey, status);
       if (failure !== undefined) throw failure;
@@ -560,7 +579,7 @@ export class Delivery<Job> implements Message<Job> {
       argument,
       options,
       ({ value }: CallResponse) => onResult(toResult(value)),
-      policy,
+      name === 'queue.extend' ? policy : Delivery.settlementPolicy([this], policy),
     );
     if (policy.spansSessions) this.#markSettleRequested();
     return reply;

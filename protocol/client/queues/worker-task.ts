@@ -3,7 +3,7 @@
 import { encodeValue } from '../../encoding/user-value.js';
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
-import { checkJobValueSize, encodeResultError, isLargeResult } from '../../schema/job-results.js';
+import { checkJobValueSize, encodeResultError } from '../../schema/job-results.js';
 import type { ArgumentOf } from '../../schema/operations.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { throwInvalid, tryAsync } from '../session/arguments.js';
@@ -224,9 +224,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
    */
   async finishWithResult(encode: () => Buffer, options: CallOptions): Promise<void> {
     try {
-      const result = encode();
-      const acking = this.ackWithResult(result, options);
-      await (isLargeResult(result) ? this.keepDuring(acking, visibilityForJobTimeout(this.#jobTimeout_ms)) : acking);
+      await this.ackWithResult(encode(), options);
     } catch (error) {
       const [reason] = describeError(error);
       if (this.isUndecided) await this.ackWithResult(encodeResultError(reason), options).catch(() => {});
@@ -246,6 +244,16 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     if (this.#lastProgressReport?.sent !== sent)
       this.#lastProgressReport = { sent, returned: this.warnIfIgnored('progress', sent) };
     return this.#lastProgressReport.returned;
+  }
+
+  /** Concurrent handlers have no order, so the worker's other jobs need not wait for an upload. */
+  protected override get uploadOrder(): object {
+    return this;
+  }
+
+  protected override get uploadVisibility_ms(): number {
+    const left_ms = Math.floor(this.#reservedUntil_ms - this.#context.connection.timers.now());
+    return Math.max(left_ms, visibilityForJobTimeout(this.#jobTimeout_ms));
   }
 
   protected override beforeSettling(): void {

@@ -53,6 +53,10 @@ export interface CommandPolicy {
    * `producer`: all with its shard key, although it is urgent. Default: the order of an overloaded lane.
    */
   readonly uploadOrder?: object | 'producer' | undefined;
+  /** Called if the command must wait for uploads. `wait` resolves when the command enters its lane, or has failed. */
+  readonly onUploading?: ((wait: Promise<void>) => void) | undefined;
+  /** If true, a closing client still accepts the command. Default: `spansSessions`. */
+  readonly runsWhileClosing?: boolean | undefined;
   /** Called when a command that has waited for uploads enters its lane. */
   readonly onUploaded?: (() => void) | undefined;
 }

@@ -161,7 +161,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     kind: 'command' | 'read' = 'command',
   ): Promise<T> {
     return tryAsync(() => {
-      const resolved = this.checkCall(options, policy?.spansSessions);
+      const resolved = this.checkCall(options, policy?.runsWhileClosing ?? policy?.spansSessions);
       const encoded =
         kind === 'read'
           ? encodeRequestBody(name, kind, argument)
@@ -193,6 +193,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
           spec,
           options: resolved,
           hasDeadline: typeof options?.timeout_ms === 'number',
+          onUploading: policy?.onUploading,
           onUploaded: policy?.onUploaded,
           values: isWhole ? [] : encoded.values,
           split: () => splitCommand(name, argument, destination.name, this.random) as SplitCommand,
@@ -352,6 +353,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     for (const query of [...this.queries.inFlight]) if (query.isPlainRead) query.abandon('CLOSED');
     this.subscriptions.abandonAll();
     for (const service of this.#services) service.onDraining?.();
+    if (this.isUploading) await this.#uploads.drain();
     await this.#drain();
     // An upload would otherwise start again in a new session.
     this.#uploads.abandon('all');
@@ -379,10 +381,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         });
         pollTimer.fire();
       });
-      const drainLanes = () => [...this.#laneByGroup.values()].map((lane) => lane.drain());
-      const lanesDone = this.#uploads.isIdle
-        ? drainLanes()
-        : [this.#uploads.drain().then(() => Promise.all(this.#isClosed ? [] : drainLanes()))];
+      const lanesDone = [...this.#laneByGroup.values()].map((lane) => lane.drain());
       void Promise.all([queriesDone, ...lanesDone]).then(() => {
         this.timers.clear(timeoutTimer);
         resolve();

@@ -136,8 +136,9 @@ export async function commitTransaction(
   const destination = routeOperation('transaction.commit', name, connection.links.shards);
   const decode = responseValue<ResultOf<'transaction.commit'>>;
   const toArgument = (newJobs: AddressedJob[]) => TRANSACTION.toTuple({ ...transaction, jobs: newJobs });
+  const policy = Delivery.settlementPolicy(acks.map(({ delivery }) => delivery));
   const send = (newJobs: AddressedJob[], callOptions: CallOptions | undefined) =>
-    connection.runAt(destination, 'transaction.commit', toArgument(newJobs), callOptions, decode);
+    connection.runAt(destination, 'transaction.commit', toArgument(newJobs), callOptions, decode, policy);
   const committing = jobs.length === 0 ? send(jobs, options) : traceSend(connection, jobs, options, send);
   for (const { delivery } of acks) delivery.settleWithTransaction(committing);
   try {

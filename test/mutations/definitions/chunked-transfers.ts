@@ -134,4 +134,49 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
       title: 'limits the concurrent downloads of the result route, before and after the job has completed',
     },
   },
+  {
+    name: 'upload-delays-other-acks',
+    description: "The upload of a handler's ack delays the acks of other jobs, which run again.",
+    source: 'analysis: a transfer takes several requests',
+    edits: [
+      {
+        file: 'protocol/client/queues/delivery.ts',
+        before: "deliveries[0]?.uploadOrder ?? 'producer'",
+        after: 'undefined',
+      },
+    ],
+    caughtBy: { file: 'test/simulation/chunked/settlements.full.test.ts', title: 'repeats no job' },
+  },
+  {
+    name: 'close-abandons-upload',
+    description: 'A closing client does not wait for the upload of a result, so the job runs again.',
+    source: 'analysis: a transfer takes several requests',
+    edits: [
+      {
+        file: 'protocol/client/session/connection.ts',
+        before: 'if (this.isUploading) await this.#uploads.drain();',
+        after: '',
+      },
+    ],
+    caughtBy: {
+      file: 'test/simulation/chunked/settlements.full.test.ts',
+      title: 'of an unawaited job ends before close',
+    },
+  },
+  {
+    name: 'gateway-download-loses-jobs',
+    description: 'The gateway does not renew its jobs, so a slow download never delivers them.',
+    source: 'analysis: a transfer takes several requests',
+    edits: [
+      {
+        file: 'tui/tools/gateway/worker-routes.ts',
+        before: 'bytes > 0 ? startRenewals',
+        after: 'bytes < 0 ? startRenewals',
+      },
+    ],
+    caughtBy: {
+      file: 'test/simulation/chunked/tools.full.test.ts',
+      title: 'jobs during a slow download, and then starts',
+    },
+  },
 ];

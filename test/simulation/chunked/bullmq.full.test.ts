@@ -60,6 +60,14 @@ describe('chunked values in the BullMQ backend', () => {
     expect([errors, await cluster.result(queue.getCompletedCount())]).to.eql([[], 2]);
   });
 
+  it('finishes an unawaited add() before its queue closes', async () => {
+    beforeTransfer(() => sleep(cluster, 4 * LOCK_MS));
+    const ended: string[] = [];
+    void queue.add('a', LARGE).then(({ name }) => ended.push(name));
+    await cluster.result(queue.close());
+    expect(ended).to.eql(['a']);
+  });
+
   it('starts the job that a settlement fetches after a slow upload', async () => {
     await add('a', 1);
     await add('b', 1);

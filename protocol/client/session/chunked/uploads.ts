@@ -27,6 +27,8 @@ import type { OutgoingValue, SplitCommand } from './split-command.js';
 const WAITING_UPLOAD_BYTES_MAX = 1 << 30;
 /** An upload ends with its session, and starts again in the next one. */
 const ATTEMPTS_MAX = 3;
+/** A closing client waits this long for the next chunk, which allows for a slow link or an election. */
+const UPLOAD_STALL_MS = 10_000;
 
 interface UploadHost extends WindowHost {
   readonly compatibility: Compatibility;
@@ -34,7 +36,7 @@ interface UploadHost extends WindowHost {
   lane(group: string): Lane;
 }
 
-interface Command extends Pick<CommandSpec, 'onUploaded'> {
+interface Command extends Pick<CommandSpec, 'onUploading' | 'onUploaded'> {
   readonly group: string;
   readonly spec: CommandSpec;
   readonly options: ResolvedOptions;
@@ -67,9 +69,23 @@ export class Uploads {
     return !this.isIdle && orderKeysOf(spec).some((key) => this.#tails.has(key));
   }
 
-  /** Resolves when the commands so far have left for their lanes. */
-  drain(): Promise<unknown> {
-    return Promise.all(this.#tails.values());
+  /** Resolves when the commands so far have left for their lanes, or when all uploads have stalled. */
+  async drain(): Promise<void> {
+    const done = Promise.all(this.#tails.values());
+    const patience = {
+      subject: '',
+      isDefinite: true,
+      signal: undefined,
+      timeout_ms: UPLOAD_STALL_MS,
+      isPerChunk: true,
+    };
+    const drainWindow = async (window: ChunkWindow) => {
+      const stalled = new Latch();
+      const unwatch = window.watch(patience, () => stalled.resolve());
+      await Promise.race([done, stalled.promise]);
+      unwatch();
+    };
+    await Promise.all(Array.from(this.#windowByGroup.values(), drainWindow));
   }
 
   /** Fails waiting commands because the client closes. */
@@ -143,7 +159,7 @@ export class Uploads {
   }
 
   /** `turn` resolves when the earlier commands have left, or when `stop` is aborted. */
-  #enter({ spec, values }: Command, stop: AbortController) {
+  #enter({ spec, values, onUploading }: Command, stop: AbortController) {
     const keys = orderKeysOf(spec);
     const [turn, left] = [new Latch(), new Latch()];
     const bytes = values.reduce((sum, value) => sum + value.bytes.length, spec.body.length);
@@ -156,6 +172,7 @@ export class Uploads {
     this.#waiting.set(spec, stop);
     this.#waitingBytes += bytes;
     onAbort(stop.signal, turn.resolve);
+    onUploading?.(left.promise);
     const leave = () => {
       if (this.#waiting.delete(spec)) this.#waitingBytes -= bytes;
       left.resolve();
