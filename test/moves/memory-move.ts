@@ -79,6 +79,7 @@ export class MemoryQueue {
       readRecord: async () => this.record,
       readMarker: async () => this.marker,
       readLedger: async () => this.ledger,
+      isUnfinished: async (key) => [...this.jobs.values()].some((job) => job.key === key && job.state !== 'completed'),
       hasMetrics: async () => false,
       checkJob: () => undefined,
       checkCapacity: async () => [],

@@ -7,6 +7,13 @@ const edit = (name: string, before: string, after: string) => [{ file: `tui/tool
 
 export const MOVE_MUTATIONS: readonly Mutation[] = [
   {
+    name: 'move-forgets-kept-children',
+    description: 'After a clean-up of the source, --keep lets a parent run before its child.',
+    source: 'the model of moves',
+    edits: edit('flows.ts', 'if (!kept || !entry ||', 'if (!kept || entry ||'),
+    caughtBy: { file: 'test/unit/tui/tools/import/flows.test.ts', title: 'the child waits on the target' },
+  },
+  {
     name: 'move-cancel-unchecked',
     description: 'After a killed --prepare, --cancel resumes the source although the target is in use.',
     source,

@@ -1,4 +1,6 @@
 /** Keeps flows whole. A part of a flow would wait forever or run too early. */
+import { getOrInsert } from '../../../protocol/util/maps.js';
+import { policyOf } from './concord-jobs.js';
 import { isPending } from './contents.js';
 import type { Pair } from './pairs.js';
 import { jobsToCopy, type QueuePlan } from './plan.js';
@@ -16,6 +18,10 @@ const pendingChildrenOf = (job: Job | undefined) =>
 
 const relativesOf = (job: Job | undefined) =>
   job ? [job.hash['parentKey'] ?? [], ...job.children.map(({ key }) => key)].flat() : [];
+
+/** Returns the pair's job if only the target has it, and the copy keeps it. */
+const keptJobOf = (pair: Pair | undefined) =>
+  pair?.winner === 'target' && !pair.source ? pair.target?.job : undefined;
 
 /** Returns the pairs by the key of their job on one side. */
 export function indexPairs(plans: readonly QueuePlan[], side: Side): Map<string, Pair> {
@@ -43,6 +49,40 @@ export function replaceWholeFlows(plans: readonly QueuePlan[]): void {
         if (other.winner === 'source' || isWaitingParent || isUnchanged(other.entry, other, 'target'))
           replaced.add(Object.assign(other, { winner: 'source', isPartial: false }));
       }
+  // A parent that only the target has cannot be replaced, so replacing its child would release it for good.
+  for (const pair of replaced) {
+    const { source, target } = pair;
+    const parent = keptJobOf(index.target.get(target?.job?.hash['parentKey'] ?? ''));
+    const isIdleLeaf = isPending(source) && source?.started === target?.started && target?.job?.children.length === 0;
+    if (parent?.state === 'waiting-children' && isIdleLeaf) pair.winner = 'target';
+  }
+}
+
+/**
+ * Returns the awaited children that only the target has, by their parent's key. It reads the children's links, because
+ * an interrupted copy can have deleted the parent.
+ */
+export function indexKeptChildren(plans: readonly QueuePlan[]): Map<string, Job[]> {
+  const index = new Map<string, Job[]>();
+  for (const job of plans.flatMap(({ pairs }) => pairs.flatMap((pair) => keptJobOf(pair) ?? []))) {
+    const { parentKey } = job.hash;
+    if (parentKey && (job.state === 'failed' ? policyOf(job) === 'wait' : job.state !== 'completed'))
+      getOrInsert(index, parentKey, () => []).push(job);
+  }
+  return index;
+}
+
+/** Makes a parent's new copy wait for the `kept` children. Their removal on the source can have released it there. */
+export function withKeptChildren(copy: Job, { entry, source, target }: Pair, kept: readonly Job[] | undefined): Job {
+  if (!kept || !entry || !isPending(source)) return copy;
+  const known = new Set(copy.children.map(({ key }) => key));
+  const added = kept.flatMap(({ key }): Child[] => (known.has(key) ? [] : [{ key, standing: 'unprocessed' }]));
+  const waits = added.length > 0 && !copy.hash['defa'] && (!target || target.job?.state === 'waiting-children');
+  return {
+    ...copy,
+    children: copy.children.concat(added),
+    ...(waits && { state: 'waiting-children', due: undefined }),
+  };
 }
 
 /** Returns the job without waiting for the children that have completed or were removed on the target. */
@@ -74,6 +114,9 @@ export async function excludeBrokenFlows(plans: readonly QueuePlan[], problems: 
     const pair = pairByKey.get(key);
     return pair?.winner === undefined || pair.source?.job?.state === 'completed';
   };
+  const busyKeys = new Set(
+    plans.flatMap(({ source, contents }) => Array.from(contents.target.busyIds, (id) => keyOf(source, id))),
+  );
   let current: Promise<Set<string>> | undefined;
   const hasAppeared = async (source: Source, key: string) => {
     current ??= listUnfinishedKeys(plans.map((plan) => plan.source));
@@ -87,6 +130,8 @@ export async function excludeBrokenFlows(plans: readonly QueuePlan[], problems: 
     const [reread] = lost.length > 0 ? await source.readJobs([job], pendingChildrenOf, new Map(), () => {}) : [];
     const awaited = new Set(reread);
     if (missing.length > 0) return { lostKey: lost.find((key) => awaited.has(key)) };
+    // A child that is active on the target cannot be linked to a new copy of its parent.
+    if (pendingChildrenOf(pairByKey.get(job.key)?.target?.job).some((key) => busyKeys.has(key))) return {};
     const { parentKey } = job.hash;
     if (parentKey === undefined || !isMissing(parentKey)) return undefined;
     if (await hasAppeared(source, parentKey)) return {};

@@ -5,7 +5,7 @@
 import { type Item, readJobItems } from './contents.js';
 import { isInFlow } from './duplicates.js';
 import { isSameVersion, type RecordedFingerprint } from './fingerprints.js';
-import { indexPairs, renameJob, withCurrentChildren } from './flows.js';
+import { indexKeptChildren, indexPairs, renameJob, withCurrentChildren, withKeptChildren } from './flows.js';
 import { batchByBytes, hasSameData, omittedBytesOf, restoreValues } from './job-values.js';
 import { type Entry, toTargetId } from './ledger.js';
 import { itemOf, type Pair } from './pairs.js';
@@ -44,12 +44,17 @@ export async function writeCopies(
     const { queue } = renamed.find((copy) => key.startsWith(keyOf(copy.source, ''))) ?? {};
     return queue ? keyOf(queue.source, toTargetId(key.slice(keyOf(queue.source, '').length), queue.issuedId)) : key;
   };
-  const toCopy = (job: Job, id: string) => renameJob(withCurrentChildren(job, pairByKey), id, renameKey);
+  const keptChildren = indexKeptChildren(copies);
+  const toCopy = (job: Job, pair: Pair) => {
+    const copy = renameJob(withCurrentChildren(job, pairByKey), pair.targetId, renameKey);
+    return withKeptChildren(copy, pair, keptChildren.get(renameKey(job.key)));
+  };
   const writers = copies.map((copy) => new QueueWriter(copy, toCopy, findings, progress));
   for (const writer of writers) await writer.announceRemovals();
   for (const writer of writers) await writer.remove();
   for (const writer of writers) await writer.add(renameKey);
   const jobs = new Map(Array.from(pairByKey, ([key, { source }]) => [renameKey(key), source?.job as Job]));
+  for (const child of [...keptChildren.values()].flat()) jobs.set(child.key, child);
   for (const writer of writers) await writer.attachChildren(jobs);
   for (const writer of writers) await writer.settle(confirm);
 }
@@ -63,15 +68,14 @@ class QueueWriter {
   readonly #jobs = new Map<Pair, Job>();
   readonly #keys = new Map<Pair, string>();
 
-  constructor(copy: Copy, toCopy: (job: Job, id: string) => Job, findings: Findings, progress: Progress) {
+  constructor(copy: Copy, toCopy: (job: Job, pair: Pair) => Job, findings: Findings, progress: Progress) {
     this.#copy = copy;
     this.#findings = findings;
     this.#progress = progress;
     this.#changed = copy.pairs.filter(
       (pair) => itemOf(pair) && (pair.winner === 'source' || pair.position === 'source'),
     );
-    for (const pair of this.#changed)
-      if (pair.source?.job) this.#jobs.set(pair, toCopy(pair.source.job, pair.targetId));
+    for (const pair of this.#changed) if (pair.source?.job) this.#jobs.set(pair, toCopy(pair.source.job, pair));
   }
 
   async announceRemovals(): Promise<void> {
