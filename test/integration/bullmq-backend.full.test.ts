@@ -149,8 +149,8 @@ describe('the BullMQ backend', () => {
 
   it('adds no job of a bulk in which a late job has too much data', async () => {
     const { queue } = createApp();
-    const jobs = Array.from({ length: 1001 }, (_, i) => ({ name: 'a', data: i < 1000 ? i : 'x'.repeat(1_000_000) }));
-    expect(await queue.addBulk(jobs).catch(String)).to.include('1000002 bytes of data');
+    const jobs = Array.from({ length: 1001 }, (_, i) => ({ name: 'a', data: i < 1000 ? i : 'x'.repeat(16 << 20) }));
+    expect(await queue.addBulk(jobs).catch(String)).to.include('16777218 bytes');
     expect(await queue.count()).to.equal(0);
   });
 

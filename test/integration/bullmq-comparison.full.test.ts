@@ -15,6 +15,7 @@ import { until } from '../support/until.js';
 
 const PROGRAM = fileURLToPath(new URL('../bench/bullmq/main.js', import.meta.url));
 const START_TIMEOUT_MS = 120_000;
+const POSITIVE_NUMBER = '(0\\.0*)?[1-9][\\d,.]*';
 const QUICK = ['--seconds', '0.05', '--warm-up', '0', '--instances', '2', '--queues', '2', '--fleet-seconds', '1'];
 
 describe('comparison with BullMQ', () => {
@@ -82,7 +83,7 @@ describe('comparison with BullMQ', () => {
       const { output, exitCode } = startBenchmark('--runs', '1', ...QUICK);
       expect(await exitCode, output.stderr).to.equal(0);
       for (const { title, excludes } of THROUGHPUT_LOADS) {
-        const rates = SYSTEM_IDS.map((system) => (system === excludes ? '-' : '[1-9][\\d,.]*')).join(' \\| ');
+        const rates = SYSTEM_IDS.map((system) => (system === excludes ? '-' : POSITIVE_NUMBER)).join(' \\| ');
         const ratio = excludes ? '([\\d.]+|-)' : '[\\d.]+';
         expect(output.stdout).to.match(new RegExp(`^\\| ${title} \\| ${rates}( \\| ${ratio}){6} \\|$`, 'm'));
       }
