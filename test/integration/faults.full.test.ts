@@ -203,14 +203,14 @@ describe('fault injection', function () {
       await traffic.waitForAcks(ACKS_PER_FAULT);
       const oldLeader = await cluster.leader('s0');
       await sendFault(oldLeader, 'partition', { peers: null, way: 'both' });
+      // Like a real partition, the fault closes no connection. The link watchdog does that later.
+      expect((await statusOf(oldLeader)).members.map(({ connected }) => connected)).to.deep.equal([true, true, true]);
       await until('another node leads', async () => (await cluster.leader('s0')) !== oldLeader);
       await traffic.waitForAcks(ACKS_PER_FAULT);
       await until(
         `${oldLeader} has stepped down`,
         async () => (await cluster.replica('s0', oldLeader)).role !== 'leader',
       );
-      // Like a real partition, the fault closes no connection.
-      expect((await statusOf(oldLeader)).members.map(({ connected }) => connected)).to.deep.equal([true, true, true]);
       const staleReplica = await cluster.replica('s0', oldLeader);
       await traffic.waitForAcks(ACKS_PER_FAULT);
       expect((await cluster.replica('s0', oldLeader)).commit).to.equal(staleReplica.commit);
