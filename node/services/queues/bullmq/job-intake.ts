@@ -3,7 +3,7 @@
 import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
 import { PARENT, REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
 import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
-import { RULES_V7 } from '../../../engine/rules.js';
+import { RULES_V7, RULES_V8 } from '../../../engine/rules.js';
 import type { Instant, Outcome, Position } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { MessageVolume } from '../../messages/counts.js';
@@ -200,7 +200,10 @@ export class JobIntake {
     // A finished job cannot hold an id until its end, so the id then keeps its TTL.
     const isUnfinished = state !== undefined && state !== 'completed' && state !== 'failed';
     const isRenewed = succeeds || (fields.extend && fields.ttl_ms && (isUnfinished || dedupTtlOf(fields) > 0));
-    if (isRenewed && (holder.expires || dedupTtlOf(fields) > 0))
+    // An id with a TTL would outlast its holder, instead of passing to the holder's successor.
+    const hasSuccessor =
+      at.rulesVersion >= RULES_V8 && isUnfinished && this.#jobs.queues.successors.jobs.has(queue, id);
+    if (isRenewed && (holder.expires || (dedupTtlOf(fields) > 0 && !hasSuccessor)))
       holdDedupId(this.#jobs, queue, dedup, holder, dedupTtlOf(fields), at);
     this.#announceDuplicate(job, holder.jobId, options.key ?? String(this.#lifecycle.ids.next(queue)), at);
     if (fields.reschedule && state === 'delayed') {

@@ -105,6 +105,20 @@ export const DEDUPLICATION_SCENARIOS: readonly Scenario[] = [
     expected: ['a', [undefined, 'a'], ['d']],
   },
   {
+    title: 'gives the id to the successor of keepLastIfActive, also after another duplicate has extended the id',
+    async run(app) {
+      await app.add('a', KEEP_LAST);
+      const active = await app.take();
+      await app.add('b', KEEP_LAST);
+      await app.add('c', withMode({ ttl: HOUR_MS, extend: true }));
+      await active.moveToCompleted(1, TOKEN, false);
+      await app.completeAll();
+      await app.add('d', KEEP_LAST);
+      return namesOf(await app.completeAll());
+    },
+    expected: ['d'],
+  },
+  {
     title: 'fails an attempt of a job that has a duplicate, in the mode keepLastIfActive',
     async run(app) {
       await app.add('a', { ...KEEP_LAST, attempts: 2 });
