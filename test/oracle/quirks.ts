@@ -70,15 +70,18 @@ export const QUIRKS: Readonly<Record<string, Quirk>> = {
     },
   },
   'Overwriting run': {
-    avoids({ method, args: [id, repeat] }, { order, schedulers }) {
+    avoids({ method, queue, args: [id, repeat] }, { order, schedulers }, earlier) {
       if (method !== 'upsertJobScheduler' || !('pattern' in Object(repeat))) return false;
       if ([...order.active, ...order.completed, ...order.failed].some((label) => label.startsWith(`repeat:${id}:`)))
         return true;
       // An upsert replaces the scheduler's own next job, but not a promoted job that a removed scheduler has left.
       const next = defaultRepeatStrategy(Date.now(), repeat as RepeatOptions);
+      // The view predates the unawaited calls of this step, whose upsert can leave such a job in a paused queue.
+      const latest = earlier.findLast((call) => call.method === method && call.queue === queue && call.args[0] === id);
       return (
         [...order.waiting, ...order.prioritized].includes(`repeat:${id}:${next}`) &&
-        !schedulers.map(Object).some((scheduler) => scheduler.key === id && scheduler.next === next)
+        (Object(latest?.args[1]).pattern !== Object(repeat).pattern ||
+          !schedulers.map(Object).some((scheduler) => scheduler.key === id && scheduler.next === next))
       );
     },
   },
