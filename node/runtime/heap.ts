@@ -6,6 +6,7 @@
  * keeps the memory while idle.
  *
  * Compaction removes fragmentation (50 % of live data in a node with many keys), but costs a sixth of peak throughput.
+ * Its flag also makes V8 run up to three full collections in a row, as it otherwise does only in an idle process.
  */
 import { type EventLoopUtilization, performance } from 'node:perf_hooks';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
@@ -44,8 +45,7 @@ export function watchHeap(memory_budget: number, spareBytes: number): void {
     const targetGrowth = heapGrowthPercent(isBusy, total_heap_size, spareBytes);
     if (targetGrowth !== currentGrowth) setFlagsFromString(growthFlag(targetGrowth));
     currentGrowth = targetGrowth;
-    const fraction = isLarge ? SMALL_HEAP_FRACTION : LARGE_HEAP_FRACTION;
-    if (total_heap_size > memory_budget * fraction === isLarge) return;
+    if (total_heap_size > compactionThreshold({ memory_budget, spareBytes, isBusy, isLarge }) === isLarge) return;
     isLarge = !isLarge;
     setFlagsFromString(isLarge ? '--optimize-for-size' : '--no-optimize-for-size');
   };
@@ -55,6 +55,20 @@ export function watchHeap(memory_budget: number, spareBytes: number): void {
 export function heapGrowthPercent(isBusy: boolean, heapBytes: number, spareBytes: number): number {
   const canGrowFast = heapBytes < FAST_GROWTH_HEAP_BYTES_MAX && spareBytes >= FAST_GROWTH_GARBAGE_BYTES;
   return isBusy && canGrowFast ? HEAP_GROWTH_PERCENT.busy : HEAP_GROWTH_PERCENT.idle;
+}
+
+/** Returns the heap size above which V8 must compact, in bytes. A busy node with spare memory can fill its budget. */
+export function compactionThreshold(node: {
+  readonly memory_budget: number;
+  readonly spareBytes: number;
+  readonly isBusy: boolean;
+  readonly isLarge: boolean;
+}): number {
+  const { memory_budget, spareBytes, isBusy, isLarge } = node;
+  const threshold = memory_budget * (isLarge ? SMALL_HEAP_FRACTION : LARGE_HEAP_FRACTION);
+  if (!isBusy || spareBytes < FAST_GROWTH_GARBAGE_BYTES) return threshold;
+  // A large heap does not grow fast, so the memory for that garbage is free.
+  return threshold + Math.min(memory_budget * (1 - LARGE_HEAP_FRACTION), FAST_GROWTH_GARBAGE_BYTES);
 }
 
 function growthFlag(percent: number): string {

@@ -5,7 +5,7 @@ import { expect } from 'chai';
 import { parse } from 'yaml';
 import { formatConfig, resolveConfig } from '../../../../node/config/config.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../../../node/raft/types.js';
-import { heapGrowthPercent } from '../../../../node/runtime/heap.js';
+import { compactionThreshold, heapGrowthPercent } from '../../../../node/runtime/heap.js';
 import { AMPLE_BUFFER_LIMITS, fitBufferLimits } from '../../../../protocol/config/buffer-limits.js';
 import {
   fitLocalMemorySettings,
@@ -92,6 +92,15 @@ describe('memory settings under a memory limit', () => {
   it('let the heap of a busy node grow fast only if the limit has room for the garbage', () => {
     expect(heapGrowthPercent(true, 32 * MIB, Infinity)).to.equal(200);
     expect(heapGrowthPercent(true, 32 * MIB, 100 * MIB)).to.equal(30);
+  });
+
+  it('postpone the compaction of the heap only while the node is busy, and only within the spare memory', () => {
+    const node = { memory_budget: 256 * MIB, spareBytes: 192 * MIB, isBusy: true, isLarge: false };
+    expect(compactionThreshold(node)).to.equal(256 * MIB);
+    expect(compactionThreshold({ ...node, isLarge: true })).to.equal(224 * MIB);
+    expect(compactionThreshold({ ...node, isBusy: false })).to.equal(160 * MIB);
+    expect(compactionThreshold({ ...node, spareBytes: 100 * MIB })).to.equal(160 * MIB);
+    expect(compactionThreshold({ ...node, memory_budget: 8000 * MIB })).to.equal(5192 * MIB);
   });
 });
 
