@@ -7,7 +7,6 @@ import type { Environment } from '../environment/environment.js';
 import type { StateStore } from '../environment/state-store.js';
 import type { RecoveredStorage } from '../groups/create-raft-group.js';
 import type { Groups, GroupsOutput } from '../groups/groups.js';
-import { lastIndexOf } from '../raft/entry-batch.js';
 import type { LogStart } from '../raft/raft-log.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
@@ -623,8 +622,5 @@ export class StateStorage {
 }
 
 function unappliedBytesOf({ raft: { log }, applied }: Replica): number {
-  let bytes = 0;
-  for (let batch = log.batchAt(applied + 1); batch !== undefined; batch = log.batchAt(lastIndexOf(batch) + 1))
-    bytes += batch.size;
-  return bytes;
+  return log.bytesFrom(applied + 1);
 }

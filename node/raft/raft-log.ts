@@ -42,6 +42,7 @@ export type RaftLogView = Pick<
   | 'cachedBytes'
   | 'termAt'
   | 'batchAt'
+  | 'bytesFrom'
   | 'contains'
   | 'slice'
 >;
@@ -50,6 +51,8 @@ export class RaftLog {
   #start: LogStart;
   /** The entry batches, contiguous and in term order. Entries up to `#start` in the first are not in the log. */
   readonly #batches: EntryBatch[];
+  /** The running total of sizes before each position of `#batches`. `bytesFrom` extends it on demand. */
+  readonly #offsets: number[] = [];
   /** Highest index that is durable here, in the log or a checkpoint. Invariant: start <= durable <= last. */
   #durable: number;
   readonly #cache_bytes_max: number;
@@ -133,6 +136,15 @@ export class RaftLog {
     return index <= this.#start.index || index > this.last ? undefined : this.#batches[this.#positionOf(index)];
   }
 
+  /** Returns the size of the entry batch that contains `index` and of all later ones, or 0 if there is no such batch. */
+  bytesFrom(index: number): number {
+    if (index < this.first || index > this.last) return 0;
+    const offsets = this.#offsets;
+    while (offsets.length <= this.#batches.length)
+      offsets.push((offsets.at(-1) ?? 0) + (this.#batches[offsets.length - 1]?.size ?? 0));
+    return (offsets[this.#batches.length] ?? 0) - (offsets[this.#positionOf(index)] ?? 0);
+  }
+
   /** True if the entry batch is still in the log. It may have been removed while it was being read from disk. */
   contains(batch: EntryBatch): boolean {
     return this.batchAt(lastIndexOf(batch)) === batch;
@@ -182,6 +194,7 @@ export class RaftLog {
     }
     this.#durable = Math.min(this.#durable, this.last);
     this.#evictionCursor = Math.min(this.#evictionCursor, this.#batches.length);
+    this.#offsets.splice(this.#batches.length);
   }
 
   /** Returns the entry batches that have entries after `index`, and the subset that must be read from disk. */
@@ -233,6 +246,7 @@ export class RaftLog {
     this.#subtractBytes(batch);
     this.#appendedBytes += sliced.size;
     this.#batches[0] = sliced;
+    this.#offsets.length = 0;
     return sliced;
   }
 
@@ -271,6 +285,7 @@ export class RaftLog {
     if (batch.bytes === null) {
       const remainder = sliceBatch(decoded, batch.first, lastIndexOf(batch));
       const sliced = remainder === decoded ? retainBatch(decoded) : remainder;
+      if (batch.size !== sliced.size) this.#offsets.length = 0;
       batch.bytes = sliced.bytes;
       batch.size = sliced.size;
       this.#reloaded.add(batch);
@@ -330,6 +345,7 @@ export class RaftLog {
   #removeOldest(count: number): void {
     for (const batch of this.#batches.splice(0, count)) this.#subtractBytes(batch);
     this.#evictionCursor = Math.max(0, this.#evictionCursor - count);
+    this.#offsets.splice(0, count);
   }
 
   #subtractBytes(batch: EntryBatch): void {

@@ -200,6 +200,7 @@ export class LogWithModel {
         expect(payloads).to.deep.equal(model.slice(index - 1, lastIndexOf(batch)).map(({ payload }) => payload));
         cached += batch.bytes.length;
       }
+      expect(log.bytesFrom(index) - log.bytesFrom(lastIndexOf(batch) + 1)).to.equal(batch.size);
       index = lastIndexOf(batch) + 1;
     }
     expect(log.cachedBytes, 'bytes in memory').to.equal(cached);
