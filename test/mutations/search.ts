@@ -42,9 +42,15 @@ export function replaceSeed(text: string, name: string, seed: number): string {
   return text.replace(new RegExp(`(name: '${name}',[^]*?caughtBy: \\{ workload: '[\\w-]+', seed: )\\d+`), `$1${seed}`);
 }
 
-export function saveSeed(root: string, name: string, seed: number): void {
+export function listDefinitionFiles(root: string): string[] {
   const directory = join(root, 'test', 'mutations', 'definitions');
-  for (const path of readdirSync(directory).map((file) => join(directory, file))) {
+  return readdirSync(directory, { encoding: 'utf8', recursive: true })
+    .filter((file) => file.endsWith('.ts'))
+    .map((file) => join(directory, file));
+}
+
+export function saveSeed(root: string, name: string, seed: number): void {
+  for (const path of listDefinitionFiles(root)) {
     const text = readFileSync(path, 'utf8');
     if (text.includes(`name: '${name}',`)) writeFileSync(path, replaceSeed(text, name, seed));
   }

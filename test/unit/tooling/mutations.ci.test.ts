@@ -1,12 +1,11 @@
 /** Tests that every mutation (a deliberately injected bug) still applies to the source code. */
-import { readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { readFileSync } from 'node:fs';
 import { expect } from 'chai';
 import { MUTATIONS } from '../../mutations/all-mutations.js';
 import { checkMutations } from '../../mutations/check.js';
 import { isSeed, type Mutation } from '../../mutations/mutation.js';
 import { projectRoot, simulatorFiles, withImports } from '../../mutations/project-files.js';
-import { listCandidateSeeds, replaceSeed } from '../../mutations/search.js';
+import { listCandidateSeeds, listDefinitionFiles, replaceSeed } from '../../mutations/search.js';
 import { findSeeds } from '../../simulation/seed-search.js';
 
 describe('list of mutations (injected bugs)', () => {
@@ -104,9 +103,8 @@ describe('the search for a seed that catches a mutation', () => {
   });
 
   it('can rewrite the seed of each mutation in its definition, and changes no other line', () => {
-    const directory = join(projectRoot(), 'test/mutations/definitions');
-    const text = readdirSync(directory)
-      .map((file) => readFileSync(join(directory, file), 'utf8'))
+    const text = listDefinitionFiles(projectRoot())
+      .map((path) => readFileSync(path, 'utf8'))
       .join('');
     const lines = text.split('\n');
     for (const { name, caughtBy } of MUTATIONS) {

@@ -64,7 +64,9 @@ function expectTypeable(text: string, place: CommandPlace): void {
 
 function readSources(): string {
   return ['tui/commands/definitions', 'tui/health', 'tui/connection']
-    .flatMap((folder) => readdirSync(folder).map((name) => readFileSync(join(folder, name), 'utf8')))
+    .flatMap((folder) => readdirSync(folder, { encoding: 'utf8', recursive: true }).map((name) => join(folder, name)))
+    .filter((path) => path.endsWith('.ts'))
+    .map((path) => readFileSync(path, 'utf8'))
     .join('\n')
     .replace(/\$\{(?:id|node|formatValue\(\w+\))\}/g, 'n1');
 }
