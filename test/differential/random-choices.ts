@@ -1,6 +1,6 @@
 /** The seeded source of randomness for differential test runs. */
 import type { Random } from '../../protocol/platform/env.js';
-import { seededRandom } from '../simulation/time.js';
+import { seededRandom } from '../simulation/environment/time.js';
 
 /** Makes random choices that are reproducible from a seed. */
 export class RandomChoices {

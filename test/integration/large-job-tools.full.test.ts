@@ -17,7 +17,7 @@ import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { ClientPool } from '../../tui/tools/gateway/client-pool.js';
 import { GATEWAY_LIMITS } from '../../tui/tools/gateway/limits.js';
 import { type GatewaySettings, startGateway } from '../../tui/tools/gateway/server.js';
-import { beforeTransfer } from '../simulation/chunked/interference.js';
+import { beforeTransfer } from '../simulation/scenarios/large-jobs/interference.js';
 import { startBoardServer } from '../support/client/board-server.js';
 import { GatewayProcess } from '../support/processes/gateway.js';
 import { stub } from '../support/stub.js';

@@ -1,7 +1,7 @@
 /** Defines a mutation: a known bug, expressed as text replacements in the source. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { WorkloadName } from '../simulation/seed-config.js';
+import type { WorkloadName } from '../simulation/seeds/seed-config.js';
 
 /** A text replacement in one source file. `before` must occur exactly once in the file. */
 export interface SourceEdit {

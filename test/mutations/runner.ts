@@ -3,7 +3,7 @@ import { fork } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { WorkloadName } from '../simulation/seed-config.js';
+import type { WorkloadName } from '../simulation/seeds/seed-config.js';
 import { type Detector, type DirectedTest, isSeed, type SourceEdit } from './mutation.js';
 import { compiledPathOf, projectRoot } from './project-files.js';
 

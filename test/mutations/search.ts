@@ -1,8 +1,8 @@
 /** Finds a new seed for a mutation. A change to the source changes what a seed does, so a seed can stop catching it. */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { WorkloadName } from '../simulation/seed-config.js';
-import { findSeeds } from '../simulation/seed-search.js';
+import type { WorkloadName } from '../simulation/seeds/seed-config.js';
+import { findSeeds } from '../simulation/seeds/seed-search.js';
 import { type DetectingSeed, type Detector, isSeed, type Mutation } from './mutation.js';
 import { runSeeds } from './runner.js';
 

@@ -2,8 +2,8 @@
  * Runs the seeds in its arguments with one workload, until a seed fails: `seed-process.js <workload> <seed>...`. After
  * each seed, it sends the violated invariant to the parent process, or null.
  */
-import type { WorkloadName } from '../simulation/seed-config.js';
-import { runSeed, SeedFailure } from '../simulation/seed-run.js';
+import type { WorkloadName } from '../simulation/seeds/seed-config.js';
+import { runSeed, SeedFailure } from '../simulation/seeds/seed-run.js';
 
 // Disable stack traces, because a run creates thousands of expected errors.
 Error.stackTraceLimit = 0;

@@ -5,12 +5,12 @@
 import { availableParallelism } from 'node:os';
 import { Command, Option } from 'commander';
 import { parsePositiveInteger } from '../support/command-line.js';
-import type { FaultName } from './cluster-faults.js';
-import { WORKLOAD_NAMES, type WorkloadName } from './seed-config.js';
-import { runSeeds } from './seed-pool.js';
-import { generateSeedConfig, runSeed, SeedFailure } from './seed-run.js';
-import { formatTotals, hasTooManyInconclusive, SeedTally, sumTotals } from './tally.js';
-import { recordSeed } from './tui-recorder.js';
+import { recordSeed } from './cluster/tui-recorder.js';
+import type { FaultName } from './faults/cluster-faults.js';
+import { WORKLOAD_NAMES, type WorkloadName } from './seeds/seed-config.js';
+import { runSeeds } from './seeds/seed-pool.js';
+import { generateSeedConfig, runSeed, SeedFailure } from './seeds/seed-run.js';
+import { formatTotals, hasTooManyInconclusive, SeedTally, sumTotals } from './seeds/tally.js';
 
 interface SimulateOptions {
   readonly first: number;

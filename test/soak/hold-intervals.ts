@@ -1,7 +1,7 @@
 /** Derives from lock handles the intervals in which clients could rely on a lock, and finds intervals that conflict. */
-import { groupByKey } from '../simulation/history/history.js';
-import type { HoldMode } from '../simulation/history/holds.js';
-import { areModesCompatible } from '../simulation/history/lock-modes.js';
+import { groupByKey } from '../simulation/checkers/history/history.js';
+import type { HoldMode } from '../simulation/checkers/history/holds.js';
+import { areModesCompatible } from '../simulation/checkers/history/lock-modes.js';
 import type { LockOperation } from './lock-history.js';
 
 /**

@@ -1,9 +1,9 @@
 /** The environment for the simulator's job clients on a real cluster: real time, and no injected client faults. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError } from '../../protocol/errors.js';
-import type { JobClientEnvironment } from '../simulation/job-client.js';
-import type { JobJournalLine } from '../simulation/job-journal.js';
-import type { Dice } from '../simulation/seed-config.js';
+import type { JobJournalLine } from '../simulation/checkers/job-journal.js';
+import type { Dice } from '../simulation/seeds/seed-config.js';
+import type { JobClientEnvironment } from '../simulation/workloads/job-client.js';
 import { now } from './journal.js';
 
 const BODY_BYTES_MAX = 300;

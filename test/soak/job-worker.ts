@@ -4,10 +4,10 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Cluster, connect } from '../../protocol/client/index.js';
-import { JobClient } from '../simulation/job-client.js';
-import type { JobJournalLine } from '../simulation/job-journal.js';
-import { Dice } from '../simulation/seed-config.js';
-import { seededRandom } from '../simulation/time.js';
+import type { JobJournalLine } from '../simulation/checkers/job-journal.js';
+import { seededRandom } from '../simulation/environment/time.js';
+import { Dice } from '../simulation/seeds/seed-config.js';
+import { JobClient } from '../simulation/workloads/job-client.js';
 import { createJobEnvironment } from './job-environment.js';
 import { Journal } from './journal.js';
 import type { MessageFromWorker, MessageToWorker, WorkerProcessConfig } from './lock-worker.js';

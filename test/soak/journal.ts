@@ -3,7 +3,7 @@
  * system immediately, so SIGKILL loses none. Times come from CLOCK_MONOTONIC, which all processes on a machine share.
  */
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs';
-import type { HoldMode } from '../simulation/history/holds.js';
+import type { HoldMode } from '../simulation/checkers/history/holds.js';
 
 /** Records a lock request. The timestamp `at`, in ms, is taken before the request is sent. */
 export interface RequestRecord {

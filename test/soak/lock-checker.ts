@@ -1,7 +1,7 @@
 /** Checks the history of a soak run against the guarantees of locks. */
-import { checkLinearizable } from '../simulation/history/check.js';
-import { groupByKey } from '../simulation/history/history.js';
-import { multiModeLockModel } from '../simulation/history/lock-modes.js';
+import { checkLinearizable } from '../simulation/checkers/history/check.js';
+import { groupByKey } from '../simulation/checkers/history/history.js';
+import { multiModeLockModel } from '../simulation/checkers/history/lock-modes.js';
 import { findConflicts, type HoldInterval, holdValidUntil, toHoldIntervals } from './hold-intervals.js';
 import { type LockHistory, type LockOperation, splitByOwnerAndLock, toHoldOperations } from './lock-history.js';
 

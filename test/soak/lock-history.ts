@@ -2,8 +2,8 @@
  * Merges the clients' journals into one history of lock operations and observations, and converts that history for the
  * linearizability checker.
  */
-import { groupByKey } from '../simulation/history/history.js';
-import type { HoldInput, HoldMode, HoldOperation } from '../simulation/history/holds.js';
+import { groupByKey } from '../simulation/checkers/history/history.js';
+import type { HoldInput, HoldMode, HoldOperation } from '../simulation/checkers/history/holds.js';
 import { type HoldObservation, holdValidUntil } from './hold-intervals.js';
 import type { JournalRecord, RequestRecord, ResponseRecord } from './journal.js';
 

@@ -1,6 +1,6 @@
 /** Makes random choices that are reproducible from a seed. */
 import type { Random } from '../../protocol/platform/env.js';
-import { seededRandom } from '../simulation/time.js';
+import { seededRandom } from '../simulation/environment/time.js';
 
 export class SoakRandom {
   readonly #random: Random;

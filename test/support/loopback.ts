@@ -3,8 +3,8 @@
  * test advances time.
  */
 import type { Env, Network, Random, Scheduler } from '../../protocol/platform/env.js';
-import { SimulatedNetwork } from '../simulation/network.js';
-import { SimulatedTime, seededRandom } from '../simulation/time.js';
+import { SimulatedNetwork } from '../simulation/environment/network.js';
+import { SimulatedTime, seededRandom } from '../simulation/environment/time.js';
 
 export class Loopback implements Env {
   readonly random: Random = seededRandom(1);

@@ -6,7 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createDeferred } from '../../../tui/platform/control-flow.js';
 import { LatencyHistogram } from '../../../tui/tools/bench/measurement/histogram.js';
-import { seededRandom } from '../../simulation/time.js';
+import { seededRandom } from '../../simulation/environment/time.js';
 import { JOB, JOB_RESULT, type Load, type LoadRun } from './load.js';
 
 const WORKER_CONCURRENCY = 64;

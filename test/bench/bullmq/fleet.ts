@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type BackendFactory, type Job, Queue, QueueEvents, Worker } from 'bullmq';
 import { createDeferred } from '../../../tui/platform/control-flow.js';
 import { LatencyHistogram } from '../../../tui/tools/bench/measurement/histogram.js';
-import { seededRandom } from '../../simulation/time.js';
+import { seededRandom } from '../../simulation/environment/time.js';
 import { callAtArrivals, planArrivals } from './arrival-loads.js';
 import type { BenchJob, FleetHost, ServerUsage } from './job-system.js';
 import { JOB, JOB_RESULT } from './load.js';

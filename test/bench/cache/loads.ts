@@ -1,5 +1,5 @@
 /** The requests that a web application sends to its cache. Every system runs the same load code. */
-import { seededRandom } from '../../simulation/time.js';
+import { seededRandom } from '../../simulation/environment/time.js';
 
 /** The client of one application instance. A read resolves with null or undefined if the key does not exist. */
 export interface CacheClient {

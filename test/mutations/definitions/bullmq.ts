@@ -67,7 +67,7 @@ export const BULLMQ_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/bullmq-raw-access.ci.test.ts',
+      file: 'test/simulation/scenarios/bullmq/bullmq-raw-access.ci.test.ts',
       title: 'fails the probe without a quorum, and emits the changes',
     },
   },

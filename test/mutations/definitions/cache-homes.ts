@@ -44,14 +44,14 @@ export const CACHE_HOME_MUTATIONS: readonly Mutation[] = [
     description: 'A node that returns from a failure gets no leadership back, so it is the home of no key.',
     source: 'a past Concord bug',
     edits: [{ file: 'node/placement/shard-mover.ts', before: ' || this.#returningMembers.has(leader)', after: '' }],
-    caughtBy: { file: 'test/simulation/cache-homes.ci.test.ts', title: 'leave an isolated node' },
+    caughtBy: { file: 'test/simulation/scenarios/cache/cache-homes.ci.test.ts', title: 'leave an isolated node' },
   },
   {
     name: 'flapping-node-regains-shards',
     description: 'A node in a crash loop becomes a home after each start, so that each crash blocks cached keys.',
     source: SOURCE,
     edits: [{ file: 'node/placement/shard-mover.ts', before: ' <= OUTAGES_MAX', after: ' <= OUTAGES_MAX * 100' }],
-    caughtBy: { file: 'test/simulation/cache-homes.ci.test.ts', title: 'keeps crashing' },
+    caughtBy: { file: 'test/simulation/scenarios/cache/cache-homes.ci.test.ts', title: 'keeps crashing' },
   },
   {
     name: 'read-stays-at-frozen-home',
@@ -64,6 +64,6 @@ export const CACHE_HOME_MUTATIONS: readonly Mutation[] = [
         after: "hasEffect || node === ''",
       },
     ],
-    caughtBy: { file: 'test/simulation/cache-homes.ci.test.ts', title: 'in flight to a frozen node' },
+    caughtBy: { file: 'test/simulation/scenarios/cache/cache-homes.ci.test.ts', title: 'in flight to a frozen node' },
   },
 ];

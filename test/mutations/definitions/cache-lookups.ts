@@ -3,7 +3,7 @@ import type { Mutation } from '../mutation.js';
 
 const LOOKUP_FILE = 'node/services/cache/key-lookup.ts';
 const UNIT_TESTS = 'test/unit/node/services/cache/key-lookup.test.ts';
-const CLUSTER_TESTS = 'test/simulation/cache-lookups.ci.test.ts';
+const CLUSTER_TESTS = 'test/simulation/scenarios/cache/cache-lookups.ci.test.ts';
 
 export const CACHE_LOOKUP_MUTATIONS: readonly Mutation[] = [
   {

@@ -1,7 +1,7 @@
 /** Mutations of the rules by which flushes, evictions and a stopping cache share log entries. */
 import type { Mutation } from '../mutation.js';
 
-const file = 'test/simulation/cache-shared-entries.ci.test.ts';
+const file = 'test/simulation/scenarios/cache/cache-shared-entries.ci.test.ts';
 
 export const CACHE_SHARED_ENTRY_MUTATIONS: readonly Mutation[] = [
   {

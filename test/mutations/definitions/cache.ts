@@ -7,7 +7,10 @@ const CACHE_HOST_FILE = 'protocol/client/cache/host.ts';
 const REPLICATION_FILE = 'node/cache/backup-replication.ts';
 const COHERENCE_FILE = 'node/services/cache/coherence-service.ts';
 
-const directedTest = (title: string): DirectedTest => ({ file: 'test/simulation/cache-coherence.ci.test.ts', title });
+const directedTest = (title: string): DirectedTest => ({
+  file: 'test/simulation/scenarios/cache/cache-coherence.ci.test.ts',
+  title,
+});
 
 export const CACHE_MUTATIONS: readonly Mutation[] = [
   {
@@ -17,7 +20,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [{ file: 'node/cache/node-cache.ts', before: '() => !replication.canStop()', after: '() => false' }],
     caughtBy: {
-      file: 'test/simulation/cache-coherence.ci.test.ts',
+      file: 'test/simulation/scenarios/cache/cache-coherence.ci.test.ts',
       title: 'nodes stop gracefully at about the same time',
     },
   },
@@ -192,7 +195,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/recall-and-revocation.ci.test.ts',
+      file: 'test/simulation/scenarios/cache/recall-and-revocation.ci.test.ts',
       title: 'never lets a near cache that cannot receive recalls serve an overwritten value',
     },
   },
@@ -390,7 +393,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     description:
       'A session with a long TTL is granted a cache line, and loses it after a missed recall while its lease lasts, so its cache serves the old value.',
     caughtBy: {
-      file: 'test/simulation/cache-foreign.full.test.ts',
+      file: 'test/simulation/scenarios/cache/cache-foreign.full.test.ts',
       title: 'reads no stale value if its TTL is long, because it gets no copies',
     },
     source: 'a past Concord bug',

@@ -28,7 +28,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/checkpoints.full.test.ts',
+      file: 'test/simulation/scenarios/storage/checkpoints.full.test.ts',
       title: 'applies only the entries after the checkpoint on restart',
     },
   },
@@ -309,7 +309,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/state-store-damage.test.ts',
+      file: 'test/simulation/scenarios/storage/state-store-damage.test.ts',
       title: 'is kept if kills have interrupted several starts in a row',
     },
   },
@@ -325,7 +325,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/state-store-damage.test.ts',
+      file: 'test/simulation/scenarios/storage/state-store-damage.test.ts',
       title: 'stops the node with a fatal error if applying an entry reads a corrupt row',
     },
   },

@@ -14,7 +14,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/chunked/client.full.test.ts',
+      file: 'test/simulation/scenarios/large-jobs/client.full.test.ts',
       title: 'keeps the order of unawaited small and large calls',
     },
   },
@@ -30,7 +30,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/chunked/client.full.test.ts',
+      file: 'test/simulation/scenarios/large-jobs/client.full.test.ts',
       title: 'frees the chunks of a duplicate, and of a batch that exceeds the queue',
     },
   },
@@ -46,7 +46,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/chunked/client.full.test.ts',
+      file: 'test/simulation/scenarios/large-jobs/client.full.test.ts',
       title: 'repeats an upload whose session has ended',
     },
   },
@@ -62,7 +62,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/chunked/client.full.test.ts',
+      file: 'test/simulation/scenarios/large-jobs/client.full.test.ts',
       title: 'counts neither a slow nor a failed download against the job',
     },
   },
@@ -78,7 +78,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/chunked/bullmq.full.test.ts',
+      file: 'test/simulation/scenarios/large-jobs/bullmq.full.test.ts',
       title: 'keeps the locks of all fetched jobs during a slow download and a slow upload',
     },
   },
@@ -94,7 +94,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/chunked/bullmq.full.test.ts',
+      file: 'test/simulation/scenarios/large-jobs/bullmq.full.test.ts',
       title: 'keeps the locks of all fetched jobs during a slow download and a slow upload',
     },
   },
@@ -110,7 +110,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/chunked/bullmq.full.test.ts',
+      file: 'test/simulation/scenarios/large-jobs/bullmq.full.test.ts',
       title: 'renews the lock of a running job while its closing worker',
     },
   },
@@ -120,7 +120,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
     source: 'analysis: a transfer takes several requests',
     edits: [{ file: 'protocol/client/session/chunked/uploads.ts', before: 'command.onUploaded?.();', after: '' }],
     caughtBy: {
-      file: 'test/simulation/chunked/bullmq.full.test.ts',
+      file: 'test/simulation/scenarios/large-jobs/bullmq.full.test.ts',
       title: 'starts the job that a settlement fetches after a slow upload',
     },
   },
@@ -145,7 +145,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
         after: 'undefined',
       },
     ],
-    caughtBy: { file: 'test/simulation/chunked/settlements.full.test.ts', title: 'repeats no job' },
+    caughtBy: { file: 'test/simulation/scenarios/large-jobs/settlements.full.test.ts', title: 'repeats no job' },
   },
   {
     name: 'close-abandons-upload',
@@ -159,7 +159,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/chunked/settlements.full.test.ts',
+      file: 'test/simulation/scenarios/large-jobs/settlements.full.test.ts',
       title: 'of an unawaited job ends before close',
     },
   },
@@ -175,7 +175,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/chunked/tools.full.test.ts',
+      file: 'test/simulation/scenarios/large-jobs/tools.full.test.ts',
       title: 'jobs during a slow download, and then starts',
     },
   },

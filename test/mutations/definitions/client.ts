@@ -19,7 +19,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/command-batching.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/command-batching.ci.test.ts',
       title: 'runs batched calls in call order with other commands and before the client closes',
     },
   },
@@ -29,7 +29,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'Maelstrom: a timeout is indefinite',
     edits: [{ file: 'protocol/client/session/call.ts', before: ' || this.batch?.mayHaveRun === true', after: '' }],
     caughtBy: {
-      file: 'test/simulation/command-batching.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/command-batching.ci.test.ts',
       title: 'fails an aborted call with a definite error only if its batch was not sent',
     },
   },
@@ -45,7 +45,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/command-batching.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/command-batching.ci.test.ts',
       title: 'rejects only the forbidden calls of a batch',
     },
   },
@@ -197,7 +197,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'Kafka KIP-62: heartbeats from a separate thread',
     edits: [{ file: RENEWER_FILE, before: '    if (untilDue_ms <= 0) sendKeepalives(renewal);\n', after: '' }],
     caughtBy: {
-      file: 'test/simulation/sessions.ci.test.ts',
+      file: 'test/simulation/scenarios/sessions/sessions.ci.test.ts',
       title: "keeps the session and its locks while the client's event loop is blocked",
     },
   },
@@ -214,7 +214,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/sessions.ci.test.ts',
+      file: 'test/simulation/scenarios/sessions/sessions.ci.test.ts',
       title: "keeps the session and its locks while the client's event loop is blocked",
     },
   },
@@ -225,7 +225,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'a message that was delivered to two processes, one of which was paused while it waited',
     edits: [{ file: LANE_FILE, before: 'if (this.#session.hasValidLease()) {', after: 'if (call.reservesMessages) {' }],
     caughtBy: {
-      file: 'test/simulation/unconfirmed-deliveries.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/unconfirmed-deliveries.ci.test.ts',
       title: "fails a paused consumer's dequeue with SESSION_EXPIRED if the message has gone to another client",
     },
   },
@@ -239,7 +239,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       { file: 'protocol/client/session/lane.ts', before: 'send(spec);\n    this.flush();\n', after: 'send(spec);\n' },
     ],
     caughtBy: {
-      file: 'test/simulation/unconfirmed-deliveries.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/unconfirmed-deliveries.ci.test.ts',
       title: 'does not redeliver a consumed message if the worker blocks its event loop right after receiving it',
     },
   },
@@ -249,7 +249,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [{ file: 'protocol/client/session/query.ts', before: ' && !wasDiscarded', after: '' }],
     caughtBy: {
-      file: 'test/simulation/graceful-shutdown.ci.test.ts',
+      file: 'test/simulation/scenarios/membership/graceful-shutdown.ci.test.ts',
       title: 'sends a cache write to another node if it crosses the close of its connection',
     },
   },
@@ -259,7 +259,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [{ file: 'node/network/clients.ts', before: 'this.#unansweredCacheWrites.size > 0', after: 'false' }],
     caughtBy: {
-      file: 'test/simulation/graceful-shutdown.ci.test.ts',
+      file: 'test/simulation/scenarios/membership/graceful-shutdown.ci.test.ts',
       title: 'does not resend a cache write that a node has received but not answered before it closes',
     },
   },
@@ -270,7 +270,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [{ file: LANE_FILE, before: '      this.flush();\n', after: '' }],
     caughtBy: {
-      file: 'test/simulation/rolling-upgrade.ci.test.ts',
+      file: 'test/simulation/scenarios/membership/rolling-upgrade.ci.test.ts',
       title:
         'does not redeliver a consumed message if the worker blocks its event loop, although the shard lacks queue.work',
     },
@@ -288,7 +288,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/client-close.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/client-close.ci.test.ts',
       title: 'completes pending enqueues and lock releases, and fails a waiting dequeue with CLOSED',
     },
   },
@@ -298,7 +298,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [{ file: 'protocol/client/session/query.ts', before: 'if (links.wasRemoved(node))', after: 'if (false)' }],
     caughtBy: {
-      file: 'test/simulation/node-removal.ci.test.ts',
+      file: 'test/simulation/scenarios/membership/node-removal.ci.test.ts',
       title: 'ends with an indefinite error when the unresponsive node is removed',
     },
   },
@@ -308,7 +308,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [{ file: 'protocol/client/links/links.ts', before: 'link.retire();', after: 'link.stop();' }],
     caughtBy: {
-      file: 'test/simulation/node-removal.ci.test.ts',
+      file: 'test/simulation/scenarios/membership/node-removal.ci.test.ts',
       title: 'fails and stalls none of the cache writes that the node has in flight',
     },
   },
@@ -324,7 +324,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/node-removal.ci.test.ts',
+      file: 'test/simulation/scenarios/membership/node-removal.ci.test.ts',
       title: 'fails and stalls none of the cache writes that the node has in flight',
     },
   },

@@ -1,7 +1,7 @@
 /** Mutations of evictable keys: lost permanent values, stale copies and a wrong budget. */
 import type { Mutation } from '../mutation.js';
 
-const SCENARIOS = 'test/simulation/evictable-keys.ci.test.ts';
+const SCENARIOS = 'test/simulation/scenarios/cache/evictable-keys.ci.test.ts';
 const DIFFERENTIAL = 'test/differential/evictions.ci.test.ts';
 
 export const EVICTION_MUTATIONS: readonly Mutation[] = [

@@ -16,7 +16,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: garbage collection keeps every chunk that an upload needs",
     edits: [{ file: COLLECTOR_FILE, before: 'if (mustKeep(chunk, time)) continue;', after: '' }],
     caughtBy: {
-      file: 'test/simulation/files.ci.test.ts',
+      file: 'test/simulation/scenarios/files/files.ci.test.ts',
       title: 'keeps referenced chunks and deletes unreferenced ones after the grace period',
     },
   },
@@ -27,7 +27,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
     edits: [{ file: COLLECTOR_FILE, before: 'if (hasIndex(version.size)) multiChunk.push(version);', after: '' }],
     caughtBy: {
-      file: 'test/simulation/files.ci.test.ts',
+      file: 'test/simulation/scenarios/files/files.ci.test.ts',
       title: 'keeps referenced chunks and deletes unreferenced ones after the grace period',
     },
   },
@@ -44,7 +44,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/files.ci.test.ts',
+      file: 'test/simulation/scenarios/files/files.ci.test.ts',
       title: 'makes a restarted node fetch only the chunks that it lacks',
     },
   },
@@ -123,7 +123,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/files.ci.test.ts',
+      file: 'test/simulation/scenarios/files/files.ci.test.ts',
       title: 'makes a restarted node fetch only the chunks that it lacks',
     },
   },
@@ -150,7 +150,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/files.ci.test.ts',
+      file: 'test/simulation/scenarios/files/files.ci.test.ts',
       title: 'applies concurrent appends from several clients without a conflict error',
     },
   },
@@ -188,7 +188,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
       { file: SERVICE_FILE, before: '!this.quorumOf(memberIds).isMetBy(staged)', after: 'staged.length < 1' },
     ],
     caughtBy: {
-      file: 'test/simulation/files.ci.test.ts',
+      file: 'test/simulation/scenarios/files/files.ci.test.ts',
       title: 'does not count a node as a replica of a chunk that it has lost and not yet refetched',
     },
   },

@@ -29,7 +29,7 @@ export const FLOW_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/flows.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/flows.ci.test.ts',
       title: "passes each child's result or error to the parent, although no queue has keep_ms",
     },
   },

@@ -1,7 +1,7 @@
 /** Mutations of the checks that decide whether a node makes durable progress and counts toward a quorum. */
 import type { Mutation } from '../mutation.js';
 
-const STALLED_DISK_TEST = 'test/simulation/stalled-disk.ci.test.ts';
+const STALLED_DISK_TEST = 'test/simulation/scenarios/storage/stalled-disk.ci.test.ts';
 const SCREEN_TEST = { file: 'test/simulation/screen/seeds.ci.test.ts', title: 'equal the truth in every kind' };
 
 export const HEALTH_MUTATIONS: readonly Mutation[] = [
@@ -36,7 +36,10 @@ export const HEALTH_MUTATIONS: readonly Mutation[] = [
         after: "if (error !== null && replica.raft.leader !== '') return;",
       },
     ],
-    caughtBy: { file: 'test/simulation/quorum-readiness.ci.test.ts', title: 'that is cut off (direction: ' },
+    caughtBy: {
+      file: 'test/simulation/scenarios/consensus/quorum-readiness.ci.test.ts',
+      title: 'that is cut off (direction: ',
+    },
   },
   {
     name: 'quorum-ignores-cut-links',

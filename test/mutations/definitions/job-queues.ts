@@ -240,7 +240,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/worker-crashes.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/worker-crashes.ci.test.ts',
       title: "counts the downtime of all nodes towards a job's delay",
     },
   },
@@ -257,7 +257,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/worker-commands.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/worker-commands.ci.test.ts',
       title: 'is sent again if the leader dies before logging it',
     },
   },
@@ -274,7 +274,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/worker-commands.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/worker-commands.ci.test.ts',
       title: 'does not start a job that the shard requeued while a handler blocked the event loop',
     },
   },
@@ -290,7 +290,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/unconfirmed-deliveries.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/unconfirmed-deliveries.ci.test.ts',
       title: 'keeps a sessionless job across the death of its client and a failover, but requeues an unconfirmed one',
     },
   },
@@ -307,7 +307,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/worker-commands.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/worker-commands.ci.test.ts',
       title: 'leaves no record of its empty long polls in the shard',
     },
   },

@@ -1,7 +1,7 @@
 /** Mutations of the leader elections of applications: stale observers, unfenced leaders and overlapping runs. */
 import type { Mutation } from '../mutation.js';
 
-const TEST_FILE = 'test/simulation/elections.ci.test.ts';
+const TEST_FILE = 'test/simulation/scenarios/locks/elections.ci.test.ts';
 
 export const LEADER_ELECTION_MUTATIONS: readonly Mutation[] = [
   {

@@ -5,7 +5,7 @@ const ARBITER_FILE = 'node/services/cache/line-arbiter.ts';
 const DIRECTORY_FILE = 'node/services/cache/directory.ts';
 const SERVICE_FILE = 'node/services/cache/load-service.ts';
 const CLIENT_FILE = 'protocol/client/cache/shared-load.ts';
-const SIMULATION_TEST = 'test/simulation/get-or-set.ci.test.ts';
+const SIMULATION_TEST = 'test/simulation/scenarios/cache/get-or-set.ci.test.ts';
 const DIFFERENTIAL_TEST = 'test/differential/loads.ci.test.ts';
 
 export const LOAD_MUTATIONS: readonly Mutation[] = [

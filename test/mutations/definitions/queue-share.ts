@@ -1,7 +1,7 @@
 /** Mutations of the disk space and the keys that are kept for queues. */
 import type { Mutation } from '../mutation.js';
 
-const file = 'test/simulation/queue-share.full.test.ts';
+const file = 'test/simulation/scenarios/storage/queue-share.full.test.ts';
 const source = 'Concord 0.7.0, in which a full cache stopped the queues';
 
 export const QUEUE_SHARE_MUTATIONS: readonly Mutation[] = [

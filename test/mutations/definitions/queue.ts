@@ -227,7 +227,7 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/unconfirmed-deliveries.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/unconfirmed-deliveries.ci.test.ts',
       title: 'requeues a message that arrives for an aborted waiting dequeue, even if the cancellation is lost',
     },
   },

@@ -6,7 +6,7 @@ import type { Mutation } from '../mutation.js';
 const HEARTBEAT_FILE = 'node/raft/heartbeat.ts';
 const READS_FILE = 'node/raft/reads.ts';
 const SUBSCRIPTIONS_FILE = 'node/requests/subscriptions.ts';
-const SUBSCRIPTIONS_TEST = 'test/simulation/subscriptions.ci.test.ts';
+const SUBSCRIPTIONS_TEST = 'test/simulation/scenarios/sessions/subscriptions.ci.test.ts';
 
 export const READ_MUTATIONS: readonly Mutation[] = [
   {
@@ -133,7 +133,7 @@ export const READ_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/reads.ci.test.ts',
+      file: 'test/simulation/scenarios/consensus/reads.ci.test.ts',
       title: 'gives each ReadIndex request of a follower a new ID, so that a late response confirms no later read',
     },
   },

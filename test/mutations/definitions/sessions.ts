@@ -264,7 +264,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/sessions.ci.test.ts',
+      file: 'test/simulation/scenarios/sessions/sessions.ci.test.ts',
       title:
         'transfers shard leadership away from a node that cannot reach the coordination leader, so that closed sessions are cleaned up',
     },

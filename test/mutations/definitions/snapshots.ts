@@ -23,7 +23,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/snapshots.full.test.ts',
+      file: 'test/simulation/scenarios/storage/snapshots.full.test.ts',
       title: 'lets the follower become leader and serve messages that were enqueued while it was down',
     },
   },
@@ -93,7 +93,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/snapshots.full.test.ts',
+      file: 'test/simulation/scenarios/storage/snapshots.full.test.ts',
       title: 'forgets the rows of its first snapshot that the second one lacks',
     },
   },
@@ -141,7 +141,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/snapshots.full.test.ts',
+      file: 'test/simulation/scenarios/storage/snapshots.full.test.ts',
       title: 'does not replace the snapshot with the older state',
     },
   },
@@ -179,7 +179,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       { file: CHECKPOINTS_FILE, before: 'space: NO_KEY_SPACE, isDiscarded: true }', after: 'space: NO_KEY_SPACE }' },
     ],
     caughtBy: {
-      file: 'test/simulation/discarded-state.full.test.ts',
+      file: 'test/simulation/scenarios/storage/discarded-state.full.test.ts',
       title: 'still has no state after a restart, and does not mistake that for an empty queue',
     },
   },
@@ -189,7 +189,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: 'Fuzzy snapshots: a copy of changing data is valid only together with the changes',
     edits: [{ file: CHECKPOINTS_FILE, before: '    checkpoint.observer?.onFlushed();\n', after: '' }],
     caughtBy: {
-      file: 'test/simulation/discarded-state.full.test.ts',
+      file: 'test/simulation/scenarios/storage/discarded-state.full.test.ts',
       title: 'catches up over a slow link while the queue keeps turning over, and is not ready until then',
     },
   },
@@ -207,7 +207,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/snapshots.full.test.ts',
+      file: 'test/simulation/scenarios/storage/snapshots.full.test.ts',
       title: 'lets the follower serve the sessions that the snapshot of the coordination group contains',
     },
   },
@@ -236,7 +236,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
     source: 'protocol-aware recovery, FAST 2018',
     edits: [{ file: NODE_REPAIR_FILE, before: '    if (this.membersYetToReport.length > 0) return;\n', after: '' }],
     caughtBy: {
-      file: 'test/simulation/repair.full.test.ts',
+      file: 'test/simulation/scenarios/storage/repair.full.test.ts',
       title: 'acknowledges nothing while a second member is down, and completes the repair when that member returns',
     },
   },
@@ -304,7 +304,7 @@ export const SNAPSHOT_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/repair.full.test.ts',
+      file: 'test/simulation/scenarios/storage/repair.full.test.ts',
       title: 'resumes the repair after repeated power cuts during it',
     },
   },

@@ -29,7 +29,7 @@ export const STEP_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/steps.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/steps.ci.test.ts',
       title: 'do not continue in a handler whose job was redelivered',
     },
   },

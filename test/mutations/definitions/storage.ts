@@ -7,7 +7,7 @@ const LOG_RECOVERY_FILE = 'node/storage/log-recovery.ts';
 const LOG_REPLAY_FILE = 'node/storage/log-replay.ts';
 const SEGMENT_SCAN_FILE = 'node/storage/segment-scan.ts';
 const RESERVE_FILE = 'node/storage/disk-reserve.ts';
-const RESERVE_TEST_FILE = 'test/simulation/disk-reserve.full.test.ts';
+const RESERVE_TEST_FILE = 'test/simulation/scenarios/storage/disk-reserve.full.test.ts';
 const SEGMENT_FILE = 'node/storage/segment.ts';
 
 export const STORAGE_MUTATIONS: readonly Mutation[] = [

@@ -18,7 +18,10 @@ export const WALL_CLOCK_MUTATIONS: readonly Mutation[] = [
         after: 'return clocks[0];',
       },
     ],
-    caughtBy: { file: 'test/simulation/wall-time.ci.test.ts', title: 'stays correct if the clock of' },
+    caughtBy: {
+      file: 'test/simulation/scenarios/consensus/wall-time.ci.test.ts',
+      title: 'stays correct if the clock of',
+    },
   },
   {
     name: 'first-batch-without-timestamp',

@@ -11,7 +11,10 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
       'A client notices a restore only if every address refuses it, so its calls wait for a smaller cluster.',
     source: 'analysis of Concord',
     edits: [{ file: MONITOR_FILE, before: 'refusing.find(isMember)', after: 'refusing.filter(isMember)[all.length]' }],
-    caughtBy: { file: 'test/simulation/long-running-calls.ci.test.ts', title: 'report the other cluster to' },
+    caughtBy: {
+      file: 'test/simulation/scenarios/sessions/long-running-calls.ci.test.ts',
+      title: 'report the other cluster to',
+    },
   },
   {
     name: 'stray-node-counts-as-restore',
@@ -19,7 +22,7 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [{ file: MONITOR_FILE, before: ' && !this.#strayAddresses.has(address)', after: " && address !== ''" }],
     caughtBy: {
-      file: 'test/simulation/long-running-reports.ci.test.ts',
+      file: 'test/simulation/scenarios/sessions/long-running-reports.ci.test.ts',
       title: 'for a restore, even while the right nodes restart',
     },
   },
@@ -43,7 +46,7 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/watches.ci.test.ts',
+      file: 'test/simulation/scenarios/cache/watches.ci.test.ts',
       title: 'lists again after the loss of its session, and reports only the differences',
     },
   },

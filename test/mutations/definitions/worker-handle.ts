@@ -16,7 +16,7 @@ export const WORKER_HANDLE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/worker-handle.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/worker-handle.ci.test.ts',
       title: 'returns prefetched jobs immediately and without a failure, and waits for the running handler',
     },
   },
@@ -32,7 +32,7 @@ export const WORKER_HANDLE_MUTATIONS: readonly Mutation[] = [
       },
     ],
     caughtBy: {
-      file: 'test/simulation/worker-handle.ci.test.ts',
+      file: 'test/simulation/scenarios/queues/worker-handle.ci.test.ts',
       title: 'returns prefetched jobs immediately and without a failure, and waits for the running handler',
     },
   },

@@ -3,7 +3,7 @@ import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import type { LineState } from '../../../protocol/schema/services/cache.js';
-import type { SimulatedCluster } from '../cluster.js';
+import type { SimulatedCluster } from '../cluster/cluster.js';
 
 const PROBE_TIMEOUT_MS = 1000;
 

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { KEY_COLLECTION } from '../../../tui/screen/browser/key-collection.js';
 import { stub } from '../../support/stub.js';
-import { startCacheCluster } from '../cache-fixture.js';
+import { startCacheCluster } from '../scenarios/cache/cache-fixture.js';
 
 describe("the browser's details of a key", () => {
   it('name an isolated former owner as a cache without a lease', async () => {

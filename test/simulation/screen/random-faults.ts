@@ -1,6 +1,6 @@
 /** Chooses the faults and repairs of a screen scenario. They accumulate, and at least one node keeps running. */
 import type { Cluster } from '../../../protocol/client/types.js';
-import type { SimulatedCluster } from '../cluster.js';
+import type { SimulatedCluster } from '../cluster/cluster.js';
 import { runningNodes } from './ground-truth.js';
 
 export class RandomFaults {

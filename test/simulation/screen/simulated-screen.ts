@@ -12,8 +12,8 @@ import { initialScreenState } from '../../../tui/screen/state/screen-state.js';
 import { ReducerStore, type ScreenClock } from '../../../tui/screen/state/store.js';
 import type { Supervisor } from '../../../tui/supervisor/types.js';
 import { stub } from '../../support/stub.js';
-import type { SimulatedCluster } from '../cluster.js';
-import { listProcesses } from '../tui-recorder.js';
+import type { SimulatedCluster } from '../cluster/cluster.js';
+import { listProcesses } from '../cluster/tui-recorder.js';
 
 const TICK_MS = 1000;
 /** With a longer timeout, the timeout of a status request would depend on the uptime of the real process. */

@@ -8,7 +8,7 @@ import type { CacheAction, CacheControllerSettings } from '../../../protocol/coh
 import type { LineRecord } from '../../../protocol/coherence/cache-line.js';
 import type { ValueWrite as CacheWrite } from '../../../protocol/coherence/cache-write.js';
 import { CacheController } from '../../../protocol/coherence/controller.js';
-import { seededRandom } from '../../simulation/time.js';
+import { seededRandom } from '../../simulation/environment/time.js';
 import { CacheShard, type ShardMessage } from './cache-shard.js';
 
 /** A read or write in flight. */

@@ -1,8 +1,8 @@
 /** An environment for client library tests, with simulated time and network, and hosts that can be paused or killed. */
 import { createRenewer, type KeepaliveThread } from '../../../protocol/client/keepalive/renewer.js';
 import type { Env, Network, Random, Scheduler } from '../../../protocol/platform/env.js';
-import { SimulatedNetwork } from '../../simulation/network.js';
-import { type SimulatedProcess, SimulatedTime, seededRandom } from '../../simulation/time.js';
+import { SimulatedNetwork } from '../../simulation/environment/network.js';
+import { type SimulatedProcess, SimulatedTime, seededRandom } from '../../simulation/environment/time.js';
 
 /** A deterministic `Env` in which all events run in order of simulated time. */
 export class FakeEnv implements Env {

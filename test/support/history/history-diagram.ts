@@ -1,11 +1,11 @@
 /** Parses histories from text diagrams: each row is a client, each bracket an operation, and the column is the time. */
-import { type HistoryOperation, HistoryRecorder } from '../../simulation/history/history.js';
-import type { HoldInput, HoldMode, HoldOutput } from '../../simulation/history/holds.js';
-import type { LockInput, LockOutput } from '../../simulation/history/lock.js';
-import type { QueueInput, QueueOutput } from '../../simulation/history/queue-facts.js';
-import type { RegisterInput, RegisterOutput } from '../../simulation/history/register.js';
-import type { PermitsInput, PermitsOutput } from '../../simulation/history/semaphore.js';
-import type { SetInput, SetOutput } from '../../simulation/history/set.js';
+import { type HistoryOperation, HistoryRecorder } from '../../simulation/checkers/history/history.js';
+import type { HoldInput, HoldMode, HoldOutput } from '../../simulation/checkers/history/holds.js';
+import type { LockInput, LockOutput } from '../../simulation/checkers/history/lock.js';
+import type { QueueInput, QueueOutput } from '../../simulation/checkers/history/queue-facts.js';
+import type { RegisterInput, RegisterOutput } from '../../simulation/checkers/history/register.js';
+import type { PermitsInput, PermitsOutput } from '../../simulation/checkers/history/semaphore.js';
+import type { SetInput, SetOutput } from '../../simulation/checkers/history/set.js';
 
 /** Converts the tokens in a bracket to an operation's input and output. */
 interface OperationSyntax<I, O> {

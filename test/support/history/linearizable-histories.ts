@@ -3,7 +3,11 @@
  * its return.
  */
 import fc from 'fast-check';
-import { type HistoryOperation, HistoryRecorder, type OperationHandle } from '../../simulation/history/history.js';
+import {
+  type HistoryOperation,
+  HistoryRecorder,
+  type OperationHandle,
+} from '../../simulation/checkers/history/history.js';
 import type { SequentialSpec } from './sequential-specs.js';
 
 /**

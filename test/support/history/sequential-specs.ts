@@ -1,11 +1,11 @@
 /** Simple sequential specifications of each data type, used as a reference for the linearizability checker's models. */
 import { isDeepStrictEqual } from 'node:util';
-import { type HistoryOperation, isOk } from '../../simulation/history/history.js';
-import type { LockInput, LockOutput } from '../../simulation/history/lock.js';
-import type { QueueInput, QueueMessage, QueueOutput } from '../../simulation/history/queue-facts.js';
-import type { RegisterInput, RegisterOutput, RegisterValue } from '../../simulation/history/register.js';
-import type { SetInput, SetOutput } from '../../simulation/history/set.js';
-import type { VersionedKeyInput, VersionedValue } from '../../simulation/history/versioned-key.js';
+import { type HistoryOperation, isOk } from '../../simulation/checkers/history/history.js';
+import type { LockInput, LockOutput } from '../../simulation/checkers/history/lock.js';
+import type { QueueInput, QueueMessage, QueueOutput } from '../../simulation/checkers/history/queue-facts.js';
+import type { RegisterInput, RegisterOutput, RegisterValue } from '../../simulation/checkers/history/register.js';
+import type { SetInput, SetOutput } from '../../simulation/checkers/history/set.js';
+import type { VersionedKeyInput, VersionedValue } from '../../simulation/checkers/history/versioned-key.js';
 
 /** A sequential specification: the possible next states and outputs of an object for each input. */
 export interface SequentialSpec<S, I, O> {

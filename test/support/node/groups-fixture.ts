@@ -16,7 +16,7 @@ import type { RecoveredGroups } from '../../../node/storage/write-ahead-log.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { MessageOf, WireMessage } from '../../../protocol/wire/messages.js';
-import { seededRandom } from '../../simulation/time.js';
+import { seededRandom } from '../../simulation/environment/time.js';
 import { commandEnvelope } from '../services/test-replica.js';
 
 /** The step by which simulated time advances, in ms. */

@@ -1,6 +1,6 @@
 /** A simulated cluster that checks selected metrics after every event, and records which of them have increased. */
 import type { MetricName, MetricRow } from '../../../protocol/schema/metrics.js';
-import { SimulatedCluster } from '../../simulation/cluster.js';
+import { SimulatedCluster } from '../../simulation/cluster/cluster.js';
 
 export class MetricsWatchingCluster extends SimulatedCluster {
   /** The initial value of each series, keyed by node, metric name and labels. */

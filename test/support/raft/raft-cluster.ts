@@ -1,7 +1,7 @@
 /** A simulated Raft cluster for tests, with methods to inject faults, drive the nodes and inspect their state. */
 import { allMembers } from '../../../node/raft/quorum.js';
 import type { Members, NodeId } from '../../../node/raft/types.js';
-import { InvariantViolation } from '../../simulation/invariant-violation.js';
+import { InvariantViolation } from '../../simulation/checkers/invariant-violation.js';
 import { patch } from '../stub.js';
 import type { DataLossKind } from './raft-disk.js';
 import { GROUP, textEntry } from './raft-harness.js';

@@ -19,7 +19,7 @@ import {
   type VoteReply,
   type VoteRequest,
 } from '../../../node/raft/types.js';
-import { seededRandom } from '../../simulation/time.js';
+import { seededRandom } from '../../simulation/environment/time.js';
 
 /** Name of the Raft group in these tests. */
 export const GROUP = 'g';

@@ -6,8 +6,8 @@ import type { MultiRaft } from '../../../node/raft/multi-raft.js';
 import { isQuorum } from '../../../node/raft/quorum.js';
 import type { GroupMessage, NodeId, PeerMessage } from '../../../node/raft/types.js';
 import { getOrInsert } from '../../../protocol/util/maps.js';
-import { GroupHistory } from '../../simulation/group-history.js';
-import { InvariantViolation } from '../../simulation/invariant-violation.js';
+import { GroupHistory } from '../../simulation/checkers/group-history.js';
+import { InvariantViolation } from '../../simulation/checkers/invariant-violation.js';
 import type { ReplicaDisk } from './raft-disk.js';
 
 /** The view of a node that the safety checker inspects. */

@@ -8,7 +8,7 @@ import { RaftGroup } from '../../../node/raft/group.js';
 import { MultiRaft } from '../../../node/raft/multi-raft.js';
 import type { LogWrite, RandomSource, ReadIndexResult } from '../../../node/raft/state.js';
 import type { Configuration, NodeId, RaftSettings } from '../../../node/raft/types.js';
-import { InvariantViolation } from '../../simulation/invariant-violation.js';
+import { InvariantViolation } from '../../simulation/checkers/invariant-violation.js';
 import { ReplicaDisk, type StoredCheckpoint } from './raft-disk.js';
 import type { CheckedNode } from './raft-safety-checker.js';
 

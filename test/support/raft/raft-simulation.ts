@@ -11,8 +11,8 @@ import {
   type PeerMessage,
   type RaftSettings,
 } from '../../../node/raft/types.js';
-import { InvariantViolation } from '../../simulation/invariant-violation.js';
-import { seededRandom } from '../../simulation/time.js';
+import { InvariantViolation } from '../../simulation/checkers/invariant-violation.js';
+import { seededRandom } from '../../simulation/environment/time.js';
 import type { StoredCheckpoint } from './raft-disk.js';
 import { GROUP } from './raft-harness.js';
 import { RaftSafetyChecker } from './raft-safety-checker.js';

@@ -17,7 +17,7 @@ import { LOCK_MARGIN_MS } from '../../../protocol/schema/services/bullmq.js';
 import { CHILD_STANDINGS } from '../../../protocol/schema/services/flows.js';
 import { MESSAGE_STATES, type MessageState } from '../../../protocol/schema/services/queue-model.js';
 import { addCount, getOrInsert } from '../../../protocol/util/maps.js';
-import { InvariantViolation } from '../../simulation/invariant-violation.js';
+import { InvariantViolation } from '../../simulation/checkers/invariant-violation.js';
 import { findChunkProblem } from './chunk-invariants.js';
 
 /** The average number of jobs that `onApplied` reads per log entry. */

@@ -12,8 +12,8 @@ import {
   type RecoveredGroups,
   type WriteAheadLog,
 } from '../../../node/storage/write-ahead-log.js';
-import { SimulatedDisk } from '../../simulation/disk.js';
-import type { CrashOutcome } from '../../simulation/inode.js';
+import { SimulatedDisk } from '../../simulation/environment/disk.js';
+import type { CrashOutcome } from '../../simulation/environment/inode.js';
 import { VirtualTime, xorshiftRandom } from '../virtual-time.js';
 
 export const LOG_DIRECTORY = '/data/n1/log';

@@ -1,16 +1,16 @@
 /** Tests the linearizability models of locks and semaphores that the simulator's lock seeds use. */
 import { expect } from 'chai';
-import { checkLinearizable } from '../../simulation/history/check.js';
-import type { HistoryOperation } from '../../simulation/history/history.js';
-import { multiModeLockModel } from '../../simulation/history/lock-modes.js';
-import type { SequentialModel } from '../../simulation/history/model.js';
+import { checkLinearizable } from '../../simulation/checkers/history/check.js';
+import type { HistoryOperation } from '../../simulation/checkers/history/history.js';
+import { multiModeLockModel } from '../../simulation/checkers/history/lock-modes.js';
+import type { SequentialModel } from '../../simulation/checkers/history/model.js';
 import {
   fencedMutexModel,
   ownerAwareMutexModel,
   reentrantFencedMutexModel,
   reentrantMutexModel,
-} from '../../simulation/history/mutex.js';
-import { createSemaphoreModel } from '../../simulation/history/semaphore.js';
+} from '../../simulation/checkers/history/mutex.js';
+import { createSemaphoreModel } from '../../simulation/checkers/history/semaphore.js';
 import { holdHistory, permitsHistory } from '../../support/history/history-diagram.js';
 
 /** Returns assertions that a history diagram is linearizable under `model` (`passes`), or is not (`fails`). */

@@ -3,17 +3,17 @@
  * limit.
  */
 import { expect } from 'chai';
-import { checkLinearizable } from '../../simulation/history/check.js';
-import { type HistoryOperation, HistoryRecorder } from '../../simulation/history/history.js';
-import { createLockModel } from '../../simulation/history/lock.js';
-import type { SequentialModel } from '../../simulation/history/model.js';
-import { registerModel } from '../../simulation/history/register.js';
-import { createSetModel } from '../../simulation/history/set.js';
+import { checkLinearizable } from '../../simulation/checkers/history/check.js';
+import { type HistoryOperation, HistoryRecorder } from '../../simulation/checkers/history/history.js';
+import { createLockModel } from '../../simulation/checkers/history/lock.js';
+import type { SequentialModel } from '../../simulation/checkers/history/model.js';
+import { registerModel } from '../../simulation/checkers/history/register.js';
+import { createSetModel } from '../../simulation/checkers/history/set.js';
 import {
   type VersionedKeyInput,
   type VersionedValue,
   versionedKeyModel,
-} from '../../simulation/history/versioned-key.js';
+} from '../../simulation/checkers/history/versioned-key.js';
 import { lockHistory, registerHistory, setHistory } from '../../support/history/history-diagram.js';
 
 function verdictOf<S, I, O>(model: SequentialModel<S, I, O>, history: readonly HistoryOperation<I, O>[]): string {

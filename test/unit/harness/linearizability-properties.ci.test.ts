@@ -4,25 +4,25 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { checkLinearizable } from '../../simulation/history/check.js';
+import { checkLinearizable } from '../../simulation/checkers/history/check.js';
 import {
   type HistoryOperation,
   HistoryRecorder,
   isOk,
   type OkOperation,
   UNKNOWN_ENDING,
-} from '../../simulation/history/history.js';
-import { createLockModel, type LockInput, type LockOutput } from '../../simulation/history/lock.js';
-import type { SequentialModel } from '../../simulation/history/model.js';
-import { atMostOnceQueueModel, redeliveringQueueModel } from '../../simulation/history/queue.js';
-import type { QueueInput, QueueOutput } from '../../simulation/history/queue-facts.js';
-import { type RegisterInput, type RegisterOutput, registerModel } from '../../simulation/history/register.js';
-import { createSetModel, type SetInput, type SetOutput } from '../../simulation/history/set.js';
+} from '../../simulation/checkers/history/history.js';
+import { createLockModel, type LockInput, type LockOutput } from '../../simulation/checkers/history/lock.js';
+import type { SequentialModel } from '../../simulation/checkers/history/model.js';
+import { atMostOnceQueueModel, redeliveringQueueModel } from '../../simulation/checkers/history/queue.js';
+import type { QueueInput, QueueOutput } from '../../simulation/checkers/history/queue-facts.js';
+import { type RegisterInput, type RegisterOutput, registerModel } from '../../simulation/checkers/history/register.js';
+import { createSetModel, type SetInput, type SetOutput } from '../../simulation/checkers/history/set.js';
 import {
   type VersionedKeyInput,
   type VersionedValue,
   versionedKeyModel,
-} from '../../simulation/history/versioned-key.js';
+} from '../../simulation/checkers/history/versioned-key.js';
 import { anyHistorySteps, generateHistory } from '../../support/history/linearizable-histories.js';
 import {
   canReplay,

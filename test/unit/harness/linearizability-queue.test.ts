@@ -1,9 +1,9 @@
 /** Tests which queue histories the linearizability checker accepts, and how it explains violations. */
 import { expect } from 'chai';
-import { checkLinearizable } from '../../simulation/history/check.js';
-import { HistoryRecorder } from '../../simulation/history/history.js';
-import { atMostOnceQueueModel } from '../../simulation/history/queue.js';
-import type { QueueInput, QueueOutput } from '../../simulation/history/queue-facts.js';
+import { checkLinearizable } from '../../simulation/checkers/history/check.js';
+import { HistoryRecorder } from '../../simulation/checkers/history/history.js';
+import { atMostOnceQueueModel } from '../../simulation/checkers/history/queue.js';
+import type { QueueInput, QueueOutput } from '../../simulation/checkers/history/queue-facts.js';
 import { queueHistory } from '../../support/history/history-diagram.js';
 
 describe('linearizability model of a queue', () => {

@@ -3,10 +3,10 @@
  * ends before it confirms.
  */
 import { expect } from 'chai';
-import { checkLinearizable } from '../../simulation/history/check.js';
-import { HistoryRecorder } from '../../simulation/history/history.js';
-import { redeliveringQueueModel } from '../../simulation/history/queue.js';
-import type { QueueInput, QueueOutput } from '../../simulation/history/queue-facts.js';
+import { checkLinearizable } from '../../simulation/checkers/history/check.js';
+import { HistoryRecorder } from '../../simulation/checkers/history/history.js';
+import { redeliveringQueueModel } from '../../simulation/checkers/history/queue.js';
+import type { QueueInput, QueueOutput } from '../../simulation/checkers/history/queue-facts.js';
 
 describe('linearizability of a queue with unconfirmed deliveries', () => {
   let recorder: HistoryRecorder<QueueInput, QueueOutput>;

@@ -11,7 +11,7 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { OPERATIONS, type OperationName } from '../../../protocol/schema/operations.js';
 import { encodeEnvelope } from '../../../protocol/wire/envelope.js';
-import { replayLog } from '../../simulation/log-replay.js';
+import { replayLog } from '../../simulation/checkers/log-replay.js';
 
 const SESSION = 1;
 

@@ -6,7 +6,7 @@ import {
   type JobHistory,
   type ProduceRecord,
   type WorkerAction,
-} from '../../simulation/job-checker.js';
+} from '../../simulation/checkers/job-checker.js';
 
 /**
  * A message that is produced at 0 ms. By default, the worker Ann receives it at 10 ms with a 1 s visibility timeout,

@@ -1,10 +1,10 @@
 /** Tests that the components of a simulation do not share random numbers. */
 import { expect } from 'chai';
 import type { Random } from '../../../protocol/platform/env.js';
-import { SimulatedCluster } from '../../simulation/cluster.js';
-import { Nemesis } from '../../simulation/nemesis.js';
-import { createStream, parseUnusedDraws, RandomStreams } from '../../simulation/random-streams.js';
-import { generateSeedConfig } from '../../simulation/seed-run.js';
+import { SimulatedCluster } from '../../simulation/cluster/cluster.js';
+import { createStream, parseUnusedDraws, RandomStreams } from '../../simulation/environment/random-streams.js';
+import { Nemesis } from '../../simulation/faults/nemesis.js';
+import { generateSeedConfig } from '../../simulation/seeds/seed-run.js';
 
 const draw = (random: Random, count: number) => Array.from({ length: count }, () => random.uint32());
 

@@ -1,8 +1,8 @@
 /** Tests the bounds of simulator tests: the number of seeds, and the number of events. */
 import { expect } from 'chai';
-import { SimulatedEnvironment } from '../../simulation/environment.js';
-import { SeedFailure, type SeedResult } from '../../simulation/seed-run.js';
-import { runUntilReached } from '../../simulation/seed-search.js';
+import { SimulatedEnvironment } from '../../simulation/environment/environment.js';
+import { SeedFailure, type SeedResult } from '../../simulation/seeds/seed-run.js';
+import { runUntilReached } from '../../simulation/seeds/seed-search.js';
 import { stub } from '../../support/stub.js';
 
 describe('the search for seeds that reach events', () => {

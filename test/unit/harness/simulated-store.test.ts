@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import type { Callback } from '../../../node/environment/environment.js';
 import type { StateStore } from '../../../node/environment/state-store.js';
-import { DiskFaults } from '../../simulation/disk-faults.js';
-import { SimulatedStateStores } from '../../simulation/state-stores.js';
+import { DiskFaults } from '../../simulation/environment/disk-faults.js';
+import { SimulatedStateStores } from '../../simulation/environment/state-stores.js';
 import { toPromise } from '../../support/storage/files-compliance.js';
 import { describeStoreContract, packRows } from '../../support/storage/store-contract.js';
 import { VirtualTime, xorshiftRandom } from '../../support/virtual-time.js';

@@ -1,6 +1,6 @@
 /** Tests the verdict on a run of many simulator seeds. */
 import { expect } from 'chai';
-import { hasTooManyInconclusive } from '../../simulation/tally.js';
+import { hasTooManyInconclusive } from '../../simulation/seeds/tally.js';
 
 describe('a run of the simulator', () => {
   it('tolerates up to a fifth of inconclusive seeds', () => {

@@ -6,7 +6,7 @@ import { checkMutations } from '../../mutations/check.js';
 import { isSeed, type Mutation } from '../../mutations/mutation.js';
 import { projectRoot, simulatorFiles, withImports } from '../../mutations/project-files.js';
 import { listCandidateSeeds, listDefinitionFiles, replaceSeed } from '../../mutations/search.js';
-import { findSeeds } from '../../simulation/seed-search.js';
+import { findSeeds } from '../../simulation/seeds/seed-search.js';
 
 describe('list of mutations (injected bugs)', () => {
   const root = projectRoot();

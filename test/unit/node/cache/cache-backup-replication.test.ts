@@ -4,7 +4,7 @@ import { beforeEach, describe, it } from 'mocha';
 import { BackupReplication } from '../../../../node/cache/backup-replication.js';
 import { encodeBackupRecord } from '../../../../protocol/coherence/wire.js';
 import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
-import { SimulatedTime } from '../../../simulation/time.js';
+import { SimulatedTime } from '../../../simulation/environment/time.js';
 import { STUB_HOST, STUB_PEERS } from '../../../support/cache/backup-replication-stubs.js';
 
 describe('backup replication of cache writes', () => {

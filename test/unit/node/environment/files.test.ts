@@ -6,8 +6,8 @@ import { expect } from 'chai';
 import type { Callback, File, FileSystem } from '../../../../node/environment/environment.js';
 import { realFileSystem } from '../../../../node/environment/real-file-system.js';
 import { createRealEnvironment } from '../../../../node/startup/real-environment.js';
-import { SimulatedDisk } from '../../../simulation/disk.js';
-import { type CrashOutcome, SECTOR_BYTES } from '../../../simulation/inode.js';
+import { SimulatedDisk } from '../../../simulation/environment/disk.js';
+import { type CrashOutcome, SECTOR_BYTES } from '../../../simulation/environment/inode.js';
 import { describeFilesCompliance, errorCodeOf, toPromise } from '../../../support/storage/files-compliance.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 

@@ -5,7 +5,7 @@ import { WINDOW_BYTES } from '../../../../node/faults/faulty-socket.js';
 import { LinkFaultInjector, type LinkFaults } from '../../../../node/network/link-fault-injector.js';
 import { encodeFrame } from '../../../../node/network/raw-frames.js';
 import type { Network, Socket, SocketHandlers } from '../../../../protocol/platform/env.js';
-import { SimulatedEnvironment } from '../../../simulation/environment.js';
+import { SimulatedEnvironment } from '../../../simulation/environment/environment.js';
 import { hello } from '../../../support/protocol/handshake-messages.js';
 
 const ADDRESS = '127.0.0.1:7102';

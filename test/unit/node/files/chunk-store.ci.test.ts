@@ -8,8 +8,8 @@ import { matchesChunkHash } from '../../../../node/files/chunks.js';
 import { groupIntoRanges } from '../../../../node/files/read-ranges.js';
 import { hashToString } from '../../../../node/services/files/rows.js';
 import { makeDurableDirectory } from '../../../../node/storage/durable-directory.js';
-import { SimulatedDisk } from '../../../simulation/disk.js';
-import { sha256 } from '../../../simulation/file-client.js';
+import { SimulatedDisk } from '../../../simulation/environment/disk.js';
+import { sha256 } from '../../../simulation/scenarios/files/file-client.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 
 const PACK_DIRECTORY = '/data/n1/files';

@@ -8,7 +8,7 @@ import type { ChunkData } from '../../../../node/files/pack.js';
 import { hashToString, type VersionRow } from '../../../../node/services/files/rows.js';
 import { ResumableSha256 } from '../../../../protocol/client/files/resumable-sha256.js';
 import { HASH_BYTES } from '../../../../protocol/schema/services/files.js';
-import { pseudoRandomBytes, sha256, splitIntoChunks } from '../../../simulation/file-client.js';
+import { pseudoRandomBytes, sha256, splitIntoChunks } from '../../../simulation/scenarios/files/file-client.js';
 import { stub } from '../../../support/stub.js';
 
 /** An in-memory chunk store that represents the chunks on all nodes. */

@@ -6,7 +6,7 @@ import { type ChunkHash, hashChunk } from '../../../../node/files/chunks.js';
 import { GarbageCollector } from '../../../../node/files/garbage-collector.js';
 import type { GracePeriods } from '../../../../node/files/grace-periods.js';
 import type { FileService } from '../../../../node/services/files/file-service.js';
-import { SimulatedDisk } from '../../../simulation/disk.js';
+import { SimulatedDisk } from '../../../simulation/environment/disk.js';
 import { stub } from '../../../support/stub.js';
 import { VirtualTime } from '../../../support/virtual-time.js';
 

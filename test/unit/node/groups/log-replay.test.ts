@@ -7,7 +7,7 @@ import { describeEntryBatch, type RecoveredEntryBatch } from '../../../../node/g
 import { Groups } from '../../../../node/groups/groups.js';
 import { DEFAULT_RAFT_SETTINGS } from '../../../../node/raft/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
-import { seededRandom } from '../../../simulation/time.js';
+import { seededRandom } from '../../../simulation/environment/time.js';
 import { GroupsFixture } from '../../../support/node/groups-fixture.js';
 
 const SESSION_COUNT = 300;

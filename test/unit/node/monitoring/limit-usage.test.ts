@@ -11,8 +11,8 @@ import { toLimitValues } from '../../../../protocol/schema/services/service.js';
 import { mergeDeclarations } from '../../../../protocol/schema/services/services.js';
 import { describeProblems } from '../../../../tui/health/problems.js';
 import { ALERTS_PATH } from '../../../kubernetes/chart-files.js';
-import { SimulatedCluster } from '../../../simulation/cluster.js';
-import { makeLeader } from '../../../simulation/scenario-helpers.js';
+import { SimulatedCluster } from '../../../simulation/cluster/cluster.js';
+import { makeLeader } from '../../../simulation/scenarios/scenario-helpers.js';
 import { createKeyedShard } from '../../../support/services/keyed-shard.js';
 
 /** A figure is named like its limit, without `_max` and optionally with `queue_` or `cache_`, unless it is listed here. */

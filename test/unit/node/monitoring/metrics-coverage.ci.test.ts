@@ -10,8 +10,8 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { METRIC_PREFIX, METRICS, type MetricName } from '../../../../protocol/schema/metrics.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { CACHE_SESSION_TTL_MS, TAKE_MODE } from '../../../../protocol/schema/services/cache.js';
-import { FileClient, sha256 } from '../../../simulation/file-client.js';
-import type { SimulationOptions } from '../../../simulation/nodes.js';
+import type { SimulationOptions } from '../../../simulation/cluster/nodes.js';
+import { FileClient, sha256 } from '../../../simulation/scenarios/files/file-client.js';
 import {
   EnqueueLoad,
   expectFailure,
@@ -19,8 +19,8 @@ import {
   RawClient,
   STEP_TIMEOUT_MS,
   waitForLeader,
-} from '../../../simulation/scenario-helpers.js';
-import { SoftwareFaults } from '../../../simulation/software-faults.js';
+} from '../../../simulation/scenarios/scenario-helpers.js';
+import { SoftwareFaults } from '../../../simulation/scenarios/storage/software-faults.js';
 import { MetricsWatchingCluster } from '../../../support/node/metrics-watching-cluster.js';
 import { LOGIN_METRICS, PROCESS_METRICS } from '../../../support/node/process-metrics.js';
 import { alterLastByte } from '../../../support/storage/stored-rows.js';

@@ -7,8 +7,8 @@ import { EMPTY_RETENTION_MS, QueueSelection } from '../../../../node/monitoring/
 import { MessageStore } from '../../../../node/services/messages/message-store.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import { SimulatedCluster } from '../../../simulation/cluster.js';
-import { makeLeader } from '../../../simulation/scenario-helpers.js';
+import { SimulatedCluster } from '../../../simulation/cluster/cluster.js';
+import { makeLeader } from '../../../simulation/scenarios/scenario-helpers.js';
 
 describe('selection of queues for per-queue metrics', () => {
   let shard: MessageStore;

@@ -1,8 +1,8 @@
 /** Tests the response to the `sessions` admin request on a simulated cluster. */
 import { expect } from 'chai';
 import type { SessionListingRow } from '../../../../node/monitoring/node-status.js';
-import { SimulatedCluster } from '../../../simulation/cluster.js';
-import { makeLeader } from '../../../simulation/scenario-helpers.js';
+import { SimulatedCluster } from '../../../simulation/cluster/cluster.js';
+import { makeLeader } from '../../../simulation/scenarios/scenario-helpers.js';
 
 describe('session listing', () => {
   it("counts each session's held locks and waiting commands", async () => {

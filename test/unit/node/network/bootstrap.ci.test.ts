@@ -11,7 +11,7 @@ import {
   type PeerIntroduction,
 } from '../../../../node/network/bootstrap.js';
 import { type Identity, newIdentity } from '../../../../node/storage/identity.js';
-import { seededRandom } from '../../../simulation/time.js';
+import { seededRandom } from '../../../simulation/environment/time.js';
 import { BootstrapSimulation } from '../../../support/node/bootstrap-simulation.js';
 
 const INITIAL_MEMBERS = ['n1', 'n2', 'n3'];

@@ -6,7 +6,7 @@ import { RequestGate } from '../../../../protocol/client/links/request-gate.js';
 import { AMPLE_BUFFER_LIMITS } from '../../../../protocol/config/buffer-limits.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { Scheduler } from '../../../../protocol/platform/env.js';
-import { seededRandom } from '../../../simulation/time.js';
+import { seededRandom } from '../../../simulation/environment/time.js';
 import { stub } from '../../../support/stub.js';
 
 const FRAME_BYTES = 1_000_000;

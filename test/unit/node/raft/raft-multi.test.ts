@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { RaftGroup } from '../../../../node/raft/group.js';
 import { MultiRaft } from '../../../../node/raft/multi-raft.js';
 import { DEFAULT_RAFT_SETTINGS, type Heartbeat, type PeerMessage } from '../../../../node/raft/types.js';
-import { seededRandom } from '../../../simulation/time.js';
+import { seededRandom } from '../../../simulation/environment/time.js';
 import { RaftCluster } from '../../../support/raft/raft-cluster.js';
 import { ack, lastIndexIn } from '../../../support/raft/raft-harness.js';
 

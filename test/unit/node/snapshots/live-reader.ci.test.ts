@@ -4,7 +4,7 @@ import { ROWS_VERSION } from '../../../../node/engine/tables/row-store.js';
 import type { StateStore } from '../../../../node/environment/state-store.js';
 import type { ChangedRow } from '../../../../node/snapshots/chunks.js';
 import { type CheckpointPhase, LiveReader, type RowObserver } from '../../../../node/snapshots/live-reader.js';
-import { seededRandom } from '../../../simulation/time.js';
+import { seededRandom } from '../../../simulation/environment/time.js';
 import { stub } from '../../../support/stub.js';
 
 const KEY_COUNT = 40;

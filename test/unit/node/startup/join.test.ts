@@ -3,7 +3,7 @@ import { ClusterMap } from '../../../../node/services/cluster/cluster-map.js';
 import { fromCallback, join } from '../../../../node/startup/join.js';
 import { type Identity, readIdentity } from '../../../../node/storage/identity.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
-import { SimulatedDisk } from '../../../simulation/disk.js';
+import { SimulatedDisk } from '../../../simulation/environment/disk.js';
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
 import { patch, stub } from '../../../support/stub.js';

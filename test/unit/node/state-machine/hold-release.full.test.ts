@@ -6,8 +6,8 @@ import type { Cluster } from '../../../../protocol/client/types.js';
 import { type Permission, parsePermissions } from '../../../../protocol/schema/primitives/permissions.js';
 import { packPermissions } from '../../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
-import { SimulatedCluster } from '../../../simulation/cluster.js';
-import { makeLeader, STEP_TIMEOUT_MS } from '../../../simulation/scenario-helpers.js';
+import { SimulatedCluster } from '../../../simulation/cluster/cluster.js';
+import { makeLeader, STEP_TIMEOUT_MS } from '../../../simulation/scenarios/scenario-helpers.js';
 import { CrowdedGroup } from '../../../support/services/crowded-group.js';
 
 const VALUE = Buffer.of(1);

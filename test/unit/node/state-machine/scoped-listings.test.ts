@@ -8,9 +8,9 @@ import type { OperationName } from '../../../../protocol/schema/operations.js';
 import { type Permission, parsePermissions } from '../../../../protocol/schema/primitives/permissions.js';
 import { packPermissions } from '../../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
-import { SimulatedCluster } from '../../../simulation/cluster.js';
-import { makeLeader } from '../../../simulation/scenario-helpers.js';
-import { seededRandom } from '../../../simulation/time.js';
+import { SimulatedCluster } from '../../../simulation/cluster/cluster.js';
+import { seededRandom } from '../../../simulation/environment/time.js';
+import { makeLeader } from '../../../simulation/scenarios/scenario-helpers.js';
 
 /** Lists the sorted `names` that match the permission `patterns`, and counts the rows that the listing reads. */
 function listPermitted(names: readonly string[], patterns: readonly string[], prefix = '', after?: string) {

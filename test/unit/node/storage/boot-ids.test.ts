@@ -8,7 +8,7 @@ import {
   versionOfBootId,
   withNewBootId,
 } from '../../../../node/storage/boot-ids.js';
-import { seededRandom } from '../../../simulation/time.js';
+import { seededRandom } from '../../../simulation/environment/time.js';
 
 const random = seededRandom(1);
 

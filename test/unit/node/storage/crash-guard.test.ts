@@ -6,7 +6,7 @@ import { expect } from 'chai';
 import type { Callback, File } from '../../../../node/environment/environment.js';
 import { beginOpenAttempt, OPEN_ATTEMPTS_MAX, type StoreOpenAttempt } from '../../../../node/storage/crash-guard.js';
 import { makeDurableDirectory } from '../../../../node/storage/durable-directory.js';
-import { SimulatedDisk } from '../../../simulation/disk.js';
+import { SimulatedDisk } from '../../../simulation/environment/disk.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 
 const DATA_FILE_PATH = '/data/base/data.mdb';

@@ -4,7 +4,7 @@ import type { Callback, Environment, FileError, FileSystem } from '../../../../n
 import { type LoadedIdentity, loadIdentity, persistIdentity } from '../../../../node/startup/load-identity.js';
 import { StorageError } from '../../../../node/storage/errors.js';
 import { type Identity, newIdentity, readIdentity, writeIdentity } from '../../../../node/storage/identity.js';
-import { SimulatedDisk } from '../../../simulation/disk.js';
+import { SimulatedDisk } from '../../../simulation/environment/disk.js';
 import { stub } from '../../../support/stub.js';
 import { VirtualTime, xorshiftRandom } from '../../../support/virtual-time.js';
 

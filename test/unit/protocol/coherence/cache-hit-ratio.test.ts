@@ -1,7 +1,7 @@
 /** Tests that the cache has exactly as many hits as a reference LRU of the same size on the same trace. */
 import { expect } from 'chai';
 import { CacheController } from '../../../../protocol/coherence/controller.js';
-import { seededRandom } from '../../../simulation/time.js';
+import { seededRandom } from '../../../simulation/environment/time.js';
 
 const KEY_COUNT = 1000;
 const CACHE_LINES_MAX = 100;

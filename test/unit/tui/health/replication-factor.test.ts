@@ -11,7 +11,7 @@ import type { ClusterStatus } from '../../../../tui/health/cluster-status.js';
 import { computeTolerance } from '../../../../tui/health/failure-tolerance.js';
 import { summarizeHealth } from '../../../../tui/screen/state/health-summary.js';
 import { parseConfig } from '../../../../tui/supervisor/config.js';
-import { SimulatedTime } from '../../../simulation/time.js';
+import { SimulatedTime } from '../../../simulation/environment/time.js';
 import { STUB_HOST, STUB_PEERS } from '../../../support/cache/backup-replication-stubs.js';
 import { ClusterMapFixture } from '../../../support/services/cluster-map-fixture.js';
 import {

@@ -11,9 +11,9 @@ import { tableRows } from '../../../../tui/screen/view/table.js';
 import { createTheme } from '../../../../tui/screen/view/theme.js';
 import { getReplyField } from '../../../../tui/tools/batch/reply-fields.js';
 import { buildFrame } from '../../../../tui/tools/dashboard/dashboard.js';
-import { SimulatedCluster } from '../../../simulation/cluster.js';
-import { waitForLeader } from '../../../simulation/scenario-helpers.js';
-import { TuiRecorder } from '../../../simulation/tui-recorder.js';
+import { SimulatedCluster } from '../../../simulation/cluster/cluster.js';
+import { TuiRecorder } from '../../../simulation/cluster/tui-recorder.js';
+import { waitForLeader } from '../../../simulation/scenarios/scenario-helpers.js';
 import { okReply } from '../../../support/tui/fake-cluster.js';
 import { RenderedScreen } from '../../../support/tui/rendered-screen.js';
 

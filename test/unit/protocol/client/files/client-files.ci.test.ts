@@ -18,7 +18,7 @@ import {
   type FileSource,
 } from '../../../../../protocol/client/index.js';
 import { FILE_SERVICE } from '../../../../../protocol/schema/services/files.js';
-import { pseudoRandomBytes, sha256 } from '../../../../simulation/file-client.js';
+import { pseudoRandomBytes, sha256 } from '../../../../simulation/scenarios/files/file-client.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { FakeFiles } from '../../../../support/client/fake-files.js';

@@ -1,0 +1,175 @@
+/** Tests that accepted jobs finish on full disks: history gives way first, and deliveries stop as the last resort. */
+import { expect } from 'chai';
+import type { Cluster } from '../../../../protocol/client/types.js';
+import type { ConcordError } from '../../../../protocol/errors.js';
+import { shardOf } from '../../../../protocol/schema/shards.js';
+import { SimulatedCluster } from '../../cluster/cluster.js';
+import { makeLeader, waitForConvergence } from '../scenario-helpers.js';
+
+const DISK_BYTES = 8 << 20;
+const RESERVE_BYTES = DISK_BYTES / 4;
+const VALUE = Buffer.alloc(50_000, 1);
+const JOB_COUNT = 50;
+const [JOBS = '', OTHER = ''] = [0, 1].map((shard) => [...'abcdefgh'].find((name) => shardOf(name, 2) === shard));
+
+type Job = [id: number, body: Buffer, delivery: number];
+
+describe('jobs on full disks', () => {
+  let cluster: SimulatedCluster;
+  let client: Cluster;
+
+  /** Starts a node for each disk size, and adds small jobs to the queue `JOBS`. */
+  async function start(...sizes: readonly number[]): Promise<void> {
+    cluster = new SimulatedCluster(1, {
+      nodeIds: sizes.map((_, i) => `n${i + 1}`),
+      shards: 2,
+      segment_bytes: 16 << 20,
+    });
+    for (const [i, size] of sizes.entries()) {
+      const { faults } = cluster.disk(`n${i + 1}`);
+      faults.total_bytes = size;
+      faults.setFreeSpace(size);
+    }
+    cluster.start(...cluster.ids);
+    await makeLeader(cluster, 'n1', 'c', 's0', 's1');
+    client = await cluster.result(cluster.client('a'));
+    for (const name of [JOBS, OTHER]) await cluster.result(client.queue(name).settings({ keep_completed: 1000 }));
+    for (let n = 0; n < JOB_COUNT; n++) await cluster.result(client.queue(JOBS).enqueue(n));
+  }
+
+  async function fillOtherQueue(): Promise<void> {
+    const run = async (): Promise<never> => {
+      for (;;) await client.queue(OTHER).enqueue(VALUE);
+    };
+    expect(await cluster.result(run().catch(({ code }: ConcordError) => code))).to.equal('NO_SPACE');
+  }
+
+  /** Runs jobs until the queue delivers none, and returns their number. */
+  async function drain(queue: string, finish: (id: number, delivery: number) => Promise<unknown>): Promise<number> {
+    for (let count = 0; ; count++) {
+      const { value } = await cluster.result(client.command('queue.work', [[], 1, 3000, 0, false], { queue }));
+      const [job] = value as Job[];
+      if (job === undefined) return count;
+      await cluster.result(finish(job[0], job[2]));
+      await cluster.advance(20);
+    }
+  }
+
+  const completeAll = (queue: string, result: Buffer | null) =>
+    drain(queue, (id, delivery) => client.command('queue.finish', [id, delivery, result], { queue }));
+  const failAll = () =>
+    drain(JOBS, (id, delivery) =>
+      client.command(
+        'queue.update',
+        [
+          ['id', id],
+          ['delivery', delivery],
+          ['state', [['stack', VALUE]]],
+          ['reject', ['failed', '']],
+        ],
+        { queue: JOBS },
+      ),
+    );
+  const countsOf = (queue: string) => cluster.result(client.queue(queue).counts());
+
+  for (const [disks, sizes] of Object.entries({
+    'one disk': [DISK_BYTES],
+    'the disks of both followers': [1 << 30, DISK_BYTES, DISK_BYTES],
+  }))
+    it(`stores large results in place of the oldest ones, on ${disks}`, async () => {
+      await start(...sizes);
+      await fillOtherQueue();
+      expect(await completeAll(JOBS, VALUE)).to.equal(JOB_COUNT);
+      expect((await countsOf(JOBS)).completed).to.be.below(JOB_COUNT / 2);
+      for (const id of cluster.ids) expect(cluster.disk(id).faults.free_bytes, id).to.be.above(RESERVE_BYTES / 4);
+      expect(await waitForConvergence(cluster)).to.equal(true);
+    });
+
+  /** Completes the jobs with large results, and fetches up to `count` further jobs in the same command. */
+  async function work(finished: readonly Job[], count: number): Promise<Job[]> {
+    const acks = finished.map(([id, , delivery]) => [id, delivery, VALUE] as const);
+    return (await client.command('queue.work', [acks, count, 0, 0, false], { queue: JOBS })).value as Job[];
+  }
+
+  it('logs each result once if the results of a worker outrun the checkpoints', async () => {
+    await start(DISK_BYTES);
+    const jobs = await cluster.result(work([], 7));
+    await fillOtherQueue();
+    const loggedBytes = () => cluster.replica('n1', 's0')?.appliedBytes ?? 0;
+    const before = loggedBytes();
+    await cluster.result(Promise.all(jobs.map((job) => work([job], 1))));
+    expect(Math.floor((loggedBytes() - before) / VALUE.length)).to.equal(jobs.length);
+  });
+
+  it('delays a result instead of refusing it if the reserve is exhausted only briefly, each time', async () => {
+    await start(DISK_BYTES);
+    await fillOtherQueue();
+    const { faults } = cluster.disk('n1');
+    for (const job of await cluster.result(work([], 2))) {
+      await cluster.advance(5000);
+      const { free_bytes } = faults;
+      faults.setFreeSpace(0);
+      await cluster.until(() => cluster.node('n1').state().pressure?.stopped.includes('s0') === true, 5000);
+      const outcome = work([job], 0).catch(({ code }: ConcordError) => code);
+      await cluster.advance(200);
+      faults.setFreeSpace(free_bytes);
+      expect(await cluster.result(outcome)).to.deep.equal([]);
+    }
+  });
+
+  it('drops only as much history of another shard as the dead letters need, and reports it', async () => {
+    await start(DISK_BYTES, DISK_BYTES, DISK_BYTES);
+    await fillOtherQueue();
+    const completed = await completeAll(OTHER, null);
+    expect(await failAll()).to.equal(JOB_COUNT);
+    expect(await countsOf(JOBS)).to.include({ dead: JOB_COUNT });
+    expect((await countsOf(OTHER)).completed).to.be.within(completed - JOB_COUNT - 5, completed - 1);
+    expect(cluster.node('n1').state().pressure?.dropped).to.be.above(0);
+  });
+
+  it('stops deliveries if no history is left, also across a restart, until dead letters are purged', async () => {
+    await start(DISK_BYTES, DISK_BYTES, DISK_BYTES);
+    await fillOtherQueue();
+    const dead = await failAll();
+    expect(dead).to.be.within(1, JOB_COUNT - 1);
+    for (const id of cluster.ids) cluster.kill(id);
+    cluster.start(...cluster.ids);
+    await cluster.advance(5000);
+    expect(await countsOf(JOBS)).to.include({ dead, ready: JOB_COUNT - dead });
+    expect(await cluster.result(client.queue(JOBS).why())).to.include({ cause: 'disk-full' });
+    expect(cluster.ids.flatMap((id) => cluster.node(id).state().pressure?.stopped)).to.include('s0');
+    await cluster.result(client.lock('deploy').acquire());
+    await cluster.result(client.queue(JOBS).purge({ state: 'dead' }));
+    expect(await completeAll(JOBS, null)).to.equal(JOB_COUNT - dead);
+  });
+
+  it('lets a purge wait for checkpoints, because deleted rows need space until they are stored', async () => {
+    await start(DISK_BYTES);
+    const queue = client.queue(JOBS);
+    const count = 4000;
+    await cluster.result(queue.settings({ keep_completed: 2 * count }));
+    await cluster.result(Promise.all(Array.from({ length: count }, () => queue.enqueue(0))));
+    while ((await countsOf(JOBS)).ready > 0)
+      await cluster.result(client.command('queue.consume', [500, 0, 0, true], { queue: JOBS }));
+    await fillOtherQueue();
+    let [isPurged, dirtyBytes] = [false, 0];
+    const purging = queue.purge({ state: 'completed' }).finally(() => {
+      isPurged = true;
+    });
+    await cluster.until(() => {
+      dirtyBytes = Math.max(dirtyBytes, cluster.replica('n1', 's0')?.machine.dirtyBytes ?? 0);
+      return isPurged;
+    }, 60_000);
+    expect(await purging).to.equal(count + JOB_COUNT);
+    expect(dirtyBytes).to.be.below(RESERVE_BYTES / 2);
+  });
+
+  it('keeps the history if another program has filled the disk, because dropping it would not help', async () => {
+    await start(8 * DISK_BYTES);
+    await completeAll(JOBS, null);
+    await cluster.result(client.queue(JOBS).enqueue('waiting'));
+    cluster.disk('n1').faults.setFreeSpace(0);
+    await cluster.advance(15_000);
+    expect(await countsOf(JOBS)).to.include({ completed: JOB_COUNT });
+  });
+});

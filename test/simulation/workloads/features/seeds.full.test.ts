@@ -1,0 +1,197 @@
+/** Runs a few seeds of each feature workload. Together, they must exercise every guarantee of that workload. */
+import { omitStackTraces } from '../../../support/stack-traces.js';
+import { FEATURE_NAMES, type FeatureName, type SeedConfig } from '../../seeds/seed-config.js';
+import { isCheap, runUntilReached } from '../../seeds/seed-search.js';
+
+/** What the seeds of a workload must have. Together they cover a slow and a fast clock, and replica comparison on and off. */
+const REQUIREMENT_BY_WORKLOAD: Readonly<Partial<Record<FeatureName, (config: SeedConfig) => boolean>>> = {
+  schedules: ({ wrongClockError_ms = 0 }) => wrongClockError_ms > 0,
+  throttles: ({ wrongClockError_ms = 0 }) => wrongClockError_ms < 0,
+  jobs: ({ compare_ms }) => compare_ms !== 0,
+  retries: ({ compare_ms }) => compare_ms === 0,
+  bullmq: ({ usesBullMQBackend = false }) => usesBullMQBackend,
+};
+
+const IDLE_TIMER_CHECK_NAMES = [
+  'delayed job',
+  'expiring job',
+  'expiring key',
+  'expiring job event',
+  'interval schedule',
+  'cron schedule',
+  'rate-limited waiter',
+].map((timer) => `${timer} in an idle cluster`);
+
+const CHECKS_BY_WORKLOAD: Readonly<Record<FeatureName, readonly string[]>> = {
+  jobs: [
+    'delivery at the rate limit',
+    'delivery ahead of its message group',
+    'job event',
+    'gap in job events',
+    'job result',
+    'result of a handler',
+    'removal of a running job of a message group',
+    'event of a removed job',
+    'event of a purged job',
+    'event of a redriven job',
+    'job read by its ID',
+    'listed completed job',
+    'retried dead letter',
+    'promoted job',
+    'rescheduled job',
+  ],
+  schedules: [
+    'run of an interval schedule',
+    'run of a cron schedule',
+    'run skipped for an unfinished job',
+    'run between a start and an end',
+    'ended schedule',
+    'delayed job',
+    'expired key',
+  ],
+  batches: ['batch of enqueues', 'batch at a nearly full queue', 'headers of a retried job'],
+  throttles: [
+    'delivery at the rate limit of a period',
+    'delivery at the rate limit of a message group',
+    'delivery after the pause of a queue',
+    'delivery after the pause of a message group',
+  ],
+  partitions: [
+    'delivery at the concurrency limit of a partition',
+    'delivery at the rate limit of a partition',
+    'delivery ahead of an older job of another partition',
+  ],
+  bullmq: [
+    'completion of a redelivered job',
+    'duplicate within a TTL',
+    'duplicate of an unfinished job',
+    'upsert of a scheduler',
+    'advance of a scheduler',
+    'command that waits for a cached key',
+    'parent of a staged flow',
+    'staged flow that was never committed',
+    'full window of a limiter',
+    'read between unawaited changes',
+    'job that the backend ran again',
+    'imported job with a reserved id',
+  ],
+  flows: [
+    'completed child of a delivered parent',
+    'dead child of a delivered parent',
+    'removed child of a delivered parent',
+    'root of a nested flow',
+    'parent that a child has failed',
+    'job of a flow in a worker',
+    'redriven parent that waits for its dead child',
+    'redriven parent that is dead again',
+    'job of a retried flow',
+    'job of a cancelled flow',
+    'flow that cannot succeed',
+    'job that was returned unstarted',
+    'detached child',
+  ],
+  elections: [
+    'write of a new leader',
+    'rejected write of a former leader',
+    'run that leads again after a loss',
+    'read leader',
+    'observed leader',
+    'converged observer',
+  ],
+  watches: [
+    'initial value',
+    'set event',
+    'deleted event',
+    'expired event',
+    'converged watcher',
+    'write in memory',
+    'forwarded write',
+    'registered key',
+    'read of an ephemeral key',
+    'ephemeral key of an ended session',
+  ],
+  'watched-caches': ['forwarded write', 'refused ownership'],
+  unique: [
+    'ignored duplicate',
+    'replaced job',
+    'successor of a running job',
+    'replaced successor',
+    'run of a debounced job',
+    'removal of a running unique job',
+    'redrive of a job whose key is held',
+    'requeued job that its successor replaced',
+    'replacement of a delivered job',
+    'debounce at its maximum wait',
+    'freed key that another job keeps',
+  ],
+  transactions: [
+    'transfer in a function',
+    'transfer with checks',
+    'cancelled transfer',
+    'sum of the accounts',
+    'waiting transaction that committed',
+    'waiting transaction that did not commit',
+    'booked message',
+    'booked task',
+    'booking with a stale receipt',
+    'single memory increment',
+    'single quorum increment',
+    'batched memory increment',
+    'batched quorum increment',
+    'increment in a transaction',
+    'counter without a lost cache line',
+    'TTL after a change of the expiry',
+  ],
+  steps: [
+    'stored step',
+    'skipped step',
+    'delivery after a sleep',
+    'finished job with steps',
+    'redriven job with steps',
+    'changed job with steps',
+    'log of a job',
+  ],
+  keys: [
+    'duplicate of a queued job',
+    'duplicate of a completed job',
+    'retried job with a key',
+    'acknowledgement of a dead job',
+    'completed job that retention dropped',
+    'dead job that retention dropped',
+    'reverse listing with an offset',
+    'event taken',
+    'event custom',
+  ],
+  leases: [
+    'later lease of a lock',
+    'lease after a wait',
+    'retry that returned the same lease',
+    'renewed lease',
+    'renewal after the end',
+    'renewal after a revocation',
+    'renewal without permission',
+  ],
+  'large-jobs': ['delivered body in chunks', 'read body in chunks', 'read result in chunks'],
+  users: ['permitted request', 'request after a revocation', 'message for a waiting user'],
+  backups: ['restored backup', 'fencing token from before a restore'],
+  retries: [
+    'fixed backoff',
+    'exponential backoff',
+    'retry after its backoff',
+    'dead letter after the attempts of its job',
+    'redrive of a job with a retry policy',
+    'job of a dead worker without quarantine',
+  ],
+};
+
+describe('feature workloads under faults', () => {
+  omitStackTraces();
+
+  for (const workload of FEATURE_NAMES)
+    it(`passes and exercises every check of the "${workload}" workload, including timers in an idle cluster`, async () => {
+      await runUntilReached(workload, {
+        accepts: (config) => isCheap(config) && (REQUIREMENT_BY_WORKLOAD[workload]?.(config) ?? true),
+        events: [...CHECKS_BY_WORKLOAD[workload], ...IDLE_TIMER_CHECK_NAMES].map((check) => `checked: ${check}`),
+      });
+    });
+});
