@@ -17,9 +17,9 @@ const files = [
   'dist/test/unit/node/storage/state-store.full.test.js',
   'dist/test/unit/node/engine/tables/table.ci.test.js',
   'dist/test/unit/protocol/platform/real-env.test.js',
-  'dist/test/integration/supervisor-commands.full.test.js',
-  'dist/test/integration/line-mode.full.test.js',
-  'dist/test/integration/with-lock.full.test.js',
+  'dist/test/integration/cli/supervisor-commands.full.test.js',
+  'dist/test/integration/cli/line-mode.full.test.js',
+  'dist/test/integration/cli/with-lock.full.test.js',
 ];
 
 /** Returns true if that version of Node.js exits with status 0 for these arguments. */

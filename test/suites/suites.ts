@@ -77,13 +77,14 @@ export const SUITES: readonly Suite[] = [
   },
   {
     name: 'gateway:restarts',
-    command: 'CHECK_TIMES=1 npx mocha --no-parallel dist/test/integration/gateway-python.full.test.js',
+    command: 'CHECK_TIMES=1 npx mocha --no-parallel dist/test/integration/gateway/gateway-python.full.test.js',
     needs: [python, nginx],
     minutes: 15,
   },
   {
     name: 'gateway:proxies',
-    command: 'npx mocha --no-parallel dist/test/integration/gateway-proxies.full.test.js dist/test/proxies/*.js',
+    command:
+      'npx mocha --no-parallel dist/test/integration/gateway/gateway-proxies.full.test.js dist/test/proxies/*.js',
     needs: [nginx, haproxy, requests, registry],
     minutes: 15,
   },

@@ -4,7 +4,7 @@ import type { Mutation } from '../mutation.js';
 const SOURCE = 'Analysis of Concord: the BullMQ operations';
 const COMMANDS_TEST = 'test/unit/node/services/queues/bullmq-commands.test.ts';
 const LOAD_TEST = {
-  file: 'test/integration/bullmq-oracle.full.test.ts',
+  file: 'test/integration/bullmq/bullmq-oracle.full.test.ts',
   title: 'gets the same answers from Concord and from Redis under load',
 };
 

@@ -213,7 +213,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       { file: CONTROLLER_FILE, before: '.expiresAt_ms || !this.#hasLease)', after: '.expiresAt_ms)' },
     ],
     caughtBy: {
-      file: 'test/integration/partition-drill.full.test.ts',
+      file: 'test/integration/cli/partition-drill.full.test.ts',
       title: 'reads no stale value from the isolated cache',
     },
   },

@@ -130,7 +130,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
     source: 'analysis: a transfer takes several requests',
     edits: [{ file: 'protocol/client/session/chunked/downloads.ts', before: 'gateOf(options)', after: 'gateOf({})' }],
     caughtBy: {
-      file: 'test/integration/large-job-tools.full.test.ts',
+      file: 'test/integration/cli/large-job-tools.full.test.ts',
       title: 'limits the concurrent downloads of the result route, before and after the job has completed',
     },
   },

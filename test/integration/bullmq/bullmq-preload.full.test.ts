@@ -1,0 +1,203 @@
+/** Tests the BullMQ preload of both packages, in application layouts outside the checkout. */
+import { execFile, execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { expect } from 'chai';
+import { build } from 'esbuild';
+import { projectRoot } from '../../mutations/project-files.js';
+import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
+import { LinkProxy } from '../../support/processes/link-proxy.js';
+
+const ROOT = projectRoot();
+const PRELOAD = 'concord-client/bullmq/register';
+/** The socket does not exist, so a queue that stays on Redis reaches no server. */
+const OPTIONS = "{ connection: { path: 'no-redis.sock' } }";
+
+/** Only the workspace packages can resolve BullMQ, as with pnpm, and each has its own copy. */
+const FILES = {
+  'mailer/index.cjs': `exports.mail = new (require('bullmq').Queue)('mail', ${OPTIONS});`,
+  'app/copies.mjs': `import { mail } from '../mailer/index.cjs';
+    import { Worker } from 'bullmq';
+    const worker = new Worker('mail', async (job) => console.log(job.name), ${OPTIONS});
+    worker.on('completed', () => worker.close());
+    await mail.add('welcome', {});
+    await mail.close();`,
+  'app/backend.cjs': `const { mail } = require('../mailer/index.cjs');
+    console.log(mail.getBackend().concordQueue);
+    mail.close();`,
+  'app/processor.cjs': `module.exports = async () => {
+      const queue = new (require('bullmq').Queue)('follow-ups', ${OPTIONS});
+      await queue.add('next', {});
+      await queue.close();
+      return queue.getBackend().concordQueue;
+    };`,
+  'app/sandboxes.mjs': `import { once } from 'node:events';
+    import { Queue, Worker } from 'bullmq';
+    const queue = new Queue('reports', ${OPTIONS});
+    const own = { execArgv: [], env: {} };
+    for (const options of [
+      { workerForkOptions: { cwd: '/' } },
+      { workerForkOptions: own },
+      { useWorkerThreads: true },
+      { useWorkerThreads: true, workerThreadsOptions: own },
+    ]) {
+      await queue.add('report', {});
+      const worker = new Worker('reports', new URL('processor.cjs', import.meta.url), { ...${OPTIONS}, ...options });
+      worker.on('failed', (job, error) => worker.emit('error', error));
+      console.log((await once(worker, 'completed'))[1]);
+      await worker.close();
+    }
+    await queue.close();`,
+  'app/timeout.cjs': `const { Worker } = require('bullmq');
+    const worker = new Worker('mail', null, ${OPTIONS}).on('error', () => {});
+    worker.getNextJob('token').catch(({ name }) => console.log(name)).then(() => worker.close());`,
+  'app/variable.cjs': 'module.exports = async () => process.env.CONCORD_BULLMQ_TIMEOUT_MS;',
+  'app/sandbox-variable.cjs': `const { Queue, Worker } = require('bullmq');
+    const queue = new Queue('variables', ${OPTIONS});
+    queue.add('read', {}).then(() => queue.close());
+    const options = { ...${OPTIONS}, workerForkOptions: { env: {} } };
+    const worker = new Worker('variables', require.resolve('./variable.cjs'), options);
+    worker.on('completed', (job, value) => worker.close().then(() => console.log(value)));`,
+  'app/load.cjs': "require('bullmq');",
+  'old/package.json': JSON.stringify({ name: 'bullmq', version: '5.80.0' }),
+  'old/dist/cjs/classes/queue-base.js': '',
+  'exit.cjs': 'process.exit();',
+  'node_modules/jest-runtime/build/index.js': '',
+  'node_modules/vitest/vitest.mjs': '',
+  'node_modules/pm2/lib/Daemon.js': '',
+  'node_modules/pm2/lib/ProcessContainerFork.js': '',
+  'package.json': JSON.stringify({
+    scripts: { start: 'cd / && CONCORD_NODES=$NODES node "$INIT_CWD/app/backend.cjs"' },
+  }),
+};
+
+describe('the BullMQ preload', function () {
+  this.timeout(120_000);
+  let certified: CertifiedCluster;
+  let secret = '';
+  let directory = '';
+
+  function preparePath(name: string): string {
+    mkdirSync(dirname(join(directory, name)), { recursive: true });
+    return join(directory, name);
+  }
+
+  before(async () => {
+    directory = realpathSync(mkdtempSync(join(tmpdir(), 'concord preload-')));
+    execFileSync(process.execPath, ['.ci/packages.mjs', preparePath('node_modules/concord-client')], { cwd: ROOT });
+    symlinkSync(ROOT, preparePath('node_modules/concord'));
+    symlinkSync(join(ROOT, 'node_modules/msgpack-lite'), preparePath('node_modules/msgpack-lite'));
+    symlinkSync(join(ROOT, 'node_modules/bullmq'), preparePath('app/node_modules/bullmq'));
+    symlinkSync(join(ROOT, 'node_modules/bullmq-oldest'), preparePath('mailer/node_modules/bullmq'));
+    for (const [name, text] of Object.entries(FILES)) writeFileSync(preparePath(name), text);
+    certified = await CertifiedCluster.make({ nodes: 1 });
+    secret = await certified.createUser('app', 'write all');
+  });
+
+  after(async () => {
+    await certified?.[Symbol.asyncDispose]();
+    rmSync(directory, { recursive: true, force: true });
+  });
+
+  function run(args: string[], variables = {}, program = process.execPath) {
+    const env = {
+      ...process.env,
+      CONCORD_NODES: certified.cluster.addresses.join(),
+      CONCORD_SECRET: secret,
+      ...variables,
+    };
+    return new Promise<{ failed: boolean; stdout: string; stderr: string }>((resolve) => {
+      execFile(program, args, { cwd: directory, env, timeout: 100_000 }, (error, stdout, stderr) =>
+        resolve({ failed: error !== null, stdout, stderr }),
+      );
+    });
+  }
+  const success = (stdout: string) => ({ failed: false, stdout, stderr: '' });
+
+  for (const preload of [PRELOAD, 'concord/bullmq/register']) {
+    for (const flag of ['--import', '--require'])
+      it(`moves the top-level queues of two copies of BullMQ with ${flag} ${preload}`, async () => {
+        expect(await run([flag, preload, 'app/copies.mjs'])).to.deep.equal(success('welcome\n'));
+      });
+
+    it(`passes ${preload} to sandboxes, also with their own directory, execArgv or env`, async () => {
+      const result = await run(['--import', preload, 'app/sandboxes.mjs']);
+      expect(result).to.deep.equal(success('{bull}follow-ups\n'.repeat(4)));
+    });
+  }
+
+  it('moves a copy of BullMQ that an earlier preload has loaded', async () => {
+    const result = await run(['-r', './mailer/node_modules/bullmq', '-r', PRELOAD, 'app/backend.cjs']);
+    expect(result).to.deep.equal(success('{bull}mail\n'));
+  });
+
+  it('passes silently through npm to a script that sets the address and changes its directory', async () => {
+    const env = { NODE_OPTIONS: `--import ${PRELOAD}`, CONCORD_NODES: '', NODES: certified.cluster.addresses.join() };
+    expect(await run(['start', '-s', '--no-update-notifier'], env, 'npm')).to.deep.equal(success('{bull}mail\n'));
+  });
+
+  it('fails without a cluster address', async () => {
+    const { failed, stderr } = await run(['--import', PRELOAD, 'exit.cjs'], { CONCORD_NODES: ' ' });
+    expect(stderr).to.include('set CONCORD_NODES');
+    expect(failed).to.equal(true);
+  });
+
+  it("fails a worker's call after CONCORD_BULLMQ_TIMEOUT_MS", async () => {
+    const silent = await LinkProxy.open(certified.cluster.addresses[0] ?? '');
+    silent.mode = 'silent';
+    const env = { CONCORD_NODES: silent.address, CONCORD_BULLMQ_TIMEOUT_MS: '500' };
+    const result = await run(['-r', PRELOAD, 'app/timeout.cjs'], env).finally(() => silent.close());
+    expect(result).to.deep.equal(success('ConnectionClosedError\n'));
+  });
+
+  it('passes CONCORD_BULLMQ_TIMEOUT_MS to a sandbox with its own env', async () => {
+    const result = await run(['-r', PRELOAD, 'app/sandbox-variable.cjs'], { CONCORD_BULLMQ_TIMEOUT_MS: '60000' });
+    expect(result).to.deep.equal(success('60000\n'));
+  });
+
+  for (const value of ['30s', '0', '1000000001'])
+    it(`fails if CONCORD_BULLMQ_TIMEOUT_MS is ${value}`, async () => {
+      const { failed, stderr } = await run(['--import', PRELOAD, 'exit.cjs'], { CONCORD_BULLMQ_TIMEOUT_MS: value });
+      expect(stderr).to.include(`must be a number of milliseconds from 1 to 1000000000, got "${value}"`);
+      expect(failed).to.equal(true);
+    });
+
+  it('fails if the application loads BullMQ 5', async () => {
+    const { failed, stderr } = await run(['--import', PRELOAD, 'old/dist/cjs/classes/queue-base.js']);
+    expect(stderr).to.include(`needs BullMQ 6, but found 5.80.0 in ${directory}/old`);
+    expect(failed).to.equal(true);
+  });
+
+  it('warns if the application exits without loading BullMQ', async () => {
+    const { failed, stderr } = await run(['--import', PRELOAD, 'exit.cjs']);
+    expect(stderr).to.include('has found no BullMQ');
+    expect(failed).to.equal(false);
+  });
+
+  it("warns once, with the recipe, if Jest's module loader bypasses it", async () => {
+    const { stderr } = await run(['--import', PRELOAD, 'node_modules/jest-runtime/build/index.js']);
+    expect(stderr.match(/ConcordWarning.*/g)?.join('\n')).to.match(/^.*tests in Jest.*setupFiles.*$/);
+  });
+
+  it('warns in a VM pool of Vitest', async () => {
+    const { stderr } = await run(['--experimental-vm-modules', '--import', PRELOAD, 'exit.cjs'], { VITEST: 'true' });
+    expect(stderr).to.include("tests in Vitest's pools");
+  });
+
+  it("is silent in Vitest, its workers and pm2's daemon, but not in an application of pm2", async () => {
+    const start = (file: string, variables = {}) => run(['--import', PRELOAD, file], variables);
+    expect(await start('node_modules/vitest/vitest.mjs')).to.deep.equal(success(''));
+    expect(await start('exit.cjs', { VITEST: 'true' })).to.deep.equal(success(''));
+    expect(await start('node_modules/pm2/lib/Daemon.js')).to.deep.equal(success(''));
+    expect((await start('node_modules/pm2/lib/ProcessContainerFork.js')).stderr).to.include('has found no BullMQ');
+  });
+
+  it('names a bundle that contains BullMQ, even if another copy is loaded', async () => {
+    const outfile = join(directory, 'bundle.cjs');
+    const entryPoints = [join(directory, 'app/load.cjs')];
+    await build({ entryPoints, outfile, bundle: true, minify: true, platform: 'node' });
+    const { stderr } = await run(['-r', PRELOAD, '-r', './app/load.cjs', outfile]);
+    expect(stderr).to.include(`bundled in ${outfile}: its queues stay on Redis`);
+  });
+});

@@ -1,0 +1,112 @@
+/** Tests nodes that lose their data and are restarted with unchanged settings, as a process manager would do. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { expect } from 'chai';
+import { join as joinCluster } from '../../../node/startup/join.js';
+import { createRealEnvironment } from '../../../node/startup/real-environment.js';
+import { listMembers } from '../../../protocol/client/admin/listings.js';
+import { connect } from '../../../protocol/client/index.js';
+import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
+import { ChildProgram } from '../../support/processes/program.js';
+
+const NODE_PROGRAM = fileURLToPath(new URL('../../../node/main.js', import.meta.url));
+const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
+
+describe('a node that has lost its data', () => {
+  const programByNode = new Map<string, ChildProgram>();
+  let directory = '';
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'concord-lost-'));
+  });
+  afterEach(async () => {
+    await Promise.all([...programByNode.keys()].map(killNode));
+    rmSync(directory, { recursive: true });
+  });
+
+  function startNode(id: string, listen: string, ...flags: string[]): ChildProgram {
+    const program = new ChildProgram(
+      NODE_PROGRAM,
+      '--id',
+      id,
+      '--listen',
+      listen,
+      '--data',
+      join(directory, id),
+      ...flags,
+    );
+    programByNode.set(id, program);
+    return program;
+  }
+
+  async function killNode(id: string): Promise<void> {
+    programByNode.get(id)?.process.kill('SIGKILL');
+    await programByNode.get(id)?.ended;
+  }
+
+  async function wipeNode(id: string): Promise<void> {
+    await killNode(id);
+    rmSync(join(directory, id), { recursive: true });
+  }
+
+  /** Returns the current members once the node at `address` serves requests. */
+  async function membersAt(address: string): Promise<string[]> {
+    await using cluster = await connect({ nodes: [address], timeout_ms: 30_000 });
+    return (await listMembers(cluster)).rows.filter(([, , , state]) => state === 'member').map(([id]) => id);
+  }
+
+  async function expectStartFailure(program: ChildProgram, text: string): Promise<void> {
+    expect(await program.ended, program.stderr).to.equal(2);
+    expect(program.stderr).to.contain(text);
+  }
+
+  it('stops permanently if it has bootstrapped alone and a member of its original cluster connects', async () => {
+    const [first = '', second = ''] = await findFreeAddresses(2);
+    const startFirst = () => startNode('n1', first, '--peers', `n1=${first}`);
+    startFirst();
+    startNode('n2', second, '--join', first);
+    expect(await membersAt(second)).to.deep.equal(['n1', 'n2']);
+    await wipeNode('n1');
+    await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
+    await killNode('n2');
+    await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
+  });
+
+  it('also stops if that member was admitted but has never connected to it as a peer', async () => {
+    const [first = '', second = ''] = await findFreeAddresses(2);
+    const startFirst = () => startNode('n1', first, '--peers', `n1=${first}`);
+    startFirst();
+    const data = join(directory, 'n2');
+    await joinCluster(createRealEnvironment(null), {
+      id: 'n2',
+      cluster: 'concord',
+      data,
+      listen: second,
+      join: [first],
+    });
+    await wipeNode('n1');
+    startNode('n2', second, '--join', first);
+    await expectStartFailure(startFirst(), 'bootstrapped a second cluster');
+  });
+
+  it('rejoins under a new id after its removal, and keeps that id', async function () {
+    this.timeout(120_000);
+    const addresses = await findFreeAddresses(3);
+    const [first = '', second = ''] = addresses;
+    const peers = addresses.map((address, i) => `pod-${i}=${address}`).join(',');
+    const startPod = (i: number) => startNode(`pod-${i}`, addresses[i] ?? '', '--peers', peers, '--rejoin');
+    for (const i of [0, 1, 2]) startPod(i);
+    for (const address of addresses) await membersAt(address);
+    await wipeNode('pod-0');
+    await membersAt(second);
+    await expectStartFailure(startPod(0), 'concord remove pod-0 --force --yes');
+    const removal = new ChildProgram(CLI_PROGRAM, '--connect', second, 'remove', 'pod-0', '--force', '--yes');
+    expect(await removal.ended, removal.stdout + removal.stderr).to.equal(0);
+    for (let starts = 0; starts < 2; starts++) {
+      startPod(0);
+      expect(await membersAt(first)).to.deep.equal(['pod-0-r2', 'pod-1', 'pod-2']);
+      await killNode('pod-0');
+    }
+  });
+});
