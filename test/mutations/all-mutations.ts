@@ -22,48 +22,49 @@
  * Files: a member leaves with the last copies of chunks. The other members nearly always have copies by then. A test
  * with simulated nodes covers it.
  */
-import { BULLMQ_MUTATIONS } from './definitions/bullmq.js';
-import { CACHE_MUTATIONS } from './definitions/cache.js';
-import { CACHE_HOME_MUTATIONS } from './definitions/cache-homes.js';
-import { CACHE_LOOKUP_MUTATIONS } from './definitions/cache-lookups.js';
-import { CACHE_SHARED_ENTRY_MUTATIONS } from './definitions/cache-shared-entries.js';
+
+import { CACHE_MUTATIONS } from './definitions/cache/cache.js';
+import { CACHE_HOME_MUTATIONS } from './definitions/cache/cache-homes.js';
+import { CACHE_LOOKUP_MUTATIONS } from './definitions/cache/cache-lookups.js';
+import { CACHE_SHARED_ENTRY_MUTATIONS } from './definitions/cache/cache-shared-entries.js';
+import { EVICTION_MUTATIONS } from './definitions/cache/evictions.js';
+import { LOAD_MUTATIONS } from './definitions/cache/loads.js';
+import { TRANSACTION_MUTATIONS } from './definitions/cache/transactions.js';
+import { WATCH_MUTATIONS } from './definitions/cache/watches.js';
+import { WEB_CACHE_MUTATIONS } from './definitions/cache/web-cache.js';
 import { CALL_MUTATIONS } from './definitions/calls.js';
 import { CHECKPOINT_MUTATIONS } from './definitions/checkpoints.js';
-import { CHUNKED_TRANSFER_MUTATIONS } from './definitions/chunked-transfers.js';
 import { CLIENT_MUTATIONS } from './definitions/client.js';
 import { DETERMINISM_MUTATIONS } from './definitions/determinism.js';
 import { ELECTION_MUTATIONS } from './definitions/election.js';
-import { EVICTION_MUTATIONS } from './definitions/evictions.js';
 import { FILE_MUTATIONS } from './definitions/files.js';
-import { FLOW_MUTATIONS } from './definitions/flows.js';
 import { HEALTH_MUTATIONS } from './definitions/health.js';
-import { JOB_ADMIN_MUTATIONS } from './definitions/job-admin.js';
-import { JOB_INTERACTION_MUTATIONS } from './definitions/job-interactions.js';
-import { JOB_QUEUE_MUTATIONS } from './definitions/job-queues.js';
-import { KEYED_JOB_MUTATIONS } from './definitions/keyed-jobs.js';
 import { LEADER_ELECTION_MUTATIONS } from './definitions/leader-elections.js';
-import { LOAD_MUTATIONS } from './definitions/loads.js';
 import { LOCK_MUTATIONS } from './definitions/locks.js';
-import { MOVE_MUTATIONS } from './definitions/moves.js';
 import { OVERLOAD_MUTATIONS } from './definitions/overload.js';
-import { PARTITION_MUTATIONS } from './definitions/partitions.js';
-import { QUEUE_MUTATIONS } from './definitions/queue.js';
-import { QUEUE_SHARE_MUTATIONS } from './definitions/queue-share.js';
+import { BULLMQ_MUTATIONS } from './definitions/queues/bullmq.js';
+import { CHUNKED_TRANSFER_MUTATIONS } from './definitions/queues/chunked-transfers.js';
+import { FLOW_MUTATIONS } from './definitions/queues/flows.js';
+import { JOB_ADMIN_MUTATIONS } from './definitions/queues/job-admin.js';
+import { JOB_INTERACTION_MUTATIONS } from './definitions/queues/job-interactions.js';
+import { JOB_QUEUE_MUTATIONS } from './definitions/queues/job-queues.js';
+import { KEYED_JOB_MUTATIONS } from './definitions/queues/keyed-jobs.js';
+import { MOVE_MUTATIONS } from './definitions/queues/moves.js';
+import { PARTITION_MUTATIONS } from './definitions/queues/partitions.js';
+import { QUEUE_MUTATIONS } from './definitions/queues/queue.js';
+import { QUEUE_SHARE_MUTATIONS } from './definitions/queues/queue-share.js';
+import { RETRY_MUTATIONS } from './definitions/queues/retries.js';
+import { SCHEDULE_MUTATIONS } from './definitions/queues/schedules.js';
+import { STEP_MUTATIONS } from './definitions/queues/steps.js';
+import { THROTTLE_MUTATIONS } from './definitions/queues/throttles.js';
+import { UNIQUE_JOB_MUTATIONS } from './definitions/queues/unique-jobs.js';
+import { WORKER_HANDLE_MUTATIONS } from './definitions/queues/worker-handle.js';
 import { READ_MUTATIONS } from './definitions/reads.js';
 import { REPLICATION_MUTATIONS } from './definitions/replication.js';
-import { RETRY_MUTATIONS } from './definitions/retries.js';
-import { SCHEDULE_MUTATIONS } from './definitions/schedules.js';
 import { SESSION_MUTATIONS } from './definitions/sessions.js';
 import { SNAPSHOT_MUTATIONS } from './definitions/snapshots.js';
-import { STEP_MUTATIONS } from './definitions/steps.js';
 import { STORAGE_MUTATIONS } from './definitions/storage.js';
-import { THROTTLE_MUTATIONS } from './definitions/throttles.js';
-import { TRANSACTION_MUTATIONS } from './definitions/transactions.js';
-import { UNIQUE_JOB_MUTATIONS } from './definitions/unique-jobs.js';
 import { WALL_CLOCK_MUTATIONS } from './definitions/wall-clock.js';
-import { WATCH_MUTATIONS } from './definitions/watches.js';
-import { WEB_CACHE_MUTATIONS } from './definitions/web-cache.js';
-import { WORKER_HANDLE_MUTATIONS } from './definitions/worker-handle.js';
 import type { Mutation } from './mutation.js';
 
 export const MUTATIONS: readonly Mutation[] = [

@@ -7,19 +7,19 @@ import { FILES_JOIN_OPTIONS, runFilesJoin } from './files-join.js';
 import { CATCH_UP_OPTIONS, evaluateCatchUp, runCatchUp } from './follower-catch-up.js';
 import { FULL_DISK_OPTIONS, runFullDisk } from './full-disk.js';
 import { INTERRUPTED_PUTS_OPTIONS, runInterruptedPuts } from './interrupted-puts.js';
-import { JOB_SOAK_OPTIONS, runJobSoak } from './jobs.js';
+import { JOB_SOAK_OPTIONS, runJobSoak } from './jobs/jobs.js';
+import { runScheduleSoak, SCHEDULE_SOAK_OPTIONS } from './jobs/schedules.js';
 import { LARGE_JOB_OPTIONS, runLargeJobs } from './large-jobs/large-jobs.js';
 import { LARGE_QUEUE_OPTIONS, runLargeQueueSoak } from './large-queue.js';
-import { LOCK_SOAK_OPTIONS, runRandomLockFaults } from './locks.js';
+import { LOCK_SOAK_OPTIONS, runRandomLockFaults } from './locks/locks.js';
+import { evaluateStuckHolders, runStuckHolders, STUCK_HOLDERS_OPTIONS } from './locks/stuck-holders.js';
 import { MEMBERSHIP_SOAK_OPTIONS, runMembershipSoak } from './members.js';
 import { evaluatePowerFailures, POWER_FAILURE_OPTIONS, runPowerFailures } from './power-failures.js';
 import { RAISED_LIMIT_OPTIONS, runRaisedLimitSoak } from './raised-limit.js';
 import { ROLLING_RESTART_OPTIONS, runRollingRestart } from './rolling-restart.js';
 import { defineScenario } from './scenario.js';
-import { runScheduleSoak, SCHEDULE_SOAK_OPTIONS } from './schedules.js';
 import { CLIENT_CHURN_OPTIONS, runClientChurn } from './short-lived-clients.js';
 import { measureSizing, SIZING_OPTIONS } from './sizing.js';
-import { evaluateStuckHolders, runStuckHolders, STUCK_HOLDERS_OPTIONS } from './stuck-holders.js';
 
 export const SOAK_SCENARIOS = {
   locks: defineScenario(

@@ -2,8 +2,8 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { type CounterRequest, ExternalCounter } from './external-counter.js';
-import type { MessageFromWorker, MessageToWorker, WorkerProcessConfig } from './lock-worker.js';
+import { type CounterRequest, ExternalCounter } from './locks/external-counter.js';
+import type { MessageFromWorker, MessageToWorker, WorkerProcessConfig } from './locks/lock-worker.js';
 
 /** The running child processes. They are killed on exit, because a paused child would never notice its parent exit. */
 const runningChildren = new Set<ChildProcess>();
@@ -43,7 +43,7 @@ export class WorkerProcesses implements AsyncDisposable {
     directory: string,
     clientsPerProcess: number,
     onFailure: (description: string) => void,
-    script = 'lock-worker.js',
+    script = 'locks/lock-worker.js',
   ) {
     this.#config = config;
     this.#directory = directory;

@@ -3,8 +3,8 @@
  */
 
 import { expect } from 'chai';
-import { runLockSoak, SESSION_TTL_MS } from '../../soak/locks.js';
-import { runStuckHolders } from '../../soak/stuck-holders.js';
+import { runLockSoak, SESSION_TTL_MS } from '../../soak/locks/locks.js';
+import { runStuckHolders } from '../../soak/locks/stuck-holders.js';
 import { until } from '../../support/until.js';
 
 /** Replaces the deadlines of the soak tests, which the nightly workflow checks. */

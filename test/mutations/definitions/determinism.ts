@@ -52,7 +52,7 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
       'A queue.listen returns as many events as requested, with no limit, and encoding them throws on every replica.',
     source: BUG_SOURCE,
     caughtBy: {
-      file: 'test/unit/node/services/queues/job-event-limits.test.ts',
+      file: 'test/unit/node/services/queues/jobs/job-event-limits.test.ts',
       title:
         'returns more than 1,000 events per response only before the v4 rules, and only if the response can be encoded',
     },

@@ -1,8 +1,8 @@
 /** Tests the soak test's checker: what clients can assume about locks, and which histories violate a guarantee. */
 import { expect } from 'chai';
 import type { JournalRecord, ObservationRecord, RequestRecord, ResponseRecord } from '../../soak/journal.js';
-import { checkLockHistory, formatExcerpt } from '../../soak/lock-checker.js';
-import { mergeJournals } from '../../soak/lock-history.js';
+import { checkLockHistory, formatExcerpt } from '../../soak/locks/lock-checker.js';
+import { mergeJournals } from '../../soak/locks/lock-history.js';
 
 /** Builds a journal line for a lock request, with defaults for the fields that do not matter here. */
 const requestRecord = (

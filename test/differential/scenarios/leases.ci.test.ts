@@ -1,0 +1,50 @@
+/** A generated argument rarely names a lease that exists, so this test acquires and renews leases between steps. */
+import { expect } from 'chai';
+import { RULES_V7 } from '../../../node/engine/rules.js';
+import { decode } from '../../../protocol/encoding/codec.js';
+import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
+import { LOCK_MODES, LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
+import { declarationOf } from '../clients.js';
+import { RandomChoices } from '../random-choices.js';
+import { ReplicaPair } from '../replica-pair.js';
+import { ALL_OPERATIONS } from '../run.js';
+import { DifferentialWorkload } from '../workload.js';
+
+describe('a replica that is rebuilt while leases are held, awaited and revoked', () => {
+  it('has the same leases as a replica that only replays the log', () => {
+    const [pair, random] = [new ReplicaPair('c', {}), new RandomChoices(1)];
+    const workload = new DifferentialWorkload(random, pair, {
+      operations: ALL_OPERATIONS.filter(({ service }) => service === LOCK_SERVICE),
+      ...{ names: ['a'], sessionCount: 3, boundaryChance: 0.1, unusualChance: 0.05, fenceChance: 0 },
+      ...{
+        contentionChance: 0,
+        sessionEndChance: 0.05,
+        clockStepChance: 0.5,
+        restartChance: 0,
+        clockSteps_ms: [1, 200],
+      },
+    });
+    const counts = { result: 0, pending: 0, rejection: 0, renewed: 0 };
+    const send = <N extends OperationName>(operation: N, argument: ArgumentOf<N>) => {
+      const request = { declared: declarationOf(operation), session: workload.pickSession(), name: '', argument };
+      const outcome = workload.clients.send(request, true);
+      if (outcome !== undefined) counts[outcome.form]++;
+      return outcome?.form === 'result' ? (decode(outcome.bytes) as ResultOf<N>) : undefined;
+    };
+    pair.rulesVersion = RULES_V7;
+    workload.proposeHousekeeping('found');
+    for (let round = 0; round < 200; round++) {
+      const mode = random.chance(0.5) ? LOCK_MODES.x : LOCK_MODES.s;
+      const id = `${mode}.${random.below(2)}`;
+      const [number = 0] =
+        send('lease.acquire', ['k', id, 100 + random.below(3), mode, 300, random.below(2) * 200, '']) ?? [];
+      if (random.chance(0.3)) send('lock.revoke', ['k', random.below(3) * 300]);
+      pair.restartRebuiltReplica(random.chance(0.7));
+      workload.step();
+      if (send('lease.renew', ['k', id, number])) counts.renewed++;
+      if (random.chance(0.5)) send('lease.release', ['k', id, number]);
+      pair.compare();
+    }
+    expect(Math.min(counts.renewed, counts.pending, counts.rejection)).to.be.above(10, JSON.stringify(counts));
+  });
+});

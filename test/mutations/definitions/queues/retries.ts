@@ -1,0 +1,44 @@
+/** Retry policy mutations: jobs that are retried too early, or too often. */
+import type { Mutation } from '../../mutation.js';
+
+export const RETRY_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'queue-policy-overrides-job',
+    description:
+      "The queue's settings override the retry options of a job, so the job gets the wrong attempts and delays.",
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: 'node/services/queues/delivery/retry-policies.ts',
+        before: '{ ...settings, ...options }',
+        after: '{ ...options, ...settings }',
+      },
+    ],
+    caughtBy: { workload: 'retries', seed: 193 },
+  },
+  {
+    name: 'backoff-one-failure-behind',
+    description: 'Exponential backoff starts to grow one failure too late, so a job is retried too early.',
+    source: 'analysis of Concord',
+    edits: [
+      { file: 'protocol/schema/services/retry-policy.ts', before: 'let failure = 1;', after: 'let failure = 2;' },
+    ],
+    caughtBy: { workload: 'retries', seed: 193 },
+  },
+  {
+    name: 'quarantine-setting-ignored',
+    description: 'The jobs of a dead worker are quarantined although `quarantine` is off.',
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: 'node/services/queues/consumers/settlement.ts',
+        before: '.get(queue).quarantine) {',
+        after: '.get(queue).quarantine && location.id < 0) {',
+      },
+    ],
+    caughtBy: {
+      file: 'test/unit/node/services/queues/quarantine-setting.test.ts',
+      title: 'each count a failure, and go to a busy worker at once',
+    },
+  },
+];
