@@ -13,8 +13,8 @@ import { type KeysOf, OptionNames } from '../protocol/client/session/option-name
 import { NUMERIC_SETTINGS, type NumericSettingName } from '../protocol/config/numeric-settings.js';
 import { ConcordError } from '../protocol/errors.js';
 import { COORDINATION_GROUP } from '../protocol/schema/routing.js';
-import { FAULT_COMMANDS } from './commands/definitions/faults.js';
-import { addNode, removeNode } from './commands/definitions/members.js';
+import { FAULT_COMMANDS } from './commands/definitions/cluster/faults.js';
+import { addNode, removeNode } from './commands/definitions/cluster/members.js';
 import { CommandCall, requireNode } from './connection/command-call.js';
 import { OwnLocks } from './connection/own-locks.js';
 import { TargetSelection } from './connection/selection.js';

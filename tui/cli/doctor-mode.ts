@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { fetchMetrics } from '../commands/definitions/metric-table.js';
+import { fetchMetrics } from '../commands/definitions/cluster/metric-table.js';
 import { cliHint } from '../commands/runtime/error-hints.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import { clusterAddresses, findOwnNode, isReadable } from '../config/own-node.js';

@@ -1,6 +1,6 @@
 /** Polls the displayed group's latest Raft log entries while the Raft panel is open, up to the displayed time. */
 import type { Timer } from '../../protocol/platform/env.js';
-import { toDisplayedLogRow } from '../commands/definitions/log-rows.js';
+import { toDisplayedLogRow } from '../commands/definitions/cluster/log-rows.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import type { ScreenStore } from './command-runner.js';
 import type { ScreenContext } from './screen-context.js';

@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
-import { findLock } from '../../../tui/commands/definitions/lock-pages.js';
+import { findLock } from '../../../tui/commands/definitions/locks/lock-pages.js';
 import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
 import { TestCluster } from '../../support/processes/cluster.js';
 import { ChildProgram } from '../../support/processes/program.js';

@@ -12,7 +12,7 @@ import { createSelfSigned } from '../../../protocol/tls/self-signed.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 import { GATEWAY_LIMITS } from '../../../tui/tools/gateway/limits.js';
 import type { Route } from '../../../tui/tools/gateway/route.js';
-import { ROUTES_BY_TAG } from '../../../tui/tools/gateway/routes.js';
+import { ROUTES_BY_TAG } from '../../../tui/tools/gateway/routes/routes.js';
 import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
 import { useClusters } from '../../support/processes/cluster.js';
 import { GatewayProcess, type RequestHeaders } from '../../support/processes/gateway.js';

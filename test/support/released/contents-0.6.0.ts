@@ -5,7 +5,7 @@ import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js
 import type { Client } from '../../../protocol/client/cluster.js';
 import { Leases } from '../../../tui/tools/gateway/leases.js';
 import type { Route } from '../../../tui/tools/gateway/route.js';
-import { WORKER_ROUTES } from '../../../tui/tools/gateway/worker-routes.js';
+import { WORKER_ROUTES } from '../../../tui/tools/gateway/routes/worker-routes.js';
 import { HOUR_MS, ScenarioApp } from '../client/bullmq/scenario.js';
 import { expectRejection } from '../processes/local-cluster.js';
 import type { ReleasedCluster } from './clusters.js';

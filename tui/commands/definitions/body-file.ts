@@ -6,7 +6,7 @@ import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/job-chunks.
 import { decodeTextFile, TextDecodingError } from '../../../protocol/util/text-decoding.js';
 import type { CommandCall } from '../../connection/command-call.js';
 import { parseJson } from '../../syntax/json.js';
-import { isBullMQ } from './bullmq-queues.js';
+import { isBullMQ } from './queues/bullmq-queues.js';
 
 const BYTES_MAX = JOB_CHUNK_SERVICE.limits.chunked_value_bytes_max.value;
 

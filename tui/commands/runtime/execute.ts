@@ -4,7 +4,7 @@ import { redactSecrets, redactSecretsDeep } from '../../../protocol/secrets/secr
 import { CommandCall, type CommandContext, type CommandOutcome } from '../../connection/command-call.js';
 import { DEFAULT_PLACE, errorTextOf } from '../../syntax/advice.js';
 import type { CliCommandSpec } from '../../syntax/command-spec.js';
-import { withQuorumHint } from '../definitions/quorum-hint.js';
+import { withQuorumHint } from '../definitions/cluster/quorum-hint.js';
 import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '../parser/command-lookup.js';
 import { needsConfirmation } from '../parser/confirm.js';
 import { formatOverview, formatUsage, help } from '../parser/help.js';

@@ -9,7 +9,7 @@ import type { JobInfo } from '../../../protocol/client/types.js';
 import { isUnknownCommand } from '../../../protocol/errors.js';
 import { CHILD_ROW } from '../../../protocol/schema/services/flows.js';
 import { escapeHidden } from '../../../protocol/util/printable.js';
-import { readThrottling } from '../../commands/definitions/throttles.js';
+import { readThrottling } from '../../commands/definitions/queues/throttles.js';
 import { formatAge, formatCount } from '../../format/format.js';
 import { CELL_LENGTH_MAX, formatTable } from '../../format/table.js';
 import { formatValue } from '../../syntax/format-value.js';

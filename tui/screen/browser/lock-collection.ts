@@ -1,6 +1,6 @@
 /** The browser's list of locks, and the holders and waiters of each. */
 import { lockModeWord } from '../../../protocol/schema/services/locks.js';
-import { findLock, type LockListRow, tryNextPage } from '../../commands/definitions/lock-pages.js';
+import { findLock, type LockListRow, tryNextPage } from '../../commands/definitions/locks/lock-pages.js';
 import { formatAge, formatCount } from '../../format/format.js';
 import { formatTableOrNone } from '../../format/table.js';
 import type { Collection, ListItem, ListRequest } from './collection.js';

@@ -14,7 +14,7 @@ import { GATEWAY_LIMITS } from './limits.js';
 import { addMonitoring } from './monitoring.js';
 import { describeProbe, describeRoute, serveOpenApi } from './openapi.js';
 import { badRequest, HttpError, PROBLEM_TYPE, stopping, toProblem } from './problems.js';
-import { ROUTES_BY_TAG } from './routes.js';
+import { ROUTES_BY_TAG } from './routes/routes.js';
 import type { ServerCertificate } from './server-certificate.js';
 
 const { connections_max, idle_ms_max, shutdown_ms_max } = GATEWAY_LIMITS;

@@ -169,7 +169,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
     source: 'analysis: a transfer takes several requests',
     edits: [
       {
-        file: 'tui/tools/gateway/worker-routes.ts',
+        file: 'tui/tools/gateway/routes/worker-routes.ts',
         before: 'bytes > 0 ? startRenewals',
         after: 'bytes < 0 ? startRenewals',
       },

@@ -2,11 +2,11 @@
 import { expect } from 'chai';
 import type { Client } from '../../../../protocol/client/cluster.js';
 import { Delivery } from '../../../../protocol/client/queues/delivery.js';
-import { receiveMessages } from '../../../../tui/commands/definitions/messages.js';
+import { receiveMessages } from '../../../../tui/commands/definitions/queues/messages.js';
 import type { CommandCall } from '../../../../tui/connection/command-call.js';
 import { JobWaits } from '../../../../tui/tools/gateway/job-waits.js';
 import type { Route } from '../../../../tui/tools/gateway/route.js';
-import { WORKER_ROUTES } from '../../../../tui/tools/gateway/worker-routes.js';
+import { WORKER_ROUTES } from '../../../../tui/tools/gateway/routes/worker-routes.js';
 import { stub } from '../../../support/stub.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { startCluster } from '../scenario-helpers.js';

@@ -1,7 +1,7 @@
 /** Tests the accepted cron syntax, time zones and daylight-saving changes. */
 import { expect } from 'chai';
 import { findScheduleProblem, usesNewCronSyntax } from '../../../../protocol/cron/dialect.js';
-import { previewCronRuns } from '../../../../tui/commands/definitions/next-runs.js';
+import { previewCronRuns } from '../../../../tui/commands/definitions/queues/next-runs.js';
 
 /** The current time for all tests, which falls on a Monday. */
 const NOW_MS = Date.parse('2027-01-04T20:00:00Z');

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { CallOptions, Cluster, Receipt } from '../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import { BackupRequester } from '../../../../tui/commands/definitions/backup-requester.js';
+import { BackupRequester } from '../../../../tui/commands/definitions/backup/backup-requester.js';
 import type { CommandCall } from '../../../../tui/connection/command-call.js';
 import { stub } from '../../../support/stub.js';
 

@@ -5,7 +5,7 @@ import { readConfig } from '../../../../node/config/config.js';
 import { ZoneReporter } from '../../../../node/placement/zone-reporter.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
-import { formatToleranceLines } from '../../../../tui/commands/definitions/tolerance-text.js';
+import { formatToleranceLines } from '../../../../tui/commands/definitions/cluster/tolerance-text.js';
 import { parseCommand } from '../../../../tui/commands/parser/index.js';
 import type { ClusterStatus } from '../../../../tui/health/cluster-status.js';
 import { computeTolerance } from '../../../../tui/health/failure-tolerance.js';

@@ -2,7 +2,7 @@
  * Tests that names such as `constructor` and `__proto__` work like any other in node status, the TUI and recordings.
  */
 import { expect } from 'chai';
-import { buildMetricTable } from '../../../../tui/commands/definitions/metric-table.js';
+import { buildMetricTable } from '../../../../tui/commands/definitions/cluster/metric-table.js';
 import { MergedLogView } from '../../../../tui/health/log-view.js';
 import type { Recording } from '../../../../tui/screen/recording/recording.js';
 import { decodeRecording, encodeRecording } from '../../../../tui/screen/recording/recording-file.js';

@@ -1,7 +1,7 @@
 /** Tests the CLI commands `job-update` and `job-log`. */
 import { expect } from 'chai';
 import { encode } from '../../../../../protocol/encoding/codec.js';
-import { JOB_UPDATE_COMMANDS } from '../../../../../tui/commands/definitions/job-updates.js';
+import { JOB_UPDATE_COMMANDS } from '../../../../../tui/commands/definitions/queues/job-updates.js';
 import { DEFAULT_PLACE } from '../../../../../tui/syntax/advice.js';
 import {
   createCommandContext,

@@ -1,7 +1,7 @@
 /** Tests the commands that the CLI suggests after a lost quorum. */
 import { expect } from 'chai';
 import type { QuorumLoss } from '../../../../../protocol/schema/quorum.js';
-import { describeRemedy } from '../../../../../tui/commands/definitions/quorum-hint.js';
+import { describeRemedy } from '../../../../../tui/commands/definitions/cluster/quorum-hint.js';
 
 const LOSS: QuorumLoss = {
   group: 's0',

@@ -4,7 +4,7 @@
 import { expect } from 'chai';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import type { GroupState, NodeState } from '../../../../../protocol/schema/node-state.js';
-import { awaitRemoval } from '../../../../../tui/commands/definitions/removal.js';
+import { awaitRemoval } from '../../../../../tui/commands/definitions/cluster/removal.js';
 import { CommandCall } from '../../../../../tui/connection/command-call.js';
 import { patch, stub } from '../../../../support/stub.js';
 import {

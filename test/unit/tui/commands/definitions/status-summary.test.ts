@@ -1,6 +1,6 @@
 /** Tests the human-readable output of `status`. */
 import { expect } from 'chai';
-import { summarizeStatus } from '../../../../../tui/commands/definitions/status-summary.js';
+import { summarizeStatus } from '../../../../../tui/commands/definitions/cluster/status-summary.js';
 
 describe('human-readable output of `status`', () => {
   const machinesOf = (...addresses: string[]) =>

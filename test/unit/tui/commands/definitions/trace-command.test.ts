@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { toOtlp } from '../../../../../tui/commands/definitions/otlp.js';
+import { toOtlp } from '../../../../../tui/commands/definitions/cluster/otlp.js';
 import { complete, NO_COMPLETION_NAMES } from '../../../../../tui/commands/parser/complete.js';
 import { addYesFlag } from '../../../../../tui/commands/parser/confirm.js';
 import { usageForLine } from '../../../../../tui/commands/parser/help.js';

@@ -1,7 +1,7 @@
 /** Tests the text rendering of the wait-for graph of locks. */
 import { expect } from 'chai';
 import { findLockMode, type LockMode } from '../../../../../protocol/schema/services/locks.js';
-import { drawWaitGraph, type WaitGraphEdge } from '../../../../../tui/commands/definitions/wait-graph.js';
+import { drawWaitGraph, type WaitGraphEdge } from '../../../../../tui/commands/definitions/locks/wait-graph.js';
 
 /**
  * Parses an edge. `14/1 a(x) 17/1(s)` means that session 14, owner 1 waits in mode x for lock `a`, which 17/1 holds in

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { Observation } from '../../../../../protocol/client/types.js';
 import type { LineState } from '../../../../../protocol/schema/services/cache.js';
-import { describeEviction } from '../../../../../tui/commands/definitions/cache-summaries.js';
+import { describeEviction } from '../../../../../tui/commands/definitions/cache/cache-summaries.js';
 import { replyRows } from '../../../../../tui/screen/view/output-rows.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';
 import { createCommandContext, FakeCluster, runLine } from '../../../../support/tui/command-fakes.js';

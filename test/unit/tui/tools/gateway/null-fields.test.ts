@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { tryOr } from '../../../../../tui/platform/control-flow.js';
 import { describeRoute } from '../../../../../tui/tools/gateway/openapi.js';
-import { ROUTES_BY_TAG } from '../../../../../tui/tools/gateway/routes.js';
+import { ROUTES_BY_TAG } from '../../../../../tui/tools/gateway/routes/routes.js';
 import { createParser } from '../../../../../tui/tools/gateway/validation.js';
 import type { Schema } from '../../../../support/released/openapi-changes.js';
 

@@ -1,0 +1,215 @@
+/** The `backup` command, which writes all data of a running cluster to one archive, or verifies an archive. */
+import { constants } from 'node:fs';
+import { open } from 'node:fs/promises';
+import { Readable } from 'node:stream';
+import { isatty } from 'node:tty';
+import { ArchiveError, type BackupContents } from '../../../../protocol/backup/backup-format.js';
+import type { Cluster } from '../../../../protocol/client/index.js';
+import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
+import { isStandardOutput } from '../../../../protocol/platform/standard-paths.js';
+import type { CommandCall, CommandOutcome } from '../../../connection/command-call.js';
+import { formatSize } from '../../../format/format.js';
+import { resolveDestination } from '../../../platform/local-file.js';
+import { BACKUP_FILE, savePrivateFile } from '../../../platform/private-file.js';
+import { AdviceError, advice, suggest, suggestInShell, type Text } from '../../../syntax/advice.js';
+import { formatList } from '../../../syntax/names.js';
+import { defineCommand } from '../define-command.js';
+import { explainFailure } from './backup-error.js';
+import { ClusterBackupReader } from './backup-reader.js';
+import { verifyBackup } from './backup-verify.js';
+
+const CLOSED_PIPE_HINT = 'Check the program that reads the pipe, and run the backup again.';
+const INCOMPLETE_STREAM = 'No backup was produced: the output so far is incomplete and cannot be restored';
+
+interface BackupResult {
+  readonly file: string;
+  readonly bytes: number;
+  readonly groups: number;
+  readonly chunks: number;
+  /** Number of file chunks that no node could supply. */
+  readonly missing: number;
+  readonly missing_shards: readonly string[];
+}
+
+type VerifyResult = { readonly file: string } & BackupContents;
+
+interface BackupTarget {
+  readonly file: string;
+  /** What the destination contains if the backup fails after it has begun. */
+  readonly stateAfterFailure: string;
+  write(pieces: AsyncIterable<Buffer>): Promise<void>;
+  /** Cleans up after a failed backup, even if `write` was not called. Never rejects. */
+  abort?(): Promise<void>;
+}
+
+export const BACKUP_COMMANDS = {
+  backup: defineCommand({
+    section: 'cluster',
+    arguments: [
+      {
+        name: 'file',
+        kind: 'path',
+        help: 'the local backup file, or a directory for it; - for standard output (with --verify: standard input)',
+      },
+    ],
+    flags: [
+      { name: 'force', kind: 'switch', help: 'replace an existing file even if it is not a backup' },
+      {
+        name: 'allow-missing-shards',
+        kind: 'switch',
+        help: 'leave unavailable shards out of the backup; a restore creates them empty',
+      },
+      {
+        name: 'verify',
+        kind: 'switch',
+        help: 'check an existing backup: restore it into a temporary directory and summarize its contents',
+      },
+    ],
+    effect: 'changes',
+    returns:
+      '{file, bytes, groups, chunks, missing, missing_shards}; with --verify {file, date, bytes, shards, queues, messages, keys, files, users, missing_shards, missing_chunks}',
+    help: 'back up all cluster data to a file, or verify a backup',
+    details:
+      'The cluster keeps serving requests during the backup, which waits for slow shards even beyond --timeout. A node aborts a backup that is so slow that it takes too much disk space. To restore it into a new cluster, run `concord-node setup --from file`. The backup does not contain the private key of the cluster. Only its owner can read the file (mode 0600). If the file is -, the reply goes to standard error. --verify needs no cluster.\n`missing`: the number of file chunks that no node could supply.\n`bytes`: the size of the backup.',
+    examples: ['backup monday.backup', 'backup --verify monday.backup'],
+    format: 'record',
+    ownsOutput: ({ arguments: { file }, flags }) => flags.verify !== true && isStandardOutput(file),
+    async run({ arguments: { file }, flags }, call): Promise<CommandOutcome<BackupResult | VerifyResult>> {
+      const { force = false, verify = false, 'allow-missing-shards': allowsMissingShards = false } = flags;
+      if (verify && (force || allowsMissingShards))
+        throw new ConcordError('USAGE', '--verify cannot be combined with --force or --allow-missing-shards');
+      if (verify) return runVerify(file, call);
+      const target = isStandardOutput(file) ? createStdoutTarget(call) : await createFileTarget(file, force, call);
+      return runBackup(target, allowsMissingShards, call).catch(async (error: unknown) => {
+        await target.abort?.();
+        throw error;
+      });
+    },
+    successText(result: BackupResult | VerifyResult) {
+      const { file, bytes, missing_shards } = result;
+      if ('date' in result)
+        return `${file} can be restored: ${formatSize(bytes)}, taken at ${result.date ?? 'an unknown time'}`;
+      const missingKind = missing_shards.length > 0 ? 'shards' : result.missing > 0 ? 'chunks' : '';
+      return `backed up ${missingKind === '' ? 'all data' : `everything except the missing ${missingKind}`} to ${file} (${formatSize(bytes)})`;
+    },
+  }),
+} as const;
+
+async function runBackup(
+  target: BackupTarget,
+  allowsMissingShards: boolean,
+  call: CommandCall,
+): Promise<CommandOutcome<BackupResult>> {
+  const cluster = await call.cluster();
+  const reader = new ClusterBackupReader(cluster, call, allowsMissingShards);
+  await reader.prepare();
+  try {
+    await target.write(reader.readArchive());
+  } catch (error) {
+    throw explainFailure(error, target.stateAfterFailure);
+  } finally {
+    call.updateMeter('');
+  }
+  const { bytes, groups, chunks, missingChunks: missing, missingShards, unflushedNodes } = reader;
+  const notes: Text[] = describeMissingShards(missingShards);
+  if (unflushedNodes.length > 0)
+    notes.push(
+      `the cache of ${formatList(unflushedNodes)} could not be flushed: its last writes may not be in the backup`,
+    );
+  if (missing > 0)
+    notes.push(
+      advice`no node could supply ${missing} of ${chunks + missing} file chunks, so the backup lacks them: keep your last complete backup, start the nodes that are down, and run ${suggest('verify')} to list the affected files`,
+    );
+  if (missing === 0 && missingShards.length === 0) notes.push(...(await recordBackupTime(cluster, call)));
+  const lacksOnlyCacheWrites = missing === 0 && missingShards.length === 0 && unflushedNodes.length > 0;
+  const summary = `backed up everything except unflushed cache writes to ${target.file} (${formatSize(bytes)})`;
+  return {
+    result: { file: target.file, bytes, groups, chunks, missing, missing_shards: missingShards },
+    ...(lacksOnlyCacheWrites && { summary }),
+    ...(notes.length === 0 ? {} : { notes }),
+  };
+}
+
+/** Updates the last-backup metric. The backup is valid even if that fails, so a failure only returns a note. */
+async function recordBackupTime(cluster: Cluster, call: CommandCall): Promise<string[]> {
+  try {
+    await cluster.command('backup.done', [Date.now()], call.callOptions(undefined));
+    return [];
+  } catch (error) {
+    // A cluster with 0.2.0 nodes has no last-backup metric.
+    if (isUnknownCommand(error)) return [];
+    return [
+      `the backup is complete, but the metric for the time of the last backup could not be updated: ${(error as Error).message}`,
+    ];
+  }
+}
+
+async function runVerify(file: string, call: CommandCall): Promise<CommandOutcome<VerifyResult>> {
+  const contents = await verifyBackup(file, call);
+  const notes = describeMissingShards(contents.missing_shards);
+  if (contents.missing_chunks > 0)
+    notes.push(
+      `the backup lacks file chunks (${contents.missing_chunks}): the affected files will be unreadable after a restore`,
+    );
+  return { result: { file, ...contents }, ...(notes.length === 0 ? {} : { notes }) };
+}
+
+function describeMissingShards(shards: readonly string[]): string[] {
+  return shards.length === 0 ? [] : [`the backup lacks these shards, which are restored empty: ${shards.join(', ')}`];
+}
+
+function createStdoutTarget({ output }: CommandCall): BackupTarget {
+  if (output === null)
+    throw new AdviceError(
+      'USAGE',
+      advice`cannot write the backup to standard output, which is a terminal or is also used for command replies: name a file, or redirect ${suggestInShell('backup -')} to a pipe`,
+    );
+  return {
+    file: '-',
+    stateAfterFailure: INCOMPLETE_STREAM,
+    async write(pieces) {
+      for await (const piece of pieces) {
+        await output.write(piece);
+        if (output.closed)
+          throw new ArchiveError(
+            'the backup is incomplete: standard output was closed before its end',
+            CLOSED_PIPE_HINT,
+          );
+      }
+    },
+  };
+}
+
+async function createFileTarget(file: string, force: boolean, call: CommandCall): Promise<BackupTarget> {
+  const destination = await resolveDestination('concord.backup', file);
+  if (destination.existing?.isCharacterDevice() && (await isTtyDevice(file)))
+    throw new ConcordError('USAGE', `${file} is a terminal: name a file or a pipe`);
+  const options = { kind: BACKUP_FILE, force, signal: call.callOptions(undefined).signal };
+  return {
+    file: destination.file,
+    stateAfterFailure: destination.isStream
+      ? INCOMPLETE_STREAM
+      : `No backup file was written${destination.existing === undefined ? '' : `, and ${destination.file} is unchanged`}`,
+    write: (pieces) =>
+      savePrivateFile(() => Readable.from(pieces, { objectMode: false }), destination, options).catch(
+        (error: unknown) => {
+          throw error instanceof ConcordError && error.details['system_code'] === 'EPIPE'
+            ? new ArchiveError(error.message, CLOSED_PIPE_HINT)
+            : error;
+        },
+      ),
+    async abort() {
+      if (!destination.existing?.isFIFO()) return;
+      // Open and close the FIFO, because its reader blocks until a writer has done so.
+      const handle = await open(file, constants.O_WRONLY | constants.O_NONBLOCK).catch(() => null);
+      await handle?.close();
+    },
+  };
+}
+
+async function isTtyDevice(device: string): Promise<boolean> {
+  const handle = await open(device, constants.O_WRONLY | constants.O_NOCTTY).catch(() => null);
+  const isTty = handle !== null && isatty(handle.fd);
+  await handle?.close();
+  return isTty;
+}

@@ -1,0 +1,434 @@
+/** CLI commands for keys and the cache. Each node caches the keys that clients request, and no copy is ever stale. */
+import { ConcordError } from '../../../../protocol/errors.js';
+import type { NodeState } from '../../../../protocol/schema/node-state.js';
+import type { ResultOf } from '../../../../protocol/schema/operations.js';
+import { routeOperation } from '../../../../protocol/schema/routing.js';
+import {
+  LINE_STATUS,
+  type LineState,
+  nodeOfCache,
+  type ReportedCacheLine,
+} from '../../../../protocol/schema/services/cache.js';
+import { type CommandOutcome, outcomeOf, runWithReceipt } from '../../../connection/command-call.js';
+import { describeEvictableUsage } from '../../../format/evictable-usage.js';
+import { adminQuery, type MemberResponse, queryMembers } from '../../../health/cluster-status.js';
+import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
+import { formatList } from '../../../syntax/names.js';
+import { fetchClientNames } from '../cluster/list-sessions.js';
+import { defineCommand } from '../define-command.js';
+import { markFailedNodes, PARTIAL_HELP } from '../partial-results.js';
+import { describeEviction, describeRead, withInvalidatedCopies } from './cache-summaries.js';
+import { DURABILITY_FLAG, EVICTABLE_FLAG, KEY_ARGUMENT, VALUE_ARGUMENT } from './key-parameters.js';
+
+const IF_VERSION_FLAG = {
+  name: 'if-version',
+  kind: 'version',
+  help: 'change the key only if it has this version; 0: only if the key does not exist',
+} as const;
+
+const MESI_STATES = {
+  M: { help: 'modified: the newest value is in the memory of two nodes, not yet in the Raft log', effect: 'reads' },
+  E: { help: 'exclusive: only this node has a cached copy of the key', effect: 'reads' },
+  S: { help: 'shared: other nodes may also have a cached copy of the key', effect: 'reads' },
+  I: { help: 'invalid: the key was written elsewhere, so the next read fetches it', effect: 'reads' },
+} as const;
+type MesiState = keyof typeof MESI_STATES;
+
+const MESI_HELP = Object.entries(MESI_STATES)
+  .map(([mesiState, { help }]) => `${mesiState}: ${help}.`)
+  .join(' ');
+
+/** Maximum number of cache lines that `lines` requests from each node. Nodes return them sorted by key. */
+const LISTED_LINES_MAX = 500;
+
+export const CACHE_COMMANDS = {
+  read: defineCommand({
+    section: 'cache',
+    arguments: [KEY_ARGUMENT],
+    flags: [
+      {
+        name: 'full',
+        kind: 'switch',
+        help: "also return the key's version, its cache state, and whether the read was a cache hit or miss",
+      },
+    ],
+    supportsFence: true,
+    effect: 'reads',
+    returns: 'the value; with --full {value, version, state, source}',
+    help: 'get the value of a key',
+    details:
+      'On a cache hit, the node replies from its own copy. On a miss, it fetches the value and caches it. If the key does not exist, the result is null and the JSON reply has "found": false.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).\n`source`: whether the read was a cache `hit` or `miss`.',
+    examples: ['read city', 'read city @n2', 'read city --full'],
+    format: 'value',
+    async run({ arguments: { key }, flags }, call) {
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.cache().entry(key, options),
+      );
+      if (entry === undefined) return { ...toOutcome(null), found: false };
+      const { value, version, state, source } = entry;
+      const summary = describeRead(entry, (await call.groups()).groupOf(key));
+      return { ...toOutcome(flags.full ? { value, version, state, source } : value), summary };
+    },
+    cacheStatePattern: /(?<= in state )([MESI])$/,
+    rawValues: (result, { full }) => [full ? (result as { readonly value: unknown }).value : result],
+    notFoundText: ({ arguments: { key } }) => `key ${key} does not exist`,
+  }),
+  write: defineCommand({
+    section: 'cache',
+    arguments: [KEY_ARGUMENT, VALUE_ARGUMENT],
+    flags: [
+      IF_VERSION_FLAG,
+      DURABILITY_FLAG,
+      { name: 'expire', kind: 'span', help: 'delete the key after this time (default: never)' },
+      {
+        name: 'ephemeral',
+        kind: 'switch',
+        help: 'bind the key to this session, and delete the key when the session ends; the durability is always quorum',
+      },
+      EVICTABLE_FLAG,
+    ],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{key, version, state, durability}',
+    help: 'set the value of a key',
+    details:
+      'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards.\nIn a shell, the session ends when `concord` exits, which deletes a key that was written with --ephemeral. To keep such a key until Ctrl-C, use `register`.\n`version`: the new version of the key, for use with --if-version.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
+    examples: [
+      'write city Oslo',
+      'write(city, "Oslo") @n2',
+      'write stock {a: 5} --if-version 3',
+      'write seat 12 --expire 5m',
+      'write services/web-1 {port: 8080} --ephemeral',
+    ],
+    tooManyArgumentsMessage:
+      '`write` takes one key and one value. Quote a string that contains spaces. To set an expiry, add --expire 60s',
+    format: 'record',
+    async run({ arguments: { key, value }, flags }, call) {
+      const write = async () => {
+        const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+          cluster.cache().set(key, value, {
+            ...options,
+            ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
+            ...(flags.durability === undefined ? {} : { durability: flags.durability }),
+            ...(flags.expire === undefined ? {} : { expire_ms: flags.expire }),
+            ...(flags.ephemeral && { ephemeral: true }),
+            ...(flags.evictable && { evictable: true }),
+          }),
+        );
+        return toOutcome({ key, ...entry });
+      };
+      // An ephemeral key is written through the Raft log, and has a summary of its own.
+      const outcome = await (flags.ephemeral ? write() : withInvalidatedCopies(key, call, write));
+      const isInShell = call.printLine !== undefined;
+      const note = `key ${key} is deleted when this process exits: to keep it until Ctrl-C, use \`register\``;
+      return flags.ephemeral && isInShell ? { ...outcome, notes: [note] } : outcome;
+    },
+    successText: (result, command, node) =>
+      command.flags.ephemeral
+        ? 'written; the key is deleted when this session ends'
+        : describeWrite(result, command, node),
+  }),
+  cas: defineCommand({
+    section: 'cache',
+    arguments: [
+      KEY_ARGUMENT,
+      {
+        name: 'old',
+        kind: 'value',
+        help: 'the value that the key must currently have; null if the key must not exist',
+      },
+      { name: 'new', kind: 'value', help: 'the value to store under the key' },
+    ],
+    flags: [EVICTABLE_FLAG],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{key, version}',
+    help: 'compare and swap: set a key if it has the expected value',
+    details:
+      'If the key has a different value, nothing is written, and the command fails with CONFLICT and reports the current value.\n`version`: the new version of the key.',
+    examples: ['cas seat null 11', 'cas seat 11 12'],
+    format: 'record',
+    run: ({ arguments: { key, old, new: next }, flags }, call) =>
+      withInvalidatedCopies(key, call, async () => {
+        const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+          cluster.cache().cas(key, old ?? undefined, next, { ...options, ...(flags.evictable && { evictable: true }) }),
+        );
+        return toOutcome({ key, version: entry.version });
+      }),
+    successText: describeWrite,
+  }),
+  del: defineCommand({
+    section: 'cache',
+    arguments: [KEY_ARGUMENT],
+    flags: [IF_VERSION_FLAG],
+    supportsFence: true,
+    effect: 'changes',
+    returns: '{key, version}',
+    help: 'delete a key',
+    details: 'If the key does not exist, nothing changes and the JSON reply has "found": false.',
+    examples: ['del city', 'del city --if-version 3'],
+    tooManyArgumentsMessage: '`del` deletes one key: run it once for each key',
+    format: 'record',
+    async run({ arguments: { key }, flags }, call) {
+      if (!flags['if-version']) {
+        const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+          cluster.cache().entry(key, options),
+        );
+        if (entry === undefined) return { ...toOutcome({ key, version: 0 }), found: false };
+      }
+      const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
+        cluster.cache().delete(key, {
+          ...options,
+          ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
+        }),
+      );
+      return toOutcome({ key, version: entry.version });
+    },
+    successText: ({ key }) => `deleted key ${key}`,
+    notFoundText: ({ arguments: { key } }) => `key ${key} does not exist: nothing was deleted`,
+  }),
+  evict: defineCommand({
+    section: 'cache',
+    arguments: [KEY_ARGUMENT],
+    effect: 'changes',
+    returns: '{key, state}',
+    help: "evict a key from one node's cache",
+    details:
+      'No data is lost: a value that is only in memory is first written to the Raft log.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
+    examples: ['evict city @n1'],
+    format: 'record',
+    async run({ arguments: { key } }, call) {
+      const cluster = await call.cluster();
+      const receipt = await cluster.admin('evict', { key, previous: true }, call.callOptions(call.node));
+      // A node of release 0.6.0 or earlier ignores `previous`, and responds with the new state only.
+      if (typeof receipt.value === 'string') return outcomeOf(receipt, { key, state: receipt.value });
+      const { state, previous } = receipt.value as Record<'state' | 'previous', LineState>;
+      return { ...outcomeOf(receipt, { key, state }), summary: describeEviction(key, receipt.node, previous) };
+    },
+    cacheStatePattern: /([MES])(?=\) from the cache of [^()]*$)/,
+    successText: ({ key }, _, node) => `evicted ${key} from the cache of ${node}`,
+  }),
+  lines: defineCommand({
+    section: 'cache',
+    arguments: [
+      {
+        name: 'state',
+        kind: 'choice',
+        help: 'list only keys that a node has cached in this state (default: all)',
+        optional: true,
+        choices: MESI_STATES,
+      },
+    ],
+    effect: 'reads',
+    returns: '[{key, group, version, states: {n1: "M", n2: "I"}}]',
+    help: 'list cached keys and their cache state on each node',
+    details: `Each node reports at most ${LISTED_LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node whose cache has a lease.`,
+    failsIf: PARTIAL_HELP,
+    examples: ['lines', 'lines M'],
+    format: 'rows',
+    async run({ arguments: { state } }, call) {
+      const responses = await queryMembers(
+        call,
+        adminQuery('lines', { limit: LISTED_LINES_MAX, ...(state === undefined ? {} : { state }) }),
+      );
+      const cluster = await call.cluster();
+      const result = toCacheLineRows(responses, cluster.groups.length - 1);
+      return markFailedNodes(noteOmittedCopies({ result }, responses), responses);
+    },
+    cacheStatePattern: /(?<=^ +\{.*")([MESI])(?=")/,
+  }),
+  line: defineCommand({
+    section: 'cache',
+    arguments: [KEY_ARGUMENT],
+    effect: 'reads',
+    returns: '{key, group, owner, backup, sharers, version, waiting, states}',
+    help: 'show which nodes cache a key or have requested a copy',
+    details: `A client with a near cache is listed as near:<client name>. The cache states are: ${MESI_HELP}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.\n\`waiting\`: the number of requests that are waiting for the key.\n\`group\`: the shard that stores the key.`,
+    examples: ['line city'],
+    format: 'record',
+    async run({ arguments: { key } }, call) {
+      const cluster = await call.cluster();
+      const [receipt, responses] = await Promise.all([
+        cluster.read('line.find', [], { ...call.callOptions(undefined), queue: key }),
+        queryMembers(call, adminQuery('lines', { key, limit: 1 })),
+      ]);
+      const states = mergeCacheLines(responses).get(key)?.states ?? {};
+      if (receipt.value === null)
+        return noteOmittedCopies({ ...outcomeOf(receipt, { key, version: 0, states }), found: false }, responses);
+      const line = receipt.value as NonNullable<ResultOf<'line.find'>>;
+      const { version, owner, backup, sharers, waiting } = LINE_STATUS.toFields(line);
+      const clients = await fetchClientNames(call);
+      const cacheNameOf = (session: number) => {
+        const client = clients.get(session) ?? `session ${session}`;
+        return nodeOfCache(client) ?? client;
+      };
+      const outcome = outcomeOf(receipt, {
+        key,
+        group: receipt.group,
+        owner: owner === 0 ? null : cacheNameOf(owner),
+        backup: backup === 0 ? null : cacheNameOf(backup),
+        sharers: sharers.map(cacheNameOf).sort(),
+        version,
+        waiting,
+        states,
+      });
+      return noteOmittedCopies(outcome, responses);
+    },
+    cacheStatePattern: /(?<=^cache state of .* )([MESI])(?= on [^:]*$)/,
+    successText({ key, states }) {
+      const copies = Object.entries(states).map(([node, mesiState]) => `${mesiState} on ${node}`);
+      return copies.length === 0 ? `no node has ${key} in its cache` : `cache state of ${key}: ${formatList(copies)}`;
+    },
+    notFoundText: ({ arguments: { key } }) => `key ${key} does not exist`,
+  }),
+  cache: defineCommand({
+    section: 'cache',
+    arguments: [
+      {
+        name: 'action',
+        kind: 'choice',
+        help: 'the action to apply to the cache of every node, or of the node given as @node (default: only show statistics)',
+        optional: true,
+        choices: {
+          flush: { help: 'persist one key, or all values that are only in memory, to the Raft log', effect: 'changes' },
+          policy: {
+            help: 'set the cache eviction policy: lru (least recently used) or sieve (the SIEVE algorithm)',
+            effect: 'changes',
+          },
+          capacity: { help: 'set the maximum number of keys in each cache', effect: 'changes' },
+        },
+      },
+      {
+        name: 'value',
+        kind: 'text',
+        help: 'for `flush`, a key; for `policy`, lru or sieve; for `capacity`, the maximum number of cached keys',
+        optional: true,
+      },
+    ],
+    effect: 'reads',
+    returns:
+      '[{node, hits, misses, invalidations, lines, dirty, backup, lease, evictable_bytes, budget_bytes, evicted}]',
+    help: 'show cache statistics for each node, or tune the caches',
+    details:
+      'A change of policy or capacity lasts until the node restarts.\n`lines`: the number of cached keys.\n`dirty`: keys whose newest value is not yet in the Raft log.\n`backup`: the node that keeps a second in-memory copy of the dirty keys.\n`lease`: false while the cache cannot renew its session, and therefore serves none of its keys.\n`evictable_bytes`: the size of the evictable keys in the shards of the node.\n`budget_bytes`: the size above which evictable keys are deleted.\n`evicted`: the number of keys deleted for that reason since the node started.',
+    failsIf: PARTIAL_HELP,
+    examples: ['cache', 'cache flush', 'cache capacity 1000 @n1'],
+    format: 'rows',
+    async run({ arguments: { action, value } }, call) {
+      const request = toCacheRequest(action, value);
+      if (call.namedNode !== undefined) {
+        const cluster = await call.cluster();
+        const receipt = await cluster.admin('cache', request, call.callOptions(call.namedNode));
+        return outcomeOf(receipt, [toCacheStatsRow(receipt.node, receipt.value)]);
+      }
+      const responses = await queryMembers(call, adminQuery('cache', request));
+      const result = responses.flatMap(({ id, response }) =>
+        response instanceof ConcordError ? [] : [toCacheStatsRow(id, response)],
+      );
+      return markFailedNodes({ result }, responses);
+    },
+    successText: (rows, { arguments: { action, value } }) =>
+      action === 'capacity' || action === 'policy'
+        ? `set the cache ${action} to ${value} on ${formatList(rows.map(({ node }) => node))}`
+        : describeEvictableUsage(
+            rows.map(({ node, evictable_bytes, budget_bytes, evicted }) => ({
+              node,
+              bytes: evictable_bytes ?? 0,
+              bytes_max: budget_bytes ?? 0,
+              evictions: evicted ?? 0,
+            })),
+          ),
+    showsResultRows: true,
+    screenResult: (rows) => rows.map(({ evictable_bytes: _, budget_bytes: __, evicted: ___, ...row }) => row),
+  }),
+} as const;
+
+function describeWrite(_: unknown, __: unknown, node: string | null): string {
+  return `written on ${node}; other cached copies are invalidated`;
+}
+
+function toCacheStatsRow(node: string, stats: unknown) {
+  const { hits, misses, invalidations, lines, dirty, backup, has_lease } = stats as Readonly<Record<string, unknown>>;
+  const { evictable } = stats as Pick<NodeState, 'evictable'>;
+  return {
+    node,
+    hits,
+    misses,
+    invalidations,
+    lines,
+    dirty,
+    backup: backup || null,
+    lease: has_lease ?? null,
+    evictable_bytes: evictable?.bytes ?? null,
+    budget_bytes: evictable?.bytes_max ?? null,
+    evicted: evictable?.evictions ?? null,
+  };
+}
+
+function toCacheRequest(action: string | undefined, value: string | undefined): Readonly<Record<string, unknown>> {
+  switch (action) {
+    case 'flush':
+      return { flush: value ?? true };
+    case 'policy':
+      if (value !== 'lru' && value !== 'sieve')
+        throw new AdviceError(
+          'USAGE',
+          advice`the cache policy must be lru or sieve, as in ${suggest('cache policy lru')}`,
+        );
+      return { policy: value };
+    case 'capacity':
+      if (!/^[1-9]\d{0,8}$/.test(value ?? ''))
+        throw new ConcordError('USAGE', 'cache capacity n: expected a number of keys from 1 to 999999999');
+      return { capacity: Number(value) };
+    default:
+      return {};
+  }
+}
+
+interface MergedCacheLine {
+  version: number;
+  readonly states: Record<string, MesiState>;
+}
+
+function reportedLinesOf({ response }: MemberResponse) {
+  const rows = response instanceof ConcordError ? [] : (response as readonly ReportedCacheLine[]);
+  return rows.map(([name, mesiState, version, _backup, hasLease = true]) => ({ name, mesiState, version, hasLease }));
+}
+
+function noteOmittedCopies<R>(outcome: CommandOutcome<R>, responses: readonly MemberResponse[]): CommandOutcome<R> {
+  const notes = responses
+    .filter((response) => reportedLinesOf(response).some(({ hasLease }) => !hasLease))
+    .map(
+      ({ id }) =>
+        advice`the cache of ${id} has no lease, so its copies are neither served nor listed; see ${suggest('health')}`,
+    );
+  return notes.length === 0 ? outcome : { ...outcome, notes };
+}
+
+function mergeCacheLines(responses: readonly MemberResponse[]): Map<string, MergedCacheLine> {
+  const lines = new Map<string, MergedCacheLine>();
+  for (const response of responses) {
+    for (const { name, mesiState, version, hasLease } of reportedLinesOf(response)) {
+      if (!hasLease) continue;
+      const line = lines.get(name) ?? { version, states: {} };
+      line.version = Math.max(line.version, version);
+      line.states[response.id] = mesiState;
+      lines.set(name, line);
+    }
+  }
+  return lines;
+}
+
+function toCacheLineRows(responses: readonly MemberResponse[], shards: number): object[] {
+  // A node that returned a full page may have more keys, so results after the page's last key are incomplete.
+  const [lastCompleteKey] = responses
+    .flatMap((response) => {
+      const lines = reportedLinesOf(response).filter(({ hasLease }) => hasLease);
+      return lines.length < LISTED_LINES_MAX ? [] : lines.slice(-1).map(({ name }) => name);
+    })
+    .sort();
+  return [...mergeCacheLines(responses)]
+    .filter(([name]) => lastCompleteKey === undefined || name <= lastCompleteKey)
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([name, line]) => ({ key: name, group: routeOperation('line.find', name, shards).group, ...line }));
+}

@@ -1,0 +1,135 @@
+/** Reads locks from the cluster, page by page, and decodes the results. */
+import type { CallOptions, Cluster, LockMode, Receipt } from '../../../../protocol/client/types.js';
+import { ConcordError } from '../../../../protocol/errors.js';
+import type { ResultOf } from '../../../../protocol/schema/operations.js';
+import { LOCK_SERVICE, lockModeName } from '../../../../protocol/schema/services/locks.js';
+
+export type LockListRow = ResultOf<'lock.list'>[number];
+type WaitEdgeRow = ResultOf<'lock.waits'>[number];
+
+export type LockDetails = ReturnType<typeof decodeLock>;
+
+const PAGE_ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
+
+/** The combined value of all pages of a listing, and the response metadata of the last page. */
+export interface PagedResult<T> {
+  readonly receipt: Receipt;
+  readonly value: T;
+}
+
+/** Lists the locks whose names match `glob`. If a session is given, lists only the locks that it holds. */
+export async function listLocks(
+  cluster: Cluster,
+  glob: string,
+  session: number,
+  options: CallOptions,
+): Promise<PagedResult<LockListRow[]>> {
+  return collectPages(
+    await cluster.read('lock.list', [glob, session, PAGE_ROWS_MAX], options),
+    (rows: LockListRow[]) => {
+      const [after = ''] = rows.at(-1) ?? [];
+      return cluster.read('lock.list', [glob, session, PAGE_ROWS_MAX, after], options);
+    },
+  );
+}
+
+export async function listWaits(cluster: Cluster, options: CallOptions): Promise<PagedResult<WaitEdgeRow[]>> {
+  return collectPages(await cluster.read('lock.waits', [PAGE_ROWS_MAX], options), (rows: WaitEdgeRow[]) =>
+    cluster.read('lock.waits', [PAGE_ROWS_MAX, rows.length], options),
+  );
+}
+
+/** Reads a lock with all its holders and waiters. The value is null if it has neither. */
+export async function findLock(
+  cluster: Cluster,
+  lock: string,
+  options: CallOptions,
+): Promise<PagedResult<LockDetails | null>> {
+  let receipt = await cluster.read('lock.find', [lock], options);
+  if (receipt.value === null) return { receipt, value: null };
+  const details = decodeLock(receipt);
+  const { holders, queue } = details;
+  for (let page = details; holders.length < page.holderCount || queue.length < page.waiterCount; ) {
+    const next = await tryNextPage(cluster.read('lock.find', [lock, holders.length, queue.length], options));
+    if (next?.value == null) break;
+    page = decodeLock(next);
+    if (page.holders.length + page.queue.length === 0) break;
+    receipt = next;
+    holders.push(...page.holders);
+    queue.push(...page.queue);
+  }
+  return { receipt, value: details };
+}
+
+/** Decodes one page of `lock.find`. `holderCount` and `waiterCount` are totals of all pages. Modes stay numeric. */
+export function decodeLock({ value }: Receipt) {
+  const [lock, token, holderRows, waiterRows, holderCount, waiterCount, delay_ms] = value as NonNullable<
+    ResultOf<'lock.find'>
+  >;
+  const holders = holderRows.map(([session, client, owner, mode, count, age, left, note]) => {
+    return { session, client, owner, mode, count, age, left: left || null, note: note || null };
+  });
+  const queue = waiterRows.map(([session, client, owner, mode, age, left, conversion]) => {
+    return { session, client, owner, mode, age, left, conversion };
+  });
+  return { lock, token, holders, queue, holderCount, waiterCount, delay_ms };
+}
+
+/** Collects the rows of the first page, and fetches another page as long as the last one was full. */
+async function collectPages<R>(first: Receipt, fetchNext: (rows: R[]) => Promise<Receipt>): Promise<PagedResult<R[]>> {
+  let receipt = first;
+  const rows = [...(first.value as R[])];
+  for (let length = rows.length; length === PAGE_ROWS_MAX; ) {
+    const next = await tryNextPage(fetchNext(rows));
+    if (next === null) break;
+    receipt = next;
+    length = (next.value as R[]).length;
+    rows.push(...(next.value as R[]));
+  }
+  return { receipt, value: rows };
+}
+
+/** Returns null if a node of an earlier release rejects paging. Its first page is then the whole result. */
+export async function tryNextPage(request: Promise<Receipt>): Promise<Receipt | null> {
+  try {
+    return await request;
+  } catch (error) {
+    if (error instanceof ConcordError && error.code === 'INVALID') return null;
+    throw error;
+  }
+}
+
+/** Returns the lock mode with this number; null for 0, which means not held. */
+export function decodeLockMode(number: number): LockMode | null {
+  return lockModeName(number) ?? null;
+}
+
+/** Runs a lock operation. If it throws, replaces the numeric modes in `holders` and `cycle` with their names. */
+export async function withModeNames<T>(run: () => Promise<T>): Promise<T> {
+  try {
+    return await run();
+  } catch (error) {
+    if (!(error instanceof ConcordError)) throw error;
+    const { code, message, definite, details } = error;
+    const named = Object.entries(details).map(([name, detail]) => [
+      name,
+      ERROR_DETAILS_WITH_MODES.has(name) ? decodeModesInDetail(detail) : detail,
+    ]);
+    throw new ConcordError(code, message, { definite, details: Object.fromEntries(named) });
+  }
+}
+
+const ERROR_DETAILS_WITH_MODES: ReadonlySet<string> = new Set(['holders', 'cycle']);
+const MODE_FIELDS: ReadonlySet<string> = new Set(['mode', 'holds']);
+
+function decodeModesInDetail(detail: unknown): unknown {
+  if (!Array.isArray(detail)) return detail;
+  return detail.map((row: unknown) => {
+    if (!(row instanceof Object)) return row;
+    const entries = Object.entries(row).map(([name, value]) => [
+      name,
+      MODE_FIELDS.has(name) && typeof value === 'number' ? decodeLockMode(value) : value,
+    ]);
+    return Object.fromEntries(entries);
+  });
+}

@@ -1,0 +1,75 @@
+/** What the queue commands need in order to follow BullMQ's rules on BullMQ's queues. */
+
+import { type AdministeredQueue, administerQueue } from '../../../../protocol/client/admin/bullmq-admin.js';
+import { decodeJson, invertPriority } from '../../../../protocol/client/admin/bullmq-codec.js';
+import { isBullMQQueue } from '../../../../protocol/client/admin/bullmq-detection.js';
+import type { JobPart } from '../../../../protocol/client/queues/queue-inspector.js';
+import type { JobInfo, QueueSettings } from '../../../../protocol/client/types.js';
+
+import type { CommandCall } from '../../../connection/command-call.js';
+
+const CONCURRENT_READS = 16;
+export const WORKER_ADVICE =
+  'only a BullMQ worker counts attempts and continues job schedulers. Use `peek` to read them, and `job` to change one';
+const NATIVE_JOB = "a native job runs after all of BullMQ's waiting jobs, unless its priority is 9";
+export const PRODUCE_ADVICE = `${NATIVE_JOB}. Prefer \`produce\``;
+export const FLOW_ADVICE = `${NATIVE_JOB}. Prefer BullMQ's FlowProducer`;
+export const SCHEDULER_ADVICE = `${NATIVE_JOB}. Prefer BullMQ's queue.upsertJobScheduler()`;
+export const SETTINGS_ADVICE =
+  "BullMQ's options control its retries, locks and order. Set `attempts` and `backoff` on the jobs, and `lockDuration` on the workers";
+
+/** True if the BullMQ backend would ignore or reset one of the settings. */
+export function conflictsWithBullMQ({
+  max_deliver,
+  quarantine,
+  reposition,
+  ...others
+}: Partial<QueueSettings>): boolean {
+  const hasIgnored = Object.keys(others).some((name) => /^(backoff|jitter|visibility)/.test(name));
+  return hasIgnored || Boolean(max_deliver || quarantine) || reposition === false;
+}
+
+export async function isBullMQ(queue: string, call: CommandCall): Promise<boolean> {
+  return await isBullMQQueue(await call.cluster(), queue, call.callOptions(call.node));
+}
+
+export async function openQueue(queue: string, call: CommandCall): Promise<AdministeredQueue> {
+  return await administerQueue(await call.cluster(), queue, call.callOptions(call.node), (note) =>
+    call.notes.add(note),
+  );
+}
+
+/** Warns if a native command is used on a BullMQ queue. Release 0.4.0 accepted such commands, so they still run. */
+export async function warnOfBullMQ(queues: Iterable<string>, advice: string, call: CommandCall): Promise<void> {
+  for (const queue of new Set(queues))
+    if (await isBullMQ(queue, call)) call.notes.add(`${queue} is a BullMQ queue: ${advice}`);
+}
+
+export function noteBullMQPriority(priority: number, call: CommandCall): void {
+  call.notes.add(
+    `--priority ${priority} is BullMQ's priority ${invertPriority(priority)}: BullMQ runs lower numbers first`,
+  );
+}
+
+/** Returns the decoder of the queue's job results, which BullMQ stores as JSON text. */
+export async function findResultDecoder(queue: string, call: CommandCall): Promise<(result: unknown) => unknown> {
+  return (await isBullMQ(queue, call)) ? decodeJson : (result) => result;
+}
+
+/** Reads each listed job, because a listing lacks BullMQ's attempts. A job that has left its state is undefined. */
+export async function readListedJobs(
+  queue: string,
+  listed: readonly Pick<JobInfo, 'id' | 'state'>[],
+  call: CommandCall,
+  downloads: readonly JobPart[] = [],
+) {
+  const handle = await openQueue(queue, call);
+  const jobs: (JobInfo | undefined)[] = [];
+  while (jobs.length < listed.length) {
+    const batch = listed.slice(jobs.length, jobs.length + CONCURRENT_READS);
+    jobs.push(
+      ...(await Promise.all(batch.map(({ id }) => handle.readJob(id, call.callOptions(call.node), downloads)))),
+    );
+  }
+  return jobs.map((job, i) => (job?.state === listed[i]?.state ? job : undefined));
+}
