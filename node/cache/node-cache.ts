@@ -1,7 +1,7 @@
 /** The node's cache: serves the cache reads and writes of clients. */
 
 import { CacheHost, type CacheHostHandlers } from '../../protocol/client/cache/host.js';
-import { HopTracer } from '../../protocol/client/session/hop-tracer.js';
+import { HopTracer } from '../../protocol/client/session/calls/hop-tracer.js';
 import type { CacheLine, LineRecord } from '../../protocol/coherence/cache-line.js';
 import { type CacheWrite, describeFailedIncrement, toWriteResult } from '../../protocol/coherence/cache-write.js';
 import { copyIfPooled, decodeCacheWrite, type RecallNotice, timeToExpiry } from '../../protocol/coherence/wire.js';

@@ -2,7 +2,7 @@
  * Refuses cache writes that an overloaded shard could not take in time. A write is acknowledged from memory, but the
  * first write of a key needs a grant, which waits behind the flushes of all earlier writes.
  */
-import type { Lane } from '../../protocol/client/session/lane.js';
+import type { Lane } from '../../protocol/client/session/lanes/lane.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { addCount, getOrInsert } from '../../protocol/util/maps.js';
 

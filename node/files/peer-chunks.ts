@@ -2,7 +2,7 @@
 
 import type { Link } from '../../protocol/client/links/link.js';
 import type { LinkPool, LinksWatcher } from '../../protocol/client/links/links.js';
-import { Queries, Query } from '../../protocol/client/session/query.js';
+import { Queries, Query } from '../../protocol/client/session/calls/query.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Env } from '../../protocol/platform/env.js';
 import type { TimerHeap } from '../../protocol/platform/timer-heap.js';

@@ -1,5 +1,5 @@
 /** The interface through which request handlers use a client's connection. */
-import type { HopTracer } from '../../protocol/client/session/hop-tracer.js';
+import type { HopTracer } from '../../protocol/client/session/calls/hop-tracer.js';
 import { clipText } from '../../protocol/encoding/fields.js';
 import type { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';

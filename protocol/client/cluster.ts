@@ -18,19 +18,19 @@ import { LockService } from './locks/locks.js';
 import { ELECTION_OPTIONS } from './locks/options.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './locks/types.js';
 import { CLUSTER_OPTIONS } from './options.js';
-import { addFlow } from './queues/flows.js';
-import type { WorkerHooks } from './queues/in-flight-messages.js';
+import { addFlow } from './queues/flows/flows.js';
 import type { QueuesOptions } from './queues/job-types.js';
 import { QueueService } from './queues/queue.js';
 import { listQueues } from './queues/queue-listing.js';
 import type { FlowJob, FlowResult, Queue, QueueSummary } from './queues/types.js';
+import type { WorkerHooks } from './queues/workers/in-flight-messages.js';
 import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
-import type { CommandPolicy, WaitListeners } from './session/call.js';
+import type { CommandPolicy, WaitListeners } from './session/calls/call.js';
+import { fullResponse } from './session/calls/results.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { ConnectionMonitor } from './session/connection-monitor.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
 import { ping } from './session/ping.js';
-import { fullResponse } from './session/results.js';
 import type {
   CallOptions,
   CallResponse,

@@ -8,7 +8,7 @@ import { accessSync, constants, readFileSync, statSync, writeFileSync } from 'no
 import { setTimeout as sleep } from 'node:timers/promises';
 import { addSecret, listSecrets } from '../../protocol/client/admin/user-secrets.js';
 import type { Cluster } from '../../protocol/client/index.js';
-import { problemOf } from '../../protocol/client/session/call-errors.js';
+import { problemOf } from '../../protocol/client/session/calls/call-errors.js';
 import { ConcordError, type ErrorCode } from '../../protocol/errors.js';
 import { generateSecret } from '../../protocol/secrets/secret.js';
 import { parseSecrets } from '../../protocol/secrets/secret-text.js';

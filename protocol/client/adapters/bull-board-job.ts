@@ -4,7 +4,7 @@ import type { JobStatus, QueueJob, QueueJobJson } from '@bull-board/api/typings/
 import { ConcordError } from '../../errors.js';
 import type { JobState } from '../../schema/services/job-admin.js';
 import { type AdministeredQueue, administerQueue } from '../admin/bullmq-admin.js';
-import type { ChildJob } from '../queues/child-job.js';
+import type { ChildJob } from '../queues/flows/child-job.js';
 import type { JobFields } from '../queues/job-types.js';
 import { NO_DOWNLOADS } from '../session/chunked/download-gate.js';
 import type { Cluster } from '../types.js';

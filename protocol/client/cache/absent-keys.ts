@@ -6,8 +6,8 @@ import { isUnknownCommand } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import type { ResolvedOptions } from '../session/arguments.js';
+import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { responseValue } from '../session/results.js';
 
 export class AbsentKeys {
   readonly #connection: ClusterConnection;

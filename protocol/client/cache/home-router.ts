@@ -6,8 +6,8 @@ import type { ConcordError } from '../../errors.js';
 import { READ_FLAGS } from '../../schema/services/cache.js';
 import { shardGroupName, shardOf } from '../../schema/shards.js';
 import type { Link } from '../links/link.js';
+import { Query, type QueryRoute, type QuerySpec } from '../session/calls/query.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { Query, type QueryRoute, type QuerySpec } from '../session/query.js';
 import { WriteOrder } from './write-order.js';
 
 /** The minimum interval, and the timeout, of the reads that check whether a node's cache has its lease again. */

@@ -3,9 +3,9 @@
  * the counter would have had after it, if the calls had run one after another.
  */
 import type { ConcordError } from '../../errors.js';
-import { createRejecter } from '../session/async-stack.js';
-import { copyError } from '../session/call-errors.js';
-import type { IterationEnd } from '../session/iteration-end.js';
+import { createRejecter } from '../session/calls/async-stack.js';
+import { copyError } from '../session/calls/call-errors.js';
+import type { IterationEnd } from '../session/lanes/iteration-end.js';
 import type { Counter, Durability } from './types.js';
 
 /** Larger steps are sent alone, so that a sum is exact, and rarely overflows a counter if its parts would not. */

@@ -6,8 +6,8 @@ import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
 import { CACHE_SERVICE } from '../../schema/services/cache.js';
 import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { responseValue } from '../session/results.js';
 import { CACHE_OPTIONS } from './options.js';
 import type { KeysOptions } from './types.js';
 

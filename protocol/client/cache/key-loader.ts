@@ -6,7 +6,7 @@ import { routeOperation } from '../../schema/routing.js';
 import { LOAD_SERVICE } from '../../schema/services/loads.js';
 import { onAbort } from '../session/abort.js';
 import { checkFunction, checkInteger } from '../session/arguments.js';
-import { abandonedQueryError, callError, explainKeyOutage } from '../session/call-errors.js';
+import { abandonedQueryError, callError, explainKeyOutage } from '../session/calls/call-errors.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { checkErrorHandler } from '../session/long-running-calls.js';
 import { CALL_KEYS } from '../session/option-names.js';

@@ -19,8 +19,8 @@ import {
   type ResolvedOptions,
   throwInvalid,
 } from '../session/arguments.js';
-import { createRejecter } from '../session/async-stack.js';
-import { abandonedQueryError, explainKeyOutage } from '../session/call-errors.js';
+import { createRejecter } from '../session/calls/async-stack.js';
+import { abandonedQueryError, explainKeyOutage } from '../session/calls/call-errors.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { registerListener } from '../session/listeners.js';
 import type { CallOptions } from '../session/types.js';

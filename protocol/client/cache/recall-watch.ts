@@ -5,9 +5,9 @@ import { encode } from '../../encoding/codec.js';
 import { ConcordError } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import type { Link } from '../links/link.js';
-import { type Queries, Query } from '../session/query.js';
-import { decodeReply } from '../session/retry-policy.js';
-import type { Wait } from '../session/wait-verifier.js';
+import { type Queries, Query } from '../session/calls/query.js';
+import { decodeReply } from '../session/calls/retry-policy.js';
+import type { Wait } from '../session/lanes/wait-verifier.js';
 
 const SUBSCRIBE_TIMEOUT_MS = 2000;
 

@@ -26,12 +26,12 @@ import {
   toVersionCondition,
   tryAsync,
 } from '../session/arguments.js';
-import { abandonedQueryError, toDefiniteError } from '../session/call-errors.js';
+import { abandonedQueryError, toDefiniteError } from '../session/calls/call-errors.js';
+import type { QuerySpec } from '../session/calls/query.js';
+import { encodeRequestBody } from '../session/calls/request-body.js';
+import { fullResponse, responseValue, withOnReceipt } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { OptionNames } from '../session/option-names.js';
-import type { QuerySpec } from '../session/query.js';
-import { encodeRequestBody } from '../session/request-body.js';
-import { fullResponse, responseValue, withOnReceipt } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { HomeRouter } from './home-router.js';
 import { IncrementBatcher, type IncrementSettings } from './increment-batcher.js';

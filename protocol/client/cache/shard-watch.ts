@@ -3,9 +3,9 @@ import { ConcordError } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { WATCH_CURSOR, type WatchCursor, type WatchedKeyRow } from '../../schema/services/watches.js';
+import { fullResponse } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { isPermanent, type LongRunningCall } from '../session/long-running-calls.js';
-import { fullResponse } from '../session/results.js';
 import { Retrier } from '../session/retrier.js';
 import type { Subscription } from '../session/subscriptions.js';
 

@@ -9,10 +9,10 @@ import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { onAbort } from '../session/abort.js';
 import { TIMEOUT_MS_MAX } from '../session/arguments.js';
-import { callError, toDefiniteError } from '../session/call-errors.js';
+import { callError, toDefiniteError } from '../session/calls/call-errors.js';
+import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { isPermanent } from '../session/long-running-calls.js';
-import { responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 
 export type LoadOutcome =

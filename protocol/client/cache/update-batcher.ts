@@ -10,8 +10,8 @@ import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import type { LinkPool } from '../links/links.js';
 import { onAbort } from '../session/abort.js';
 import type { ResolvedOptions } from '../session/arguments.js';
-import { createRejecter } from '../session/async-stack.js';
-import { abandonedQueryError, explainKeyOutage, withSubject } from '../session/call-errors.js';
+import { createRejecter } from '../session/calls/async-stack.js';
+import { abandonedQueryError, explainKeyOutage, withSubject } from '../session/calls/call-errors.js';
 import type { CallResponse } from '../session/types.js';
 import type { Durability } from './types.js';
 

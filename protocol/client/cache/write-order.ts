@@ -6,7 +6,7 @@ import { LIMITS } from '../../limits.js';
 import type { TimerHeap } from '../../platform/timer-heap.js';
 import type { Link } from '../links/link.js';
 import type { FlowName } from '../links/request-gate.js';
-import type { QueryRoute } from '../session/query.js';
+import type { QueryRoute } from '../session/calls/query.js';
 
 /** A node that cannot serve rejects a write within this time, or else may hold it until its timeout. */
 const REJECTION_MS_MAX = 500;

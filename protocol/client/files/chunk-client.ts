@@ -10,10 +10,10 @@ import { FILE_SERVICE } from '../../schema/services/files.js';
 import type { LinkPool } from '../links/links.js';
 import { onAbort } from '../session/abort.js';
 import type { ResolvedOptions } from '../session/arguments.js';
-import { abandonedQueryError, explainOutage } from '../session/call-errors.js';
+import { abandonedQueryError, explainOutage } from '../session/calls/call-errors.js';
+import { Queries, type QuerySpec } from '../session/calls/query.js';
+import { type QueryKind, runQuery } from '../session/calls/run-query.js';
 import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
-import { Queries, type QuerySpec } from '../session/query.js';
-import { type QueryKind, runQuery } from '../session/run-query.js';
 import type { CallResponse } from '../session/types.js';
 
 /** Minimum timeout of a chunk transfer, and idle seconds before a link is dropped. Both allow for slow networks. */

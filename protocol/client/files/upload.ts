@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { FILE_SERVICE } from '../../schema/services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
-import { toDefiniteError } from '../session/call-errors.js';
+import { toDefiniteError } from '../session/calls/call-errors.js';
 import type { ChunkClient, ChunkOptions } from './chunk-client.js';
 import { CHUNK_BYTES, computeRootHash, hashChunk, splitIntoChunks, untilAborted } from './chunks.js';
 import { ResumableSha256 } from './resumable-sha256.js';

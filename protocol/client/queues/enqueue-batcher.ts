@@ -7,10 +7,10 @@ import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import { PRIORITY } from '../../schema/services/queue-model.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
-import { createRejecter } from '../session/async-stack.js';
-import { copyError } from '../session/call-errors.js';
+import { createRejecter } from '../session/calls/async-stack.js';
+import { copyError } from '../session/calls/call-errors.js';
+import { responseNumber, responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { responseNumber, responseValue } from '../session/results.js';
 import type { CallOptions } from '../session/types.js';
 
 /** Limits of one batch of messages. Larger messages gain nothing from batching. */

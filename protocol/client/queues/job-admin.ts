@@ -20,8 +20,9 @@ import type { Compatibility } from '../session/compatibility.js';
 import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import { checkAfter, checkMessageId, parseListingOptions } from './arguments.js';
-import type { Diagnosis } from './diagnosis-types.js';
-import { FlowAdmin } from './flow-admin.js';
+import type { Diagnosis } from './diagnosis/diagnosis-types.js';
+import { readDiagnosis } from './diagnosis/why.js';
+import { FlowAdmin } from './flows/flow-admin.js';
 import { JobResolver } from './job-references.js';
 import type {
   CompletedJob,
@@ -35,8 +36,7 @@ import type {
 import { RemoteJobUpdates } from './job-updates.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { type JobPart, type JobRow, QueueInspector } from './queue-inspector.js';
-import { decodeSavedAttribute } from './saved-state.js';
-import { readDiagnosis } from './why.js';
+import { decodeSavedAttribute } from './steps/saved-state.js';
 
 export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job> implements JobAdmin<Job, Result> {
   readonly #compatibility: Compatibility;

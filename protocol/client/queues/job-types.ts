@@ -3,7 +3,7 @@
 import type { JobState } from '../../schema/services/job-admin.js';
 import type { MessageState } from '../../schema/services/queue-model.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
-import type { Diagnosis } from './diagnosis-types.js';
+import type { Diagnosis } from './diagnosis/diagnosis-types.js';
 
 /** Selects a job of a queue: by its id, by an object that has its id, by its `jobKey` or by its `unique` key. */
 export type JobReference =

@@ -5,14 +5,14 @@ import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
 import type { JobUpdateField } from '../../schema/services/job-updates.js';
 import { checkFlag, checkInteger, checkOptions, throwInvalid } from '../session/arguments.js';
-import { PRODUCER_POLICY } from '../session/call.js';
+import { PRODUCER_POLICY } from '../session/calls/call.js';
 import type { Compatibility } from '../session/compatibility.js';
 import { CALL_KEYS, type KeysOf, OptionNames } from '../session/option-names.js';
 import { checkPriority } from './arguments.js';
 import { JobResolver } from './job-references.js';
 import type { JobReference } from './job-types.js';
-import { encodeStateChanges } from './saved-state.js';
-import type { JobChange, JobLog, JobLogOptions, JobUpdates } from './step-types.js';
+import { encodeStateChanges } from './steps/saved-state.js';
+import type { JobChange, JobLog, JobLogOptions, JobUpdates } from './steps/step-types.js';
 
 const U32_MAX = 2 ** 32 - 1;
 const UPDATE_KEYS: KeysOf<JobChange> = { body: true, priority: true, state: true, ...CALL_KEYS };

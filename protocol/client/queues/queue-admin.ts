@@ -23,7 +23,7 @@ import {
   describeValue,
   throwInvalid,
 } from '../session/arguments.js';
-import { problemOf } from '../session/call-errors.js';
+import { problemOf } from '../session/calls/call-errors.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
 import { checkAfter, checkOptionalPriority, parseListingOptions } from './arguments.js';

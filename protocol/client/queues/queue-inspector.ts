@@ -10,7 +10,7 @@ import { LISTED_SCHEDULE } from '../../schema/services/schedules.js';
 import { isValueGone, rereadIfGone } from '../session/chunked/downloads.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
-import { type ChildPage, readChildPages } from './child-pages.js';
+import { type ChildPage, readChildPages } from './flows/child-pages.js';
 import type { QueuedMessage } from './types.js';
 
 /** The number of maximum-length stack traces that fit in one response. */

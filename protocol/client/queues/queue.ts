@@ -16,32 +16,28 @@ import {
   timeoutWithWait,
   tryAsync,
 } from '../session/arguments.js';
+import { responseNumber, responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { responseNumber, responseValue } from '../session/results.js';
 import type { CallOptions, CallResponse, LongRunningOptions } from '../session/types.js';
-import { AckBatcher } from './ack-batcher.js';
 import { checkMessageCount, checkVisibility } from './arguments.js';
-import { awaitJobResult } from './await-result.js';
-import type { ChildJob } from './child-job.js';
 import { consumeRefused, loadBodies } from './chunked/receive.js';
-import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { EnqueueBatcher } from './enqueue-batcher.js';
-import { listChildren } from './flows.js';
-import { InFlightMessages } from './in-flight-messages.js';
+import { awaitJobResult } from './events/await-result.js';
+import { BufferedJobEvents } from './events/job-event-iterator.js';
+import type { EventSelection } from './events/job-event-reader.js';
+import { JobEventSubscription } from './events/job-events.js';
+import { getJobResult } from './events/job-results.js';
+import type { ChildJob } from './flows/child-job.js';
+import { listChildren } from './flows/flows.js';
 import { listBodies } from './job-arguments.js';
-import { BufferedJobEvents } from './job-event-iterator.js';
-import type { EventSelection } from './job-event-reader.js';
-import { JobEventSubscription } from './job-events.js';
 import { encodeJob, resolveJobOptions } from './job-options.js';
 import { JobResolver } from './job-references.js';
-import { getJobResult } from './job-results.js';
 import { traceReceive } from './job-spans.js';
 import type { AwaitResultOptions, JobReference } from './job-types.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
 import { produceJobs } from './produce.js';
 import { RemoteQueueAdmin } from './queue-admin.js';
 import { toHandler } from './queue-definition.js';
-import { RetentionCheck } from './retention-check.js';
 import { listSchedules, setSchedule } from './schedules.js';
 import type {
   ConsumeOptions,
@@ -59,8 +55,12 @@ import type {
   WorkerHandle,
   WorkOptions,
 } from './types.js';
-import { QueueWorker } from './worker.js';
-import { startWorker } from './worker-handle.js';
+import { AckBatcher } from './workers/ack-batcher.js';
+import { Delivery, type DeliveryFields, type QueueContext } from './workers/delivery.js';
+import { InFlightMessages } from './workers/in-flight-messages.js';
+import { RetentionCheck } from './workers/retention-check.js';
+import { QueueWorker } from './workers/worker.js';
+import { startWorker } from './workers/worker-handle.js';
 
 type WaitOptions = CallOptions & LongRunningOptions & { readonly wait_ms?: number };
 

@@ -3,10 +3,10 @@ import type { ConcordError } from '../../errors.js';
 import type { JobState } from '../../schema/services/job-admin.js';
 import type { MessageState } from '../../schema/services/queue-model.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
-import type { ChildJob } from './child-job.js';
+import type { ChildJob } from './flows/child-job.js';
 import type { AwaitResultOptions, JobAdmin, JobReference, ListingOptions } from './job-types.js';
 import type { RetryPolicy } from './retry-policy.js';
-import type { DeliveredJob, DurableSteps, JobRecorder, JobUpdates } from './step-types.js';
+import type { DeliveredJob, DurableSteps, JobRecorder, JobUpdates } from './steps/step-types.js';
 import type {
   MessageGroupOptions,
   PartitionStatus,

@@ -7,7 +7,7 @@ import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { parseFence } from '../../schema/fence.js';
 import { redactSecrets } from '../../secrets/secret-text.js';
-import { HopTracer } from './hop-tracer.js';
+import { HopTracer } from './calls/hop-tracer.js';
 import type { CallOptions, CallResponse } from './types.js';
 
 /** The longest timeout of a call: about 24 days, which is the longest delay of a Node.js timer. */

@@ -5,10 +5,10 @@ import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '
 import type { RequestDestination } from '../../schema/routing.js';
 import type { Link } from '../links/link.js';
 import type { LinkPool } from '../links/links.js';
-import type { CommandPolicy } from './call.js';
+import type { CommandPolicy } from './calls/call.js';
+import { fullResponse, responseValue } from './calls/results.js';
 import type { Downloads } from './chunked/downloads.js';
 import { FALLBACKS, type Fallback } from './fallbacks.js';
-import { fullResponse, responseValue } from './results.js';
 import type { CallOptions, CallResponse } from './types.js';
 
 /** A rejected operation is tried again after this time, because the nodes may have been upgraded. */

@@ -5,7 +5,7 @@ import { FrameWriter } from '../../wire/frame.js';
 import { addMessage } from '../../wire/message-codec.js';
 import type { WireMessage } from '../../wire/messages.js';
 import type { KeepaliveRoute, KeepaliveSession, KeepaliveThread } from '../keepalive/renewer.js';
-import type { Queries } from './query.js';
+import type { Queries } from './calls/query.js';
 
 /** The uptime clock's resolution. To be safe, the keepalive thread's renewals count as sent this much earlier. */
 const CLOCK_RESOLUTION_MS = 10;

@@ -1,9 +1,9 @@
 /** Implements `cluster.ping()`. */
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { cancelledError, onAbort } from './abort.js';
-import { createRejecter } from './async-stack.js';
+import { createRejecter } from './calls/async-stack.js';
+import { Query } from './calls/query.js';
 import type { ClusterConnection } from './connection.js';
-import { Query } from './query.js';
 import type { PingOptions } from './types.js';
 
 /** No session has this id. */

@@ -13,10 +13,10 @@ import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { encodeEnvelope } from '../../wire/envelope.js';
 import type { MessageOf } from '../../wire/messages.js';
 import type { KeepaliveThread } from '../keepalive/renewer.js';
-import type { HopTracer } from './hop-tracer.js';
+import type { HopTracer } from './calls/hop-tracer.js';
+import { type Queries, Query } from './calls/query.js';
+import { decodeReply, retryActionFor } from './calls/retry-policy.js';
 import { KeepaliveBridge } from './keepalive-bridge.js';
-import { type Queries, Query } from './query.js';
-import { decodeReply, retryActionFor } from './retry-policy.js';
 import type { SessionInfo } from './types.js';
 
 const KEEPALIVES_PER_TTL = 3;

@@ -12,12 +12,12 @@ import type { Operation } from '../../schema/services/service.js';
 import type { MessageOf } from '../../wire/messages.js';
 import type { Link, LinkRequest, NodeResponse } from '../links/link.js';
 import { isBootstrapped, type LinksWatcher } from '../links/links.js';
-import { abandonedQueryError, explainOutage } from './call-errors.js';
+import { abandonedQueryError, explainOutage } from './calls/call-errors.js';
+import type { Queries } from './calls/query.js';
+import { decodeReply, errorFromFailure, retryActionFor } from './calls/retry-policy.js';
+import type { Wait } from './lanes/wait-verifier.js';
 import type { LongRunningCall } from './long-running-calls.js';
-import type { Queries } from './query.js';
 import { Retrier, type RetrierHost } from './retrier.js';
-import { decodeReply, errorFromFailure, retryActionFor } from './retry-policy.js';
-import type { Wait } from './wait-verifier.js';
 
 /** Backoff before a rejected subscription is reopened. Learning of a new leader ends the backoff immediately. */
 const BACKOFF_MS_MIN = 25;

@@ -3,9 +3,9 @@
 import { describeWait, type WaitInterval } from '../../schema/latency-breakdown.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { type EntryTimings, type TraceHop, toMemberTimes } from '../../schema/trace-data.js';
+import { HopTracer } from '../session/calls/hop-tracer.js';
+import { fullResponse } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { HopTracer } from '../session/hop-tracer.js';
-import { fullResponse } from '../session/results.js';
 import type { Trace, TraceReport } from '../session/types.js';
 import { buildPath, type PathSegment, type TracedEntry } from './critical-path.js';
 

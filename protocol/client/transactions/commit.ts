@@ -11,9 +11,9 @@ import type { AddressedJob } from '../../schema/services/jobs.js';
 import { QUEUE_SERVICE } from '../../schema/services/queues.js';
 import { type KeySnapshot, TRANSACTION, TRANSACTION_SERVICE, WRITE } from '../../schema/services/transactions.js';
 import { findTransactionProblem } from '../../schema/transaction-rules.js';
-import { Delivery } from '../queues/delivery.js';
 import { encodeJob, toProduceResult } from '../queues/job-options.js';
 import { traceSend } from '../queues/job-spans.js';
+import { Delivery } from '../queues/workers/delivery.js';
 import {
   checkDuration,
   checkFlag,
@@ -22,9 +22,9 @@ import {
   describeValue,
   throwInvalid,
 } from '../session/arguments.js';
+import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { OptionNames } from '../session/option-names.js';
-import { responseValue } from '../session/results.js';
 import type { CallOptions } from '../session/types.js';
 import { TRANSACTION_OPTIONS } from './options.js';
 import type { KeyCheck, KeyWrite, MessageAck, TransactionResult, TransactionSpec } from './types.js';

@@ -6,9 +6,9 @@ import { routeOperation } from '../../schema/routing.js';
 import { type KeySnapshot, WRITE } from '../../schema/services/transactions.js';
 import type { FollowUpMessage, Message } from '../queues/types.js';
 import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
-import { problemOf } from '../session/call-errors.js';
+import { problemOf } from '../session/calls/call-errors.js';
+import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { responseValue } from '../session/results.js';
 import {
   type EncodedTransaction,
   type EncodedWrite,

@@ -1,8 +1,8 @@
 /** Mutations of a call's transitions, and of the order in which calls start. */
 import type { Mutation } from '../mutation.js';
 
-const CALL_FILE = 'protocol/client/session/call.ts';
-const PROGRESS_FILE = 'protocol/client/session/call-progress.ts';
+const CALL_FILE = 'protocol/client/session/calls/call.ts';
+const PROGRESS_FILE = 'protocol/client/session/calls/call-progress.ts';
 const CALL_TEST = 'test/unit/protocol/client/session/call.test.ts';
 const source = 'A mutation trial on Concord 0.7.0';
 

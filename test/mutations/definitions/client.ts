@@ -1,8 +1,8 @@
 /** Client library mutations: sequence numbers, retries, indefinite errors, and the duration of a session's lease. */
 import type { Mutation } from '../mutation.js';
 
-const LANE_FILE = 'protocol/client/session/lane.ts';
-const PIPELINE_FILE = 'protocol/client/session/pipeline.ts';
+const LANE_FILE = 'protocol/client/session/lanes/lane.ts';
+const PIPELINE_FILE = 'protocol/client/session/lanes/pipeline.ts';
 const SESSION_FILE = 'protocol/client/session/session.ts';
 const RENEWER_FILE = 'protocol/client/keepalive/renewer.ts';
 
@@ -27,7 +27,9 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     name: 'batched-call-in-flight-reported-as-definite',
     description: 'A call that is aborted while its batch is in flight fails with a definite error, although it runs.',
     source: 'Maelstrom: a timeout is indefinite',
-    edits: [{ file: 'protocol/client/session/call.ts', before: ' || this.batch?.mayHaveRun === true', after: '' }],
+    edits: [
+      { file: 'protocol/client/session/calls/call.ts', before: ' || this.batch?.mayHaveRun === true', after: '' },
+    ],
     caughtBy: {
       file: 'test/simulation/scenarios/queues/command-batching.ci.test.ts',
       title: 'fails an aborted call with a definite error only if its batch was not sent',
@@ -94,7 +96,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source: 'LogCabin: first outstanding RPC of a client',
     edits: [
       {
-        file: 'protocol/client/session/send-window.ts',
+        file: 'protocol/client/session/lanes/send-window.ts',
         before: 'return this.#firstSequence - 1;',
         after: 'return this.#nextSequence - 1;',
       },
@@ -236,7 +238,11 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     source:
       'a message that was delivered to two processes, one of which blocked its event loop immediately on receiving it',
     edits: [
-      { file: 'protocol/client/session/lane.ts', before: 'send(spec);\n    this.flush();\n', after: 'send(spec);\n' },
+      {
+        file: 'protocol/client/session/lanes/lane.ts',
+        before: 'send(spec);\n    this.flush();\n',
+        after: 'send(spec);\n',
+      },
     ],
     caughtBy: {
       file: 'test/simulation/scenarios/queues/unconfirmed-deliveries.ci.test.ts',
@@ -247,7 +253,7 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     name: 'discarded-cache-write-not-resent',
     description: 'A cache write fails although the stopping node has reported that it never began the write.',
     source: 'analysis of Concord',
-    edits: [{ file: 'protocol/client/session/query.ts', before: ' && !wasDiscarded', after: '' }],
+    edits: [{ file: 'protocol/client/session/calls/query.ts', before: ' && !wasDiscarded', after: '' }],
     caughtBy: {
       file: 'test/simulation/scenarios/membership/graceful-shutdown.ci.test.ts',
       title: 'sends a cache write to another node if it crosses the close of its connection',
@@ -296,7 +302,9 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     name: 'write-outlives-removed-node',
     description: 'A cache write whose node was removed from the cluster waits for that node until its timeout.',
     source: 'a past Concord bug',
-    edits: [{ file: 'protocol/client/session/query.ts', before: 'if (links.wasRemoved(node))', after: 'if (false)' }],
+    edits: [
+      { file: 'protocol/client/session/calls/query.ts', before: 'if (links.wasRemoved(node))', after: 'if (false)' },
+    ],
     caughtBy: {
       file: 'test/simulation/scenarios/membership/node-removal.ci.test.ts',
       title: 'ends with an indefinite error when the unresponsive node is removed',

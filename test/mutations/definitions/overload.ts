@@ -2,7 +2,7 @@
 import type { Mutation } from '../mutation.js';
 
 const FIXED_FLOW_WINDOW = {
-  file: 'protocol/client/session/flow-window.ts',
+  file: 'protocol/client/session/lanes/flow-window.ts',
   before: 'return this.#bytesInFlight < this.#limit;',
   after: 'return this.#bytesInFlight < Math.max(this.#limit, BYTES_MAX);',
 };

@@ -2,7 +2,7 @@
  * A client that produces and consumes jobs. It randomly acks, nacks, releases, rejects or abandons them, and records
  * every action.
  */
-import { visibilityForJobTimeout, type WorkerTask } from '../../../protocol/client/queues/worker-task.js';
+import { visibilityForJobTimeout, type WorkerTask } from '../../../protocol/client/queues/workers/worker-task.js';
 import type { CallOptions, Cluster, Message, Task } from '../../../protocol/client/types.js';
 import { patch } from '../../support/stub.js';
 import type { DeliveryRecord, ProduceRecord, RequestOutcome, WorkerAction } from '../checkers/job-checker.js';

@@ -1,5 +1,5 @@
 /** Pauses, resumes, resizes and closes a worker at random, and checks that the worker's handlers obey. */
-import type { WorkerTask } from '../../../protocol/client/queues/worker-task.js';
+import type { WorkerTask } from '../../../protocol/client/queues/workers/worker-task.js';
 import type { Handler, WorkerHandle } from '../../../protocol/client/types.js';
 import { InvariantViolation } from '../checkers/invariant-violation.js';
 import type { Dice } from '../seeds/seed-config.js';

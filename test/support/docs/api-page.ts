@@ -10,9 +10,9 @@ const LINE_WIDTH = 120;
 /** An export belongs to the first page whose pattern matches its `module#name`, or else to `DEFAULT_PAGE`. */
 const PATTERNS_BY_PAGE: Readonly<Record<string, RegExp>> = {
   'Calls, sessions and tracing': /\/session\/|\/operations#/,
-  Flows: /\/queues\/(flow|child)-/,
+  Flows: /\/queues\/flows\//,
   'Typed queues': /\/queues\/(queue-definition|typed-queue)#/,
-  'Jobs by id': /\/queues\/(job|step)-/,
+  'Jobs by id': /\/queues\/(job-|steps\/)/,
   'Stuck jobs': /\/diagnosis/,
   'Job results and events': /\/queues\/.*#(\w*Event|Listen|Lifecycle|JobStatus$)/,
   Workers: /\/queues\/.*#(Work|Consume|Ack|Nack|FollowUp|(Task|Handler|Message)$)/,

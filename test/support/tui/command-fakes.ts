@@ -4,7 +4,7 @@
  */
 
 import { expect } from 'chai';
-import { addFlow } from '../../../protocol/client/queues/flows.js';
+import { addFlow } from '../../../protocol/client/queues/flows/flows.js';
 import { QueueService } from '../../../protocol/client/queues/queue.js';
 import type { FlowJob, FlowResult } from '../../../protocol/client/queues/types.js';
 import type {

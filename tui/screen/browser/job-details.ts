@@ -1,7 +1,7 @@
 /** Describes a job for the browser: its state, the actions that the state allows, and its details. Pure. */
 
 import { OPTIONS_ATTRIBUTE, SCHEDULER_ATTRIBUTE } from '../../../protocol/client/admin/bullmq-codec.js';
-import type { Diagnosis } from '../../../protocol/client/queues/diagnosis-types.js';
+import type { Diagnosis } from '../../../protocol/client/queues/diagnosis/diagnosis-types.js';
 import type { JobPart } from '../../../protocol/client/queues/queue-inspector.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
 import { LOCK_MARGIN_MS } from '../../../protocol/schema/services/bullmq.js';

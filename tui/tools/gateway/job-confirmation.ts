@@ -1,9 +1,9 @@
 /** Hands fetched jobs over to their receipts, so that they no longer depend on the gateway's session. */
 
 import type { Client } from '../../../protocol/client/cluster.js';
-import type { DeliveryKey } from '../../../protocol/client/queues/in-flight-messages.js';
-import { ACK_POLICY } from '../../../protocol/client/session/call.js';
-import { errorFromWire } from '../../../protocol/client/session/retry-policy.js';
+import type { DeliveryKey } from '../../../protocol/client/queues/workers/in-flight-messages.js';
+import { ACK_POLICY } from '../../../protocol/client/session/calls/call.js';
+import { errorFromWire } from '../../../protocol/client/session/calls/retry-policy.js';
 import type { OperationOptions } from '../../../protocol/client/types.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../../protocol/errors.js';

@@ -5,10 +5,10 @@
  */
 
 import type { Client } from '../../../protocol/client/cluster.js';
-import type { DeliveryFields } from '../../../protocol/client/queues/delivery.js';
-import type { DeliveryKey } from '../../../protocol/client/queues/in-flight-messages.js';
+import type { DeliveryFields } from '../../../protocol/client/queues/workers/delivery.js';
+import type { DeliveryKey } from '../../../protocol/client/queues/workers/in-flight-messages.js';
 import { cancelledError, onAbort } from '../../../protocol/client/session/abort.js';
-import { ACK_POLICY } from '../../../protocol/client/session/call.js';
+import { ACK_POLICY } from '../../../protocol/client/session/calls/call.js';
 import type { OperationOptions } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';

@@ -1,7 +1,7 @@
 /** Acquires, renews and releases leases for HTTP callers. Only the lock service stores them, so any gateway will do. */
 import { createHash } from 'node:crypto';
 import type { Client } from '../../../protocol/client/cluster.js';
-import { ACK_POLICY } from '../../../protocol/client/session/call.js';
+import { ACK_POLICY } from '../../../protocol/client/session/calls/call.js';
 import type { CallResponse } from '../../../protocol/client/session/types.js';
 import type { CallOptions, OperationOptions } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';

@@ -2,7 +2,7 @@
 import type * as BullMQ from 'bullmq';
 import { ConcordError, type ErrorCode } from '../../../errors.js';
 import { REFUSALS } from '../../../schema/services/bullmq.js';
-import { problemOf } from '../../session/call-errors.js';
+import { problemOf } from '../../session/calls/call-errors.js';
 
 export type BullMQLibrary = Pick<typeof BullMQ, 'ConnectionClosedError' | 'UnrecoverableError'>;
 

@@ -10,7 +10,7 @@ import type { ChangeFields } from '../../../schema/services/bullmq.js';
 import type { BullMQKeyKind } from '../../../schema/services/bullmq-format.js';
 import { bullMQKeyOf, ORDER_FENCE } from '../../../schema/services/bullmq-format.js';
 import type { Client } from '../../cluster.js';
-import type { WaitListeners } from '../../session/call.js';
+import type { WaitListeners } from '../../session/calls/call.js';
 import type { Cache, Cluster, Queue } from '../../types.js';
 import type { Connection } from './connection.js';
 import { unsupported } from './failures.js';

@@ -2,7 +2,7 @@
 import type { ArgumentOf, OperationName } from '../../../schema/operations.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import { ORDER_FENCE } from '../../../schema/services/bullmq-format.js';
-import type { WaitListeners } from '../../session/call.js';
+import type { WaitListeners } from '../../session/calls/call.js';
 import { NativeQueue } from './native-queue.js';
 
 export class OrderedQueue extends NativeQueue {

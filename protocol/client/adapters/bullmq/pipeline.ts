@@ -8,7 +8,7 @@ import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
 import { getOrInsert } from '../../../util/maps.js';
 import type { Client } from '../../cluster.js';
 import { tryAsync } from '../../session/arguments.js';
-import { problemOf } from '../../session/call-errors.js';
+import { problemOf } from '../../session/calls/call-errors.js';
 import { hasCode, isUnavailable } from './failures.js';
 import type { SharedClient } from './shared-client.js';
 

@@ -4,7 +4,7 @@
  */
 import { JOB_DELIVERY } from '../../../schema/services/queue-fields.js';
 import type { Client } from '../../cluster.js';
-import { RENEWAL_POLICY } from '../../session/call.js';
+import { RENEWAL_POLICY } from '../../session/calls/call.js';
 import type { Delivered } from './fetcher.js';
 import type { NativeQueue } from './native-queue.js';
 

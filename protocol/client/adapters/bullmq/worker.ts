@@ -9,7 +9,7 @@ import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQSettlement, SettlementFields } from '../../../schema/services/bullmq.js';
 import { REFUSALS } from '../../../schema/services/bullmq.js';
 import { type BullMQState, workerIdOf } from '../../../schema/services/bullmq-format.js';
-import { RENEWAL_POLICY, type WaitListeners } from '../../session/call.js';
+import { RENEWAL_POLICY, type WaitListeners } from '../../session/calls/call.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
 import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
 import { hasCode, isRefusal, rethrowRefusal } from './failures.js';

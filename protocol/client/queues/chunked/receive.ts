@@ -1,8 +1,8 @@
 /** Completes a `consume()` or `dequeue()` that has met a chunked body. */
 import { ConcordError } from '../../../errors.js';
 import type { CallOptions } from '../../session/types.js';
-import { Delivery, type QueueContext } from '../delivery.js';
 import type { Message } from '../types.js';
+import { Delivery, type QueueContext } from '../workers/delivery.js';
 
 /** One `consume()` returns its further messages to the queue once their chunked bodies exceed this size. */
 const CONSUMED_BYTES_MAX = 64 << 20;

@@ -3,7 +3,7 @@ import type { ConcordError } from '../../../errors.js';
 import { CallbackTimer, type TimerHeap } from '../../../platform/timer-heap.js';
 import type { LinkPool } from '../../links/links.js';
 import { onAbort } from '../abort.js';
-import { callError } from '../call-errors.js';
+import { callError } from '../calls/call-errors.js';
 import { ConcurrencyLimiter } from '../concurrency-limiter.js';
 
 const CHUNKS_IN_FLIGHT_MAX = 6;

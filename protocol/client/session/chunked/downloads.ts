@@ -8,7 +8,7 @@ import type { RequestDestination } from '../../../schema/routing.js';
 import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../schema/services/job-chunks.js';
 import { getOrInsert } from '../../../util/maps.js';
 import { type ResolvedOptions, TIMEOUT_MS_MAX } from '../arguments.js';
-import { responseValue } from '../results.js';
+import { responseValue } from '../calls/results.js';
 import type { CallOptions, CallResponse } from '../types.js';
 import { ChunkWindow, type WindowHost } from './chunk-window.js';
 import { gateOf } from './download-gate.js';

@@ -8,7 +8,7 @@ import { isLargeResult } from '../../../schema/job-results.js';
 import type { ArgumentOf, OperationName } from '../../../schema/operations.js';
 import { isJobBody, parseBullMQQueue } from '../../../schema/services/bullmq-format.js';
 import { JOB_CHUNK_SERVICE, VALUE_ID_LENGTH } from '../../../schema/services/job-chunks.js';
-import { encodeRequestBody } from '../request-body.js';
+import { encodeRequestBody } from '../calls/request-body.js';
 import { INLINE_JSON_BYTES_MAX, VALUE_MAPPERS, type ValueMapper, type ValuePosition } from './value-positions.js';
 
 const VALUE_BYTES_MAX = JOB_CHUNK_SERVICE.limits.chunked_value_bytes_max.value;

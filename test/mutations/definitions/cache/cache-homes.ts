@@ -59,7 +59,7 @@ export const CACHE_HOME_MUTATIONS: readonly Mutation[] = [
     source: SOURCE,
     edits: [
       {
-        file: 'protocol/client/session/query.ts',
+        file: 'protocol/client/session/calls/query.ts',
         before: "hasEffect || node !== ''",
         after: "hasEffect || node === ''",
       },

@@ -56,7 +56,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
     source: 'analysis: a transfer takes several requests',
     edits: [
       {
-        file: 'protocol/client/queues/delivery.ts',
+        file: 'protocol/client/queues/workers/delivery.ts',
         before: 'const FIRST_RENEWAL_MS = 250;',
         after: 'const FIRST_RENEWAL_MS = 250_000;',
       },
@@ -140,7 +140,7 @@ export const CHUNKED_TRANSFER_MUTATIONS: readonly Mutation[] = [
     source: 'analysis: a transfer takes several requests',
     edits: [
       {
-        file: 'protocol/client/queues/delivery.ts',
+        file: 'protocol/client/queues/workers/delivery.ts',
         before: "deliveries[0]?.uploadOrder ?? 'producer'",
         after: 'undefined',
       },

@@ -251,7 +251,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [
       {
-        file: 'protocol/client/session/unsequenced-commands.ts',
+        file: 'protocol/client/session/lanes/unsequenced-commands.ts',
         before: 'onLost: () => this.#resendLater(command),',
         after: 'onLost: () => this.#uncommitted.delete(command),',
       },
@@ -301,7 +301,7 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [
       {
-        file: 'protocol/client/session/lane.ts',
+        file: 'protocol/client/session/lanes/lane.ts',
         before: 'call.isInDoubt) && !confirmsNow)',
         after: 'call.isInDoubt) && !confirmsNow && !call.confirmsEagerly)',
       },

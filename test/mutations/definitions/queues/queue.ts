@@ -210,18 +210,18 @@ export const QUEUE_MUTATIONS: readonly Mutation[] = [
     source: "Concord's checklist: a message that was not returned to a caller still belongs to the queue",
     edits: [
       {
-        file: 'protocol/client/session/lane.ts',
+        file: 'protocol/client/session/lanes/lane.ts',
         before: 'if (hasMessages && call.isVoided) {',
         after: 'if (hasMessages && call.sequence < 0) {',
       },
       // Each of these two checks would also requeue the message.
       {
-        file: 'protocol/client/session/lane.ts',
+        file: 'protocol/client/session/lanes/lane.ts',
         before: 'call.reservesMessages && outcome.ok) return;',
         after: 'outcome.lane < 0) return;',
       },
       {
-        file: 'protocol/client/session/lane.ts',
+        file: 'protocol/client/session/lanes/lane.ts',
         before: 'if (!isDelivered) {',
         after: 'if (!isDelivered && !call.isVoided) {',
       },

@@ -1,7 +1,7 @@
 /** Worker handle mutations: a worker that ignores a pause or a lower concurrency, or strands jobs. */
 import type { Mutation } from '../../mutation.js';
 
-const WORKER_FILE = 'protocol/client/queues/worker.ts';
+const WORKER_FILE = 'protocol/client/queues/workers/worker.ts';
 
 export const WORKER_HANDLE_MUTATIONS: readonly Mutation[] = [
   {

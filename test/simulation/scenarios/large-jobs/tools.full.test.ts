@@ -1,7 +1,7 @@
 /** Tests how the HTTP gateway and the CLI consume chunked bodies. */
 import { expect } from 'chai';
 import type { Client } from '../../../../protocol/client/cluster.js';
-import { Delivery } from '../../../../protocol/client/queues/delivery.js';
+import { Delivery } from '../../../../protocol/client/queues/workers/delivery.js';
 import { receiveMessages } from '../../../../tui/commands/definitions/queues/messages.js';
 import type { CommandCall } from '../../../../tui/connection/command-call.js';
 import { JobWaits } from '../../../../tui/tools/gateway/job-waits.js';

@@ -1,7 +1,7 @@
 /** Tests that waiting causes neither log entries nor reads, and that the waiting calls still notice their events. */
 import { expect } from 'chai';
-import { PREFETCH_TIMES_MS } from '../../../../protocol/client/queues/prefetched-jobs.js';
 import type { WorkOptions } from '../../../../protocol/client/queues/types.js';
+import { PREFETCH_TIMES_MS } from '../../../../protocol/client/queues/workers/prefetched-jobs.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { patch } from '../../../support/stub.js';
 import { expectFailure, waitForLeader } from '../scenario-helpers.js';

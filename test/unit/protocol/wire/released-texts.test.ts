@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { rejectMalformed } from '../../../../node/engine/operation-dispatcher.js';
-import { errorFromWire } from '../../../../protocol/client/session/retry-policy.js';
+import { errorFromWire } from '../../../../protocol/client/session/calls/retry-policy.js';
 import { errorFromRefused } from '../../../../protocol/wire/handshake.js';
 import { isChildRemoval } from '../../../../protocol/wire/released-texts.js';
 

@@ -1,6 +1,6 @@
 /** The errors of `backup`. The default hints of their codes concern other commands, and would mislead here. */
 import { SLOW_BACKUP_ADVICE } from '../../../../protocol/backup/backup-requests.js';
-import { problemOf } from '../../../../protocol/client/session/call-errors.js';
+import { problemOf } from '../../../../protocol/client/session/calls/call-errors.js';
 import { ConcordError, type ErrorCode, type ErrorDetails } from '../../../../protocol/errors.js';
 import { AdviceError, advice, suggest, type Text } from '../../../syntax/advice.js';
 

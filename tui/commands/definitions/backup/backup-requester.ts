@@ -5,7 +5,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ProbeResponse } from '../../../../protocol/backup/backup-requests.js';
 import type { Cluster, Receipt } from '../../../../protocol/client/index.js';
-import { problemOf } from '../../../../protocol/client/session/call-errors.js';
+import { problemOf } from '../../../../protocol/client/session/calls/call-errors.js';
 import { ConcordError, isUnavailable } from '../../../../protocol/errors.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { formatDuration } from '../../../format/format.js';

@@ -1,6 +1,6 @@
 /** CLI commands for locks. */
 import { type Cluster, type Lock, type LockMode, WAIT_MS } from '../../../../protocol/client/index.js';
-import { problemOf } from '../../../../protocol/client/session/call-errors.js';
+import { problemOf } from '../../../../protocol/client/session/calls/call-errors.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';

@@ -1,6 +1,6 @@
 /** The `flow` and `children` commands. */
 
-import { collectChildren } from '../../../../protocol/client/queues/child-pages.js';
+import { collectChildren } from '../../../../protocol/client/queues/flows/child-pages.js';
 import { RemoteQueueAdmin } from '../../../../protocol/client/queues/queue-admin.js';
 import type { FlowJob, FlowResult } from '../../../../protocol/client/types.js';
 import { decodePlainBody } from '../../../../protocol/encoding/body-value.js';

@@ -2,10 +2,8 @@
 
 import type { AdministeredQueue } from '../../../../protocol/client/admin/bullmq-admin.js';
 import { decodeData, encodeBullMQJob } from '../../../../protocol/client/admin/bullmq-codec.js';
-import { isLateAck, toAckError } from '../../../../protocol/client/queues/ack-batcher.js';
 import { parseListingOptions } from '../../../../protocol/client/queues/arguments.js';
 import { consumeRefused } from '../../../../protocol/client/queues/chunked/receive.js';
-import type { DeliveryKey } from '../../../../protocol/client/queues/in-flight-messages.js';
 import { decodeHeaders } from '../../../../protocol/client/queues/job-headers.js';
 import {
   encodeJobOptions,
@@ -15,8 +13,10 @@ import {
 } from '../../../../protocol/client/queues/job-options.js';
 import { POSITIONAL_OPTIONS } from '../../../../protocol/client/queues/produce.js';
 import { RemoteQueueAdmin } from '../../../../protocol/client/queues/queue-admin.js';
-import { ack, type Settlement } from '../../../../protocol/client/queues/settlements.js';
-import { problemOf } from '../../../../protocol/client/session/call-errors.js';
+import { isLateAck, toAckError } from '../../../../protocol/client/queues/workers/ack-batcher.js';
+import type { DeliveryKey } from '../../../../protocol/client/queues/workers/in-flight-messages.js';
+import { ack, type Settlement } from '../../../../protocol/client/queues/workers/settlements.js';
+import { problemOf } from '../../../../protocol/client/session/calls/call-errors.js';
 import type {
   CallOptions,
   Cluster,

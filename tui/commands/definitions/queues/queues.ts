@@ -1,6 +1,6 @@
 /** CLI commands for queues and their messages. */
 
-import { extend, nack, reject } from '../../../../protocol/client/queues/settlements.js';
+import { extend, nack, reject } from '../../../../protocol/client/queues/workers/settlements.js';
 import { DEFAULT_QUEUE } from '../../../../protocol/schema/operations.js';
 import type { JobState } from '../../../../protocol/schema/services/job-admin.js';
 import { NACK_PARAMS, REJECT_PARAMS } from '../../../../protocol/schema/services/queue-delivery.js';

@@ -1,5 +1,5 @@
 /** The commands `throttle` and `queue-partition`, and the rate limits and timed pauses of `queue` and `queues`. */
-import { throttle } from '../../../../protocol/client/queues/settlements.js';
+import { throttle } from '../../../../protocol/client/queues/workers/settlements.js';
 import type { CallOptions, Queue, QueueSettings } from '../../../../protocol/client/types.js';
 import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
 import { formatExactMs } from '../../../../protocol/schema/services/command-format.js';

@@ -2,10 +2,10 @@
 
 import * as z from 'zod';
 import { isBullMQQueue } from '../../../../protocol/client/admin/bullmq-detection.js';
-import { isLateAck, toAckError } from '../../../../protocol/client/queues/ack-batcher.js';
-import type { DeliveryKey } from '../../../../protocol/client/queues/in-flight-messages.js';
 import { decodeHeaders } from '../../../../protocol/client/queues/job-headers.js';
-import { ack, extend, nack, reject, type Settlement } from '../../../../protocol/client/queues/settlements.js';
+import { isLateAck, toAckError } from '../../../../protocol/client/queues/workers/ack-batcher.js';
+import type { DeliveryKey } from '../../../../protocol/client/queues/workers/in-flight-messages.js';
+import { ack, extend, nack, reject, type Settlement } from '../../../../protocol/client/queues/workers/settlements.js';
 import { cancelledError } from '../../../../protocol/client/session/abort.js';
 import { decodeBody } from '../../../../protocol/encoding/body-value.js';
 import { encodeValue } from '../../../../protocol/encoding/user-value.js';

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { Link } from '../../../../../protocol/client/links/link.js';
-import { Queries } from '../../../../../protocol/client/session/query.js';
+import { Queries } from '../../../../../protocol/client/session/calls/query.js';
 import { LIMITS } from '../../../../../protocol/limits.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';

@@ -1,7 +1,7 @@
 /** Tests the limit on the chunked bodies that one `consume()` downloads. */
 import { expect } from 'chai';
 import { loadBodies } from '../../../../../protocol/client/queues/chunked/receive.js';
-import { Delivery, type QueueContext } from '../../../../../protocol/client/queues/delivery.js';
+import { Delivery, type QueueContext } from '../../../../../protocol/client/queues/workers/delivery.js';
 import { encodeValue } from '../../../../../protocol/encoding/user-value.js';
 import { encodeReference } from '../../../../../protocol/schema/chunked-values.js';
 import { stubConnection } from '../../../../support/protocol/stub-connection.js';

@@ -1,7 +1,7 @@
 /** Tests the properties of a delivered job, and the types of the methods that end its delivery. */
 import { expect } from 'chai';
-import { Delivery, type QueueContext } from '../../../../../protocol/client/queues/delivery.js';
-import type { InFlightMessages } from '../../../../../protocol/client/queues/in-flight-messages.js';
+import { Delivery, type QueueContext } from '../../../../../protocol/client/queues/workers/delivery.js';
+import type { InFlightMessages } from '../../../../../protocol/client/queues/workers/in-flight-messages.js';
 import type { Handler, NackResult, Task } from '../../../../../protocol/client/types.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { stub } from '../../../../support/stub.js';

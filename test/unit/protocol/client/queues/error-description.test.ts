@@ -1,7 +1,7 @@
 /** Tests the conversion of thrown values and their causes to a reason and a stack trace. */
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
-import { describeError } from '../../../../../protocol/client/queues/error-description.js';
+import { describeError } from '../../../../../protocol/client/queues/workers/error-description.js';
 
 const reasonOf = (error: unknown) => describeError(error)[0];
 const causedBy = (cause: unknown) => new Error('failed', { cause });

@@ -1,7 +1,7 @@
 /** Tests the graceful shutdown of a process with workers on SIGTERM and SIGINT. */
 import { EventEmitter, once } from 'node:events';
 import { expect } from 'chai';
-import { ShutdownSignals, type SignalProcess } from '../../../../../protocol/client/queues/shutdown-signals.js';
+import { ShutdownSignals, type SignalProcess } from '../../../../../protocol/client/queues/workers/shutdown-signals.js';
 import { SIGNAL_DEBOUNCE_MS } from '../../../../../protocol/platform/signal-debounce.js';
 
 describe('graceful shutdown of a process with workers', () => {

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { toBullMQError } from '../../../../../protocol/client/adapters/bullmq/failures.js';
 import { Pipelines } from '../../../../../protocol/client/adapters/bullmq/pipeline.js';
 import { rethrowWithCount } from '../../../../../protocol/client/queues/queue-admin.js';
-import { callError, copyError } from '../../../../../protocol/client/session/call-errors.js';
+import { callError, copyError } from '../../../../../protocol/client/session/calls/call-errors.js';
 
 describe('an error that quotes the error of another call', () => {
   it('states only the effect of a BullMQ call that waited for a call in doubt', async () => {

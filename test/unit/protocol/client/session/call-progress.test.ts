@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import type { Link, LinkRequest } from '../../../../../protocol/client/links/link.js';
-import { CallProgress } from '../../../../../protocol/client/session/call-progress.js';
-import { FlowWindow } from '../../../../../protocol/client/session/flow-window.js';
+import { CallProgress } from '../../../../../protocol/client/session/calls/call-progress.js';
+import { FlowWindow } from '../../../../../protocol/client/session/lanes/flow-window.js';
 import { stub } from '../../../../support/stub.js';
 
 describe('progress of a call', () => {

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { Call, type CallOwner } from '../../../../../protocol/client/session/call.js';
-import { QUEUED_BYTES_MAX, SendQueue } from '../../../../../protocol/client/session/send-queue.js';
+import { Call, type CallOwner } from '../../../../../protocol/client/session/calls/call.js';
+import { QUEUED_BYTES_MAX, SendQueue } from '../../../../../protocol/client/session/lanes/send-queue.js';
 import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 import { hashedPart } from '../../../../../protocol/schema/shards.js';
 import { stub } from '../../../../support/stub.js';

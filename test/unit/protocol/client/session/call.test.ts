@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import type { Link } from '../../../../../protocol/client/links/link.js';
-import { Call, type CallOwner, type CommandSpec } from '../../../../../protocol/client/session/call.js';
-import { FlowWindow } from '../../../../../protocol/client/session/flow-window.js';
+import { Call, type CallOwner, type CommandSpec } from '../../../../../protocol/client/session/calls/call.js';
+import { FlowWindow } from '../../../../../protocol/client/session/lanes/flow-window.js';
 import type { CallResponse } from '../../../../../protocol/client/session/types.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../../protocol/errors.js';

@@ -1,7 +1,7 @@
 /** Tests that a lane's bytes in flight follow what the leader accepts, also if the leader can only refuse commands. */
 import { expect } from 'chai';
 import { type Cluster, connect } from '../../../../../protocol/client/index.js';
-import { FlowWindow } from '../../../../../protocol/client/session/flow-window.js';
+import { FlowWindow } from '../../../../../protocol/client/session/lanes/flow-window.js';
 import { decodeEnvelope } from '../../../../../protocol/wire/envelope.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';

@@ -3,9 +3,9 @@
 import { expect } from 'chai';
 import { connect } from '../../../../../protocol/client/index.js';
 import { RemoteQueueAdmin } from '../../../../../protocol/client/queues/queue-admin.js';
+import { errorFromWire } from '../../../../../protocol/client/session/calls/retry-policy.js';
 import { Compatibility } from '../../../../../protocol/client/session/compatibility.js';
 import type { ClusterConnection } from '../../../../../protocol/client/session/connection.js';
-import { errorFromWire } from '../../../../../protocol/client/session/retry-policy.js';
 import type { CallResponse } from '../../../../../protocol/client/session/types.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import { ResponseBudget } from '../../../../../protocol/client/session/response-budget.js';
+import { ResponseBudget } from '../../../../../protocol/client/session/lanes/response-budget.js';
 import { LIMITS } from '../../../../../protocol/limits.js';
 import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 

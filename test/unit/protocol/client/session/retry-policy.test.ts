@@ -1,6 +1,6 @@
 /** Tests how the client interprets a node's `failure` messages. */
 import { expect } from 'chai';
-import { errorFromFailure, errorFromWire } from '../../../../../protocol/client/session/retry-policy.js';
+import { errorFromFailure, errorFromWire } from '../../../../../protocol/client/session/calls/retry-policy.js';
 
 describe('a FORBIDDEN failure', () => {
   const codeFor = (operation: string) =>

@@ -1,7 +1,7 @@
 /** Tests how the gateway confirms the jobs of a response, against a cluster whose responses the test controls. */
 import { expect } from 'chai';
 import type { Client } from '../../../../../protocol/client/cluster.js';
-import { Call, type CallOwner, type CommandPolicy } from '../../../../../protocol/client/session/call.js';
+import { Call, type CallOwner, type CommandPolicy } from '../../../../../protocol/client/session/calls/call.js';
 import type { OperationOptions } from '../../../../../protocol/client/types.js';
 import { OPERATIONS } from '../../../../../protocol/schema/operations.js';
 import { confirmDeliveries } from '../../../../../tui/tools/gateway/job-confirmation.js';

@@ -2,7 +2,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { Client } from '../../../../../protocol/client/cluster.js';
-import type { CommandPolicy } from '../../../../../protocol/client/session/call.js';
+import type { CommandPolicy } from '../../../../../protocol/client/session/calls/call.js';
 import type { OperationOptions } from '../../../../../protocol/client/types.js';
 import { JobWaits } from '../../../../../tui/tools/gateway/job-waits.js';
 import { stub } from '../../../../support/stub.js';

@@ -1,0 +1,228 @@
+/** Reads a queue's job events page by page, and continues after the last page across reconnects and failovers. */
+
+import { decodeBody } from '../../../encoding/body-value.js';
+import { isUnknownCommand } from '../../../errors.js';
+import { CallbackTimer } from '../../../platform/timer-heap.js';
+import { parseReference } from '../../../schema/chunked-values.js';
+import { decodeIdBitmap, hasIdBitmap } from '../../../schema/job-ids.js';
+import type { ArgumentOf, ResultOf } from '../../../schema/operations.js';
+import { fromPairs, toPairs, type ValuesByName } from '../../../schema/primitives/named-values.js';
+import type { RequestDestination } from '../../../schema/routing.js';
+import { EVENT_ROW } from '../../../schema/services/queue-events.js';
+import { QUEUE_SERVICE } from '../../../schema/services/queues.js';
+import { onAbort } from '../../session/abort.js';
+import { checkFlag, checkInteger, timeoutWithWait } from '../../session/arguments.js';
+import { responseValue } from '../../session/calls/results.js';
+import { gateDownloads, gateOf } from '../../session/chunked/download-gate.js';
+import type { ClusterConnection } from '../../session/connection.js';
+import type { LongRunningCall } from '../../session/long-running-calls.js';
+import { Retrier } from '../../session/retrier.js';
+import { loadEventResult } from '../chunked/results.js';
+import { JobResolver } from '../job-references.js';
+import type { JobReference } from '../job-types.js';
+import type { JobEvent, LifecycleOption, ListenOptions } from '../types.js';
+import { decodeJobEvent } from './job-status.js';
+
+type FollowResult = ValuesByName<ResultOf<'queue.follow'>[number]>;
+
+export interface EventPage {
+  /** The cursor that lies between the `missed` events and `events`. */
+  readonly start: number;
+  readonly missed: number;
+  readonly events: NonNullable<FollowResult['events']>;
+}
+export type QueueEvent = Exclude<JobEvent, { kind: 'over' }>;
+export type EventSelection = ListenOptions & Partial<LifecycleOption>;
+
+const LONG_POLL_MS = 30_000;
+const EVENTS_PER_POLL_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
+
+export class JobEventReader {
+  readonly #connection: ClusterConnection;
+  readonly #target: RequestDestination;
+  readonly #call: LongRunningCall;
+  readonly #onPage: (page: EventPage) => void;
+  /** The number of the last event received. Undefined until the first page, unless the application has passed one. */
+  #cursor: number | undefined;
+  #hasStarted = false;
+  readonly #hasLifecycle: boolean;
+  readonly #downloadOptions: object;
+  /** The selected job. A key is replaced by the job's id before the first subscription. */
+  #job: JobReference | undefined;
+
+  /** `onPage` must not run application code. Its first call means that no later event can be missed. */
+  constructor(
+    connection: ClusterConnection,
+    target: RequestDestination,
+    call: LongRunningCall,
+    { after, job, lifecycle, ...options }: EventSelection,
+    onPage: (page: EventPage) => void,
+  ) {
+    if (after !== undefined && after !== null)
+      this.#cursor = checkInteger('`after`', after, 0, Number.MAX_SAFE_INTEGER);
+    this.#job = job ?? undefined;
+    this.#hasLifecycle = checkFlag('lifecycle', lifecycle);
+    this.#downloadOptions = gateDownloads(gateOf(options));
+    this.#connection = connection;
+    this.#target = target;
+    this.#call = call;
+    this.#onPage = onPage;
+  }
+
+  /**
+   * Receives pages until `signal` is aborted. A later call continues after the last page.
+   * @throws ConcordError any error before the first page, and afterwards an error that a retry cannot fix
+   */
+  async read(signal: AbortSignal): Promise<void> {
+    const retrier = new Retrier(this.#connection, this.#call);
+    if (this.#job !== undefined)
+      this.#job = await new JobResolver(this.#connection.compatibility, () => this.#target).run(
+        this.#job,
+        { signal },
+        async (id) => id,
+      );
+    const job = this.#job;
+    const hasFallback = job === undefined && !this.#hasLifecycle;
+    while (!signal.aborted)
+      try {
+        const argument = toPairs<ArgumentOf<'queue.follow'>[number]>({
+          after: this.#cursor,
+          job,
+          lifecycle: this.#hasLifecycle,
+        });
+        let unloaded: FollowResult | undefined;
+        let error = await this.#subscribe('queue.follow', argument, signal, (pairs, unsubscribe) => {
+          const page = fromPairs(pairs);
+          if (!page.events?.some(hasChunkedResult)) return this.#receive(page);
+          // The queue retains the later events, so that none pile up here during the download.
+          unloaded = page;
+          unsubscribe();
+        });
+        if (unloaded !== undefined) {
+          await this.#download(unloaded, signal);
+          retrier.onSuccess();
+          continue;
+        }
+        if (hasFallback && isUnknownCommand(error))
+          error = await this.#subscribe('queue.events', [this.#cursor ?? null], signal, (page) =>
+            this.#receiveOlder(page),
+          );
+        if (signal.aborted) return;
+        if (!hasFallback || !isUnknownCommand(error)) throw error;
+        await this.#pollOnce(signal);
+        retrier.onSuccess();
+      } catch (error) {
+        if (signal.aborted) return;
+        if (!this.#hasStarted) throw error;
+        await retrier.wait(error, signal);
+      }
+  }
+
+  /** Passes on a page in parts with one chunked result each. If it stops early, the next subscription has the rest. */
+  async #download({ last, missed, events = [] }: FollowResult, signal: AbortSignal): Promise<void> {
+    const options = { ...this.#downloadOptions, signal };
+    let part = { missed, events: [] as EventPage['events'] };
+    for (const event of events) {
+      if (signal.aborted) return;
+      if (!hasChunkedResult(event)) {
+        part.events.push(event);
+        continue;
+      }
+      const fields = EVENT_ROW.toFields(event);
+      this.#receive({ ...part, last: fields.number - 1 });
+      const value = await loadEventResult(this.#connection.downloads, this.#target, fields.value as Buffer, options);
+      part = { missed: 0, events: [EVENT_ROW.toTuple({ ...fields, value })] };
+    }
+    if (!signal.aborted) this.#receive({ ...part, last });
+  }
+
+  /** Receives pages from the leader. Resolves with the error that ends them, or when `signal` is aborted. */
+  #subscribe<N extends 'queue.follow' | 'queue.events'>(
+    name: N,
+    argument: ArgumentOf<N>,
+    signal: AbortSignal,
+    onPage: (page: ResultOf<N>, unsubscribe: () => void) => void,
+  ): Promise<unknown> {
+    const { subscriptions, timers, settings } = this.#connection;
+    this.#connection.checkCall(undefined);
+    if (signal.aborted) return Promise.resolve();
+    return new Promise((resolve) => {
+      const subscription = subscriptions.open(this.#target, name, argument, {
+        call: this.#call,
+        onPage: (page) => {
+          timers.clear(timeout);
+          onPage(page, () => subscription.end(undefined));
+        },
+        onEnd: (error) => {
+          timers.clear(timeout);
+          removeAbortListener();
+          resolve(error);
+        },
+      });
+      const removeAbortListener = onAbort(signal, () => subscription.end(undefined));
+      const timeout = new CallbackTimer(() => subscription.end(subscription.delayError), false);
+      if (this.#hasStarted) return;
+      // An older node sends no first page for a cursor after which it has no events.
+      if (name === 'queue.events' && this.#cursor !== undefined) this.#receive({ last: this.#cursor });
+      else timers.set(timeout, settings.timeout_ms);
+    });
+  }
+
+  /** Gets the next page through the log, from a leader of release 0.2.0, which has no subscriptions. */
+  async #pollOnce(signal: AbortSignal): Promise<void> {
+    const after = this.#cursor ?? null;
+    const wait_ms = after === null ? 0 : LONG_POLL_MS;
+    const timeout_ms = timeoutWithWait(undefined, this.#connection.settings.timeout_ms, wait_ms);
+    const page = await this.#connection.runAt(
+      this.#target,
+      'queue.listen',
+      [after, EVENTS_PER_POLL_MAX, wait_ms],
+      { timeout_ms, signal },
+      responseValue<ResultOf<'queue.events'>>,
+    );
+    const [last, missed, events] = page;
+    if (signal.aborted) return;
+    // If the cluster was upgraded during the wait, the page can omit events of the newer kinds. A subscription then
+    // reads the same events again.
+    if (after === null || last - after === missed + events.length) this.#receiveOlder(page);
+  }
+
+  /** The pages of earlier releases have no gaps, and do not number their events. */
+  #receiveOlder([last, missed, events]: ResultOf<'queue.events'>): void {
+    const first = last - events.length + 1;
+    this.#receive({ last, missed, events: events.map((event, i) => [first + i, ...event, '', '']) });
+  }
+
+  #receive({ last = 0, missed = 0, events = [] }: FollowResult): void {
+    const [first] = events;
+    const start = first === undefined ? last : EVENT_ROW.toFields(first).number - 1;
+    this.#cursor = last;
+    this.#hasStarted = true;
+    this.#onPage({ start, missed, events });
+  }
+}
+
+function hasChunkedResult([_number, _id, kind, _ago_ms, value]: EventPage['events'][number]): boolean {
+  return kind === 'completed' && parseReference(value) !== undefined;
+}
+
+/** Decodes lazily, because one event of a purge or a redrive stands for up to 1,024 jobs. */
+export function* decodeEventPage({ start, missed, events }: EventPage): Generator<QueueEvent> {
+  if (missed > 0) yield { kind: 'missed', count: missed, number: start };
+  for (const [number, firstId, kind, ago_ms, value, name, key] of events) {
+    const isRange = hasIdBitmap(kind, value);
+    const ids = isRange ? [...decodeIdBitmap(firstId, value)] : [firstId];
+    for (const id of ids) {
+      const event = decodeJobEvent(id, kind, ago_ms, isRange ? null : value);
+      // A listener that resumes within a range must get the rest of it, even if that repeats the range's start.
+      const fields = {
+        number: id === ids.at(-1) ? number : number - 1,
+        ...(name && { name }),
+        ...(key && { key }),
+        ...(value && (kind === 'ready' || kind === 'removed') && { previous: decodeBody(value) }),
+      };
+      // Lifecycle events arrive only if the application has asked for them, and so has the wider type.
+      if (event !== undefined) yield { ...event, ...fields } as QueueEvent;
+    }
+  }
+}
