@@ -1,6 +1,6 @@
 /** Reads how much of their limits the replicas use, and finds the limits that are nearly reached. */
 import type { LimitWarning } from '../../protocol/schema/node-state.js';
-import { EARLY_DROP_METRIC } from '../../protocol/schema/services/queue-metrics.js';
+import { EARLY_DROP_METRIC } from '../../protocol/schema/services/queues/queue-metrics.js';
 import type { GroupResourceUsage, ResourceName } from '../engine/service.js';
 import type { Groups } from '../groups/groups.js';
 import type { Replica } from '../replicas/replica.js';

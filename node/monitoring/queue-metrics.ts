@@ -1,8 +1,8 @@
 /** Queue metrics. Message gauges cover the shards that this node leads, and counters all shards that it replicates. */
 
 import { SETTINGS } from '../../protocol/config/settings.js';
-import { EARLY_DROP_METRIC } from '../../protocol/schema/services/queue-metrics.js';
-import { MESSAGE_STATES } from '../../protocol/schema/services/queue-model.js';
+import { EARLY_DROP_METRIC } from '../../protocol/schema/services/queues/queue-metrics.js';
+import { MESSAGE_STATES } from '../../protocol/schema/services/queues/queue-model.js';
 import type { NodeOptions } from '../config/node-options.js';
 import type { Groups } from '../groups/groups.js';
 import type { MessageQueue } from '../services/messages/message-queue.js';

@@ -4,7 +4,7 @@
  */
 import { ConcordError } from '../../protocol/errors.js';
 import { OPERATIONS, traitsOf } from '../../protocol/schema/operations.js';
-import { type BatchedCommand, decodeBatch, VOID_COMMAND } from '../../protocol/schema/services/queue-batches.js';
+import { type BatchedCommand, decodeBatch, VOID_COMMAND } from '../../protocol/schema/services/queues/queue-batches.js';
 import { decodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { Requester } from '../network/client.js';
 import type { Replica } from '../replicas/replica.js';

@@ -14,7 +14,7 @@ import {
   findBatchable,
   SCREENING_CODES,
   VOID_COMMAND,
-} from '../../protocol/schema/services/queue-batches.js';
+} from '../../protocol/schema/services/queues/queue-batches.js';
 import { type Envelope, encodeEnvelope } from '../../protocol/wire/envelope.js';
 import { validateArgument } from '../engine/validate.js';
 import { type Requester, replaceResponse, toFailureFields } from '../network/client.js';

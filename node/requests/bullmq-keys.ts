@@ -1,5 +1,5 @@
 /** The leader's checks on the cache keys of BullMQ's queues. */
-import { parseBullMQKey } from '../../protocol/schema/services/bullmq-format.js';
+import { parseBullMQKey } from '../../protocol/schema/services/queues/bullmq-format.js';
 import { BullMQService } from '../services/queues/bullmq/bullmq-service.js';
 import { isDeclared } from '../services/queues/bullmq/queue-keys.js';
 import type { GroupMachine } from '../state-machine/group-machine.js';

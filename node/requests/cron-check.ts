@@ -2,8 +2,8 @@
 
 import { findScheduleProblem, usesNewCronSyntax } from '../../protocol/cron/dialect.js';
 import { type FieldsOf, OPERATIONS } from '../../protocol/schema/operations.js';
-import { SCHEDULE } from '../../protocol/schema/services/queue-fields.js';
-import { DEFAULT_QUEUE } from '../../protocol/schema/services/queue-model.js';
+import { SCHEDULE } from '../../protocol/schema/services/queues/queue-fields.js';
+import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues/queue-model.js';
 import { readArgument } from '../engine/fast-codec.js';
 import { RULES_V4 } from '../engine/rules.js';
 import type { Replica } from '../replicas/replica.js';

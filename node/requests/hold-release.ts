@@ -5,7 +5,7 @@
  */
 
 import { findOperation, traitsOf } from '../../protocol/schema/operations.js';
-import { DEFAULT_QUEUE } from '../../protocol/schema/services/queue-model.js';
+import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues/queue-model.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 import { readArgument } from '../engine/fast-codec.js';
 import { ClusterLockService } from '../services/locks/locks.js';

@@ -3,7 +3,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { findOperation } from '../../protocol/schema/operations.js';
 import { KEY_NAMING } from '../../protocol/schema/services/cache.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
-import type { BatchedCommand } from '../../protocol/schema/services/queue-batches.js';
+import type { BatchedCommand } from '../../protocol/schema/services/queues/queue-batches.js';
 import { readArgument } from '../engine/fast-codec.js';
 import type { Replica } from '../replicas/replica.js';
 import { CoherenceService } from '../services/cache/coherence-service.js';

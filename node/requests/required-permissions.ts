@@ -10,7 +10,7 @@ import {
   readAccess,
   writeAccess,
 } from '../../protocol/schema/primitives/permissions.js';
-import { ORDER_FENCE } from '../../protocol/schema/services/bullmq-format.js';
+import { ORDER_FENCE } from '../../protocol/schema/services/queues/bullmq-format.js';
 import { decodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import type { RequestDescription } from '../network/client.js';

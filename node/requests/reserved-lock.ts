@@ -4,8 +4,8 @@
  */
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation } from '../../protocol/schema/operations.js';
-import { ORDER_LOCK } from '../../protocol/schema/services/bullmq-format.js';
 import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
+import { ORDER_LOCK } from '../../protocol/schema/services/queues/bullmq-format.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
 
 /** The command's argument must be valid. */

@@ -2,14 +2,14 @@
 
 import { type FieldsOf, findOperation, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
 import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
-import type { BullMQSettlement } from '../../protocol/schema/services/bullmq.js';
-import { SETTLEMENT } from '../../protocol/schema/services/bullmq.js';
-import { parseBullMQKey, parseBullMQQueue } from '../../protocol/schema/services/bullmq-format.js';
-import type { JobUpdate } from '../../protocol/schema/services/job-updates.js';
-import type { BatchedCommand } from '../../protocol/schema/services/queue-batches.js';
-import { WORK_ACK } from '../../protocol/schema/services/queue-delivery.js';
-import { DEFAULT_QUEUE } from '../../protocol/schema/services/queue-model.js';
-import { QUEUE_DEFAULTS } from '../../protocol/schema/services/queue-settings.js';
+import type { BullMQSettlement } from '../../protocol/schema/services/queues/bullmq.js';
+import { SETTLEMENT } from '../../protocol/schema/services/queues/bullmq.js';
+import { parseBullMQKey, parseBullMQQueue } from '../../protocol/schema/services/queues/bullmq-format.js';
+import type { JobUpdate } from '../../protocol/schema/services/queues/job-updates.js';
+import type { BatchedCommand } from '../../protocol/schema/services/queues/queue-batches.js';
+import { WORK_ACK } from '../../protocol/schema/services/queues/queue-delivery.js';
+import { DEFAULT_QUEUE } from '../../protocol/schema/services/queues/queue-model.js';
+import { QUEUE_DEFAULTS } from '../../protocol/schema/services/queues/queue-settings.js';
 import { isDeletion, type Transaction } from '../../protocol/schema/services/transactions.js';
 import { readArgument } from '../engine/fast-codec.js';
 import type { Replica } from '../replicas/replica.js';

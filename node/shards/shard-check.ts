@@ -3,10 +3,10 @@ import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { findOperation } from '../../protocol/schema/operations.js';
 import { type RequestDestination, routeQueue } from '../../protocol/schema/routing.js';
-import { JOB_SERVICE } from '../../protocol/schema/services/jobs.js';
-import { hasFollowUps } from '../../protocol/schema/services/queue-delivery.js';
-import { QUEUE_NAMING } from '../../protocol/schema/services/queue-model.js';
-import { QUEUE_SERVICE } from '../../protocol/schema/services/queues.js';
+import { JOB_SERVICE } from '../../protocol/schema/services/queues/jobs.js';
+import { hasFollowUps } from '../../protocol/schema/services/queues/queue-delivery.js';
+import { QUEUE_NAMING } from '../../protocol/schema/services/queues/queue-model.js';
+import { QUEUE_SERVICE } from '../../protocol/schema/services/queues/queues.js';
 
 const ACK_OPERATION = QUEUE_SERVICE.operations['queue.ack'];
 const COMMIT_OPERATION = JOB_SERVICE.operations['queue.commit'];

@@ -3,7 +3,7 @@
  * to it. It has the form of a result error, which clients before 0.8.0 report instead of a result.
  */
 import { encodeResultError } from './job-results.js';
-import { VALUE_ID_LENGTH } from './services/job-chunks.js';
+import { VALUE_ID_LENGTH } from './services/queues/job-chunks.js';
 
 export interface ChunkedValue {
   /** 32 hexadecimal digits, which the uploading client chooses at random. */

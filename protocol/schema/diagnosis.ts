@@ -1,5 +1,5 @@
 /** Decides why a queue or a job is not running. Pure, so that the library and the node status always agree. */
-import type { QueueFacts } from './services/queue-diagnosis.js';
+import type { QueueFacts } from './services/queues/queue-diagnosis.js';
 
 /**
  * Why a job is not running, in one word. `rate` and `concurrency` are limits that have been reached. `group`, `unique`

@@ -1,5 +1,5 @@
 /** The bitmap with which one `purged` or `redriven` event covers many jobs. Bit n represents the event's ID plus n. */
-import type { JobEventKind } from './services/queue-model.js';
+import type { JobEventKind } from './services/queues/queue-model.js';
 
 export function hasIdBitmap(event: JobEventKind | undefined, value: Buffer | null): value is Buffer {
   return value !== null && (event === 'purged' || event === 'redriven');

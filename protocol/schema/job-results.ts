@@ -5,7 +5,7 @@
 import { decodeBody } from '../encoding/body-value.js';
 import { clipText } from '../encoding/fields.js';
 import { ConcordError } from '../errors.js';
-import { QUEUE_SERVICE } from './services/queues.js';
+import { QUEUE_SERVICE } from './services/queues/queues.js';
 
 const VALUE_BYTES_MAX = QUEUE_SERVICE.limits.job_value_bytes_max.value;
 const REASON_LENGTH_MAX = QUEUE_SERVICE.limits.reason_length_max.value;

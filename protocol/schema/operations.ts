@@ -6,7 +6,7 @@ import type { Operation, ServiceDeclaration } from './services/service.js';
 import { mergeDeclarations, SERVICES } from './services/services.js';
 import type { OperationTraits } from './services/traits.js';
 
-export { DEFAULT_QUEUE } from './services/queue-model.js';
+export { DEFAULT_QUEUE } from './services/queues/queue-model.js';
 
 export const OPERATIONS = mergeDeclarations('operations');
 

@@ -1,6 +1,6 @@
 /** The rules for the names in a transaction, which both the client library and the shard check. */
 import { KEY_NAMING } from './services/cache.js';
-import { DEFAULT_QUEUE, QUEUE_NAMING } from './services/queue-model.js';
+import { DEFAULT_QUEUE, QUEUE_NAMING } from './services/queues/queue-model.js';
 import type { Transaction } from './services/transactions.js';
 import { hashedPart, suggestTaggedNames } from './shards.js';
 

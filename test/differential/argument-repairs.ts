@@ -3,7 +3,7 @@
 import { BullMQService } from '../../node/services/queues/bullmq/bullmq-service.js';
 import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
-import { VALUE_ID_LENGTH } from '../../protocol/schema/services/job-chunks.js';
+import { VALUE_ID_LENGTH } from '../../protocol/schema/services/queues/job-chunks.js';
 import { hashedPart } from '../../protocol/schema/shards.js';
 import { listIds } from '../support/services/queue-invariants.js';
 import type { RandomChoices } from './random-choices.js';

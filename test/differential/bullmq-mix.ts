@@ -7,17 +7,21 @@ import { BullMQService } from '../../node/services/queues/bullmq/bullmq-service.
 import { decode, encode } from '../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../protocol/schema/operations.js';
 import { toPairs } from '../../protocol/schema/primitives/named-values.js';
+import { HELD_LINE_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
 import {
   BULLMQ_STATES,
   type BullMQJob,
   type BullMQJobFields,
   type BullMQJobState,
   type ChangeFields,
-} from '../../protocol/schema/services/bullmq.js';
-import { bullMQKeyOf } from '../../protocol/schema/services/bullmq-format.js';
-import { HELD_LINE_STATE, TAKE_MODE } from '../../protocol/schema/services/cache.js';
-import { CHILD_STANDINGS, DEAD_CHILD_POLICIES, OPEN_CHILD_POLICIES } from '../../protocol/schema/services/flows.js';
-import type { AddressedJob } from '../../protocol/schema/services/jobs.js';
+} from '../../protocol/schema/services/queues/bullmq.js';
+import { bullMQKeyOf } from '../../protocol/schema/services/queues/bullmq-format.js';
+import {
+  CHILD_STANDINGS,
+  DEAD_CHILD_POLICIES,
+  OPEN_CHILD_POLICIES,
+} from '../../protocol/schema/services/queues/flows.js';
+import type { AddressedJob } from '../../protocol/schema/services/queues/jobs.js';
 import { bullMQJob, STALLED_CHECK, settlement } from '../support/services/bullmq-jobs.js';
 import { listIds } from '../support/services/queue-invariants.js';
 import { declarationOf } from './clients.js';

@@ -2,8 +2,8 @@
 import { decodeEntry, type InternalEntry } from '../../node/engine/log-entries.js';
 import { type DeclaredOperation, findOperation, OPERATIONS } from '../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
-import { BATCHABLE_NAMES } from '../../protocol/schema/services/queue-batches.js';
-import { QUEUE_NAMING } from '../../protocol/schema/services/queue-model.js';
+import { BATCHABLE_NAMES } from '../../protocol/schema/services/queues/queue-batches.js';
+import { QUEUE_NAMING } from '../../protocol/schema/services/queues/queue-model.js';
 import { ENVELOPE_FIELDS } from '../../protocol/wire/envelope.js';
 import { repairArgument } from './argument-repairs.js';
 import { formatValue } from './checks.js';

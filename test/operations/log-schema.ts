@@ -2,8 +2,8 @@
 import { ENTRY_KINDS, ENTRY_PAYLOADS } from '../../node/engine/log-entries.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
-import { findBatchable, SCREENING_CODES } from '../../protocol/schema/services/queue-batches.js';
-import { QUEUE_SETTINGS, SETTING_ENTRIES } from '../../protocol/schema/services/queue-settings.js';
+import { findBatchable, SCREENING_CODES } from '../../protocol/schema/services/queues/queue-batches.js';
+import { QUEUE_SETTINGS, SETTING_ENTRIES } from '../../protocol/schema/services/queues/queue-settings.js';
 import type { NamingRule, Operation, ServiceDeclaration } from '../../protocol/schema/services/service.js';
 import { SERVICES } from '../../protocol/schema/services/services.js';
 import { listForms } from './field-forms.js';

@@ -5,7 +5,7 @@ import { clamped, decodableBytes, opaqueBytes, ranged } from '../../protocol/sch
 import { namedFields } from '../../protocol/schema/primitives/named-values.js';
 import { param, params } from '../../protocol/schema/primitives/params.js';
 import { NO_PERMISSION } from '../../protocol/schema/primitives/permissions.js';
-import { QUEUE_NAMING } from '../../protocol/schema/services/queue-model.js';
+import { QUEUE_NAMING } from '../../protocol/schema/services/queues/queue-model.js';
 import { command, type Operation } from '../../protocol/schema/services/service.js';
 import { describeOperation } from './log-schema.js';
 import { findChanges, schemaAt } from './released-schema.js';

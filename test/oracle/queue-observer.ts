@@ -1,7 +1,7 @@
 /** Reads everything that an application can see of one queue. */
 import { once } from 'node:events';
 import type { Job, QueueEventsListener } from 'bullmq';
-import { BULLMQ_STATES } from '../../protocol/schema/services/bullmq.js';
+import { BULLMQ_STATES } from '../../protocol/schema/services/queues/bullmq.js';
 import { HOUR_MS, type ScenarioApp } from '../support/client/bullmq/scenario.js';
 import { DEDUPLICATION_IDS, type JobEvent, type Label, type QueueView, SCHEDULER_START } from './steps.js';
 

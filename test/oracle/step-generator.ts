@@ -1,5 +1,5 @@
 /** Chooses each step from the seed and the observed jobs, so backends that agree get the same steps. */
-import { BULLMQ_STATES, type BullMQJobState } from '../../protocol/schema/services/bullmq.js';
+import { BULLMQ_STATES, type BullMQJobState } from '../../protocol/schema/services/queues/bullmq.js';
 import { HOUR_MS } from '../support/client/bullmq/scenario.js';
 import type { RandomArguments } from './arguments.js';
 import { isAvoided } from './quirks.js';

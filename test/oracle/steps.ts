@@ -1,6 +1,6 @@
 /** The steps of an oracle run, and what a run observes after each. */
 import type { JobsOptions } from 'bullmq';
-import type { BullMQJobState } from '../../protocol/schema/services/bullmq.js';
+import type { BullMQJobState } from '../../protocol/schema/services/queues/bullmq.js';
 
 export const QUEUES = ['p', 'q'] as const;
 export const DEDUPLICATION_IDS = ['d1', 'd2'];

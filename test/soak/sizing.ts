@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Queue } from 'bullmq';
 import { createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
-import { QUEUE_SETTINGS } from '../../protocol/schema/services/queue-settings.js';
+import { QUEUE_SETTINGS } from '../../protocol/schema/services/queues/queue-settings.js';
 import { TestCluster } from '../support/processes/cluster.js';
 import { memoryLimitFlags } from '../support/processes/memory-limit.js';
 import { formatCount, formatMib, MIB } from './measurements.js';

@@ -1,6 +1,6 @@
 /** The subcommands `concord import` and `concord export`: they copy BullMQ queues, and print the report. */
 import { ConcordError } from '../../protocol/errors.js';
-import { bullMQTagOf } from '../../protocol/schema/services/bullmq-format.js';
+import { bullMQTagOf } from '../../protocol/schema/services/queues/bullmq-format.js';
 import { errorReply } from '../commands/runtime/execute.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import { EXIT, exitCodeOf } from '../line-mode/exit-code.js';

@@ -1,6 +1,6 @@
 /** Describes the limits that nodes report as nearly reached. Pure. */
 import type { LimitWarning, NodeState } from '../../protocol/schema/node-state.js';
-import { EARLY_DROP_METRIC } from '../../protocol/schema/services/queue-metrics.js';
+import { EARLY_DROP_METRIC } from '../../protocol/schema/services/queues/queue-metrics.js';
 import { formatCount, formatSize } from '../format/format.js';
 import { advice, markRemedy } from '../syntax/advice.js';
 import { escapeHidden, formatName } from '../syntax/format-value.js';

@@ -1,6 +1,6 @@
 /** Counts the jobs that a typed command would delete, for its confirmation. */
 import type { Cluster } from '../../protocol/client/types.js';
-import { JOB_STATES, type JobState } from '../../protocol/schema/services/job-admin.js';
+import { JOB_STATES, type JobState } from '../../protocol/schema/services/queues/job-admin.js';
 import type { ParsedCommand } from '../commands/parser/index.js';
 import { pluralize } from '../format/format.js';
 

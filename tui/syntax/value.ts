@@ -7,7 +7,7 @@ import { FENCE_RULE, type Fence, parseFence } from '../../protocol/schema/fence.
 import { findPathProblem } from '../../protocol/schema/file-path.js';
 import { type DeliveryReceipt, parseReceipt } from '../../protocol/schema/receipt.js';
 import { LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
-import { PRIORITY } from '../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../protocol/schema/services/queues/queue-model.js';
 import { expandHome } from '../platform/home-directory.js';
 import { findClosestName } from './closest-name.js';
 import type { ArgumentKinds, ArgumentSpec, FlagSpec, MessageArgument } from './command-spec.js';

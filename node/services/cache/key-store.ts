@@ -1,6 +1,6 @@
 /** A shard's keys and values. Values are kept in a message store, so that they can be evicted from memory to disk. */
 
-import { PRIORITY } from '../../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../../protocol/schema/services/queues/queue-model.js';
 import { ROWS_VERSION } from '../../engine/tables/row-store.js';
 import { numberRow } from '../../engine/tables/stored-table.js';
 import { lowestKeyElement, type SortedIndex, type Table } from '../../engine/tables/table.js';

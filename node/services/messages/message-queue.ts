@@ -1,5 +1,5 @@
 /** The messages of one queue, in one backlog per priority. The highest priority is delivered first. */
-import { PRIORITY } from '../../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../../protocol/schema/services/queues/queue-model.js';
 import { addCount } from '../../../protocol/util/maps.js';
 import { createIndex, type SortedIndex } from '../../engine/tables/table.js';
 import { compareNumbers } from '../../engine/tables/table-keys.js';

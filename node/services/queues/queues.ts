@@ -3,10 +3,10 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../../protocol/schema/primitives/permissions.js';
-import { SCHEDULE } from '../../../protocol/schema/services/queue-fields.js';
-import { ACK_STATUS, DEFAULT_QUEUE } from '../../../protocol/schema/services/queue-model.js';
-import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queue-settings.js';
-import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { SCHEDULE } from '../../../protocol/schema/services/queues/queue-fields.js';
+import { ACK_STATUS, DEFAULT_QUEUE } from '../../../protocol/schema/services/queues/queue-model.js';
+import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queues/queue-settings.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues/queues.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
 import type { HoldClaim, HoldScan } from '../../engine/claims.js';
 import { NULL_VALUE, readBytes, readInteger, TRUE_VALUE, writeInteger } from '../../engine/fast-codec.js';

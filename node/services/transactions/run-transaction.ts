@@ -1,7 +1,7 @@
 /** Runs a transaction whose keys no cache blocks. Every check precedes the first change. */
 import { isConditionMet } from '../../../protocol/coherence/cache-write.js';
 import { encode } from '../../../protocol/encoding/codec.js';
-import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
+import { bullMQKeyOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import {
   type KeySnapshot,
   TRANSACTION_SERVICE,

@@ -2,7 +2,7 @@
 import { inspect, isDeepStrictEqual } from 'node:util';
 import type { JobStatus, QueueJob, QueueJobJson } from '@bull-board/api/typings/app';
 import { ConcordError } from '../../errors.js';
-import type { JobState } from '../../schema/services/job-admin.js';
+import type { JobState } from '../../schema/services/queues/job-admin.js';
 import { type AdministeredQueue, administerQueue } from '../admin/bullmq-admin.js';
 import type { ChildJob } from '../queues/flows/child-job.js';
 import type { JobFields } from '../queues/job-types.js';

@@ -12,7 +12,7 @@ import type {
 import type { ConcordError } from '../../errors.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
-import type { JobState } from '../../schema/services/job-admin.js';
+import type { JobState } from '../../schema/services/queues/job-admin.js';
 import { decodeBullMQJob, encodeBullMQJob } from '../admin/bullmq-codec.js';
 import { isBullMQQueue, unlessCode } from '../admin/bullmq-detection.js';
 import type { JobInfo } from '../queues/job-types.js';

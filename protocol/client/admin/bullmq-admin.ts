@@ -10,9 +10,9 @@ import {
   type ChangeFields,
   MANAGE_RESULT,
   REFUSALS,
-} from '../../schema/services/bullmq.js';
-import { bullMQKeyOf, type StoredScheduler } from '../../schema/services/bullmq-format.js';
-import type { JobState } from '../../schema/services/job-admin.js';
+} from '../../schema/services/queues/bullmq.js';
+import { bullMQKeyOf, type StoredScheduler } from '../../schema/services/queues/bullmq-format.js';
+import type { JobState } from '../../schema/services/queues/job-admin.js';
 import type { RemoteJobAdmin } from '../queues/job-admin.js';
 import { missingJobError } from '../queues/job-references.js';
 import { rethrowWithCount } from '../queues/queue-admin.js';

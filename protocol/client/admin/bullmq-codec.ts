@@ -7,8 +7,8 @@ import {
   isJobBody,
   type JobBody,
   type StoredScheduler,
-} from '../../schema/services/bullmq-format.js';
-import { PRIORITY } from '../../schema/services/queue-model.js';
+} from '../../schema/services/queues/bullmq-format.js';
+import { PRIORITY } from '../../schema/services/queues/queue-model.js';
 import type { SingleJobOptions } from '../queues/job-options.js';
 import { throwInvalid } from '../session/arguments.js';
 import type { JobInfo, Schedule } from '../types.js';

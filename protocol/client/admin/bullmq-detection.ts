@@ -2,7 +2,7 @@
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
-import { bullMQKeyOf, parseBullMQQueue } from '../../schema/services/bullmq-format.js';
+import { bullMQKeyOf, parseBullMQQueue } from '../../schema/services/queues/bullmq-format.js';
 import type { CallOptions, Cluster } from '../types.js';
 import { readQueuePage } from './queue-pages.js';
 

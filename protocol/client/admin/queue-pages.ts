@@ -1,6 +1,6 @@
 /** Reads one shard's queues a page at a time, for listings that must survive an unavailable shard. */
 import type { ResultOf } from '../../schema/operations.js';
-import { fromPositional } from '../../schema/services/queue-settings.js';
+import { fromPositional } from '../../schema/services/queues/queue-settings.js';
 import type { CallOptions, Cluster } from '../types.js';
 
 export type ListedQueue = Awaited<ReturnType<typeof readQueuePage>>[number];

@@ -1,6 +1,6 @@
 /** Validates the arguments that applications pass to queue methods. */
-import { JOB_KEY_BYTES_MAX, PRIORITY } from '../../schema/services/queue-model.js';
-import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { JOB_KEY_BYTES_MAX, PRIORITY } from '../../schema/services/queues/queue-model.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues/queues.js';
 import {
   checkDuration,
   checkFlag,

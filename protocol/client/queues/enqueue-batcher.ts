@@ -5,8 +5,8 @@
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import { PRIORITY } from '../../schema/services/queue-model.js';
-import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { PRIORITY } from '../../schema/services/queues/queue-model.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues/queues.js';
 import { createRejecter } from '../session/calls/async-stack.js';
 import { copyError } from '../session/calls/call-errors.js';
 import { responseNumber, responseValue } from '../session/calls/results.js';

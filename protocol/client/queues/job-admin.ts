@@ -6,8 +6,8 @@ import { decodeResult } from '../../schema/job-results.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import { fromPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import type { Header } from '../../schema/services/job-headers.js';
-import type { MessageState } from '../../schema/services/queue-model.js';
+import type { Header } from '../../schema/services/queues/job-headers.js';
+import type { MessageState } from '../../schema/services/queues/queue-model.js';
 import {
   checkDuration,
   checkFlag,

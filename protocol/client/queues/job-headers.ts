@@ -1,7 +1,7 @@
 /** Converts the headers of a job between the library's object and the wire format. */
 
 import { decode } from '../../encoding/codec.js';
-import { findHeaderProblem, type Header } from '../../schema/services/job-headers.js';
+import { findHeaderProblem, type Header } from '../../schema/services/queues/job-headers.js';
 import { describeValue, throwInvalid } from '../session/arguments.js';
 
 export type JobHeaders = Readonly<Record<string, string>>;

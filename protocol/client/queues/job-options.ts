@@ -7,10 +7,10 @@ import {
   type JobOptionName,
   type LibraryOptionName,
   PUBLIC_JOB_OPTIONS,
-} from '../../schema/services/job-options.js';
-import type { AddResult } from '../../schema/services/jobs.js';
-import { QUEUE_SETTINGS, type QueueSettingValue } from '../../schema/services/queue-settings.js';
-import { RETRY_POLICY_NAMES } from '../../schema/services/retry-policy.js';
+} from '../../schema/services/queues/job-options.js';
+import type { AddResult } from '../../schema/services/queues/jobs.js';
+import { QUEUE_SETTINGS, type QueueSettingValue } from '../../schema/services/queues/queue-settings.js';
+import { RETRY_POLICY_NAMES } from '../../schema/services/queues/retry-policy.js';
 import { checkName, throwInvalid } from '../session/arguments.js';
 import type { KeysOf } from '../session/option-names.js';
 import { createEncoder } from '../session/params.js';

@@ -3,7 +3,7 @@ import { ConcordError } from '../../errors.js';
 import type { ArgumentOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import { queueOrDefault } from '../../schema/services/queue-model.js';
+import { queueOrDefault } from '../../schema/services/queues/queue-model.js';
 import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';

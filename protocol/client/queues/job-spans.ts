@@ -1,8 +1,8 @@
 /** Creates the spans of the OpenTelemetry messaging conventions, and passes the trace context in job headers. */
 
 import { ConcordError, isUnknownCommand } from '../../errors.js';
-import { findHeaderProblem, type Header } from '../../schema/services/job-headers.js';
-import { ADDRESSED_JOB, type AddressedJob } from '../../schema/services/jobs.js';
+import { findHeaderProblem, type Header } from '../../schema/services/queues/job-headers.js';
+import { ADDRESSED_JOB, type AddressedJob } from '../../schema/services/queues/jobs.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { SpanAttributes, SpanOptions, TelemetryApi, TelemetrySpan } from '../session/telemetry.js';
 import type { CallOptions } from '../session/types.js';

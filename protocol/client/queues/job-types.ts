@@ -1,7 +1,7 @@
 /** The public types for reading and changing single jobs, and for listing queues. */
 
-import type { JobState } from '../../schema/services/job-admin.js';
-import type { MessageState } from '../../schema/services/queue-model.js';
+import type { JobState } from '../../schema/services/queues/job-admin.js';
+import type { MessageState } from '../../schema/services/queues/queue-model.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import type { Diagnosis } from './diagnosis/diagnosis-types.js';
 

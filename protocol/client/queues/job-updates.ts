@@ -3,7 +3,7 @@ import { encodeValue } from '../../encoding/user-value.js';
 import type { ArgumentOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import type { JobUpdateField } from '../../schema/services/job-updates.js';
+import type { JobUpdateField } from '../../schema/services/queues/job-updates.js';
 import { checkFlag, checkInteger, checkOptions, throwInvalid } from '../session/arguments.js';
 import { PRODUCER_POLICY } from '../session/calls/call.js';
 import type { Compatibility } from '../session/compatibility.js';

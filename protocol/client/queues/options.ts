@@ -1,7 +1,7 @@
 /** The option names of queue calls, and the names that BullMQ and node-cron use for them. */
 
-import { NACK_PARAMS, REJECT_PARAMS } from '../../schema/services/queue-delivery.js';
-import { mapSettings } from '../../schema/services/queue-settings.js';
+import { NACK_PARAMS, REJECT_PARAMS } from '../../schema/services/queues/queue-delivery.js';
+import { mapSettings } from '../../schema/services/queues/queue-settings.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
 import { optionKeysOf } from '../session/params.js';
 import { JOB_OPTION_KEYS } from './job-options.js';

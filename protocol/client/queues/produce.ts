@@ -2,8 +2,8 @@
 
 import type { ArgumentOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import type { AddResult } from '../../schema/services/jobs.js';
-import { PRIORITY } from '../../schema/services/queue-model.js';
+import type { AddResult } from '../../schema/services/queues/jobs.js';
+import { PRIORITY } from '../../schema/services/queues/queue-model.js';
 import { checkDuration, throwInvalid } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallResponse } from '../session/types.js';

@@ -5,8 +5,8 @@ import { ConcordError } from '../../errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import { JOB_STATES, type JobState } from '../../schema/services/job-admin.js';
-import { MESSAGE_STATES } from '../../schema/services/queue-model.js';
+import { JOB_STATES, type JobState } from '../../schema/services/queues/job-admin.js';
+import { MESSAGE_STATES } from '../../schema/services/queues/queue-model.js';
 import {
   isSettingDisabled,
   mapSettings,
@@ -14,7 +14,7 @@ import {
   type QueueSettingsChange,
   type QueueSettingValues,
   SETTING_ENTRIES,
-} from '../../schema/services/queue-settings.js';
+} from '../../schema/services/queues/queue-settings.js';
 import {
   checkDuration,
   checkInteger,

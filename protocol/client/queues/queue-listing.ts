@@ -3,9 +3,9 @@
 import { LIMITS } from '../../limits.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
-import { LISTED_QUEUE } from '../../schema/services/queue-core.js';
-import { fromPositional } from '../../schema/services/queue-settings.js';
-import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+import { LISTED_QUEUE } from '../../schema/services/queues/queue-core.js';
+import { fromPositional } from '../../schema/services/queues/queue-settings.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues/queues.js';
 import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';

@@ -1,4 +1,4 @@
-import type { QueueSettingDeclaration, QueueSettingValue } from '../../schema/services/queue-settings.js';
+import type { QueueSettingDeclaration, QueueSettingValue } from '../../schema/services/queues/queue-settings.js';
 import { checkDuration, checkInteger, describeValue, throwInvalid } from '../session/arguments.js';
 import { suggestBackoff } from './retry-policy.js';
 

@@ -1,4 +1,4 @@
-import { QUEUE_THROTTLE_SERVICE } from '../../schema/services/queue-throttles.js';
+import { QUEUE_THROTTLE_SERVICE } from '../../schema/services/queues/queue-throttles.js';
 import { checkDuration, checkName, describeValue, throwInvalid } from '../session/arguments.js';
 
 /** Validates the required duration of a pause. @throws ConcordError INVALID */

@@ -1,7 +1,7 @@
 /** The public types of queues. */
 import type { ConcordError } from '../../errors.js';
-import type { JobState } from '../../schema/services/job-admin.js';
-import type { MessageState } from '../../schema/services/queue-model.js';
+import type { JobState } from '../../schema/services/queues/job-admin.js';
+import type { MessageState } from '../../schema/services/queues/queue-model.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import type { ChildJob } from './flows/child-job.js';
 import type { AwaitResultOptions, JobAdmin, JobReference, ListingOptions } from './job-types.js';

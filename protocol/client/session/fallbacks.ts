@@ -6,17 +6,22 @@
 import { ConcordError } from '../../errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
-import { JOB_ROW, JOB_STANDING } from '../../schema/services/job-admin.js';
-import { LISTED_QUEUE, PEEKED_MESSAGE, QUEUE_STATUS, REDRIVE_POSITION } from '../../schema/services/queue-core.js';
-import { PRIORITY } from '../../schema/services/queue-model.js';
+import { JOB_ROW, JOB_STANDING } from '../../schema/services/queues/job-admin.js';
+import {
+  LISTED_QUEUE,
+  PEEKED_MESSAGE,
+  QUEUE_STATUS,
+  REDRIVE_POSITION,
+} from '../../schema/services/queues/queue-core.js';
+import { PRIORITY } from '../../schema/services/queues/queue-model.js';
 import {
   fromPositional,
   QUEUE_DEFAULTS,
   type QueueSettingsChange,
   SETTING_ENTRIES,
   toPositional,
-} from '../../schema/services/queue-settings.js';
-import { QUEUE_SERVICE } from '../../schema/services/queues.js';
+} from '../../schema/services/queues/queue-settings.js';
+import { QUEUE_SERVICE } from '../../schema/services/queues/queues.js';
 
 /** The queue of the call that is being translated. */
 export interface FallbackQueue {

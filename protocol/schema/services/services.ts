@@ -1,26 +1,26 @@
 /** The list of all services. The registries and the generated reference tables include any service added here. */
 
 import { BACKUP_SERVICE } from './backups.js';
-import { BULLMQ_SERVICE } from './bullmq.js';
 import { CACHE_SERVICE } from './cache.js';
 import { CLUSTER_SERVICE } from './cluster.js';
 import { ELECTION_SERVICE } from './elections.js';
 import { EVICTION_SERVICE } from './evictions.js';
 import { FILE_SERVICE } from './files.js';
-import { FLOW_SERVICE } from './flows.js';
-import { JOB_ADMIN_SERVICE } from './job-admin.js';
-import { JOB_CHUNK_SERVICE } from './job-chunks.js';
-import { JOB_UPDATE_SERVICE } from './job-updates.js';
-import { JOB_SERVICE } from './jobs.js';
 import { KEY_SERVICE } from './key-operations.js';
 import { LANE_SERVICE } from './lanes.js';
 import { LOAD_SERVICE } from './loads.js';
 import { LOCK_SERVICE } from './locks.js';
-import { QUEUE_BATCH_SERVICE } from './queue-batches.js';
-import { QUEUE_DIAGNOSIS_SERVICE } from './queue-diagnosis.js';
-import { QUEUE_THROTTLE_SERVICE } from './queue-throttles.js';
-import { QUEUE_SERVICE } from './queues.js';
-import { SCHEDULE_SERVICE } from './schedules.js';
+import { BULLMQ_SERVICE } from './queues/bullmq.js';
+import { FLOW_SERVICE } from './queues/flows.js';
+import { JOB_ADMIN_SERVICE } from './queues/job-admin.js';
+import { JOB_CHUNK_SERVICE } from './queues/job-chunks.js';
+import { JOB_UPDATE_SERVICE } from './queues/job-updates.js';
+import { JOB_SERVICE } from './queues/jobs.js';
+import { QUEUE_BATCH_SERVICE } from './queues/queue-batches.js';
+import { QUEUE_DIAGNOSIS_SERVICE } from './queues/queue-diagnosis.js';
+import { QUEUE_THROTTLE_SERVICE } from './queues/queue-throttles.js';
+import { QUEUE_SERVICE } from './queues/queues.js';
+import { SCHEDULE_SERVICE } from './queues/schedules.js';
 import { SEMAPHORE_SERVICE } from './semaphores.js';
 import { SESSION_SERVICE } from './sessions.js';
 import { TRANSACTION_SERVICE } from './transactions.js';

@@ -7,10 +7,10 @@ import { limitedGauge } from '../primitives/metric.js';
 import { type Decoded, param, params } from '../primitives/params.js';
 import { type AccessRequirement, readAccess, writeAccess } from '../primitives/permissions.js';
 import { EVICTABLE, EXPIRY, KEY, KEY_CONDITION, KEY_NAMING, VALUE } from './cache.js';
-import { ADD_RESULTS, ADDRESSED_JOBS } from './jobs.js';
-import { JOB_RESULT, RECEIPT } from './queue-fields.js';
-import { DEFAULT_QUEUE } from './queue-model.js';
-import { QUEUE_SERVICE } from './queues.js';
+import { ADD_RESULTS, ADDRESSED_JOBS } from './queues/jobs.js';
+import { JOB_RESULT, RECEIPT } from './queues/queue-fields.js';
+import { DEFAULT_QUEUE } from './queues/queue-model.js';
+import { QUEUE_SERVICE } from './queues/queues.js';
 import { command, limit } from './service.js';
 
 const limits = {

@@ -3,7 +3,7 @@ import { RULES_V8 } from '../../../node/engine/rules.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import { encodeReference } from '../../../protocol/schema/chunked-values.js';
 import type { OperationName } from '../../../protocol/schema/operations.js';
-import { VALUE_ID_LENGTH } from '../../../protocol/schema/services/job-chunks.js';
+import { VALUE_ID_LENGTH } from '../../../protocol/schema/services/queues/job-chunks.js';
 import { runBullMQMix } from '../bullmq-mix.js';
 import { type ClientRequest, declarationOf } from '../clients.js';
 import { QUEUES, type SharedJobs } from '../job-mix.js';

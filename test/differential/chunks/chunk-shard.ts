@@ -6,7 +6,7 @@ import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import { encodeReference, parseReference } from '../../../protocol/schema/chunked-values.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
-import { chunkCountOf, JOB_CHUNK_BYTES, VALUE_ID_LENGTH } from '../../../protocol/schema/services/job-chunks.js';
+import { chunkCountOf, JOB_CHUNK_BYTES, VALUE_ID_LENGTH } from '../../../protocol/schema/services/queues/job-chunks.js';
 import { declarationOf, SimulatedClients } from '../clients.js';
 import { ReplicaPair } from '../replica-pair.js';
 

@@ -8,8 +8,8 @@ import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { encodeReference } from '../../../protocol/schema/chunked-values.js';
 import { type ArgumentOf, OPERATIONS, type OperationName, type ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
-import type { BullMQJob, BullMQJobFields } from '../../../protocol/schema/services/bullmq.js';
-import { JOB_CHUNK_BYTES } from '../../../protocol/schema/services/job-chunks.js';
+import type { BullMQJob, BullMQJobFields } from '../../../protocol/schema/services/queues/bullmq.js';
+import { JOB_CHUNK_BYTES } from '../../../protocol/schema/services/queues/job-chunks.js';
 import { bullMQJob, settlement } from '../../support/services/bullmq-jobs.js';
 import {
   ChunkShard,

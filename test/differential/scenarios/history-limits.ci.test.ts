@@ -8,8 +8,8 @@ import { EARLY_DROP_WARNING_MS } from '../../../node/services/queues/retention/e
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { toPairs } from '../../../protocol/schema/primitives/named-values.js';
-import type { JobOptionEntry, JobOptionValues } from '../../../protocol/schema/services/job-options.js';
-import type { JobUpdateField } from '../../../protocol/schema/services/job-updates.js';
+import type { JobOptionEntry, JobOptionValues } from '../../../protocol/schema/services/queues/job-options.js';
+import type { JobUpdateField } from '../../../protocol/schema/services/queues/job-updates.js';
 import { bullMQJob, settlement } from '../../support/services/bullmq-jobs.js';
 import { responseOf } from '../../support/services/test-replica.js';
 import { declarationOf, SimulatedClients } from '../clients.js';

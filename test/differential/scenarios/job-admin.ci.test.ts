@@ -4,7 +4,7 @@ import { RULES_V4 } from '../../../node/engine/rules.js';
 import { QUEUE_LIMITS } from '../../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
-import { JOB_ADMIN_SERVICE } from '../../../protocol/schema/services/job-admin.js';
+import { JOB_ADMIN_SERVICE } from '../../../protocol/schema/services/queues/job-admin.js';
 import { declarationOf } from '../clients.js';
 import { RandomChoices } from '../random-choices.js';
 import { ReplicaPair } from '../replica-pair.js';

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
-import type { JobUpdateField } from '../../../protocol/schema/services/job-updates.js';
+import type { JobUpdateField } from '../../../protocol/schema/services/queues/job-updates.js';
 import { declarationOf } from '../clients.js';
 import { RandomChoices } from '../random-choices.js';
 import { ReplicaPair } from '../replica-pair.js';

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { RULES_V4 } from '../../../node/engine/rules.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
-import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues/queues.js';
 import { declarationOf } from '../clients.js';
 import { RandomChoices } from '../random-choices.js';
 import { ReplicaPair } from '../replica-pair.js';

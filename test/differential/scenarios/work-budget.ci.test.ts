@@ -14,8 +14,8 @@ import { QUEUE_LIMITS, type QueueLimits } from '../../../node/services/queues/co
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../protocol/schema/primitives/named-values.js';
-import type { JobOptionEntry, JobOptionValues } from '../../../protocol/schema/services/job-options.js';
-import type { QueueSettingsChange } from '../../../protocol/schema/services/queue-settings.js';
+import type { JobOptionEntry, JobOptionValues } from '../../../protocol/schema/services/queues/job-options.js';
+import type { QueueSettingsChange } from '../../../protocol/schema/services/queues/queue-settings.js';
 import { commandEnvelope, responseOf } from '../../support/services/test-replica.js';
 import { findExcessWork } from '../../support/services/work-check.js';
 import { declarationOf } from '../clients.js';

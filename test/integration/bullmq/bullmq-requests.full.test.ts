@@ -3,7 +3,7 @@ import * as library from 'bullmq';
 import { expect } from 'chai';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
 import type { Cluster } from '../../../protocol/client/index.js';
-import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
+import { bullMQKeyOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { HOUR_MS, ScenarioApp, TOKEN } from '../../support/client/bullmq/scenario.js';
 

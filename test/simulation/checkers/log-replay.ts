@@ -16,7 +16,7 @@ import type { ApplyResult, GroupMachine } from '../../../node/state-machine/grou
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP, routeQueue } from '../../../protocol/schema/routing.js';
-import { decodeBatch } from '../../../protocol/schema/services/queue-batches.js';
+import { decodeBatch } from '../../../protocol/schema/services/queues/queue-batches.js';
 import type { Envelope } from '../../../protocol/wire/envelope.js';
 import { QueueInvariantChecker } from '../../support/services/queue-invariants.js';
 import { findExcessWork } from '../../support/services/work-check.js';

@@ -1,8 +1,8 @@
 /** Inspects the queues of a fake cluster's shard. */
 import { decode } from '../../../protocol/encoding/codec.js';
 import { OPERATIONS } from '../../../protocol/schema/operations.js';
-import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queue-model.js';
-import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { type MessageState, PRIORITY } from '../../../protocol/schema/services/queues/queue-model.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues/queues.js';
 import type { ExecutedCommand, StateMachineGroup } from './machine-group.js';
 
 const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;

@@ -11,7 +11,7 @@ import { ScaledLimits } from '../../../node/state-machine/scaled-limits.js';
 import { AMPLE_BUFFER_LIMITS } from '../../../protocol/config/buffer-limits.js';
 import { ALL_SETTINGS } from '../../../protocol/config/settings.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queue-settings.js';
+import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queues/queue-settings.js';
 import { toLimitValues } from '../../../protocol/schema/services/service.js';
 import { mergeDeclarations } from '../../../protocol/schema/services/services.js';
 import { SHARDS_DEFAULT } from '../../../protocol/schema/shards.js';

@@ -1,12 +1,12 @@
 /** Assigns each operation of the wire protocol to a page of the reference. */
 
-import { BULLMQ_SERVICE } from '../../../protocol/schema/services/bullmq.js';
-import { FLOW_SERVICE } from '../../../protocol/schema/services/flows.js';
-import { JOB_ADMIN_SERVICE } from '../../../protocol/schema/services/job-admin.js';
-import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/job-chunks.js';
-import { JOB_UPDATE_SERVICE } from '../../../protocol/schema/services/job-updates.js';
-import { JOB_SERVICE } from '../../../protocol/schema/services/jobs.js';
-import { SCHEDULE_SERVICE } from '../../../protocol/schema/services/schedules.js';
+import { BULLMQ_SERVICE } from '../../../protocol/schema/services/queues/bullmq.js';
+import { FLOW_SERVICE } from '../../../protocol/schema/services/queues/flows.js';
+import { JOB_ADMIN_SERVICE } from '../../../protocol/schema/services/queues/job-admin.js';
+import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/queues/job-chunks.js';
+import { JOB_UPDATE_SERVICE } from '../../../protocol/schema/services/queues/job-updates.js';
+import { JOB_SERVICE } from '../../../protocol/schema/services/queues/jobs.js';
+import { SCHEDULE_SERVICE } from '../../../protocol/schema/services/queues/schedules.js';
 import type { Operation, ServiceDeclaration } from '../../../protocol/schema/services/service.js';
 import { SERVICES } from '../../../protocol/schema/services/services.js';
 

@@ -7,8 +7,8 @@ import type {
   BullMQJobFields,
   BullMQSettlement,
   SettlementFields,
-} from '../../../protocol/schema/services/bullmq.js';
-import type { OpenChildPolicy } from '../../../protocol/schema/services/flows.js';
+} from '../../../protocol/schema/services/queues/bullmq.js';
+import type { OpenChildPolicy } from '../../../protocol/schema/services/queues/flows.js';
 
 export const STALLED_CHECK: ArgumentOf<'bullmq.manage'> = ['stalled', [['state', 'active']]];
 

@@ -4,7 +4,7 @@ import { RULES_V7 } from '../../../node/engine/rules.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
-import type { BullMQJob, BullMQJobState, BullMQSettlement } from '../../../protocol/schema/services/bullmq.js';
+import type { BullMQJob, BullMQJobState, BullMQSettlement } from '../../../protocol/schema/services/queues/bullmq.js';
 import { declarationOf, SimulatedClients } from '../../differential/clients.js';
 import { ReplicaPair } from '../../differential/replica-pair.js';
 import { responseOf } from './test-replica.js';

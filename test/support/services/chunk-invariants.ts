@@ -3,7 +3,7 @@ import type { Account } from '../../../node/services/queues/chunks/chunk-usage.j
 import { stateNameAt } from '../../../node/services/queues/core/state-names.js';
 import type { ShardQueueService } from '../../../node/services/queues/queues.js';
 import { parseReference } from '../../../protocol/schema/chunked-values.js';
-import { chunkCountOf } from '../../../protocol/schema/services/job-chunks.js';
+import { chunkCountOf } from '../../../protocol/schema/services/queues/job-chunks.js';
 
 /** An import can reserve millions of IDs. */
 const CHECKED_IDS_MAX = 1000;

@@ -2,8 +2,8 @@
 import { decode } from '../../../protocol/encoding/codec.js';
 import { decodeIdBitmap, hasIdBitmap } from '../../../protocol/schema/job-ids.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
-import type { JobOptionValues } from '../../../protocol/schema/services/job-options.js';
-import type { JobEventKind } from '../../../protocol/schema/services/queue-model.js';
+import type { JobOptionValues } from '../../../protocol/schema/services/queues/job-options.js';
+import type { JobEventKind } from '../../../protocol/schema/services/queues/queue-model.js';
 import type { TestReplica } from './test-replica.js';
 
 const FINAL_EVENTS: readonly JobEventKind[] = ['completed', 'removed', 'purged', 'expired', 'replaced'];

@@ -5,16 +5,16 @@ import type { ApplyResult } from '../../../node/state-machine/group-machine.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { findForbiddenOption } from '../../../protocol/schema/flow-rules.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
-import { DEAD_CHILD_POLICIES } from '../../../protocol/schema/services/flows.js';
-import { JOB_STATES } from '../../../protocol/schema/services/job-admin.js';
+import { DEAD_CHILD_POLICIES } from '../../../protocol/schema/services/queues/flows.js';
+import { JOB_STATES } from '../../../protocol/schema/services/queues/job-admin.js';
 import {
   DUPLICATE_POLICIES,
   type JobOptionEntry,
   type JobOptionValues,
-} from '../../../protocol/schema/services/job-options.js';
-import type { JobUpdateField } from '../../../protocol/schema/services/job-updates.js';
-import type { AddResult, AddressedJob } from '../../../protocol/schema/services/jobs.js';
-import { MESSAGE_STATES } from '../../../protocol/schema/services/queue-model.js';
+} from '../../../protocol/schema/services/queues/job-options.js';
+import type { JobUpdateField } from '../../../protocol/schema/services/queues/job-updates.js';
+import type { AddResult, AddressedJob } from '../../../protocol/schema/services/queues/jobs.js';
+import { MESSAGE_STATES } from '../../../protocol/schema/services/queues/queue-model.js';
 import { RandomChoices } from '../../differential/random-choices.js';
 import { JobLedger, type TrackedJob } from './job-ledger.js';
 import { QueueInvariantChecker } from './queue-invariants.js';

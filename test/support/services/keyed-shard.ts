@@ -4,9 +4,9 @@ import type { QueueLimits } from '../../../node/services/queues/core/limits.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs, toPairs, type ValuesByName } from '../../../protocol/schema/primitives/named-values.js';
-import type { JobOptionEntry, JobOptionValues } from '../../../protocol/schema/services/job-options.js';
-import type { AddResult } from '../../../protocol/schema/services/jobs.js';
-import type { QueueSettingsChange } from '../../../protocol/schema/services/queue-settings.js';
+import type { JobOptionEntry, JobOptionValues } from '../../../protocol/schema/services/queues/job-options.js';
+import type { AddResult } from '../../../protocol/schema/services/queues/jobs.js';
+import type { QueueSettingsChange } from '../../../protocol/schema/services/queues/queue-settings.js';
 import { createQueueShard, PRODUCER, WORKER_A } from './queue-shard-fixture.js';
 
 type Fields<N extends 'queue.jobs' | 'queue.follow' | 'queue.clean'> = ValuesByName<ArgumentOf<N>[number]>;

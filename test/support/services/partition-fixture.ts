@@ -5,8 +5,8 @@ import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
-import type { JobOptionEntry, JobOptionValues } from '../../../protocol/schema/services/job-options.js';
-import type { QueueSettingsChange } from '../../../protocol/schema/services/queue-settings.js';
+import type { JobOptionEntry, JobOptionValues } from '../../../protocol/schema/services/queues/job-options.js';
+import type { QueueSettingsChange } from '../../../protocol/schema/services/queues/queue-settings.js';
 import { createQueueShard, PRODUCER, WORKER_A } from './queue-shard-fixture.js';
 
 type Delivered = [id: number, partition: string, delivery: number, failures: number];

@@ -12,10 +12,10 @@ import type { MessageLifecycle } from '../../../node/services/queues/lifecycle/m
 import { DELAYED_LEVEL, FIRST_POSITION } from '../../../node/services/queues/order/position-index.js';
 import { ShardQueueService } from '../../../node/services/queues/queues.js';
 import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
-import type { BullMQJobState } from '../../../protocol/schema/services/bullmq.js';
-import { LOCK_MARGIN_MS } from '../../../protocol/schema/services/bullmq.js';
-import { CHILD_STANDINGS } from '../../../protocol/schema/services/flows.js';
-import { MESSAGE_STATES, type MessageState } from '../../../protocol/schema/services/queue-model.js';
+import type { BullMQJobState } from '../../../protocol/schema/services/queues/bullmq.js';
+import { LOCK_MARGIN_MS } from '../../../protocol/schema/services/queues/bullmq.js';
+import { CHILD_STANDINGS } from '../../../protocol/schema/services/queues/flows.js';
+import { MESSAGE_STATES, type MessageState } from '../../../protocol/schema/services/queues/queue-model.js';
 import { addCount, getOrInsert } from '../../../protocol/util/maps.js';
 import { InvariantViolation } from '../../simulation/checkers/invariant-violation.js';
 import { findChunkProblem } from './chunk-invariants.js';

@@ -6,7 +6,7 @@ import type { Replica } from '../../../node/replicas/replica.js';
 import { findCronProblem } from '../../../node/requests/cron-check.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, ResultOf } from '../../../protocol/schema/operations.js';
-import { SCHEDULE } from '../../../protocol/schema/services/queue-fields.js';
+import { SCHEDULE } from '../../../protocol/schema/services/queues/queue-fields.js';
 import { patch, stub } from '../stub.js';
 import { createQueueShard, PRODUCER } from './queue-shard-fixture.js';
 

@@ -2,7 +2,7 @@
 import { RULES_V6 } from '../../../node/engine/rules.js';
 import type { Outcome } from '../../../node/engine/service.js';
 import type { ApplyResult, GroupMachine } from '../../../node/state-machine/group-machine.js';
-import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues/queues.js';
 
 /** Bulk work tests the budget between its steps, such as the removal of a small flow or of a value of 1 MB. */
 const STEP_ROWS_MAX = 1500;

@@ -3,7 +3,7 @@
  * responses.
  */
 import { backoffDelay, jitterDelay } from '../../../node/services/queues/delivery/backoff.js';
-import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queue-settings.js';
+import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queues/queue-settings.js';
 
 const NEVER = Number.POSITIVE_INFINITY;
 const MINUTE = 60_000;

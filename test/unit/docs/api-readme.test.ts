@@ -2,8 +2,8 @@
 import { join } from 'node:path';
 import { expect } from 'chai';
 import * as library from '../../../protocol/client/index.js';
-import { PRIORITY } from '../../../protocol/schema/services/queue-model.js';
-import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queue-settings.js';
+import { PRIORITY } from '../../../protocol/schema/services/queues/queue-model.js';
+import { QUEUE_DEFAULTS } from '../../../protocol/schema/services/queues/queue-settings.js';
 import { projectRoot } from '../../mutations/project-files.js';
 import { parseDoc, readPublicExports, renderApiReference } from '../../support/docs/api-page.js';
 import type { Declaration } from '../../support/docs/declarations.js';

@@ -2,7 +2,7 @@
 import { open } from 'node:fs/promises';
 import { ConcordError } from '../../../protocol/errors.js';
 import { describeSystemError } from '../../../protocol/platform/system-error.js';
-import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/job-chunks.js';
+import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/queues/job-chunks.js';
 import { decodeTextFile, TextDecodingError } from '../../../protocol/util/text-decoding.js';
 import type { CommandCall } from '../../connection/command-call.js';
 import { parseJson } from '../../syntax/json.js';

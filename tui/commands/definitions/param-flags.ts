@@ -1,7 +1,7 @@
 /** Derives CLI flags from declared parameters and job options. */
 import type { Field } from '../../../protocol/encoding/fields.js';
 import type { Options, Param, Params } from '../../../protocol/schema/primitives/params.js';
-import { cliNameOf } from '../../../protocol/schema/services/queue-settings.js';
+import { cliNameOf } from '../../../protocol/schema/services/queues/queue-settings.js';
 import type { FlagSpec } from '../../syntax/command-spec.js';
 
 export function deriveFlag(key: string, declared: Field<unknown> & Pick<Param, 'help' | 'default'>): FlagSpec {

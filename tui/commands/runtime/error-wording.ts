@@ -1,5 +1,5 @@
 /** Relates the library options in an INVALID error to the flags of the command that the user typed. */
-import { cliNameOf } from '../../../protocol/schema/services/queue-settings.js';
+import { cliNameOf } from '../../../protocol/schema/services/queues/queue-settings.js';
 import { getCommandDefinition, type ParsedCommand } from '../parser/command-lookup.js';
 import type { ReplyError } from './reply.js';
 

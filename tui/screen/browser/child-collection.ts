@@ -1,7 +1,7 @@
 /** The browser's list of the children of a flow's parent. Each child opens the details of its job. */
 
 import type { ResultOf } from '../../../protocol/schema/operations.js';
-import { CHILD_PAGE, CHILD_ROW } from '../../../protocol/schema/services/flows.js';
+import { CHILD_PAGE, CHILD_ROW } from '../../../protocol/schema/services/queues/flows.js';
 import type { Collection, ListItem } from './collection.js';
 import { jobLink, stateText } from './job-details.js';
 import { matchingItems } from './paged-rows.js';

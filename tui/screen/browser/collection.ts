@@ -1,6 +1,6 @@
 /** The interface between the browser and what it lists, such as queues, jobs or locks. */
 import type { CallOptions, Cluster } from '../../../protocol/client/types.js';
-import type { MessageState } from '../../../protocol/schema/services/queue-model.js';
+import type { MessageState } from '../../../protocol/schema/services/queues/queue-model.js';
 import type { Tone } from '../../format/tone.js';
 
 export const ROOT_COLLECTIONS = [

@@ -7,7 +7,7 @@ import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js
 import type { JobPart } from '../../../protocol/client/queues/queue-inspector.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
 import { isUnknownCommand } from '../../../protocol/errors.js';
-import { CHILD_ROW } from '../../../protocol/schema/services/flows.js';
+import { CHILD_ROW } from '../../../protocol/schema/services/queues/flows.js';
 import { escapeHidden } from '../../../protocol/util/printable.js';
 import { readThrottling } from '../../commands/definitions/queues/throttles.js';
 import { formatAge, formatCount } from '../../format/format.js';

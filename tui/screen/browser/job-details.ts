@@ -4,9 +4,9 @@ import { OPTIONS_ATTRIBUTE, SCHEDULER_ATTRIBUTE } from '../../../protocol/client
 import type { Diagnosis } from '../../../protocol/client/queues/diagnosis/diagnosis-types.js';
 import type { JobPart } from '../../../protocol/client/queues/queue-inspector.js';
 import type { JobInfo } from '../../../protocol/client/types.js';
-import { LOCK_MARGIN_MS } from '../../../protocol/schema/services/bullmq.js';
-import type { JobState } from '../../../protocol/schema/services/job-admin.js';
-import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { LOCK_MARGIN_MS } from '../../../protocol/schema/services/queues/bullmq.js';
+import type { JobState } from '../../../protocol/schema/services/queues/job-admin.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues/queues.js';
 import { escapeHidden } from '../../../protocol/util/printable.js';
 import { formatAge, formatCount, formatSize } from '../../format/format.js';
 import type { ItemAction, ItemDetails, Link, RemovalCheck, StyledText, TextBlock } from './collection.js';

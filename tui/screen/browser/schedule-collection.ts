@@ -4,8 +4,8 @@ import { isBullMQQueue, unlessCode } from '../../../protocol/client/admin/bullmq
 import { decodeSchedule } from '../../../protocol/client/queues/schedules.js';
 import type { Schedule } from '../../../protocol/client/types.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
-import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
 import { formatExactMs } from '../../../protocol/schema/services/command-format.js';
+import { bullMQKeyOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { formatAge } from '../../format/format.js';
 import type { Collection, ListItem, ListRequest } from './collection.js';
 import { listByQueue } from './queue-listing.js';

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../../protocol/client/index.js';
 import type { Cluster, QueueSettings } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues/queues.js';
 import { delay } from '../../platform/control-flow.js';
 import type { BenchTarget } from './load/target.js';
 import { LatencyHistogram } from './measurement/histogram.js';

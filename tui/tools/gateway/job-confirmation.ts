@@ -8,8 +8,8 @@ import type { OperationOptions } from '../../../protocol/client/types.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../../protocol/errors.js';
 import { type ArgumentOf, OPERATIONS } from '../../../protocol/schema/operations.js';
-import { BATCH_FAILURE, BATCH_RESULT } from '../../../protocol/schema/services/queue-batches.js';
-import { CONFIRMATION_MS_MAX, EXTEND_PARAMS } from '../../../protocol/schema/services/queue-delivery.js';
+import { BATCH_FAILURE, BATCH_RESULT } from '../../../protocol/schema/services/queues/queue-batches.js';
+import { CONFIRMATION_MS_MAX, EXTEND_PARAMS } from '../../../protocol/schema/services/queues/queue-delivery.js';
 import { HttpError } from './problems.js';
 
 type Extension = ArgumentOf<'queue.extend'>;

@@ -2,8 +2,8 @@
 import { RemoteQueueAdmin } from '../../../protocol/client/queues/queue-admin.js';
 import { ConcurrencyLimiter } from '../../../protocol/client/session/concurrency-limiter.js';
 import { parseReference } from '../../../protocol/schema/chunked-values.js';
-import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/job-chunks.js';
-import { CONFIRMATION_MS_MAX } from '../../../protocol/schema/services/queue-delivery.js';
+import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/queues/job-chunks.js';
+import { CONFIRMATION_MS_MAX } from '../../../protocol/schema/services/queues/queue-delivery.js';
 import { renewDeliveries } from './job-confirmation.js';
 import { type Jobs, receiptOf } from './job-waits.js';
 import { GATEWAY_LIMITS } from './limits.js';

@@ -12,8 +12,8 @@ import { ACK_POLICY } from '../../../protocol/client/session/calls/call.js';
 import type { OperationOptions } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
-import { CONFIRMATION_MS_MAX } from '../../../protocol/schema/services/queue-delivery.js';
-import { JOB_DELIVERY } from '../../../protocol/schema/services/queue-fields.js';
+import { CONFIRMATION_MS_MAX } from '../../../protocol/schema/services/queues/queue-delivery.js';
+import { JOB_DELIVERY } from '../../../protocol/schema/services/queues/queue-fields.js';
 import { getOrInsert } from '../../../protocol/util/maps.js';
 
 /** The waits that equal long polls share. Each wait can serve one poll per commit. */

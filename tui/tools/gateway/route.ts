@@ -10,7 +10,7 @@ import type { Field, FieldValue } from '../../../protocol/encoding/fields.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import type { Param } from '../../../protocol/schema/primitives/params.js';
-import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/job-chunks.js';
+import { JOB_CHUNK_SERVICE } from '../../../protocol/schema/services/queues/job-chunks.js';
 import type { PooledClient } from './client-pool.js';
 import { GATEWAY_LIMITS } from './limits.js';
 import type { ResponseBuffers } from './response-buffers.js';

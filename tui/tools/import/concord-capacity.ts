@@ -2,7 +2,7 @@
 
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import type { ValuesByName } from '../../../protocol/schema/primitives/named-values.js';
-import { QUEUE_LIMIT_DECLARATIONS } from '../../../protocol/schema/services/queue-model.js';
+import { QUEUE_LIMIT_DECLARATIONS } from '../../../protocol/schema/services/queues/queue-model.js';
 import { advice, suggest } from '../../syntax/advice.js';
 import { formatName } from '../../syntax/format-value.js';
 import { toBody } from './concord-jobs.js';

@@ -11,15 +11,15 @@ import {
   BULLMQ_PRIORITY_MAX,
   type BullMQJob,
   type BullMQJobFields,
-} from '../../../protocol/schema/services/bullmq.js';
-import type { BullMQState, JobBody } from '../../../protocol/schema/services/bullmq-format.js';
-import type { OpenChildPolicy } from '../../../protocol/schema/services/flows.js';
-import { JOB_UPDATE_SERVICE } from '../../../protocol/schema/services/job-updates.js';
+} from '../../../protocol/schema/services/queues/bullmq.js';
+import type { BullMQState, JobBody } from '../../../protocol/schema/services/queues/bullmq-format.js';
+import type { OpenChildPolicy } from '../../../protocol/schema/services/queues/flows.js';
+import { JOB_UPDATE_SERVICE } from '../../../protocol/schema/services/queues/job-updates.js';
 import {
   JOB_KEY_BYTES_MAX,
   QUEUE_LIMIT_DECLARATIONS,
   QUEUE_NAMING,
-} from '../../../protocol/schema/services/queue-model.js';
+} from '../../../protocol/schema/services/queues/queue-model.js';
 import { bytesOfField, bytesOfResult } from './job-values.js';
 import type { Hash, Job } from './queue-ends.js';
 import { toCount } from './queue-ends.js';

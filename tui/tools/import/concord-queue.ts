@@ -9,11 +9,11 @@ import {
   CHILDREN_RESULT,
   INVENTORY_RESULT,
   LIST_RESULT,
-} from '../../../protocol/schema/services/bullmq.js';
-import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
-import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
-import { CHILD_STANDINGS } from '../../../protocol/schema/services/flows.js';
-import { VALUE_ID_LENGTH } from '../../../protocol/schema/services/job-chunks.js';
+} from '../../../protocol/schema/services/queues/bullmq.js';
+import type { StoredScheduler } from '../../../protocol/schema/services/queues/bullmq-format.js';
+import { bullMQKeyOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
+import { CHILD_STANDINGS } from '../../../protocol/schema/services/queues/flows.js';
+import { VALUE_ID_LENGTH } from '../../../protocol/schema/services/queues/job-chunks.js';
 import type { CopiedState, CopyRecord, Hash, ListedJob, QueueEnd, QueueStatus, SourceMarker } from './queue-ends.js';
 import { mapInBatches } from './queue-ends.js';
 

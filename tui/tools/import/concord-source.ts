@@ -11,8 +11,12 @@ import { parseReference } from '../../../protocol/schema/chunked-values.js';
 import { decodeResult } from '../../../protocol/schema/job-results.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
-import { BULLMQ_CHILD, BULLMQ_SERVICE, INVENTORY_RESULT } from '../../../protocol/schema/services/bullmq.js';
-import { bullMQKeyOf, parseBullMQKey, parseBullMQQueue } from '../../../protocol/schema/services/bullmq-format.js';
+import { BULLMQ_CHILD, BULLMQ_SERVICE, INVENTORY_RESULT } from '../../../protocol/schema/services/queues/bullmq.js';
+import {
+  bullMQKeyOf,
+  parseBullMQKey,
+  parseBullMQQueue,
+} from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { CALL_OPTIONS, ConcordQueue } from './concord-queue.js';
 import type { Child, DedupId, Job, ListedJob, OnProgress, Problems, Reasons, Source } from './queue-ends.js';
 import { chunksOf, keyOf, mapInBatches } from './queue-ends.js';

@@ -10,10 +10,10 @@ import {
   type BullMQJob,
   type BullMQJobFields,
   CHANGE_RESULT,
-} from '../../../protocol/schema/services/bullmq.js';
-import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
-import { bullMQKeyOf } from '../../../protocol/schema/services/bullmq-format.js';
-import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queue-settings.js';
+} from '../../../protocol/schema/services/queues/bullmq.js';
+import type { StoredScheduler } from '../../../protocol/schema/services/queues/bullmq-format.js';
+import { bullMQKeyOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
+import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queues/queue-settings.js';
 import { checkCapacity } from './concord-capacity.js';
 import { checkJob, policyOf, toAddition, toWire } from './concord-jobs.js';
 import { CALL_OPTIONS } from './concord-queue.js';

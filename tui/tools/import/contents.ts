@@ -1,5 +1,5 @@
 /** Reads one side of a queue as items: the jobs, schedulers, limits and deduplication ids that a copy compares. */
-import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
+import type { StoredScheduler } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { type Fingerprint, toFingerprint } from './fingerprints.js';
 import { omitLargeValues } from './job-values.js';
 import type { DedupId, Hash, Job, LimitName, ListedJob, OnProgress, Problems, Reasons, Source } from './queue-ends.js';

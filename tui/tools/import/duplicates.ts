@@ -1,5 +1,5 @@
 /** Resolves the different jobs that have got the same job id or deduplication id on the two sides. */
-import { GENERATED_ID } from '../../../protocol/schema/services/bullmq.js';
+import { GENERATED_ID } from '../../../protocol/schema/services/queues/bullmq.js';
 import { type Contents, type Item, identityOf, isPending } from './contents.js';
 import type { Pair } from './pairs.js';
 import type { BySide, Problems, QueueEnd } from './queue-ends.js';

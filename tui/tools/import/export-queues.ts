@@ -1,6 +1,6 @@
 /** Finds the two ends of an export. */
 import type { Cluster } from '../../../protocol/client/types.js';
-import { bullMQTagOf } from '../../../protocol/schema/services/bullmq-format.js';
+import { bullMQTagOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { describeServer } from './concord-queue.js';
 import { findConcordQueues } from './concord-source.js';
 import { ConcordTarget } from './concord-target.js';

@@ -1,7 +1,7 @@
 /** Finds the two ends of an import. */
 import type { Cluster } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
-import { bullMQTagOf } from '../../../protocol/schema/services/bullmq-format.js';
+import { bullMQTagOf } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { checkCapacity } from './concord-capacity.js';
 import { checkJob } from './concord-jobs.js';
 import { describeServer } from './concord-queue.js';

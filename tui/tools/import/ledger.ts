@@ -2,7 +2,7 @@
  * The ledger lists the items that a copy has put on both sides, and what each looked like. It is an unordered set of
  * lines that only grows, so each line has the number of its round of writes, and an entry's highest round counts.
  */
-import { GENERATED_ID } from '../../../protocol/schema/services/bullmq.js';
+import { GENERATED_ID } from '../../../protocol/schema/services/queues/bullmq.js';
 import { type ItemType, SETTING_KINDS } from './contents.js';
 import type { RecordedFingerprint } from './fingerprints.js';
 import type { BySide, CopyRecord, Side } from './queue-ends.js';

@@ -1,7 +1,7 @@
 /** The two ends of a copy. Redis and Concord can each be the source and the target. */
 import type { JobsOptions } from 'bullmq';
-import type { BullMQJobState } from '../../../protocol/schema/services/bullmq.js';
-import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
+import type { BullMQJobState } from '../../../protocol/schema/services/queues/bullmq.js';
+import type { StoredScheduler } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { createBatchMapper } from '../../../protocol/util/batches.js';
 import type { Text } from '../../syntax/advice.js';
 

@@ -1,6 +1,6 @@
 /** Reads the keys of BullMQ 5 and 6. BullMQ's getters lack due times and deduplication ids, and some of them write. */
 import type { JobsOptions, Queue } from 'bullmq';
-import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
+import type { StoredScheduler } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { tryOr } from '../../platform/control-flow.js';
 import { batchByBytes } from './job-values.js';
 import type {

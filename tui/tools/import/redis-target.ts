@@ -3,7 +3,7 @@
  * would recompute a scheduler's next run.
  */
 import type { JobsOptions } from 'bullmq';
-import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
+import type { StoredScheduler } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { omittedBytesOf } from './job-values.js';
 import type {
   CopyRecord,

@@ -2,7 +2,7 @@
  * Gives each scheduler one sequence of runs. An application upserts its schedulers when it starts, and the runs that
  * this adds to a paused queue would be additional ones.
  */
-import type { StoredScheduler } from '../../../protocol/schema/services/bullmq-format.js';
+import type { StoredScheduler } from '../../../protocol/schema/services/queues/bullmq-format.js';
 import { getOrInsert } from '../../../protocol/util/maps.js';
 import { type History, itemOf, type Pair, schedulerOfRun } from './pairs.js';
 import type { Side } from './queue-ends.js';

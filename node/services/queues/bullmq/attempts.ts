@@ -2,10 +2,14 @@
 import { clipText, text, u53 } from '../../../../protocol/encoding/fields.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import type { BullMQSettlement, FetchFields, SettlementFields } from '../../../../protocol/schema/services/bullmq.js';
-import { BULLMQ_SERVICE, type REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
-import { bullMQKeyOf, countersOf, workerIdOf } from '../../../../protocol/schema/services/bullmq-format.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import type {
+  BullMQSettlement,
+  FetchFields,
+  SettlementFields,
+} from '../../../../protocol/schema/services/queues/bullmq.js';
+import { BULLMQ_SERVICE, type REFUSALS } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { bullMQKeyOf, countersOf, workerIdOf } from '../../../../protocol/schema/services/queues/bullmq-format.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { RULES_V7, RULES_V8 } from '../../../engine/rules.js';
 import type { Command, Effects, Instant, Outcome, Position } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';

@@ -2,9 +2,9 @@
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import type { ValuesByName } from '../../../../protocol/schema/primitives/named-values.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
-import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
-import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queue-settings.js';
+import type { BullMQJobState } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { firstItems, hasBudget } from '../../../engine/entry-budget.js';
 import type { Instant, Outcome, Position } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';

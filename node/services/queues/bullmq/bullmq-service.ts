@@ -2,8 +2,8 @@
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { BULLMQ_JOB, BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
-import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
+import { BULLMQ_JOB, BULLMQ_SERVICE } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { readArgument } from '../../../engine/fast-codec.js';
 import type {
   Command,

@@ -6,9 +6,9 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { clipText } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
-import { bullMQKeyOf } from '../../../../protocol/schema/services/bullmq-format.js';
-import { JOB_KEY_BYTES_MAX } from '../../../../protocol/schema/services/queue-model.js';
+import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { bullMQKeyOf } from '../../../../protocol/schema/services/queues/bullmq-format.js';
+import { JOB_KEY_BYTES_MAX } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { Instant, Position } from '../../../engine/service.js';
 import type { BlockedKey } from '../../transactions/direct-keys.js';
 import { toUniqueKey } from '../successors/new-jobs.js';

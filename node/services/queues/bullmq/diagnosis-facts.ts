@@ -1,5 +1,5 @@
 /** Collects the facts of `queue.why` that only BullMQ's rules create. A native queue has none of them. */
-import type { QueueFacts } from '../../../../protocol/schema/services/queue-diagnosis.js';
+import type { QueueFacts } from '../../../../protocol/schema/services/queues/queue-diagnosis.js';
 import type { Instant } from '../../../engine/service.js';
 import type { StoredJobs } from './stored-jobs.js';
 

@@ -1,9 +1,9 @@
 /** Restores what happened to a BullMQ job before `concord import` copied it. */
 import { clipText } from '../../../../protocol/encoding/fields.js';
 import { isLargeResult } from '../../../../protocol/schema/job-results.js';
-import type { BullMQJobFields } from '../../../../protocol/schema/services/bullmq.js';
-import { HISTORY, REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import type { BullMQJobFields } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { HISTORY, REFUSALS } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { RULES_V7 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { JobKey } from '../core/job-feature.js';

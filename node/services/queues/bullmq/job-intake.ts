@@ -1,8 +1,8 @@
 /** Decides what adding a BullMQ job does: it is added, is a duplicate, replaces a job or becomes a successor. */
 
-import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
-import { PARENT, REFUSALS } from '../../../../protocol/schema/services/bullmq.js';
-import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
+import type { BullMQJobState } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { PARENT, REFUSALS } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V7, RULES_V8 } from '../../../engine/rules.js';
 import type { Instant, Outcome, Position } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';

@@ -3,11 +3,11 @@
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import type { BullMQJob, BullMQJobState, SchedulerFields } from '../../../../protocol/schema/services/bullmq.js';
-import type { StoredScheduler } from '../../../../protocol/schema/services/bullmq-format.js';
-import { bullMQKeyOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import { CACHE_SERVICE } from '../../../../protocol/schema/services/cache.js';
-import { QUEUE_NAMING } from '../../../../protocol/schema/services/queue-model.js';
+import type { BullMQJob, BullMQJobState, SchedulerFields } from '../../../../protocol/schema/services/queues/bullmq.js';
+import type { StoredScheduler } from '../../../../protocol/schema/services/queues/bullmq-format.js';
+import { bullMQKeyOf } from '../../../../protocol/schema/services/queues/bullmq-format.js';
+import { QUEUE_NAMING } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import type { Outcome } from '../../../engine/service.js';
 import { result } from '../../../engine/service.js';

@@ -8,8 +8,8 @@ import { bytes, list, oneOf, text, tuple, u53 } from '../../../../protocol/encod
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import type { BullMQJob } from '../../../../protocol/schema/services/bullmq.js';
-import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
+import type { BullMQJob } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import type { Instant, Outcome, Position } from '../../../engine/service.js';
 import { rejection } from '../../../engine/service.js';

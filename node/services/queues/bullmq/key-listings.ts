@@ -4,8 +4,8 @@
  */
 import { unescapeText } from '../../../../protocol/encoding/key-encoding.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { bullMQKeyOf } from '../../../../protocol/schema/services/bullmq-format.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { bullMQKeyOf } from '../../../../protocol/schema/services/queues/bullmq-format.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { isFencedRead, listInSteps } from '../../../engine/listing-steps.js';
 import { fillPage, ResponsePage } from '../../../engine/paging.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';

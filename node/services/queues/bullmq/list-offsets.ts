@@ -1,6 +1,6 @@
 /** Finds where a listing with a large offset can start, from the sizes of pages, blocks and segments. */
-import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import type { BullMQJobState } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { type MessagePage, PAGE_MESSAGES_MAX } from '../../messages/message-page.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
 import { priorityOfLevel, startOfLevel } from '../order/job-positions.js';

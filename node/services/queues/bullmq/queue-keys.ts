@@ -1,5 +1,5 @@
 /** Distinguishes the cache keys of BullMQ's queues from an application's keys, which can have names of the same form. */
-import { bullMQKeyOf, parseBullMQKey } from '../../../../protocol/schema/services/bullmq-format.js';
+import { bullMQKeyOf, parseBullMQKey } from '../../../../protocol/schema/services/queues/bullmq-format.js';
 import { tryDecode } from '../../transactions/direct-keys.js';
 import { hasBullMQSettings } from '../retention/requested-retentions.js';
 import type { StoredJobs } from './stored-jobs.js';

@@ -1,7 +1,7 @@
 /** Handles `bullmq.reserve` and `bullmq.inventory`, with which a queue moves between Redis and Concord. */
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/bullmq.js';
+import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/queues/bullmq.js';
 import type { Instant, Outcome } from '../../../engine/service.js';
 import { encodeResult } from '../commands/commands.js';
 import { shardCapacityOf } from '../core/limits.js';

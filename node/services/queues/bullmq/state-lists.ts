@@ -1,6 +1,6 @@
 /** Lists and counts the jobs of BullMQ's states, in the order in which they run or have finished. */
-import type { BullMQJobState } from '../../../../protocol/schema/services/bullmq.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import type { BullMQJobState } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { STATES } from '../../messages/state-bits.js';
 import { STATE_MASKS } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';

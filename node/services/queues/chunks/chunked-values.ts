@@ -5,7 +5,7 @@
 import { bytes, text, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { ChunkedValue } from '../../../../protocol/schema/chunked-values.js';
-import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../../protocol/schema/services/job-chunks.js';
+import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../../protocol/schema/services/queues/job-chunks.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import { maintainIndex } from '../../../engine/tables/indexes.js';

@@ -4,7 +4,7 @@
  */
 import { oneOf, text, u32 } from '../../../../protocol/encoding/fields.js';
 import { type ChunkedValue, parseReference, type ValueReference } from '../../../../protocol/schema/chunked-values.js';
-import { VALUE_ID_LENGTH } from '../../../../protocol/schema/services/job-chunks.js';
+import { VALUE_ID_LENGTH } from '../../../../protocol/schema/services/queues/job-chunks.js';
 import { RULES_V8, StateMachineRules } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';

@@ -3,7 +3,7 @@
  * operation to the jobs that existed when it began.
  */
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import type { Outcome } from '../../../engine/service.js';
 import { queueFullError } from '../core/capacity.js';

@@ -2,11 +2,11 @@
 
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, FieldsOf } from '../../../../protocol/schema/operations.js';
-import { FOLLOW_UP } from '../../../../protocol/schema/services/queue-delivery.js';
-import { NEW_MESSAGE } from '../../../../protocol/schema/services/queue-fields.js';
-import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queue-model.js';
-import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { FOLLOW_UP } from '../../../../protocol/schema/services/queues/queue-delivery.js';
+import { NEW_MESSAGE } from '../../../../protocol/schema/services/queues/queue-fields.js';
+import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queues/queue-model.js';
+import type { QueueSettingsChange } from '../../../../protocol/schema/services/queues/queue-settings.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { NULL_VALUE, writeInteger } from '../../../engine/fast-codec.js';
 import { RULES_V4, RULES_V5, RULES_V6 } from '../../../engine/rules.js';
 import { type Command, type Instant, type Outcome, rejection, result } from '../../../engine/service.js';

@@ -2,8 +2,8 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { JOB_EVENTS } from '../../../../protocol/schema/services/queue-model.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { JOB_EVENTS } from '../../../../protocol/schema/services/queues/queue-model.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
 import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import { coversJob, isLifecycleEvent, isRangeEvent } from '../events/event-log.js';

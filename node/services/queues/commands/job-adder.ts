@@ -1,6 +1,6 @@
-import { JOB_OPTIONS, type JobOptionEntry } from '../../../../protocol/schema/services/job-options.js';
-import type { AddResult, AddressedJob } from '../../../../protocol/schema/services/jobs.js';
-import { DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queue-model.js';
+import { JOB_OPTIONS, type JobOptionEntry } from '../../../../protocol/schema/services/queues/job-options.js';
+import type { AddResult, AddressedJob } from '../../../../protocol/schema/services/queues/jobs.js';
+import { DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V6 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import { findViolation } from '../../../engine/validate.js';

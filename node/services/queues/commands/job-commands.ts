@@ -1,6 +1,6 @@
 /** Retries, cancels and reschedules jobs by their IDs. */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
+import { queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { NULL_VALUE, writeInteger } from '../../../engine/fast-codec.js';
 import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import type { MessageVolume } from '../../messages/counts.js';

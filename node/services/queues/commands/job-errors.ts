@@ -1,5 +1,5 @@
 /** The errors for a job that cannot be changed. Each names the job's state, and the call that applies in that state. */
-import type { JobState } from '../../../../protocol/schema/services/job-admin.js';
+import type { JobState } from '../../../../protocol/schema/services/queues/job-admin.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import { stateNameAt } from '../core/state-names.js';

@@ -2,8 +2,8 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs, type ValuesByName } from '../../../../protocol/schema/primitives/named-values.js';
-import { MESSAGE_STATES, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { MESSAGE_STATES, PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
 import { RULES_V5, RULES_V6 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';

@@ -2,7 +2,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, ResultOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/job-admin.js';
+import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/queues/job-admin.js';
 import { fillPage } from '../../../engine/paging.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';

@@ -2,8 +2,8 @@
 
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import type { Decoded } from '../../../../protocol/schema/primitives/params.js';
-import { NEW_MESSAGE } from '../../../../protocol/schema/services/queue-fields.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { NEW_MESSAGE } from '../../../../protocol/schema/services/queues/queue-fields.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { type Instant, type Outcome, rejection, result } from '../../../engine/service.js';
 import type { MessageVolume } from '../../messages/counts.js';
 import { addVolumes, queueFullError, ZERO_VOLUME } from '../core/capacity.js';

@@ -2,9 +2,13 @@
 
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { LEGACY_STATES, MESSAGE_STATES, type MessageState } from '../../../../protocol/schema/services/queue-model.js';
-import { toPositional } from '../../../../protocol/schema/services/queue-settings.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import {
+  LEGACY_STATES,
+  MESSAGE_STATES,
+  type MessageState,
+} from '../../../../protocol/schema/services/queues/queue-model.js';
+import { toPositional } from '../../../../protocol/schema/services/queues/queue-settings.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { matchesGlob } from '../../../engine/glob.js';
 import { PermittedNames } from '../../../engine/listing-scope.js';
 import { isFencedRead, listInSteps } from '../../../engine/listing-steps.js';

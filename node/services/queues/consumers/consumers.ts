@@ -1,8 +1,8 @@
 /** Matches consumers with messages: delivers to a command or lets it wait, and tracks each delivery until it arrives. */
 
 import { u53 } from '../../../../protocol/encoding/fields.js';
-import { LOCK_MARGIN_MS } from '../../../../protocol/schema/services/bullmq.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { LOCK_MARGIN_MS } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { DeferredWaiters } from '../../../engine/deferred-waiters.js';
 import { hasBudget, TIMERS_PER_ENTRY_MAX, withinBudget } from '../../../engine/entry-budget.js';
 import { type DeliveryTuple, NULL_VALUE, writeDeliveries, writeMessage } from '../../../engine/fast-codec.js';

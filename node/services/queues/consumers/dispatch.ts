@@ -1,6 +1,6 @@
 /** Computes how many deliveries a queue's limits allow, and handles the confirmation or cancellation of a delivery. */
 
-import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
+import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import type { Instant } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { isUnconfirmed, STATES, stateOf } from '../../messages/state-bits.js';

@@ -1,5 +1,5 @@
 /** Repairs messages that release 0.2.0 stored with an invalid priority. */
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { MessageQueue } from '../../messages/message-queue.js';

@@ -1,9 +1,9 @@
 /** Ends deliveries: by acknowledgement, failure, release or rejection, by the end of a session, or by a timer. */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { LOCK_MARGIN_MS } from '../../../../protocol/schema/services/bullmq.js';
-import { WORK_ACK } from '../../../../protocol/schema/services/queue-delivery.js';
-import { ACK_STATUS } from '../../../../protocol/schema/services/queue-model.js';
+import { LOCK_MARGIN_MS } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { WORK_ACK } from '../../../../protocol/schema/services/queues/queue-delivery.js';
+import { ACK_STATUS } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';

@@ -1,5 +1,5 @@
 /** The delivery properties that follow from a queue's settings, unless the job has options of its own. */
-import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queue-settings.js';
+import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import type { JobFeature, JobProperty } from '../core/job-feature.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';

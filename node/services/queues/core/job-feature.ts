@@ -1,7 +1,7 @@
 /** The interface of the modules that make up the queue service. `features.ts` lists them in their order. */
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { isLargeResult } from '../../../../protocol/schema/job-results.js';
-import type { JobOptionValues } from '../../../../protocol/schema/services/job-options.js';
+import type { JobOptionValues } from '../../../../protocol/schema/services/queues/job-options.js';
 import type { Effects, Instant, Outcome, Position } from '../../../engine/service.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import type { JobTables } from './job-table.js';

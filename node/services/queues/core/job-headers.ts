@@ -2,7 +2,7 @@
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { bytes } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import { findHeaderProblem } from '../../../../protocol/schema/services/job-headers.js';
+import { findHeaderProblem } from '../../../../protocol/schema/services/queues/job-headers.js';
 import { type Outcome, rejection } from '../../../engine/service.js';
 import type { AddOptions, JobFeature, JobProperty, NewJob } from './job-feature.js';
 import { type JobTable, type JobTables, jobRowBytes } from './job-table.js';

@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto';
 import { text } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import { JOB_KEY_BYTES_MAX } from '../../../../protocol/schema/services/queue-model.js';
+import { JOB_KEY_BYTES_MAX } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { type Outcome, rejection } from '../../../engine/service.js';
 import { maintainIndex } from '../../../engine/tables/indexes.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';

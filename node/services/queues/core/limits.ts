@@ -1,11 +1,11 @@
 /** The resource limits of a shard's queues. */
 import { LIMITS } from '../../../../protocol/limits.js';
-import { FLOW_SERVICE } from '../../../../protocol/schema/services/flows.js';
-import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/job-admin.js';
-import { JOB_CHUNK_SERVICE } from '../../../../protocol/schema/services/job-chunks.js';
-import { JOB_SERVICE } from '../../../../protocol/schema/services/jobs.js';
-import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queue-throttles.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { FLOW_SERVICE } from '../../../../protocol/schema/services/queues/flows.js';
+import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/queues/job-admin.js';
+import { JOB_CHUNK_SERVICE } from '../../../../protocol/schema/services/queues/job-chunks.js';
+import { JOB_SERVICE } from '../../../../protocol/schema/services/queues/jobs.js';
+import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queues/queue-throttles.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { type LimitValues, toLimitValues } from '../../../../protocol/schema/services/service.js';
 import { RULES_V6 } from '../../../engine/rules.js';
 import type { MessageVolume } from '../../messages/counts.js';

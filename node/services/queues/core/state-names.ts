@@ -1,5 +1,5 @@
 /** Maps the stored states of messages to the state names that clients see. */
-import type { LegacyMessageState, MessageState } from '../../../../protocol/schema/services/queue-model.js';
+import type { LegacyMessageState, MessageState } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { BLOCKED_STATE, STATES, stateOf } from '../../messages/state-bits.js';
 

@@ -6,8 +6,8 @@ import { MsgpackReader } from '../../../../protocol/encoding/reader.js';
 import { copyBytes, createScratchBuffer, MsgpackWriter } from '../../../../protocol/encoding/writer.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { JOB_OPTION_LIST, type JobOptionEntry } from '../../../../protocol/schema/services/job-options.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { JOB_OPTION_LIST, type JobOptionEntry } from '../../../../protocol/schema/services/queues/job-options.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 
 const { body_bytes_max, name_length_max } = LIMITS;
 const { value: messages_max } = QUEUE_SERVICE.limits.messages_per_command_max;

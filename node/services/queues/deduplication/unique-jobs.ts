@@ -8,7 +8,7 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { flag, text, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { JobOptionValues } from '../../../../protocol/schema/services/job-options.js';
+import type { JobOptionValues } from '../../../../protocol/schema/services/queues/job-options.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';

@@ -2,7 +2,7 @@
  * Computes retry delays. All replicas must get the same result, so this file uses only integer operations and the basic
  * floating-point operations, whose results IEEE 754 defines exactly. `Math.pow` and `**` are not among them.
  */
-import { delayBeforeJitter, type RetryPolicyValues } from '../../../../protocol/schema/services/retry-policy.js';
+import { delayBeforeJitter, type RetryPolicyValues } from '../../../../protocol/schema/services/queues/retry-policy.js';
 import { counterIndexOf } from '../../messages/message-ids.js';
 
 const LOST_WORKER_DELAY_MS_MAX = 1000;

@@ -3,7 +3,7 @@
  * tables and limits, so that the many retries of an outage cannot displace the errors of dead letters.
  */
 import { text } from '../../../../protocol/encoding/fields.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';
 import type { PagedRowCodec } from '../../../engine/tables/paged-table.js';

@@ -3,7 +3,7 @@
  * the first one of the queue that stores the most. A failure of that queue itself is omitted.
  */
 import { text, u53 } from '../../../../protocol/encoding/fields.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';

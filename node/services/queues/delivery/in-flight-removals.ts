@@ -1,5 +1,5 @@
 /** Counts the jobs that were removed while in flight. The count is the cursor of the subscription `queue.removals`. */
-import { REMOVALS_TOPIC_ITEM } from '../../../../protocol/schema/services/job-admin.js';
+import { REMOVALS_TOPIC_ITEM } from '../../../../protocol/schema/services/queues/job-admin.js';
 import type { ChangeFeed } from '../../../engine/change-feed.js';
 import { numberRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';

@@ -4,7 +4,7 @@
  */
 
 import { flag, u32, u53 } from '../../../../protocol/encoding/fields.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import { indexBy, totalsBy } from '../../../engine/tables/indexes.js';

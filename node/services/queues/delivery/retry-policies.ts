@@ -1,11 +1,11 @@
 /** Stores the retry options of jobs, and combines them with the settings of their queues. */
 import { orNull, tuple } from '../../../../protocol/encoding/fields.js';
-import type { QueueSettingValues } from '../../../../protocol/schema/services/queue-settings.js';
+import type { QueueSettingValues } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import {
   RETRY_OPTIONS,
   RETRY_POLICY_NAMES,
   type RetryPolicyValues,
-} from '../../../../protocol/schema/services/retry-policy.js';
+} from '../../../../protocol/schema/services/queues/retry-policy.js';
 import type { AddOptions, JobFeature, JobProperty, NewJob } from '../core/job-feature.js';
 import { type JobRowCodec, type JobTable, type JobTables, jobRowBytes } from '../core/job-table.js';
 

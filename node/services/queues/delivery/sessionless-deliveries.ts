@@ -4,7 +4,7 @@
  * settlement. A manually fetched BullMQ job has such a row too, but keeps its holder until that session ends.
  */
 import { bytes, orNull, u32 } from '../../../../protocol/encoding/fields.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { JobFeature } from '../core/job-feature.js';
 import { type JobRowCodec, type JobTable, type JobTables, NUMBER_ROW_BYTES } from '../core/job-table.js';

@@ -1,7 +1,7 @@
 /** Serves `queue.workers`. */
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 
 import { fillPage } from '../../../engine/paging.js';
 import { type Outcome, result } from '../../../engine/service.js';

@@ -3,7 +3,10 @@ import { decodePlainBody } from '../../../../protocol/encoding/body-value.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { QUEUE_DIAGNOSIS_SERVICE, type QueueFacts } from '../../../../protocol/schema/services/queue-diagnosis.js';
+import {
+  QUEUE_DIAGNOSIS_SERVICE,
+  type QueueFacts,
+} from '../../../../protocol/schema/services/queues/queue-diagnosis.js';
 import { RULES_V6 } from '../../../engine/rules.js';
 import {
   type GroupResourceUsage,

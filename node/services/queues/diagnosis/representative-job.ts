@@ -1,6 +1,6 @@
 /** Selects the job whose diagnosis explains a whole queue. */
-import { QUEUE_DIAGNOSIS_SERVICE } from '../../../../protocol/schema/services/queue-diagnosis.js';
-import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { QUEUE_DIAGNOSIS_SERVICE } from '../../../../protocol/schema/services/queues/queue-diagnosis.js';
+import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { MessageLocation } from '../../messages/backlog.js';
 import { STATE_MASKS, stateNameAt } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';

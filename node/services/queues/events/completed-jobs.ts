@@ -4,7 +4,7 @@
  */
 import { bytes, orNull, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/job-admin.js';
+import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/queues/job-admin.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow, plainRow } from '../../../engine/tables/stored-table.js';

@@ -3,7 +3,11 @@ import { decodePlainBody } from '../../../../protocol/encoding/body-value.js';
 import { any, bytes, type Field, list, orNull, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { bitmapHasId, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
-import { JOB_EVENTS, JOB_KEY_BYTES_MAX, STATUS_EVENTS } from '../../../../protocol/schema/services/queue-model.js';
+import {
+  JOB_EVENTS,
+  JOB_KEY_BYTES_MAX,
+  STATUS_EVENTS,
+} from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow, plainRow, recordRow } from '../../../engine/tables/stored-table.js';

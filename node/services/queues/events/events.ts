@@ -9,8 +9,8 @@ import {
   type JobEventKind,
   LEGACY_EVENTS,
   STATUS_EVENTS,
-} from '../../../../protocol/schema/services/queue-model.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+} from '../../../../protocol/schema/services/queues/queue-model.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ChangeFeed } from '../../../engine/change-feed.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import { fillPage } from '../../../engine/paging.js';

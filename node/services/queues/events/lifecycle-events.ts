@@ -4,7 +4,7 @@
  * `drained` are therefore recorded after the command, or before the job's next event, from the state at that time.
  */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { JobEventKind } from '../../../../protocol/schema/services/queue-model.js';
+import type { JobEventKind } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { EntryBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import { numberRow } from '../../../engine/tables/stored-table.js';

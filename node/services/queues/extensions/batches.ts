@@ -9,7 +9,7 @@ import {
   QUEUE_BATCH_SERVICE,
   SCREENING_CODES,
   VOID_COMMAND,
-} from '../../../../protocol/schema/services/queue-batches.js';
+} from '../../../../protocol/schema/services/queues/queue-batches.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import { CANCELLED } from '../../../engine/lanes.js';
 import { OperationDispatcher } from '../../../engine/operation-dispatcher.js';

@@ -1,9 +1,9 @@
 /** Handles the upload and download of chunked bodies and results, and deletes the chunks that nothing holds. */
 import { REFERENCE_BYTES } from '../../../../protocol/schema/chunked-values.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
-import { GENERATED_ID } from '../../../../protocol/schema/services/bullmq.js';
-import { JOB_CHUNK_BYTES, JOB_CHUNK_SERVICE } from '../../../../protocol/schema/services/job-chunks.js';
-import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
+import { GENERATED_ID } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { JOB_CHUNK_BYTES, JOB_CHUNK_SERVICE } from '../../../../protocol/schema/services/queues/job-chunks.js';
+import { queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import type { GroupResourceUsage, GroupService, Handlers, Instant, Outcome } from '../../../engine/service.js';
 import { rejection, result } from '../../../engine/service.js';

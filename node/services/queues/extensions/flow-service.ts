@@ -2,7 +2,7 @@
 
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { FLOW_SERVICE } from '../../../../protocol/schema/services/flows.js';
+import { FLOW_SERVICE } from '../../../../protocol/schema/services/queues/flows.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import { fillPage } from '../../../engine/paging.js';
 import {

@@ -2,8 +2,8 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/job-admin.js';
-import { queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
+import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/queues/job-admin.js';
+import { queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { ChangeFeed } from '../../../engine/change-feed.js';
 import { type GroupResourceUsage, type GroupService, type Handlers, result } from '../../../engine/service.js';
 import { withQueueName } from '../commands/commands.js';

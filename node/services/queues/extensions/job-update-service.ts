@@ -1,8 +1,8 @@
 /** Handles `queue.update`, and the reads of a job's saved state and log. */
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../../protocol/schema/services/job-updates.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../../protocol/schema/services/queues/job-updates.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V6 } from '../../../engine/rules.js';
 import {
   type GroupResourceUsage,

@@ -1,9 +1,9 @@
 /** Handles `queue.add`, `queue.commit` and the queue part of transactions. */
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
-import { type AddResult, type AddressedJob, JOB_SERVICE } from '../../../../protocol/schema/services/jobs.js';
-import { WORK_ACK } from '../../../../protocol/schema/services/queue-delivery.js';
-import { ACK_STATUS, queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
+import { type AddResult, type AddressedJob, JOB_SERVICE } from '../../../../protocol/schema/services/queues/jobs.js';
+import { WORK_ACK } from '../../../../protocol/schema/services/queues/queue-delivery.js';
+import { ACK_STATUS, queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V6 } from '../../../engine/rules.js';
 import {
   type ArgumentReaders,

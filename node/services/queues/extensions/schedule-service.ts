@@ -1,8 +1,8 @@
 /** Handles the operations that set, list and remove schedules. */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queue-model.js';
-import { SCHEDULE_SERVICE } from '../../../../protocol/schema/services/schedules.js';
+import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queues/queue-model.js';
+import { SCHEDULE_SERVICE } from '../../../../protocol/schema/services/queues/schedules.js';
 import { type GroupResourceUsage, type GroupService, type Handlers, result } from '../../../engine/service.js';
 import type { ShardQueueService } from '../queues.js';
 import { listSchedules } from '../schedules/schedule-listing.js';

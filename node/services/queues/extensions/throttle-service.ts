@@ -2,8 +2,8 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { ACK_STATUS, DEFAULT_QUEUE } from '../../../../protocol/schema/services/queue-model.js';
-import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queue-throttles.js';
+import { ACK_STATUS, DEFAULT_QUEUE } from '../../../../protocol/schema/services/queues/queue-model.js';
+import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queues/queue-throttles.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import {
   type GroupResourceUsage,

@@ -2,10 +2,10 @@
 
 import { bytes, oneOf, orNull, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { ChildStanding } from '../../../../protocol/schema/services/flows.js';
-import { CHILD_STANDINGS } from '../../../../protocol/schema/services/flows.js';
-import { JOB_KEY_BYTES_MAX } from '../../../../protocol/schema/services/queue-model.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import type { ChildStanding } from '../../../../protocol/schema/services/queues/flows.js';
+import { CHILD_STANDINGS } from '../../../../protocol/schema/services/queues/flows.js';
+import { JOB_KEY_BYTES_MAX } from '../../../../protocol/schema/services/queues/queue-model.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { EntryBudget } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';

@@ -1,8 +1,8 @@
 /** The rows that link the parents and children of flows. */
 import { oneOf, text, tuple, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { OpenChildPolicy } from '../../../../protocol/schema/services/flows.js';
-import { OPEN_CHILD_POLICIES } from '../../../../protocol/schema/services/flows.js';
+import type { OpenChildPolicy } from '../../../../protocol/schema/services/queues/flows.js';
+import { OPEN_CHILD_POLICIES } from '../../../../protocol/schema/services/queues/flows.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import type { JobKey } from '../core/job-feature.js';
 import type { JobRowCodec, JobTable } from '../core/job-table.js';

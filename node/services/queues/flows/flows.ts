@@ -7,9 +7,9 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { clipText } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { OpenChildPolicy } from '../../../../protocol/schema/services/flows.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import type { OpenChildPolicy } from '../../../../protocol/schema/services/queues/flows.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import type { EntryBudget } from '../../../engine/entry-budget.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import type { Instant, Outcome } from '../../../engine/service.js';

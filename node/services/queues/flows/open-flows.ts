@@ -3,10 +3,10 @@
  * and its child records follow the children for as long as it exists. The links and records are those of `Flows`.
  */
 import { flag, list, orNull, u53 } from '../../../../protocol/encoding/fields.js';
-import type { ChildStanding, OpenChildPolicy } from '../../../../protocol/schema/services/flows.js';
-import { CHILD_STANDINGS } from '../../../../protocol/schema/services/flows.js';
-import type { MessageState } from '../../../../protocol/schema/services/queue-model.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import type { ChildStanding, OpenChildPolicy } from '../../../../protocol/schema/services/queues/flows.js';
+import { CHILD_STANDINGS } from '../../../../protocol/schema/services/queues/flows.js';
+import type { MessageState } from '../../../../protocol/schema/services/queues/queue-model.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { Instant } from '../../../engine/service.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';
 import { BLOCKED_STATE } from '../../messages/state-bits.js';

@@ -3,7 +3,7 @@
  * can fail thousands of flows, so the failures are queued and one log entry handles a limited number.
  */
 import { clipText, text } from '../../../../protocol/encoding/fields.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { EntryBudget, hasBudget } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
 import { indexBy } from '../../../engine/tables/indexes.js';

@@ -6,9 +6,9 @@
 
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { encodeResultError, isLargeResult } from '../../../../protocol/schema/job-results.js';
-import { CONFIRMATION_MS_MAX } from '../../../../protocol/schema/services/queue-delivery.js';
-import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
-import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
+import { CONFIRMATION_MS_MAX } from '../../../../protocol/schema/services/queues/queue-delivery.js';
+import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
+import { RATE_PERIOD_MS } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { EntryBudget, hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';

@@ -13,7 +13,7 @@ import {
   type QueueSettingValues,
   SETTING_ENTRIES,
   toPositional,
-} from '../../../../protocol/schema/services/queue-settings.js';
+} from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { RowCodec } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';

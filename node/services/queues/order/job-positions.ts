@@ -5,7 +5,7 @@
  * Levels run in ascending order: 0 to 9 are the priorities 9 to 0, and higher levels subdivide priority 0.
  */
 import { orNull, u32, u53 } from '../../../../protocol/encoding/fields.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { Outcome } from '../../../engine/service.js';
 import { numberRow, recordRow } from '../../../engine/tables/stored-table.js';
 import type { Table } from '../../../engine/tables/table.js';

@@ -1,6 +1,6 @@
 /** Stores each partition's ready jobs in delivery order, and how many of its jobs are in flight. */
 import { flag, list, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { PagedIndex, PagedRowCodec } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow } from '../../../engine/tables/stored-table.js';

@@ -5,8 +5,8 @@
  */
 import { text, u32 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { QueueSettingValues } from '../../../../protocol/schema/services/queue-settings.js';
-import type { PartitionLimit } from '../../../../protocol/schema/services/queue-throttles.js';
+import type { QueueSettingValues } from '../../../../protocol/schema/services/queues/queue-settings.js';
+import type { PartitionLimit } from '../../../../protocol/schema/services/queues/queue-throttles.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import type { Effects, Instant } from '../../../engine/service.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';

@@ -4,7 +4,7 @@
  * always the next to be dropped. Links need only point reads, and can be followed in both directions.
  */
 import { list, oneOf, u32, u53 } from '../../../../protocol/encoding/fields.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { recordRow } from '../../../engine/tables/stored-table.js';

@@ -3,7 +3,10 @@
  * the same retention options form a class, and those without options follow the queue's settings. A job's options
  * therefore never drop a job that has other options.
  */
-import { FINISHED_JOBS_MAX, type QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
+import {
+  FINISHED_JOBS_MAX,
+  type QueueSettingsChange,
+} from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { EntryBudget, hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import { RULES_V7 } from '../../../engine/rules.js';
 import type { Instant } from '../../../engine/service.js';

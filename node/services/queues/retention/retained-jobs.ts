@@ -1,7 +1,7 @@
 /** Stores the completed jobs that a shard retains, with their bodies and results. */
 import { bytes, orNull, text, tuple, u32, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
 import { numberRow, plainRow, recordRow } from '../../../engine/tables/stored-table.js';

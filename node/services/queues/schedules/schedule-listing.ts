@@ -1,7 +1,7 @@
 /** Lists the schedules of a queue, one page at a time. */
 
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
 import type { Instant } from '../../../engine/service.js';
 import { RESPONSE_BYTES_MAX } from '../core/limits.js';

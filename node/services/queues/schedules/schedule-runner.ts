@@ -1,5 +1,5 @@
 /** Adds a job for each due schedule, which is named after the schedule. If the queue is full, that run is skipped. */
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V4, RULES_V5 } from '../../../engine/rules.js';
 import type { Effects, Position } from '../../../engine/service.js';
 import type { JobFeature, ServeWaiters } from '../core/job-feature.js';

@@ -1,6 +1,6 @@
 /** Computes when a schedule is due. `schedules.ts` explains the two clocks. */
 
-import type { ScheduleState } from '../../../../protocol/schema/services/schedules.js';
+import type { ScheduleState } from '../../../../protocol/schema/services/queues/schedules.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import type { Instant, Position } from '../../../engine/service.js';
 

@@ -11,7 +11,7 @@
 import { flag, text, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import type { FieldsOf } from '../../../../protocol/schema/operations.js';
-import { SCHEDULE } from '../../../../protocol/schema/services/queue-fields.js';
+import { SCHEDULE } from '../../../../protocol/schema/services/queues/queue-fields.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import type { InternalEntry, PlannedCronRun, PlannedRun } from '../../../engine/log-entries.js';
 import { RULES_V4 } from '../../../engine/rules.js';

@@ -6,7 +6,7 @@ import {
   JOB_UPDATE_SERVICE,
   type JobUpdate,
   type SavedStateField,
-} from '../../../../protocol/schema/services/job-updates.js';
+} from '../../../../protocol/schema/services/queues/job-updates.js';
 import { RULES_V6, RULES_V7 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';

@@ -2,7 +2,7 @@
 import { decode } from '../../../../protocol/encoding/codec.js';
 import { clipText } from '../../../../protocol/encoding/fields.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import type { SavedStateField } from '../../../../protocol/schema/services/job-updates.js';
+import type { SavedStateField } from '../../../../protocol/schema/services/queues/job-updates.js';
 
 /** The length to which the backend clips the stack trace of a dead letter. */
 const STACK_LENGTH_MAX = 2000;

@@ -5,10 +5,14 @@ import { escapeText, hashIfLonger } from '../../../../protocol/encoding/key-enco
 import { LIMITS } from '../../../../protocol/limits.js';
 import { describeTagMismatch } from '../../../../protocol/schema/flow-rules.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import type { BullMQJob, BullMQJobFields } from '../../../../protocol/schema/services/bullmq.js';
-import type { JobOptionValues } from '../../../../protocol/schema/services/job-options.js';
-import { JOB_KEY_BYTES_MAX, QUEUE_NAMING, queueOrDefault } from '../../../../protocol/schema/services/queue-model.js';
-import { FINISHED_JOBS_MAX } from '../../../../protocol/schema/services/queue-settings.js';
+import type { BullMQJob, BullMQJobFields } from '../../../../protocol/schema/services/queues/bullmq.js';
+import type { JobOptionValues } from '../../../../protocol/schema/services/queues/job-options.js';
+import {
+  JOB_KEY_BYTES_MAX,
+  QUEUE_NAMING,
+  queueOrDefault,
+} from '../../../../protocol/schema/services/queues/queue-model.js';
+import { FINISHED_JOBS_MAX } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import type { Instant, Outcome } from '../../../engine/service.js';
 import { rejection } from '../../../engine/service.js';
 import type { NewJob } from '../core/job-feature.js';

@@ -1,7 +1,7 @@
 /** Stores the job that `keepLastIfActive` adds once the holder of its deduplication id has completed or failed. */
 
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
-import type { BullMQJob } from '../../../../protocol/schema/services/bullmq.js';
+import type { BullMQJob } from '../../../../protocol/schema/services/queues/bullmq.js';
 import type { Instant } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { JobFeature } from '../core/job-feature.js';

@@ -1,7 +1,7 @@
 /** Serves `queue.completed`. */
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
 import { RULES_V5 } from '../../../engine/rules.js';
 import { type Instant, type Outcome, result } from '../../../engine/service.js';

@@ -2,11 +2,11 @@
 
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, FieldsOf } from '../../../../protocol/schema/operations.js';
-import { SCHEDULE } from '../../../../protocol/schema/services/queue-fields.js';
-import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queue-model.js';
-import { fromPositional, toPositional } from '../../../../protocol/schema/services/queue-settings.js';
-import type { SUPERSEDED_OPERATIONS } from '../../../../protocol/schema/services/queue-superseded.js';
-import type { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { SCHEDULE } from '../../../../protocol/schema/services/queues/queue-fields.js';
+import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queues/queue-model.js';
+import { fromPositional, toPositional } from '../../../../protocol/schema/services/queues/queue-settings.js';
+import type { SUPERSEDED_OPERATIONS } from '../../../../protocol/schema/services/queues/queue-superseded.js';
+import type { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import {
   type Command,

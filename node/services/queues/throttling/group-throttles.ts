@@ -5,7 +5,7 @@
 
 import { text, u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { QueueSettingsChange } from '../../../../protocol/schema/services/queue-settings.js';
+import type { QueueSettingsChange } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { hasBudget } from '../../../engine/entry-budget.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';

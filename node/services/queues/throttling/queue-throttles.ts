@@ -3,7 +3,10 @@
  * second in `RateLimiter`, these are not paced: a queue can deliver its whole allowance at once.
  */
 
-import { type QueueSettingsChange, RATE_PERIOD_MS } from '../../../../protocol/schema/services/queue-settings.js';
+import {
+  type QueueSettingsChange,
+  RATE_PERIOD_MS,
+} from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { hasBudget, TIMERS_PER_ENTRY_MAX } from '../../../engine/entry-budget.js';
 import { type Effects, type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';

@@ -1,7 +1,7 @@
 /** Sends the jobs that one event loop iteration adds to the queues of a prefix as one command. */
 
 import type { ArgumentOf } from '../../../schema/operations.js';
-import type { BullMQJob } from '../../../schema/services/bullmq.js';
+import type { BullMQJob } from '../../../schema/services/queues/bullmq.js';
 import { isUnavailable } from './failures.js';
 import { COMMAND_BYTES_MAX, COMMAND_JOBS_MAX } from './pipeline.js';
 

@@ -1,6 +1,6 @@
 /** What a Redis connection is to one queue, worker or listener: its database, its readiness and its calls in flight. */
 import { ConcordError } from '../../../errors.js';
-import { bullMQTagOf } from '../../../schema/services/bullmq-format.js';
+import { bullMQTagOf } from '../../../schema/services/queues/bullmq-format.js';
 import { onAbort } from '../../session/abort.js';
 import { tryAsync } from '../../session/arguments.js';
 import { ClientClosedError, hasCode, isUnavailable, unsupported } from './failures.js';

@@ -1,7 +1,7 @@
 /** The errors of the backend. Applications and BullMQ's worker branch on BullMQ's classes, codes and messages. */
 import type * as BullMQ from 'bullmq';
 import { ConcordError, type ErrorCode } from '../../../errors.js';
-import { REFUSALS } from '../../../schema/services/bullmq.js';
+import { REFUSALS } from '../../../schema/services/queues/bullmq.js';
 import { problemOf } from '../../session/calls/call-errors.js';
 
 export type BullMQLibrary = Pick<typeof BullMQ, 'ConnectionClosedError' | 'UnrecoverableError'>;

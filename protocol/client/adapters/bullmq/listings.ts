@@ -2,7 +2,7 @@
 import type { IQueueBackend } from 'bullmq';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import { toPairs } from '../../../schema/primitives/named-values.js';
-import { BULLMQ_STATES, type BullMQJobState, LIST_RESULT, REFUSALS } from '../../../schema/services/bullmq.js';
+import { BULLMQ_STATES, type BullMQJobState, LIST_RESULT, REFUSALS } from '../../../schema/services/queues/bullmq.js';
 import { rethrowRefusal, toRefusalError } from './failures.js';
 import { toJobState, toLevel, toMs } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';

@@ -1,7 +1,7 @@
 /** A queue whose reads can go through the log, so that they need not wait for the changes around them. */
 import type { ArgumentOf, OperationName } from '../../../schema/operations.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
-import { ORDER_FENCE } from '../../../schema/services/bullmq-format.js';
+import { ORDER_FENCE } from '../../../schema/services/queues/bullmq-format.js';
 import type { WaitListeners } from '../../session/calls/call.js';
 import { NativeQueue } from './native-queue.js';
 

@@ -4,7 +4,7 @@
  */
 import { ConcordError } from '../../../errors.js';
 import { routeQueue } from '../../../schema/routing.js';
-import { BULLMQ_SERVICE } from '../../../schema/services/bullmq.js';
+import { BULLMQ_SERVICE } from '../../../schema/services/queues/bullmq.js';
 import { getOrInsert } from '../../../util/maps.js';
 import type { Client } from '../../cluster.js';
 import { tryAsync } from '../../session/arguments.js';

@@ -1,7 +1,7 @@
 /** The cache keys of workers and listeners, which end with their client's session. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { BullMQKeyKind } from '../../../schema/services/bullmq-format.js';
+import type { BullMQKeyKind } from '../../../schema/services/queues/bullmq-format.js';
 import { getOrInsert } from '../../../util/maps.js';
 import type { KeyRegistration } from '../../types.js';
 import { hasCode, isUnavailable } from './failures.js';

@@ -1,6 +1,6 @@
 /** BullMQ's queue metadata. The pause and the global concurrency are native settings, and the rest is one cache key. */
 import type { IQueueBackend } from 'bullmq';
-import { FINISHED_JOBS_MAX } from '../../../schema/services/queue-settings.js';
+import { FINISHED_JOBS_MAX } from '../../../schema/services/queues/queue-settings.js';
 import type { QueueSettings } from '../../types.js';
 import { unsupported } from './failures.js';
 import { toMs } from './job-format.js';

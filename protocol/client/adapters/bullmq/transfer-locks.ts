@@ -2,7 +2,7 @@
  * Renews the locks of a worker's jobs while large values are transferred. BullMQ renews a lock only while the job's
  * processor runs, and so neither during the download of its data nor while its settlement waits for an upload.
  */
-import { JOB_DELIVERY } from '../../../schema/services/queue-fields.js';
+import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
 import type { Client } from '../../cluster.js';
 import { RENEWAL_POLICY } from '../../session/calls/call.js';
 import type { Delivered } from './fetcher.js';

@@ -1,7 +1,7 @@
 /** Puts the findings of a diagnosis into words, and selects the command that removes each. Pure. */
 import { type Cause, type CauseScope, diagnose } from '../../../schema/diagnosis.js';
 import { formatExactMs } from '../../../schema/services/command-format.js';
-import type { QueueFacts } from '../../../schema/services/queue-diagnosis.js';
+import type { QueueFacts } from '../../../schema/services/queues/queue-diagnosis.js';
 import { escapeHidden } from '../../../util/printable.js';
 import type { Diagnosis, Explanation } from './diagnosis-types.js';
 

@@ -2,8 +2,8 @@
 import { ConcordError } from '../../../errors.js';
 import { fromPairs } from '../../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../../schema/routing.js';
-import { FLOW_SERVICE } from '../../../schema/services/flows.js';
-import { queueOrDefault } from '../../../schema/services/queue-model.js';
+import { FLOW_SERVICE } from '../../../schema/services/queues/flows.js';
+import { queueOrDefault } from '../../../schema/services/queues/queue-model.js';
 import type { Compatibility } from '../../session/compatibility.js';
 import type { CallOptions } from '../../session/types.js';
 import { JobResolver } from '../job-references.js';

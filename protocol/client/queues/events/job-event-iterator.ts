@@ -4,7 +4,7 @@
  */
 
 import type { RequestDestination } from '../../../schema/routing.js';
-import { EVENT_ROW } from '../../../schema/services/queue-events.js';
+import { EVENT_ROW } from '../../../schema/services/queues/queue-events.js';
 import { cancelledError, onAbort } from '../../session/abort.js';
 import type { ClusterConnection } from '../../session/connection.js';
 import { DONE, IteratorStatus } from '../../session/iterator-status.js';

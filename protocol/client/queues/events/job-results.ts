@@ -4,7 +4,7 @@ import { CallbackTimer } from '../../../platform/timer-heap.js';
 import { parseReference } from '../../../schema/chunked-values.js';
 import type { ResultOf } from '../../../schema/operations.js';
 import type { RequestDestination } from '../../../schema/routing.js';
-import { isFinalEvent } from '../../../schema/services/queue-model.js';
+import { isFinalEvent } from '../../../schema/services/queues/queue-model.js';
 import { onAbort } from '../../session/abort.js';
 import { checkOptions, checkWaitMs } from '../../session/arguments.js';
 import { abandonedQueryError } from '../../session/calls/call-errors.js';

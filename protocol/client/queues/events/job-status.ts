@@ -2,7 +2,7 @@
 import { decodeBody } from '../../../encoding/body-value.js';
 import { decodeResult } from '../../../schema/job-results.js';
 import type { ResultOf } from '../../../schema/operations.js';
-import { type JobEventKind, STATUS_EVENTS, type StatusEventKind } from '../../../schema/services/queue-model.js';
+import { type JobEventKind, STATUS_EVENTS, type StatusEventKind } from '../../../schema/services/queues/queue-model.js';
 import type { JobStatus, LifecycleEvent } from '../types.js';
 
 /** Fixed `reason` texts, for applications that log the reason of every job that did not complete. */

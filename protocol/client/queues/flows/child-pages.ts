@@ -2,7 +2,7 @@
 import { ConcordError } from '../../../errors.js';
 import type { ResultOf } from '../../../schema/operations.js';
 import type { RequestDestination } from '../../../schema/routing.js';
-import { FLOW_SERVICE } from '../../../schema/services/flows.js';
+import { FLOW_SERVICE } from '../../../schema/services/queues/flows.js';
 import type { Compatibility } from '../../session/compatibility.js';
 import type { CallOptions } from '../../session/types.js';
 

@@ -2,7 +2,7 @@
 
 import { ConcordError } from '../../../errors.js';
 import type { RequestDestination } from '../../../schema/routing.js';
-import { JOB_ERROR, JOB_ROW } from '../../../schema/services/job-admin.js';
+import { JOB_ERROR, JOB_ROW } from '../../../schema/services/queues/job-admin.js';
 import { isChildRemoval } from '../../../wire/released-texts.js';
 import type { Compatibility } from '../../session/compatibility.js';
 import type { CallOptions } from '../../session/types.js';

@@ -5,8 +5,8 @@ import { describeTagMismatch, findForbiddenOption } from '../../../schema/flow-r
 import { decodeResult } from '../../../schema/job-results.js';
 import type { ResultOf } from '../../../schema/operations.js';
 import { type RequestDestination, routeQueue } from '../../../schema/routing.js';
-import { DEAD_CHILD_POLICIES, FLOW_SERVICE } from '../../../schema/services/flows.js';
-import { ADD_RESULT, type AddressedJob, COMMIT_RESULT } from '../../../schema/services/jobs.js';
+import { DEAD_CHILD_POLICIES, FLOW_SERVICE } from '../../../schema/services/queues/flows.js';
+import { ADD_RESULT, type AddressedJob, COMMIT_RESULT } from '../../../schema/services/queues/jobs.js';
 import { checkName, describeValue, throwInvalid } from '../../session/arguments.js';
 import { PRODUCER_POLICY } from '../../session/calls/call.js';
 import { responseValue } from '../../session/calls/results.js';

@@ -5,7 +5,7 @@ import { encodeValue } from '../../../encoding/user-value.js';
 import { ConcordError } from '../../../errors.js';
 import { checkJobValueSize } from '../../../schema/job-results.js';
 import { fromPairs } from '../../../schema/primitives/named-values.js';
-import { JOB_UPDATE_SERVICE, type SavedStateField } from '../../../schema/services/job-updates.js';
+import { JOB_UPDATE_SERVICE, type SavedStateField } from '../../../schema/services/queues/job-updates.js';
 import { checkName, describeValue, throwInvalid } from '../../session/arguments.js';
 
 const { job_state_entries_max, job_log_line_length_max } = JOB_UPDATE_SERVICE.limits;

@@ -1,6 +1,6 @@
 /** The retry policy of a step that has its own attempt limit. */
-import { QUEUE_SETTINGS } from '../../../schema/services/queue-settings.js';
-import { delayBeforeJitter } from '../../../schema/services/retry-policy.js';
+import { QUEUE_SETTINGS } from '../../../schema/services/queues/queue-settings.js';
+import { delayBeforeJitter } from '../../../schema/services/queues/retry-policy.js';
 import { throwInvalid } from '../../session/arguments.js';
 import { OptionNames } from '../../session/option-names.js';
 import { RETRY_ALIASES, RETRY_KEYS, type RetryPolicy } from '../retry-policy.js';

@@ -1,6 +1,6 @@
 /** Runs the durable steps and sleeps of one delivery of a job. protocol/client/docs/steps.md has the replay rules. */
 import { ConcordError } from '../../../errors.js';
-import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../schema/services/job-updates.js';
+import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../schema/services/queues/job-updates.js';
 import { checkDuration, checkFunction, checkName, describeValue, throwInvalid } from '../../session/arguments.js';
 import { isAwaitedBy } from '../../session/calls/async-stack.js';
 import type { ChildJob } from '../flows/child-job.js';

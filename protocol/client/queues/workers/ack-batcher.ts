@@ -3,8 +3,8 @@
 import type { FieldValue } from '../../../encoding/fields.js';
 import { ConcordError } from '../../../errors.js';
 import type { RequestDestination } from '../../../schema/routing.js';
-import { ACK_STATUS } from '../../../schema/services/queue-model.js';
-import { QUEUE_SERVICE } from '../../../schema/services/queues.js';
+import { ACK_STATUS } from '../../../schema/services/queues/queue-model.js';
+import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
 import { ACK_POLICY } from '../../session/calls/call.js';
 import { responseValue } from '../../session/calls/results.js';
 import type { CallOptions } from '../../session/types.js';

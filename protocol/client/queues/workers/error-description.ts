@@ -1,7 +1,7 @@
 /** Converts a thrown value and its causes to the reason and the stack trace that a queue stores. */
 import { inspect } from 'node:util';
 import { clipText } from '../../../encoding/fields.js';
-import { QUEUE_SERVICE } from '../../../schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
 
 const { reason_length_max, stack_length_max } = QUEUE_SERVICE.limits;
 /** Ends the search for causes, because a getter can create a new cause each time. */

@@ -7,8 +7,8 @@
 import { isUnknownCommand } from '../../../errors.js';
 import { isLargeResult } from '../../../schema/job-results.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
-import { CONFIRMATION_MS_MAX } from '../../../schema/services/queue-delivery.js';
-import { QUEUE_SERVICE } from '../../../schema/services/queues.js';
+import { CONFIRMATION_MS_MAX } from '../../../schema/services/queues/queue-delivery.js';
+import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
 import { timeoutWithWait, tryAsync } from '../../session/arguments.js';
 import { responseValue } from '../../session/calls/results.js';
 import type { CallResponse } from '../../session/types.js';

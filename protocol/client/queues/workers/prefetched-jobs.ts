@@ -6,7 +6,7 @@
 import { encode } from '../../../encoding/codec.js';
 import { CallbackTimer, UNSET_SLOT } from '../../../platform/timer-heap.js';
 import { OPERATIONS } from '../../../schema/operations.js';
-import { CONFIRMATION_MS_MAX } from '../../../schema/services/queue-delivery.js';
+import { CONFIRMATION_MS_MAX } from '../../../schema/services/queues/queue-delivery.js';
 import type { QueueContext } from './delivery.js';
 import type { WorkerTask } from './worker-task.js';
 

@@ -7,7 +7,7 @@
 
 import { ConcordError } from '../../../errors.js';
 import { CallbackTimer, UNSET_SLOT } from '../../../platform/timer-heap.js';
-import { QUEUE_SERVICE } from '../../../schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
 import type { Subscription } from '../../session/subscriptions.js';
 import type { QueueContext } from './delivery.js';
 import type { WorkerTask } from './worker-task.js';

@@ -2,7 +2,7 @@
 
 import { ConcordError } from '../../../errors.js';
 import type { RequestDestination } from '../../../schema/routing.js';
-import { QUEUE_STATUS } from '../../../schema/services/queue-core.js';
+import { QUEUE_STATUS } from '../../../schema/services/queues/queue-core.js';
 import type { ClusterConnection } from '../../session/connection.js';
 
 const RETENTION_CACHE_TTL_MS = { on: 30_000, off: 1000 };

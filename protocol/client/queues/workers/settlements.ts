@@ -5,10 +5,15 @@
 import { clipText } from '../../../encoding/fields.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../schema/operations.js';
 import type { OptionsOf } from '../../../schema/primitives/params.js';
-import { ADDRESSED_JOB, type AddressedJob } from '../../../schema/services/jobs.js';
-import { EXTEND_PARAMS, FAIL_PARAMS, NACK_PARAMS, REJECT_PARAMS } from '../../../schema/services/queue-delivery.js';
-import { RETURN_RESULT } from '../../../schema/services/queue-fields.js';
-import { PRIORITY, QUEUE_LIMIT_DECLARATIONS } from '../../../schema/services/queue-model.js';
+import { ADDRESSED_JOB, type AddressedJob } from '../../../schema/services/queues/jobs.js';
+import {
+  EXTEND_PARAMS,
+  FAIL_PARAMS,
+  NACK_PARAMS,
+  REJECT_PARAMS,
+} from '../../../schema/services/queues/queue-delivery.js';
+import { RETURN_RESULT } from '../../../schema/services/queues/queue-fields.js';
+import { PRIORITY, QUEUE_LIMIT_DECLARATIONS } from '../../../schema/services/queues/queue-model.js';
 import { encoderOf } from '../../session/params.js';
 import { hasOnlyOptions, optionOf } from '../job-options.js';
 import type { AckResults } from './ack-batcher.js';

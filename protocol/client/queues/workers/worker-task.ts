@@ -5,7 +5,7 @@ import { ConcordError } from '../../../errors.js';
 import { CallbackTimer } from '../../../platform/timer-heap.js';
 import { checkJobValueSize, encodeResultError } from '../../../schema/job-results.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
-import { QUEUE_SERVICE } from '../../../schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
 import { throwInvalid, tryAsync } from '../../session/arguments.js';
 import { emitErrorWarning } from '../../session/callbacks.js';
 import { ACK_POLICY } from '../../session/calls/call.js';

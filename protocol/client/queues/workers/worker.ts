@@ -3,7 +3,7 @@
 import { encodeValue } from '../../../encoding/user-value.js';
 import { ConcordError } from '../../../errors.js';
 import { CallbackTimer } from '../../../platform/timer-heap.js';
-import { QUEUE_SERVICE } from '../../../schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
 import { cancelledError, onAbort } from '../../session/abort.js';
 import {
   checkDuration,

@@ -1,7 +1,7 @@
 /** One command that carries several calls. Each member keeps its own deadline, signal, result and error. */
 import { CODES, ConcordError, isErrorCode } from '../../../errors.js';
 import { OPERATIONS } from '../../../schema/operations.js';
-import { type BatchFailure, encodeBatch, VOID_COMMAND } from '../../../schema/services/queue-batches.js';
+import { type BatchFailure, encodeBatch, VOID_COMMAND } from '../../../schema/services/queues/queue-batches.js';
 import type { CallResponse } from '../types.js';
 import { Call, type CallOwner, type Carrier } from './call.js';
 import { copyError, withSubject } from './call-errors.js';

@@ -5,7 +5,7 @@ import { ConcordError } from '../../../errors.js';
 import { parseReference, type ValueReference } from '../../../schema/chunked-values.js';
 import type { ArgumentOf } from '../../../schema/operations.js';
 import type { RequestDestination } from '../../../schema/routing.js';
-import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../schema/services/job-chunks.js';
+import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../schema/services/queues/job-chunks.js';
 import { getOrInsert } from '../../../util/maps.js';
 import { type ResolvedOptions, TIMEOUT_MS_MAX } from '../arguments.js';
 import { responseValue } from '../calls/results.js';

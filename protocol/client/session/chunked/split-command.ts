@@ -6,8 +6,8 @@ import type { Random } from '../../../platform/env.js';
 import { encodeReference } from '../../../schema/chunked-values.js';
 import { isLargeResult } from '../../../schema/job-results.js';
 import type { ArgumentOf, OperationName } from '../../../schema/operations.js';
-import { isJobBody, parseBullMQQueue } from '../../../schema/services/bullmq-format.js';
-import { JOB_CHUNK_SERVICE, VALUE_ID_LENGTH } from '../../../schema/services/job-chunks.js';
+import { isJobBody, parseBullMQQueue } from '../../../schema/services/queues/bullmq-format.js';
+import { JOB_CHUNK_SERVICE, VALUE_ID_LENGTH } from '../../../schema/services/queues/job-chunks.js';
 import { encodeRequestBody } from '../calls/request-body.js';
 import { INLINE_JSON_BYTES_MAX, VALUE_MAPPERS, type ValueMapper, type ValuePosition } from './value-positions.js';
 

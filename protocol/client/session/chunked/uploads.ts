@@ -6,7 +6,7 @@ import { encode } from '../../../encoding/codec.js';
 import { ConcordError, isUnknownCommand } from '../../../errors.js';
 import { type ArgumentOf, OPERATIONS, traitsOf } from '../../../schema/operations.js';
 import { routeQueue } from '../../../schema/routing.js';
-import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../schema/services/job-chunks.js';
+import { chunkCountOf, JOB_CHUNK_BYTES } from '../../../schema/services/queues/job-chunks.js';
 import { hashedPart } from '../../../schema/shards.js';
 import { getOrInsert } from '../../../util/maps.js';
 import { onAbort } from '../abort.js';

@@ -2,9 +2,9 @@
 import { encodeValue } from '../../../encoding/user-value.js';
 import type { ArgumentOf, OperationName } from '../../../schema/operations.js';
 import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
-import type { BullMQJob, BullMQSettlement } from '../../../schema/services/bullmq.js';
-import type { JobUpdateField } from '../../../schema/services/job-updates.js';
-import { QUEUE_LIMIT_DECLARATIONS } from '../../../schema/services/queue-model.js';
+import type { BullMQJob, BullMQSettlement } from '../../../schema/services/queues/bullmq.js';
+import type { JobUpdateField } from '../../../schema/services/queues/job-updates.js';
+import { QUEUE_LIMIT_DECLARATIONS } from '../../../schema/services/queues/queue-model.js';
 
 /** BullMQ's JSON text is stored without chunks up to this size, which leaves room for the job's options in its body. */
 export const INLINE_JSON_BYTES_MAX = 980_000;

@@ -5,7 +5,7 @@
 
 import { type ConcordError, type ErrorCode, isUnknownCommand } from '../../../errors.js';
 import type { TimerHeap } from '../../../platform/timer-heap.js';
-import { findBatchable, QUEUE_BATCH_SERVICE } from '../../../schema/services/queue-batches.js';
+import { findBatchable, QUEUE_BATCH_SERVICE } from '../../../schema/services/queues/queue-batches.js';
 import { BatchCall, type BatchOwner } from '../calls/batch-call.js';
 import type { Call, CallOwner, CommandSpec } from '../calls/call.js';
 import type { Compatibility } from '../compatibility.js';

@@ -21,7 +21,11 @@ export const RETRY_MUTATIONS: readonly Mutation[] = [
     description: 'Exponential backoff starts to grow one failure too late, so a job is retried too early.',
     source: 'analysis of Concord',
     edits: [
-      { file: 'protocol/schema/services/retry-policy.ts', before: 'let failure = 1;', after: 'let failure = 2;' },
+      {
+        file: 'protocol/schema/services/queues/retry-policy.ts',
+        before: 'let failure = 1;',
+        after: 'let failure = 2;',
+      },
     ],
     caughtBy: { workload: 'retries', seed: 193 },
   },

@@ -4,7 +4,7 @@ import { BullMQService } from '../../../../node/services/queues/bullmq/bullmq-se
 import type { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import type { ArgumentOf, ResultOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import type { BullMQJob } from '../../../../protocol/schema/services/bullmq.js';
+import type { BullMQJob } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { listIds } from '../../../support/services/queue-invariants.js';
 import { stub } from '../../../support/stub.js';
 import { InvariantViolation } from '../invariant-violation.js';

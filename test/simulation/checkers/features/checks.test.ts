@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import type { JobNews } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { Permission } from '../../../../protocol/schema/primitives/permissions.js';
-import { ACK_STATUS } from '../../../../protocol/schema/services/queue-model.js';
+import { ACK_STATUS } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { checkAccessAttempt } from './access-check.js';
 import { checkRestoredPrefix } from './backup-check.js';
 import { checkEnqueues, type EnqueueCall } from './batch-check.js';

@@ -2,7 +2,7 @@
 import type { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import { diagnose } from '../../../../protocol/schema/diagnosis.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { MESSAGE_STATES } from '../../../../protocol/schema/services/queue-model.js';
+import { MESSAGE_STATES } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import { type LogPoint, readMachine } from './command-replay.js';
 

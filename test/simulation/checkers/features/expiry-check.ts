@@ -1,6 +1,6 @@
 /** Checks that no job is delivered after its expiry, unless a handler may have started it. */
 import { RULES_V5 } from '../../../../node/engine/rules.js';
-import type { JobOptionValues } from '../../../../protocol/schema/services/job-options.js';
+import type { JobOptionValues } from '../../../../protocol/schema/services/queues/job-options.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { CompletedCommand } from './command-replay.js';
 

@@ -1,5 +1,5 @@
 /** Checks message groups: a job is delivered only after all earlier jobs of its group have ended. */
-import { ACK_STATUS } from '../../../../protocol/schema/services/queue-model.js';
+import { ACK_STATUS } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import { type CompletedCommand, isRedrive } from './command-replay.js';
 

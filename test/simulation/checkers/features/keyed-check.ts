@@ -4,7 +4,7 @@ import type { GroupMachine } from '../../../../node/state-machine/group-machine.
 import type { JobEvent, LifecycleEvent } from '../../../../protocol/client/types.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { ACK_STATUS } from '../../../../protocol/schema/services/queue-model.js';
+import { ACK_STATUS } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import { type CompletedCommand, type LogPoint, readMachine } from './command-replay.js';
 

@@ -1,8 +1,8 @@
 /** Checks the limits and the order of one queue's partitions, while the shard's log is replayed. */
 import type { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
-import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queue-settings.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
+import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { addCount } from '../../../../protocol/util/maps.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import { type CompletedCommand, type LogPoint, readMachine } from './command-replay.js';

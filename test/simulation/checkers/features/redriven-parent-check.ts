@@ -1,7 +1,7 @@
 /** Checks that a redriven parent is dead again, unless the only child that cannot run is the one that failed it. */
 import type { GroupMachine } from '../../../../node/state-machine/group-machine.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import { type CompletedCommand, isRedrive, type ReplayVisitor, readMachine } from './command-replay.js';
 import type { TrackedJob } from './flow-check.js';

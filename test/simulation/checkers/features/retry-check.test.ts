@@ -1,6 +1,6 @@
 /** Tests that the simulator's retry check accepts correct histories and rejects each kind of violation. */
 import { expect } from 'chai';
-import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queue-settings.js';
+import { QUEUE_DEFAULTS } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import type { CompletedCommand } from './command-replay.js';
 import { type ObservedJob, RetryChecker } from './retry-check.js';
 

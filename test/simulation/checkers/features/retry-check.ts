@@ -8,7 +8,7 @@ import type { RetryPolicy } from '../../../../protocol/client/types.js';
 import { decodeBody } from '../../../../protocol/encoding/body-value.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { OPERATIONS, type ResultOf } from '../../../../protocol/schema/operations.js';
-import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { type MessageState, PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { CompletedCommand, LogPoint, ReplayVisitor } from './command-replay.js';
 

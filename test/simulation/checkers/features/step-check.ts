@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import type { JobUpdate } from '../../../../protocol/schema/services/job-updates.js';
+import type { JobUpdate } from '../../../../protocol/schema/services/queues/job-updates.js';
 import { getOrInsert } from '../../../../protocol/util/maps.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import { type CompletedCommand, isRedrive, type LogPoint } from './command-replay.js';

@@ -7,7 +7,7 @@ import {
   fromPositional,
   QUEUE_DEFAULTS,
   type QueueSettingsChange,
-} from '../../../../protocol/schema/services/queue-settings.js';
+} from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { InvariantViolation } from '../invariant-violation.js';
 import type { CompletedCommand, LogPoint } from './command-replay.js';
 

@@ -1,7 +1,7 @@
 /** Splits `queue.work` into the commands that it combines, so that the feature checks need to know only those. */
 import { readArgument } from '../../../../node/engine/fast-codec.js';
 import { OPERATIONS } from '../../../../protocol/schema/operations.js';
-import { ACK_STATUS } from '../../../../protocol/schema/services/queue-model.js';
+import { ACK_STATUS } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { Envelope } from '../../../../protocol/wire/envelope.js';
 import type { CompletedCommand, LogPoint } from './command-replay.js';
 

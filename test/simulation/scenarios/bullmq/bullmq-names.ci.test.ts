@@ -1,8 +1,8 @@
 /** Tests keys and locks whose names resemble those of the BullMQ backend. */
 import { expect } from 'chai';
 import type { Cluster } from '../../../../protocol/client/types.js';
-import { bullMQKeyOf, ORDER_LOCK } from '../../../../protocol/schema/services/bullmq-format.js';
 import { LINE_STATUS } from '../../../../protocol/schema/services/cache.js';
+import { bullMQKeyOf, ORDER_LOCK } from '../../../../protocol/schema/services/queues/bullmq-format.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { startCacheCluster } from '../cache/cache-fixture.js';
 

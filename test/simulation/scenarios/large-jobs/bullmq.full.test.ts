@@ -4,7 +4,7 @@ import 'bullmq';
 import type * as BullMQ from 'bullmq';
 import { expect } from 'chai';
 import { ConcordError } from '../../../../protocol/errors.js';
-import { CONFIRMATION_MS_MAX } from '../../../../protocol/schema/services/queue-delivery.js';
+import { CONFIRMATION_MS_MAX } from '../../../../protocol/schema/services/queues/queue-delivery.js';
 import { largeText } from '../../../support/client/bullmq/large-values.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { loadBullMQ } from '../../workloads/features/bullmq-backend-loader.js';

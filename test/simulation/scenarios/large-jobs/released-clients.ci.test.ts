@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { ClientConnection } from '../../../../node/network/clients.js';
 import { BLOCKING_MS_MIN } from '../../../../node/services/queues/chunks/refused-jobs.js';
 import type { NodeState } from '../../../../protocol/schema/node-state.js';
-import { ORDER_FENCE } from '../../../../protocol/schema/services/bullmq-format.js';
+import { ORDER_FENCE } from '../../../../protocol/schema/services/queues/bullmq-format.js';
 import { summarizeLimit } from '../../../../tui/health/limit-problems.js';
 import { startCluster } from '../scenario-helpers.js';
 

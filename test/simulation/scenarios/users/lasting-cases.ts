@@ -5,9 +5,9 @@
 import type { Cluster, JobNews } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../../protocol/schema/operations.js';
-import { type BullMQKeyKind, bullMQKeyOf } from '../../../../protocol/schema/services/bullmq-format.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../../../protocol/schema/services/cache.js';
 import { LOCK_MODES } from '../../../../protocol/schema/services/locks.js';
+import { type BullMQKeyKind, bullMQKeyOf } from '../../../../protocol/schema/services/queues/bullmq-format.js';
 import { bullMQJob } from '../../../support/services/bullmq-jobs.js';
 import { takeNearCopy } from '../cache/near-copy.js';
 

@@ -4,8 +4,12 @@ import type { Cluster } from '../../../../protocol/client/types.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { BULLMQ_STATES, type BullMQJobFields, type FetchFields } from '../../../../protocol/schema/services/bullmq.js';
-import { bullMQKeyOf, type JobBody } from '../../../../protocol/schema/services/bullmq-format.js';
+import {
+  BULLMQ_STATES,
+  type BullMQJobFields,
+  type FetchFields,
+} from '../../../../protocol/schema/services/queues/bullmq.js';
+import { bullMQKeyOf, type JobBody } from '../../../../protocol/schema/services/queues/bullmq-format.js';
 import { bullMQJob, childOf, STALLED_CHECK, settlement } from '../../../support/services/bullmq-jobs.js';
 import type { CallChecker } from '../../checkers/call-checker.js';
 import { BullMQChecker, QUEUES, SCHEDULER_ID } from '../../checkers/features/bullmq-check.js';

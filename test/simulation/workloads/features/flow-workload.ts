@@ -3,8 +3,8 @@
 import type { Cluster, FlowChild, Message } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import type { JobUpdateField } from '../../../../protocol/schema/services/job-updates.js';
-import { MESSAGE_STATES } from '../../../../protocol/schema/services/queue-model.js';
+import type { JobUpdateField } from '../../../../protocol/schema/services/queues/job-updates.js';
+import { MESSAGE_STATES } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { CallChecker } from '../../checkers/call-checker.js';
 import { DetachChecker, type JobAddress } from '../../checkers/features/detach-check.js';
 import { checkDiagnosis } from '../../checkers/features/diagnosis-check.js';

@@ -4,7 +4,7 @@
  */
 import type { Cluster, JobNews, Message, Task } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import { MESSAGE_STATES } from '../../../../protocol/schema/services/queue-model.js';
+import { MESSAGE_STATES } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { CallChecker } from '../../checkers/call-checker.js';
 import { type EventSubscription, ExpectedJobEvents, type ResultLookup } from '../../checkers/features/event-check.js';
 import { checkMessageGroups } from '../../checkers/features/group-check.js';

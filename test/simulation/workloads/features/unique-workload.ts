@@ -1,8 +1,8 @@
 /** Workload that ignores, replaces and debounces jobs with a few unique keys, while consumers run and fail them. */
 import type { Cluster, JobOptions, Message } from '../../../../protocol/client/types.js';
 import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
-import { DUPLICATE_POLICIES } from '../../../../protocol/schema/services/job-options.js';
-import type { JobUpdateField } from '../../../../protocol/schema/services/job-updates.js';
+import { DUPLICATE_POLICIES } from '../../../../protocol/schema/services/queues/job-options.js';
+import type { JobUpdateField } from '../../../../protocol/schema/services/queues/job-updates.js';
 import type { CallChecker } from '../../checkers/call-checker.js';
 import { UniqueJobChecker } from '../../checkers/features/unique-check.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';

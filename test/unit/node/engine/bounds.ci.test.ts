@@ -19,7 +19,7 @@ import { MsgpackWriter } from '../../../../protocol/encoding/writer.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { tryOr } from '../../../../tui/platform/control-flow.js';
 import { TestReplica } from '../../../support/services/test-replica.js';
 

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { readCronSchedule } from '../../../../node/requests/cron-check.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type ResultOf } from '../../../../protocol/schema/operations.js';
-import { SCHEDULE } from '../../../../protocol/schema/services/queue-fields.js';
+import { SCHEDULE } from '../../../../protocol/schema/services/queues/queue-fields.js';
 import { PRODUCER, WORKER_A } from '../../../support/services/queue-shard-fixture.js';
 import { createShardWithLeader, MIDNIGHT_MS } from '../../../support/services/schedule-fixture.js';
 

@@ -11,8 +11,8 @@ import {
   NO_PERMISSION,
   parsePermissions,
 } from '../../../../protocol/schema/primitives/permissions.js';
-import type { BullMQJobFields } from '../../../../protocol/schema/services/bullmq.js';
-import { ORDER_FENCE } from '../../../../protocol/schema/services/bullmq-format.js';
+import type { BullMQJobFields } from '../../../../protocol/schema/services/queues/bullmq.js';
+import { ORDER_FENCE } from '../../../../protocol/schema/services/queues/bullmq-format.js';
 import { packPermissions } from '../../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import { encodeEnvelope } from '../../../../protocol/wire/envelope.js';

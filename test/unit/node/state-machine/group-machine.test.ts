@@ -15,7 +15,7 @@ import { type GroupService, PENDING } from '../../../../node/engine/service.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
 import { createShardMachine } from '../../../../node/state-machine/create-machines.js';
 import { GroupMachine } from '../../../../node/state-machine/group-machine.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { loadRows, rowsOf } from '../../../support/services/strict-tables.js';
 import { commandEnvelope, encodedValue, responseOf, TestReplica } from '../../../support/services/test-replica.js';
 

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { OPERATIONS, type OperationName } from '../../../../protocol/schema/operations.js';
-import { BATCHABLE_NAMES } from '../../../../protocol/schema/services/queue-batches.js';
+import { BATCHABLE_NAMES } from '../../../../protocol/schema/services/queues/queue-batches.js';
 import type { Operation } from '../../../../protocol/schema/services/service.js';
 
 const namesWhere = (matches: (operation: Operation<unknown, unknown>) => unknown) =>

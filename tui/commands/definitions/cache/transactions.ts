@@ -10,7 +10,7 @@ import { encodeValue } from '../../../../protocol/encoding/user-value.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt, parseReceipt } from '../../../../protocol/schema/receipt.js';
-import type { AddResult } from '../../../../protocol/schema/services/jobs.js';
+import type { AddResult } from '../../../../protocol/schema/services/queues/jobs.js';
 import { TRANSACTION } from '../../../../protocol/schema/services/transactions.js';
 import { findTransactionProblem } from '../../../../protocol/schema/transaction-rules.js';
 import { outcomeOf } from '../../../connection/command-call.js';

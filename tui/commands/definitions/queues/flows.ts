@@ -7,7 +7,7 @@ import { decodePlainBody } from '../../../../protocol/encoding/body-value.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { parseReference } from '../../../../protocol/schema/chunked-values.js';
 import { decodeResult } from '../../../../protocol/schema/job-results.js';
-import { CHILD_ROW } from '../../../../protocol/schema/services/flows.js';
+import { CHILD_ROW } from '../../../../protocol/schema/services/queues/flows.js';
 import { runWithReceipt } from '../../../connection/command-call.js';
 import { pluralize } from '../../../format/format.js';
 import { readJsonFile } from '../body-file.js';

@@ -2,7 +2,7 @@
 
 import type { SingleJobOptions } from '../../../../protocol/client/queues/job-options.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import { type JobOptionName, PUBLIC_JOB_OPTIONS } from '../../../../protocol/schema/services/job-options.js';
+import { type JobOptionName, PUBLIC_JOB_OPTIONS } from '../../../../protocol/schema/services/queues/job-options.js';
 import type { ArgumentKinds, FlagSpec } from '../../../syntax/command-spec.js';
 import { deriveFlag } from '../param-flags.js';
 

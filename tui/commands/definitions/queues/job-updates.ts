@@ -1,7 +1,7 @@
 /** CLI commands that change a stored job and show its log. */
 import type { JobChange } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import { JOB_UPDATE_SERVICE } from '../../../../protocol/schema/services/job-updates.js';
+import { JOB_UPDATE_SERVICE } from '../../../../protocol/schema/services/queues/job-updates.js';
 import { runWithReceipt } from '../../../connection/command-call.js';
 import { escapeHidden } from '../../../syntax/format-value.js';
 import { readJobFile } from '../body-file.js';

@@ -32,8 +32,8 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import { parseReference } from '../../../../protocol/schema/chunked-values.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { type DeliveryReceipt, formatReceipt } from '../../../../protocol/schema/receipt.js';
-import type { AddressedJob } from '../../../../protocol/schema/services/jobs.js';
-import { JOB_DELIVERY } from '../../../../protocol/schema/services/queue-fields.js';
+import type { AddressedJob } from '../../../../protocol/schema/services/queues/jobs.js';
+import { JOB_DELIVERY } from '../../../../protocol/schema/services/queues/queue-fields.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, runWithReceipt } from '../../../connection/command-call.js';
 import type { MessageArgument } from '../../../syntax/command-spec.js';
 import {

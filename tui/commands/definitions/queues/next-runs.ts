@@ -4,7 +4,7 @@ import type { CallOptions, Queue } from '../../../../protocol/client/types.js';
 import { nextCronTime } from '../../../../protocol/cron/search.js';
 import { TimeZone } from '../../../../protocol/cron/time-zone.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import { SCHEDULE_TIME_MAX } from '../../../../protocol/schema/services/schedules.js';
+import { SCHEDULE_TIME_MAX } from '../../../../protocol/schema/services/queues/schedules.js';
 
 const PREVIEW_RUN_COUNT = 3;
 

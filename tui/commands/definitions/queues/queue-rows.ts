@@ -13,7 +13,7 @@ import {
   type QueueSettingValues,
   SETTING_ENTRIES,
   SIZE_UNITS,
-} from '../../../../protocol/schema/services/queue-settings.js';
+} from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { type CommandCall, type CommandOutcome, runAsOutcome } from '../../../connection/command-call.js';
 import { formatDuration } from '../../../format/format.js';
 import { formatRecord } from '../../../format/table.js';

@@ -2,9 +2,9 @@
 
 import { extend, nack, reject } from '../../../../protocol/client/queues/workers/settlements.js';
 import { DEFAULT_QUEUE } from '../../../../protocol/schema/operations.js';
-import type { JobState } from '../../../../protocol/schema/services/job-admin.js';
-import { NACK_PARAMS, REJECT_PARAMS } from '../../../../protocol/schema/services/queue-delivery.js';
-import type { MessageState } from '../../../../protocol/schema/services/queue-model.js';
+import type { JobState } from '../../../../protocol/schema/services/queues/job-admin.js';
+import { NACK_PARAMS, REJECT_PARAMS } from '../../../../protocol/schema/services/queues/queue-delivery.js';
+import type { MessageState } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { outcomeOf, runWithReceipt } from '../../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../../format/format.js';
 import { advice, suggest } from '../../../syntax/advice.js';

@@ -3,7 +3,7 @@
 import type { Schedule } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { formatExactMs } from '../../../../protocol/schema/services/command-format.js';
-import { PRIORITY } from '../../../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { runWithReceipt } from '../../../connection/command-call.js';
 import { formatDuration } from '../../../format/format.js';
 import { readBodyFile } from '../body-file.js';

@@ -3,7 +3,7 @@ import { throttle } from '../../../../protocol/client/queues/workers/settlements
 import type { CallOptions, Queue, QueueSettings } from '../../../../protocol/client/types.js';
 import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
 import { formatExactMs } from '../../../../protocol/schema/services/command-format.js';
-import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queue-throttles.js';
+import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queues/queue-throttles.js';
 import { runAsOutcome } from '../../../connection/command-call.js';
 import { formatDuration } from '../../../format/format.js';
 import { AdviceError, advice, suggest } from '../../../syntax/advice.js';

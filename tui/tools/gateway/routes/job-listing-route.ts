@@ -7,8 +7,8 @@ import { DEFAULT_LISTING_COUNT } from '../../../../protocol/client/queues/argume
 import { cursorAfter, decodeJob } from '../../../../protocol/client/queues/job-admin.js';
 import { RemoteQueueAdmin } from '../../../../protocol/client/queues/queue-admin.js';
 import type { JobInfo } from '../../../../protocol/client/types.js';
-import { JOB_STATES } from '../../../../protocol/schema/services/job-admin.js';
-import { priority } from '../../../../protocol/schema/services/queue-fields.js';
+import { JOB_STATES } from '../../../../protocol/schema/services/queues/job-admin.js';
+import { priority } from '../../../../protocol/schema/services/queues/queue-fields.js';
 import { AFTER, type Listing, NEXT, pageLength, readPage } from '../pages.js';
 import { defineRoute, FENCE_HEADER, integer, type RouteCall, toSchema } from '../route.js';
 import { describeJob, JOB } from './job-routes.js';

@@ -9,8 +9,8 @@ import { missingJobError } from '../../../../protocol/client/queues/job-referenc
 import { gateDownloads } from '../../../../protocol/client/session/chunked/download-gate.js';
 import type { JobInfo } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import { PUBLIC_JOB_OPTIONS } from '../../../../protocol/schema/services/job-options.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import { PUBLIC_JOB_OPTIONS } from '../../../../protocol/schema/services/queues/job-options.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { delay } from '../../../platform/control-flow.js';
 import { fromJson } from '../bodies.js';
 import { runDownload } from '../job-downloads.js';

@@ -5,9 +5,13 @@ import { readQueuePage } from '../../../../protocol/client/admin/queue-pages.js'
 import type { QueueSettings } from '../../../../protocol/client/types.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
-import { isSettingDisabled, mapSettings, settingField } from '../../../../protocol/schema/services/queue-settings.js';
-import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queue-throttles.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+import {
+  isSettingDisabled,
+  mapSettings,
+  settingField,
+} from '../../../../protocol/schema/services/queues/queue-settings.js';
+import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queues/queue-throttles.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { conflictsWithBullMQ, SETTINGS_ADVICE } from '../../../commands/definitions/queues/bullmq-queues.js';
 import { checkQueueName, NOTES, warnOfBullMQ } from '../bullmq-advice.js';
 import { AFTER, type Listing, NEXT, pageLength, readPage } from '../pages.js';

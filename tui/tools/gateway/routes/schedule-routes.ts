@@ -5,8 +5,8 @@ import { isBullMQQueue } from '../../../../protocol/client/admin/bullmq-detectio
 import { decodeSchedule } from '../../../../protocol/client/queues/schedules.js';
 import type { Schedule } from '../../../../protocol/client/types.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
-import { SCHEDULE } from '../../../../protocol/schema/services/queue-fields.js';
-import { SCHEDULE_STATES } from '../../../../protocol/schema/services/schedules.js';
+import { SCHEDULE } from '../../../../protocol/schema/services/queues/queue-fields.js';
+import { SCHEDULE_STATES } from '../../../../protocol/schema/services/queues/schedules.js';
 import { SCHEDULER_ADVICE } from '../../../commands/definitions/queues/bullmq-queues.js';
 import { SCHEDULE_POLICIES } from '../../../commands/definitions/queues/schedules.js';
 import { fromJson } from '../bodies.js';

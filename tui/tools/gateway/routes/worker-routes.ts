@@ -16,8 +16,8 @@ import {
   NACK_PARAMS,
   REJECT_PARAMS,
   VISIBILITY,
-} from '../../../../protocol/schema/services/queue-delivery.js';
-import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues.js';
+} from '../../../../protocol/schema/services/queues/queue-delivery.js';
+import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { fromJson } from '../bodies.js';
 import { confirmDeliveries } from '../job-confirmation.js';
 import { fitResponse, loadBodies, runDownload, startRenewals } from '../job-downloads.js';

@@ -6,7 +6,7 @@ import { NEW_RECORD } from '../../../../../node/services/messages/message-page.j
 import type { MessageQueue } from '../../../../../node/services/messages/message-queue.js';
 import { MessageStore } from '../../../../../node/services/messages/message-store.js';
 import { markDelivered, STATES, withState } from '../../../../../node/services/messages/state-bits.js';
-import { PRIORITY } from '../../../../../protocol/schema/services/queue-model.js';
+import { PRIORITY } from '../../../../../protocol/schema/services/queues/queue-model.js';
 import { comparableRows, FakeMessageStateStore } from '../../../../support/services/fake-message-state-store.js';
 
 /** Changes the state bits of a message. Returns false if the message is not in `state`. */

@@ -6,7 +6,7 @@ import { spaceUseOf } from '../../../../../node/requests/space-use.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 import { toPairs } from '../../../../../protocol/schema/primitives/named-values.js';
-import type { JobUpdate, JobUpdateField } from '../../../../../protocol/schema/services/job-updates.js';
+import type { JobUpdate, JobUpdateField } from '../../../../../protocol/schema/services/queues/job-updates.js';
 import {
   createQueueShard,
   PRODUCER,

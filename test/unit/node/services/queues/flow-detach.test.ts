@@ -3,8 +3,8 @@ import { expect } from 'chai';
 import { RULES_V5 } from '../../../../../node/engine/rules.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../../protocol/schema/operations.js';
-import type { DeadChildPolicy } from '../../../../../protocol/schema/services/flows.js';
-import type { AddressedJob } from '../../../../../protocol/schema/services/jobs.js';
+import type { DeadChildPolicy } from '../../../../../protocol/schema/services/queues/flows.js';
+import type { AddressedJob } from '../../../../../protocol/schema/services/queues/jobs.js';
 import { createQueueShard, PRODUCER, WORKER_A } from '../../../../support/services/queue-shard-fixture.js';
 
 const PARENT = 1;

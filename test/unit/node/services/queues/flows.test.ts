@@ -6,9 +6,9 @@ import type { QueueLimits } from '../../../../../node/services/queues/core/limit
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../../protocol/schema/operations.js';
-import type { DeadChildPolicy } from '../../../../../protocol/schema/services/flows.js';
-import type { JobOptionEntry } from '../../../../../protocol/schema/services/job-options.js';
-import type { AddressedJob } from '../../../../../protocol/schema/services/jobs.js';
+import type { DeadChildPolicy } from '../../../../../protocol/schema/services/queues/flows.js';
+import type { JobOptionEntry } from '../../../../../protocol/schema/services/queues/job-options.js';
+import type { AddressedJob } from '../../../../../protocol/schema/services/queues/jobs.js';
 import {
   createQueueShard,
   PRODUCER,

@@ -3,8 +3,8 @@ import { expect } from 'chai';
 import { RULES_V5 } from '../../../../../node/engine/rules.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { toPairs } from '../../../../../protocol/schema/primitives/named-values.js';
-import type { JobOptionEntry, JobOptionValues } from '../../../../../protocol/schema/services/job-options.js';
-import type { JobUpdate, JobUpdateField } from '../../../../../protocol/schema/services/job-updates.js';
+import type { JobOptionEntry, JobOptionValues } from '../../../../../protocol/schema/services/queues/job-options.js';
+import type { JobUpdate, JobUpdateField } from '../../../../../protocol/schema/services/queues/job-updates.js';
 import {
   createQueueShard,
   PRODUCER,

@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS } from '../../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs, type ValuesByName } from '../../../../../protocol/schema/primitives/named-values.js';
-import { bullMQKeyOf } from '../../../../../protocol/schema/services/bullmq-format.js';
+import { bullMQKeyOf } from '../../../../../protocol/schema/services/queues/bullmq-format.js';
 import { bullMQJob, childOf, settlement } from '../../../../support/services/bullmq-jobs.js';
 import { BullMQShard, QUEUE } from '../../../../support/services/bullmq-shard.js';
 

@@ -16,7 +16,7 @@ import {
   type BatchedCommand,
   encodeBatch,
   VOID_COMMAND,
-} from '../../../../../protocol/schema/services/queue-batches.js';
+} from '../../../../../protocol/schema/services/queues/queue-batches.js';
 import {
   createQueueShard,
   PRODUCER,

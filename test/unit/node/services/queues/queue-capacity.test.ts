@@ -4,8 +4,8 @@ import { RULES_V5 } from '../../../../../node/engine/rules.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { fromPairs, toPairs } from '../../../../../protocol/schema/primitives/named-values.js';
-import type { JobUpdate, JobUpdateField } from '../../../../../protocol/schema/services/job-updates.js';
-import { FINISHED_JOBS_MAX } from '../../../../../protocol/schema/services/queue-settings.js';
+import type { JobUpdate, JobUpdateField } from '../../../../../protocol/schema/services/queues/job-updates.js';
+import { FINISHED_JOBS_MAX } from '../../../../../protocol/schema/services/queues/queue-settings.js';
 import { createKeyedShard } from '../../../../support/services/keyed-shard.js';
 import { PRODUCER, WORKER_A } from '../../../../support/services/queue-shard-fixture.js';
 

@@ -15,7 +15,7 @@ import { decode, encode } from '../../../../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../../../../protocol/errors.js';
 import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
 import { readAccess, writeAccess } from '../../../../../protocol/schema/primitives/permissions.js';
-import { SETTING_ENTRIES } from '../../../../../protocol/schema/services/queue-settings.js';
+import { SETTING_ENTRIES } from '../../../../../protocol/schema/services/queues/queue-settings.js';
 import { type Responder, stubConnection } from '../../../../support/protocol/stub-connection.js';
 import {
   createQueueShard,

@@ -12,7 +12,7 @@ import { RetryPolicies } from '../../../../../node/services/queues/delivery/retr
 import type { RetryPolicy } from '../../../../../protocol/client/types.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../../protocol/schema/operations.js';
-import { QUEUE_DEFAULTS } from '../../../../../protocol/schema/services/queue-settings.js';
+import { QUEUE_DEFAULTS } from '../../../../../protocol/schema/services/queues/queue-settings.js';
 import { createQueueShard, PRODUCER, WORKER_A, WORKER_B } from '../../../../support/services/queue-shard-fixture.js';
 import { stub } from '../../../../support/stub.js';
 

@@ -9,7 +9,7 @@ import {
   withDelivery,
 } from '../../../../../node/services/queues/throttling/rate-window.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
-import type { QueueSettingsChange } from '../../../../../protocol/schema/services/queue-settings.js';
+import type { QueueSettingsChange } from '../../../../../protocol/schema/services/queues/queue-settings.js';
 import {
   createQueueShard,
   PRODUCER,

@@ -4,7 +4,7 @@ import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
 import { RULES_V4 } from '../../../../../node/engine/rules.js';
 import type { QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
-import type { JobOptionEntry, JobOptionValues } from '../../../../../protocol/schema/services/job-options.js';
+import type { JobOptionEntry, JobOptionValues } from '../../../../../protocol/schema/services/queues/job-options.js';
 import {
   createQueueShard,
   PRODUCER,

@@ -9,7 +9,7 @@ import { backoffDelay } from '../../../../../node/services/queues/delivery/backo
 import { createShardMachine } from '../../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
-import { QUEUE_DEFAULTS } from '../../../../../protocol/schema/services/queue-settings.js';
+import { QUEUE_DEFAULTS } from '../../../../../protocol/schema/services/queues/queue-settings.js';
 import {
   createQueueShard,
   decodeDeliveries,

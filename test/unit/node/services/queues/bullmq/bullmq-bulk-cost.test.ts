@@ -1,7 +1,7 @@
 /** Tests the work that BullMQ's bulk calls do for each job, which determines their number of log entries. */
 import { expect } from 'chai';
 import { ShardQueueService } from '../../../../../../node/services/queues/queues.js';
-import type { BullMQJobState } from '../../../../../../protocol/schema/services/bullmq.js';
+import type { BullMQJobState } from '../../../../../../protocol/schema/services/queues/bullmq.js';
 import { bullMQJob, settlement } from '../../../../../support/services/bullmq-jobs.js';
 import { BullMQShard, NOW } from '../../../../../support/services/bullmq-shard.js';
 import { patch } from '../../../../../support/stub.js';

@@ -4,8 +4,8 @@ import { CACHE_LINE_LIMITS } from '../../../../../../node/services/cache/limits.
 import { QUEUE_LIMITS } from '../../../../../../node/services/queues/core/limits.js';
 import { encode } from '../../../../../../protocol/encoding/codec.js';
 import { fromPairs } from '../../../../../../protocol/schema/primitives/named-values.js';
-import { bullMQKeyOf } from '../../../../../../protocol/schema/services/bullmq-format.js';
 import { HELD_LINE_STATE, TAKE_MODE } from '../../../../../../protocol/schema/services/cache.js';
+import { bullMQKeyOf } from '../../../../../../protocol/schema/services/queues/bullmq-format.js';
 import { bullMQJob, childOf, settlement } from '../../../../../support/services/bullmq-jobs.js';
 import { BullMQShard, CLIENT, NOW, OTHER_CLIENT, QUEUE } from '../../../../../support/services/bullmq-shard.js';
 

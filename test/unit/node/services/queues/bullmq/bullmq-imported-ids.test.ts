@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { encode } from '../../../../../../protocol/encoding/codec.js';
 import { fromPairs } from '../../../../../../protocol/schema/primitives/named-values.js';
-import type { BullMQJobFields } from '../../../../../../protocol/schema/services/bullmq.js';
+import type { BullMQJobFields } from '../../../../../../protocol/schema/services/queues/bullmq.js';
 import { bullMQJob } from '../../../../../support/services/bullmq-jobs.js';
 import { BullMQShard, NOW } from '../../../../../support/services/bullmq-shard.js';
 

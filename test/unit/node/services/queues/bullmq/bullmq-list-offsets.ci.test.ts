@@ -5,7 +5,7 @@ import type { MessageStore } from '../../../../../../node/services/messages/mess
 import { seekOffset } from '../../../../../../node/services/queues/bullmq/list-offsets.js';
 import { ShardQueueService } from '../../../../../../node/services/queues/queues.js';
 import { SEGMENT_JOBS } from '../../../../../../node/services/queues/retention/list-segments.js';
-import type { BullMQJobFields, BullMQJobState } from '../../../../../../protocol/schema/services/bullmq.js';
+import type { BullMQJobFields, BullMQJobState } from '../../../../../../protocol/schema/services/queues/bullmq.js';
 import { bullMQJob, settlement } from '../../../../../support/services/bullmq-jobs.js';
 import { BullMQShard, NOW, QUEUE } from '../../../../../support/services/bullmq-shard.js';
 import { listIds } from '../../../../../support/services/queue-invariants.js';

@@ -4,8 +4,8 @@ import { QUEUE_LIMITS } from '../../../../../../node/services/queues/core/limits
 import { ShardQueueService } from '../../../../../../node/services/queues/queues.js';
 import { encode } from '../../../../../../protocol/encoding/codec.js';
 import { fromPairs } from '../../../../../../protocol/schema/primitives/named-values.js';
-import { bullMQKeyOf } from '../../../../../../protocol/schema/services/bullmq-format.js';
-import type { JobOptionEntry } from '../../../../../../protocol/schema/services/job-options.js';
+import { bullMQKeyOf } from '../../../../../../protocol/schema/services/queues/bullmq-format.js';
+import type { JobOptionEntry } from '../../../../../../protocol/schema/services/queues/job-options.js';
 import { bullMQJob, childOf, settlement } from '../../../../../support/services/bullmq-jobs.js';
 import { BullMQShard, NOW, QUEUE } from '../../../../../support/services/bullmq-shard.js';
 import { patch } from '../../../../../support/stub.js';

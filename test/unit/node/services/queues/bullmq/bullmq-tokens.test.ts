@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { RULES_V6 } from '../../../../../../node/engine/rules.js';
 import { encode } from '../../../../../../protocol/encoding/codec.js';
-import { bullMQKeyOf } from '../../../../../../protocol/schema/services/bullmq-format.js';
+import { bullMQKeyOf } from '../../../../../../protocol/schema/services/queues/bullmq-format.js';
 import { bullMQJob, settlement } from '../../../../../support/services/bullmq-jobs.js';
 import { BullMQShard, CLIENT, NOW, OTHER_CLIENT, QUEUE } from '../../../../../support/services/bullmq-shard.js';
 

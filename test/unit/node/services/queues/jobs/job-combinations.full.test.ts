@@ -1,7 +1,7 @@
 /** Tests all job features together, with seeded random options and operations. */
 import { expect } from 'chai';
 import { RULES_V4, RULES_V7 } from '../../../../../../node/engine/rules.js';
-import { JOB_OPTIONS } from '../../../../../../protocol/schema/services/job-options.js';
+import { JOB_OPTIONS } from '../../../../../../protocol/schema/services/queues/job-options.js';
 import { runJobScenario } from '../../../../../support/services/job-scenario.js';
 
 const SEEDS = Array.from({ length: 15 }, (_, i) => i + 1);

@@ -5,7 +5,7 @@ import { decodeHeaders } from '../../../../../../protocol/client/queues/job-head
 import { encode } from '../../../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../../../protocol/limits.js';
 import type { ResultOf } from '../../../../../../protocol/schema/operations.js';
-import type { Header } from '../../../../../../protocol/schema/services/job-headers.js';
+import type { Header } from '../../../../../../protocol/schema/services/queues/job-headers.js';
 import { createQueueShard, PRODUCER, WORKER_A } from '../../../../../support/services/queue-shard-fixture.js';
 import { responseOf } from '../../../../../support/services/test-replica.js';
 

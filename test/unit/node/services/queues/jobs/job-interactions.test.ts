@@ -4,9 +4,9 @@ import { RULES_V4, RULES_V5 } from '../../../../../../node/engine/rules.js';
 import type { QueueLimits } from '../../../../../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../../../../../protocol/encoding/codec.js';
 import type { ResultOf } from '../../../../../../protocol/schema/operations.js';
-import type { DeadChildPolicy } from '../../../../../../protocol/schema/services/flows.js';
-import type { JobOptionEntry, JobOptionValues } from '../../../../../../protocol/schema/services/job-options.js';
-import type { AddressedJob } from '../../../../../../protocol/schema/services/jobs.js';
+import type { DeadChildPolicy } from '../../../../../../protocol/schema/services/queues/flows.js';
+import type { JobOptionEntry, JobOptionValues } from '../../../../../../protocol/schema/services/queues/job-options.js';
+import type { AddressedJob } from '../../../../../../protocol/schema/services/queues/jobs.js';
 import {
   createQueueShard,
   PRODUCER,

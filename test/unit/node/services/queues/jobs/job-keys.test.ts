@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { encode } from '../../../../../../protocol/encoding/codec.js';
 import { fromPairs } from '../../../../../../protocol/schema/primitives/named-values.js';
-import type { JobOptionEntry } from '../../../../../../protocol/schema/services/job-options.js';
-import type { AddressedJob } from '../../../../../../protocol/schema/services/jobs.js';
+import type { JobOptionEntry } from '../../../../../../protocol/schema/services/queues/job-options.js';
+import type { AddressedJob } from '../../../../../../protocol/schema/services/queues/jobs.js';
 import { createKeyedShard } from '../../../../../support/services/keyed-shard.js';
 import { WORKER_A } from '../../../../../support/services/queue-shard-fixture.js';
 

@@ -10,7 +10,7 @@ import { createShardMachine } from '../../../../../../node/state-machine/create-
 import { encode } from '../../../../../../protocol/encoding/codec.js';
 import { decodeIdBitmap } from '../../../../../../protocol/schema/job-ids.js';
 import type { ResultOf } from '../../../../../../protocol/schema/operations.js';
-import { MESSAGE_STATES } from '../../../../../../protocol/schema/services/queue-model.js';
+import { MESSAGE_STATES } from '../../../../../../protocol/schema/services/queues/queue-model.js';
 import {
   createQueueShard,
   PRODUCER,

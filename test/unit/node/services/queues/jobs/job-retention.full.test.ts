@@ -9,7 +9,7 @@ import { MESSAGES_TABLE, MessageStore } from '../../../../../../node/services/me
 import { createShardMachine } from '../../../../../../node/state-machine/create-machines.js';
 import { encode } from '../../../../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../../../../protocol/schema/operations.js';
-import type { JobOptionEntry } from '../../../../../../protocol/schema/services/job-options.js';
+import type { JobOptionEntry } from '../../../../../../protocol/schema/services/queues/job-options.js';
 import { RowStore } from '../../../../../differential/row-store.js';
 import { TestReplica } from '../../../../../support/services/test-replica.js';
 

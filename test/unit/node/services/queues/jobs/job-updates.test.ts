@@ -7,8 +7,8 @@ import { decode, encode } from '../../../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../../../protocol/limits.js';
 import type { ArgumentOf, ResultOf } from '../../../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../../../protocol/schema/primitives/named-values.js';
-import type { JobOptionEntry } from '../../../../../../protocol/schema/services/job-options.js';
-import type { JobUpdate, JobUpdateField } from '../../../../../../protocol/schema/services/job-updates.js';
+import type { JobOptionEntry } from '../../../../../../protocol/schema/services/queues/job-options.js';
+import type { JobUpdate, JobUpdateField } from '../../../../../../protocol/schema/services/queues/job-updates.js';
 import {
   createQueueShard,
   decodeDeliveries,

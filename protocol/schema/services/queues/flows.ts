@@ -3,16 +3,16 @@
  * with the job option `parent` on each child.
  */
 
-import { list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
-import { LIMITS } from '../../limits.js';
-import { clamped, identifier } from '../primitives/bounds.js';
-import { limitedGauge } from '../primitives/metric.js';
-import { param, params } from '../primitives/params.js';
-import { readAccess } from '../primitives/permissions.js';
+import { list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../../encoding/fields.js';
+import { LIMITS } from '../../../limits.js';
+import { clamped, identifier } from '../../primitives/bounds.js';
+import { limitedGauge } from '../../primitives/metric.js';
+import { param, params } from '../../primitives/params.js';
+import { readAccess } from '../../primitives/permissions.js';
+import { limit, read, scaledLimit } from '../service.js';
 import { storedValue } from './queue-fields.js';
 import { DEFAULT_QUEUE, MESSAGE_STATES, QUEUE_NAMING } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
-import { limit, read, scaledLimit } from './service.js';
 
 const { messages_per_command_max, reason_length_max } = QUEUE_SERVICE.limits;
 

@@ -1,12 +1,12 @@
 /** Declares the operations that transfer a job's body or result in chunks, if it is too large for one command. */
 
-import { orNull, text, u32 } from '../../encoding/fields.js';
-import { identifier, opaqueBytes, ranged } from '../primitives/bounds.js';
-import { limitedGauge } from '../primitives/metric.js';
-import { param, params } from '../primitives/params.js';
+import { orNull, text, u32 } from '../../../encoding/fields.js';
+import { identifier, opaqueBytes, ranged } from '../../primitives/bounds.js';
+import { limitedGauge } from '../../primitives/metric.js';
+import { param, params } from '../../primitives/params.js';
+import { command, limit, read, scaledLimit } from '../service.js';
 import { JOB_REFERENCE } from './bullmq.js';
 import { QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
-import { command, limit, read, scaledLimit } from './service.js';
 
 export const VALUE_ID_LENGTH = 32;
 /** The size of each chunk of a value except the last. */

@@ -1,16 +1,16 @@
 /** Declares the operations that pause a queue or a message group for a limited time, and that report limits. */
 
-import { any, flag, named, oneOf, text, tuple, u32, u53 } from '../../encoding/fields.js';
-import { LIMITS } from '../../limits.js';
-import { ranged } from '../primitives/bounds.js';
-import { limitedGauge } from '../primitives/metric.js';
-import { fromPairs, namedFields } from '../primitives/named-values.js';
-import { param, params } from '../primitives/params.js';
-import { formatExactMs } from './command-format.js';
+import { any, flag, named, oneOf, text, tuple, u32, u53 } from '../../../encoding/fields.js';
+import { LIMITS } from '../../../limits.js';
+import { ranged } from '../../primitives/bounds.js';
+import { limitedGauge } from '../../primitives/metric.js';
+import { fromPairs, namedFields } from '../../primitives/named-values.js';
+import { param, params } from '../../primitives/params.js';
+import { formatExactMs } from '../command-format.js';
+import { command, limit, read, scaledLimit } from '../service.js';
 import { RECEIPT, RETURN_RESULT } from './queue-fields.js';
 import { QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { RATE_PERIOD_MS } from './queue-settings.js';
-import { command, limit, read, scaledLimit } from './service.js';
 
 const limits = {
   pause_ms_max: limit(RATE_PERIOD_MS.max, 'Longest timed pause of a queue or message group: 31 days.'),

@@ -3,9 +3,9 @@
  * from this table. A setting's name identifies it on the wire and in stored rows, so a released name never changes.
  */
 
-import { either, type Field, flag, list, named, oneOf, text, tuple, u32, u53 } from '../../encoding/fields.js';
-import { ranged } from '../primitives/bounds.js';
-import { formatExactMs } from './command-format.js';
+import { either, type Field, flag, list, named, oneOf, text, tuple, u32, u53 } from '../../../encoding/fields.js';
+import { ranged } from '../../primitives/bounds.js';
+import { formatExactMs } from '../command-format.js';
 
 export type QueueSettingValue = number | boolean | string;
 

@@ -1,9 +1,9 @@
 /** The names, limits, states and events that all queue operations share. */
 
-import { isPrintable } from '../../util/printable.js';
-import { readAccess, writeAccess } from '../primitives/permissions.js';
+import { isPrintable } from '../../../util/printable.js';
+import { readAccess, writeAccess } from '../../primitives/permissions.js';
+import { limit, type NamingRule, scaledLimit } from '../service.js';
 import { QUEUE_SETTINGS } from './queue-settings.js';
-import { limit, type NamingRule, scaledLimit } from './service.js';
 
 export const DEFAULT_QUEUE = 'default';
 

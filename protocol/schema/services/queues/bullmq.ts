@@ -12,16 +12,17 @@ import {
   tuple,
   u32,
   u53,
-} from '../../encoding/fields.js';
-import { LIMITS } from '../../limits.js';
-import { clamped, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
-import type { ValuesByName } from '../primitives/named-values.js';
-import { fromPairs, namedFields } from '../primitives/named-values.js';
-import { param, params } from '../primitives/params.js';
-import type { AccessRequirement } from '../primitives/permissions.js';
-import { readAccess, writeAccess } from '../primitives/permissions.js';
+} from '../../../encoding/fields.js';
+import { LIMITS } from '../../../limits.js';
+import { clamped, identifier, opaqueBytes, quantity, ranged } from '../../primitives/bounds.js';
+import type { ValuesByName } from '../../primitives/named-values.js';
+import { fromPairs, namedFields } from '../../primitives/named-values.js';
+import { param, params } from '../../primitives/params.js';
+import type { AccessRequirement } from '../../primitives/permissions.js';
+import { readAccess, writeAccess } from '../../primitives/permissions.js';
+import { formatCounted } from '../command-format.js';
+import { command, limit, read } from '../service.js';
 import { type BullMQKeyKind, bullMQKeyOf } from './bullmq-format.js';
-import { formatCounted } from './command-format.js';
 import { CHILD_STANDINGS, OPEN_CHILD_POLICIES } from './flows.js';
 import { LOG_LINES } from './job-updates.js';
 import {
@@ -46,7 +47,6 @@ import {
   queueOrDefault,
   queuePrefix,
 } from './queue-model.js';
-import { command, limit, read } from './service.js';
 
 const limits = {
   bullmq_jobs_per_command_max: limit(250, 'Jobs that one command of the BullMQ backend adds, settles or fetches.'),

@@ -1,7 +1,7 @@
 /** How BullMQ's jobs, schedulers and metadata are stored. Release 0.4.0 wrote the same format, and shares it. */
 
-import { escapeText, hashIfLonger } from '../../encoding/key-encoding.js';
-import { LIMITS } from '../../limits.js';
+import { escapeText, hashIfLonger } from '../../../encoding/key-encoding.js';
+import { LIMITS } from '../../../limits.js';
 
 /** The body of a native job. Data and options stay JSON text, so that values behave as they do on Redis. */
 export interface JobBody {

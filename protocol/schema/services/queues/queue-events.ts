@@ -1,10 +1,11 @@
 /** Declares the operations that report and read job events. */
 
-import { flag, list, named, oneOf, orNull, text, tuple, u53 } from '../../encoding/fields.js';
-import { identifier, opaqueBytes } from '../primitives/bounds.js';
-import { fromPairs, namedFields, toPairs } from '../primitives/named-values.js';
-import { param, params } from '../primitives/params.js';
-import { formatMsgpack } from './command-format.js';
+import { flag, list, named, oneOf, orNull, text, tuple, u53 } from '../../../encoding/fields.js';
+import { identifier, opaqueBytes } from '../../primitives/bounds.js';
+import { fromPairs, namedFields, toPairs } from '../../primitives/named-values.js';
+import { param, params } from '../../primitives/params.js';
+import { formatMsgpack } from '../command-format.js';
+import { command, read } from '../service.js';
 import { anyEvent, batchLimit, delivery, id, JOB_STATUS, limits, name, progress, storedValue } from './queue-fields.js';
 import {
   isFinalEvent,
@@ -17,7 +18,6 @@ import {
   queuePrefix,
   STATUS_EVENTS,
 } from './queue-model.js';
-import { command, read } from './service.js';
 
 export const EVENT_ROW = params(
   param('number', u53, 'the number of the event'),

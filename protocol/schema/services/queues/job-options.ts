@@ -3,11 +3,11 @@
  * name never changes. The state machine checks the bounds, so changing them needs a new log entry version.
  */
 
-import { type Field, type FieldValue, oneOf, text, u32, u53 } from '../../encoding/fields.js';
-import { LIMITS } from '../../limits.js';
-import { quantity, ranged } from '../primitives/bounds.js';
-import { namedValues } from '../primitives/named-values.js';
-import { formatExactMs } from './command-format.js';
+import { type Field, type FieldValue, oneOf, text, u32, u53 } from '../../../encoding/fields.js';
+import { LIMITS } from '../../../limits.js';
+import { quantity, ranged } from '../../primitives/bounds.js';
+import { namedValues } from '../../primitives/named-values.js';
+import { formatExactMs } from '../command-format.js';
 import { PARENT_OPTION } from './flows.js';
 import { HEADER_LIST } from './job-headers.js';
 import { jobKey } from './queue-fields.js';

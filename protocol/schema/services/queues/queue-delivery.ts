@@ -1,10 +1,11 @@
 /** Declares the operations that deliver messages, and those with which a worker settles a delivery. */
 
-import { any, flag, list, named, orNull, tuple, u32, u53 } from '../../encoding/fields.js';
-import { clamped } from '../primitives/bounds.js';
-import { param, params } from '../primitives/params.js';
-import { writeAccess } from '../primitives/permissions.js';
-import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
+import { any, flag, list, named, orNull, tuple, u32, u53 } from '../../../encoding/fields.js';
+import { clamped } from '../../primitives/bounds.js';
+import { param, params } from '../../primitives/params.js';
+import { writeAccess } from '../../primitives/permissions.js';
+import { formatExactMs, formatMsFlag, formatMsgpack } from '../command-format.js';
+import { command, read } from '../service.js';
 import {
   BODY,
   batchLimit,
@@ -28,7 +29,6 @@ import {
   wait_ms,
 } from './queue-fields.js';
 import { QUEUE_NAMING, QUEUE_WRITE_ACCESS, queueOrDefault, queuePrefix } from './queue-model.js';
-import { command, read } from './service.js';
 
 /**
  * A delivery that its worker has not confirmed within this time is requeued, because a worker that blocks its event

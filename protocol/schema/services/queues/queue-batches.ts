@@ -1,19 +1,19 @@
 /** Declares `queue.batch`: several queue commands in one log entry, each with its own outcome. */
 
-import { encode } from '../../encoding/codec.js';
-import { any, FieldError, type FieldValue, list, named, text, tuple, u32 } from '../../encoding/fields.js';
-import { MsgpackReader } from '../../encoding/reader.js';
-import { createScratchBuffer, MsgpackWriter } from '../../encoding/writer.js';
-import { LIMITS } from '../../limits.js';
-import { identifier, opaqueBytes } from '../primitives/bounds.js';
-import { param, params } from '../primitives/params.js';
-import { NO_PERMISSION, writeAccess } from '../primitives/permissions.js';
+import { encode } from '../../../encoding/codec.js';
+import { any, FieldError, type FieldValue, list, named, text, tuple, u32 } from '../../../encoding/fields.js';
+import { MsgpackReader } from '../../../encoding/reader.js';
+import { createScratchBuffer, MsgpackWriter } from '../../../encoding/writer.js';
+import { LIMITS } from '../../../limits.js';
+import { identifier, opaqueBytes } from '../../primitives/bounds.js';
+import { param, params } from '../../primitives/params.js';
+import { NO_PERMISSION, writeAccess } from '../../primitives/permissions.js';
+import { LANE_SERVICE } from '../lanes.js';
+import { command, limit, type Operation } from '../service.js';
 import { JOB_SERVICE } from './jobs.js';
-import { LANE_SERVICE } from './lanes.js';
 import { hasFollowUps } from './queue-delivery.js';
 import { DEFAULT_QUEUE } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
-import { command, limit, type Operation } from './service.js';
 
 const QUEUE_OPERATIONS = { ...QUEUE_SERVICE.operations, ...JOB_SERVICE.operations };
 

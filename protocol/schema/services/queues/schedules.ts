@@ -1,13 +1,13 @@
 /** Declares the operations that set, list and remove schedules. */
 
-import { flag, list, named, oneOf, text, tuple, u53 } from '../../encoding/fields.js';
-import { LIMITS } from '../../limits.js';
-import { ranged } from '../primitives/bounds.js';
-import { param, params } from '../primitives/params.js';
+import { flag, list, named, oneOf, text, tuple, u53 } from '../../../encoding/fields.js';
+import { LIMITS } from '../../../limits.js';
+import { ranged } from '../../primitives/bounds.js';
+import { param, params } from '../../primitives/params.js';
+import { command, read } from '../service.js';
 import { name, SCHEDULE, SCHEDULE_ROW } from './queue-fields.js';
 import { QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
-import { command, read } from './service.js';
 
 /** The latest start or end time of a schedule: the end of the year 9999, in ms since 1970. */
 export const SCHEDULE_TIME_MAX = 253_402_300_799_999;

@@ -1,12 +1,12 @@
 /** Declares the read that reports what keeps a queue or a job from running. */
 
-import { type FieldValue, flag, oneOf, text, tuple, u53 } from '../../encoding/fields.js';
-import { LIMITS } from '../../limits.js';
-import { identifier } from '../primitives/bounds.js';
-import { fromPairs, namedFields, type ValuesByName } from '../primitives/named-values.js';
+import { type FieldValue, flag, oneOf, text, tuple, u53 } from '../../../encoding/fields.js';
+import { LIMITS } from '../../../limits.js';
+import { identifier } from '../../primitives/bounds.js';
+import { fromPairs, namedFields, type ValuesByName } from '../../primitives/named-values.js';
+import { limit, read } from '../service.js';
 import { JOB_STATES } from './job-admin.js';
 import { QUEUE_NAMING, QUEUE_READ_ACCESS, queuePrefix } from './queue-model.js';
-import { limit, read } from './service.js';
 
 const name = text(LIMITS.name_length_max);
 const reachedRate = tuple(u53, u53, u53);

@@ -1,10 +1,11 @@
 /** Declares the operations that change a stored job, and those that read its saved state and its log. */
 
-import { type FieldValue, flag, list, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
-import { LIMITS } from '../../limits.js';
-import { clamped, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
-import { fromPairs, namedFields, type ValuesByName } from '../primitives/named-values.js';
-import { formatExactMs } from './command-format.js';
+import { type FieldValue, flag, list, orNull, text, tuple, u32, u53 } from '../../../encoding/fields.js';
+import { LIMITS } from '../../../limits.js';
+import { clamped, opaqueBytes, quantity, ranged } from '../../primitives/bounds.js';
+import { fromPairs, namedFields, type ValuesByName } from '../../primitives/named-values.js';
+import { formatExactMs } from '../command-format.js';
+import { command, limit, read } from '../service.js';
 import { body, delay_ms, delivery, id, priority, reason, stackTrace } from './queue-fields.js';
 import {
   QUEUE_LIMIT_DECLARATIONS,
@@ -13,7 +14,6 @@ import {
   QUEUE_WRITE_ACCESS,
   queuePrefix,
 } from './queue-model.js';
-import { command, limit, read } from './service.js';
 
 const limits = {
   job_state_bytes_max: limit(

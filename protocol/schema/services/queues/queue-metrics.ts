@@ -1,6 +1,6 @@
 /** Declares the metrics of queues. */
 
-import { counter, gauge, histogram, limitedGauge } from '../primitives/metric.js';
+import { counter, gauge, histogram, limitedGauge } from '../../primitives/metric.js';
 
 export const QUEUE_METRICS = {
   queues: limitedGauge('queues', ['group'], 'Queues in the shard that have messages or waiting consumers.'),

@@ -1,8 +1,8 @@
 /** Declares the headers of a job: string metadata that is delivered with its body, such as a trace context. */
 
-import { type FieldValue, list, text, tuple } from '../../encoding/fields.js';
-import { LIMITS } from '../../limits.js';
-import { limit } from './service.js';
+import { type FieldValue, list, text, tuple } from '../../../encoding/fields.js';
+import { LIMITS } from '../../../limits.js';
+import { limit } from '../service.js';
 
 export const HEADER_LIMITS = {
   job_headers_max: limit(32, 'Headers of one job.'),

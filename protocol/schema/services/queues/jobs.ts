@@ -1,19 +1,19 @@
 /** Declares the commands that add jobs with named options (see `JOB_OPTIONS`). */
 
-import { type FieldValue, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
-import { LIMITS } from '../../limits.js';
-import { quantity, ranged } from '../primitives/bounds.js';
-import { limitedGauge } from '../primitives/metric.js';
-import { param, params } from '../primitives/params.js';
-import { writeAccess } from '../primitives/permissions.js';
-import { formatCounted, formatMsgpack } from './command-format.js';
+import { type FieldValue, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../../encoding/fields.js';
+import { LIMITS } from '../../../limits.js';
+import { quantity, ranged } from '../../primitives/bounds.js';
+import { limitedGauge } from '../../primitives/metric.js';
+import { param, params } from '../../primitives/params.js';
+import { writeAccess } from '../../primitives/permissions.js';
+import { formatCounted, formatMsgpack } from '../command-format.js';
+import { command, scaledLimit } from '../service.js';
 import { HEADER_LIMITS } from './job-headers.js';
 import { describeJobOptions, formatJobOptions, JOB_OPTION_LIST } from './job-options.js';
 import { WORK_ACK } from './queue-delivery.js';
 import { BODY, id, RECEIPT, TARGET_QUEUE } from './queue-fields.js';
 import { DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
-import { command, scaledLimit } from './service.js';
 
 const { messages_per_command_max: batchLimit } = QUEUE_SERVICE.limits;
 const OPTIONS = param('options', JOB_OPTION_LIST, 'the options of `queue.add`, as `[name, value]` pairs');

@@ -1,9 +1,9 @@
 /** The fields that the arguments and results of several queue operations share. */
 
-import { any, type Field, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
-import { LIMITS } from '../../limits.js';
-import { clamped, decodableBytes, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
-import { param, params } from '../primitives/params.js';
+import { any, type Field, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../../encoding/fields.js';
+import { LIMITS } from '../../../limits.js';
+import { clamped, decodableBytes, identifier, opaqueBytes, quantity, ranged } from '../../primitives/bounds.js';
+import { param, params } from '../../primitives/params.js';
 import {
   JOB_KEY_BYTES_MAX,
   LEGACY_EVENTS,

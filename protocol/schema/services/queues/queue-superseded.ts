@@ -1,9 +1,10 @@
 /** Declares the operations that newer ones have replaced. Nodes serve them for clients of earlier releases. */
 
-import { between, either, flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
-import { LIMITS } from '../../limits.js';
-import { clamped, identifier, quantity, ranged } from '../primitives/bounds.js';
-import { formatExactMs, formatMsgpack } from './command-format.js';
+import { between, either, flag, list, named, orNull, text, tuple, u32, u53 } from '../../../encoding/fields.js';
+import { LIMITS } from '../../../limits.js';
+import { clamped, identifier, quantity, ranged } from '../../primitives/bounds.js';
+import { formatExactMs, formatMsgpack } from '../command-format.js';
+import { command, read } from '../service.js';
 import {
   batchLimit,
   body,
@@ -24,7 +25,6 @@ import {
 } from './queue-fields.js';
 import { PRIORITY, QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { fromPositional, POSITIONAL_SETTINGS, QUEUE_DEFAULTS, toPositional } from './queue-settings.js';
-import { command, read } from './service.js';
 
 export const SUPERSEDED_OPERATIONS = {
   'queue.set': command(29, {

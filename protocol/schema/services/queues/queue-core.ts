@@ -1,10 +1,12 @@
 /** Declares the operations that add, list, configure and remove a queue's messages. */
 
-import { either, type FieldValue, flag, list, orNull, tuple, u32, u53 } from '../../encoding/fields.js';
-import { clamped, identifier } from '../primitives/bounds.js';
-import { type Decoded, param, params } from '../primitives/params.js';
-import { READ_ALL_ACCESS } from '../primitives/permissions.js';
-import { formatCounted, formatMsFlag, formatMsgpack } from './command-format.js';
+import { either, type FieldValue, flag, list, orNull, tuple, u32, u53 } from '../../../encoding/fields.js';
+import { clamped, identifier } from '../../primitives/bounds.js';
+import { type Decoded, param, params } from '../../primitives/params.js';
+import { READ_ALL_ACCESS } from '../../primitives/permissions.js';
+import { formatCounted, formatMsFlag, formatMsgpack } from '../command-format.js';
+import { scopedListing } from '../scoped.js';
+import { command, read } from '../service.js';
 import {
   BLOCKED_COUNT_NOTE,
   batchLimit,
@@ -26,8 +28,6 @@ import {
 } from './queue-fields.js';
 import { PRIORITY, QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
 import { NAMED_SETTINGS, SETTING_CHANGES, SETTING_ENTRIES } from './queue-settings.js';
-import { scopedListing } from './scoped.js';
-import { command, read } from './service.js';
 
 const SETTINGS_HELP_TEXT = SETTING_ENTRIES.map(([name, setting]) => {
   const values =

@@ -13,14 +13,15 @@ import {
   tuple,
   u32,
   u53,
-} from '../../encoding/fields.js';
-import { LIMITS } from '../../limits.js';
-import { clamped, identifier, opaqueBytes, quantity } from '../primitives/bounds.js';
-import { limitedGauge } from '../primitives/metric.js';
-import { fromPairs, namedFields } from '../primitives/named-values.js';
-import { param, params } from '../primitives/params.js';
-import { writeAccess } from '../primitives/permissions.js';
-import { formatExactMs, formatMsFlag } from './command-format.js';
+} from '../../../encoding/fields.js';
+import { LIMITS } from '../../../limits.js';
+import { clamped, identifier, opaqueBytes, quantity } from '../../primitives/bounds.js';
+import { limitedGauge } from '../../primitives/metric.js';
+import { fromPairs, namedFields } from '../../primitives/named-values.js';
+import { param, params } from '../../primitives/params.js';
+import { writeAccess } from '../../primitives/permissions.js';
+import { formatExactMs, formatMsFlag } from '../command-format.js';
+import { command, limit, read, scaledLimit } from '../service.js';
 import { jobKey, priority } from './queue-fields.js';
 import {
   MESSAGE_STATES,
@@ -32,7 +33,6 @@ import {
 } from './queue-model.js';
 import { FINISHED_JOBS_MAX } from './queue-settings.js';
 import { QUEUE_SERVICE } from './queues.js';
-import { command, limit, read, scaledLimit } from './service.js';
 
 export const JOB_STATES = [...MESSAGE_STATES, 'completed'] as const;
 
