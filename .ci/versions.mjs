@@ -4,7 +4,7 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 
-const VERSIONS = [20, 22, 24];
+const VERSIONS = [20, 22, 24, 26];
 const files = [
   'dist/test/unit/protocol/encoding/codec.test.js',
   'dist/test/unit/protocol/wire/connection-tcp.test.js',

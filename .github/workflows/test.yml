@@ -23,7 +23,7 @@ jobs:
       matrix:
         tier: [ci, full]
         os: [ubuntu-latest]
-        node: [20, 22, 24]
+        node: [20, 22, 24, 26]
         include:
           - { tier: ci, os: macos-latest, node: 22 }
           - { tier: full, os: macos-latest, node: 22 }
