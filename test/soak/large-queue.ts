@@ -1,5 +1,5 @@
 /**
- * Soak test `million`: measures memory, restart time, throughput and event loop stalls with a very long queue, compared
+ * Soak test `million`: measures memory, restart work, throughput and event loop stalls with a very long queue, compared
  * with an empty queue.
  */
 import { join } from 'node:path';
@@ -17,6 +17,7 @@ import { formatCount, formatMib, formatSeconds, MIB, percentile } from './measur
 import { MessageBodies } from './message-bodies.js';
 import { MessageStream } from './message-stream.js';
 import { PeakUsage } from './peak-usage.js';
+import { evaluateRestartWork } from './restart-work.js';
 import { type ConfigOf, type CriterionResult, integer, mebibytes } from './scenario.js';
 import { PAIRS_IN_FLIGHT_MAX, SteadyLoad } from './steady-load.js';
 
@@ -34,7 +35,6 @@ type LargeQueueConfig = ConfigOf<typeof LARGE_QUEUE_OPTIONS>;
 const COMMANDS_IN_FLIGHT = 512;
 /** Pass criterion: the memory that a node can use in addition to its memory budget, in bytes. */
 const MEMORY_OVERHEAD_BYTES = 150e6;
-const RESTART_MS_MAX = 5000;
 const THROUGHPUT_RATIO_MIN = 0.7;
 const LOOP_DELAY_MS_MAX = 50;
 const LOOP_DELAY_FACTOR_MAX = 2;
@@ -134,15 +134,12 @@ export async function runLargeQueueSoak(
   report(
     `after killing all nodes: listening after ${formatSeconds(listening_ms)}, serving after ${formatSeconds(serving_ms)}; peak RssAnon ${memory}`,
   );
+  const restartWork = await Promise.all([...full.nodes.values()].map((node) => evaluateRestartWork(client, node)));
   await stream.takeMany(stream.length, COMMANDS_IN_FLIGHT, progress('dequeued'));
   await client.close();
   return [
     evaluatePeakMemory(`${formatCount(messages)} queued messages of ${bytes} B`, peak, memory_budget, memory.max),
-    {
-      criterion: 'the cluster serves requests within 5 s of restarting after kill -9 of all nodes',
-      observed: formatSeconds(serving_ms),
-      passed: serving_ms < RESTART_MS_MAX,
-    },
+    ...restartWork.flat(),
     evaluateThroughput('produce', produce),
     evaluateThroughput('dequeue', dequeue),
     ...evaluateLoopDelay(config.commands_per_s, checkpointTracker.spans.length, during, otherwise),
