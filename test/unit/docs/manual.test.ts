@@ -114,11 +114,12 @@ describe('manual', () => {
     }
   });
 
-  it('gives a command and a commit for each table of benchmark results', () => {
+  it('states the release and the machine of the benchmarks once, and a command for each table', () => {
     const sections = readProjectFile(BENCHMARK_PAGE).split(/^#+ /m);
     const results = sections.filter((section) => /^\|.*\| \d/m.test(section));
     expect(results).to.not.be.empty;
-    for (const section of results) expect(section).to.match(/```\n\nMeasured on .*commit `[0-9a-f]+`/);
+    expect(sections[1]).to.match(/release \d+\.\d+\.\d+.* \d+ cores/s);
+    for (const section of results) expect(section).to.match(/^.*\n\n```\n(npm|node|concord) /);
   });
 
   itIf({ 'the Git history': hasCompleteHistory() }, 'cites only commits that are released or in the history', () => {
