@@ -130,7 +130,7 @@ export interface WriteResult {
 /**
  * A key-value cache that is coherent across the cluster: whichever node serves a read, it never returns a value that
  * was overwritten before the read began. Keys have 1 to 255 characters. Values are JSON values, bytes and dates, of up
- * to 900,000 bytes. Returned by `cluster.cache()`.
+ * to 900,000 bytes when encoded as MessagePack. Returned by `cluster.cache()`.
  */
 export interface Cache<T = unknown> {
   /** Returns the key's value, or undefined if the key does not exist. */
@@ -139,7 +139,8 @@ export interface Cache<T = unknown> {
    * Returns the key's value. If the key does not exist, one call among all clients runs its `load` and stores the result,
    * while the others wait. If that `load` throws or times out, its call fails and another takes over. A result is
    * returned but not stored if it is undefined, or if the key was written or deleted while `load` ran.
-   * @throws ConcordError DEADLINE if `load` exceeds `load_timeout_ms`; TOO_BIG if its result exceeds 900,000 bytes
+   * @throws ConcordError DEADLINE if `load` exceeds `load_timeout_ms`; TOO_BIG if its encoded result exceeds
+   * 900,000 bytes
    */
   getOrSet<V extends T | undefined = T>(
     key: string,
@@ -150,7 +151,7 @@ export interface Cache<T = unknown> {
   entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined>;
   /**
    * Sets the key's value.
-   * @throws ConcordError CONFLICT if `ifVersion` does not match; TOO_BIG if the value exceeds 900,000 bytes
+   * @throws ConcordError CONFLICT if `ifVersion` does not match; TOO_BIG if the encoded value exceeds 900,000 bytes
    */
   set(key: string, value: T, options?: SetOptions): Promise<WriteResult>;
   /**

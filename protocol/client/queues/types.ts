@@ -261,10 +261,10 @@ export interface Task<Job = unknown, Result = unknown> extends Message<Job, Resu
    */
   readonly signal: AbortSignal;
   /**
-   * Reports the job's progress to listeners: a percentage, or any other value of up to 64 KiB. The call need not be
-   * awaited: reports arrive in order and before the job's end, and an ignored failure becomes a process warning. If
-   * more than 8 reports are waiting to be sent, only the latest is sent. It does nothing if the queue has no `keep_ms`
-   * setting or the job has ended.
+   * Reports the job's progress to listeners: a percentage, or any other value of up to 64 KiB when encoded. The call
+   * need not be awaited: reports arrive in order and before the job's end, and an ignored failure becomes a process
+   * warning. If more than 8 reports are waiting to be sent, only the latest is sent. It does nothing if the queue has
+   * no `keep_ms` setting or the job has ended.
    * @throws ConcordError STALE_RECEIPT, INVALID or TOO_BIG
    */
   progress(value: unknown, options?: CallOptions): Promise<void>;
@@ -930,7 +930,7 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
   ): Promise<ProduceResult>;
   /**
    * Adds up to 1,000 messages atomically: all of them or none. Resolves with one result per body. A body can have 16
-   * MiB, and the bodies of up to 64 KiB can total 1 MB.
+   * MiB, and the bodies of up to 64 KiB can total just under 1 MB when encoded.
    * @throws ConcordError QUEUE_FULL or TOO_BIG
    */
   produceMany(bodies: Iterable<Job>, options?: ProduceManyOptions<Job>): Promise<ProduceResult[]>;
@@ -989,8 +989,8 @@ export interface Queue<Job = unknown, Result = unknown> extends QueueAdmin<Job, 
   /** With `lifecycle: true`, the iterator also yields lifecycle events, such as `added` and `taken`. */
   events(options: JobEventsOptions & LifecycleOption): JobEventIterator<Result, LifecycleEvent>;
   /**
-   * Sends a `custom` event with a value of up to 64 KiB to the listeners of the queue's lifecycle events. Resolves with
-   * the event's number.
+   * Sends a `custom` event with a value of up to 64 KiB, when encoded, to the listeners of the queue's lifecycle
+   * events. Resolves with the event's number.
    * @throws ConcordError INVALID if the queue does not have the setting `lifecycle_events`
    */
   emit(value: unknown, options?: CallOptions): Promise<number>;

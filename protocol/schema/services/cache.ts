@@ -15,7 +15,7 @@ import { scopedListing } from './scoped.js';
 import { command, limit, type NamingRule, read, scaledLimit } from './service.js';
 
 const limits = {
-  value_bytes_max: limit(900_000, 'Size of the value of a key.'),
+  value_bytes_max: limit(900_000, 'Encoded size of the value of a key, including its MessagePack header.'),
   key_version_max: limit(
     2 ** 52 + 2 ** 40,
     'Highest version in a cache `record`. Leaves room to increment the version.',

@@ -13,8 +13,8 @@ export interface JobRecorder {
   log(line: string, options?: CallOptions): Promise<number>;
   /**
    * Stores entries in the job's saved state, atomically, and keeps its other entries. An entry whose value is undefined
-   * is deleted. A value can have up to 64 KiB, and all entries and step results up to 256 KiB. The state survives
-   * retries and redrives.
+   * is deleted. When encoded, a value can have up to 64 KiB, and all entries and step results up to 256 KiB. The state
+   * survives retries and redrives.
    * @throws ConcordError STALE_RECEIPT if the job has been redelivered, NOT_FOUND, TOO_BIG or QUEUE_FULL
    */
   save(entries: Readonly<Record<string, unknown>>, options?: CallOptions): Promise<void>;

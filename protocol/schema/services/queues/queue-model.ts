@@ -64,7 +64,7 @@ export const QUEUE_LIMIT_DECLARATIONS = {
     'Dead letters of a shard whose last error is stored. At the limit, the queue that stores the most errors loses one. Jobs that are being retried have a separate limit of the same size. While a node of an earlier release is a member, the limit is 10,000, and only dead letters have a reason.',
   ),
   stack_length_max: limit(2000, 'Length of the stack trace that a worker reports with a failure.'),
-  job_value_bytes_max: limit(65_536, 'Size of a job result or a progress value.'),
+  job_value_bytes_max: limit(65_536, 'Encoded size of a progress value, or of a job result that is not chunked.'),
   job_events_max: scaledLimit(
     100_000,
     'Job events that all queues of a shard retain. At the limit, the queue with the most events loses its oldest.',
