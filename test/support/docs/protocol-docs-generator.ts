@@ -6,14 +6,14 @@ import { UNSCALED_SHARD_COUNT } from '../../../node/state-machine/scaled-limits.
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { Field } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import { hasParams, type Param } from '../../../protocol/schema/primitives/params.js';
-import type { LimitDeclaration, ServiceDeclaration } from '../../../protocol/schema/services/service.js';
+import type { LimitDeclaration } from '../../../protocol/schema/services/service.js';
 import { mergeDeclarations } from '../../../protocol/schema/services/services.js';
 import { hashedPart, hashName, SHARDS_DEFAULT, shardOf } from '../../../protocol/schema/shards.js';
 import { ENVELOPE_FIELDS } from '../../../protocol/wire/envelope.js';
 import { FrameWriter } from '../../../protocol/wire/frame.js';
 import { MESSAGES, type SenderRole } from '../../../protocol/wire/messages.js';
 import { groupOperationsByPage, type ListedOperation } from './operation-pages.js';
+import { renderOperation } from './operation-sections.js';
 import { joinBlocks, type Reference, toFileName } from './reference-pages.js';
 
 const SENDER_LABELS: Record<SenderRole, string> = {
@@ -22,14 +22,6 @@ const SENDER_LABELS: Record<SenderRole, string> = {
   node: 'node to client',
   peer: 'peer to peer',
 };
-
-/** Labels for the Raft group that serves a service's operations. */
-const GROUP_LABELS: Record<ServiceDeclaration['home'], string> = { c: '`c`', shard: 'shard', any: 'any' };
-
-const INTEGER_TYPES_BY_MAX = new Map([
-  [0xffff_ffff, 'u32'],
-  [Number.MAX_SAFE_INTEGER, 'u53'],
-]);
 
 const SECTION_GENERATORS = {
   shards: renderShards,
@@ -79,8 +71,9 @@ export function regenerateReference(existing: Reference): Reference {
   const pages = new Map<string, string>();
   for (const name of DESCRIBED_PAGES)
     pages.set(`${name}.md`, regenerateSections(existing.pages.get(`${name}.md`) ?? '', [name]));
+  const printed = new Map<string, string>();
   for (const [title, operations] of groupOperationsByPage())
-    pages.set(toFileName(title), renderOperationPage(title, operations));
+    pages.set(toFileName(title), renderOperationPage(title, operations, printed));
   return { index: regenerateSections(existing.index, ['envelope', 'operations']), pages };
 }
 
@@ -148,84 +141,22 @@ function renderOperationIndex(): string {
   return [renderTableHeader('Page', 'Operations'), ...rows].join('\n');
 }
 
-function renderOperationPage(title: string, operations: readonly ListedOperation[]): string {
+function renderOperationPage(
+  title: string,
+  operations: readonly ListedOperation[],
+  printed: Map<string, string>,
+): string {
+  const render = (operation: ListedOperation) => renderOperation(operation, toFileName(title), printed);
   const current = operations.filter(({ supersededBy }) => supersededBy === undefined);
   const superseded = operations.filter((operation) => !current.includes(operation));
   return joinBlocks([
     'This page is generated from the service declarations. `npm run golden` updates it.',
     `# ${title}: operations`,
-    'The [wire protocol reference](../reference.md#operations) explains the columns, argument ranges and pagination.',
-    renderOperations(current, false),
-    ...(superseded.length === 0 ? [] : [SUPERSEDED_INTRODUCTION, renderOperations(superseded, true)]),
+    'The [wire protocol reference](../reference.md#operations) explains the notation, argument ranges and pagination.',
+    'No section lists every [error](../reference.md#errors) that its operation can return.',
+    ...current.flatMap(render),
+    ...(superseded.length === 0 ? [] : [SUPERSEDED_INTRODUCTION, ...superseded.flatMap(render)]),
   ]);
-}
-
-function renderOperations(operations: readonly ListedOperation[], isAppendix: boolean): string {
-  const rows = operations.map(
-    ({ name, home, number, kind, subscription, argument, result, description, supersededBy }) =>
-      renderRow(
-        renderCode(name),
-        ...(supersededBy === undefined ? [] : [renderCode(supersededBy)]),
-        number,
-        subscription === undefined ? kind : 'read or subscription',
-        GROUP_LABELS[home],
-        renderCode(formatType(argument)),
-        renderCode(formatResultType(result)),
-        description + describeParams('Parameters', argument) + describeParams('Result', result),
-      ),
-  );
-  const names = isAppendix ? ['Operation', 'Superseded by'] : ['Operation'];
-  return [renderTableHeader(...names, 'Number', 'Form', 'Group', 'Argument', 'Result', 'Meaning'), ...rows].join('\n');
-}
-
-const formatResultType = (result: Field<unknown>) =>
-  hasParams(result)
-    ? `[${result.params.map(({ key, typeName }) => `${key}: ${typeName}`).join(', ')}]`
-    : result.typeName;
-
-/** Lists the parameters of a field, each followed by those that it contains. */
-function listParams(field: Field<unknown>): Param[] {
-  const { shape } = field;
-  const inner = shape?.kind === 'list' ? [shape.item] : shape?.kind === 'orNull' ? [shape.field] : [];
-  const children = shape !== undefined && 'items' in shape ? shape.items : inner;
-  return [...('key' in field ? [field as Param] : []), ...children.flatMap(listParams)];
-}
-
-function describeParams(heading: string, field: Field<unknown>): string {
-  const sentences = new Set(listParams(field).map(({ key, help }) => `\`${key}\`: ${help}.`));
-  return sentences.size === 0 ? '' : ` **${heading}.** ${[...sentences].join(' ')}`;
-}
-
-function formatItem(item: Field<unknown>): string {
-  const type = formatType(item);
-  return 'key' in item ? `${item.key}: ${type.replace(/^\w+: /, '')}` : type;
-}
-
-/** Formats the type of an argument, with the name and range of each number and encoded value. */
-function formatType({ typeName, shape, bound }: Field<unknown>): string {
-  if (bound?.kind === 'value') {
-    const rule = bound.decoded_max > 0 ? ` (valid MessagePack if at most ${bound.decoded_max})` : '';
-    return typeName === bound.name ? typeName : `${bound.name}: ${typeName}${rule}`;
-  }
-  if (bound !== undefined) {
-    const { name, min, max, clamp_max } = bound;
-    const note = clamp_max === undefined ? '' : `treated as at most ${clamp_max}`;
-    const type = INTEGER_TYPES_BY_MAX.get(max);
-    const range = min === 0 && type !== undefined ? type : `${min} to ${max}`;
-    return `${name}: ${shape?.kind === 'text' ? 'text of ' : ''}${range}${note ? ` (${note})` : ''}`;
-  }
-  switch (shape?.kind) {
-    case 'orNull':
-      return `${formatType(shape.field)} or null`;
-    case 'either':
-      return shape.items.map(formatType).join(' or ');
-    case 'list':
-      return `list of ${formatType(shape.item)}, up to ${shape.max}`;
-    case 'tuple':
-      return `[${shape.items.map(formatItem).join(', ')}]`;
-    default:
-      return typeName;
-  }
 }
 
 function renderMessages(content: string, isPeerPage: boolean): string {
@@ -235,7 +166,7 @@ function renderMessages(content: string, isPeerPage: boolean): string {
     .map(([name, { number, sender, fields }]) => {
       const body = existing.get(name) ?? '';
       const meanings = parseTableCells(body);
-      const description = /^[A-Z].*(\n.+)*/m.exec(body)?.[0] ?? 'TODO';
+      const description = body.split(/^(?:\||```)/m)[0]?.trim() || 'TODO';
       const rows = Object.entries<Field<unknown>>(fields).map(([field, { typeName }]) =>
         renderRow(renderCode(field), typeName, meaningOf(meanings, field)),
       );

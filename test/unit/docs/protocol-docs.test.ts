@@ -59,14 +59,18 @@ describe('protocol/README.md and protocol/docs/reference.md', () => {
     for (const line of reference.split('\n')) if (line.startsWith('|')) expect(line).to.not.match(/\|\s*\|/);
   });
 
+  it('has no table cell, list item or generated paragraph of more than 60 words in the reference', () => {
+    expect(reference.split(/[|\n]/).filter((text) => text.trim().split(' ').length > 60)).to.deep.equal([]);
+  });
+
   it('lists exactly the messages, operations and limits in the code', () => {
     const names = (text: string, pattern: RegExp) => [...text.matchAll(pattern)].map((match) => match[1]);
     expect(names(reference, /^## `(\w+)`/gm)).to.have.members(Object.keys(MESSAGES));
     const operations = Object.entries(OPERATIONS);
-    expect(names(reference, /^\| `(\w+\.\w+)` \| \d/gm)).to.have.members(
+    expect(names(reference, /^## `(\w+\.\w+)` · \d/gm)).to.have.members(
       operations.filter(([, { supersededBy }]) => supersededBy === undefined).map(([key]) => key),
     );
-    expect(names(reference, /^\| `(\w+\.\w+)` \| `\w+\.\w+` \| \d/gm)).to.have.members(
+    expect(names(reference, /^### `(\w+\.\w+)` · \d.*\n\nSuperseded by `\w+\.\w+`/gm)).to.have.members(
       operations.filter(([, { supersededBy }]) => supersededBy !== undefined).map(([key]) => key),
     );
     expect(names(readGeneratedSection(reference, 'limits'), /^\| `(\w+)`/gm)).to.deep.equal(

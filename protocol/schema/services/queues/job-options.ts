@@ -127,12 +127,6 @@ const OPTIONS_PER_JOB_MAX = 32;
 // The annotation keeps the compiler from repeating all of `JOB_OPTIONS` in the declaration of each operation.
 export const JOB_OPTION_LIST: Field<JobOptionEntry[]> = namedValues(JOB_OPTIONS, OPTIONS_PER_JOB_MAX);
 
-export function describeJobOptions(): string {
-  return Object.entries(JOB_OPTIONS)
-    .map(([name, { typeName, help }]) => `\`${name}\` (${typeName}): ${help}.`)
-    .join(' ');
-}
-
 /** Formats options as flags for the log view. Lists and binary values are left out. */
 export function formatJobOptions(options: readonly JobOptionEntry[]): string {
   return options

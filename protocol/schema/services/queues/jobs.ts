@@ -9,7 +9,7 @@ import { writeAccess } from '../../primitives/permissions.js';
 import { formatCounted, formatMsgpack } from '../command-format.js';
 import { command, scaledLimit } from '../service.js';
 import { HEADER_LIMITS } from './job-headers.js';
-import { describeJobOptions, formatJobOptions, JOB_OPTION_LIST } from './job-options.js';
+import { formatJobOptions, JOB_OPTION_LIST } from './job-options.js';
 import { WORK_ACK } from './queue-delivery.js';
 import { BODY, id, RECEIPT, TARGET_QUEUE } from './queue-fields.js';
 import { DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
@@ -65,7 +65,8 @@ export const JOB_SERVICE = {
       grows: true,
       argument: params(param('jobs', list(params(BODY, OPTIONS), batchLimit.value), 'the jobs to add')),
       result: ADD_RESULTS,
-      description: `Adds jobs to a queue atomically, each with its own options. Result: \`[id, status]\` for each job. For a duplicate, the ID is that of the existing job. If a unique job replaced a job or waits for one, its result is \`[id, status, ID of the replaced job or 0, ID of the job that it waits for or 0]\`. Options: ${describeJobOptions()}`,
+      description:
+        'Adds jobs to a queue atomically, each with its own options. Result: `[id, status]` for each job. For a duplicate, the ID is that of the existing job. If a unique job replaced a job or waits for one, its result is `[id, status, ID of the replaced job or 0, ID of the job that it waits for or 0]`.',
       text: ({ jobs }, queue) => {
         const [first] = jobs;
         if (first === undefined || jobs.length > 1) return `${queuePrefix(queue)}produce ${jobs.length} messages`;

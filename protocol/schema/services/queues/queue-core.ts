@@ -204,7 +204,7 @@ export const CORE_OPERATIONS = {
     malformedMessage:
       'invalid argument for queue.configure: expected [[[name, value]...]], with known settings and their types',
     result: NAMED_SETTINGS,
-    description: `Changes any settings of a queue atomically: if one value is rejected, none changes. It replaces \`queue.set\`, \`queue.keep\` and \`queue.rate\`. Argument: \`[[[name, value]...]]\`. Result: all settings, as from \`queue.settings\`. ${SETTINGS_HELP_TEXT}`,
+    description: `Changes any settings of a queue atomically: if one value is rejected, none changes. It replaces \`queue.set\`, \`queue.keep\` and \`queue.rate\`. Argument: \`[[[name, value]...]]\`. ${SETTINGS_HELP_TEXT} Result: all settings, as from \`queue.settings\`.`,
     text: ([changes], queue) => formatSettings(Object.fromEntries(changes), queue),
   }),
   'queue.settings': read(184, {
