@@ -118,7 +118,7 @@ describe('manual', () => {
     const sections = readProjectFile(BENCHMARK_PAGE).split(/^#+ /m);
     const results = sections.filter((section) => /^\|.*\| \d/m.test(section));
     expect(results).to.not.be.empty;
-    expect(sections[1]).to.match(/release \d+\.\d+\.\d+.* \d+ cores/s);
+    expect(sections[1]).to.match(/release \d+\.\d+\.\d+.*commit `[0-9a-f]+`.* \d+ cores/s);
     for (const section of results) expect(section).to.match(/^.*\n\n```\n(npm|node|concord) /);
   });
 
