@@ -98,12 +98,14 @@ function childrenOf({ shape }: Member): readonly Member[] {
   return shape !== undefined && 'items' in shape ? shape.items : [];
 }
 
-/** Lists the outermost members of a field. The names in the pairs of a result are left to the description. */
+/** Lists the outermost members of a field. A result's pairs with plain values are left to the description. */
 function membersOf(field: Member, part: Part): Member[] {
   const members = childrenOf(field).flatMap((child) => {
     if (!isPair(field)) return child.key ? [child] : membersOf(child, part);
     const [name, value] = childrenOf(child);
-    return name && value && part === 'Argument' ? [{ ...value, key: name.typeName }] : [];
+    return name && value && (part === 'Argument' || membersOf(value, part).length > 0)
+      ? [{ ...value, key: name.typeName }]
+      : [];
   });
   return [...new Set(members)];
 }
