@@ -7,7 +7,7 @@ const LOG_RECOVERY_FILE = 'node/storage/log-recovery.ts';
 const LOG_REPLAY_FILE = 'node/storage/log-replay.ts';
 const SEGMENT_SCAN_FILE = 'node/storage/segment-scan.ts';
 const RESERVE_FILE = 'node/storage/disk-reserve.ts';
-const RESERVE_TEST_FILE = 'test/simulation/scenarios/storage/disk-reserve.full.test.ts';
+const RESERVE_TEST_FILE = 'test/unit/node/storage/disk-reserve.test.ts';
 const SEGMENT_FILE = 'node/storage/segment.ts';
 
 export const STORAGE_MUTATIONS: readonly Mutation[] = [
@@ -241,6 +241,6 @@ export const STORAGE_MUTATIONS: readonly Mutation[] = [
     description: 'The leader ignores data that is not checkpointed yet, so a burst of commands uses up the reserve.',
     source: 'Concord 0.3.0, which refused data only after a write had failed',
     edits: [{ file: RESERVE_FILE, before: "    if (this.hasBacklog) return 'backlog';\n", after: '' }],
-    caughtBy: { file: RESERVE_TEST_FILE, title: 'keeps the reserve under a burst that is larger than the disk' },
+    caughtBy: { file: RESERVE_TEST_FILE, title: 'delays a burst of commands before their data would use the reserve' },
   },
 ];

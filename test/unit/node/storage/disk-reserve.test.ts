@@ -20,14 +20,22 @@ function measure(freeBytes: number, unusedBytes: number) {
     },
   );
   reserve.poll();
-  return reserve.space;
+  return reserve;
 }
 
 describe('disk reserve', () => {
   it('counts the unused pages of the state store as available while the log has space', () => {
-    const { reserveBytes } = measure(DISK_BYTES, 0);
+    const { reserveBytes } = measure(DISK_BYTES, 0).space;
     expect(measure(reserveBytes / 2, 0).isRefusing).to.equal(true);
     expect(measure(reserveBytes / 2, reserveBytes).isRefusing).to.equal(false);
     expect(measure(0, 2 * reserveBytes).isRefusing).to.equal(true);
+  });
+
+  it('delays a burst of commands before their data would use the reserve', () => {
+    const { reserveBytes } = measure(DISK_BYTES, 0).space;
+    const reserve = measure(reserveBytes + 2_000_000, 0);
+    const admissions = Array.from({ length: 100 }, () => reserve.admitCommand(100_000));
+    expect(admissions.lastIndexOf('admitted')).to.be.within(0, 20);
+    expect(admissions.at(-1)).to.equal('backlog');
   });
 });
