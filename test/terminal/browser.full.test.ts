@@ -1,14 +1,13 @@
 /** Tests the TUI's browser in a pseudo-terminal, on a real cluster. */
 
-import { fileURLToPath } from 'node:url';
 import { Queue, Worker } from 'bullmq';
 import { expect } from 'chai';
 import { createBullMQBackend } from '../../protocol/client/adapters/bullmq.js';
 import type { Cluster } from '../../protocol/client/types.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { CLI_PROGRAM } from '../support/processes/programs.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const [BROWSE, ENTER, TAB, ESC, DOWN, LEFT, F4] = ['\u0007', '\r', '\t', '\u001b', '\u001b[B', '\u001b[D', '\u001bOS'];
 
 describe('the browser in a pseudo-terminal', function () {

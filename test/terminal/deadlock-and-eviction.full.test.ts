@@ -1,11 +1,9 @@
 /** Tests that the TUI explains the deadlocks and cache traffic of a real cluster, in a small pseudo-terminal. */
 
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { CLI_PROGRAM } from '../support/processes/programs.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
 describe('locks and the cache on the screen at 80x24', function () {
   this.timeout(90_000);

@@ -2,14 +2,13 @@
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { stopLocalCluster } from '../../tui/supervisor/attach.js';
 import { findFreeAddresses } from '../../tui/supervisor/ports.js';
 import { startTestCluster } from '../../tui/testing.js';
+import { CLI_PROGRAM } from '../support/processes/programs.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const [CTRL_C, CTRL_D, END] = ['\u0003', '\u0004', '\u001b[F'];
 
 /** Returns the first code block of `language` after a heading of a page in tui/docs. */

@@ -1,8 +1,7 @@
 /** Tests on a real cluster that the node cards follow the commands, and that `leader` names the displayed leader. */
-import { fileURLToPath } from 'node:url';
-import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
+import { CLI_PROGRAM } from '../support/processes/programs.js';
+import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
 describe('the displayed Raft group in a pseudo-terminal', () => {
   let terminal: PseudoTerminal | undefined;

@@ -2,11 +2,10 @@
 import { mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { CLI_PROGRAM } from '../support/processes/programs.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const CONTROL_D = '\u0004';
 
 describe('a lock shared between the TUI and a line-mode terminal', function () {

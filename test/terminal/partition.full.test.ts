@@ -1,11 +1,9 @@
 /** Tests on a real cluster of five nodes that the TUI shows the sides of a partition. */
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
+import { CLI_PROGRAM } from '../support/processes/programs.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 import { until } from '../support/until.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 
 describe('a split of five nodes in a pseudo-terminal', () => {
   let cluster: TestCluster | undefined;

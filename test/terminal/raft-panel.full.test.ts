@@ -2,12 +2,11 @@
 import { mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { projectRoot } from '../mutations/project-files.js';
+import { CLI_PROGRAM } from '../support/processes/programs.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const [UP, CONTROL_D] = ['\u001b[A', '\u0004'];
 const CONFLICT = /(n\d) will discard its uncommitted entr(?:y|ies) (\d+)\S* when leader (n\d) reaches it/;
 /** On a stalled machine, the old leader can step down before the command reaches it. The user then tries again. */

@@ -5,18 +5,17 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { TimedAction } from '../../tui/screen/recording/action-codec.js';
 import { buildRecording } from '../../tui/screen/recording/recording.js';
 import { encodeRecording } from '../../tui/screen/recording/recording-file.js';
 import { createEvent } from '../../tui/screen/state/screen-state.js';
+import { CLI_PROGRAM } from '../support/processes/programs.js';
 import { downEvent, groupState, leaderState, okReply, statusEvent } from '../support/tui/fake-cluster.js';
 import { healthyScreen } from '../support/tui/headless-screen.js';
 import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 import { expectGolden } from '../support/tui/rendered-screen.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const ESC = '\u001b';
 const [UP, DOWN, LEFT, F2, F9] = [`${ESC}[A`, `${ESC}[B`, `${ESC}[D`, `${ESC}OQ`, `${ESC}[20~`];
 const ESCAPE_INJECTION = `a${ESC}[31mred${ESC}]0;title\u0007\u202eabc\u0000`;

@@ -10,15 +10,14 @@ import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Cluster } from '../../protocol/client/types.js';
 import { pollUntil } from '../../tui/platform/control-flow.js';
 import { startTestCluster, type TestCluster } from '../../tui/testing.js';
 import { itIf, LINUX } from '../support/conditional-tests.js';
+import { CLI_PROGRAM } from '../support/processes/programs.js';
 import { PseudoTerminal, type PseudoTerminalOptions } from '../support/tui/pseudo-terminal.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const O_NONBLOCK = 0o4000;
 
 describe('the CLI on a terminal or pipe', function () {

@@ -7,10 +7,10 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
+import { CLI_PROGRAM } from '../support/processes/programs.js';
 import { PseudoTerminal, type PseudoTerminalOptions } from '../support/tui/pseudo-terminal.js';
 
 const SCREEN_FIXTURE_PATH = fileURLToPath(new URL('../support/tui/fixture-screen.js', import.meta.url));
-const CLI_PROGRAM = fileURLToPath(new URL('../../tui/main.js', import.meta.url));
 const BACKSPACE = '\u007f';
 const ESC = '\u001b';
 

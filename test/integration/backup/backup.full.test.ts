@@ -1,16 +1,14 @@
 /** Tests a backup of a cluster under load, and a new cluster that is restored from it. */
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { type Cluster, type ConcordError, connect } from '../../../protocol/client/index.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 import { useClusters } from '../../support/processes/cluster.js';
 import { ChildProgram } from '../../support/processes/program.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { RealNode } from '../../support/processes/real-node.js';
 import { until } from '../../support/until.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 
 /** Asserts that a shard and the coordination group reject commands and reads that carry these fencing tokens. */
 async function expectFenced(client: Cluster, ...fences: readonly string[]): Promise<void> {

@@ -1,6 +1,5 @@
 /** Tests running BullMQ applications whose cluster is restored from a backup, or refuses their secret. */
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import * as library from 'bullmq';
 import { expect } from 'chai';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
@@ -9,9 +8,9 @@ import { captureWarnings } from '../../support/client/warnings.js';
 import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
 import { TestCluster } from '../../support/processes/cluster.js';
 import { ChildProgram } from '../../support/processes/program.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { until } from '../../support/until.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 /** No call ends by its timeout during a test. */
 const PATIENT = { timeout_ms: HOUR_MS };
 

@@ -1,7 +1,6 @@
 /** Tests the recipes of bullmq-setups.md that need no other tool. test/packages has the others. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import * as library from 'bullmq';
 import { expect } from 'chai';
 import { parse } from 'yaml';
@@ -11,9 +10,9 @@ import { projectRoot } from '../../mutations/project-files.js';
 import { HOUR_MS, ScenarioApp } from '../../support/client/bullmq/scenario.js';
 import { TestCluster } from '../../support/processes/cluster.js';
 import { ChildProgram } from '../../support/processes/program.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { until } from '../../support/until.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 const PAGE = readFileSync(join(projectRoot(), 'protocol/client/docs/bullmq-setups.md'), 'utf8');
 const readBlock = (language: string) => PAGE.split(`\`\`\`${language}\n`)[1]?.split('\n```')[0] ?? '';
 

@@ -3,13 +3,12 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { resolveConfigFile } from '../../../tui/supervisor/locate.js';
 import { startTestCluster } from '../../../tui/testing.js';
 import { parseBatch } from '../../../tui/tools/batch/read.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 const BATCH_DIRECTORY = join(dirname(resolveConfigFile(null)), 'batches');
 const DUPLICATE_INTERRUPT = import.meta.resolve('../../support/processes/duplicate-interrupt.js');
 /** Overrides the deadlines that only an idle machine meets. The nightly workflow runs the files without overrides. */

@@ -3,14 +3,12 @@ import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { mkdtempSync, readdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { describeIf, LINUX } from '../../support/conditional-tests.js';
 import { until } from '../../support/processes/local-cluster.js';
 import { findProcesses, inspectProcess } from '../../support/processes/process-table.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 
 interface BenchOutput {
   readonly code: number | null;

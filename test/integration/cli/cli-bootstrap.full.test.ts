@@ -1,9 +1,7 @@
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { useClusters } from '../../support/processes/cluster.js';
 import { ChildProgram } from '../../support/processes/program.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 
 describe('a CLI command before the cluster has bootstrapped', () => {
   const createCluster = useClusters();

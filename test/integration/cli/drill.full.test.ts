@@ -6,13 +6,12 @@ import { spawn } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { resolveConfigFile } from '../../../tui/supervisor/locate.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { describeIncludedDrill } from '../../support/tui/drill-cases.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 const DRILL_DIRECTORY = join(dirname(resolveConfigFile(null)), 'drills');
 
 /** Runs `concord` and returns its exit code and stdout. Sends SIGTERM when the output has `terminateAt`. */

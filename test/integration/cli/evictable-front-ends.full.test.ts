@@ -1,13 +1,11 @@
 /** Tests that the Keyv store, the CLI and the HTTP gateway write evictable keys only on request. */
 import { execFile } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { ConcordKeyvStore } from '../../../protocol/client/adapters/keyv.js';
 import { useSharedCluster } from '../../support/processes/cluster.js';
 import { GatewayProcess } from '../../support/processes/gateway.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 
 describe('the option `evictable`', function () {
   this.timeout(120_000);

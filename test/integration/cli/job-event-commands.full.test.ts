@@ -1,13 +1,11 @@
 /** Tests the CLI commands `events` and `result` against a real node. */
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { ChildProgram } from '../../support/processes/program.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { createCommandContext, runForErrorCode, runForResult, runLine } from '../../support/tui/command-fakes.js';
 import { until } from '../../support/until.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 
 describe('the commands events and result', function () {
   this.timeout(60_000);

@@ -4,15 +4,13 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { routeQueue } from '../../../protocol/schema/routing.js';
 import { SHARDS_DEFAULT } from '../../../protocol/schema/shards.js';
 import type { Reply } from '../../../tui/commands/runtime/reply.js';
 import { startTestCluster } from '../../../tui/testing.js';
 import { itIf, LINUX } from '../../support/conditional-tests.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 
 interface CliResult {
   readonly code: number | null;

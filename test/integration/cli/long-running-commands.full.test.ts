@@ -1,15 +1,13 @@
 /** Tests what long-running commands and clients report when their real node is replaced by another cluster. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { findLock } from '../../../tui/commands/definitions/locks/lock-pages.js';
 import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
 import { TestCluster } from '../../support/processes/cluster.js';
 import { ChildProgram } from '../../support/processes/program.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { until } from '../../support/until.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 
 describe('long-running calls against a real node that is restored', function () {
   this.timeout(120_000);

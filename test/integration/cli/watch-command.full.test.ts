@@ -1,10 +1,8 @@
 /** Tests `concord watch` and `concord register` as processes, against a real node. */
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { startTestCluster } from '../../../tui/testing.js';
 import { ChildProgram } from '../../support/processes/program.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 
 describe('concord watch', function () {
   this.timeout(90_000);

@@ -1,6 +1,5 @@
 /** Creates each cause of a stuck job on a real cluster, checks the diagnosis, and follows its advice. */
 import { execFile } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import * as bullmq from 'bullmq';
 import { expect } from 'chai';
@@ -9,10 +8,10 @@ import type { Cluster, Diagnosis, FlowChild, JobOptions, Message, Queue } from '
 import type { NodeState } from '../../../protocol/schema/node-state.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { ScenarioApp } from '../../support/client/bullmq/scenario.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { createCommandContext, runForResult } from '../../support/tui/command-fakes.js';
 import { until } from '../../support/until.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 const HOUR_MS = 3_600_000;
 const QUIET = { signals: false, onFailure() {} };
 

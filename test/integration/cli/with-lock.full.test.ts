@@ -3,13 +3,11 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { until } from '../../support/until.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 
 interface WithLockResult {
   readonly code: number | null;

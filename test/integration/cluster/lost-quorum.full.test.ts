@@ -1,10 +1,8 @@
 /** Tests what a shell prints while two of three real nodes are down, and follows the printed remedy. */
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { ChildProgram } from '../../support/processes/program.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 
 describe('a lost quorum in a shell', function () {
   this.timeout(120_000);

@@ -8,7 +8,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import type { NodeEvent } from '../../../node/stats/node-event.js';
 import { type Cluster, connect } from '../../../protocol/client/index.js';
@@ -19,9 +18,9 @@ import { type PemFiles, parseCredentials } from '../../../protocol/tls/credentia
 import { TlsNetwork } from '../../../protocol/tls/network.js';
 import { TestCertificateAuthority } from '../../support/certificate-authority.js';
 import { TestCluster } from '../../support/processes/cluster.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { until } from '../../support/until.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 const TLS_NAME = 'concord';
 const NODE_IDS = ['n1', 'n2', 'n3'];
 const CLIENT_TIMEOUT_MS = 30_000;

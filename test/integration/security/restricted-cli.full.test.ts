@@ -1,14 +1,12 @@
 /** Tests the CLI as a user with limited permissions, and the audit logs of real nodes. */
 import { execFile } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
 import type { Network } from '../../../protocol/platform/env.js';
 import { CertifiedCluster, createNodeCertificateEnv } from '../../support/processes/certified-cluster.js';
 import { expectRejection } from '../../support/processes/local-cluster.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { until } from '../../support/until.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 
 describe('a cluster with restricted users', () => {
   let tlsCluster: CertifiedCluster;

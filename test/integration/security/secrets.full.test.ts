@@ -6,15 +6,13 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
 import { expect } from 'chai';
 import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
 import { expectRejection } from '../../support/processes/local-cluster.js';
 import { inspectProcess } from '../../support/processes/process-table.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { until } from '../../support/until.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 
 describe('secrets with a real node', () => {
   let tlsCluster: CertifiedCluster;

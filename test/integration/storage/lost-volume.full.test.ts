@@ -2,7 +2,6 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { join as joinCluster } from '../../../node/startup/join.js';
 import { createRealEnvironment } from '../../../node/startup/real-environment.js';
@@ -10,9 +9,7 @@ import { listMembers } from '../../../protocol/client/admin/listings.js';
 import { connect } from '../../../protocol/client/index.js';
 import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
 import { ChildProgram } from '../../support/processes/program.js';
-
-const NODE_PROGRAM = fileURLToPath(new URL('../../../node/main.js', import.meta.url));
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
+import { CLI_PROGRAM, NODE_PROGRAM } from '../../support/processes/programs.js';
 
 describe('a node that has lost its data', () => {
   const programByNode = new Map<string, ChildProgram>();

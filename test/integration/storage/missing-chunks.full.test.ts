@@ -1,12 +1,10 @@
 /** Tests a backup of a cluster in which a file version refers to chunks that no node has. */
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { useClusters } from '../../support/processes/cluster.js';
 import { ChildProgram } from '../../support/processes/program.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 
 describe('a backup with missing file chunks', () => {
   const createCluster = useClusters();

@@ -1,16 +1,14 @@
 /** Tests recovery from software bugs on real nodes, using the commands from the manual. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { realFileSystem } from '../../../node/environment/real-file-system.js';
 import { createLmdbStores } from '../../../node/storage/lmdb-store.js';
 import { type TestCluster, useClusters } from '../../support/processes/cluster.js';
 import { ChildProgram } from '../../support/processes/program.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { alterLastByte, alterRow } from '../../support/storage/stored-rows.js';
 import { until } from '../../support/until.js';
-
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 
 async function runCli(cluster: TestCluster, ...args: readonly string[]): Promise<string> {
   const program = new ChildProgram(CLI_PROGRAM, '--connect', cluster.addresses.join(), ...args);

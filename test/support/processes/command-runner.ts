@@ -1,4 +1,3 @@
-import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { connect } from '../../../protocol/client/index.js';
 import type { Cluster } from '../../../protocol/client/types.js';
@@ -8,8 +7,7 @@ import { OwnLocks } from '../../../tui/connection/own-locks.js';
 import { TargetSelection } from '../../../tui/connection/selection.js';
 import type { Supervisor } from '../../../tui/supervisor/types.js';
 import type { LocalCluster } from './local-cluster.js';
-
-const NODE_PROGRAM = fileURLToPath(new URL('../../../node/main.js', import.meta.url));
+import { NODE_PROGRAM } from './programs.js';
 
 export class CommandRunner implements AsyncDisposable {
   readonly supervisor: Supervisor;

@@ -2,13 +2,12 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import type { NodeEvent } from '../../../node/stats/node-event.js';
 import { heapFlags, nodeEnvironment } from '../../../tui/supervisor/node-process.js';
 import { until } from '../until.js';
 import { readResidentBytes } from './process-table.js';
+import { NODE_PROGRAM } from './programs.js';
 
-const NODE_PROGRAM = fileURLToPath(new URL('../../../node/main.js', import.meta.url));
 const LOG_TAIL_LINES = 40;
 
 /** The settings with which a test starts a node. */

@@ -1,9 +1,7 @@
 /** Runs shell command lines in which `concord` and `concord-node` invoke the executables of this build. */
 import { execFile } from 'node:child_process';
-import { fileURLToPath } from 'node:url';
+import { CLI_PROGRAM, NODE_PROGRAM } from './programs.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
-const NODE_PROGRAM = fileURLToPath(new URL('../../../node/main.js', import.meta.url));
 const BASH_PRELUDE = 'set -o pipefail; concord() { "$N" "$T" "$@"; }; concord-node() { "$N" "$M" "$@"; };';
 
 export interface ShellResult {

@@ -2,14 +2,13 @@
 import { mkdtempSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import pty from '@lydell/node-pty';
 import { type Cluster, connect } from '../../../protocol/client/index.js';
 import { until } from '../until.js';
 import { kernelState } from './process-table.js';
+import { CLI_PROGRAM } from './programs.js';
 import type { NodeLogLine } from './real-node.js';
 
-const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
 /** Number of concurrent loops that enqueue and dequeue. */
 const LOAD_CONCURRENCY = 64;
 
