@@ -19,6 +19,7 @@ import { IdleWait } from './idle-wait.js';
 import type { NativeQueue } from './native-queue.js';
 import { type Batcher, COMMAND_JOBS_MAX } from './pipeline.js';
 import { WorkerSlots } from './slots.js';
+import { WaitPlanner } from './wait-planner.js';
 
 export type Delivered = ResultOf<'queue.work'>[number];
 /** A job, or the ms until the rate limiter's window ends. */
@@ -82,20 +83,14 @@ export class Fetcher {
     },
   };
   #sending = Promise.resolve();
-  #isManual = false;
 
   readonly #slots: WorkerSlots;
   /** The fetched jobs that BullMQ has not asked for yet. */
   readonly #received: Delivered[] = [];
   /** True if a response of this event loop iteration had fewer jobs than requested. */
   #isQueueEmpty = false;
-  /** True if the last jobs have probably emptied the queue, so that their settlement should also wait. */
-  #expectsEmptyQueue = false;
-  #areJobsFrequent = false;
+  readonly #planner = new WaitPlanner();
   readonly #idleWait = new IdleWait();
-  /** Set from the end of an idle period until the next fetch. `hasOthers`: further workers are waiting. */
-  #wakeup: { readonly hasOthers: boolean } | undefined;
-  #canDeferWait = false;
   #hasTimedOut = false;
   #hasReturnedLate = false;
   #schedulingUntil_ms = 0;
@@ -107,7 +102,7 @@ export class Fetcher {
   }
 
   fetch(token: string, isManual: boolean, signal: AbortSignal | undefined): Promise<Fetched> {
-    if (isManual) this.#isManual = true;
+    if (isManual) this.#planner.onManualFetch();
     else if (this.#received.length > 0 || this.#isQueueEmpty) return Promise.resolve(this.#take(token));
     return new Promise((resolve, reject) => this.#enqueue({ token, isManual, signal, resolve, reject }));
   }
@@ -138,8 +133,8 @@ export class Fetcher {
     this.#isQueueEmpty = false;
     if (this.#idleWait.isNotified || signal.aborted) return;
     this.#slots.onQueueEmpty();
-    this.#idleWait.ensure(this.#startWait, this.#canDeferWait && !this.#areJobsFrequent ? DEFERRED_WAIT_MS : 0);
-    this.#canDeferWait = false;
+    this.#idleWait.ensure(this.#startWait, this.#planner.shouldDeferWait ? DEFERRED_WAIT_MS : 0);
+    this.#planner.onWaiting();
     await this.#idleWait.listen(idle_ms, signal);
     this.#hasTimedOut = this.#idleWait.isQuiet;
     if (this.#hasTimedOut) setImmediate(() => this.consumeTimeout());
@@ -159,10 +154,11 @@ export class Fetcher {
   async #sendWait(settlements: BullMQSettlement[], wanted: number, onPending: () => void): Promise<void> {
     const idleWait = this.#idleWait;
     let sent_ms = performance.now();
-    const isDelivering = this.#areJobsFrequent && !this.#isManual;
-    const fields = isDelivering
-      ? { most: wanted - 1 + this.#slots.countToFetch(sent_ms), wait_ms: DELIVERING_WAIT_MS }
-      : { most: 1, wait_ms: NOTIFYING_WAIT_MS, token: '' };
+    const kind = this.#planner.chooseWait(settlements.length > 0);
+    const fields =
+      kind === 'delivering'
+        ? { most: wanted - 1 + this.#slots.countToFetch(sent_ms), wait_ms: DELIVERING_WAIT_MS }
+        : { most: 1, wait_ms: NOTIFYING_WAIT_MS, token: '' };
     const command = idleWait.begin(settlements.length > 0 ? 'settling' : 'sent');
     const { controller } = command;
     const { timeout_ms, signal } = this.#queue.options;
@@ -184,7 +180,7 @@ export class Fetcher {
           sent_ms = performance.now();
         },
         onWakeup: (hasOthers) => {
-          this.#wakeup = { hasOthers };
+          this.#planner.onWakeup(hasOthers);
           idleWait.notify();
         },
       });
@@ -198,19 +194,15 @@ export class Fetcher {
     idleWait.end(command);
     const jobs = typeof response === 'number' ? [] : response;
     const hasWaited = command.stage === 'pending';
-    this.#areJobsFrequent = jobs.length > 0 || performance.now() - sent_ms < DELIVERING_WAIT_MS;
+    const wasBrief = performance.now() - sent_ms < DELIVERING_WAIT_MS;
     if (jobs.length > 0) {
       this.#receive(jobs, fields.most, sent_ms);
-      this.#expectsEmptyQueue = hasWaited || this.#isQueueEmpty;
+      this.#planner.onWaitDelivered(hasWaited || this.#isQueueEmpty);
       this.#awaitTakers();
       idleWait.wake();
       if (hasWaited || settlements.length === 0) this.#storeWorkerName(jobs);
-    } else if (isDelivering && hasWaited && !this.#areJobsFrequent) {
-      if (idleWait.hasListeners) idleWait.ensure(this.#startWait, 0);
-    } else {
-      if (hasWaited) this.#wakeup ??= { hasOthers: false };
-      idleWait.notify();
-    }
+    } else if (this.#planner.onWaitEmpty(kind, { hasWaited, wasBrief }) === 'fetch') idleWait.notify();
+    else if (idleWait.hasListeners) idleWait.ensure(this.#startWait, 0);
   }
 
   /** A waiting command does not store its worker's name. The job need not wait for this write. */
@@ -332,21 +324,19 @@ export class Fetcher {
 
   #onFetched(hasJobs: boolean): void {
     this.#idleWait.onFetched();
-    this.#expectsEmptyQueue = this.#isQueueEmpty || this.#wakeup !== undefined;
-    this.#canDeferWait = hasJobs && this.#wakeup?.hasOthers === true;
-    this.#wakeup = undefined;
+    this.#planner.onFetched({ hasJobs, isQueueEmpty: this.#isQueueEmpty });
   }
 
   get #canSettleAndWait(): boolean {
     const { hasCommand, isNotified } = this.#idleWait;
-    if (!this.#expectsEmptyQueue || hasCommand || isNotified || this.#isManual) return false;
+    if (!this.#planner.canSettleAndWait || hasCommand || isNotified) return false;
     return (this.#queue.cluster as Partial<Client>).hasWaitListeners === true;
   }
 
   /** Resolves when the settlements have run. The command can wait on, and BullMQ's next wait then adopts it. */
   async #settleAndWait(requests: readonly Request[], settlements: BullMQSettlement[], wanted: number): Promise<void> {
     await new Promise<void>((resolve, reject) => this.#sendWait(settlements, wanted, resolve).then(resolve, reject));
-    this.#canDeferWait = false;
+    this.#planner.onWaiting();
     const now_ms = performance.now();
     for (const { endedToken = '', token, resolve } of requests) {
       this.#slots.onEnded(endedToken, now_ms);

@@ -47,6 +47,8 @@ export class IdleWait {
   }
 
   begin(stage: WaitingCommand['stage']): WaitingCommand {
+    if (this.#command !== undefined)
+      throw new Error('internal error of the Concord client: a worker that is waiting cannot begin another wait');
     this.#deferral = undefined;
     this.#command = { controller: new AbortController(), stage };
     return this.#command;
