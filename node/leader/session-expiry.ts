@@ -6,6 +6,7 @@
  */
 import { ConcordError } from '../../protocol/errors.js';
 import { ENTRY_SESSIONS_MAX, encodeExpireEntry } from '../engine/log-entries.js';
+import { idleHeartbeatMsOf } from '../raft/multi-raft.js';
 import type { ReadCallback } from '../replicas/pending-reads.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
@@ -16,7 +17,7 @@ import { batchSessions } from './session-batches.js';
 const CHECK_INTERVAL_MS = 100;
 /** Delay before an unapplied expiry is proposed again, because a leadership transfer can drop a proposal. */
 const REPROPOSE_MS = 2000;
-/** Until this fraction of the TTL has passed, a keepalive waits for a regular heartbeat, so idle nodes wake less. */
+/** A keepalive waits for a regular heartbeat that is due within this fraction of the TTL, so idle nodes wake less. */
 const URGENT_KEEPALIVE_TTL_FRACTION = 1 / 2;
 
 interface UserDirectory extends SessionsProvider {
@@ -89,7 +90,8 @@ export class SessionExpirer {
   #isUrgent(session: number): boolean {
     const { ttl_ms = 0 } = this.#userDirectory.sessions.find(session) ?? {};
     const acknowledgedAt = this.#acknowledgedAtBySession.get(session) ?? Number.NEGATIVE_INFINITY;
-    return this.#replica.time - acknowledgedAt >= ttl_ms * URGENT_KEEPALIVE_TTL_FRACTION;
+    const latestHeartbeatAt = this.#replica.time + idleHeartbeatMsOf(this.#replica.raft.settings);
+    return latestHeartbeatAt - acknowledgedAt >= ttl_ms * URGENT_KEEPALIVE_TTL_FRACTION;
   }
 
   /** Returns the cluster time in ms since a session's last keepalive, or undefined if this node does not track it. */

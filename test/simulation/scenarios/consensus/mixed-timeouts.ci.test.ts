@@ -37,4 +37,16 @@ describe('nodes whose heartbeat interval exceeds the TTL of a session', () => {
     }
     expect([...states]).to.deep.equal(['open']);
   });
+
+  it("keeps the lease of a node's cache valid while the follower pauses for 1 s", async () => {
+    const cluster = await startCluster({ nodeIds: ['n1', 'n2'], raft: { election_ms: 60_000, heartbeat_ms: 10_000 } });
+    // The pauses begin at different times between two keepalives.
+    for (let gap_ms = 2000; gap_ms < 4000; gap_ms += 100) {
+      await cluster.advance(gap_ms);
+      cluster.pause('n2');
+      await cluster.advance(1000);
+      expect(cluster.node('n1').cache.host.hasLease(), `after a gap of ${gap_ms} ms`).to.equal(true);
+      cluster.resume('n2');
+    }
+  });
 });
