@@ -7,7 +7,7 @@ const GROUP_LABELS = { c: 'group `c`', shard: 'shard', any: 'any group' };
 const INTEGER_TYPES_BY_MAX: Record<number, string> = { [2 ** 32 - 1]: 'u32', [Number.MAX_SAFE_INTEGER]: 'u53' };
 const PARAGRAPH_WORDS_MAX = 60;
 /** A structure with fewer members is repeated instead of linked. */
-const SHARED_MEMBERS_MIN = 7;
+const SHARED_MEMBERS_MIN = 4;
 const SENTENCE_BREAK = /(?<=\.) (?=[A-Z`])(?!Otherwise)/;
 const ERROR_MENTION = new RegExp(`\`(${Object.keys(CODES).join('|')})\`|the detail `);
 
