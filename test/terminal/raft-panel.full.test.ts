@@ -9,7 +9,7 @@ import { PseudoTerminal } from '../support/tui/pseudo-terminal.js';
 
 const [UP, CONTROL_D] = ['\u001b[A', '\u0004'];
 const CONFLICT = /(n\d) will discard its uncommitted entr(?:y|ies) (\d+)\S* when leader (n\d) reaches it/;
-/** On a stalled machine, the old leader can step down before the command reaches it. The user then tries again. */
+/** The old leader can step down before the command reaches it, or the votes can split. The user then tries again. */
 const ATTEMPTS_MAX = 3;
 
 function readExperiment(): string {
@@ -51,7 +51,7 @@ describe('the Raft panel on a real cluster', function () {
       await terminal.until('the new leader', () => /n\d won: .* did not answer/.test(terminal.text()));
       await terminal.until('the isolated node', () => /will discard|stepped down/.test(terminal.text()));
       const conflict = CONFLICT.exec(terminal.text());
-      if (conflict !== null) return conflict;
+      if (conflict !== null && !terminal.text().includes('previous campaign elected no leader')) return conflict;
       expect(attempt, terminal.text()).to.be.below(ATTEMPTS_MAX);
       terminal.sendKeys('heal\rclear\r');
     }
