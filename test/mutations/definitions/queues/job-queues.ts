@@ -302,8 +302,8 @@ export const JOB_QUEUE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: 'protocol/client/session/lanes/lane.ts',
-        before: 'call.isInDoubt) && !confirmsNow)',
-        after: 'call.isInDoubt) && !confirmsNow && !call.confirmsEagerly)',
+        before: 'if (isEmptyWait) this.#unsequenced.send(buildConfirmation([call.sequence]));',
+        after: '',
       },
     ],
     caughtBy: {

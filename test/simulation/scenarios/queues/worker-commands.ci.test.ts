@@ -89,7 +89,9 @@ describe("a worker's commands", () => {
     });
 
     it('leaves no record of its empty long polls in the shard', async () => {
-      const { client } = await startWorker(() => {});
+      // Only a worker with a running job polls. An idle worker waits for a day.
+      await produce(1);
+      const { client } = await startWorker(() => sleep(100_000), { concurrency: 2 });
       await cluster.advance(95_000);
       expect(cluster.replica('n1', 's0')?.machine.pendingCount(client.session.id)).to.equal(1);
     });
