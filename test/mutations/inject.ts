@@ -1,10 +1,11 @@
 /**
  * Injects a mutation into a process: `node --import ./dist/test/mutations/inject.js`, with the mutation's edits as JSON
- * in the variable MUTATION_EDITS. The files in dist/ stay unchanged, so a mutation needs no copy and no build.
+ * in the variable MUTATION_EDITS. The files in dist/ stay unchanged, so a mutation needs no build.
  */
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { register } from 'node:module';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { transform } from 'esbuild';
 import { applyEdits } from './mutation.js';
 import { compiledPathOf, projectRoot } from './project-files.js';
@@ -18,6 +19,16 @@ for (const [file, text] of applyEdits(root, JSON.parse(process.env['MUTATION_EDI
     tsconfigRaw: { compilerOptions: { verbatimModuleSyntax: true } },
   });
   sourceByUrl.set(pathToFileURL(join(root, compiledPathOf(file))).href, code);
+}
+// Simulated clients bundle the BullMQ backend from files, which no module hook can change.
+const backendSources = [...sourceByUrl].filter(([url]) => url.includes('/adapters/bullmq/'));
+if (backendSources.length > 0) {
+  const original = join(root, 'dist/protocol');
+  const copy = mkdtempSync(join(root, 'dist/.mutated-'));
+  process.on('exit', () => rmSync(copy, { recursive: true }));
+  cpSync(original, copy, { recursive: true });
+  for (const [url, code] of backendSources) writeFileSync(copy + fileURLToPath(url).slice(original.length), code);
+  process.env['MUTATED_PROTOCOL'] = copy;
 }
 // A node that imports this file must run the compiled modules, because its bundle lacks the mutation.
 const launcher = [pathToFileURL(join(root, compiledPathOf('node/main.ts'))).href, "import './program.js';"] as const;

@@ -3,6 +3,7 @@
  * so each process evaluates its own copy, in which those names refer to the simulation.
  */
 import { createRequire } from 'node:module';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { compileFunction } from 'node:vm';
 import type * as BullMQ from 'bullmq';
@@ -25,7 +26,9 @@ class ConnectionClosedError extends Error {
 }
 
 const bundles = new Map<string, string>();
-const pathOf = (file: string) => fileURLToPath(new URL(`../../../../protocol/${file}`, import.meta.url));
+const PROTOCOL_DIRECTORY =
+  process.env['MUTATED_PROTOCOL'] ?? fileURLToPath(new URL('../../../../protocol', import.meta.url));
+const pathOf = (file: string) => join(PROTOCOL_DIRECTORY, file);
 
 /** The client's errors must keep their class. The backend gets a client, so it does not need `connect()`. */
 function bundle(entry: string): string {
