@@ -59,7 +59,7 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
       },
       { file: 'node/services/locks/locks.ts', before: 'this.#tables.holdAndWaitCountOf(session) > 0 || ', after: '' },
     ],
-    caughtBy: { workload: 'locks', seed: 10 },
+    caughtBy: { workload: 'locks', seed: 100067 },
   },
   {
     name: 'multi-lock-granted-when-first-is-free',

@@ -32,7 +32,7 @@ export const WATCH_MUTATIONS: readonly Mutation[] = [
       "A listing returns the shard's value of a key that a cache still owns, and so misses acknowledged writes.",
     source: 'analysis of Concord',
     edits: [{ file: 'node/services/cache/watch-pages.ts', before: ' || (lines.get(key)?.owner ?? 0) > 0', after: '' }],
-    caughtBy: { workload: 'watches', seed: 1 },
+    caughtBy: { workload: 'watches', seed: 1200062 },
   },
   {
     name: 'watch-keeps-unlisted-keys',

@@ -13,6 +13,6 @@ export const PARTITION_MUTATIONS: readonly Mutation[] = [
         after: ' > 0 && id > 0;',
       },
     ],
-    caughtBy: { workload: 'partitions', seed: 5 },
+    caughtBy: { workload: 'partitions', seed: 2000004 },
   },
 ];

@@ -28,7 +28,7 @@ export const THROTTLE_MUTATIONS: readonly Mutation[] = [
         after: 'date + pause_ms',
       },
     ],
-    caughtBy: { workload: 'throttles', seed: 1 },
+    caughtBy: { workload: 'throttles', seed: 239 },
   },
   {
     name: 'rate-period-resets-at-timer',
