@@ -42,6 +42,18 @@ describe('RaftLog', () => {
     );
   });
 
+  it('counts only the remaining bytes after it loads a batch that was truncated while evicted', () => {
+    const subject = new LogWithModel(0);
+    subject.execute({ do: 'append', term: 0, sizes: [9, 9] });
+    subject.execute({ do: 'save' });
+    subject.execute({ do: 'saved' });
+    subject.log.evict(Infinity);
+    subject.execute({ do: 'truncate', at: 1 });
+    subject.execute({ do: 'append', term: 1, sizes: [0] });
+    subject.execute({ do: 'load', at: 1 });
+    expect(subject.log.bytesFrom(1)).to.equal(subject.log.cachedBytes);
+  });
+
   it('retains little more memory than it accounts for, even if other small buffers are allocated in between', () => {
     const leaderCore = settledLeader();
     const followerCore = createFollower('n2');
