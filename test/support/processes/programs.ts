@@ -1,5 +1,6 @@
 /** The paths of the built executables. */
 import { fileURLToPath } from 'node:url';
 
+export { NODE_PROGRAM } from '../../../tui/supervisor/attach.js';
+
 export const CLI_PROGRAM = fileURLToPath(new URL('../../../tui/main.js', import.meta.url));
-export const NODE_PROGRAM = fileURLToPath(new URL('../../../node/main.js', import.meta.url));
