@@ -342,7 +342,7 @@ export const CACHE_SERVICE = {
       argument: tuple(),
       result: tuple(),
       description:
-        "Relinquishes all of the sender's cache lines (its copies of keys) in one shard, without writing any value back. The sender must have flushed its writes, and must never again use a cache line of this shard in this session. The shard frees the lines in the following log entries, starting with those for which requests wait. Argument and result: `[]`.",
+        "Relinquishes all of the sender's cache lines (its copies of keys) in one shard, without writing any value back. The sender must have flushed its writes, and must never again use a cache line of this shard in this session. The shard frees the lines in the following log entries, starting with those for which requests wait.",
       text: () => 'release lines',
       summary: () => 'cache drops all its clean copies',
     }),
@@ -455,7 +455,7 @@ export const CACHE_SERVICE = {
       ignoresArgument: true,
       result: orNull(named('[u53, u32, session, session, list of session, u53, u53, u53]', LINE_STATUS)),
       description:
-        'Returns which caches hold a key, according to its shard. Argument: `[]`. Result: nil, or `[version, ownership, session of the owner, session of its backup replica, [sessions with a shared copy], waiting requests, bytes, remaining TTL in ms]`. Ownership is 0 (free), 1 (shared), 2 (owned by one cache) or 3 (owned by a cache whose session has ended).',
+        'Returns which caches hold a key, according to its shard. Argument: `[]`. Result: nil if the shard has neither the key nor a cache line of it.',
       text: (_, name) => `line ${name}`,
     }),
     'line.list': LIST_LINES,

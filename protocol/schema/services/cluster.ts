@@ -104,7 +104,7 @@ export const CLUSTER_SERVICE = {
       malformedMessage: 'invalid argument for member.list: expected []',
       result: MEMBER_ROWS,
       description:
-        'Lists all current and former members of the cluster, in ID order. Argument: `[]`. Result: one row `[node ID, address, incarnation, state, index]` per member. The state is `"member"`, `"leaving"` or `"removed"`, and `index` is the log entry that last admitted the member. If the rows do not fit one response, the read fails with `TOO_BIG`: use `member.page`.',
+        'Lists all current and former members of the cluster, in ID order. Argument: `[]`. Result: one row per member, whose state is `"member"`, `"leaving"` or `"removed"`. If the rows do not fit one response, the read fails with `TOO_BIG`: use `member.page`.',
       text: () => 'member.list',
     }),
     'member.page': read(68, {
@@ -141,7 +141,7 @@ export const CLUSTER_SERVICE = {
       malformedMessage: 'invalid argument for shard.map: expected []',
       result: list(SHARD_ROW, LIMITS.shards_max),
       description:
-        'Returns the nodes on which each shard should be placed. Argument: `[]`. Result: one row per shard, `[shard, nodes that should have a replica, preferred leader or "", epoch, settled]`. The epoch increases with every change of the placement. `settled` is true once the shard has reached that placement.',
+        'Returns the nodes on which each shard should be placed. Argument: `[]`. Result: one row per shard. The epoch increases with every change of the placement.',
       text: () => 'shard.map',
     }),
   },

@@ -171,7 +171,7 @@ const LIST_FILES = read(118, {
   malformedMessage: 'invalid argument for file.list: expected [prefix, after, limit]',
   result: list(LISTED_FILE, limits.files_per_list_max.value),
   description:
-    'Lists files in path order, one page at a time. Result: one row per file, `[path, version, size, sha256, age_ms, nodes that have the file]`. A page can be short, so continue until a page is empty.',
+    'Lists files in path order, one page at a time. Result: one row per file. A page can be short, so continue until a page is empty.',
   text: ({ prefix }) => `ls ${prefix}`,
 });
 
@@ -269,7 +269,7 @@ export const FILE_SERVICE = {
       malformedMessage: 'invalid argument for file.find: expected [path, version]',
       result: orNull(FIND_RESULT),
       description:
-        'Looks up one version of a file. Result: nil, or `[version, root hash, size, sha256, hash state, age_ms, nodes that have the file, nodes that lack it]`. The hashes are as in `file.put`. For a removed file, version 0 returns nil.',
+        'Looks up one version of a file. Result: the hashes are as in `file.put`. For a removed file, version 0 returns nil.',
       text: formatLookup,
     }),
     'file.list': LIST_FILES,

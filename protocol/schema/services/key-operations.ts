@@ -41,7 +41,7 @@ export const KEY_SERVICE = {
       argument: params(param('by', increment, 'the number to add'), EXPIRY, EVICTABLE),
       result: INCREMENT_RESULT,
       description:
-        'Adds a number to the integer in a cache key. A key that does not exist counts as 0. `expire_ms` and `evictable` apply only if the key does not exist. Result: `[new version, new value, remaining TTL in ms or 0 for none]`. Fails with `INVALID` if the value or the sum is not an integer within ±(2^53 - 1). If the command has to wait, the leader responds with `pending` and sends the result later.',
+        'Adds a number to the integer in a cache key. A key that does not exist counts as 0. `expire_ms` and `evictable` apply only if the key does not exist. Fails with `INVALID` if the value or the sum is not an integer within ±(2^53 - 1). Result: if the command has to wait, the leader responds with `pending` and sends the result later.',
       text: ({ by, expire_ms, evictable }, name) =>
         `increment ${name} ${by}${formatMsFlag('expire', expire_ms)}${formatEvictable(evictable)}`,
     }),
@@ -64,7 +64,7 @@ export const KEY_SERVICE = {
       argument: tuple(),
       result: orNull(u53),
       description:
-        'Returns the remaining TTL of a cache key in ms: 0 if the key has no expiry, and nil if it does not exist. Argument: `[]`. This is a command because a cache that owns the key must flush it first. If the command has to wait, the leader responds with `pending` and sends the result later.',
+        'Returns the remaining TTL of a cache key in ms: 0 if the key has no expiry, and nil if it does not exist. This is a command because a cache that owns the key must flush it first. Argument: `[]`. Result: if the command has to wait, the leader responds with `pending` and sends the result later.',
       text: (_, name) => `ttl ${name}`,
     }),
     'line.lookup': read(142, {
@@ -80,7 +80,7 @@ export const KEY_SERVICE = {
           'a grant of the key that the sender has evicted with all its writes flushed, or 0; it does not count as ownership',
         ),
       ),
-      result: orNull(tuple(VALUE, u53, u53)),
+      result: orNull(tuple({ ...VALUE, help: 'the value, or nil if the key does not exist' }, u53, u53)),
       description:
         'Reads a cache key without a log entry or a cache line. Result: `[value or nil, version, remaining TTL in ms or 0 for none]`. The result is nil if only a command can determine the value, for example because a cache owns the key or its deletion is due: then send `line.take`, `line.read` or `line.ttl`. Nodes up to 0.7.0 fail with `UNKNOWN_COMMAND`, and so does a request with a fencing token.',
       text: (_, name) => `look up ${name}`,

@@ -43,7 +43,7 @@ export const LANE_SERVICE = {
       ignoresArgument: true,
       result: named('the reply of the cancelled command', any),
       description:
-        'Cancels an earlier command of the session. Send it with the sequence number of the command to cancel. Argument: `[]`. If that command was already executed, the result is its cached reply. Otherwise `lane.void` fails with `VOID`.',
+        'Cancels an earlier command of the session. Send it with the sequence number of the command to cancel. Argument: `[]`. Result: if that command was already executed, its cached reply. Otherwise `lane.void` fails with `VOID`.',
       text: (_argument, _name, lane) => `void command ${lane}`,
       summary: (_argument, _name, lane) => `cancel the session's command ${lane}, unless it has finished`,
     }),

@@ -8,6 +8,7 @@ const INTEGER_TYPES_BY_MAX: Record<number, string> = { [2 ** 32 - 1]: 'u32', [Nu
 const PARAGRAPH_WORDS_MAX = 60;
 /** A structure with fewer members is repeated instead of linked. */
 const SHARED_MEMBERS_MIN = 4;
+const UNDESCRIBED_PER_ITEM_MAX = 10;
 const SENTENCE_BREAK = /(?<=\.) (?=[A-Z`])(?!Otherwise)/;
 const ERROR_MENTION = new RegExp(`\`(${Object.keys(CODES).join('|')})\`|the detail `);
 
@@ -27,16 +28,23 @@ export function renderOperation(operation: ListedOperation, page: string, printe
     const structure = JSON.stringify(members);
     if (printed.has(structure)) return [`- The fields are as in ${printed.get(structure)}.`];
     if (members.length >= SHARED_MEMBERS_MIN && !supersededBy) printed.set(structure, link);
-    return members.flatMap((member) => {
+    const undescribed: string[] = [];
+    const described = members.flatMap((member) => {
       const type = formatType(member, part).replace(member.help ? /^\w+: / : new RegExp(`^${member.key}: `), '');
       const label = `\`${member.key}\`${type === member.key ? '' : ` (\`${type}\`)`}`;
-      const nested = renderMembers(member, part).map(indent);
+      const nested = renderMembers(member, part);
       const index = sentences[part].findIndex((sentence) => sentence.startsWith(`\`${member.key}\`: `));
-      if (index < 0 || member.help) return [`- ${label}${member.help ? `: ${member.help}.` : ''}`, ...nested];
-      // The description explains this member, and the order of its sentences matters.
-      sentences[part][index] = [sentences[part][index]?.replace(/^`\w+`/, label), ...nested].join('\n');
+      const sentence = sentences[part][index];
+      if (member.help) return nest(`- ${label}: ${member.help}.`, nested);
+      // If the description explains this member, the order of its sentences matters.
+      if (sentence) sentences[part][index] = nest(sentence.replace(/^`\w+`/, label), nested).join('\n');
+      else if (nested.length > 0) return nest(`- ${label}.`, nested);
+      else undescribed.push(label);
       return [];
     });
+    const runs: string[] = [];
+    while (undescribed.length > 0) runs.push(`- ${undescribed.splice(0, UNDESCRIBED_PER_ITEM_MAX).join(', ')}.`);
+    return [...runs, ...described];
   }
 
   function renderPart(part: Part, field: Member): string[] {
@@ -46,7 +54,7 @@ export function renderOperation(operation: ListedOperation, page: string, printe
       (sentence) => sentence.toLowerCase() !== `${field.typeName}.` && sentence !== `${type}.`,
     );
     const [first, ...rest] = layOut(`- **${part}:** ${type}.`, notes);
-    return [first, ...[...members, ...rest].map(indent)];
+    return nest(first, [...members, ...rest]);
   }
 
   const [errors, ...furtherErrors] = layOut('- **Errors (not exhaustive):**', sentences.Errors);
@@ -55,7 +63,7 @@ export function renderOperation(operation: ListedOperation, page: string, printe
     ...details,
     ...renderPart('Argument', operation.argument),
     ...renderPart('Result', operation.result),
-    ...(sentences.Errors.length === 0 ? [] : [errors, ...furtherErrors.map(indent)]),
+    ...(sentences.Errors.length === 0 ? [] : nest(errors, furtherErrors)),
   ];
   return [`${supersededBy ? '###' : '##'} ${heading}`, purpose, items.join('\n')];
 }
@@ -88,7 +96,13 @@ function layOut(start: string, sentences: readonly string[]): [string, ...string
   return [join(count), ...sentences.slice(count).map((sentence) => `- ${sentence}`)];
 }
 
-const indent = (text: string) => text.replace(/^/gm, '  ');
+/** Indents items below their parent. A single item continues its parent's line instead, if that stays short. */
+function nest(parent: string, items: readonly string[]): string[] {
+  const joined = `${parent} ${items[0]?.slice('- '.length)}`;
+  if (items.length === 1 && !joined.includes('\n') && joined.split(' ').length <= PARAGRAPH_WORDS_MAX) return [joined];
+  return [parent, ...items.map((item) => item.replace(/^/gm, '  '))];
+}
+
 const isAboutMember = (sentence: string) => /^`\w+`( \(`.*`\))?: /.test(sentence);
 const isPair = ({ typeName, shape }: Member) => typeName === '[name, value]' && shape?.kind === 'either';
 

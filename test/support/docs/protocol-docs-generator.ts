@@ -152,8 +152,7 @@ function renderOperationPage(
   return joinBlocks([
     'This page is generated from the service declarations. `npm run golden` updates it.',
     `# ${title}: operations`,
-    'The [wire protocol reference](../reference.md#operations) explains the notation, argument ranges and pagination.',
-    'No section lists every [error](../reference.md#errors) that its operation can return.',
+    'The [wire protocol reference](../reference.md#operations) explains the notation, argument ranges, pagination and common errors.',
     ...current.flatMap(render),
     ...(superseded.length === 0 ? [] : [SUPERSEDED_INTRODUCTION, ...superseded.flatMap(render)]),
   ]);

@@ -395,7 +395,7 @@ export const BULLMQ_SERVICE = {
         fields(CHANGE_FIELDS),
       ),
       result: CHANGE_RESULT,
-      description: `Changes one BullMQ job. The fields \`text\` and \`value\` are the arguments of BullMQ's call. For the action \`data\`, the \`reference\` of a chunked value replaces \`text\`. Result: \`[the number that BullMQ's call returns, cursor]\`. The removal of a large flow returns a cursor that is not empty, with which the client repeats the command. ${REFUSED} ${WAITS}`,
+      description: `Changes one BullMQ job. The fields \`text\` and \`value\` are the arguments of BullMQ's call. For the action \`data\`, the \`reference\` of a chunked value replaces \`text\`. Result: the removal of a large flow returns a cursor that is not empty, with which the client repeats the command. ${REFUSED} ${WAITS}`,
       text: ({ job, action }, queue) => `${queuePrefix(queue)}bullmq ${action} ${JSON.stringify(job)}`,
     }),
     'bullmq.manage': command(45, {
@@ -408,7 +408,7 @@ export const BULLMQ_SERVICE = {
         ),
       ),
       result: MANAGE_RESULT,
-      description: `Runs one page of a bulk call of BullMQ. \`age_ms\` selects finished jobs, and the Unix time \`before\` selects others. \`value\` is the maximum number of jobs to clean, the number of events to keep, or for \`limit\` the ms for which the rate limiter stays exhausted. Result: \`[count so far, cursor, the ids of the cleaned or stalled jobs]\`. A job whose lock has expired stays active until \`stalled\` requeues it. The client repeats the command with the cursor until that is empty. ${WAITS}`,
+      description: `Runs one page of a bulk call of BullMQ. \`age_ms\` selects finished jobs, and the Unix time \`before\` selects others. \`value\` is the maximum number of jobs to clean, the number of events to keep, or for \`limit\` the ms for which the rate limiter stays exhausted. A job whose lock has expired stays active until \`stalled\` requeues it. Result: the client repeats the command with the cursor until that is empty. ${WAITS}`,
       text: ({ action }, queue) => `${queuePrefix(queue)}bullmq ${action}`,
     }),
     'bullmq.schedule': command(46, {
@@ -424,7 +424,7 @@ export const BULLMQ_SERVICE = {
         fields(SCHEDULER_FIELDS),
       ),
       result: orNull(SCHEDULED_JOB),
-      description: `Changes a BullMQ job scheduler together with its next job. \`next\` is the time that the client has computed from a cron pattern. \`advance\` has an effect only if \`producer\` is the scheduler's latest job. Result: \`[job id, delay in ms]\`, or nil if nothing has changed. ${REFUSED} ${WAITS}`,
+      description: `Changes a BullMQ job scheduler together with its next job. \`next\` is the time that the client has computed from a cron pattern. \`advance\` has an effect only if \`producer\` is the scheduler's latest job. Result: nil if nothing has changed. ${REFUSED} ${WAITS}`,
       text: ({ action }, queue) => `${queuePrefix(queue)}bullmq ${action} scheduler`,
     }),
     'bullmq.reserve': command(62, {
@@ -475,7 +475,7 @@ export const BULLMQ_SERVICE = {
       ),
       result: LIST_RESULT,
       description:
-        'Lists the BullMQ jobs of a state, in the order in which they run or have finished. Result: `[job ids, the part of the offset that remains, cursor]`. The cursor is empty at the end.',
+        'Lists the BullMQ jobs of a state, in the order in which they run or have finished. Result: the cursor is empty at the end.',
       text: ([listed], queue) => `${queuePrefix(queue)}bullmq list ${listed}`,
     }),
     'bullmq.status': read(54, {

@@ -89,7 +89,7 @@ export const FLOW_SERVICE = {
       argument: tuple(id, identifier('from', u32), clamped('most', u32, PAGE_ROWS_MAX)),
       result: orNull(CHILD_PAGE),
       description:
-        'Lists the children of a job in the order in which its flow declared them. Argument: `[id, from, most]`, which selects up to `most` children from the position `from`, counted from 0. Result: nil if the queue has no such job, and otherwise `[number of children, [[queue, id, state, job result or nil, error]...]]`, with as many rows as fit one response. `error` is the reason of a `dead` child, or the reason why the result of a `completed` child was not stored, and otherwise `""`. A `removed` child was removed, purged or expired. Once the parent is no longer waiting, the rows do not change.',
+        'Lists the children of a job in the order in which its flow declared them. Argument: `[id, from, most]`, which selects up to `most` children from the position `from`, counted from 0. Result: nil if the queue has no such job. `error` is the reason of a `dead` child, or the reason why the result of a `completed` child was not stored, and otherwise `""`. A `removed` child was removed, purged or expired. Once the parent is no longer waiting, the rows do not change.',
       text: ([parentId], queue) => `children ${queue || DEFAULT_QUEUE} ${parentId}`,
     }),
   },

@@ -132,7 +132,7 @@ export const JOB_ADMIN_SERVICE = {
       argument: tuple(id),
       result: orNull(JOB_ROW),
       description:
-        'Returns one job. Argument: `[job ID]`. Result: nil if the queue neither has nor retains the job, or else `[id, state, body, [priority, message group or "", deliveries, failures, ms until the state changes], [reason, stack trace, time] of the last error or nil, progress, job result, [time created, time last delivered, time finished], [[attribute name, value]...]]`. Times are Unix times in ms, or nil if they were not recorded. The body is nil if the job has completed and its body is not retained, or if the body has more than 500,000 bytes: read such a body with `queue.lookup`.',
+        'Returns one job. Argument: `[job ID]`. Result: nil if the queue neither has nor retains the job. Times are Unix times in ms, or nil if they were not recorded. The body is nil if the job has completed and its body is not retained, or if the body has more than 500,000 bytes: read such a body with `queue.lookup`.',
       text: ([jobId], queue) => `${queuePrefix(queue)}job ${jobId}`,
     }),
     'queue.retry': command(202, {
@@ -200,7 +200,7 @@ export const JOB_ADMIN_SERVICE = {
       argument: namedFields({ state: jobState, older_than_ms: quantity('older_than_ms', u53), id, cursor: CURSOR }),
       result: namedFields({ count: u53, state: jobState, cursor: CURSOR }),
       description:
-        'Removes one job in any state, or a page of jobs by their state and age. Argument: `id`: the one job, which can be a retained completed job; with `state`, the command fails with `WRONG_STATE` if the job is in another state. Otherwise `state` (default: all except `taken` and `completed`), `older_than_ms`, and `cursor` from the previous result. The age of a completed or dead job counts from its end, and that of another job from its creation; a job whose creation time was not recorded stays. Result: `count`; with `id`, the `state` that the job had; and a `cursor` if the command must be repeated. Fails with `NOT_FOUND` if the job `id` is unknown.',
+        'Removes one job in any state, or a page of jobs by their state and age. Argument: `id`: the one job, which can be a retained completed job; with `state`, the command fails with `WRONG_STATE` if the job is in another state. `state`: without `id`, the state of the jobs (default: all except `taken` and `completed`). `older_than_ms`: without `id`, the minimum age, counted from the end of a completed or dead job and from the creation of another job; a job whose creation time was not recorded stays. `cursor`: from the previous result. Result: `count`; with `id`, the `state` that the job had; and a `cursor` if the command must be repeated. Fails with `NOT_FOUND` if the job `id` is unknown.',
       text(argument, queue) {
         const { id: jobId, state, older_than_ms } = fromPairs(argument);
         if (jobId !== undefined) return `${queuePrefix(queue)}job ${jobId} cancel --completed`;
@@ -215,7 +215,7 @@ export const JOB_ADMIN_SERVICE = {
       argument: namedFields({ id }),
       result: namedFields({ state: jobState }),
       description:
-        'Like `queue.retry`, but also returns a retained completed job to its queue, with its ID and without its result. Argument: `id`. Result: the new `state` of the job.',
+        'Like `queue.retry`, but also returns a retained completed job to its queue, with its ID and without its result. Argument: `id`: the job ID. Result: the new `state` of the job.',
       text: (argument, queue) => `${queuePrefix(queue)}job ${fromPairs(argument).id ?? 0} retry --completed`,
     }),
     'queue.retry_many': command(209, {

@@ -66,7 +66,7 @@ export const JOB_SERVICE = {
       argument: params(param('jobs', list(params(BODY, OPTIONS), batchLimit.value), 'the jobs to add')),
       result: ADD_RESULTS,
       description:
-        'Adds jobs to a queue atomically, each with its own options. Result: `[id, status]` for each job. For a duplicate, the ID is that of the existing job. If a unique job replaced a job or waits for one, its result is `[id, status, ID of the replaced job or 0, ID of the job that it waits for or 0]`.',
+        'Adds jobs to a queue atomically, each with its own options. Result: one row per job, which has four values only if a unique job replaced a job or waits for one.',
       text: ({ jobs }, queue) => {
         const [first] = jobs;
         if (first === undefined || jobs.length > 1) return `${queuePrefix(queue)}produce ${jobs.length} messages`;

@@ -30,12 +30,8 @@ import { PRIORITY, QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePre
 import { NAMED_SETTINGS, SETTING_CHANGES, SETTING_ENTRIES } from './queue-settings.js';
 
 const SETTINGS_HELP_TEXT = SETTING_ENTRIES.map(([name, setting]) => {
-  const values =
-    'min' in setting
-      ? `${setting.min} to ${setting.max}`
-      : (setting.type === 'choice' ? setting.choices : [true, false]).join(' or ');
-  const off = setting.off ? `; ${setting.off.value}: ${setting.off.meaning}` : '';
-  return `\`${name}\`: ${setting.help} (${values}${off}; default: ${setting.default}).`;
+  const off = setting.off ? `${setting.off.value}: ${setting.off.meaning}; ` : '';
+  return `\`${name}\`: ${setting.help} (${off}default: ${setting.default}).`;
 }).join(' ');
 
 const BLOCKED = param('blocked', u32, 'the number of blocked messages', { default: 0, since: 4 });
@@ -61,7 +57,7 @@ const LIST_QUEUES = read(31, {
   needs: READ_ALL_ACCESS,
   argument: tuple(name, name, maxCount),
   result: list(LISTED_QUEUE, batchLimit.value),
-  description: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue, \`[name, ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings]\`. The four numbers after the name count the messages in each state. \`workers\` counts the sessions that have messages in flight or wait for messages. ${BLOCKED_COUNT_NOTE} If the queue has a rate limit or a timed pause, that number is followed by \`[rate, rate_period_ms, group_rate, group_rate_period_ms, ms until the pause ends]\`.`,
+  description: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue. ${BLOCKED_COUNT_NOTE} If the queue has a rate limit or a timed pause, \`blocked\` is followed by \`[rate, rate_period_ms, group_rate, group_rate_period_ms, ms until the pause ends]\`.`,
   text: ([glob]) => `queues ${glob}`,
 });
 
@@ -171,7 +167,7 @@ export const CORE_OPERATIONS = {
     needs: QUEUE_READ_ACCESS,
     argument: tuple(),
     result: QUEUE_STATUS,
-    description: `Returns the statistics and settings of one queue. Argument: \`[]\`. Result: \`[ready, delayed, taken, dead, age in ms of the oldest ready message, workers, settings, keep_ms, rate]\`. The first four numbers count the messages in each state, and \`workers\` and \`settings\` are as in \`queue.list\`. \`keep_ms\` is the retention period of job events, and \`rate\` is the rate limit. ${BLOCKED_COUNT_NOTE}`,
+    description: `Returns the statistics and settings of one queue. Argument: \`[]\`. Result: ${BLOCKED_COUNT_NOTE}`,
     text: (_, queue) => `${queuePrefix(queue)}queue.find`,
   }),
   'queue.list': LIST_QUEUES,

@@ -119,7 +119,7 @@ export const QUEUE_SUMMARY_FIELDS = [
   param('settings', POSITIONAL_SETTINGS, 'the settings of release 0.1.0'),
 ] as const;
 export const BLOCKED_COUNT_NOTE =
-  'Once all members run 0.3.0, one more number follows: how many of the delayed messages are blocked by their message group.';
+  'The count `blocked` is present once all members run 0.3.0: it is the number of delayed messages that wait for their message group.';
 
 export function formatSettings(change: QueueSettingsChange, queue: string): string {
   const assignments = SETTING_ENTRIES.map(([name, setting]) => {

@@ -156,7 +156,7 @@ export const SUPERSEDED_OPERATIONS = {
       batchLimit.value,
     ),
     description:
-      'Lists the schedules of a queue in name order, one page at a time. Argument: `[name after which to start, page size]`. Result: one row per schedule, `[name, body, priority, cron expression, time zone, every_ms, skips, ms until the next run or nil]`. The first seven values are those given to `queue.schedule`. If a schedule cannot run or may run at unintended times, the reason follows as a ninth value. A page can be short, so continue until a page is empty.',
+      'Lists the schedules of a queue in name order, one page at a time. Argument: `[name after which to start, page size]`. Result: one row per schedule, whose first seven values are those given to `queue.schedule`. If a schedule cannot run or may run at unintended times, the reason follows as a ninth value. A page can be short, so continue until a page is empty.',
     text: (_, queue) => `${queuePrefix(queue)}schedules`,
   }),
 } as const;

@@ -73,7 +73,7 @@ export const SCHEDULE_SERVICE = {
       argument: basicListing.argument,
       result: list(LISTED_SCHEDULE, QUEUE_SERVICE.limits.messages_per_command_max.value),
       description:
-        'Lists the schedules of a queue as `queue.schedules` does, with further values. Argument: `[name after which to start, page size]`. Result: one row per schedule, `[the first eight values of queue.schedules..., problem or "", state, skips overlap, start_at, end_at, previous job ID, skipped runs]`. The state is `pending` before `start_at`, `ended` if no further run will happen, and otherwise `active`. The last two values are 0 unless the schedule skips overlapping runs. A page can be short, so continue until a page is empty.',
+        'Lists the schedules of a queue as `queue.schedules` does, with further values. Argument: `[name after which to start, page size]`. Result: one row per schedule. The state is `pending` before `start_at`, `ended` if no further run will happen, and otherwise `active`. The last two values are 0 unless the schedule skips overlapping runs. A page can be short, so continue until a page is empty.',
       text: basicListing.explain,
     }),
   },
