@@ -23,6 +23,8 @@ const METHODS = ['GET', 'HEAD', 'PUT', 'POST', 'DELETE'] as const;
 const PARAMETER_LENGTH_MAX = 16_384;
 const IDLE_SWEEP_INTERVAL_MS = 50;
 const DROP_LOG_INTERVAL_MS = 10_000;
+/** Below `BRIEF_DISCARD_MS`, after which the connection can close. */
+const REFUSAL_DELAY_MS_MAX = 500;
 
 export interface GatewaySettings extends DispatcherSettings {
   readonly listen: string;
@@ -81,9 +83,13 @@ function createApp({ certificate, log }: GatewaySettings): FastifyInstance {
     if (problem.status === 429 || problem.status === 503) reply.header('retry-after', 1);
     const body = stringify(problem);
     reply.headers({ 'content-type': PROBLEM_TYPE, 'content-length': Buffer.byteLength(body) }).hijack();
-    reply.raw.writeHead(problem.status, reply.getHeaders() as OutgoingHttpHeaders).write(body);
+    reply.raw.writeHead(problem.status, reply.getHeaders() as OutgoingHttpHeaders);
+    const discarded = discardBody(raw);
+    // If a response overtakes the body, nginx announces keep-alive but closes, and the next request can fail.
+    if (!raw.complete && raw.headers.expect === undefined) await withTimeout(discarded, REFUSAL_DELAY_MS_MAX, () => {});
+    reply.raw.write(body);
     // The response is complete, but `end` can close the connection, and many clients read only after they have sent all.
-    await discardBody(raw);
+    await discarded;
     reply.raw.end();
   }
   const app = fastify({
