@@ -1,9 +1,10 @@
 /** Services that the feature workloads share: checked calls, simulated sleeps, and access to the committed log. */
 import type { MachineLimits } from '../../../../node/state-machine/create-machines.js';
-import type { Cluster } from '../../../../protocol/client/types.js';
+import type { Cluster, QueueSettings } from '../../../../protocol/client/types.js';
 import { routeQueue } from '../../../../protocol/schema/routing.js';
 import { CallChecker } from '../../checkers/call-checker.js';
 import { type CompletedCommand, type ReplayVisitor, replayCommands } from '../../checkers/features/command-replay.js';
+import { InvariantViolation } from '../../checkers/invariant-violation.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import type { Dice, SeedConfig } from '../../seeds/seed-config.js';
 
@@ -76,6 +77,22 @@ export class FeatureContext {
   sleep(ms: number, client?: Cluster): Promise<void> {
     const process = client === undefined ? this.cluster.testProcess : this.cluster.processOf(client.clientId);
     return new Promise((resolve) => process.after(ms, resolve));
+  }
+
+  /** Acknowledges all jobs of a queue, after applying `settings`. @throws InvariantViolation if a job stays */
+  async drain(client: Cluster, name: string, timeout_ms: number, settings?: Partial<QueueSettings>): Promise<void> {
+    const { time } = this.cluster;
+    const deadline = time.now() + timeout_ms;
+    const queue = client.queue(name);
+    for (;;) {
+      // Repeated, because a call that has timed out can still pause or limit the queue.
+      if (settings) await queue.settings(settings);
+      const messages = await queue.consume({ n: 100, wait_ms: 200 });
+      await Promise.all(messages.map((message) => message.ack()));
+      const counts = await queue.counts();
+      if (counts.ready + counts.delayed + counts.blocked + counts.taken === 0) return;
+      if (time.now() > deadline) throw new InvariantViolation(`${name} is stuck: ${JSON.stringify(counts)}`);
+    }
   }
 
   /** Returns the shard that stores a queue or key. */

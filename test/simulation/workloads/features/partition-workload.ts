@@ -4,7 +4,6 @@ import type { Cluster, Message } from '../../../../protocol/client/types.js';
 import type { CallChecker } from '../../checkers/call-checker.js';
 import { checkDiagnosis } from '../../checkers/features/diagnosis-check.js';
 import { PartitionChecker, type PartitionedJob } from '../../checkers/features/partition-check.js';
-import { InvariantViolation } from '../../checkers/invariant-violation.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 
@@ -14,7 +13,6 @@ const PARTITIONS = ['a', 'a', 'a', 'b', 'c'] as const;
 const CONCURRENCY_LIMITS = [1, 2, 3] as const;
 const RATES = [3, 8, 30] as const;
 const WORKER_LIFETIME_MS_MAX = 5000;
-const POLL_INTERVAL_MS = 200;
 const ALLOW_STALE_RECEIPT = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
 /** A new leader rejects the option and the settings until it has learned that all members support them. */
 const ALLOW_INVALID = { allowed: ['INVALID'] };
@@ -51,22 +49,11 @@ export class PartitionWorkload implements ClientWorkload {
   }
 
   /** Raises the limits. Fails if a job then still waits. */
-  async drain(client: Cluster, timeout_ms: number): Promise<void> {
-    const { time } = this.#context.cluster;
-    const deadline = time.now() + timeout_ms;
-    const queue = client.queue(QUEUE_NAME);
-    for (;;) {
-      // Repeated, because a call that has timed out can still lower the limits.
-      await queue.settings({ partition_concurrency: 50, partition_rate: 1000 });
-      const messages = await queue.consume({ n: 100, wait_ms: POLL_INTERVAL_MS });
-      await Promise.all(messages.map((message) => message.ack()));
-      const { ready, delayed, taken } = await queue.counts();
-      if (ready + delayed + taken === 0) return;
-      if (time.now() > deadline)
-        throw new InvariantViolation(
-          `${QUEUE_NAME} is stuck: ${ready} jobs ready, ${delayed} delayed, ${taken} in flight`,
-        );
-    }
+  drain(client: Cluster, timeout_ms: number): Promise<void> {
+    return this.#context.drain(client, QUEUE_NAME, timeout_ms, {
+      partition_concurrency: 50,
+      partition_rate: 1000,
+    });
   }
 
   check(): void {

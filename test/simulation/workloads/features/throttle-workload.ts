@@ -3,7 +3,6 @@ import type { Cluster, Message } from '../../../../protocol/client/types.js';
 import type { CallChecker } from '../../checkers/call-checker.js';
 import { checkMessageGroups } from '../../checkers/features/group-check.js';
 import { checkThrottles } from '../../checkers/features/throttle-check.js';
-import { InvariantViolation } from '../../checkers/invariant-violation.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 
@@ -15,7 +14,6 @@ const PAUSES_MS = [0, 50, 400, 1500] as const;
 /** Longer than any run, so that only a resume or a settings change can release the jobs that wait for this time. */
 const DAY_MS = 86_400_000;
 const WORKER_LIFETIME_MS_MAX = 5000;
-const POLL_INTERVAL_MS = 200;
 const ALLOW_STALE_RECEIPT = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
 
 export class ThrottleWorkload implements ClientWorkload {
@@ -52,22 +50,8 @@ export class ThrottleWorkload implements ClientWorkload {
   }
 
   /** Lifts all limits and pauses. Fails if a job then still waits. */
-  async drain(client: Cluster, timeout_ms: number): Promise<void> {
-    const { time } = this.#context.cluster;
-    const deadline = time.now() + timeout_ms;
-    const queue = client.queue(QUEUE_NAME);
-    for (;;) {
-      // Repeated, because a call that has timed out can still pause or limit the queue.
-      await queue.settings({ rate: 0, group_rate: 0, paused: false });
-      const messages = await queue.consume({ n: 100, wait_ms: POLL_INTERVAL_MS });
-      await Promise.all(messages.map((message) => message.ack()));
-      const { ready, delayed, blocked, taken } = await queue.counts();
-      if (ready + delayed + blocked + taken === 0) return;
-      if (time.now() > deadline)
-        throw new InvariantViolation(
-          `${QUEUE_NAME} is stuck: ${ready} jobs ready, ${delayed} delayed, ${blocked} blocked, ${taken} in flight`,
-        );
-    }
+  drain(client: Cluster, timeout_ms: number): Promise<void> {
+    return this.#context.drain(client, QUEUE_NAME, timeout_ms, { rate: 0, group_rate: 0, paused: false });
   }
 
   check(): void {

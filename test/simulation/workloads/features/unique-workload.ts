@@ -5,7 +5,6 @@ import { DUPLICATE_POLICIES } from '../../../../protocol/schema/services/queues/
 import type { JobUpdateField } from '../../../../protocol/schema/services/queues/job-updates.js';
 import type { CallChecker } from '../../checkers/call-checker.js';
 import { UniqueJobChecker } from '../../checkers/features/unique-check.js';
-import { InvariantViolation } from '../../checkers/invariant-violation.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 
@@ -13,7 +12,6 @@ const QUEUE_NAME = 'unique';
 const KEYS = ['a', 'b', 'c', 'd'] as const;
 /** Allows the errors for a receipt whose job has since been redelivered, replaced or removed. */
 const ALLOW_STALE_RECEIPT = { allowed: ['STALE_RECEIPT', 'NOT_FOUND'] };
-const POLL_INTERVAL_MS = 200;
 
 type Action = (options: { readonly timeout_ms: number }) => Promise<unknown>;
 
@@ -63,20 +61,8 @@ export class UniqueJobWorkload implements ClientWorkload {
   }
 
   /** Fails if a job stays blocked. */
-  async drain(client: Cluster, timeout_ms: number): Promise<void> {
-    const { time } = this.#context.cluster;
-    const deadline = time.now() + timeout_ms;
-    const queue = client.queue(QUEUE_NAME);
-    for (;;) {
-      const messages = await queue.consume({ n: 100, wait_ms: POLL_INTERVAL_MS });
-      await Promise.all(messages.map((message) => message.ack()));
-      const { ready, delayed, blocked, taken } = await queue.counts();
-      if (ready + delayed + blocked + taken === 0) return;
-      if (time.now() > deadline)
-        throw new InvariantViolation(
-          `Unique jobs are stuck: ${ready} ready, ${delayed} delayed, ${blocked} blocked, ${taken} in flight`,
-        );
-    }
+  drain(client: Cluster, timeout_ms: number): Promise<void> {
+    return this.#context.drain(client, QUEUE_NAME, timeout_ms);
   }
 
   check(): void {
