@@ -374,12 +374,10 @@ export class RemoteCache<T> implements Cache<T> {
   async #readTtlAtNode(key: string, resolved: ResolvedOptions): Promise<number | null | undefined> {
     // Nodes up to 0.7.0 ignore `ttl`. The other flags keep them from taking the cache line and sending the value.
     const flags = READ_FLAGS.ttl | READ_FLAGS.heldOnly | READ_FLAGS.noValue;
-    const response = await this.#readAtNode(
-      key,
-      { ...resolved, onReceipt: undefined },
-      flags,
-      this.#canBypassCache,
-    ).catch((error: ConcordError) => (this.#canBypassCache(error) ? undefined : Promise.reject(error)));
+    const response = await this.#withBypass(
+      (isFinal) => this.#readAtNode(key, { ...resolved, onReceipt: undefined }, flags, isFinal),
+      () => undefined,
+    );
     const [value, _version, _state, _source, ttl_ms] = Array.isArray(response?.value) ? response.value : [];
     if (response === undefined || typeof ttl_ms !== 'number') return undefined;
     return withOnReceipt(resolved, () => (value === null ? null : ttl_ms))(response);
@@ -408,17 +406,29 @@ export class RemoteCache<T> implements Cache<T> {
     if (resolved.node !== '') return throughCache(undefined);
     const { timers } = this.#connection;
     const deadline_ms = timers.now() + resolved.timeout_ms;
-    return throughCache(this.#canBypassCache).catch((error: unknown) => {
+    return this.#withBypass(throughCache, (error) => {
       const timeout_ms = Math.floor(deadline_ms - timers.now());
-      if (timeout_ms <= 0 || !(error instanceof ConcordError) || !this.#canBypassCache(error)) throw error;
+      if (timeout_ms <= 0) throw error;
       return throughLog({ ...resolved, timeout_ms });
     });
   }
 
-  readonly #canBypassCache = ({ definite, details }: ConcordError): boolean => {
-    const group = details['unreachable_shard'];
-    return definite && typeof group === 'string' && this.#connection.links.leaderLink(group) !== undefined;
-  };
+  /** Calls `bypass` if a cache cannot reach the key's shard, whose leader this client reaches. */
+  #withBypass<R>(
+    throughCache: (isFinalError: QuerySpec['isFinalError']) => Promise<CallResponse>,
+    bypass: (error: ConcordError) => R | Promise<R>,
+  ): Promise<CallResponse | R> {
+    // The decision is stored, because the shard can lose its leader before the rejection is handled.
+    let canBypass = false;
+    return throughCache(({ definite, details }) => {
+      const group = details['unreachable_shard'];
+      canBypass = definite && typeof group === 'string' && this.#connection.links.leaderLink(group) !== undefined;
+      return canBypass;
+    }).catch((error: ConcordError) => {
+      if (!canBypass || !error.definite) throw error;
+      return bypass(error);
+    });
+  }
 
   #readAtNode(
     key: string,

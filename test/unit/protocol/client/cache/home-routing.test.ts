@@ -99,6 +99,27 @@ describe('routing of cache calls', () => {
     expect(await serverOf(client)).to.equal('n2');
   });
 
+  for (const call of ['get', 'ttl', 'delete'] as const)
+    it(`sends ${call}() to the log if the shard loses its leader just after a cache rejects it`, async () => {
+      fake.node('n2').intercept = (message, connection) => {
+        if (message.kind !== 'cache_read' && message.kind !== 'cache_write') return false;
+        const failure = { code: 'NO_LEADER', message: '', definite: true, details: { unreachable_shard: 's0' } };
+        connection.send({ kind: 'failure', correlation: message.correlation, ...failure });
+        fake.elect('s0', '');
+        return true;
+      };
+      let hasEnded = false;
+      client
+        .cache()
+        [call]('k')
+        .catch(() => {})
+        .finally(() => (hasEnded = true));
+      await env.pass(1000);
+      expect(hasEnded).to.equal(false);
+      await elect('n3');
+      await env.until(() => fake.node('n3').received.some(({ kind }) => kind === 'command'));
+    });
+
   it("holds a key's writes for its new home until the previous home has responded", async () => {
     homeMode = 'hold';
     const cache = client.cache();
