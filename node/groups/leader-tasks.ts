@@ -6,6 +6,7 @@ import { IsolationGuard } from '../leader/isolation-guard.js';
 import { PermissionRevoker } from '../leader/permission-revoker.js';
 import { type KeepaliveHoldCheck, SessionExpirer } from '../leader/session-expiry.js';
 import { SessionSweeper } from '../leader/session-sweeper.js';
+import type { MultiRaft } from '../raft/multi-raft.js';
 import type { Replica, ReplicaHost } from '../replicas/replica.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
 import type { UserChange, UserService } from '../services/users/users.js';
@@ -13,7 +14,7 @@ import type { UserChange, UserService } from '../services/users/users.js';
 /** Delay before a Raft group's leader tasks run again after one of them has thrown. */
 const TASK_RETRY_MS = 1000;
 
-export interface LeaderTasksHost extends Pick<ReplicaHost, 'integrity'> {
+export interface LeaderTasksHost extends Pick<ReplicaHost, 'integrity' | 'now'> {
   /** Called with the users that were changed or removed; null if any user may have changed. */
   onUsersChanged?(users: ReadonlySet<string> | null): void;
   readonly onScheduleProblem?: ProblemReporter;
@@ -24,6 +25,7 @@ interface HostedGroups extends SessionsProvider {
   readonly users: UserService;
   readonly requiresLogin: boolean;
   readonly coordination: Replica;
+  readonly multiRaft: MultiRaft;
   shards(): Iterable<Replica>;
   markAllDue(): void;
 }
@@ -52,7 +54,8 @@ export class LeaderTasks {
     this.#groups = groups;
     this.#host = host;
     this.#tasksByReplica.set(coordination, { tasks: [this.#addRevoker(coordination)], notBefore: 0, wasLeader: true });
-    this.sessionExpirer = new SessionExpirer(coordination, groups, host.mayHoldKeepalive);
+    const scheduleHeartbeat = (delay_ms: number) => groups.multiRaft.scheduleHeartbeat(host.now() + delay_ms);
+    this.sessionExpirer = new SessionExpirer(coordination, groups, scheduleHeartbeat, host.mayHoldKeepalive);
     this.#isolationGuard = new IsolationGuard(coordination, () => groups.shards(), election_ms);
   }
 

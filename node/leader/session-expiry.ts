@@ -6,7 +6,6 @@
  */
 import { ConcordError } from '../../protocol/errors.js';
 import { ENTRY_SESSIONS_MAX, encodeExpireEntry } from '../engine/log-entries.js';
-import { idleHeartbeatMsOf } from '../raft/multi-raft.js';
 import type { ReadCallback } from '../replicas/pending-reads.js';
 import { type Replica, toProposal } from '../replicas/replica.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
@@ -17,8 +16,10 @@ import { batchSessions } from './session-batches.js';
 const CHECK_INTERVAL_MS = 100;
 /** Delay before an unapplied expiry is proposed again, because a leadership transfer can drop a proposal. */
 const REPROPOSE_MS = 2000;
-/** A keepalive waits for a regular heartbeat that is due within this fraction of the TTL, so idle nodes wake less. */
+/** Until this fraction of the TTL has passed, a keepalive waits for a regular heartbeat, so idle nodes wake less. */
 const URGENT_KEEPALIVE_TTL_FRACTION = 1 / 2;
+/** A keepalive waits for a heartbeat for at most this fraction of the TTL, because its client's lease runs meanwhile. */
+const KEEPALIVE_WAIT_TTL_FRACTION = 1 / 10;
 
 interface UserDirectory extends SessionsProvider {
   readonly users: UserService;
@@ -32,6 +33,7 @@ export class SessionExpirer {
   expiredCount = 0;
   readonly #replica: Replica;
   readonly #userDirectory: UserDirectory;
+  readonly #scheduleHeartbeat: (delay_ms: number) => void;
   readonly #mayHoldKeepalive: KeepaliveHoldCheck | undefined;
   /** On the leader: the cluster time of each session's last keepalive. */
   readonly #renewedAtBySession = new Map<number, number>();
@@ -45,7 +47,13 @@ export class SessionExpirer {
   #isTracking = false;
   #nextCheckAt = Number.POSITIVE_INFINITY;
 
-  constructor(replica: Replica, directory: UserDirectory, mayHoldKeepalive?: KeepaliveHoldCheck) {
+  constructor(
+    replica: Replica,
+    directory: UserDirectory,
+    scheduleHeartbeat: (delay_ms: number) => void,
+    mayHoldKeepalive?: KeepaliveHoldCheck,
+  ) {
+    this.#scheduleHeartbeat = scheduleHeartbeat;
     this.#mayHoldKeepalive = mayHoldKeepalive;
     this.#replica = replica;
     this.#userDirectory = directory;
@@ -59,7 +67,9 @@ export class SessionExpirer {
     }
     // Cluster time is rounded down. Without the extra 1 ms, a session could expire before its client expects it to.
     const arrivedAt = this.#replica.time + 1;
-    const isUrgent = this.#isUrgent(session);
+    const { ttl_ms = 0 } = this.#userDirectory.sessions.find(session) ?? {};
+    const isUrgent = this.#isUrgent(session, ttl_ms);
+    if (!isUrgent) this.#scheduleHeartbeat(ttl_ms * KEEPALIVE_WAIT_TTL_FRACTION);
     // A later expiry is always safe, and a slow link to the followers can delay the confirmation beyond the TTL.
     if (this.#renewedAtBySession.has(session) && !this.#isClosing(session))
       this.#renewedAtBySession.set(session, arrivedAt);
@@ -87,11 +97,9 @@ export class SessionExpirer {
   }
 
   // Until this leader acknowledges a keepalive, the client does not know if its session is alive, and may be waiting.
-  #isUrgent(session: number): boolean {
-    const { ttl_ms = 0 } = this.#userDirectory.sessions.find(session) ?? {};
+  #isUrgent(session: number, ttl_ms: number): boolean {
     const acknowledgedAt = this.#acknowledgedAtBySession.get(session) ?? Number.NEGATIVE_INFINITY;
-    const latestHeartbeatAt = this.#replica.time + idleHeartbeatMsOf(this.#replica.raft.settings);
-    return latestHeartbeatAt - acknowledgedAt >= ttl_ms * URGENT_KEEPALIVE_TTL_FRACTION;
+    return this.#replica.time - acknowledgedAt >= ttl_ms * URGENT_KEEPALIVE_TTL_FRACTION;
   }
 
   /** Returns the cluster time in ms since a session's last keepalive, or undefined if this node does not track it. */

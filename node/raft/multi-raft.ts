@@ -26,10 +26,6 @@ const ROUND_SAMPLES_MAX = 2 * ROUND_SAMPLES_PER_TIMEOUT;
  */
 const IDLE_HEARTBEAT_FRACTION = 1 / 4;
 
-export function idleHeartbeatMsOf({ heartbeat_ms, election_ms }: RaftSettings): number {
-  return Math.max(heartbeat_ms, election_ms * IDLE_HEARTBEAT_FRACTION);
-}
-
 interface RoundSample {
   readonly round: number;
   readonly sentAt: number;
@@ -150,7 +146,7 @@ export class MultiRaft {
 
   /** Sends heartbeats if due or if reads need them. Called once per loop iteration with the groups that had events. */
   sendHeartbeatsIfDue(now: number, dirtyGroups: Iterable<RaftGroup> = this.#groups.values()): void {
-    const { heartbeat_ms } = this.#settings;
+    const { heartbeat_ms, election_ms } = this.#settings;
     let isRoundNeeded = this.#nextHeartbeatAt === Number.POSITIVE_INFINITY;
     for (const group of dirtyGroups) {
       const previousCommit = this.#commitByLedGroup.get(group) ?? 0;
@@ -170,7 +166,7 @@ export class MultiRaft {
     this.#round++;
     this.#hasChanges = false;
     this.#lastHeartbeatAt = now;
-    const idle_ms = idleHeartbeatMsOf(this.#settings);
+    const idle_ms = Math.max(heartbeat_ms, election_ms * IDLE_HEARTBEAT_FRACTION);
     this.#nextHeartbeatAt = now + Math.min(hasChanges ? heartbeat_ms : idle_ms, this.#heartbeat_ms_max());
     this.#sampleRound(now);
     for (const peer of this.#electionTimeoutByPeer.keys()) {
@@ -182,6 +178,11 @@ export class MultiRaft {
       if (groups.length > 0)
         this.#messages.push({ to: peer, message: { kind: 'heartbeat', round: this.#round, groups } });
     }
+  }
+
+  /** Makes the next heartbeat round due at the monotonic time `at`, unless it is due earlier. */
+  scheduleHeartbeat(at: number): void {
+    this.#nextHeartbeatAt = Math.min(this.#nextHeartbeatAt, at);
   }
 
   get nextHeartbeatAt(): number {

@@ -229,7 +229,7 @@ export const SESSION_MUTATIONS: readonly Mutation[] = [
     name: 'keepalive-waits-for-distant-heartbeat',
     description: 'A keepalive waits for a heartbeat at any interval, so a short pause of a node ends a lease.',
     source: 'A bug of Concord 0.7.0',
-    edits: [{ file: SESSION_EXPIRY_FILE, before: ' + idleHeartbeatMsOf(this.#replica.raft.settings)', after: '' }],
+    edits: [{ file: SESSION_EXPIRY_FILE, before: 'if (!isUrgent)', after: 'if (false)' }],
     caughtBy: {
       file: 'test/simulation/scenarios/consensus/mixed-timeouts.ci.test.ts',
       title: "keeps the lease of a node's cache valid while the follower pauses for 1 s",

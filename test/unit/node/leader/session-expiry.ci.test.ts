@@ -4,6 +4,7 @@
  */
 import { expect } from 'chai';
 import { encodeCommandEntry } from '../../../../node/engine/log-entries.js';
+import type { RaftSettings } from '../../../../node/raft/types.js';
 import { toProposal } from '../../../../node/replicas/replica.js';
 import { DEFERRED_CLOSE_SINCE } from '../../../../node/services/sessions/sessions.js';
 import { GroupsFixture, RecordingClient, recordEndedCounts } from '../../../support/node/groups-fixture.js';
@@ -18,8 +19,8 @@ describe('session expiry on the leader', () => {
   let client: RecordingClient;
   let correlation: number;
 
-  function startCluster(ids: readonly string[], uncommitted_bytes_max?: number): void {
-    fixture = new GroupsFixture(ids, uncommitted_bytes_max === undefined ? {} : { uncommitted_bytes_max });
+  function startCluster(ids: readonly string[], settings?: Partial<RaftSettings>): void {
+    fixture = new GroupsFixture(ids, settings);
     fixture.makeLeader('n1', 'c');
     client = new RecordingClient();
     correlation = 0;
@@ -76,6 +77,19 @@ describe('session expiry on the leader', () => {
     const [first, second] = [countRounds(), countRounds()];
     fixture.advance(0.6 * TTL_MS);
     expect([first, second, countRounds()]).to.deep.equal([1, 0, 1]);
+  });
+
+  it('confirms many keepalives with one heartbeat round after a tenth of the TTL, if heartbeats are rare', () => {
+    startCluster(['n1', 'n2', 'n3'], { election_ms: 20_000 });
+    const sessions = Array.from({ length: 20 }, () => fixture.openSession('n1', TTL_MS));
+    for (const session of sessions) keepAlive(session);
+    fixture.advance(TTL_MS / 3);
+    const { multiRaft } = fixture.node('n1');
+    const before = multiRaft.nextRound;
+    const requestIds = sessions.map((session) => sendKeepalive(session));
+    fixture.advance(TTL_MS / 10);
+    expect(requestIds.filter((id) => client.outcomes[id] !== true)).to.deep.equal([]);
+    expect(multiRaft.nextRound - before).to.equal(1);
   });
 
   it("does not renew a cache's session that another client has asked to close", () => {
@@ -231,7 +245,7 @@ describe('session expiry on the leader', () => {
   });
 
   it('retries an expiry proposal that was rejected', () => {
-    startCluster(['n1', 'n2', 'n3'], 0);
+    startCluster(['n1', 'n2', 'n3'], { uncommitted_bytes_max: 0 });
     const session = fixture.openSession('n1', TTL_MS);
     fixture.advance(TTL_MS - TOLERANCE_MS);
     // With one uncommitted entry in flight, the leader rejects further proposals.
