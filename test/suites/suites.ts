@@ -8,8 +8,18 @@ import { isInstalled } from '../support/processes/reverse-proxy.js';
 import { CAN_MOUNT_SMALL_DISK } from '../support/processes/small-disk.js';
 import type { Requirement, Suite } from './runner.js';
 
-/** Both builds of 0.1.0, and then 0.2.0 to 0.7.0. */
-const RELEASED_COMMITS = ['b0681a1', 'bb9b011', '1c86feaa', '9ab543ee', 'ba19ee70', '5c185bb0', '49d5bfd0', 'dd4cb750'];
+/** Both builds of 0.1.0, and then 0.2.0 to 0.8.0. */
+const RELEASED_COMMITS = [
+  'b0681a1',
+  'bb9b011',
+  '1c86feaa',
+  '9ab543ee',
+  'ba19ee70',
+  '5c185bb0',
+  '49d5bfd0',
+  'dd4cb750',
+  '7f0f4a0f',
+];
 
 const DAY_MS = 86_400_000;
 const SEEDS_PER_DAY = 100_000;

@@ -18,7 +18,8 @@ import { testContentsOfRelease030 } from '../../support/released/contents-0.3.0.
 import { testContentsOfRelease040 } from '../../support/released/contents-0.4.0.js';
 import { testContentsOfRelease050 } from '../../support/released/contents-0.5.0.js';
 import { testArchiveOfRelease060, testBackupOfRelease060 } from '../../support/released/contents-0.6.0.js';
-import { testBackupOfRelease070 } from '../../support/released/contents-0.7.0.js';
+import { testArchiveOfRelease070, testBackupOfRelease070 } from '../../support/released/contents-0.7.0.js';
+import { testContentsOfRelease080 } from '../../support/released/contents-0.8.0.js';
 import { PseudoTerminal } from '../../support/tui/pseudo-terminal.js';
 
 const [LEFT_ARROW, CTRL_D] = ['\u001b[D', '\u0004'];
@@ -120,6 +121,10 @@ describe('the data directories of release 0.6.0', () => {
   testArchiveOfRelease060(useArchivedCluster('49d5bfd0'));
 });
 
+describe('the data directories of release 0.7.0', () => {
+  testArchiveOfRelease070(useArchivedCluster('dd4cb750'));
+});
+
 for (const { version, commit, testContents } of [
   { version: '0.2.0', commit: '1c86feaa', testContents: testContentsOfRelease020 },
   { version: '0.3.0', commit: '9ab543ee', testContents: testContentsOfRelease030 },
@@ -127,6 +132,7 @@ for (const { version, commit, testContents } of [
   { version: '0.5.0', commit: '5c185bb0', testContents: testContentsOfRelease050 },
   { version: '0.6.0', commit: '49d5bfd0', testContents: testBackupOfRelease060 },
   { version: '0.7.0', commit: 'dd4cb750', testContents: testBackupOfRelease070 },
+  { version: '0.8.0', commit: '7f0f4a0f', testContents: testContentsOfRelease080 },
 ]) {
   describe(`the backup of release ${version}`, () => {
     testContents(useRestoredCluster(commit));
@@ -165,6 +171,12 @@ describe('the recording of release 0.6.0', () => {
 describe('the recording of release 0.7.0', () => {
   it('replays a failover with its nodes and command output, and rewinds', async () => {
     await replayRecording('dd4cb750', ['n1 ★', 'n2 ✖', 'n3 ●', 'term 3', 'dequeue'], '› size');
+  });
+});
+
+describe('the recording of release 0.8.0', () => {
+  it('replays a failover with its nodes and command output, and rewinds', async () => {
+    await replayRecording('7f0f4a0f', ['n1 ★', 'n2 ✖', 'n3 ●', 'term 2', 'dequeue'], '› save');
   });
 });
 

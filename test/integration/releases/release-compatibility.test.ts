@@ -3,8 +3,8 @@
  * `test/released` are in `release-compatibility.ci.test.ts`.
  */
 import { useArchivedCluster } from '../../support/released/clusters.js';
-import { testArchiveOfRelease070 } from '../../support/released/contents-0.7.0.js';
+import { testContentsOfRelease080 } from '../../support/released/contents-0.8.0.js';
 
-describe('the data directories of release 0.7.0', () => {
-  testArchiveOfRelease070(useArchivedCluster('dd4cb750'));
+describe('the data directories of release 0.8.0', () => {
+  testContentsOfRelease080(useArchivedCluster('7f0f4a0f'));
 });

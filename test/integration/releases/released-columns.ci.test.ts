@@ -1,4 +1,4 @@
-/** Pins the order of the columns that releases up to 0.7.0 printed, because scripts select columns by position. */
+/** Pins the order of the columns that releases up to 0.8.0 printed, because scripts select columns by position. */
 import { expect } from 'chai';
 import type { Cluster } from '../../../protocol/client/types.js';
 import type { CommandName } from '../../../tui/commands/parser/command-lookup.js';
@@ -44,7 +44,7 @@ const RELEASED_COLUMNS = {
   'write k 1': 'key version state durability',
   'cas k 1 2': 'key version',
   'increment k': 'key value ttl',
-  cache: 'node hits misses invalidations lines dirty backup',
+  cache: 'node hits misses invalidations lines dirty backup lease evictable_bytes budget_bytes evicted',
   lines: 'key group version states',
   'line k': 'key group owner backup sharers version waiting states',
   'del k': 'key version',
@@ -79,7 +79,7 @@ describe('the text output of CLI commands', () => {
     return (await cluster.queue('jobs').consume())[0]?.receipt ?? '';
   }
 
-  it('starts with the columns of release 0.7.0, in their order', async () => {
+  it('starts with the columns of release 0.8.0, in their order', async () => {
     const context = createCommandContext(cluster);
     const printed: Record<string, string> = {};
     for (const [line, columns] of Object.entries(RELEASED_COLUMNS)) {

@@ -24,6 +24,7 @@ describe("the gateway's OpenAPI document", () => {
     { version: '0.5.0', commit: '5c185bb0' },
     { version: '0.6.0', commit: '49d5bfd0' },
     { version: '0.7.0', commit: 'dd4cb750' },
+    { version: '0.8.0', commit: '7f0f4a0f' },
   ])
     it(`keeps the operations, parameters, fields and statuses of release ${version}, and requires no new input`, () => {
       const released = JSON.parse(readFileSync(fixturePath(`${commit}.openapi.json`), 'utf8'));

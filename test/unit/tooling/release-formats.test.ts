@@ -29,10 +29,10 @@ const CURRENT_FORMATS = {
 type FormatName = keyof typeof CURRENT_FORMATS;
 
 /** Update both constants at a release, and at no other time. */
-const LATEST_RELEASE = '0.7.0';
+const LATEST_RELEASE = '0.8.0';
 const RELEASED_FORMATS: Record<FormatName, number> = {
-  entries: 7,
-  rows: 8,
+  entries: 8,
+  rows: 9,
   identity: 4,
   segments: 2,
   store: 1,
