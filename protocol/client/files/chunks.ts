@@ -3,13 +3,14 @@ import { createHash } from 'node:crypto';
 import { type BigIntStats, constants, open as openCallback } from 'node:fs';
 import { type FileHandle, open as openHandle, stat } from 'node:fs/promises';
 import { Socket } from 'node:net';
-import { Readable } from 'node:stream';
+import type { Readable } from 'node:stream';
 import { promisify, types } from 'node:util';
 import { ConcordError } from '../../errors.js';
 import { describeSystemError } from '../../platform/system-error.js';
 import { FILE_SERVICE, HASH_BYTES } from '../../schema/services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { describeValue, throwInvalid } from '../session/arguments.js';
+import { openStream, suppressErrorEvent, type UploadSource } from './stream-source.js';
 import type { FileSource } from './types.js';
 
 const openFd = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
@@ -40,26 +41,13 @@ export function parseIndex(index: Buffer, size: number): Buffer[] {
   );
 }
 
-export interface UploadSource {
-  readonly pieces: AsyncIterable<unknown>;
-  /** The size of the source in bytes, or null if it is unknown. */
-  readonly totalBytes: number | null;
-  /** Closes the source, whether or not it was read to the end. */
-  close(): void;
-}
-
 /** Opens a buffer, stream or local file for upload. @throws ConcordError INVALID, LOCAL_FILE */
 export async function openSource(source: FileSource): Promise<UploadSource> {
   // Copy the bytes now, because the application may modify its buffer during the upload.
   if (types.isUint8Array(source))
     return { pieces: yieldOnce(Buffer.from(source)), totalBytes: source.length, close() {} };
-  if (source instanceof ReadableStream) return openWebStream(source);
   if (typeof source === 'object' && source !== null) {
-    if (isHttpRequest(source)) return openHttpRequest(source);
-    if (Symbol.asyncIterator in source) {
-      if (source instanceof Readable) suppressErrorEvent(source);
-      return { pieces: source, totalBytes: null, close: () => destroyIfStream(source) };
-    }
+    if (Symbol.asyncIterator in source) return openStream(source);
     if (typeof source.file === 'string') return openFile(source.file);
   }
   const hint =
@@ -71,37 +59,6 @@ export async function openSource(source: FileSource): Promise<UploadSource> {
 
 async function* yieldOnce(piece: unknown): AsyncGenerator<unknown, void, undefined> {
   yield piece;
-}
-
-/** An error event before the first read would crash the process. The stream's reader still gets the error later. */
-function suppressErrorEvent(stream: Readable): void {
-  stream.on('error', () => {});
-}
-
-function destroyIfStream(source: object): void {
-  if (source instanceof Readable) source.destroy();
-}
-
-function isHttpRequest(source: object): source is Readable {
-  return (
-    source instanceof Readable && 'httpVersion' in source && 'method' in source && typeof source.method === 'string'
-  );
-}
-
-/** Wraps an HTTP request body. Closing drains it instead of destroying it, as the socket also carries the response. */
-function openHttpRequest(request: Readable): UploadSource {
-  suppressErrorEvent(request);
-  const pieces = { [Symbol.asyncIterator]: () => request.iterator({ destroyOnReturn: false }) };
-  return { pieces, totalBytes: null, close: () => void request.resume() };
-}
-
-/** Uses a reader, because a web stream's iterator cannot be stopped while it is waiting for data. */
-function openWebStream(source: ReadableStream<unknown>): UploadSource {
-  const reader = source.getReader();
-  const next = () => reader.read() as Promise<IteratorResult<unknown>>;
-  // `cancel()` rejects if the stream has already failed.
-  const close = () => void reader.cancel().catch(() => {});
-  return { pieces: { [Symbol.asyncIterator]: () => ({ next }) }, totalBytes: null, close };
 }
 
 async function openFile(file: string): Promise<UploadSource> {

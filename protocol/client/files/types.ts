@@ -104,12 +104,15 @@ export interface FileStream extends Readable {
 export interface Files {
   /**
    * Creates or replaces a file atomically: the new version becomes visible only once it is completely stored.
-   * @throws ConcordError CONFLICT, BAD_PATH, TOO_BIG, or LOCAL_FILE if a local source file is unreadable or changes
+   * @throws ConcordError CONFLICT, BAD_PATH, TOO_BIG, INVALID if the source stream was already consumed, or LOCAL_FILE
+   * if a local source file is unreadable or changes
    */
   put(path: string, source: FileSource, options?: PutOptions): Promise<StoredFile>;
   /**
    * Appends to a file, and creates the file if it does not exist. Concurrent appends are applied one after another, and
    * are never interleaved.
+   * @throws ConcordError BAD_PATH, TOO_BIG, INVALID if the source stream was already consumed, or LOCAL_FILE if a local
+   * source file is unreadable or changes
    */
   append(path: string, source: FileSource, options?: AppendOptions): Promise<StoredFile>;
   /** Downloads a file as a stream. If the file or version does not exist, the stream fails with NO_SUCH_FILE. */

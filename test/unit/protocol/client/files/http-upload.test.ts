@@ -5,7 +5,9 @@
 import { once } from 'node:events';
 import { Agent, createServer, request, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
+import express from 'express';
 import { openSource, readFirstChunk } from '../../../../../protocol/client/files/chunks.js';
 
 describe('HTTP request body as a file source', () => {
@@ -60,5 +62,46 @@ describe('HTTP request body as a file source', () => {
     }
     expect(statuses).to.deep.equal([201, 413, 409, 201]);
     expect(connectionCount, 'all uploads share one connection').to.equal(1);
+  });
+});
+
+describe('HTTP request body as a file source behind express.json()', () => {
+  let server: Server;
+
+  before(async () => {
+    const app = express().use(express.json());
+    app.put('/', async (upload, response) => {
+      try {
+        const { pieces, close } = await openSource(upload);
+        response.end(`stored "${await text(pieces).finally(close)}"`);
+      } catch (error) {
+        response.end(String(error));
+      }
+    });
+    server = createServer(app).listen(0, '127.0.0.1');
+    await once(server, 'listening');
+  });
+
+  after(() => void server.close());
+
+  async function sendUpload(type: string, body: string): Promise<string> {
+    const { port } = server.address() as AddressInfo;
+    // The parser also reads an empty body if it is chunked.
+    const headers = { 'content-type': type, 'transfer-encoding': 'chunked' };
+    const outgoing = request({ port, host: '127.0.0.1', method: 'PUT', headers, agent: false }).end(body);
+    const [response] = await once(outgoing, 'response');
+    return text(response);
+  }
+
+  it('rejects a body that the parser has read', async () => {
+    expect(await sendUpload('application/json', '{"a":1}')).to.include('already consumed');
+  });
+
+  it('accepts an empty body that the parser has read', async () => {
+    expect(await sendUpload('application/json', '')).to.equal('stored ""');
+  });
+
+  it('accepts a body that the parser has skipped', async () => {
+    expect(await sendUpload('text/plain', 'plain')).to.equal('stored "plain"');
   });
 });
