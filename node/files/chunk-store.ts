@@ -54,6 +54,8 @@ export class ChunkStore {
   #isClosed = false;
   #onClosed: (() => void) | null = null;
   corruptCount = 0;
+  /** Unlike `corruptCount`, counts repeated reads of one corrupt copy only once. */
+  corruptCopyCount = 0;
 
   constructor(files: FileSystem, directory: string, scheduler: Pick<Scheduler, 'after' | 'defer'>) {
     this.#files = new PackFiles(files, directory);
@@ -219,6 +221,7 @@ export class ChunkStore {
         else if (error !== null && error.code !== 'ENOENT') done(error, null);
         else {
           this.corruptCount++;
+          if (!lastPiece.location.isCorrupt) this.corruptCopyCount++;
           lastPiece.location.isCorrupt = true;
           done(fileError('ROT', `chunk ${formatChunkHash(chunk)} is corrupt`), null);
         }

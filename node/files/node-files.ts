@@ -5,6 +5,7 @@ import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import type { Env } from '../../protocol/platform/env.js';
 import { CallbackTimer } from '../../protocol/platform/timer-heap.js';
+import type { FileCopiesState } from '../../protocol/schema/node-state.js';
 import { findOperation } from '../../protocol/schema/operations.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import type { Envelope } from '../../protocol/wire/envelope.js';
@@ -34,6 +35,9 @@ import { VersionSync, type VersionSyncHost } from './version-sync.js';
 
 /** Maximum removed versions queued for a new grace period. The chunks of further versions are deleted sooner. */
 const QUEUED_REMOVED_VERSIONS_MAX = 10_000;
+
+/** Maximum number of file versions that the census recounts in one loop iteration. */
+const COUNTED_VERSIONS_MAX = 1000;
 
 const INCOMING_BYTES_MAX = FILE_SERVICE.limits.taking_bytes_max.value;
 
@@ -67,7 +71,7 @@ export class NodeFiles {
   readonly #hashes: IncrementalHashes;
   readonly #appender: Appender;
   readonly #appendQueue: AppendQueue;
-  readonly #versionSync: VersionSync;
+  readonly sync: VersionSync;
   readonly #scrubber: Scrubber;
   readonly #collector: GarbageCollector;
   readonly #maintenance: MaintenanceScheduler;
@@ -79,6 +83,10 @@ export class NodeFiles {
   readonly #gracePeriods: GracePeriods;
   /** Called once when `#removedVersions` is next empty. */
   #onRemovalsRecorded: (() => void) | null = null;
+  #isCounting = false;
+  #knownPeers = '';
+  /** The store's count of corrupt copies when the last check of all versions began. */
+  #checkedCorruptCount = 0;
   readonly admin: FileAdmin;
   readonly reclaimer: ChunkReclaimer;
 
@@ -94,7 +102,7 @@ export class NodeFiles {
     this.#peers = new PeerChunks(env, {
       ...host,
       queued_bytes_max: buffers.peer_chunk_bytes_max,
-      onReachabilityChanged: () => this.#versionSync.retryMissing(),
+      onReachabilityChanged: () => this.#retryIfPeersChanged(),
       onConnectionLost: (node) => holders.dropNode(node),
     });
     const { timers } = this.#peers;
@@ -112,9 +120,13 @@ export class NodeFiles {
     this.#replicator = new ChunkReplicator(host, this.#local, this.#peers, holders, this.#fetcher);
     this.#appender = new Appender(this.#fetcher, this.#hashes);
     this.#appendQueue = new AppendQueue(timers, (path) => host.metadata()?.newest(path)?.number ?? 0);
-    this.#versionSync = new VersionSync(host, this.store, this.#peers, this.#fetcher);
-    const onVersionLost = (version: number) => this.#versionSync.onVersionLost(version);
-    this.#scrubber = new Scrubber(this.#local, this.#fetcher, onVersionLost, timers);
+    this.sync = new VersionSync(host, this.store, this.#peers, this.#fetcher);
+    this.#scrubber = new Scrubber(
+      this.#local,
+      this.#fetcher,
+      (...result) => this.sync.onVersionChecked(...result),
+      timers,
+    );
     this.admin = new FileAdmin(timers, this.#scrubber, () => host.metadata(), this.store);
     this.#collector = new GarbageCollector({ ...host, defer }, this.#local, periods, keep_ms);
     this.#maintenance = new MaintenanceScheduler(host, timers, this.#collector, this.#scrubber, keep_ms);
@@ -140,8 +152,36 @@ export class NodeFiles {
   poll(): void {
     this.#peers.start();
     this.#maintenance.start();
-    this.#versionSync.checkNewVersions();
+    this.sync.checkNewVersions();
     this.#appendQueue.checkCommits();
+    this.#updateCensus();
+  }
+
+  get copies(): FileCopiesState {
+    this.#updateCensus();
+    const { isConfirmed: confirmed, lacking } = this.sync;
+    return { census: this.#host.metadata()?.census.summary ?? null, confirmed, lacking };
+  }
+
+  #updateCensus(): void {
+    if (this.#isCounting || this.#host.metadata()?.census.catchUp(COUNTED_VERSIONS_MAX) !== false) return;
+    this.#isCounting = true;
+    this.#peers.timers.defer(() => {
+      this.#isCounting = false;
+      this.#updateCensus();
+      if (!this.#isCounting) this.#host.onStatusChanged();
+    });
+  }
+
+  /** Each failed attempt to connect also counts as a change of the links. */
+  #retryIfPeersChanged(): void {
+    const peers = this.#host
+      .allMembers()
+      .map((id) => `${id} ${this.#peers.isUp(id)}`)
+      .join();
+    if (peers === this.#knownPeers) return;
+    this.#knownPeers = peers;
+    this.sync.retryMissing();
   }
 
   /**
@@ -173,6 +213,7 @@ export class NodeFiles {
 
   /** Starts a grace period for a removed version's chunks, so that clients can finish reading it. */
   onVersionRemoved(version: VersionRow): void {
+    this.sync.onVersionRemoved(version.number);
     this.#maintenance.markGarbagePossible();
     if (this.#removedVersions.length === QUEUED_REMOVED_VERSIONS_MAX) return;
     this.#removedVersions.push(version);
@@ -203,7 +244,7 @@ export class NodeFiles {
     this.#saveGracePeriods(() => this.store.close(done));
   }
 
-  /** Counters since this process started, and the current number of file versions with missing chunks. */
+  /** Counters since this process started. */
   get counts() {
     const { fetchedChunks: fetched, fetchedBytes: fetched_bytes } = this.#fetcher;
     const { removedCount } = this.#collector;
@@ -212,7 +253,6 @@ export class NodeFiles {
       fetched_bytes,
       removed: removedCount,
       damaged: this.store.corruptCount,
-      missing: this.#versionSync.missingCount,
     };
   }
 
@@ -333,13 +373,21 @@ export class NodeFiles {
   }
 
   readChunk(hash: Buffer, done: ChunkCallback): void {
-    this.#fetcher.read(hashToString(hash), done);
+    this.#serveRead({ hash, fetch: true }, done);
   }
 
-  #serveRead({ hash, fetch }: MessageOf<'chunk_read'>, done: ChunkCallback): void {
+  #serveRead({ hash, fetch }: Pick<MessageOf<'chunk_read'>, 'hash' | 'fetch'>, done: ChunkCallback): void {
     const chunk = hashToString(hash);
-    if (fetch) this.#fetcher.read(chunk, done);
-    else this.#local.read(chunk, (data) => done(null, data));
+    const finish: ChunkCallback = (error, data) => {
+      // If the read has not replaced a corrupt copy, the node must stop counting as a holder of the affected files.
+      if ((data === null || error !== null) && this.store.corruptCopyCount > this.#checkedCorruptCount) {
+        this.#checkedCorruptCount = this.store.corruptCopyCount;
+        this.sync.checkAllVersions();
+      }
+      done(error, data);
+    };
+    if (fetch) this.#fetcher.read(chunk, finish);
+    else this.#local.read(chunk, (data) => finish(null, data));
   }
 
   #serveReplicate(

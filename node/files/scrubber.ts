@@ -27,17 +27,19 @@ export class ScrubFindings {
   bytes = 0;
 }
 
+/** `isIntact` is true if the node has all chunks after the check, and after the repair if there was one. */
+type OnVersionChecked = (version: VersionRow, isIntact: boolean, isRepair: boolean) => void;
+
 export class Scrubber {
   readonly #local: LocalChunks;
   readonly #fetcher: ChunkFetcher;
-  /** Called with a version's number if no node could supply one of its chunks. */
-  readonly #onVersionLost: (version: number) => void;
+  readonly #onVersionChecked: OnVersionChecked;
   readonly #timers: TimerHeap;
 
-  constructor(local: LocalChunks, fetcher: ChunkFetcher, onVersionLost: (version: number) => void, timers: TimerHeap) {
+  constructor(local: LocalChunks, fetcher: ChunkFetcher, onVersionChecked: OnVersionChecked, timers: TimerHeap) {
     this.#local = local;
     this.#fetcher = fetcher;
-    this.#onVersionLost = onVersionLost;
+    this.#onVersionChecked = onVersionChecked;
     this.#timers = timers;
   }
 
@@ -71,10 +73,11 @@ export class Scrubber {
     done: () => void,
   ): void {
     const checkedChunks = new Map<ChunkHash, boolean>();
-    const checkVersion = ({ number, root, size }: VersionRow, onChecked: () => void) => {
+    const checkVersion = (version: VersionRow, onChecked: () => void) => {
+      const { root, size } = version;
       let isIntact = true;
       const finish = () => {
-        if (!isIntact && options.repair) this.#onVersionLost(number);
+        this.#onVersionChecked(version, isIntact, options.repair);
         onChecked();
       };
       const checkOnce = (name: ChunkHash, next: () => void) => {

@@ -9,7 +9,6 @@ import { dirtyBytesMax, ENTRY_BATCHES_MAX } from '../checkpoints/checkpoints.js'
 import { MESSAGE_BODY_MEMORY_FRACTION } from '../checkpoints/state-storage.js';
 import type { ResourceName } from '../engine/service.js';
 import type { ProcessProbe } from '../environment/process-probe.js';
-import type { NodeFiles } from '../files/node-files.js';
 import type { GroupCommit } from '../groups/group-commit.js';
 import type { Groups } from '../groups/groups.js';
 import type { NodeNetwork } from '../network/network.js';
@@ -22,6 +21,7 @@ import { type CommandHandler, PARKED_BYTES_MAX, PARKED_MAX } from '../requests/c
 import type { ReadHandler } from '../requests/reads.js';
 import { LastBackup } from '../services/backups/last-backup.js';
 import { CONCURRENT_SNAPSHOTS_MAX, UNACKED_CHUNKS_MAX } from '../snapshots/sender.js';
+import { addFileMetrics } from './file-status.js';
 import { usageOf } from './limit-usage.js';
 import { addLockMetrics } from './lock-metrics.js';
 import { MetricsRegistry } from './metrics.js';
@@ -39,7 +39,6 @@ export interface MetricSources extends StatusSources {
   readonly waits: { readonly repairCount: number };
   readonly loop: { readonly iterationDurations: Histogram };
   readonly groupCommit: GroupCommit;
-  readonly files: NodeFiles;
 }
 
 export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
@@ -71,7 +70,7 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
   addCacheMetrics(metrics, sources.cache.host.controller.history);
   addCacheLineMetrics(metrics, sources.groups);
   addEvictionMetrics(metrics, sources);
-  addFileMetrics(metrics, sources.files);
+  addFileMetrics(metrics, sources);
   addDiskMetrics(metrics, sources);
   addClientMetrics(metrics, sources.network);
   addPeerMetrics(metrics, sources);
@@ -241,16 +240,6 @@ function waitersByCache(groups: Groups): (readonly [countByCache: number, cache:
     }
   }
   return [...countByCache].map(([cache, waiting]) => [waiting, cache] as const).sort(([a], [b]) => b - a);
-}
-
-function addFileMetrics(metrics: MetricsRegistry, files: NodeFiles): void {
-  metrics.add('file_chunks', {}, () => files.store.chunkCount);
-  metrics.add('file_chunk_bytes', {}, () => files.store.totalBytes);
-  metrics.add('file_versions_missing', {}, () => files.counts.missing);
-  metrics.add('file_chunks_fetched_total', {}, () => files.counts.fetched);
-  metrics.add('file_fetched_bytes_total', {}, () => files.counts.fetched_bytes);
-  metrics.add('file_chunks_damaged_total', {}, () => files.counts.damaged);
-  metrics.add('file_chunks_removed_total', {}, () => files.counts.removed);
 }
 
 function addCacheMetrics(metrics: MetricsRegistry, { counts, linesByState, transitions }: CacheHistory): void {

@@ -22,6 +22,7 @@ import type { PressureController } from '../checkpoints/pressure-controller.js';
 import type { StateStorage } from '../checkpoints/state-storage.js';
 import type { NodeOptions } from '../config/node-options.js';
 import type { Environment } from '../environment/environment.js';
+import type { NodeFiles } from '../files/node-files.js';
 import type { DiskSpaceGuard } from '../groups/disk-space-guard.js';
 import type { Groups } from '../groups/groups.js';
 import type { IntegrityManager } from '../integrity/integrity-manager.js';
@@ -59,6 +60,7 @@ export interface StatusSources {
   readonly integrity: IntegrityManager;
   readonly cache: NodeCache;
   readonly evictor: KeyEvictor;
+  readonly files: NodeFiles;
   readonly startedAt: number;
   now(): number;
 }
@@ -165,6 +167,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     locks: leadsCoordination ? recentLocks(groups) : [],
     deadlocks: leadsCoordination ? deadlocksOfTerm(groups) : [],
     files: leadsCoordination ? groups.files.recentFiles() : [],
+    file_copies: sources.files.copies,
     served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
     clocks: network.members.clocks.findWrongClocks(network.members.allIds()),
     certificate_ends: expiresAt - env.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,

@@ -11,6 +11,7 @@ import type { Environment } from '../environment/environment.js';
 import type { NodeFiles } from '../files/node-files.js';
 import type { Groups } from '../groups/groups.js';
 import type { IntegrityManager } from '../integrity/integrity-manager.js';
+import { describeFileBacklog } from '../monitoring/file-status.js';
 import type { MetricsRegistry } from '../monitoring/metrics.js';
 import { buildNodeState, catchUpStatus, describeDiskProblem, describeLag } from '../monitoring/node-status.js';
 import type { ClientConnection } from '../network/clients.js';
@@ -406,7 +407,7 @@ export class Node {
     const { clocks, gossip } = network.members;
     if (this.groups.newReplicas.isAnyReplaying() || describeDiskProblem(this.#subsystems) !== null)
       gossip.setBehind(true);
-    else if (gossip.isBehind && this.notReadyReason() === null) gossip.setBehind(false);
+    else if (gossip.isBehind && this.#describeLag() === null) gossip.setBehind(false);
     admin.checkTransfers(now);
     this.#maintainedChangeCount = this.groups.changeCount;
     const integrityDeadline = this.integrity.onIterationEnd(now);
@@ -443,6 +444,10 @@ export class Node {
 
   /** Returns why this node is not ready for clients or for a peer to stop, or null. Ignores missing leaders. */
   notReadyReason(): string | null {
+    return this.#describeLag() ?? describeFileBacklog(this.#subsystems);
+  }
+
+  #describeLag(): string | null {
     return this.#notReadyError()?.message ?? catchUpStatus(this.#subsystems);
   }
 
@@ -456,7 +461,8 @@ export class Node {
       this.#notReadyError()?.message ??
       describeDiskProblem(this.#subsystems) ??
       describeLag(stateStorage.repair !== null, []) ??
-      quorumProbe.describeProblem()
+      quorumProbe.describeProblem() ??
+      describeFileBacklog(this.#subsystems)
     );
   }
 

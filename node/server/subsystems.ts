@@ -63,6 +63,7 @@ import { PlacementManager } from './placement-manager.js';
 /** The first log entry format version whose nodes support the cache shutdown messages `stopping` and `needed`. */
 const CACHE_SHUTDOWN_SINCE = 3;
 const FILE_HOLDS_OPERATION = FILE_SERVICE.operations['file.holds'].number;
+const FILE_COPIES_OPERATION = FILE_SERVICE.operations['file.copies'].number;
 const FILE_PURGE_OPERATION = FILE_SERVICE.operations['file.purge'].number;
 /** Maximum time that an admin request waits for this node to apply the entries committed before the request. */
 const READ_INDEX_WAIT_MS_MAX = 1000;
@@ -470,6 +471,8 @@ export class Subsystems {
     const { groups } = this;
     const { id: self, data, identity, files = FILE_SETTINGS } = this.options;
     const settings = { directory: `${data}/files`, bootIds: identity.starts, ...files };
+    const report = (operation: number, argument: unknown, done: (isRecorded: boolean) => void) =>
+      this.cache.host.runCommand(operation, encode(argument), (result) => done(result === true));
     const host: NodeFilesHost = {
       self,
       admitChunk: (bytes, isAccepted) =>
@@ -486,10 +489,11 @@ export class Subsystems {
           done(typeof count === 'number' ? count : null),
         ),
       catchUp: (done) => groups.coordination.confirmRead(this.now() + READ_INDEX_WAIT_MS_MAX, (error) => done(!error)),
-      reportVersions: (upTo, missing, done) =>
-        this.cache.host.runCommand(FILE_HOLDS_OPERATION, encode([self, upTo, missing]), (result) =>
-          done(result === true),
-        ),
+      reportVersions: (upTo, missing, done) => report(FILE_HOLDS_OPERATION, [self, upTo, missing], done),
+      correctVersions: (held, missing, done) => report(FILE_COPIES_OPERATION, [self, held, missing], done),
+      isConnected: (id) => this.network.peers.isUp(id),
+      isShortOfSpace: () => this.diskGuard.spaceStatus !== 'ok',
+      onStatusChanged: this.notifyStatusChanged,
     };
     return new NodeFiles(this.env, settings, host, this.options.buffers);
   }

@@ -448,6 +448,51 @@ export interface RecentFile {
   readonly missing: readonly string[];
 }
 
+/** An amount of file contents. */
+export interface FileAmount {
+  /** The number of versions that are the newest version of an existing file. */
+  readonly files: number;
+  /** The number of file versions, including earlier versions and those of removed files that can be restored. */
+  readonly versions: number;
+  /** The total size of the file versions, in bytes. */
+  readonly bytes: number;
+}
+
+/** The file versions that exactly the same members have. */
+export interface FileCopyGroup extends FileAmount {
+  /** The ids of the members that have a complete copy. Empty if the versions are lost. */
+  readonly on: readonly string[];
+}
+
+/** Which members have the contents of the cluster's files, according to the members' reports. Omits empty files. */
+export interface FileCensus {
+  /** Up to 65 groups of file versions, those with the fewest copies first. */
+  readonly groups: readonly FileCopyGroup[];
+  /** The lower bounds for the file versions that `groups` omits, or null if it omits none. */
+  readonly unlisted: {
+    /** The number of members that have a copy. */
+    readonly copies: number;
+    /** The number of failure domains that have a copy: zones, and nodes without a zone. */
+    readonly domains: number;
+  } | null;
+}
+
+/** The file versions that a node lacks and another member has. `bytes` counts what is left to fetch. */
+export interface LackingFiles extends FileAmount {
+  /** Null while the node is fetching them. `space`: its disk is too full. `source`: no member supplies them now. */
+  readonly obstacle: 'space' | 'source' | null;
+}
+
+/** What a node knows about the copies of files. */
+export interface FileCopiesState {
+  /** The copies on all members, or null while the node is counting them after its start. */
+  readonly census: FileCensus | null;
+  /** False while the node checks its own copies, or has found a loss that the census does not show yet. */
+  readonly confirmed: boolean;
+  /** The files that the node lacks. Null if it lacks none, other than uploads of the last 10 seconds. */
+  readonly lacking: LackingFiles | null;
+}
+
 /** A limit on stored data of which at least 80 % is used. */
 export interface LimitWarning {
   /**
@@ -537,6 +582,8 @@ export interface NodeState {
   readonly deadlocks?: readonly Deadlock[];
   /** On the leader of the coordination group `c`: up to 8 most recently written files. Absent in older releases. */
   readonly files?: readonly RecentFile[];
+  /** The copies of files on this node and in the cluster. Absent up to 0.8.0. */
+  readonly file_copies?: FileCopiesState;
   /** The number of commands and reads, including cached ones, served since node start. Absent in older releases. */
   readonly served?: number;
   /** The members whose wall clocks are wrong, or null if the node knows of none. Absent in older releases. */

@@ -48,6 +48,7 @@ import {
 import { compareNumbers, numberKey, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
 import type { ClusterMember } from '../cluster/members.js';
+import { CopyCensus } from './copy-census.js';
 import {
   CONTENTS_REPORT_ROW,
   type ContentsReport,
@@ -56,6 +57,7 @@ import {
   type FileVersionsRow,
   hashToBuffer,
   hashToString,
+  isHeldBy,
   type StoredDescription,
   type VersionRow,
 } from './rows.js';
@@ -125,6 +127,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   /** (wall-clock time at which it is purged, path) of each deleted file. */
   readonly #purgeQueue: ReadonlyIndex<readonly [number, string], FileVersionsRow>;
   readonly #chunkCount: { readonly value: number };
+  readonly census: CopyCensus;
   readonly #members: () => Iterable<ClusterMember>;
   readonly #limits: FileLimits;
   readonly #onVersionDeleted: OnVersionDeleted;
@@ -136,6 +139,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     'file.move': (argument, _command, at) => this.#move(argument, at),
     'file.revert': (argument, _command, at) => this.#revert(argument, at),
     'file.holds': (argument) => this.#recordContentsReport(argument),
+    'file.copies': (argument) => this.#correctCopies(argument),
     'file.purge': ([upTo], _command, at) => this.#purge(upTo, at),
     'file.find': (argument, _request, { date }) => result(encode(this.#find(argument, date) ?? null)),
     'file.look': (argument, _request, { date }) => {
@@ -176,6 +180,13 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     this.#members = members;
     this.#limits = limits;
     this.#onVersionDeleted = onVersionDeleted;
+    this.census = new CopyCensus({
+      reportByMember: () => new Map([...members()].map(({ id }) => [id, this.reportOf(id)])),
+      versionsAfter: (number) => this.versionsAfter(number),
+      isNewest: (number) => this.isNewest(number),
+      zoneOf: (id) => replication.zoneOf(id),
+    });
+    this.#fileByPath.observe((_, previous, file) => this.census.onFileChanged(previous, file));
   }
 
   // ---- queries for the chunk storage of nodes
@@ -219,6 +230,11 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return this.#findExisting(path)?.versions[0];
   }
 
+  /** True if the version is the newest one of a file that exists. */
+  isNewest(number: number): boolean {
+    return this.newest(this.#pathByVersion.get(number) ?? '')?.number === number;
+  }
+
   /** Returns the retained versions of a file, even of a deleted file that can still be restored. */
   versionsOf(path: string): readonly VersionRow[] | undefined {
     return this.#fileByPath.get(path)?.versions;
@@ -229,10 +245,8 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   /** True if the node is known to have the complete contents of the file version. */
-  hasContents(node: string, { number, nodes }: VersionRow): boolean {
-    const report = this.#reportByNode.get(node);
-    if (report !== undefined && number <= report.upToVersion) return !report.missing.has(number);
-    return nodes.split(' ').includes(node);
+  hasContents(node: string, version: VersionRow): boolean {
+    return isHeldBy(node, this.#reportByNode.get(node), version);
   }
 
   nodesWith(version: VersionRow): string[] {
@@ -338,6 +352,25 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     for (const [id] of [...this.#reportByNode.scan()]) if (!members.has(id)) this.#reportByNode.delete(id);
     if (!members.has(node) || upToVersion > this.lastChangeNumber) return result(FALSE_VALUE);
     this.#reportByNode.put(node, { upToVersion, missing: new Set(missing) });
+    return result(TRUE_VALUE);
+  }
+
+  #correctCopies({ node, held, missing }: FieldsOf<'file.copies'>): Outcome {
+    const members = [...this.#members()].map(({ id }) => id);
+    if (!members.includes(node)) return result(FALSE_VALUE);
+    const correct = (number: number, isHeld: boolean) => {
+      const path = this.#pathByVersion.get(number) ?? '';
+      const file = this.#fileByPath.get(path);
+      if (file === undefined) return;
+      const versions = file.versions.map((version) => {
+        if (version.number !== number) return version;
+        const nodes = members.filter((id) => (id === node ? isHeld : isHeldBy(id, undefined, version)));
+        return { ...version, nodes: nodes.join(' ') };
+      });
+      this.#fileByPath.put(path, { ...file, versions });
+    };
+    for (const number of held) correct(number, true);
+    for (const number of missing) correct(number, false);
     return result(TRUE_VALUE);
   }
 

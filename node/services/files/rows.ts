@@ -11,7 +11,7 @@ export interface VersionRow {
   readonly size: number;
   /** The Raft group's wall-clock time at which the version was created, in ms. */
   readonly createdAt: number;
-  /** Space-separated IDs of the members that had the complete contents when the version was created. */
+  /** Space-separated IDs of the members that had the complete contents at its creation, or as `file.copies` reported. */
   readonly nodes: string;
   readonly root: string;
   /** The SHA-256 of the contents, or '' if `root` already is that hash. */
@@ -36,6 +36,12 @@ export interface FileVersionsRow {
 export interface ContentsReport {
   readonly upToVersion: number;
   readonly missing: ReadonlySet<number>;
+}
+
+/** True if a node has the complete contents of a version. The node's report decides if it covers the version. */
+export function isHeldBy(node: string, report: ContentsReport | undefined, { number, nodes }: VersionRow): boolean {
+  if (report !== undefined && number <= report.upToVersion) return !report.missing.has(number);
+  return nodes.split(' ').includes(node);
 }
 
 export const hashToString = (hash: Buffer): string => hash.toString('latin1');

@@ -46,6 +46,7 @@ const limits = {
   files_per_list_max: limit(1000, 'Files in one `file.list` response.'),
   hashes_per_message_max: limit(1000, 'Hashes in one `chunks_have`.'),
   missing_max: limit(1000, 'File versions that a node can report as missing in one `file.holds` command.'),
+  corrections_max: limit(500, 'File versions in each list of one `file.copies` command.'),
   content_type_length_max: limit(255, 'Length of the content type of a file.'),
   metadata_max: limit(16, 'Metadata entries of a file version.'),
   metadata_length_max: limit(1000, 'Total length of the metadata names and values of a file version.'),
@@ -183,6 +184,13 @@ export const FILE_SERVICE = {
     file_chunks: gauge('chunks', [], "File chunks on this node's disk."),
     file_chunk_bytes: gauge('bytes', [], "Total size of the file chunks on this node's disk."),
     file_versions_missing: gauge('versions', [], 'File versions for which this node does not yet have all chunks.'),
+    file_missing_bytes: gauge('bytes', [], 'Size of the file versions that this node still has to fetch from others.'),
+    files_lost: gauge('files', [], 'Files in the cluster whose newest version is on no member.'),
+    file_copies_to_spare: gauge(
+      'nodes',
+      [],
+      'Further node failures after which every file still has a copy on a node that this node is connected to.',
+    ),
     file_chunks_fetched_total: counter(
       'chunks',
       [],
@@ -252,6 +260,20 @@ export const FILE_SERVICE = {
       description:
         'Records which file versions a node has on its disk. Only nodes send it. Argument: `[node, version, missing]`: the node has the chunks of all file versions up to `version`, except those in the list `missing`. Result: whether the node is a member.',
       text: ([id, upTo, missing]) => `${id} has all file versions up to ${upTo}, with ${missing.length} missing`,
+    }),
+    'file.copies': command(123, {
+      audit: 'if forbidden',
+      since: 9,
+      needs: OPERATE_ACCESS,
+      argument: params(
+        param('node', node, 'the ID of the node'),
+        param('held', list(version, limits.corrections_max.value), 'file versions that the node has'),
+        param('missing', list(version, limits.corrections_max.value), 'file versions that the node lacks'),
+      ),
+      result: flag,
+      description:
+        'Records whether a node has file versions that its last `file.holds` does not cover. Only nodes send it, if they lack more versions than `file.holds` can list. Result: whether the node is a member.',
+      text: ({ node: id, held, missing }) => `${id} has ${held.length} more file versions, and lacks ${missing.length}`,
     }),
     'file.purge': command(122, {
       since: 5,
