@@ -1,5 +1,6 @@
-/** How many node and zone failures the cluster survives, computed from the voters that its Raft groups have. Pure. */
+/** How many node and zone failures the cluster survives, from its Raft groups' voters and its files' copies. Pure. */
 
+import type { FailureMargin } from '../../protocol/schema/file-safety.js';
 import {
   domainFailureTolerance,
   domainSizes,
@@ -11,10 +12,11 @@ import {
 } from '../../protocol/schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { type ClusterStatus, clusterMapOf, isUp, replicasOf } from './cluster-status.js';
+import { fileSafetyOf } from './file-copies.js';
 import { diskFailureOf } from './quorum-health.js';
 import { groupRows, isLeaving } from './status-rows.js';
 
-/** The worst-case numbers of node and zone failures after which every durable command still works. */
+/** The worst-case numbers of node and zone failures after which every durable command still works, and every file has a copy. */
 export interface FailureTolerance {
   /** The replication factor; null if no node reports it, as in release 0.2.0. */
   readonly replicas: number | null;
@@ -28,11 +30,8 @@ export interface FailureTolerance {
   readonly zone_failures_left: number | null;
   /** Node failures that an acknowledged cache write with `memory` durability survives: at most 1. */
   readonly memory_write_failures: number;
-}
-
-interface FailureMargin {
-  readonly nodes: number;
-  readonly zones: number;
+  /** True if the cluster survives fewer failures than its Raft groups do, because files have too few copies. */
+  readonly limited_by_files: boolean;
 }
 
 /** A quorum requirement: at least `needed` of the `candidates` are up, in at least `domains` failure domains. */
@@ -45,6 +44,28 @@ interface QuorumRule {
 }
 
 export function computeTolerance(status: ClusterStatus): FailureTolerance {
+  const { replicas, zoneOf } = clusterMapOf(status);
+  const { placement, current } = computeQuorumMargins(status);
+  const files = fileSafetyOf(status);
+  const margin = files === null ? placement : lowestMargin([placement, files.margin]);
+  const marginLeft = files === null ? current : worstMargin([current, files.marginLeft]);
+  const hasZones = status.members.some(({ id }) => zoneOf(id) !== '');
+  return {
+    replicas,
+    node_failures: margin.nodes,
+    zone_failures: hasZones ? margin.zones : null,
+    node_failures_left: marginLeft?.nodes ?? null,
+    zone_failures_left: hasZones ? (marginLeft?.zones ?? null) : null,
+    memory_write_failures: Math.min(1, placement.nodes),
+    limited_by_files: margin.nodes < placement.nodes || margin.zones < placement.zones,
+  };
+}
+
+/** Returns the failures that all quorums survive: with all members up, and now. `current` is null without a quorum. */
+export function computeQuorumMargins(status: ClusterStatus): {
+  readonly placement: FailureMargin;
+  readonly current: FailureMargin | null;
+} {
   const { replicas, zoneOf } = clusterMapOf(status);
   const staying = stayingMembers(status);
   const files = fileQuorumOf(staying, zoneOf, replicas ?? REPLICAS_DEFAULT);
@@ -67,15 +88,7 @@ export function computeTolerance(status: ClusterStatus): FailureTolerance {
   const placementMargin = worstMargin(known.map((quorum) => failureMarginOf(quorum, quorum.eligibleNodes, zoneOf)));
   const usableIn = ({ eligibleNodes, group }: QuorumRule) => eligibleNodes.filter((id) => isUsable(id, group));
   const currentMargin = worstMargin(quorums.map((quorum) => failureMarginOf(quorum, usableIn(quorum), zoneOf)));
-  const hasZones = status.members.some(({ id }) => zoneOf(id) !== '');
-  return {
-    replicas,
-    node_failures: placementMargin?.nodes ?? 0,
-    zone_failures: hasZones ? (placementMargin?.zones ?? 0) : null,
-    node_failures_left: currentMargin?.nodes ?? null,
-    zone_failures_left: hasZones ? (currentMargin?.zones ?? null) : null,
-    memory_write_failures: Math.min(1, placementMargin?.nodes ?? 0),
-  };
+  return { placement: placementMargin ?? { nodes: 0, zones: 0 }, current: currentMargin };
 }
 
 export function stayingMembers(status: ClusterStatus): string[] {
@@ -111,5 +124,9 @@ function failureMarginOf(
 function worstMargin(margins: readonly (FailureMargin | null)[]): FailureMargin | null {
   const all = margins.filter((margin) => margin !== null);
   if (all.length === 0 || all.length < margins.length) return null;
+  return lowestMargin(all);
+}
+
+function lowestMargin(all: readonly FailureMargin[]): FailureMargin {
   return { nodes: Math.min(...all.map(({ nodes }) => nodes)), zones: Math.min(...all.map(({ zones }) => zones)) };
 }

@@ -4,7 +4,9 @@ import { formatAge, formatDuration } from '../format/format.js';
 import { advice, DEFAULT_PLACE, suggest, type Text } from '../syntax/advice.js';
 import { formatNames } from '../syntax/names.js';
 import { type ClusterStatus, isUp, type MemberStatus, modelOf, replicasOf } from './cluster-status.js';
+import { computeQuorumMargins } from './failure-tolerance.js';
 import { describeFaults, describeRepair } from './fault-text.js';
+import { fileProblems } from './file-copies.js';
 import { type HealthProblem, integrityProblems } from './integrity-problems.js';
 import { limitProblems } from './limit-problems.js';
 import {
@@ -39,6 +41,7 @@ export function findProblems(status: ClusterStatus, place = DEFAULT_PLACE) {
     ...certificateProblems(status),
     ...limitProblems(status.members.map(({ state }) => state)),
     ...status.groups.flatMap((group) => integrityProblems(group, replicasOf(status, group))),
+    ...fileProblems(status, computeQuorumMargins(status).placement),
     ...unchecked,
     ...groupIssues,
   ].map((problem) => ({

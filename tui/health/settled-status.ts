@@ -45,9 +45,13 @@ function isInTransition(status: ClusterStatus): boolean {
   const canSettle = (group: string) =>
     !hasSettledLeader(status, group) && hasMajorityUp(status, group) && isChanging(group);
   const isCatchingUp =
-    states.some((state) => state.starting && state.repair === null && starting.includes(state.node)) &&
+    states.some((state) => isBehind(state) && state.repair === null && starting.includes(state.node)) &&
     status.groups.every((group) => hasSettledLeader(status, group));
   return isCatchingUp || states.some(isConnecting) || status.groups.some(canSettle);
+}
+
+function isBehind({ starting, file_copies: files }: NodeState): boolean {
+  return starting === true || files?.confirmed === false || files?.lacking?.obstacle === null;
 }
 
 /** True if the group has a leader, and every voter that responded knows a leader. */

@@ -4,7 +4,7 @@ import { Client } from '../../protocol/client/cluster.js';
 import type { Observation } from '../../protocol/client/types.js';
 import { addYesFlag, needsConfirmation } from '../commands/parser/confirm.js';
 import { complete, type ParsedCommand, tryParseCommand, usageForLine } from '../commands/parser/index.js';
-import { executeLine } from '../commands/runtime/execute.js';
+import { describeLoss, executeLine } from '../commands/runtime/execute.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
 import { describeLockEvent } from '../connection/own-locks.js';
 import { TargetSelection } from '../connection/selection.js';
@@ -69,7 +69,10 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
     confirmationFor: (line) => confirmationFor(tryParseCommand(line)),
     async readCountedConfirmation(line) {
       const command = tryParseCommand(line);
-      const effect = command && (await describeDeletion(command, () => context.cluster()).catch(() => null));
+      if (command === null) return null;
+      const effect =
+        (await describeDeletion(command, () => context.cluster()).catch(() => null)) ??
+        (await describeLoss(command, context, new AbortController().signal));
       return effect && `${line.trim()}: ${effect}; this cannot be undone`;
     },
     isQuitCommand: (line) => tryParseCommand(line)?.word === 'exit',

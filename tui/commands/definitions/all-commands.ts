@@ -17,6 +17,7 @@ import { TRACE_COMMANDS } from './cluster/trace.js';
 import { USER_COMMANDS } from './cluster/users.js';
 import { FILE_REPAIR_COMMANDS } from './files/file-repair.js';
 import { FILE_COMMANDS } from './files/files.js';
+import { LOST_FILE_COMMANDS } from './files/lost-files.js';
 import { INTERACTIVE_COMMANDS } from './interactive.js';
 import { ELECTION_COMMANDS } from './locks/elections.js';
 import { LOCK_COMMANDS } from './locks/locks.js';
@@ -52,6 +53,7 @@ export const CLI_COMMANDS = {
   ...TRANSACTION_COMMANDS,
   ...FILE_COMMANDS,
   ...FILE_REPAIR_COMMANDS,
+  ...LOST_FILE_COMMANDS,
   ...CLUSTER_COMMANDS,
   ...REPLICAS_COMMANDS,
   ...INTEGRITY_COMMANDS,

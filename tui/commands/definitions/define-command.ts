@@ -34,6 +34,8 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   readonly format: ResultFormat<NoInfer<R>>;
   rawValues?(result: NoInfer<R>, flags: ParsedFlags<F>): readonly unknown[] | null;
   run(command: CommandInput<A, F>, call: CommandCall): Promise<CommandOutcome<R>>;
+  /** Describes data that the command would destroy, for its confirmation: `3 files would lose their last copy`. */
+  describeLoss?(command: CommandInput<A, F>, call: CommandCall): Promise<string | null>;
   /** The TUI's success message. '' shows only the result. */
   successText?(result: NonNullable<R>, command: CommandInput<A, F>, node: string | null): Text;
   notFoundText?(command: CommandInput<A, F>): string;

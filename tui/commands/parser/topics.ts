@@ -104,6 +104,7 @@ export const HELP_TOPICS: readonly HelpTopic[] = [
       'verify',
       'repair',
       'scrub',
+      'lost',
     ],
   },
   {

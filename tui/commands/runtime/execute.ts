@@ -46,6 +46,8 @@ export async function executeCommand(
   const traceField = () => (call.traceReport === undefined ? {} : { trace: call.traceReport });
   try {
     const rejection = findPreconditionError(command, context);
+    const loss = rejection?.code === 'CONFIRM' ? await describeLoss(command, context, signal) : null;
+    if (loss !== null) throw new ConcordError('CONFIRM', `the command requires confirmation: ${loss}`);
     if (rejection !== null) throw rejection;
     const resolved = await resolveNodeWords(command, call);
     command = resolved.command;
@@ -69,6 +71,23 @@ export async function executeCommand(
   } catch (thrown) {
     const error = await withQuorumHint(thrown, call);
     return attachCommand(command, { ...errorReply(command.line, error, elapsed(), place, command), ...traceField() });
+  }
+}
+
+/** Describes the data that a command would destroy. Returns null if there is none, or if that cannot be determined. */
+export async function describeLoss(
+  typed: ParsedCommand,
+  context: CommandContext,
+  signal: AbortSignal,
+): Promise<string | null> {
+  const definition = getCommandDefinition(typed.word);
+  if (definition.describeLoss === undefined) return null;
+  const call = new CommandCall({ ...typed, node: null }, context, signal, Object);
+  try {
+    return await definition.describeLoss((await resolveNodeWords(typed, call)).command, call);
+  } catch (error) {
+    if (error instanceof ConcordError) return null;
+    throw error;
   }
 }
 

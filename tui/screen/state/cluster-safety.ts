@@ -29,9 +29,11 @@ export function selectSafety(state: ScreenState): ClusterSafety {
 
 const STARTING_NODE_STATES: ReadonlySet<NodeAbsence | null> = new Set<NodeAbsence>(['connecting', 'starting']);
 
+/** Returns the number of further node failures that all Raft groups survive. */
+export const countSpareNodes = ({ alive, voters }: ClusterSafety): number => alive - majorityOf(voters);
+
 /** Describes how many more nodes can fail: `any one node`, `any 2 nodes`. */
-export function describeTolerance(safety: ClusterSafety): string {
-  const count = safety.alive - majorityOf(safety.voters);
+export function describeTolerance(count: number): string {
   return count === 1 ? 'any one node' : `any ${count} nodes`;
 }
 

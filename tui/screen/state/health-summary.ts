@@ -1,7 +1,9 @@
 /** Summarizes the cluster's health in one sentence, with the command that fixes it. Pure. */
 
+import type { FileSafety } from '../../../protocol/schema/file-safety.js';
 import type { GroupState } from '../../../protocol/schema/node-state.js';
 import { ownValue } from '../../../protocol/util/records.js';
+import { assessFileReports, countFiles, describeLack, describeLostFiles } from '../../health/file-copies.js';
 import { areAllReplicasStopped } from '../../health/integrity-problems.js';
 import { collectLimitWarnings, summarizeLimit } from '../../health/limit-problems.js';
 import { describeNetwork, formatSides, isSingleIsolation } from '../../health/partition-text.js';
@@ -9,6 +11,7 @@ import { confirmsPeerUp, diskFailureOf } from '../../health/quorum-health.js';
 import { formatList, formatNames } from '../../syntax/names.js';
 import {
   type ClusterSafety,
+  countSpareNodes,
   describeAffectedGroups,
   describeClusterRisk,
   describeTolerance,
@@ -41,7 +44,29 @@ export function summarizeHealth(state: ScreenState): HealthSummary {
     ({ id, leader }) => leader === '' && !isTransferringLeader(state, id),
   ).length;
   if (leaderless > 0) return electionSummary(state, leaderless);
-  return availableSummary(state, safety, missing);
+  const files = assessFileReports(
+    nodes.map((node) => ({
+      id: node.id,
+      isUp: !missing.includes(node),
+      state: isLive(state, node) ? { ...node.told, groups: node.groups } : null,
+    })),
+  );
+  return (files && unreadableFilesSummary(state, files, missing)) ?? availableSummary(state, safety, missing, files);
+}
+
+function unreadableFilesSummary(
+  state: ScreenState,
+  { lost, unreachable }: FileSafety,
+  missing: readonly NodeView[],
+): HealthSummary | undefined {
+  if (unreachable.files > 0) {
+    const without = ` without ${formatNames(unreachable.on)}`;
+    const holders = missing.filter(({ id }) => unreachable.on.includes(id));
+    const texts = [`${without}: no other node has ${countFiles(unreachable)}`, without, ''] as const;
+    return { level: 'bad', label: 'PARTLY UNAVAILABLE', texts, remedyCommand: firstRemedy(state, holders) || 'health' };
+  }
+  if (lost === 0) return undefined;
+  return { level: 'bad', label: 'FILES LOST', texts: [`: ${describeLostFiles(lost)}`, ''], remedyCommand: 'lost' };
 }
 
 const CONNECTING_SUMMARY = { level: 'unknown', texts: [''], remedyCommand: '' } as const;
@@ -118,7 +143,12 @@ function electionSummary(state: ScreenState, leaderless: number): HealthSummary 
   return { level: 'warn', label: 'ELECTING', texts, remedyCommand: '' };
 }
 
-function availableSummary(state: ScreenState, safety: ClusterSafety, missing: readonly NodeView[]): HealthSummary {
+function availableSummary(
+  state: ScreenState,
+  safety: ClusterSafety,
+  missing: readonly NodeView[],
+  files: FileSafety | null,
+): HealthSummary {
   const nodes = sortedNodes(state);
   const faulty = nodes.filter((node) => activeFaults(state, node).length > 0);
   const remedyCommand = firstRemedy(state, [...missing, ...faulty]);
@@ -136,10 +166,13 @@ function availableSummary(state: ScreenState, safety: ClusterSafety, missing: re
     return { ...base, texts: atRiskTexts(state, safety, missing, base.remedyCommand !== '') };
   const disks = describeDiskFailures(state);
   const low = nodes.filter((node) => isLive(state, node) && node.told.space === 'low');
+  const spareNodes = Math.min(countSpareNodes(safety), files?.marginLeft.nodes ?? Number.POSITIVE_INFINITY);
+  const fileWarnings = describeFileWarnings(state, spareNodes < countSpareNodes(safety));
   const warnings = [
     ...(missing.length > 0 ? [`${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`] : []),
     ...(disks === '' ? [] : [disks]),
     ...(low.length > 0 ? [`the disk of ${formatNodeIds(low)} is nearly full`] : []),
+    ...fileWarnings.slice(0, 1),
     ...(faulty.length > 0 ? [`faults are injected on ${formatNodeIds(faulty)}`] : []),
     ...describeCertificateExpiry(nodes.filter((node) => isLive(state, node))),
   ].join(', ');
@@ -152,13 +185,27 @@ function availableSummary(state: ScreenState, safety: ClusterSafety, missing: re
       remedyCommand: remedyCommand || 'health',
     };
   }
-  if (warnings !== '') return { ...base, texts: [`, but ${warnings}`, faulty.length > 0 ? ', with faults' : '', ''] };
+  if (warnings !== '') {
+    const brief = faulty.length > 0 ? [', with faults'] : fileWarnings.map((warning) => `, but ${warning}`);
+    return { ...base, texts: [`, but ${warnings}`, ...brief, ''] };
+  }
   return {
     level: 'good',
     label: 'AVAILABLE',
-    texts: [`, ${describeTolerance(safety)} can fail`, ''],
+    texts: [`, ${describeTolerance(spareNodes)} can fail`, ''],
     remedyCommand: '',
   };
+}
+
+/** Returns variants of a warning about the copies of files, longest first; empty if there is none. */
+function describeFileWarnings(state: ScreenState, hasTooFewCopies: boolean): string[] {
+  const behind = sortedNodes(state).filter((node) => isLive(state, node) && node.told.file_copies?.lacking);
+  const lacks = behind.flatMap(({ id, told }) => {
+    const lacking = told.file_copies?.lacking;
+    return lacking ? [`${id} ${describeLack(lacking)}`] : [];
+  });
+  if (lacks.length === 0) return hasTooFewCopies ? ['files have too few copies'] : [];
+  return [lacks.join(', '), `${formatNodeIds(behind)} ${behind.length === 1 ? 'lacks' : 'lack'} files`];
 }
 
 function describeCertificateExpiry(nodes: readonly NodeView[]): string[] {

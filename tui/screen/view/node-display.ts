@@ -191,7 +191,10 @@ function warningFor(state: ScreenState, node: NodeView, condition: NodeDisplay['
   if (condition === 'repairing' || condition === 'installing') return describeCondition(state, node, condition);
   if (isLeaving(state, node.id)) return `leaving: ${pluralize(Object.keys(node.groups).length, 'group')} to move`;
   const { space = 'ok' } = node.told;
-  return space === 'ok' ? '' : `disk ${space === 'full' ? 'full' : 'nearly full'}`;
+  if (space !== 'ok') return `disk ${space === 'full' ? 'full' : 'nearly full'}`;
+  const lacking = node.told.file_copies?.lacking;
+  if (!lacking) return '';
+  return `${lacking.obstacle === null ? 'fetching' : 'lacks'} ${formatSize(lacking.bytes)} of files`;
 }
 
 function describeFailover(state: ScreenState, { id }: NodeView): string[] {

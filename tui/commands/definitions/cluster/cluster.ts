@@ -24,7 +24,7 @@ import { defineCommand } from '../define-command.js';
 import { markPartial } from '../partial-results.js';
 import { listSessions } from './list-sessions.js';
 import { LOG_ROWS_FORMAT, type LogRow, toDisplayedLogRow } from './log-rows.js';
-import { addNode, removeNode } from './members.js';
+import { addNode, describeForcedRemoval, removeNode } from './members.js';
 import { buildMetricTable, fetchMetrics } from './metric-table.js';
 import { describeLeaderlessCopy } from './quorum-hint.js';
 import { omitEmptyZones, type StatusSummaryInput, summarizeStatus } from './status-summary.js';
@@ -45,7 +45,7 @@ export const CLUSTER_COMMANDS = {
     returns: '{cluster, quorum, groups, nodes, warnings, tolerance}',
     help: 'show an overview of nodes, Raft groups and fault tolerance',
     details:
-      'Each node reports its own state, so the rows are not a snapshot of one instant.\n`quorum`: {up, needed, of}, the numbers of nodes that are up, that are needed for a quorum, and in total.\n`tolerance`: {replicas, node_failures, zone_failures, node_failures_left, zone_failures_left, memory_write_failures}, the failures that the current placement survives with all nodes up. The _left fields count the further failures that it survives now, and are null without a quorum.',
+      'Each node reports its own state, so the rows are not a snapshot of one instant.\n`quorum`: {up, needed, of}, the numbers of nodes that are up, that are needed for a quorum, and in total.\n`tolerance`: {replicas, node_failures, zone_failures, node_failures_left, zone_failures_left, memory_write_failures, limited_by_files}, the failures that the current placement of replicas and file copies survives with all nodes up. The _left fields count the further failures that it survives now, and are null without a quorum. `limited_by_files` is true while files have fewer copies than the Raft groups need.',
     examples: ['status', 'status --json'],
     format: { description: 'a summary line, and tables of nodes and Raft groups', text: formatStatus },
     async run(_, call) {
@@ -80,7 +80,7 @@ export const CLUSTER_COMMANDS = {
     section: 'cluster',
     effect: 'reads',
     returns: '{healthy, problems}',
-    help: 'check that all nodes are up and every group has a leader',
+    help: 'check that nodes are up, groups have leaders and files are safe',
     details: '',
     failsIf: 'the cluster is not healthy',
     examples: ['health', 'health --json'],
@@ -281,7 +281,7 @@ export const CLUSTER_COMMANDS = {
     returns: '{node, state, moved}',
     help: 'start a new local node and add it to the cluster',
     details:
-      'Returns when the node is a member. Its share of the shards then moves to it in the background; `groups` shows the progress. From then on, the node starts together with the other local nodes. To add a node on another machine, run `concord-node --join host:port` there.\n`moved`: the number of shards that have moved so far.',
+      'Returns when the node is a member. Its share of the shards then moves to it in the background, and it fetches all files; `groups` and `health` show the progress. From then on, the node starts together with the other local nodes. To add a node on another machine, run `concord-node --join host:port` there.\n`moved`: the number of shards that have moved so far.',
     examples: ['add', 'add n5', 'add 127.0.0.1:7110'],
     format: 'record',
     run: ({ arguments: { node = '' } }, call) => addNode(node, call),
@@ -299,13 +299,15 @@ export const CLUSTER_COMMANDS = {
       },
     ],
     effect: 'destroys',
-    returns: '{node, state, moved}',
+    returns: '{node, state, moved, lost_files}',
     help: 'permanently remove a node from the cluster',
     details:
-      "The node's data first moves to the other nodes. A removal that cannot finish is rejected with the reason, before anything changes. Cancelling the command only stops the wait: the node keeps leaving. A removed local node is stopped and is not started again. Its ID can never be reused.\n`moved`: the number of shards that moved.",
+      "The node's data first moves to the other nodes. A removal that cannot finish is rejected with the reason, before anything changes. Cancelling the command only stops the wait: the node keeps leaving. A removed local node is stopped and is not started again. Its ID can never be reused.\n`moved`: the number of shards that moved.\n`lost_files`: the number of files whose last copy was on the node. The confirmation of --force states this number, and `lost` lists the files afterwards.",
     examples: ['remove n4 --yes', 'remove n4 --force --yes'],
     format: 'record',
     run: ({ arguments: { node }, flags }, call) => removeNode(node, flags.force === true, call),
+    describeLoss: async ({ arguments: { node }, flags }, call) =>
+      flags.force ? describeForcedRemoval(node, call) : null,
     successText: ({ node, moved }) => `removed ${node}; its ${pluralize(moved, 'shard')} moved to other nodes`,
   }),
   sessions: defineCommand({

@@ -5,7 +5,10 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import { isAddress } from '../../../../protocol/platform/address.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { AUTO_SELECTION } from '../../../connection/selection.js';
-import { awaitRemoval, readClusterMap, requireRemovable, withRemovalError } from './removal.js';
+import { pluralize } from '../../../format/format.js';
+import { advice, suggest } from '../../../syntax/advice.js';
+import { awaitRemoval, fetchRemovalStatus, readClusterMap, requireRemovable, withRemovalError } from './removal.js';
+import { countAbandonedFiles } from './removal-obstacles.js';
 
 /** Starts a local node and waits until it is a member. `idOrAddress` is '' for the next free ID and port. */
 export async function addNode(idOrAddress: string, call: CommandCall) {
@@ -27,7 +30,8 @@ export async function addNode(idOrAddress: string, call: CommandCall) {
 export async function removeNode(node: string, force: boolean, call: CommandCall) {
   const [supervisor, cluster] = [await call.supervisor(), await call.cluster()];
   const localNode = supervisor?.nodes.find(({ id }) => id === node);
-  await requireRemovable(node, force, call);
+  const lastCopies = await requireRemovable(node, force, call);
+  if (lastCopies > 0) call.reportProgress(describeLastCopies(lastCopies));
   const initialMap = await withRemovalError(node, readClusterMap(cluster, call));
   const state = initialMap.members.get(node);
   let moved = initialMap.shards.filter(({ replicas }) => replicas.includes(node)).length;
@@ -45,9 +49,19 @@ export async function removeNode(node: string, force: boolean, call: CommandCall
   if (call.view.use === node) call.view.select({ use: AUTO_SELECTION });
   // In a cluster with TLS, the removed node still has the private key that authenticates nodes.
   const keyWarning =
-    call.secretTemplate === null ? {} : { notes: [`${node} still has the cluster's private key: wipe its machine`] };
-  return { result: { node, state: 'removed', moved }, ...keyWarning };
+    call.secretTemplate === null ? [] : [`${node} still has the cluster's private key: wipe its machine`];
+  const lossWarning = advice`${pluralize(lastCopies, 'file')} had no other copy than on ${node}: see ${suggest('lost')}, and keep any data that is left of ${node}`;
+  const notes = [...(lastCopies > 0 ? [lossWarning] : []), ...keyWarning];
+  return { result: { node, state: 'removed', moved, lost_files: lastCopies }, ...(notes.length > 0 && { notes }) };
 }
+
+export async function describeForcedRemoval(node: string, call: CommandCall): Promise<string | null> {
+  const lastCopies = countAbandonedFiles(await fetchRemovalStatus(node, true, call), node);
+  return lastCopies === 0 ? null : describeLastCopies(lastCopies);
+}
+
+const describeLastCopies = (count: number) =>
+  `${pluralize(count, 'file')} would lose ${count === 1 ? 'its' : 'their'} last copy`;
 
 /** Returns `n<number>`, numbered one above the highest node ID that was ever used. */
 function nextNodeId(usedIds: ReadonlySet<string>): string {

@@ -7,7 +7,9 @@ import {
   REPLICAS_DEFAULT,
 } from '../../../../protocol/schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
+import { pluralize } from '../../../format/format.js';
 import { type ClusterStatus, clusterMapOf, isUp, replicasOf } from '../../../health/cluster-status.js';
+import { fileSafetyOf } from '../../../health/file-copies.js';
 import { diskFailureOf } from '../../../health/quorum-health.js';
 import { type GroupRow, groupRows, isLeaving } from '../../../health/status-rows.js';
 import { advice, suggest, type Text } from '../../../syntax/advice.js';
@@ -109,14 +111,29 @@ function canMoveGroup({ group, replicas: voters }: GroupRow, { all, writable }: 
   return candidates.length >= size && writable.length >= majorityOf(size);
 }
 
+const countLastCopies = (status: ClusterStatus, node: string) => fileSafetyOf(status)?.findLastCopies(node).files ?? 0;
+
+const isMemberUp = ({ members }: ClusterStatus, node: string) =>
+  members.some((member) => member.id === node && isUp(member));
+
+/** Counts the files that a removal loses. A node that is up stays until others have its files, even with `--force`. */
+export function countAbandonedFiles(status: ClusterStatus, node: string): number {
+  return isMemberUp(status, node) ? 0 : countLastCopies(status, node);
+}
+
+/** For a node that `--force` kills first. Returns null unless that would lose files which the node can hand over. */
+export function findLastCopyObstacle(status: ClusterStatus, node: string): RemovalObstacle | null {
+  const count = isMemberUp(status, node) ? countLastCopies(status, node) : 0;
+  if (count === 0) return null;
+  const reason = `--force kills ${node}, which has the last copy of ${pluralize(count, 'file')}`;
+  return { code: 'REMOVAL_BLOCKED', reason, nextStep: 'Remove it without --force', groups: [] };
+}
+
 /** False if enough other members can copy any file, so the caller need not check the files one by one. */
 export function canFilesBlockRemoval(status: ClusterStatus, node: string): boolean {
   const remaining = getRemainingMembers(status, node);
   // Removing a member that is down does not wait for its files to be copied.
-  return (
-    status.members.some((member) => member.id === node && isUp(member)) &&
-    !hasEnoughCopies(status, remaining, remaining.writable)
-  );
+  return isMemberUp(status, node) && !hasEnoughCopies(status, remaining, remaining.writable);
 }
 
 /** Returns null if enough other members have the file or can fetch it. `on` lists its current holders. */

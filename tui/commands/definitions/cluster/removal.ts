@@ -20,8 +20,10 @@ import { AdviceError, advice, suggest, suggestInShell, type Text } from '../../.
 import { formatList } from '../../../syntax/names.js';
 import {
   canFilesBlockRemoval,
+  countAbandonedFiles,
   findFileObstacle,
   findGroupObstacle,
+  findLastCopyObstacle,
   type RemovalObstacle,
 } from './removal-obstacles.js';
 
@@ -44,21 +46,29 @@ const DEFAULT_TIMING: RemovalTiming = {
   stalled_ms: 60_000,
 };
 
-/** Checks, without changing anything, that the node's removal could finish. @throws ConcordError if not */
-export async function requireRemovable(node: string, isForced: boolean, call: CommandCall): Promise<void> {
-  const status = await fetchStatusOnce(call, isForced ? [node] : []).catch((error: unknown) => {
+export function fetchRemovalStatus(node: string, isForced: boolean, call: CommandCall): Promise<ClusterStatus> {
+  return fetchStatusOnce(call, isForced ? [node] : []).catch((error: unknown) => {
     // `--force` did not query the node to remove. Retry including that node, as it may be the only one that responds.
     if (!isForced || !(error instanceof ConcordError) || error.code !== 'UNREACHABLE') throw error;
     return fetchStatusOnce(call);
   });
+}
+
+/**
+ * Checks, without changing anything, that the node's removal could finish. Returns the number of files that it loses.
+ * @throws ConcordError if it could not
+ */
+export async function requireRemovable(node: string, isForced: boolean, call: CommandCall): Promise<number> {
+  const status = await fetchRemovalStatus(node, isForced, call);
   const member = status.members.find(({ id }) => id === node);
   // The caller handles a node ID that is not a member.
-  if (member === undefined || !isMember(status, node)) return;
+  if (member === undefined || !isMember(status, node)) return 0;
   const isKilled = isForced && member.hasProcess === true;
   const obstacle =
-    findGroupObstacle(status, node, isKilled) ?? (isKilled ? null : await findBlockingFile(status, node, call));
+    findGroupObstacle(status, node, isKilled) ??
+    (isKilled ? findLastCopyObstacle(status, node) : await findBlockingFile(status, node, call));
   // If two lost members block each other, rejecting both removals would make recovery impossible.
-  if (obstacle === null || obstacle.isBlockedByDownPeers) return;
+  if (obstacle === null || obstacle.isBlockedByDownPeers) return isForced ? countAbandonedFiles(status, node) : 0;
   const { code, reason, nextStep, groups } = obstacle;
   const leaving = isLeaving(status, node);
   const state = leaving

@@ -44,9 +44,11 @@ function describeRemainingTolerance({
   ];
 }
 
-function describeNodeTolerance({ replicas, node_failures }: FailureTolerance, memberCount: number): Text {
+function describeNodeTolerance(tolerance: FailureTolerance, memberCount: number): Text {
+  const { replicas, node_failures } = tolerance;
   const factor = replicas === null ? '' : `, replication factor ${replicas}`;
   const summary = `survives ${formatFailures(node_failures, 'node')} (${pluralize(memberCount, 'node')}${factor})`;
+  if (tolerance.limited_by_files) return advice`${summary}; files have too few copies: see ${suggest('health')}`;
   if (replicas === null) return summary;
   const goal = node_failures + 1;
   const needed = 2 * goal + 1;
@@ -58,14 +60,15 @@ function describeNodeTolerance({ replicas, node_failures }: FailureTolerance, me
   return summary;
 }
 
-function describeZoneTolerance({ replicas, zone_failures }: FailureTolerance, nodes: readonly ZonedNode[]): Text {
+function describeZoneTolerance(tolerance: FailureTolerance, nodes: readonly ZonedNode[]): Text {
+  const { replicas, zone_failures } = tolerance;
   if (zone_failures === null) return 'zone failures are not covered: no node has the `zone` setting';
   const zones = [...new Set(nodes.flatMap(({ zone }) => zone ?? []))].sort();
   const unzoned = nodes.filter(({ zone }) => zone === null).map(({ id }) => id);
   const unzonedNote =
     unzoned.length === 0 ? '' : `; no zone is set on ${formatNames(unzoned)}: each counts as its own zone`;
   const summary = `survives ${formatFailures(zone_failures, 'zone')} (${zones.length === 1 ? 'zone' : 'zones'} ${formatList(zones)}${unzonedNote})`;
-  if (replicas === null) return summary;
+  if (replicas === null || tolerance.limited_by_files) return summary;
   const sizes = domainSizes(
     nodes.map(({ id }) => id),
     (node) => nodes.find(({ id }) => id === node)?.zone ?? '',

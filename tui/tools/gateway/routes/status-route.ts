@@ -3,6 +3,8 @@ import * as z from 'zod';
 import type { NodeState } from '../../../../protocol/schema/node-state.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
 import { findLeaderId, statusTimeoutMs } from '../../../health/cluster-status.js';
+import { computeTolerance } from '../../../health/failure-tolerance.js';
+import { describeProblems } from '../../../health/problems.js';
 import { nodeRows } from '../../../health/status-rows.js';
 import { compareNames } from '../../../syntax/names.js';
 import { badRequest } from '../problems.js';
@@ -20,11 +22,27 @@ const NODE = z.object({
   commit: z.int().nullable().describe('The commit index.'),
 });
 
+const TOLERANCE = z
+  .object({
+    node_failures: z.int().describe('The node failures that the cluster survives if all nodes are up.'),
+    node_failures_left: z
+      .int()
+      .nullable()
+      .describe('The further node failures that it survives now, if it has a quorum.'),
+    zone_failures: z
+      .int()
+      .nullable()
+      .describe('The zone failures that it survives if all nodes are up, if it has zones.'),
+    zone_failures_left: z.int().nullable().describe('The further zone failures that it survives now.'),
+    limited_by_files: z.boolean().describe('True while files have fewer copies than the Raft groups need.'),
+  })
+  .describe('The failures after which all commands still work, and every file has a copy.');
+
 export const STATUS_ROUTE = defineRoute({
   id: 'getStatus',
   method: 'GET',
   path: '/status',
-  summary: "Show each node's role, term and commit index",
+  summary: "Show each node's role, term and commit index, and the cluster's health",
   query: {
     group: z
       .string()
@@ -37,6 +55,8 @@ export const STATUS_ROUTE = defineRoute({
     leader: z.string().nullable(),
     nodes: z.array(NODE),
     groups: z.array(z.string()),
+    problems: z.array(z.string()).describe('What `concord health` reports. Empty if the cluster is healthy.'),
+    tolerance: TOLERANCE,
   }),
   async run({ cluster, query: { group }, options }) {
     const groups = [...cluster.groups];
@@ -68,6 +88,8 @@ export const STATUS_ROUTE = defineRoute({
       leader: findLeaderId(status, group),
       nodes: nodeRows(status, group).map((row) => NODE.parse(row)),
       groups,
+      problems: describeProblems(status),
+      tolerance: TOLERANCE.parse(computeTolerance(status)),
     };
   },
 });

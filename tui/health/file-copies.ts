@@ -1,0 +1,97 @@
+/** Combines the nodes' reports on the copies of files, and describes the problems with them. Pure. */
+import { assessFiles, type FailureMargin, type FileSafety } from '../../protocol/schema/file-safety.js';
+import type { FileAmount, LackingFiles, NodeState } from '../../protocol/schema/node-state.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { formatSize, pluralize } from '../format/format.js';
+import { advice, suggest, type Text } from '../syntax/advice.js';
+import { formatList, formatNames } from '../syntax/names.js';
+import { type ClusterStatus, isUp } from './cluster-status.js';
+import type { HealthProblem } from './integrity-problems.js';
+
+export interface FileReport {
+  readonly id: string;
+  readonly isUp: boolean;
+  /** Null if the node does not respond. */
+  readonly state: (Pick<NodeState, 'groups'> & Partial<Pick<NodeState, 'file_copies' | 'members' | 'stall'>>) | null;
+}
+
+/** Returns null if no node counts the copies of files, as in releases up to 0.8.0. */
+export function assessFileReports(reports: readonly FileReport[]): FileSafety | null {
+  const states = reports.flatMap(({ state }) => (state?.file_copies === undefined ? [] : [state]));
+  if (states.length === 0) return null;
+  const applied = ({ groups }: Pick<NodeState, 'groups'>) => groups[COORDINATION_GROUP]?.applied ?? 0;
+  const [newest] = states.filter(({ file_copies }) => file_copies?.census).sort((a, b) => applied(b) - applied(a));
+  const members = (newest?.members ?? []).map(({ id, leaving }) => {
+    const { isUp: isNodeUp = false, state = null } = reports.find((report) => report.id === id) ?? {};
+    // A leaving member stays until others have its files, but only while it is up.
+    const isReliable = state?.file_copies?.confirmed !== false && (isNodeUp || !leaving);
+    return { id, isUp: isNodeUp && state?.stall == null, isReliable };
+  });
+  const zones = new Map(newest?.members?.map(({ id, zone }) => [id, zone]));
+  // Until a node has counted the copies, any file may have only one.
+  const census = newest?.file_copies?.census ?? { groups: [], unlisted: { copies: 1, domains: 1 } };
+  return assessFiles(census, members, (id) => zones.get(id) ?? '');
+}
+
+export function fileSafetyOf({ members }: ClusterStatus): FileSafety | null {
+  return assessFileReports(members.map((member) => ({ ...member, isUp: isUp(member) })));
+}
+
+/** Returns `58 files`, `1 file and 3 earlier versions`, or `3 earlier file versions`. */
+export function countFiles({ files, versions }: FileAmount): string {
+  if (files === versions) return pluralize(files, 'file');
+  if (files === 0) return pluralize(versions, 'earlier file version');
+  return `${pluralize(files, 'file')} and ${pluralize(versions - files, 'earlier version')}`;
+}
+
+export const describeFiles = (amount: FileAmount): string => `${countFiles(amount)} (${formatSize(amount.bytes)})`;
+
+export const describeLostFiles = (count: number): string =>
+  `${pluralize(count, 'file')} ${count === 1 ? 'has' : 'have'} no copy on any node`;
+
+/** Describes the files that a node lacks, as a predicate: `is fetching 58 files (61 MB)`. */
+export function describeLack(lacking: LackingFiles): string {
+  const files = describeFiles(lacking);
+  if (lacking.obstacle === null) return `is fetching ${files}`;
+  return lacking.obstacle === 'space' ? `has no disk space for ${files}` : `lacks ${files}`;
+}
+
+/** `goal`: the failures that the Raft groups survive. */
+export function fileProblems(status: ClusterStatus, goal: FailureMargin): HealthProblem[] {
+  const safety = fileSafetyOf(status);
+  if (safety === null) return [];
+  const problems: HealthProblem[] = status.members.flatMap(({ id, state }) => {
+    const { lacking = null, confirmed = true, census = null } = state?.file_copies ?? {};
+    if (lacking !== null) return [{ description: `${id} ${describeLack(lacking)}`, remedy: remedyFor(id, lacking) }];
+    // A node that is starting has a problem of its own.
+    if (confirmed || state?.starting || census?.groups.length === 0) return [];
+    return [{ description: `${id} is checking which files it has`, remedy: `stop no other node until ${id} is done` }];
+  });
+  const { lost, unreachable } = safety;
+  const atRisk = safety.findAtRisk(goal);
+  if (unreachable.versions > 0)
+    problems.push({
+      description: `no running node has ${describeFiles(unreachable)}: the only copies are on ${formatNames(unreachable.on)}`,
+      remedy: `bring back ${formatList(unreachable.on)}, and do not remove or reset such a node, which would lose the files`,
+      ...(unreachable.files > 0 && { isOutage: true }),
+    });
+  else if (atRisk.versions > 0)
+    problems.push({
+      description: `too few nodes have ${describeFiles(atRisk)}: the only copies are on ${formatNames(atRisk.on)}`,
+      remedy: 'stop, remove or reset none of these nodes until the others have fetched the files',
+    });
+  if (lost > 0)
+    problems.push({
+      description: advice`${describeLostFiles(lost)}: see ${suggest('lost')}`,
+      remedy: advice`upload the files again, or give them up with ${suggest('lost remove')}: see "Lost files" in node/docs/troubleshooting.md`,
+      isOutage: true,
+    });
+  return problems;
+}
+
+function remedyFor(id: string, { obstacle }: LackingFiles): Text {
+  if (obstacle === null) return `stop no other node until ${id} has the files, which it fetches automatically`;
+  if (obstacle === 'space')
+    return advice`add disk space on ${id}, or delete files and run ${suggest('compact --purge')}`;
+  return advice`start any node that is down, and run ${suggest('repair')}`;
+}
