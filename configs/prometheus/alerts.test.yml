@@ -40,6 +40,36 @@ tests:
           - { labels: '{cluster="a", of="queue_fullest_bytes", queue="mail"}', value: 1 }
           - { labels: '{cluster="b", of="queue_fullest_bytes"}', value: 1 }
 
+  - name: lost files and files with one copy each raise one alert
+    interval: 1m
+    input_series:
+      - { series: 'up{job="concord", cluster="lost", node="n1", instance="lost1"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="lost", node="n2", instance="lost2"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="lost", node="n3", instance="lost3"}', values: "1x20" }
+      - { series: 'concord_leads{job="concord", cluster="lost", node="n1", instance="lost1", group="c"}', values: "1x20" }
+      - { series: 'concord_files_lost{job="concord", cluster="lost", node="n1", instance="lost1"}', values: "3x20" }
+      - { series: 'concord_file_copies_to_spare{job="concord", cluster="lost", node="n1", instance="lost1"}', values: "0x20" }
+      - { series: 'up{job="concord", cluster="risk", node="n1", instance="risk1"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="risk", node="n2", instance="risk2"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="risk", node="n3", instance="risk3"}', values: "1x20" }
+      - { series: 'concord_leads{job="concord", cluster="risk", node="n1", instance="risk1", group="c"}', values: "1x20" }
+      - { series: 'concord_files_lost{job="concord", cluster="risk", node="n1", instance="risk1"}', values: "0x20" }
+      - { series: 'concord_file_copies_to_spare{job="concord", cluster="risk", node="n1", instance="risk1"}', values: "0x20" }
+      - { series: 'up{job="concord", cluster="safe", node="n1", instance="safe1"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="safe", node="n2", instance="safe2"}', values: "1x20" }
+      - { series: 'up{job="concord", cluster="safe", node="n3", instance="safe3"}', values: "1x20" }
+      - { series: 'concord_leads{job="concord", cluster="safe", node="n1", instance="safe1", group="c"}', values: "1x20" }
+      - { series: 'concord_files_lost{job="concord", cluster="safe", node="n1", instance="safe1"}', values: "0x20" }
+      - { series: 'concord_file_copies_to_spare{job="concord", cluster="safe", node="n1", instance="safe1"}', values: "1x20" }
+      # A follower's records can be out of date.
+      - { series: 'concord_files_lost{job="concord", cluster="safe", node="n2", instance="safe2"}', values: "5x20" }
+    promql_expr_test:
+      - expr: 'count by (cluster, alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{cluster="lost", alertname="ConcordFilesLost"}', value: 1 }
+          - { labels: '{cluster="risk", alertname="ConcordFilesAtRisk"}', value: 1 }
+
   - name: an unscraped leader raises one warning, and nothing else is pending
     interval: 1m
     input_series:

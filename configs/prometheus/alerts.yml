@@ -141,6 +141,31 @@ groups:
             The repair needs the other replicas, so start any node that is down. If all nodes are up, check this node's
             log to see which peer it is waiting for, and test its disk.
 
+      # Only the leader of c is known to have current records of the files' copies.
+      - alert: ConcordFilesLost
+        expr: >-
+          max by (cluster) (concord_files_lost{job="concord"} and on (cluster, instance) concord_leads{job="concord", group="c"} == 1) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} files of {{ $labels.cluster }} have no copy on any node"
+          description: >-
+            Run concord lost to list the files, and keep all backups and the data of removed nodes. Upload the files
+            again, or give them up with concord lost remove. See node/docs/troubleshooting.md.
+
+      - alert: ConcordFilesAtRisk
+        expr: >-
+          max by (cluster) (concord_file_copies_to_spare{job="concord"} and on (cluster, instance) concord_leads{job="concord", group="c"} == 1) == 0
+          and on (cluster) count by (cluster) (up{job="concord"}) > 2
+          unless on (cluster) ALERTS{alertname=~"Concord(GroupWithoutLeader|FilesLost)", alertstate="firing"}
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Some files of {{ $labels.cluster }} are on at most one running node"
+          description: >-
+            Run concord health to see which nodes have the only copies, and why the others lack them. Do not stop,
+            remove or reset those nodes until the others have fetched the files.
+
       - alert: ConcordReplicaStopped
         expr: count by (cluster) (concord_replica_stopped{job="concord"} == 1)
         for: 1m

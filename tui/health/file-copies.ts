@@ -49,7 +49,7 @@ export const describeFiles = (amount: FileAmount): string => `${countFiles(amoun
 export const describeLostFiles = (count: number): string =>
   `${pluralize(count, 'file')} ${count === 1 ? 'has' : 'have'} no copy on any node`;
 
-/** Describes the files that a node lacks, as a predicate: `is fetching 58 files (61 MB)`. */
+/** Describes the files that a node lacks, as a predicate: `is fetching 58 files (61.0 MB)`. */
 export function describeLack(lacking: LackingFiles): string {
   const files = describeFiles(lacking);
   if (lacking.obstacle === null) return `is fetching ${files}`;

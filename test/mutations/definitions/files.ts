@@ -38,8 +38,7 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: VERSION_SYNC_FILE,
-        before:
-          'this.#retryQueue = [...this.#missingVersions].flatMap(([number, isFetching]) => (isFetching ? [] : [number]));',
+        before: 'if (this.#hasUnqueued) this.#retryAfter = 0;',
         after: '',
       },
     ],
@@ -117,9 +116,9 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     source: 'GlusterFS: an incomplete heal that is reported as complete',
     edits: [
       {
-        file: VERSION_SYNC_FILE,
-        before: 'this.#lastCheckedVersion = version?.number ?? metadata.lastChangeNumber;',
-        after: 'this.#lastCheckedVersion = metadata.lastChangeNumber;',
+        file: 'node/files/version-scanner.ts',
+        before: 'this.#startedUpTo = version?.number ?? metadata.lastChangeNumber;',
+        after: 'this.#startedUpTo = metadata.lastChangeNumber;',
       },
     ],
     caughtBy: {

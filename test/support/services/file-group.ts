@@ -92,6 +92,10 @@ export class FileGroup {
     return this.#client.run('file.holds', [node, upTo, missing]).status;
   }
 
+  correctCopies(node: string, held: number[], missing: number[]): unknown {
+    return this.#client.run('file.copies', [node, held, missing]).status;
+  }
+
   /**
    * Describes a file as 'version 3 of 5 bytes on n1 n2', or returns undefined if it does not exist. Appends ', other
    * bytes' if its hash is not that of `text`.
