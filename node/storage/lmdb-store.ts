@@ -45,8 +45,12 @@ import {
 import { StoreWriter } from './store-writer.js';
 import type { KeySpaceRows } from './writer-messages.js';
 
-/** The real state stores. `files` creates and syncs their directories. `detectCopyOnWrite` is for tests. */
-export function createLmdbStores(files: FileSystem, detectCopyOnWrite = isCopyOnWrite): StateStoreProvider {
+/** The real state stores. `files` creates and syncs their directories. The other parameters are for tests. */
+export function createLmdbStores(
+  files: FileSystem,
+  detectCopyOnWrite = isCopyOnWrite,
+  platform = process.platform,
+): StateStoreProvider {
   return {
     verify: inspectStore,
     quarantine: (directory, done) => quarantineDirectory(files, directory, done),
@@ -69,7 +73,7 @@ export function createLmdbStores(files: FileSystem, detectCopyOnWrite = isCopyOn
           }
           files.syncDirectory(directory, (error) => {
             // LMDB keeps the mode of the first open handle, so open the store before closing this writable handle.
-            const store = error === null ? openStore(directory, copyOnWrite) : error;
+            const store = error === null ? openStore(directory, copyOnWrite, platform) : error;
             void db.close();
             if (store instanceof LmdbStore) done(null, store);
             else done(store, null);
@@ -96,9 +100,9 @@ function openForWriting(directory: string): Lmdb {
   }
 }
 
-function openStore(directory: string, copyOnWrite: boolean): LmdbStore | FileError {
+function openStore(directory: string, copyOnWrite: boolean, platform: NodeJS.Platform): LmdbStore | FileError {
   try {
-    return new LmdbStore(directory, copyOnWrite);
+    return new LmdbStore(directory, copyOnWrite, platform);
   } catch (error) {
     return error instanceof StorageError ? error : toFileError(toStoreFailure(error), directory);
   }
@@ -129,14 +133,14 @@ class LmdbStore implements StateStore {
   #writtenBytes = 0;
   #isClosed = false;
 
-  constructor(directory: string, copyOnWrite: boolean) {
+  constructor(directory: string, copyOnWrite: boolean, platform: NodeJS.Platform) {
     this.#directory = directory;
     this.#db = openLmdb(directory, { readOnly: true });
     try {
       checkFormat(this.#db, this.#path);
       this.#metadataByGroup = readMetadata(this.#db, this.#path);
       this.#spaces = listKeySpaces(this.#db);
-      this.#writer = new StoreWriter(directory, copyOnWrite, usedBytesOf(this.#db), {
+      this.#writer = new StoreWriter(directory, copyOnWrite, platform, usedBytesOf(this.#db), {
         onPanic: () => {
           this.#hasPanicked = true;
           this.#reopenIfUnused();

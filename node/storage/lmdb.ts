@@ -4,10 +4,11 @@
  * Concord relies on these properties. A transaction never overwrites a page that the previous transaction uses. It
  * writes new pages, syncs them (fdatasync), and only then writes the new root to one of two alternating meta pages,
  * through a descriptor that syncs each write. After a power failure, the old or the new root is therefore there with
- * all its pages. This requires `overlappingSync: false`. By default lmdb writes the root first and uses the machine's
- * boot ID to decide whether to trust it. `safeRestore` makes that decision for files that an earlier Concord may have
- * left. `transactionSync` rolls back if its callback throws, unlike the package's asynchronous variants. The callback
- * must return nothing: if it returns a promise, as `put` does, the commit is deferred.
+ * all its pages. On macOS, that descriptor does not flush the drive, so a commit needs `syncDatabase` as well. These
+ * properties require `overlappingSync: false`. By default lmdb writes the root first and uses the machine's boot ID to
+ * decide whether to trust it. `safeRestore` makes that decision for files that an earlier Concord may have left.
+ * `transactionSync` rolls back if its callback throws, unlike the package's asynchronous variants. The callback must
+ * return nothing: if it returns a promise, as `put` does, the commit is deferred.
  */
 import { randomBytes } from 'node:crypto';
 import fs, { statSync } from 'node:fs';
@@ -119,6 +120,24 @@ export function openLmdb(directory: string, { readOnly }: { readonly readOnly: b
     readOnly,
   };
   return open(options);
+}
+
+/**
+ * False if LMDB's write of the meta page can stay in the drive's cache. It uses O_DSYNC, which flushes that cache only
+ * on Linux. A power failure could then undo a checkpoint after the log has been compacted up to it.
+ */
+export function isCommitDurable(platform: NodeJS.Platform): boolean {
+  return platform === 'linux';
+}
+
+/** Flushes the database file through the drive's cache: Node.js uses F_FULLFSYNC on macOS. Not for the main thread. */
+export function syncDatabase(directory: string): void {
+  const fd = fs.openSync(`${directory}/${LMDB_DATA_FILE}`, 'r+');
+  try {
+    fs.fdatasyncSync(fd);
+  } finally {
+    fs.closeSync(fd);
+  }
 }
 
 export function databaseSize(directory: string): number {

@@ -1,5 +1,5 @@
 /** The state store's only writer thread. It runs the main thread's requests, one transaction at a time. */
-import { closeSync, fdatasyncSync, openSync, rmSync } from 'node:fs';
+import { rmSync } from 'node:fs';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { isOutOfSpace } from '../environment/environment.js';
@@ -9,10 +9,11 @@ import {
   freeBytesOf,
   hasFreeSpace,
   hasPanicked,
-  LMDB_DATA_FILE,
+  isCommitDurable,
   type Lmdb,
   openLmdb,
   type StoreFailure,
+  syncDatabase,
   toStoreFailure,
   usedBytesOf,
 } from './lmdb.js';
@@ -55,6 +56,7 @@ class StoreWorker {
   /** After a panic, the state is 'closed' until the main thread has reopened the database, and then 'reopening'. */
   #handleState: 'open' | 'closed' | 'reopening' = 'open';
   readonly #isCopyOnWrite: boolean;
+  readonly #isCommitDurable: boolean;
   readonly #directory: string;
   readonly #sharedState: Int32Array;
   readonly #port: MessagePort;
@@ -77,9 +79,10 @@ class StoreWorker {
   #scratch = Buffer.alloc(64 << 10);
   #usedBytes: number;
 
-  constructor(db: Lmdb, port: MessagePort, { directory, isCopyOnWrite }: StoreWorkerData, state: Int32Array) {
+  constructor(db: Lmdb, port: MessagePort, { directory, isCopyOnWrite, platform }: StoreWorkerData, state: Int32Array) {
     this.#db = db;
     this.#isCopyOnWrite = isCopyOnWrite;
+    this.#isCommitDurable = isCommitDurable(platform);
     this.#directory = directory;
     this.#sharedState = state;
     this.#port = port;
@@ -173,12 +176,7 @@ class StoreWorker {
   #reopen(): void {
     // The failed meta page may have reached the disk. LMDB has reverted it in the page cache, and that revert must be
     // durable before the next transaction overwrites the pages that the failed meta page references.
-    const fd = openSync(`${this.#directory}/${LMDB_DATA_FILE}`, 'r+');
-    try {
-      fdatasyncSync(fd);
-    } finally {
-      closeSync(fd);
-    }
+    syncDatabase(this.#directory);
     this.#db = withExitGuard(this.#sharedState, () => openLmdb(this.#directory, { readOnly: false }));
     this.#handleState = 'open';
   }
@@ -193,6 +191,7 @@ class StoreWorker {
         usedBytes = usedBytesOf(this.#db);
       });
       this.#usedBytes = usedBytes;
+      if (!this.#isCommitDurable) syncDatabase(this.#directory);
       return isComplete;
     });
   }
@@ -228,6 +227,8 @@ class StoreWorker {
         compaction.copy.step();
         return compaction.copy;
       });
+      // Only the copy's last commit must be durable, because a restart discards an unfinished copy.
+      if (copy.isComplete && !this.#isCommitDurable) syncDatabase(copyDirectoryOf(this.#directory));
       if (copy.isComplete) copy.rename();
     } catch (error) {
       const failure = toStoreFailure(error);

@@ -34,6 +34,7 @@ export class StoreWriter {
   readonly #sharedState = new SharedArrayBuffer(4);
   readonly #directory: string;
   readonly #isCopyOnWrite: boolean;
+  readonly #platform: NodeJS.Platform;
   readonly #listener: StoreWriterListener;
   readonly #callbackByRequestId = new Map<number, Callback>();
   #nextId = 0;
@@ -46,9 +47,16 @@ export class StoreWriter {
   /** The size of the database's pages that are in use. */
   usedBytes: number;
 
-  constructor(directory: string, isCopyOnWrite: boolean, usedBytes: number, listener: StoreWriterListener) {
+  constructor(
+    directory: string,
+    isCopyOnWrite: boolean,
+    platform: NodeJS.Platform,
+    usedBytes: number,
+    listener: StoreWriterListener,
+  ) {
     this.#directory = directory;
     this.#isCopyOnWrite = isCopyOnWrite;
+    this.#platform = platform;
     this.#listener = listener;
     this.databaseBytes = databaseSize(directory);
     this.usedBytes = usedBytes;
@@ -90,6 +98,7 @@ export class StoreWriter {
     const workerData: StoreWorkerData = {
       directory: this.#directory,
       isCopyOnWrite: this.#isCopyOnWrite,
+      platform: this.#platform,
       state: this.#sharedState,
     };
     const worker = new Worker(new URL('./store-worker.js', import.meta.url), { workerData, execArgv: [] });

@@ -5,6 +5,7 @@ import type { StoreFailure } from './lmdb.js';
 export interface StoreWorkerData {
   readonly directory: string;
   readonly isCopyOnWrite: boolean;
+  readonly platform: NodeJS.Platform;
   /** Holds one 32-bit `WRITER_STATE` value. */
   readonly state: SharedArrayBuffer;
 }
