@@ -1,6 +1,7 @@
 /** Implements `FileSystem` with the file system of this machine. */
 import fs from 'node:fs';
 import { toDiskSpace } from '../../protocol/platform/disk-space.js';
+import { explainSyncError } from '../../protocol/platform/durable-directory.js';
 import { fileError } from './callbacks.js';
 import { DirectFile } from './direct-file.js';
 import type { Callback, File, FileError, FileSystem, OpenOptions } from './environment.js';
@@ -67,10 +68,18 @@ export const realFileSystem: FileSystem = {
       (onResult: Callback<number>) => fs.open(path, fs.constants.O_RDONLY, onResult),
       (openError, fd) => {
         if (openError) return fail(done, openError);
-        fs.fsync(fd, (syncError) => fs.close(fd, (closeError) => finish(done, syncError ?? closeError)));
+        fs.fsync(fd, (syncError) =>
+          fs.close(fd, (closeError) => finish(done, syncError ? explainSyncError(path, syncError) : closeError)),
+        );
       },
     );
   },
+};
+
+/** For temporary data, which need not survive a power failure, and can be where directories cannot be synced. */
+export const scratchFileSystem: FileSystem = {
+  ...realFileSystem,
+  syncDirectory: (_path, done) => void setImmediate(() => finish(done, null)),
 };
 
 export function fileFromDescriptor(fd: number): File {

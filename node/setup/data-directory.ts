@@ -3,6 +3,7 @@
 import { existsSync, lchownSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
+import { syncDirectoryIfSupported } from '../../protocol/platform/durable-directory.js';
 import { realFileSystem } from '../environment/real-file-system.js';
 import { fromCallback } from '../startup/join.js';
 import { usageError } from '../startup/load-identity.js';
@@ -70,6 +71,7 @@ export function deleteNodeFiles(data: string): void {
   // the next reset still recognizes the directory.
   const deleted = deletedIdentityPath(data);
   if (existsSync(identityPath(data))) renameSync(identityPath(data), deleted);
+  syncDirectoryIfSupported(data);
   const others = listNodeEntries(data)
     .map(({ name }) => join(data, name))
     .filter((path) => path !== join(deleted));

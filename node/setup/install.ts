@@ -1,7 +1,9 @@
 /** Writes the data directory, the certificate and the settings of a planned node. A failure leaves nothing behind. */
+
 import { accessSync, constants, existsSync, mkdirSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
+import { syncDirectoryIfSupported } from '../../protocol/platform/durable-directory.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import type { NodeConfig } from '../config/config.js';
 import { clusterName } from '../network/bootstrap.js';
@@ -42,6 +44,7 @@ export async function install({ config, settings, certificate }: SetupPlan, from
     writeSetupRecord(record);
     // The service user must be able to traverse the parent directories. A recursive mkdir would never return in /proc.
     for (const path of [...record.directories].reverse()) mkdirSync(path, { mode: path === data ? 0o700 : 0o755 });
+    for (const path of record.directories) syncDirectoryIfSupported(dirname(path));
     if (from !== undefined) await restoreFromBackup(config, from);
     else if (isFirst && stored === null) await createIdentity(config);
     if (record.createsUser) createServiceUser();

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { type Document, isMap, parseDocument } from 'yaml';
 import { addSecret } from '../../protocol/client/admin/user-secrets.js';
 import type { Cluster } from '../../protocol/client/index.js';
+import { syncSavedFile } from '../../protocol/platform/durable-directory.js';
 import { SET_USER_PARAMS } from '../../protocol/schema/services/users.js';
 import { generateSecret, parseSecretList, type Secret } from '../../protocol/secrets/secret.js';
 import { decodeTextFile, TextDecodingError } from '../../protocol/util/text-decoding.js';
@@ -102,10 +103,12 @@ export async function createOperator(
     if (!existsSync(path)) {
       mkdirSync(path, { mode: 0o700 });
       chownSync(path, user.uid, user.gid);
+      syncSavedFile(path);
     }
   const writePrivateFile = (file: string, text: string) => {
-    writeFileSync(join(directory, file), text, { mode: 0o600 });
+    writeFileSync(join(directory, file), text, { mode: 0o600, flush: true });
     chownSync(join(directory, file), user.uid, user.gid);
+    syncSavedFile(join(directory, file));
   };
   writePrivateFile(`${node.cluster}.secret`, `${secret.text}\n`);
   const clusters = join(directory, 'clusters.yaml');

@@ -2,10 +2,12 @@
  * Records what `concord-node setup` creates, before it creates it. A later run can then finish or undo an interrupted
  * setup, and `reset` preserves what was there before. Machines that release 0.2.0 set up have no record.
  */
+
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmdirSync, rmSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { MEMBER_ADDRESSES_FILE } from '../../protocol/config/member-addresses.js';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
+import { syncDirectoryIfSupported } from '../../protocol/platform/durable-directory.js';
 import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
 import { CERTIFICATE_DIRECTORY, replaceFile } from './config-files.js';
 import { checkNodeStopped, deleteNodeFiles } from './data-directory.js';
@@ -28,6 +30,7 @@ export function readSetupRecord(): SetupRecord | null {
 
 export function writeSetupRecord(record: SetupRecord): void {
   mkdirSync(dirname(RECORD_FILE), { recursive: true });
+  syncDirectoryIfSupported(dirname(dirname(RECORD_FILE)));
   replaceFile(RECORD_FILE, `${JSON.stringify(record, null, 2)}\n`);
 }
 

@@ -20,7 +20,9 @@ import {
 import type { TlsNetwork } from '../../protocol/tls/network.js';
 import { decodePem } from '../../protocol/tls/pem.js';
 import type { ActiveCertificate } from '../environment/environment.js';
+import { realFileSystem } from '../environment/real-file-system.js';
 import { isInvitation, type User } from '../services/users/users.js';
+import { fromCallback } from './join.js';
 
 const RELOAD_INTERVAL_MS = 60_000;
 const RELOAD_MARGIN_MS = 100;
@@ -182,7 +184,8 @@ export class CertificateReloader implements ActiveCertificate {
       await replaceFileAtomically(this.#paths[name], files[name]);
       directories.add(dirname(this.#paths[name]));
     }
-    for (const directory of directories) await syncDirectory(directory);
+    for (const directory of directories)
+      await fromCallback<void>((done) => realFileSystem.syncDirectory(directory, done));
     await this.#reloadNow();
   }
 
@@ -211,11 +214,6 @@ async function replaceFileAtomically(path: string, text: string): Promise<void> 
     await rm(temporary, { force: true });
     throw error;
   }
-}
-
-async function syncDirectory(path: string): Promise<void> {
-  const directory = await open(path, 'r');
-  await directory.sync().finally(() => directory.close());
 }
 
 /** Describes the users that a CA change locks out, or returns null. Secrets with no recorded CA use the previous CA. */

@@ -4,7 +4,7 @@ import type { Network } from '../../protocol/platform/env.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import type { ActiveCertificate, Environment } from '../environment/environment.js';
 import { createProcessProbe } from '../environment/process-probe.js';
-import { realFileSystem } from '../environment/real-file-system.js';
+import { realFileSystem, scratchFileSystem } from '../environment/real-file-system.js';
 import { createLmdbStores } from '../storage/lmdb-store.js';
 
 /** `tls` is set if the node has a certificate. */
@@ -19,4 +19,9 @@ export function createRealEnvironment(
     stores: createLmdbStores(realFileSystem),
     process: createProcessProbe(),
   };
+}
+
+/** The environment of an offline command, which writes only temporary data through it. */
+export function createScratchEnvironment(): Environment {
+  return { ...createRealEnvironment(), files: scratchFileSystem, stores: createLmdbStores(scratchFileSystem) };
 }

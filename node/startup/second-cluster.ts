@@ -5,6 +5,7 @@
 
 import { existsSync, writeFileSync } from 'node:fs';
 import type { ConcordError } from '../../protocol/errors.js';
+import { syncDirectory } from '../../protocol/platform/durable-directory.js';
 import type { Network, SocketHandlers } from '../../protocol/platform/env.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { NodeConfig } from '../config/config.js';
@@ -44,6 +45,7 @@ export function watchForFormerCluster(
     if (hello === null || identity === undefined || !isFromFormerCluster(hello, identity)) return;
     // Without this file, a service manager could restart the node, which would then serve the second cluster.
     writeFileSync(`${location.data}/${SECOND_CLUSTER_FILE}`, `${hello.id} at ${hello.address}\n`, { flush: true });
+    syncDirectory(location.data);
     stop(secondClusterError(location));
   };
   const watchedNetwork: Network = {

@@ -1,9 +1,10 @@
 /**
  * Builds a compact copy of the state store in the writer thread, and replaces the database file with it. The copy is
  * made in short steps between the store's own transactions, so checkpoints continue and no snapshot stays open. A row
- * that changes after it was copied is copied again. LMDB syncs each step, so the copy is durable before it is renamed.
+ * that changes after it was copied is copied again. The copy is durable before it is renamed.
  */
 import fs from 'node:fs';
+import { syncDirectory } from '../../protocol/platform/durable-directory.js';
 import { fileError } from '../environment/callbacks.js';
 import { withLockInMemory } from './copy-on-write.js';
 import { freeBytesOf, hasFreeSpace, LMDB_DATA_FILE, type Lmdb, openLmdb, rowCountOf } from './lmdb.js';
@@ -90,14 +91,7 @@ export class StoreCopy {
 
   /** Makes the rename durable. Until then, a power failure could undo it, and with it every later transaction. */
   syncRename(): void {
-    for (const directory of [this.#storeDirectory, copyDirectoryOf(this.#storeDirectory)]) {
-      const fd = fs.openSync(directory, 'r');
-      try {
-        fs.fsyncSync(fd);
-      } finally {
-        fs.closeSync(fd);
-      }
-    }
+    for (const directory of [this.#storeDirectory, copyDirectoryOf(this.#storeDirectory)]) syncDirectory(directory);
   }
 
   #copyChangedRows(): void {

@@ -1,12 +1,12 @@
 /** A child process that reads a whole state store, because a corrupt one can crash its reader. Exits 0 if intact. */
-import { realFileSystem } from '../environment/real-file-system.js';
+import { scratchFileSystem } from '../environment/real-file-system.js';
 import { createLmdbStores } from './lmdb-store.js';
 
 const READ_BATCH_BYTES = 1 << 20;
 
 const [, , directory = '', onlySpace] = process.argv;
 
-createLmdbStores(realFileSystem).open(directory, (error, store) => {
+createLmdbStores(scratchFileSystem).open(directory, (error, store) => {
   if (store === null) throw error;
   for (const space of onlySpace === undefined ? store.spaces() : [Number(onlySpace)]) {
     const reader = store.read(space, null);

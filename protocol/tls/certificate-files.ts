@@ -24,7 +24,7 @@ export function pemPathsIn(directory: string): PemPaths {
 
 /** Writes the certificate, key and CA files. Only the file's owner can read the private key. */
 export function writePemFiles(paths: PemPaths, { cert, key, ca }: PemFiles): void {
-  writeFileSync(paths.cert, cert, { mode: 0o644 });
-  writeFileSync(paths.key, key, { mode: 0o600 });
-  writeFileSync(paths.ca, ca, { mode: 0o644 });
+  writeFileSync(paths.cert, cert, { mode: 0o644, flush: true });
+  writeFileSync(paths.key, key, { mode: 0o600, flush: true });
+  writeFileSync(paths.ca, ca, { mode: 0o644, flush: true });
 }

@@ -1,8 +1,10 @@
 /** The `concord invite` and `concord certs` subcommands, which create the credentials that new nodes need. */
+
 import { existsSync, mkdirSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { createInvitation, formatInvitation, formatJoinInstructions } from '../../protocol/client/admin/invitation.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { syncSavedFile } from '../../protocol/platform/durable-directory.js';
 import { pemPathsIn, writePemFiles } from '../../protocol/tls/certificate-files.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
 import type { GlobalOptions } from '../config/global-options.js';
@@ -46,6 +48,7 @@ export function runCerts(directory: string, options: GlobalOptions): Promise<num
       );
     mkdirSync(directory, { recursive: true });
     writePemFiles(paths, createSelfSigned(options.cluster || 'concord'));
+    for (const path of [paths.key, resolve(directory)]) syncSavedFile(path);
     return paths;
   };
   return runAndReport('certs', options, standardOutput(), run, (paths) => {

@@ -195,7 +195,7 @@ export async function renewOwnSecret(cluster: Cluster, file: string): Promise<vo
   const newer = generateSecret(first.user, { tls_name: first.tls_name, authorityId: next });
   await addSecret(cluster, newer, true);
   const kept = secrets.filter(({ authorityId }) => authorityId.equals(current));
-  writeFileSync(file, [...kept, newer].map(({ text }) => `${text}\n`).join(''));
+  writeFileSync(file, [...kept, newer].map(({ text }) => `${text}\n`).join(''), { flush: true });
 }
 
 function formatRenewal({ members, step }: RenewalResult): Text {
