@@ -228,7 +228,7 @@ async function main(args: readonly string[]): Promise<void> {
       const restored = await restoreBackup(env, { id, cluster, data, from, advertisedAddress });
       log.event(
         restored === null ? 'backup not restored: the data directory already holds a node' : 'backup restored',
-        { from },
+        { from, ...(restored?.missingFiles ? { missing_files: restored.missingFiles } : {}) },
       );
       const outcome = restored === null ? explainIgnoredBackup(config) : describeRestore(restored);
       if (outcome !== undefined) printError(`concord-node ${id}: ${outcome}`);

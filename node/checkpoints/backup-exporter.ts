@@ -30,7 +30,7 @@ const FILES_PREFIX = keyPrefixOf('files');
 /** One part of a Raft group's export: rows or, after all rows, the files they reference. The last part is empty. */
 export interface BackupPart {
   readonly rows: Buffer;
-  readonly files: readonly (readonly [root: Buffer, size: number])[];
+  readonly files: readonly FileRoot[];
 }
 
 export interface BackupExporterHost {
@@ -192,16 +192,20 @@ export function* listFileRoots(store: StateStore, space: number): IterableIterat
 }
 
 /** Returns the root hash and size of the next file versions; empty when there are no more. */
-function readFileRoots(reader: RowReader): (readonly [Buffer, number])[] {
-  const roots: (readonly [Buffer, number])[] = [];
+function readFileRoots(reader: RowReader): FileRoot[] {
+  const roots: FileRoot[] = [];
   while (roots.length === 0) {
     const rows = reader
       .next(FILE_SCAN_BYTES)
       .filter(({ key }) => key.subarray(0, FILES_PREFIX.length).equals(FILES_PREFIX));
     if (rows.length === 0) break;
     for (const { key, value } of rows) {
-      const { versions } = FILE_ROW.unpack(decode(value), stringKey.decode(key.subarray(FILES_PREFIX.length)));
-      for (const { root, size } of versions) roots.push([hashToBuffer(root), size]);
+      const { versions, deletionNumber } = FILE_ROW.unpack(
+        decode(value),
+        stringKey.decode(key.subarray(FILES_PREFIX.length)),
+      );
+      for (const [i, { root, size }] of versions.entries())
+        roots.push([hashToBuffer(root), size, i === 0 && deletionNumber === 0]);
     }
   }
   return roots;

@@ -7,8 +7,9 @@ import { basename, dirname, join, relative, sep } from 'node:path';
 import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { isatty } from 'node:tty';
-import { hasBackupMagic } from '../../protocol/backup/backup-format.js';
+import { hasBackupMagic, INCOMPLETE_SUFFIX } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { syncSavedFile } from '../../protocol/platform/durable-directory.js';
 import { isStandardOutput } from '../../protocol/platform/standard-paths.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { usageError } from '../startup/load-identity.js';
@@ -45,19 +46,27 @@ export class ArchiveOutput {
     const enclosing = dataDirectories.find((directory) => existsSync(identityPath(directory)) && isInside(directory));
     if (enclosing !== undefined)
       throw usageError(`recover does not write to the data directory ${enclosing}: choose another --output`);
-    if (this.file === null || !existsSync(this.file)) return;
-    const handle = await open(this.file);
-    const { buffer, bytesRead } = await handle.read(Buffer.alloc(MAGIC_PROBE_BYTES)).finally(() => handle.close());
-    if (bytesRead > 0 && !hasBackupMagic(buffer))
+    if (this.file !== null && (await classifyFile(this.file)) === 'other')
       throw usageError(`${this.#path} exists and is not a backup: choose another --output`);
   }
 
-  /** `scratch` must be a directory in `scratchParent`. @throws ConcordError LOCAL_FILE */
-  async write(archive: AsyncIterable<Buffer>, scratch: string): Promise<void> {
+  /**
+   * `scratch` must be a directory in `scratchParent`. `isIncomplete` is called after the archive's last piece. Returns
+   * the path of an incomplete archive that was set aside to keep an existing backup, and otherwise null.
+   * @throws ConcordError LOCAL_FILE
+   */
+  async write(archive: AsyncIterable<Buffer>, scratch: string, isIncomplete: () => boolean): Promise<string | null> {
     const partialPath = join(scratch, 'archive');
     try {
       await pipeline(archive, await this.#open(partialPath));
-      if (this.file !== null) await rename(partialPath, this.file);
+      if (this.file === null) return null;
+      const isSetAside = isIncomplete() && (await classifyFile(this.file)) !== 'empty';
+      const path = isSetAside ? this.file + INCOMPLETE_SUFFIX : this.file;
+      if (isSetAside && (await classifyFile(path)) === 'other')
+        throw usageError(`the backup lacks files, and ${path} exists and is not a backup: choose another --output`);
+      await rename(partialPath, path);
+      syncSavedFile(path);
+      return isSetAside ? path : null;
     } catch (error) {
       if ((error as NodeJS.ErrnoException).syscall === undefined) throw error;
       const name = this.isStandardOutput ? 'standard output' : this.#path;
@@ -76,6 +85,15 @@ export class ArchiveOutput {
     if (isatty(handle.fd)) throw terminalError();
     return handle.createWriteStream();
   }
+}
+
+/** A file that does not exist counts as empty. */
+async function classifyFile(file: string): Promise<'empty' | 'backup' | 'other'> {
+  if (!existsSync(file)) return 'empty';
+  const handle = await open(file);
+  const { buffer, bytesRead } = await handle.read(Buffer.alloc(MAGIC_PROBE_BYTES)).finally(() => handle.close());
+  if (bytesRead === 0) return 'empty';
+  return hasBackupMagic(buffer) ? 'backup' : 'other';
 }
 
 function terminalError(): ConcordError {

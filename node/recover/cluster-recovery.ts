@@ -1,6 +1,6 @@
 /** Builds a backup from the data directories of stopped nodes, for a cluster that has lost its majority. */
 
-import { readChunks } from '../../protocol/backup/backup-chunks.js';
+import { ChunkCollector, type MissingContents } from '../../protocol/backup/backup-chunks.js';
 import { BackupWriter, RECORD_KIND } from '../../protocol/backup/backup-format.js';
 import { encode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -42,16 +42,20 @@ export class ClusterRecovery {
   /** The replayed Raft groups, starting with the coordination group `c`. */
   readonly groups: ReplayedGroup[] = [];
   readonly missingShards: string[] = [];
-  /** Number of file chunks of which no surviving node has an intact copy. Valid once the archive is written. */
-  missingChunks = 0;
   readonly #env: Environment;
   readonly #options: ClusterRecoveryOptions;
   readonly #survivors: SurvivingNode[] = [];
   readonly #chunkReaders: ChunkReader[] = [];
+  readonly #collector = new ChunkCollector((hash) => this.#readChunk(hash));
 
   constructor(env: Environment, options: ClusterRecoveryOptions) {
     this.#env = env;
     this.#options = options;
+  }
+
+  /** The file contents of which no surviving node has an intact copy. Valid once the archive is written. */
+  get missing(): MissingContents {
+    return this.#collector.missing;
   }
 
   /** Replays every group, so that an impossible recovery fails before it writes output. @throws ConcordError */
@@ -100,10 +104,7 @@ export class ClusterRecovery {
       }
     }
     const files = listFileRoots(coordination.survivor.scratchStore, coordination.metadata.space);
-    for await (const chunk of readChunks(files, (hash) => this.#readChunk(hash))) {
-      if (chunk === null) this.missingChunks++;
-      else yield writer.add(RECORD_KIND.chunk, chunk);
-    }
+    for await (const chunk of this.#collector.collect([...files])) yield writer.add(RECORD_KIND.chunk, chunk);
     yield writer.end();
   }
 

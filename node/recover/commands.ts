@@ -3,11 +3,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { constants } from 'node:os';
 import { join } from 'node:path';
 import { Command } from 'commander';
+import { describeMissingFiles } from '../../protocol/backup/backup-chunks.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { shellQuotePath } from '../../protocol/util/shell-quote.js';
 import { type FileError, isOutOfSpace } from '../environment/callbacks.js';
 import { usageError } from '../startup/load-identity.js';
-import { createRealEnvironment } from '../startup/real-environment.js';
+import { createScratchEnvironment } from '../startup/real-environment.js';
 import { ArchiveOutput } from './archive-output.js';
 import { ClusterRecovery, type ReplayedGroup } from './cluster-recovery.js';
 import { trialRestore } from './trial-restore.js';
@@ -42,10 +43,11 @@ async function recoverCluster(args: readonly string[]): Promise<void> {
   await output.check(directories);
   const scratch = createScratchDirectory(output.scratchParent);
   const warn = (text: string) => void process.stderr.write(`warning: ${text}\n`);
-  const recovery = new ClusterRecovery(createRealEnvironment(), { directories, scratch, allowMissingShards, warn });
+  const recovery = new ClusterRecovery(createScratchEnvironment(), { directories, scratch, allowMissingShards, warn });
+  let setAsidePath: string | null;
   try {
     await recovery.prepare();
-    await output.write(recovery.archive(), scratch);
+    setAsidePath = await output.write(recovery.archive(), scratch, () => recovery.missing.files > 0);
   } catch (error) {
     if (!isOutOfSpace(error as FileError)) throw error;
     throw new ConcordError(
@@ -55,8 +57,14 @@ async function recoverCluster(args: readonly string[]): Promise<void> {
   } finally {
     await recovery.close();
   }
-  const report = formatReport(recovery, output.file === null ? null : path);
+  const report = formatReport(recovery, output.file === null ? null : (setAsidePath ?? path));
   (output.isStandardOutput ? process.stderr : process.stdout).write(report);
+  // The next steps of a script would otherwise restore the earlier backup.
+  if (setAsidePath !== null)
+    throw new ConcordError(
+      'NO_COPY',
+      `the new backup lacks ${describeMissingFiles(recovery.missing.files)}, so it was saved as ${setAsidePath}, and the existing backup ${path} is unchanged: choose which of them to restore`,
+    );
 }
 
 /** Test-restores a backup, and prints a summary of its contents, or a `RestoreFailure`, as JSON. */
@@ -70,7 +78,7 @@ async function verifyBackup(args: readonly string[]): Promise<void> {
   const [from = '', data = ''] = parseArguments(program, args).args;
   const print = (result: object) => process.stdout.write(`${JSON.stringify(result)}\n`);
   try {
-    print(await trialRestore(createRealEnvironment(), from, data));
+    print(await trialRestore(createScratchEnvironment(), from, data));
   } catch (error) {
     const details =
       error instanceof ConcordError ? error.details : isOutOfSpace(error as FileError) && { cause: 'space' };
@@ -99,7 +107,7 @@ function createScratchDirectory(parent: string): string {
 }
 
 /** `file` is the backup's path as the operator typed it, or null if the backup was written to a stream. */
-function formatReport({ groups, missingShards, missingChunks }: ClusterRecovery, file: string | null): string {
+function formatReport({ groups, missingShards, missing }: ClusterRecovery, file: string | null): string {
   const lines = [`Recovered ${groups.length} of ${groups.length + missingShards.length} Raft groups:`];
   for (const survivor of new Set(groups.map((recovered) => recovered.survivor))) {
     const used = groups.filter((recovered) => recovered.survivor === survivor);
@@ -108,8 +116,12 @@ function formatReport({ groups, missingShards, missingChunks }: ClusterRecovery,
   }
   if (missingShards.length > 0)
     lines.push(`Shards with no surviving replica, which will be empty: ${missingShards.join(' ')}`);
-  if (missingChunks > 0)
-    lines.push(`File chunks that no directory has: ${missingChunks}. After the restore, run \`concord verify\`.`);
+  if (missing.chunks.size > 0) lines.push(`File chunks that no directory has: ${missing.chunks.size}.`);
+  if (missing.files > 0)
+    lines.push(
+      `The backup lacks ${describeMissingFiles(missing.files)}. If another node's directory has survived, add it and recover again.`,
+      'Otherwise, `concord ls --lost` lists the unreadable files after the restore.',
+    );
   lines.push(
     'Acknowledged commands may be missing, and unacknowledged commands may appear.',
     'Keep all old nodes stopped. Start the new cluster on a new machine, or on an old one after `concord-node reset`:',

@@ -1,6 +1,6 @@
 /** Verifies a backup by restoring it into a scratch directory and loading the result as a node would. */
 
-import { readChunks } from '../../protocol/backup/backup-chunks.js';
+import { findMissingContents, type MissingContents } from '../../protocol/backup/backup-chunks.js';
 import type { BackupContents } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
@@ -34,6 +34,11 @@ export async function trialRestore(env: Environment, from: string, data: string)
       counts.users += users?.held ?? 0;
       lastEntryAt = Math.max(lastEntryAt, machine.timeline.wallAt(metadata.time));
     }
+    const missing = await checkChunks(
+      store,
+      checkpoints.get(COORDINATION_GROUP) as CheckpointMetadata,
+      `${data}/files`,
+    );
     const date = new Date(result.date ?? lastEntryAt);
     return {
       date: date.getTime() > 0 ? date.toISOString() : null,
@@ -41,11 +46,8 @@ export async function trialRestore(env: Environment, from: string, data: string)
       shards: checkpoints.size - 1,
       ...counts,
       missing_shards: result.missingShards,
-      missing_chunks: await countMissingChunks(
-        store,
-        checkpoints.get(COORDINATION_GROUP) as CheckpointMetadata,
-        `${data}/files`,
-      ),
+      missing_chunks: missing.chunks.size,
+      missing_files: missing.files,
     };
   } finally {
     await new Promise<void>((resolve) => store.close(resolve));
@@ -68,16 +70,15 @@ async function loadGroup(
   }
 }
 
-async function countMissingChunks(store: StateStore, metadata: CheckpointMetadata, directory: string): Promise<number> {
+async function checkChunks(
+  store: StateStore,
+  { space }: CheckpointMetadata,
+  directory: string,
+): Promise<MissingContents> {
   const reader = await ChunkReader.open(directory);
-  let missing = 0;
   try {
-    for await (const chunk of readChunks(listFileRoots(store, metadata.space), (hash) =>
-      reader.read(hashToString(hash)),
-    ))
-      if (chunk === null) missing++;
+    return await findMissingContents([...listFileRoots(store, space)], (hash) => reader.read(hashToString(hash)));
   } finally {
     await reader.close();
   }
-  return missing;
 }

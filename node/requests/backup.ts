@@ -36,8 +36,13 @@ export class BackupHandler {
   ): void {
     if (probe !== undefined) this.#probe(groupField.check(probe), deadline, done);
     else if (group !== undefined) this.#begin(groupField.check(group), deadline, done);
-    else if (chunk !== undefined) this.#host.files.readChunk(hashField.check(chunk), done);
+    else if (chunk !== undefined) this.#readChunk(hashField.check(chunk), done);
     else done(null, this.#backups.next(u53.check(reading), orNull(u53).check(part ?? null)));
+  }
+
+  #readChunk(hash: Buffer, done: AdminResponder): void {
+    // A node with a full disk gets a peer's chunk together with the error that it could not store it.
+    this.#host.files.readChunk(hash, (error, data) => done(data === null ? error : null, data));
   }
 
   #probe(group: string, deadline: number, done: AdminResponder): void {

@@ -1,4 +1,6 @@
 /** Starts a new single-node cluster from a backup. The identity is written last, so a partial restore is never used. */
+import { dirname } from 'node:path';
+import { describeMissingFiles, findMissingContents } from '../../protocol/backup/backup-chunks.js';
 import {
   type BackupRecord,
   decodeClusterRecord,
@@ -12,6 +14,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { listFileRoots } from '../checkpoints/backup-exporter.js';
 import { keyPrefixOf } from '../engine/tables/checkpoint-view.js';
 import { stringKey } from '../engine/tables/table-keys.js';
 import { type FileError, isOutOfSpace } from '../environment/callbacks.js';
@@ -22,6 +25,7 @@ import { ChunkStore } from '../files/chunk-store.js';
 import { hashChunk } from '../files/chunks.js';
 import { describeEntryBatch, type RecoveredEntryBatch } from '../groups/create-raft-group.js';
 import { Bootstrap } from '../network/bootstrap.js';
+import { hashToString } from '../services/files/rows.js';
 import { RowAssembler } from '../snapshots/chunks.js';
 import {
   type CheckpointMetadata,
@@ -66,18 +70,24 @@ export interface RestoreResult {
   readonly users: readonly string[];
   /** Shards that are missing from the backup. They are empty in the new cluster. */
   readonly missingShards: readonly string[];
+  /** The number of files whose contents are missing from the backup. They are unreadable in the new cluster. */
+  readonly missingFiles: number;
   /** When the backup began, in ms since 1970, or null if it has no timestamp. */
   readonly date: number | null;
   readonly bytes: number;
 }
 
-/** Describes a completed restore for the operator, including missing shards and restored users. */
-export function describeRestore({ users, missingShards }: RestoreResult): string {
+/** Describes a completed restore for the operator, including missing shards, missing files and restored users. */
+export function describeRestore({ users, missingShards, missingFiles }: RestoreResult): string {
   const usersText =
     users.length === 0 ? '' : `; restored users, including any that were removed after the backup: ${users.join(', ')}`;
   const missingText =
     missingShards.length === 0 ? '' : `; shards missing from the backup, and now empty: ${missingShards.join(', ')}`;
-  return `the backup was restored as a new single-node cluster${missingText}${usersText}`;
+  const warning =
+    missingFiles === 0
+      ? ''
+      : `\nwarning: the backup is incomplete: it lacks ${describeMissingFiles(missingFiles)}. Run \`concord ls --lost\` to list the unreadable files, and upload them again or remove them`;
+  return `the backup was restored as a new single-node cluster${missingText}${usersText}${warning}`;
 }
 
 /**
@@ -99,8 +109,12 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
     const lowestToken = summary.coordination.index + RESTORE_COUNTER_OFFSET;
     const newCluster = { cluster, node, incarnation, address: options.advertisedAddress, lowestToken };
     const users: string[] = [];
+    let contents: RestoredContents;
     try {
-      await createLog(env, data, await writeBackupContents(env, data, source, summary, newCluster, users));
+      // The caller may have created the data directory without syncing its name.
+      await fromCallback<void>((done) => files.syncDirectory(dirname(data), done));
+      contents = await writeBackupContents(env, data, source, summary, newCluster, users);
+      await createLog(env, data, contents.checkpoints);
       await unmarkRestoring(files, data);
     } catch (error) {
       // If the cleanup fails too, the restore marker remains, and the first error is the one to report.
@@ -113,7 +127,8 @@ export async function restoreBackup(env: Environment, options: RestoreOptions): 
       );
     }
     await fromCallback<void>((done) => writeIdentity(files, data, identity, done));
-    return { users, missingShards: summary.missingShards, date: summary.date, bytes: source.bytes };
+    const { missingFiles } = contents;
+    return { users, missingShards: summary.missingShards, missingFiles, date: summary.date, bytes: source.bytes };
   } finally {
     await source.close();
   }
@@ -157,7 +172,11 @@ function bootstrapIdentity({ random }: Environment, { cluster, id }: RestoreOpti
   return bootstrap.identity;
 }
 
-/** Writes the rows and file chunks. Returns each group's checkpoint metadata, and adds user names to `users`. */
+interface RestoredContents extends Pick<RestoreResult, 'missingFiles'> {
+  readonly checkpoints: ReadonlyMap<string, CheckpointMetadata>;
+}
+
+/** Writes the rows and file chunks, and adds user names to `users`. */
 async function writeBackupContents(
   env: Environment,
   data: string,
@@ -165,7 +184,7 @@ async function writeBackupContents(
   { coordination, missingShards }: BackupSummary,
   cluster: RestoredCluster,
   users: string[],
-): Promise<Map<string, CheckpointMetadata>> {
+): Promise<RestoredContents> {
   const checkpoints = new Map<string, CheckpointMetadata>();
   const store = await fromCallbackNonNull<StateStore>((done) => env.stores.open(`${data}/base`, done));
   const chunks = new ChunkStore(env.files, `${data}/files`, env.scheduler);
@@ -219,12 +238,23 @@ async function writeBackupContents(
         emptyShardRows(cluster),
       ).end();
     }
+    const { space } = checkpoints.get(COORDINATION_GROUP) as CheckpointMetadata;
+    return { checkpoints, missingFiles: await countMissingFiles(store, space, chunks) };
   } finally {
     await Promise.allSettled(writes);
     await new Promise<void>((resolve) => chunks.close(resolve));
     await new Promise<void>((resolve) => store.close(resolve));
   }
-  return checkpoints;
+}
+
+/** No release marks a backup as lacking files, so this compares the restored files with the restored chunks. */
+async function countMissingFiles(store: StateStore, space: number, chunks: ChunkStore): Promise<number> {
+  const readIndexOrCheckPresence = (hash: Buffer, isIndex: boolean) =>
+    new Promise<Buffer | null>((resolve) => {
+      if (isIndex) chunks.read(hashToString(hash), (_, data) => resolve(data));
+      else chunks.has(hashToString(hash), (isPresent) => resolve(isPresent ? Buffer.alloc(0) : null));
+    });
+  return (await findMissingContents([...listFileRoots(store, space)], readIndexOrCheckPresence)).files;
 }
 
 class RestoredGroupWriter {

@@ -6,8 +6,8 @@
  *   a record: u8 kind · u32 length of body · u32 CRC of kind and body · body
  *
  * The `cluster` record comes first. Each Raft group follows as a `group` record with its `rows`, the coordination group
- * last, then the `chunk` records of files, then `end`. A shard that could not be read has a `missing` record instead.
- * Readers ignore records of unknown kinds.
+ * last, then `end`. A shard that could not be read has a `missing` record instead. The `chunk` records of files come
+ * before or after the coordination group. Readers ignore records of unknown kinds.
  */
 import { createHash, type Hash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
@@ -65,7 +65,12 @@ export interface BackupContents {
   readonly users: number;
   readonly missing_shards: readonly string[];
   readonly missing_chunks: number;
+  /** The number of files whose current version lacks a chunk. */
+  readonly missing_files: number;
 }
+
+/** Appended to the name of a backup that lacks files. It is always the same, so that repeated failures leave one file. */
+export const INCOMPLETE_SUFFIX = '.incomplete';
 
 /** The output of a failed `concord-node verify-backup`, and the details of a failed restore. */
 export interface RestoreFailure {

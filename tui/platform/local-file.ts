@@ -9,6 +9,7 @@ import { pipeline } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { ConcordError } from '../../protocol/errors.js';
+import { syncSavedFile } from '../../protocol/platform/durable-directory.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 
 const openFd = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
@@ -59,16 +60,16 @@ async function followSymlinks(file: string): Promise<string> {
 interface SaveOptions {
   /** File permissions. Default: those of the replaced file, or else those that the umask gives. */
   readonly mode?: number;
-  /** Runs when the data is complete. If it rejects, the destination is not replaced. */
-  beforeRename?(): Promise<void>;
+  /** Runs when the data is complete, and returns the path to save it as. If it rejects, nothing is replaced. */
+  choosePath?(): Promise<string>;
 }
 
-/** Saves and returns the stream; replaces a file atomically. @throws ConcordError LOCAL_FILE, CANCELLED */
+/** Saves and returns the stream; replaces a file atomically and durably. @throws ConcordError LOCAL_FILE, CANCELLED */
 export async function saveToDestination<S extends Readable>(
   read: () => S,
   destination: LocalDestination,
   signal: AbortSignal | undefined,
-  { mode, beforeRename }: SaveOptions = {},
+  { mode, choosePath }: SaveOptions = {},
 ): Promise<S> {
   const { file, existing, isStream } = destination;
   if (isStream) {
@@ -80,13 +81,14 @@ export async function saveToDestination<S extends Readable>(
     return stream;
   }
   const tempFile = join(dirname(file), `.concord-${randomBytes(6).toString('hex')}.part`);
+  let stream: S;
+  let path: string;
   try {
     const handle = await createTempFile(tempFile, existing, mode);
-    const stream = read();
+    stream = read();
     await pipeline(stream, handle.createWriteStream({ flush: true }));
-    await beforeRename?.();
-    await rename(tempFile, file);
-    return stream;
+    path = (await choosePath?.()) ?? file;
+    await rename(tempFile, path);
   } catch (error) {
     await rm(tempFile, { force: true });
     throw toWriteError(
@@ -95,6 +97,8 @@ export async function saveToDestination<S extends Readable>(
       existing === undefined ? '; no partial file was left' : '; the existing file is unchanged',
     );
   }
+  syncSavedFile(path);
+  return stream;
 }
 
 /** Creates a file with the permissions of the file that it will replace, so that partial data is not exposed. */

@@ -33,6 +33,8 @@ interface PrivateFileOptions {
   /** The advice in the error if the existing file is of another kind. Default: rename, or pass `--force`. */
   readonly advice?: string;
   readonly signal?: AbortSignal | undefined;
+  /** Runs when the data is complete, and returns a path in the destination's directory. Default: the destination. */
+  choosePath?(): string;
 }
 
 const HEADER_READ_BYTES = 4096;
@@ -43,12 +45,14 @@ export async function savePrivateFile(
   destination: LocalDestination,
   options: PrivateFileOptions,
 ): Promise<void> {
-  const check = async () => {
-    if (!options.force && !destination.isStream) await checkReplaceable(destination.file, options);
+  const check = async (path: string) => {
+    if (!options.force && !destination.isStream) await checkReplaceable(path, options);
+    return path;
   };
-  await check();
+  await check(destination.file);
   // Check again before the rename: a backup can take hours, during which another file can take its name.
-  await saveToDestination(read, destination, options.signal, { mode: 0o600, beforeRename: check });
+  const choosePath = () => check(options.choosePath?.() ?? destination.file);
+  await saveToDestination(read, destination, options.signal, { mode: 0o600, choosePath });
 }
 
 async function checkReplaceable(file: string, options: PrivateFileOptions): Promise<void> {

@@ -9,7 +9,7 @@ import { CLI_PROGRAM } from '../../support/processes/programs.js';
 describe('a backup with missing file chunks', () => {
   const createCluster = useClusters();
 
-  it('completes and reports the missing chunks of live and removed file versions', async () => {
+  it('fails for the live file, and reports the missing chunks of live and removed file versions', async () => {
     const cluster = await createCluster({ shards: 1 });
     await cluster.start();
     const client = await cluster.client();
@@ -26,7 +26,7 @@ describe('a backup with missing file chunks', () => {
 
     const file = join(cluster.directory, 'all.backup');
     const backup = new ChildProgram(CLI_PROGRAM, '--connect', cluster.addresses.join(), '--json', 'backup', file);
-    expect(await backup.ended, backup.stderr).to.equal(0);
-    expect(JSON.parse(backup.lines.join('')).result).to.include({ chunks: 3, missing: 2 });
+    expect(await backup.ended, backup.stderr).to.equal(1);
+    expect(JSON.parse(backup.lines.join('')).error.details).to.include({ chunks: 3, missing: 2, missing_files: 1 });
   });
 });

@@ -25,6 +25,7 @@ spec:
             - name: backup
               {{- include "concord.container" . | nindent 14 }}
               # A backup gets its final name only after its verification, and only then is an older one deleted.
+              # An incomplete backup fails the job, and stays in the directory `.unverified` until the next attempt.
               command:
                 - sh
                 - -ec
@@ -37,7 +38,11 @@ spec:
                   concord backup --verify "{{ $name }}.unverified/$file"
                   mv "{{ $name }}.unverified/$file" .
                   rmdir {{ $name }}.unverified
-                  sync .
+                  # Some shared folders cannot sync a directory. Any other error must keep the older backups.
+                  error=$(LC_ALL=C sync . 2>&1) || case $error in
+                    *'Invalid argument'* | *'not supported'* | *'not implemented'*) ;;
+                    *) echo "$error" >&2; exit 1 ;;
+                  esac
                   ls -r {{ $name }}.????????T??????Z.backup | tail -n +{{ add1 .Values.backup.keep }} | xargs -r rm -v
               env:
                 {{- include "concord.namespaceVariable" . | nindent 16 }}

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import type { CallOptions, Cluster, Receipt } from '../../../../protocol/client/index.js';
@@ -79,6 +80,28 @@ describe('the requests of a backup', function () {
       return { after_ms: hasBegun ? 60_000 : 0 };
     });
     expect(await requester.beginExport('s0')).to.equal(null);
+  });
+
+  it('reads a chunk from another node if the first one fails', async () => {
+    const chunk = Buffer.from('data');
+    const { requester } = createRequester((_, node) => {
+      if (node === undefined) throw new ConcordError('STOPPING');
+      return { value: chunk };
+    });
+    expect(await requester.readChunk(createHash('sha256').update(chunk).digest())).to.equal(chunk);
+  });
+
+  it('does not count a chunk as missing if no node responds', async () => {
+    const { requester } = createRequester(() => {
+      throw new ConcordError('UNREACHABLE');
+    });
+    expect(await requester.readChunk(Buffer.alloc(32)).catch(({ code }: ConcordError) => code)).to.equal('UNREACHABLE');
+  });
+
+  it('reports one notice for concurrent requests that are slow', async () => {
+    const { requester, notices } = createRequester(() => ({ after_ms: 2200 }));
+    await Promise.all([1, 2, 3].map((part) => requester.read({ part }, 'n1')));
+    expect(notices).to.have.length(1);
   });
 
   it('fails if the disk of the leader has no space for the checkpoint', async () => {

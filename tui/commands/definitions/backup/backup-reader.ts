@@ -1,11 +1,9 @@
 /** Reads the state of a running cluster and encodes it as a backup archive. */
-import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type FileRoot, readChunks } from '../../../../protocol/backup/backup-chunks.js';
+import { ChunkCollector, type FileRoot, type MissingContents } from '../../../../protocol/backup/backup-chunks.js';
 import { BackupWriter, RECORD_KIND } from '../../../../protocol/backup/backup-format.js';
 import type { Cluster } from '../../../../protocol/client/index.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { ConcordError } from '../../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { advice, suggest } from '../../../syntax/advice.js';
@@ -15,6 +13,10 @@ import { BackupRequester } from './backup-requester.js';
 
 /** Backups are throttled so that they do not slow down client commands. */
 const BACKUP_BYTES_PER_S_MAX = 24 << 20;
+/** After a pause, such as a long checkpoint, a backup makes up for at most this much time. */
+const CATCH_UP_MS_MAX = 100;
+/** The coordination group is exported at most this often, so that a backup ends even if files are purged constantly. */
+const COORDINATION_EXPORTS_MAX = 10;
 
 interface BackupStartResponse {
   readonly reading: number;
@@ -25,11 +27,13 @@ interface BackupPartResponse {
   readonly files: readonly FileRoot[];
 }
 
+/** A record of the archive that is not yet encoded. */
+type PendingRecord = readonly [kind: number, body: Buffer];
+
 export class ClusterBackupReader {
   bytes = 0;
   groups = 0;
   chunks = 0;
-  missingChunks = 0;
   readonly missingShards: string[] = [];
   readonly unflushedNodes: string[] = [];
   readonly #cluster: Cluster;
@@ -38,14 +42,21 @@ export class ClusterBackupReader {
   readonly #allowsMissingShards: boolean;
   readonly #writer = new BackupWriter();
   readonly #takenAt = Date.now();
-  #startedAt = performance.now();
-  readonly #meter = new ProgressMeter(this.#startedAt);
+  readonly #collector = new ChunkCollector((hash) => this.#requester.readChunk(hash));
+  readonly #meter = new ProgressMeter(performance.now());
+  /** The monotonic time in ms until which the rate limit is used up. */
+  #throttledUntil = 0;
 
   constructor(cluster: Cluster, call: CommandCall, allowsMissingShards: boolean) {
     this.#cluster = cluster;
     this.#call = call;
     this.#requester = new BackupRequester(cluster, call);
     this.#allowsMissingShards = allowsMissingShards;
+  }
+
+  /** Valid once the archive has been read. */
+  get missing(): MissingContents {
+    return this.#collector.missing;
   }
 
   /** Flushes caches and probes all Raft groups concurrently, before any output. @throws ConcordError NO_LEADER */
@@ -63,22 +74,40 @@ export class ClusterBackupReader {
   }
 
   async *readArchive(): AsyncGenerator<Buffer, void, undefined> {
-    this.#startedAt = performance.now();
     const shards = this.#cluster.groups.filter((group) => group !== COORDINATION_GROUP);
-    yield await this.#throttle(this.#writer.begin('concord', shards.length));
-    yield await this.#throttle(this.#writer.addDate(this.#takenAt));
-    const files: FileRoot[] = [];
-    // Read the coordination group last, so that it includes every session and lock that the shards refer to.
-    for (const group of [...shards, COORDINATION_GROUP])
-      for await (const piece of this.#readGroup(group, files)) yield await this.#throttle(piece);
-    for await (const chunk of readChunks(files, (hash) => this.#fetchChunk(hash))) {
-      if (chunk === null) this.missingChunks++;
-      else {
-        yield await this.#throttle(this.#writer.add(RECORD_KIND.chunk, chunk));
-        this.chunks++;
-      }
+    yield this.#count(this.#writer.begin('concord', shards.length));
+    yield this.#count(this.#writer.addDate(this.#takenAt));
+    for (const shard of shards) {
+      for await (const record of this.#readGroup(shard, [])) yield this.#count(this.#writer.add(...record));
+      if (this.missingShards.includes(shard)) yield this.#count(this.#writer.addMissingShard(shard));
+      else this.groups++;
     }
-    yield await this.#throttle(this.#writer.end());
+    // Read the coordination group last, so that it includes every session and lock that the shards refer to.
+    for await (const record of this.#readFilesAndCoordination()) yield this.#count(this.#writer.add(...record));
+    this.groups++;
+    yield this.#count(this.#writer.end());
+  }
+
+  /**
+   * A file's chunks can be deleted after the export that lists the file, as by a purge. The coordination group's rows are
+   * therefore held back until their chunks are read, and are exported again if one is missing. A chunk that two
+   * successive exports lack is not explained by a deletion.
+   */
+  async *#readFilesAndCoordination(): AsyncGenerator<PendingRecord, void, undefined> {
+    for (let exports = 1; ; exports++) {
+      const files: FileRoot[] = [];
+      const records: PendingRecord[] = [];
+      for await (const record of this.#readGroup(COORDINATION_GROUP, files)) records.push(record);
+      const missedBefore = this.missing.chunks;
+      for await (const chunk of this.#collector.collect(files)) {
+        await this.#throttle(chunk);
+        this.chunks++;
+        yield [RECORD_KIND.chunk, chunk];
+      }
+      const isFinal = [...this.missing.chunks].every((hash) => missedBefore.has(hash));
+      if (isFinal || exports === COORDINATION_EXPORTS_MAX) return yield* records;
+      if (exports === 1) await this.#requester.waitForAllNodes();
+    }
   }
 
   /** Omits unavailable Raft groups from the backup. @throws ConcordError NO_LEADER if that is not allowed */
@@ -96,51 +125,36 @@ export class ClusterBackupReader {
     throw new BackupError('NO_LEADER', message, hint, { groups });
   }
 
-  async *#readGroup(group: string, files: FileRoot[]): AsyncGenerator<Buffer, void, undefined> {
-    const isMissing = this.missingShards.includes(group);
-    const requestedAt = performance.now();
-    const response = isMissing ? null : await this.#requester.beginExport(group);
-    // The time of a long checkpoint must not be made up for by exceeding the rate limit.
-    this.#startedAt += performance.now() - requestedAt;
-    if (response === null) {
-      if (!isMissing) this.#omitGroups([group]);
-      yield this.#writer.addMissingShard(group);
-      return;
-    }
+  /** Yields nothing for a shard that is omitted. Adds the file versions in the Raft group's rows to `files`. */
+  async *#readGroup(group: string, files: FileRoot[]): AsyncGenerator<PendingRecord, void, undefined> {
+    if (this.missingShards.includes(group)) return;
+    const response = await this.#requester.beginExport(group);
+    if (response === null) return this.#omitGroups([group]);
     const { reading, head } = response.value as BackupStartResponse;
-    yield this.#writer.add(RECORD_KIND.group, encode([group, head]));
+    yield [RECORD_KIND.group, encode([group, head])];
     for (let part = 0; ; part++) {
       const { rows, files: partFiles } = (await this.#requester.read(
         { reading, part },
         response.node,
       )) as BackupPartResponse;
-      if (rows.length > 0) yield this.#writer.add(RECORD_KIND.rows, rows);
+      await this.#throttle(rows);
+      if (rows.length > 0) yield [RECORD_KIND.rows, rows];
       else if (partFiles.length === 0) break;
       files.push(...partFiles);
     }
-    this.groups++;
   }
 
-  /** Returns null if no node has the chunk. Tries every member, because some may be unable to reach its holder. */
-  async #fetchChunk(hash: Buffer): Promise<Buffer | null> {
-    const members = this.#cluster.members.filter(({ connected }) => connected).map(({ id }) => id);
-    for (const node of [undefined, ...members]) {
-      const data = (await this.#requester.read({ chunk: hash }, node).catch((error: unknown) => {
-        if (error instanceof ConcordError && error.code === 'NO_COPY') return null;
-        throw error;
-      })) as Buffer | null;
-      if (data === null) continue;
-      if (createHash('sha256').update(data).digest().equals(hash)) return data;
-      throw new ConcordError('NO_COPY', `file chunk ${hash.toString('hex')} arrived corrupt`);
-    }
-    return null;
+  /** Waits as long as needed after receiving `data` to stay below `BACKUP_BYTES_PER_S_MAX`. */
+  async #throttle(data: Buffer): Promise<void> {
+    const now = performance.now();
+    const cost_ms = (data.length / BACKUP_BYTES_PER_S_MAX) * 1000;
+    this.#throttledUntil = Math.max(this.#throttledUntil, now - CATCH_UP_MS_MAX) + cost_ms;
+    if (this.#throttledUntil - now > 1) await sleep(this.#throttledUntil - now);
   }
 
-  /** Delays `piece` of the archive as needed to stay below `BACKUP_BYTES_PER_S_MAX`, and reports progress. */
-  async #throttle(piece: Buffer): Promise<Buffer> {
+  /** Adds `piece` to the size of the archive, and reports progress. */
+  #count(piece: Buffer): Buffer {
     this.bytes += piece.length;
-    const ahead_ms = (this.bytes / BACKUP_BYTES_PER_S_MAX) * 1000 - (performance.now() - this.#startedAt);
-    if (ahead_ms > 1) await sleep(ahead_ms);
     const text = this.#meter.update(performance.now(), { bytes: this.bytes, total: null });
     if (text !== null) this.#call.updateMeter(text);
     return piece;

@@ -2,6 +2,8 @@
  * Sends the requests of a backup. A Raft group counts as unavailable only if the cluster rejects its requests for the
  * whole `--timeout`. A missing response proves nothing, so a slow disk, checkpoint or link is waited for.
  */
+import { createHash } from 'node:crypto';
+import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ProbeResponse } from '../../../../protocol/backup/backup-requests.js';
 import type { Cluster, Receipt } from '../../../../protocol/client/index.js';
@@ -35,6 +37,8 @@ interface Leader {
 export class BackupRequester {
   readonly #cluster: Cluster;
   readonly #call: CommandCall;
+  /** When each subject was last reported, in monotonic ms. Concurrent requests for chunks share their notices. */
+  readonly #noticeTimes = new Map<string, number>();
 
   constructor(cluster: Cluster, call: CommandCall) {
     this.#cluster = cluster;
@@ -76,6 +80,39 @@ export class BackupRequester {
         throw new ConcordError('UNREACHABLE', `lost the connection to ${name}`);
     });
     return value;
+  }
+
+  /**
+   * Returns null if no reachable node has the chunk. Tries every member, because some may be unable to reach its holder.
+   * @throws ConcordError if no node responds
+   */
+  async readChunk(hash: Buffer): Promise<Buffer | null> {
+    let failure: ConcordError | undefined;
+    let hasResponse = false;
+    for (const node of [undefined, ...this.#cluster.members.map(({ id }) => id)]) {
+      if (node !== undefined && !this.#isConnected(node)) continue;
+      const data = (await this.read({ chunk: hash }, node).catch((error: unknown) => {
+        if (error instanceof ConcordError && error.code === 'NO_COPY') hasResponse = true;
+        else if (isUnavailable(error)) failure = error;
+        else throw error;
+        return null;
+      })) as Buffer | null;
+      if (data === null) continue;
+      if (createHash('sha256').update(data).digest().equals(hash)) return data;
+      throw new ConcordError('NO_COPY', `file chunk ${hash.toString('hex')} arrived corrupt`);
+    }
+    if (hasResponse) return null;
+    throw failure;
+  }
+
+  /** Waits up to `--timeout` for the members that are unreachable, because one may have the only copy of a chunk. */
+  async waitForAllNodes(): Promise<void> {
+    const deadline = new Deadline(this.#call.timeout_ms);
+    const poll = async () => {
+      while (this.#cluster.members.some(({ connected }) => !connected) && !deadline.hasPassedAfterFailure())
+        await this.#call.awaitOrCancel(sleep(RETRY_DELAY_MS), true);
+    };
+    await this.#withNotices('the unreachable nodes, which may have the missing file chunks', poll());
   }
 
   /**
@@ -179,6 +216,8 @@ export class BackupRequester {
     const ended = new AbortController();
     const cancel = () => ended.abort();
     if (options.signal?.aborted) cancel();
+    // Each concurrent request adds a listener, and Node.js warns of a leak at the eleventh.
+    if (options.signal !== undefined) setMaxListeners(0, options.signal);
     options.signal?.addEventListener('abort', cancel);
     let timer: NodeJS.Timeout | undefined;
     const failure = new Promise<never>((_, reject) => {
@@ -200,9 +239,12 @@ export class BackupRequester {
   async #withNotices<T>(subject: string, promise: Promise<T>): Promise<T> {
     const startedAt = performance.now();
     const notify = () => {
-      this.#call.updateMeter('');
-      this.#call.reportProgress(`waiting for ${subject} (${formatDuration(performance.now() - startedAt)})`);
+      const now = performance.now();
       timer = setTimeout(notify, NOTICE_INTERVAL_MS);
+      if (now - (this.#noticeTimes.get(subject) ?? Number.NEGATIVE_INFINITY) < FIRST_NOTICE_MS) return;
+      this.#noticeTimes.set(subject, now);
+      this.#call.updateMeter('');
+      this.#call.reportProgress(`waiting for ${subject} (${formatDuration(now - startedAt)})`);
     };
     let timer = setTimeout(notify, FIRST_NOTICE_MS);
     try {

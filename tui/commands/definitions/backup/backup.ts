@@ -1,12 +1,13 @@
 /** The `backup` command, which writes all data of a running cluster to one archive, or verifies an archive. */
-import { constants } from 'node:fs';
+import { constants, statSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { Readable } from 'node:stream';
 import { isatty } from 'node:tty';
-import { ArchiveError, type BackupContents } from '../../../../protocol/backup/backup-format.js';
+import { describeMissingFiles } from '../../../../protocol/backup/backup-chunks.js';
+import { ArchiveError, type BackupContents, INCOMPLETE_SUFFIX } from '../../../../protocol/backup/backup-format.js';
 import type { Cluster } from '../../../../protocol/client/index.js';
 import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
-import { isStandardOutput } from '../../../../protocol/platform/standard-paths.js';
+import { isStandardInput, isStandardOutput } from '../../../../protocol/platform/standard-paths.js';
 import type { CommandCall, CommandOutcome } from '../../../connection/command-call.js';
 import { formatSize } from '../../../format/format.js';
 import { resolveDestination } from '../../../platform/local-file.js';
@@ -14,7 +15,7 @@ import { BACKUP_FILE, savePrivateFile } from '../../../platform/private-file.js'
 import { AdviceError, advice, suggest, suggestInShell, type Text } from '../../../syntax/advice.js';
 import { formatList } from '../../../syntax/names.js';
 import { defineCommand } from '../define-command.js';
-import { explainFailure } from './backup-error.js';
+import { BackupError, explainFailure } from './backup-error.js';
 import { ClusterBackupReader } from './backup-reader.js';
 import { verifyBackup } from './backup-verify.js';
 
@@ -37,7 +38,10 @@ interface BackupTarget {
   readonly file: string;
   /** What the destination contains if the backup fails after it has begun. */
   readonly stateAfterFailure: string;
-  write(pieces: AsyncIterable<Buffer>): Promise<void>;
+  /** Returns where the backup was saved. `mustSetAside` is called after the last piece, and selects another file name. */
+  write(pieces: AsyncIterable<Buffer>, mustSetAside: () => boolean): Promise<string>;
+  /** True if the destination is a file with contents, which a backup replaces. */
+  isOccupied(): boolean;
   /** Cleans up after a failed backup, even if `write` was not called. Never rejects. */
   abort?(): Promise<void>;
 }
@@ -64,13 +68,18 @@ export const BACKUP_COMMANDS = {
         kind: 'switch',
         help: 'check an existing backup: restore it into a temporary directory and summarize its contents',
       },
+      {
+        name: 'allow-missing-files',
+        kind: 'switch',
+        help: 'with --verify: accept a backup that lacks the contents of files, with a warning',
+      },
     ],
     effect: 'changes',
     returns:
-      '{file, bytes, groups, chunks, missing, missing_shards}; with --verify {file, date, bytes, shards, queues, messages, keys, files, users, missing_shards, missing_chunks}',
+      '{file, bytes, groups, chunks, missing, missing_shards}; with --verify {file, date, bytes, shards, queues, messages, keys, files, users, missing_shards, missing_chunks, missing_files}',
     help: 'back up all cluster data to a file, or verify a backup',
     details:
-      'The cluster keeps serving requests during the backup, which waits for slow shards even beyond --timeout. A node aborts a backup that is so slow that it takes too much disk space. To restore it into a new cluster, run `concord-node setup --from file`. The backup does not contain the private key of the cluster. Only its owner can read the file (mode 0600). If the file is -, the reply goes to standard error. --verify needs no cluster.\n`missing`: the number of file chunks that no node could supply.\n`bytes`: the size of the backup.',
+      'The cluster keeps serving requests during the backup, which waits for slow shards even beyond --timeout. A node aborts a backup that is so slow that it takes too much disk space. If no node has the contents of a file, the command fails, and saves the rest as `file.incomplete`. To restore it into a new cluster, run `concord-node setup --from file`. The backup does not contain the private key of the cluster. Only its owner can read the file (mode 0600). If the file is -, the reply goes to standard error. --verify needs no cluster.\n`missing`: the number of file chunks that no node could supply, including those of earlier versions and removed files.\n`bytes`: the size of the backup.',
     examples: ['backup monday.backup', 'backup --verify monday.backup'],
     format: 'record',
     ownsOutput: ({ arguments: { file }, flags }) => flags.verify !== true && isStandardOutput(file),
@@ -78,7 +87,9 @@ export const BACKUP_COMMANDS = {
       const { force = false, verify = false, 'allow-missing-shards': allowsMissingShards = false } = flags;
       if (verify && (force || allowsMissingShards))
         throw new ConcordError('USAGE', '--verify cannot be combined with --force or --allow-missing-shards');
-      if (verify) return runVerify(file, call);
+      const allowsMissingFiles = flags['allow-missing-files'] === true;
+      if (verify) return runVerify(file, allowsMissingFiles, call);
+      if (allowsMissingFiles) throw new ConcordError('USAGE', '--allow-missing-files requires --verify');
       const target = isStandardOutput(file) ? createStdoutTarget(call) : await createFileTarget(file, force, call);
       return runBackup(target, allowsMissingShards, call).catch(async (error: unknown) => {
         await target.abort?.();
@@ -103,31 +114,44 @@ async function runBackup(
   const cluster = await call.cluster();
   const reader = new ClusterBackupReader(cluster, call, allowsMissingShards);
   await reader.prepare();
+  // A backup without some shards is partial at the operator's request, so it keeps its name unless it would replace one.
+  const mustSetAside = () => reader.missing.files > 0 && (reader.missingShards.length === 0 || target.isOccupied());
+  let file: string;
   try {
-    await target.write(reader.readArchive());
+    file = await target.write(reader.readArchive(), mustSetAside);
   } catch (error) {
     throw explainFailure(error, target.stateAfterFailure);
   } finally {
     call.updateMeter('');
   }
-  const { bytes, groups, chunks, missingChunks: missing, missingShards, unflushedNodes } = reader;
-  const notes: Text[] = describeMissingShards(missingShards);
+  const { bytes, groups, chunks, missing, missingShards, unflushedNodes } = reader;
+  const result = { file, bytes, groups, chunks, missing: missing.chunks.size, missing_shards: missingShards };
+  if (file !== target.file || (missing.files > 0 && missingShards.length === 0))
+    throw incompleteBackupError(result, missing.files, target);
+  const notes: Text[] = describeGaps(missingShards, missing.files, result.missing);
   if (unflushedNodes.length > 0)
     notes.push(
       `the cache of ${formatList(unflushedNodes)} could not be flushed: its last writes may not be in the backup`,
     );
-  if (missing > 0)
-    notes.push(
-      advice`no node could supply ${missing} of ${chunks + missing} file chunks, so the backup lacks them: keep your last complete backup, start the nodes that are down, and run ${suggest('verify')} to list the affected files`,
-    );
-  if (missing === 0 && missingShards.length === 0) notes.push(...(await recordBackupTime(cluster, call)));
-  const lacksOnlyCacheWrites = missing === 0 && missingShards.length === 0 && unflushedNodes.length > 0;
-  const summary = `backed up everything except unflushed cache writes to ${target.file} (${formatSize(bytes)})`;
-  return {
-    result: { file: target.file, bytes, groups, chunks, missing, missing_shards: missingShards },
-    ...(lacksOnlyCacheWrites && { summary }),
-    ...(notes.length === 0 ? {} : { notes }),
-  };
+  if (missing.files === 0 && missingShards.length === 0) notes.push(...(await recordBackupTime(cluster, call)));
+  const lacksOnlyCacheWrites = result.missing === 0 && missingShards.length === 0 && unflushedNodes.length > 0;
+  const summary = `backed up everything except unflushed cache writes to ${file} (${formatSize(bytes)})`;
+  return { result, ...(lacksOnlyCacheWrites && { summary }), ...(notes.length === 0 ? {} : { notes }) };
+}
+
+function incompleteBackupError(result: BackupResult, missingFiles: number, target: BackupTarget): BackupError {
+  const { file, missing_shards } = result;
+  const rest = missing_shards.length === 0 ? 'All other data' : `All other data, except ${missing_shards.join(', ')},`;
+  const outcome =
+    file === target.file
+      ? 'is in the output, which can be restored, but must not replace a complete backup'
+      : `was saved as ${file}, and ${target.file} ${target.isOccupied() ? 'is unchanged' : 'was not written'}`;
+  return new BackupError(
+    'NO_COPY',
+    `the backup is incomplete: no reachable node has ${describeMissingFiles(missingFiles)}. ${rest} ${outcome}`,
+    advice`Start the nodes that are down. If ${suggest('ls --lost')} lists files, upload them again or remove them. Then run the backup again.`,
+    { ...result, missing_files: missingFiles },
+  );
 }
 
 /** Updates the last-backup metric. The backup is valid even if that fails, so a failure only returns a note. */
@@ -144,18 +168,30 @@ async function recordBackupTime(cluster: Cluster, call: CommandCall): Promise<st
   }
 }
 
-async function runVerify(file: string, call: CommandCall): Promise<CommandOutcome<VerifyResult>> {
-  const contents = await verifyBackup(file, call);
-  const notes = describeMissingShards(contents.missing_shards);
-  if (contents.missing_chunks > 0)
-    notes.push(
-      `the backup lacks file chunks (${contents.missing_chunks}): the affected files will be unreadable after a restore`,
+async function runVerify(
+  file: string,
+  allowsMissingFiles: boolean,
+  call: CommandCall,
+): Promise<CommandOutcome<VerifyResult>> {
+  const result = { file, ...(await verifyBackup(file, call)) };
+  const notes = describeGaps(result.missing_shards, result.missing_files, result.missing_chunks);
+  if (result.missing_files > 0 && !allowsMissingFiles)
+    throw new BackupError(
+      'LOCAL_FILE',
+      `${isStandardInput(file) ? 'standard input' : file} is incomplete: ${notes.join('; ')}`,
+      'Use a complete backup if you have one. Otherwise, `concord-node setup --from` restores the rest of this one, and --allow-missing-files accepts it here.',
+      result,
     );
-  return { result: { file, ...contents }, ...(notes.length === 0 ? {} : { notes }) };
+  return { result, ...(notes.length === 0 ? {} : { notes }) };
 }
 
-function describeMissingShards(shards: readonly string[]): string[] {
-  return shards.length === 0 ? [] : [`the backup lacks these shards, which are restored empty: ${shards.join(', ')}`];
+function describeGaps(shards: readonly string[], files: number, chunks: number): string[] {
+  const gaps: string[] = [];
+  if (shards.length > 0) gaps.push(`the backup lacks these shards, which are restored empty: ${shards.join(', ')}`);
+  if (files > 0) gaps.push(`the backup lacks ${describeMissingFiles(files)}, which will be unreadable after a restore`);
+  else if (chunks > 0)
+    gaps.push(`the backup has all current files, but lacks chunks of earlier versions or removed files (${chunks})`);
+  return gaps;
 }
 
 function createStdoutTarget({ output }: CommandCall): BackupTarget {
@@ -167,6 +203,7 @@ function createStdoutTarget({ output }: CommandCall): BackupTarget {
   return {
     file: '-',
     stateAfterFailure: INCOMPLETE_STREAM,
+    isOccupied: () => false,
     async write(pieces) {
       for await (const piece of pieces) {
         await output.write(piece);
@@ -176,6 +213,7 @@ function createStdoutTarget({ output }: CommandCall): BackupTarget {
             CLOSED_PIPE_HINT,
           );
       }
+      return '-';
     },
   };
 }
@@ -190,14 +228,21 @@ async function createFileTarget(file: string, force: boolean, call: CommandCall)
     stateAfterFailure: destination.isStream
       ? INCOMPLETE_STREAM
       : `No backup file was written${destination.existing === undefined ? '' : `, and ${destination.file} is unchanged`}`,
-    write: (pieces) =>
-      savePrivateFile(() => Readable.from(pieces, { objectMode: false }), destination, options).catch(
-        (error: unknown) => {
-          throw error instanceof ConcordError && error.details['system_code'] === 'EPIPE'
-            ? new ArchiveError(error.message, CLOSED_PIPE_HINT)
-            : error;
-        },
-      ),
+    isOccupied: () => !destination.isStream && (statSync(destination.file, { throwIfNoEntry: false })?.size ?? 0) > 0,
+    async write(pieces, mustSetAside) {
+      let path = destination.file;
+      const choosePath = () => {
+        if (mustSetAside()) path += INCOMPLETE_SUFFIX;
+        return path;
+      };
+      const read = () => Readable.from(pieces, { objectMode: false });
+      await savePrivateFile(read, destination, { ...options, choosePath }).catch((error: unknown) => {
+        throw error instanceof ConcordError && error.details['system_code'] === 'EPIPE'
+          ? new ArchiveError(error.message, CLOSED_PIPE_HINT)
+          : error;
+      });
+      return path;
+    },
     async abort() {
       if (!destination.existing?.isFIFO()) return;
       // Open and close the FIFO, because its reader blocks until a writer has done so.
