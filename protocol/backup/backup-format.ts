@@ -69,7 +69,7 @@ export interface BackupContents {
   readonly missing_files: number;
 }
 
-/** Appended to the name of a backup that lacks files. It is always the same, so that repeated failures leave one file. */
+/** Appended to the name of a backup that lacks files. It is constant, so that repeated failures leave one file. */
 export const INCOMPLETE_SUFFIX = '.incomplete';
 
 /** The output of a failed `concord-node verify-backup`, and the details of a failed restore. */

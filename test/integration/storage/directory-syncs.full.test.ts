@@ -1,4 +1,4 @@
-/** Tests the programs in a directory whose sync fails: as unsupported, as in some shared folders, or with an I/O error. */
+/** Tests the programs in a directory whose sync is unsupported, as in some shared folders, or has an I/O error. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';

@@ -3,6 +3,7 @@
  * the steps of a compaction. The environment variable KILL_AT names the point and its count: `after fsyncSync,2`.
  */
 import fs from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { isMainThread } from 'node:worker_threads';
 
 const [point, count] = (process.env['KILL_AT'] ?? '').split(',');
@@ -24,3 +25,4 @@ if (!isMainThread)
       return result;
     });
   }
+syncBuiltinESMExports();

@@ -89,8 +89,8 @@ export class ClusterBackupReader {
   }
 
   /**
-   * A file's chunks can be deleted after the export that lists the file, as by a purge. The coordination group's rows are
-   * therefore held back until their chunks are read, and are exported again if one is missing. A chunk that two
+   * A file's chunks can be deleted after the export that lists the file, as by a purge. The coordination group's rows
+   * are therefore held back until their chunks are read, and are exported again if one is missing. A chunk that two
    * successive exports lack is not explained by a deletion.
    */
   async *#readFilesAndCoordination(): AsyncGenerator<PendingRecord, void, undefined> {

@@ -83,7 +83,7 @@ export class BackupRequester {
   }
 
   /**
-   * Returns null if no reachable node has the chunk. Tries every member, because some may be unable to reach its holder.
+   * Returns null if no reachable node has the chunk. Tries every member, because some may not reach its holder.
    * @throws ConcordError if no node responds
    */
   async readChunk(hash: Buffer): Promise<Buffer | null> {

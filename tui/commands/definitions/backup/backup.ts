@@ -38,7 +38,7 @@ interface BackupTarget {
   readonly file: string;
   /** What the destination contains if the backup fails after it has begun. */
   readonly stateAfterFailure: string;
-  /** Returns where the backup was saved. `mustSetAside` is called after the last piece, and selects another file name. */
+  /** Returns where the backup was saved. `mustSetAside` is called after the last piece, and selects another name. */
   write(pieces: AsyncIterable<Buffer>, mustSetAside: () => boolean): Promise<string>;
   /** True if the destination is a file with contents, which a backup replaces. */
   isOccupied(): boolean;
@@ -114,7 +114,7 @@ async function runBackup(
   const cluster = await call.cluster();
   const reader = new ClusterBackupReader(cluster, call, allowsMissingShards);
   await reader.prepare();
-  // A backup without some shards is partial at the operator's request, so it keeps its name unless it would replace one.
+  // A backup without some shards is partial on request, so it keeps its name unless it would replace a file.
   const mustSetAside = () => reader.missing.files > 0 && (reader.missingShards.length === 0 || target.isOccupied());
   let file: string;
   try {
