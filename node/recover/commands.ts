@@ -120,7 +120,7 @@ function formatReport({ groups, missingShards, missing }: ClusterRecovery, file:
   if (missing.files > 0)
     lines.push(
       `The backup lacks ${describeMissingFiles(missing.files)}. If another node's directory has survived, add it and recover again.`,
-      'Otherwise, `concord ls --lost` lists the unreadable files after the restore.',
+      'Otherwise, `concord lost` lists the unreadable files after the restore.',
     );
   lines.push(
     'Acknowledged commands may be missing, and unacknowledged commands may appear.',

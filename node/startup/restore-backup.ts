@@ -86,7 +86,7 @@ export function describeRestore({ users, missingShards, missingFiles }: RestoreR
   const warning =
     missingFiles === 0
       ? ''
-      : `\nwarning: the backup is incomplete: it lacks ${describeMissingFiles(missingFiles)}. Run \`concord ls --lost\` to list the unreadable files, and upload them again or remove them`;
+      : `\nwarning: the backup is incomplete: it lacks ${describeMissingFiles(missingFiles)}. Run \`concord lost\` to list the unreadable files, and upload them again or remove them`;
   return `the backup was restored as a new single-node cluster${missingText}${usersText}${warning}`;
 }
 

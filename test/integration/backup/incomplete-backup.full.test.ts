@@ -54,7 +54,7 @@ describe('a backup of a cluster that has lost the contents of two files', functi
       expect([code, error.code]).to.deep.equal([1, 'NO_COPY']);
       expect(error.details).to.include({ file: 'nightly/concord.backup.incomplete', missing_files: 2 });
       expect(error.message).to.match(/contents of 2 files.* nightly\/concord.backup is unchanged/);
-      expect(error.hint).to.include('ls --lost');
+      expect(error.hint).to.include('concord lost');
       expect(readdirSync(pathOf('nightly'))).to.deep.equal(['concord.backup', 'concord.backup.incomplete']);
       expect(readFileSync(pathOf('nightly/concord.backup')).equals(complete)).to.equal(true);
     });

@@ -24,10 +24,10 @@ describe('the procedure for lost files', function () {
   let cluster: TestCluster;
 
   const run = (line: string) =>
-    runBash(cluster.directory, `set -e; ${line}`, { CONCORD_NODES: cluster.addresses.join() });
+    runBash(cluster.directory, `set -e; ${line}`, { CONCORD_CONNECT: cluster.addresses.join() });
   const listLost = async () => (await run(LIST)).out.match(/photos\/\S+/g) ?? [];
   const waitForLost = (...paths: string[]) =>
-    until(`${paths.length} files are lost`, async () => (await listLost()).join() === paths.join(), 30_000);
+    until(`${paths.length} files are lost`, async () => (await listLost()).join() === paths.join());
 
   async function restartWithoutFiles(...ids: string[]): Promise<void> {
     await cluster.kill(...ids);
@@ -71,7 +71,7 @@ describe('the procedure for lost files', function () {
     await waitForLost(...PATHS.slice(1));
     expect((await run(GIVE_UP.replace(' --yes', ''))).code, 'without --yes').to.equal(2);
     expect((await run(GIVE_UP)).out.match(/photos\/\S+/g)).to.deep.equal(PATHS.slice(1));
-    await until('the cluster is healthy', async () => (await run('concord health')).code === 0, 30_000);
+    await until('the cluster is healthy', async () => (await run('concord health')).code === 0);
     expect((await run('concord ls')).out.match(/photos\/\S+/g)).to.deep.equal(['photos/1.jpg', 'photos/empty']);
   });
 
@@ -82,7 +82,7 @@ describe('the procedure for lost files', function () {
     await cluster.kill('n3');
     await restartWithoutFiles('n1', 'n2');
     const isOnlyOnN3 = async (path: string) => (await client.files.stat(path))?.on.join() === 'n3';
-    await until('only n3 has the files', async () => (await Promise.all(PATHS.map(isOnlyOnN3))).every(Boolean), 30_000);
+    await until('only n3 has the files', async () => (await Promise.all(PATHS.map(isOnlyOnN3))).every(Boolean));
     expect(await listLost()).to.deep.equal([]);
     expect((await run('concord remove n3 --force --yes')).code).to.equal(0);
     await waitForLost(...PATHS);

@@ -395,7 +395,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'cache_losses_total',
     ],
   },
-  'a file is written while a node is down, a chunk is corrupted, and an unreferenced chunk is collected': {
+  'a file is written while a node is down, a chunk is corrupted or collected, and all copies are lost': {
     options: { files: { keep_ms: 1000 } },
     run: async (cluster) => {
       const client = await FileClient.connect(cluster);
@@ -418,12 +418,21 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
         () => cluster.increasedMetrics.has(`${METRIC_PREFIX}file_chunks_removed_total`),
         STEP_TIMEOUT_MS,
       );
+      for (const id of cluster.ids) {
+        cluster.kill(id);
+        cluster.disk(id).erase(`/${id}/files`);
+      }
+      cluster.start(...cluster.ids);
+      await cluster.until(() => cluster.increasedMetrics.has(`${METRIC_PREFIX}files_lost`), STEP_TIMEOUT_MS);
     },
     increasedMetrics: [
       'files',
       'file_chunks',
       'file_chunk_bytes',
       'file_versions_missing',
+      'file_missing_bytes',
+      'file_copies_to_spare',
+      'files_lost',
       'file_chunks_fetched_total',
       'file_fetched_bytes_total',
       'file_chunks_damaged_total',

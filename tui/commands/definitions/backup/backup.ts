@@ -149,7 +149,7 @@ function incompleteBackupError(result: BackupResult, missingFiles: number, targe
   return new BackupError(
     'NO_COPY',
     `the backup is incomplete: no reachable node has ${describeMissingFiles(missingFiles)}. ${rest} ${outcome}`,
-    advice`Start the nodes that are down. If ${suggest('ls --lost')} lists files, upload them again or remove them. Then run the backup again.`,
+    advice`Start the nodes that are down. If ${suggest('lost')} lists files, upload them again or remove them. Then run the backup again.`,
     { ...result, missing_files: missingFiles },
   );
 }
