@@ -18,6 +18,14 @@ export class LastCopyGuard {
     this.#files = files;
   }
 
+  /** True if a file would be lost without the leaving member, or if that is not known yet. */
+  hasOnlyCopies(leaving: string, staying: readonly string[]): boolean {
+    const { census } = this.#files();
+    const groups = census.catchUp(VERSIONS_PER_CHECK_MAX) ? census.summary?.groups : undefined;
+    const isOnlyThere = (on: readonly string[]) => on.includes(leaving) && !on.some((id) => staying.includes(id));
+    return groups?.some(({ on, files }) => files > 0 && isOnlyThere(on)) ?? true;
+  }
+
   /** Returns the minimum time in ms that the leaving member must still stay, or 0 if it can leave. */
   remainingStay_ms(leaving: string, staying: readonly string[]): number {
     const files = this.#files();

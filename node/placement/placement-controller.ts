@@ -27,7 +27,7 @@ const RECHECK_MS = 1000;
 /** A member whose repair takes longer than this is assumed to be waiting for another member. */
 const REPAIR_STALL_MS = 5000;
 
-/** After a disconnected member has been unresponsive this long, no file or replica transfer waits for it. */
+/** After a disconnected member has been unresponsive this long, no transfer waits for it, except of an only copy. */
 const UNRESPONSIVE_MS = 5000;
 
 export interface PlacementControllerHost {
@@ -41,6 +41,7 @@ export interface PlacementControllerHost {
   repairDuration(id: string): number;
   /** Returns how many ms a leaving member must stay because its files have too few other copies, or 0. */
   remainingStay_ms(leaving: string, staying: readonly string[]): number;
+  hasOnlyCopies(leaving: string, staying: readonly string[]): boolean;
 }
 
 export interface PlacementSettings {
@@ -172,8 +173,9 @@ export class PlacementController {
   }
 
   #hasLastCopies(leaving: string, members: readonly ClusterMember[]): boolean {
-    if (this.#isUnresponsive(leaving)) return false;
     const staying = members.filter(({ state }) => state === 'member').map(({ id }) => id);
+    if (this.#isUnresponsive(leaving))
+      return this.#host.map().mustKeepFiles(leaving) && this.#host.hasOnlyCopies(leaving, staying);
     const stay_ms = this.#host.remainingStay_ms(leaving, staying);
     if (stay_ms > 0) this.#recheckIn(stay_ms);
     return stay_ms > 0;

@@ -53,6 +53,7 @@ export class PlacementManager {
       isConnected: (id) => id === self || network.peers.isUp(id),
       repairDuration: (id) => stateStorage.repairDuration_ms(id),
       remainingStay_ms: (leaving, staying) => lastCopies.remainingStay_ms(leaving, staying),
+      hasOnlyCopies: (leaving, staying) => lastCopies.hasOnlyCopies(leaving, staying),
     });
     this.#mover = new ShardMover({
       self,

@@ -92,6 +92,7 @@ export function createRowTransform(
       changedIndex: index,
     })),
     'cluster.members': () => null,
+    'cluster.keep_files': () => null,
     // Each node of the new cluster reports its own zone. The replication factor is kept, in the `cluster` row.
     'cluster.zones': () => null,
     'cluster.shards': mapRowValue(stringKey, PLACEMENT_ROW, ({ group, epoch }) => {

@@ -25,7 +25,7 @@ import {
   rejection,
   result,
 } from '../../engine/service.js';
-import { plainRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
+import { numberRow, plainRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
 import type { Table } from '../../engine/tables/table.js';
 import { stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
@@ -60,14 +60,15 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
   readonly #membership: MemberTable;
   readonly #placements: PlacementTable;
   readonly #zoneByMember: Table<string, string>;
+  /** Leaving member -> its `since`, if it must stay while it has the only copy of a file. A rejoin voids the row. */
+  readonly #fileKeepers: Table<string, number>;
   readonly handlers: Handlers<typeof CLUSTER_SERVICE> = {
     'member.join': (argument, _command, { index }) => {
       if (this.info === undefined) return rejection('NOT_FOUNDED');
       return this.#membership.join(argument, index) ?? result(encode(this.#joinResponse(this.info, index)));
     },
     'member.move': (argument, _command, { index }) => this.#membership.changeAddress(argument, index),
-    'member.leave': ([id], _command, { index }) =>
-      this.#membership.leave(id, index) ?? result(encode(this.member(id)?.state)),
+    'member.leave': ({ id, keep_files }, _command, { index }) => this.#leave(id, keep_files, index),
     'member.list': () =>
       listAllOrReject([...this.#membership.all()].map(toMemberTuple), Number.POSITIVE_INFINITY, 'use member.page'),
     'member.page': ([after, rows_max]) => {
@@ -84,6 +85,7 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     const onChange = (index: number): void => this.#markChanged(index);
     this.#infoTable = tables.open('cluster', stringKey, CLUSTER_INFO_ROW);
     this.#zoneByMember = tables.open('cluster.zones', stringKey, ZONE_ROW);
+    this.#fileKeepers = tables.open('cluster.keep_files', stringKey, { ...numberRow, since: 10 });
     this.#membership = new MemberTable(tables, onChange, limits);
     this.#placements = new PlacementTable(tables, onChange);
   }
@@ -115,6 +117,11 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
   /** Returns the member with this ID, even if it was removed. */
   member(id: string): ClusterMember | undefined {
     return this.#membership.find(id);
+  }
+
+  /** True if a leaving member must stay while it has the only copy of a file, even if it is down. */
+  mustKeepFiles(id: string): boolean {
+    return this.#fileKeepers.get(id) === (this.member(id)?.since ?? -1);
   }
 
   allIds(): string[] {
@@ -163,9 +170,20 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     if (this.info !== undefined) this.#infoTable.put(INFO_ROW_KEY, { ...this.info, changedIndex: index });
   }
 
+  #leave(id: string, keepsFiles: boolean, index: number): Outcome {
+    const rejected = this.#membership.leave(id, index);
+    if (rejected !== undefined) return rejected;
+    const member = this.member(id);
+    if (keepsFiles && member?.state === 'leaving') this.#fileKeepers.put(id, member.since);
+    else this.#fileKeepers.delete(id);
+    return result(encode(member?.state));
+  }
+
   #removeMember(id: string, since: number, index: number): void {
     this.#membership.remove(id, since, index);
-    if (this.member(id)?.state === 'removed' && this.zoneOf(id) !== '') this.#zoneByMember.delete(id);
+    if (this.member(id)?.state !== 'removed') return;
+    if (this.zoneOf(id) !== '') this.#zoneByMember.delete(id);
+    this.#fileKeepers.delete(id);
   }
 
   #setZone(id: string, zone: string, index: number): Outcome {

@@ -89,13 +89,19 @@ export const CLUSTER_SERVICE = {
     'member.leave': command(65, {
       since: 1,
       needs: OPERATE_ACCESS,
-      argument: tuple(id),
+      argument: params(
+        param('id', id, 'the node ID'),
+        param('keep_files', flag, 'keep the member while it has the only copy of a file, even if it goes down', {
+          default: false,
+          since: 9,
+        }),
+      ),
       malformedMessage: 'invalid argument for member.leave: expected [id]',
       result: state,
       description:
-        'Starts to remove a member from the cluster. The member gets no new replicas, and is removed when all its data has moved. Argument: `[node ID]`. Result: `"leaving"`, or `"removed"` once the removal is complete. Fails with `LAST_MEMBER` if no other member would remain.',
-      text: ([nodeId]) => `leave ${nodeId}`,
-      summary: ([nodeId]) => `start to remove ${nodeId} from the cluster`,
+        'Starts to remove a member from the cluster. The member gets no new replicas, and is removed when all its data has moved, or without its files if it is down. Repeating the command changes `keep_files`. Result: `"leaving"`, or `"removed"` once the removal is complete. Fails with `LAST_MEMBER` if no other member would remain.',
+      text: ({ id: nodeId }) => `leave ${nodeId}`,
+      summary: ({ id: nodeId }) => `start to remove ${nodeId} from the cluster`,
     }),
     'member.list': read(66, {
       since: 1,

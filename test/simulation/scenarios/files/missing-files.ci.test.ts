@@ -5,7 +5,7 @@ import type { Cluster } from '../../../../protocol/client/types.js';
 import { FILE_SERVICE } from '../../../../protocol/schema/services/files.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import type { SimulationOptions } from '../../cluster/nodes.js';
-import { STEP_TIMEOUT_MS, startCluster, waitForLeader } from '../scenario-helpers.js';
+import { membersOf, STEP_TIMEOUT_MS, startCluster, waitForLeader } from '../scenario-helpers.js';
 import { pseudoRandomBytes, sha256 } from './file-client.js';
 
 /** More versions than one report can list as missing. */
@@ -142,6 +142,41 @@ describe('a node that lacks files', () => {
     await cluster.until(() => copiesAt('n3')?.confirmed === true && copiesAt('n3')?.lacking === null, 30_000);
     await waitForCensus('n2', `n1 n2 n3: ${MANY}`);
   }).timeout(120_000);
+
+  describe('while their only holder is leaving and goes down', () => {
+    beforeEach(async () => {
+      await start({ nodeIds: ['n1'] });
+      await putFiles('a', 3);
+      for (const id of ['n2', 'n3']) {
+        cluster.join(id);
+        const fault = {
+          operation: 'open',
+          path: `/${id}/files/`,
+          code: 'EIO',
+          times: Number.POSITIVE_INFINITY,
+        } as const;
+        cluster.disk(id).faults.fail(fault);
+      }
+      await cluster.until(() => cluster.groupMembers('s0').length === 3, STEP_TIMEOUT_MS);
+      await cluster.result(app.command('member.leave', ['n1', true]));
+      await cluster.until(() => cluster.groupMembers('s0').join() === 'n2,n3', STEP_TIMEOUT_MS);
+      await cluster.advance(STEP_TIMEOUT_MS);
+      cluster.kill('n1');
+      for (const id of ['n2', 'n3']) cluster.disk(id).faults.heal();
+      await cluster.advance(30_000);
+      expect(membersOf(cluster)).to.equal('n1,n2,n3');
+    });
+
+    it('gets them when the holder returns, which only then leaves', async () => {
+      cluster.start('n1');
+      await waitForCensus('n2', 'n2 n3: 3');
+    });
+
+    it('reports them as lost once the removal is forced', async () => {
+      await cluster.result(app.command('member.leave', ['n1']));
+      await waitForCensus('n2', ': 3');
+    });
+  });
 
   for (const finder of ['a read', 'verify'])
     it(`reports a file as lost once ${finder} finds its only copy corrupt`, async () => {

@@ -431,7 +431,6 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'file_chunk_bytes',
       'file_versions_missing',
       'file_missing_bytes',
-      'file_copies_to_spare',
       'files_lost',
       'file_chunks_fetched_total',
       'file_fetched_bytes_total',
@@ -506,9 +505,9 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
   'a node joins': {
     run: async (cluster) => {
       cluster.join('n4');
-      await cluster.until(() => cluster.map?.member('n4') !== undefined, STEP_TIMEOUT_MS);
+      await cluster.until(() => cluster.increasedMetrics.has(`${METRIC_PREFIX}file_copies_to_spare`), STEP_TIMEOUT_MS);
     },
-    increasedMetrics: ['members', 'member_names'],
+    increasedMetrics: ['members', 'member_names', 'file_copies_to_spare'],
   },
   'an entry of a newer version is committed': {
     run: async (cluster) => {

@@ -66,6 +66,7 @@ class PlacementFixture {
       initialMembers: () => INITIAL_MEMBERS.map(testMember),
       isConnected: (id) => this.linkedNodes.has(id) || !this.#downSinceByNode.has(id),
       remainingStay_ms: (id) => (this.lastCopyHolders.has(id) ? 1000 : 0),
+      hasOnlyCopies: (id) => this.lastCopyHolders.has(id),
       repairDuration: (id) => (this.repairingNodes.has(id) ? Number.POSITIVE_INFINITY : 0),
     });
   }

@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import type { FileCensus, FileCopiesState, LackingFiles, NodeState } from '../../../../protocol/schema/node-state.js';
 import {
   countAbandonedFiles,
+  findAbsentHolderObstacle,
   findLastCopyObstacle,
 } from '../../../../tui/commands/definitions/cluster/removal-obstacles.js';
 import { formatToleranceLines } from '../../../../tui/commands/definitions/cluster/tolerance-text.js';
@@ -119,6 +120,7 @@ describe('cluster status with files', () => {
     expect(problems).to.include('no running node has 58 files (61.0 MB): the only copies are on n3');
     expect(problems.join()).not.to.contain('no copy');
     expect([countAbandonedFiles(status, 'n3'), findLastCopyObstacle(status, 'n3')]).to.deep.equal([58, null]);
+    expect(findAbsentHolderObstacle(status, 'n3')?.reason).to.equal('it is down, and has the last copy of 58 files');
   });
 
   it('refuses to kill a running node that has last copies', () => {

@@ -39,8 +39,8 @@ export async function removeNode(node: string, force: boolean, call: CommandCall
     if (!force) await requireResponsive(node, cluster, call);
     else if (supervisor !== null && localNode?.pid != null)
       await call.awaitOrCancel(supervisor.control('kill', node), false);
-    await withRemovalError(node, cluster.command('member.leave', [node], call.callOptions(undefined)));
-    moved = await awaitRemoval(node, moved, call);
+    await withRemovalError(node, markAsLeaving(node, force, cluster, call));
+    moved = await awaitRemoval({ node, isForced: force }, moved, call);
   } else if (localNode === undefined) {
     // The node is not a member. Send the command anyway, so that the cluster returns the error.
     await cluster.command('member.leave', [node], call.callOptions(undefined));
@@ -53,6 +53,17 @@ export async function removeNode(node: string, force: boolean, call: CommandCall
   const lossWarning = advice`${pluralize(lastCopies, 'file')} had no other copy than on ${node}: see ${suggest('lost')}, and keep any data that is left of ${node}`;
   const notes = [...(lastCopies > 0 ? [lossWarning] : []), ...keyWarning];
   return { result: { node, state: 'removed', moved, lost_files: lastCopies }, ...(notes.length > 0 && { notes }) };
+}
+
+async function markAsLeaving(node: string, force: boolean, cluster: Cluster, call: CommandCall): Promise<void> {
+  const options = call.callOptions(undefined);
+  try {
+    await cluster.command('member.leave', force ? [node] : [node, true], options);
+  } catch (error) {
+    // Releases up to 0.8.0 do not know `keep_files`, and reject the argument as malformed.
+    if (force || !(error instanceof ConcordError) || !['INVALID', 'UNKNOWN_COMMAND'].includes(error.code)) throw error;
+    await cluster.command('member.leave', [node], options);
+  }
 }
 
 export async function describeForcedRemoval(node: string, call: CommandCall): Promise<string | null> {

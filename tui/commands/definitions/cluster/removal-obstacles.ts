@@ -129,6 +129,15 @@ export function findLastCopyObstacle(status: ClusterStatus, node: string): Remov
   return { code: 'REMOVAL_BLOCKED', reason, nextStep: 'Remove it without --force', groups: [] };
 }
 
+/** For a node that has gone down during its removal without `--force`. */
+export function findAbsentHolderObstacle(status: ClusterStatus, node: string): RemovalObstacle | null {
+  const count = countAbandonedFiles(status, node);
+  if (count === 0) return null;
+  const reason = `it is down, and has the last copy of ${pluralize(count, 'file')}`;
+  const nextStep = `Bring back ${node}. If it is permanently lost, remove it with --force`;
+  return { code: 'REMOVAL_BLOCKED', reason, nextStep, groups: [] };
+}
+
 /** False if enough other members can copy any file, so the caller need not check the files one by one. */
 export function canFilesBlockRemoval(status: ClusterStatus, node: string): boolean {
   const remaining = getRemainingMembers(status, node);

@@ -21,11 +21,17 @@ import { formatList } from '../../../syntax/names.js';
 import {
   canFilesBlockRemoval,
   countAbandonedFiles,
+  findAbsentHolderObstacle,
   findFileObstacle,
   findGroupObstacle,
   findLastCopyObstacle,
   type RemovalObstacle,
 } from './removal-obstacles.js';
+
+interface Removal {
+  readonly node: string;
+  readonly isForced: boolean;
+}
 
 export interface RemovalTiming {
   /** Reads a monotonic clock, in ms. */
@@ -103,17 +109,17 @@ export async function withRemovalError<T>(node: string, step: Promise<T>): Promi
 
 /** Waits until the node has left. Returns the number of moved shards. @throws ConcordError TIMEOUT, CANCELLED */
 export async function awaitRemoval(
-  node: string,
+  removal: Removal,
   initialShards: number,
   call: CommandCall,
   timing = DEFAULT_TIMING,
 ): Promise<number> {
   try {
-    return await pollUntilRemoved(node, initialShards, call, timing);
+    return await pollUntilRemoved(removal, initialShards, call, timing);
   } catch (error) {
     if (!(error instanceof ConcordError) || error.code !== 'CANCELLED') throw error;
     throw stillLeavingError(
-      node,
+      removal.node,
       'the wait was interrupted',
       advice`${suggest('nodes')} shows when it has left`,
       'CANCELLED',
@@ -122,11 +128,12 @@ export async function awaitRemoval(
 }
 
 async function pollUntilRemoved(
-  node: string,
+  removal: Removal,
   initialShards: number,
   call: CommandCall,
   timing: RemovalTiming,
 ): Promise<number> {
+  const { node } = removal;
   const cluster = await call.cluster();
   const startedAt = timing.now();
   let total = initialShards;
@@ -145,7 +152,7 @@ async function pollUntilRemoved(
     // A recently added node may have been assigned more shards before it was marked as leaving.
     total = Math.max(total, remaining);
     if (timing.now() - observedAt >= timing.statusPoll_ms) {
-      const next: RemovalProgress | null = await nullOnError(observeRemoval(node, remaining === 0, call));
+      const next: RemovalProgress | null = await nullOnError(observeRemoval(removal, remaining === 0, call));
       observedAt = timing.now();
       if (next?.isTransferring || (next && observed && next.fingerprint !== observed.fingerprint))
         progressAt = observedAt;
@@ -201,9 +208,16 @@ interface RemovalProgress {
   readonly fingerprint: string;
 }
 
-async function observeRemoval(node: string, isWaitingForFiles: boolean, call: CommandCall): Promise<RemovalProgress> {
+async function observeRemoval(
+  { node, isForced }: Removal,
+  isWaitingForFiles: boolean,
+  call: CommandCall,
+): Promise<RemovalProgress> {
   const status = await fetchStatusOnce(call);
-  const obstacle = findGroupObstacle(status, node, false) ?? (await findBlockingFile(status, node, call));
+  const obstacle =
+    findGroupObstacle(status, node, false) ??
+    (isForced ? null : findAbsentHolderObstacle(status, node)) ??
+    (await findBlockingFile(status, node, call));
   const replicas = status.groups.flatMap((group) => replicasOf(status, group));
   const positions = replicas.flatMap(({ state: { role, voters, aim, match } }) =>
     role === 'leader' ? [[voters, aim?.filter((id) => !voters.includes(id)).map((id) => match[id])]] : [],
