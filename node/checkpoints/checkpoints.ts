@@ -46,6 +46,11 @@ const BUSY_CHECKPOINT_INTERVAL_MS = 10_000;
 const LARGE_STORE_BYTES = 128 << 20;
 const LARGE_STORE_REPLAY_BYTES = 1 << 20;
 const LARGE_STORE_INTERVAL_MS = 2000;
+/**
+ * A group below `REPLAY_BYTES_MIN` is checkpointed once the log has grown by this much, so that it pins no old segment.
+ * If a large checkpoint does not fit, it blocks all others, and only deleting such segments gives it space.
+ */
+const QUIET_GROUP_LOG_BYTES = 16 << 20;
 /** On a nearly full disk, a changed group is checkpointed this often, because only that frees deleted rows. */
 const LOW_SPACE_CHECKPOINT_INTERVAL_MS = 1000;
 /** Above this fraction of the log budget, a checkpoint is due for the group that pins the oldest segment. */
@@ -127,6 +132,8 @@ export class Checkpoints {
     GroupId,
     { readonly applied: number; readonly dirty: number; readonly at: number }
   >();
+  /** For each group, the log's `writtenBytes` when its last checkpoint began. */
+  readonly #logBytesAtLastBegin = new Map<GroupId, number>();
   #highestKeySpace: number;
   /** The pin that only a lagging member still needs, and the monotonic time since which it has been the oldest. */
   #followerPin: (SegmentPin & { readonly since: number }) | null = null;
@@ -218,6 +225,10 @@ export class Checkpoints {
     this.#host.onProgress();
   }
 
+  get isRunning(): boolean {
+    return this.#running.size > 0;
+  }
+
   get hasRequests(): boolean {
     return this.#requests.length > 0;
   }
@@ -305,6 +316,7 @@ export class Checkpoints {
     const metadata = this.#metadataOf(replica);
     const startedAt = this.#host.now();
     this.#lastBegun.set(raft.id, { applied: replica.appliedBytes, at: startedAt });
+    this.#logBytesAtLastBegin.set(raft.id, this.#log.writtenBytes);
     const transaction = this.#store.begin();
     const { dirtyBytes } = machine;
     const view = machine.beginCheckpoint();
@@ -370,6 +382,9 @@ export class Checkpoints {
       const { id } = replica.raft;
       const begun = this.#lastBegun.get(id) ?? this.#startupBaseline;
       const replayBytes = replica.appliedBytes - begun.applied;
+      const logBytes = this.#log.writtenBytes - (this.#logBytesAtLastBegin.get(id) ?? 0);
+      if (replayBytes <= REPLAY_BYTES_MIN && logBytes > QUIET_GROUP_LOG_BYTES && this.#canBegin(replica))
+        return replica;
       let observed = this.#byteCountsByGroup.get(id);
       if (observed?.applied === replica.appliedBytes) {
         if (replayBytes > REPLAY_BYTES_MIN && now > observed.at + IDLE_CHECKPOINT_DELAY_MS && this.#canBegin(replica)) {

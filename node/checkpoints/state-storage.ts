@@ -60,6 +60,8 @@ export interface StateStorageHost {
   supports(peer: NodeId, version: number): boolean;
   /** True if the peer is connected and has reported that it is low on disk space. */
   isPeerLowOnSpace(peer: NodeId): boolean;
+  /** Returns the disk space that the file contents take. */
+  chunkBytes(): number;
   event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   /** True if the group's replica is stopped and has requested its state from `member`. */
   isRebuildSource(group: GroupId, member: NodeId): boolean;
@@ -131,7 +133,7 @@ export class StateStorage {
       replicas: () => groups.replicas(),
       replica: (group) => groups.replica(group),
       observe: (group) => this.snapshotSender.observeCheckpoint(group),
-      isDelayed: (group) => this.snapshotSender.isDelayingCheckpoint(group),
+      isDelayed: (group) => this.reserve.isProbing || this.snapshotSender.isDelayingCheckpoint(group),
       entriesNeededAfter: (group) =>
         Math.min(
           this.snapshotSender.logNeededAfter(group),
@@ -423,11 +425,15 @@ export class StateStorage {
         unappliedBytes: [...this.#groups.replicas()].reduce((sum, replica) => sum + unappliedBytesOf(replica), 0),
       }),
       logFileBytes: () => this.#log.fileBytes(),
+      storedBytes: () => this.#log.fileBytes() + this.store.usage().fileBytes + this.#host.chunkBytes(),
+      isWriteBlocked: () => this.#isWriteBlocked,
+      isCheckpointing: () => this.checkpoints.isRunning && !this.store.isDiskFull,
+      onQuotaFound: (limit_bytes) => event('disk quota reached', { limit_bytes }),
       leaderCount: () => Math.min(peers().length + 1, LEADERS_MAX),
       onMeasured: () => {
         if (this.#isClosed) return;
         if (this.longReaders.enforce(this.reserve.readerLimits)) this.reserve.measureSoon();
-        this.#log.setFreeBytes(this.reserve.logLimits.freeBytes);
+        this.#log.setSpace(this.reserve.logLimits);
         // After a start without a free byte, do not wait for a checkpoint to fail: LMDB can crash on a failed write.
         hasSeenFreeSpace ||= this.reserve.logLimits.freeBytes > 0;
         if (!hasSeenFreeSpace || this.store.isDiskFull || this.checkpoints.isBlocked) this.#log.yieldSpace();

@@ -15,13 +15,16 @@ export function fileError(code: string, message: string): FileError {
   return Object.assign(new Error(message), { code });
 }
 
-/** Transient errors: the disk or the user's quota is full, or the process or machine has no free file descriptor. */
-const OUT_OF_SPACE_CODES: ReadonlySet<string | undefined> = new Set(['ENOSPC', 'EDQUOT', 'EMFILE', 'ENFILE']);
+export function isOutOfDescriptors({ code }: Pick<FileError, 'code'>): boolean {
+  return code === 'EMFILE' || code === 'ENFILE';
+}
 
 /** Returns true if disk space or file descriptors are exhausted. Such an error is transient, so waiting is safe. */
 export function isOutOfSpace(error: Pick<FileError, 'code' | 'errno'> | null): boolean {
+  if (error === null) return false;
   // Node.js has no name for EDQUOT: its code is 'UNKNOWN' or 'Unknown system error -122'.
-  return error !== null && (OUT_OF_SPACE_CODES.has(error.code) || error.errno === -constants.errno.EDQUOT);
+  const isQuota = error.code === 'EDQUOT' || error.errno === -constants.errno.EDQUOT;
+  return error.code === 'ENOSPC' || isQuota || isOutOfDescriptors(error);
 }
 
 /** Runs at most `limit` `work` calls concurrently, which can finish synchronously. Starts none after an error. */

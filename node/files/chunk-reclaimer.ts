@@ -1,18 +1,30 @@
 /**
- * Purges removed files, and deletes their chunks without waiting for the grace period. An upload in flight may rely on
- * such a chunk, which this node promised to keep. `file.purge` voids those promises: an upload that was staged before
- * it must be staged again. So only the chunks that were used since the purge was proposed must stay.
+ * Deletes unreferenced chunks without waiting for the grace period. An upload in flight may rely on such a chunk, which
+ * this node promised to keep. `file.purge` voids those promises: an upload that was staged before it must be staged
+ * again. So only the chunks that were used since the purge was proposed must stay. The client of a running upload
+ * notices the purge and uses its chunks again, which distinguishes them from those of a failed upload.
  */
+import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';
 import { type FileError, isOutOfSpace } from '../environment/callbacks.js';
 import { BloomFilter } from './bloom-filter.js';
 import type { ChunkHash } from './chunks.js';
-import type { GarbageCollector, GarbageCollectorHost } from './garbage-collector.js';
+import type { GarbageCollector } from './garbage-collector.js';
 import { GracePeriods } from './grace-periods.js';
+import type { MaintenanceHost } from './maintenance-scheduler.js';
 
 /** 1 MiB, enough for a million chunks. */
 const USED_FILTER_BITS = 1 << 23;
+/** The time after a purge in which running uploads must use their chunks again. Clients check once per second. */
+const RENEWAL_WAIT_MS = 4000;
+/** The time after a refusal in which the upload's other chunks in flight arrive. */
+const REFUSAL_DELAY_MS = 1000;
+/** The pause between the collections that refused uploads cause: a minimum, and a multiple of the time of marking. */
+const PAUSE_MS_MIN = 10_000;
+const PAUSE_FACTOR = 10;
+/** As the argument of `file.purge`, this version selects no file. */
+const NO_FILES = 0;
 
-export interface ChunkReclaimerHost extends Pick<GarbageCollectorHost, 'metadata' | 'clusterTime'> {
+export interface ChunkReclaimerHost extends MaintenanceHost {
   /** Runs `file.purge`. `done` receives the number of purged files, or null if the command failed. */
   purgeFiles(upTo: number, done: (count: number | null) => void): void;
   /** Waits until this node has applied all committed changes to files. `isCurrent` is false if there is no leader. */
@@ -26,17 +38,21 @@ type ReclaimCallback = (problem: string | null) => void;
 
 export class ChunkReclaimer {
   readonly #host: ChunkReclaimerHost;
+  readonly #timers: TimerHeap;
   readonly #collector: GarbageCollector;
-  readonly #gracePeriods: GracePeriods;
-  /** The chunks of recently removed versions. Any other chunk in its grace period belongs to an upload in flight. */
+  /** The chunks of recently removed versions, which clients may be reading. */
   readonly #removed: GracePeriods;
   /** The chunks that were used since the running purge began; null if none is running. */
   #used: BloomFilter | null = null;
+  readonly #waitingPurges: (() => void)[] = [];
+  #hasRefusedUpload = false;
+  /** True from a refusal until the end of the pause after its collection. */
+  #isHandlingRefusal = false;
 
-  constructor(host: ChunkReclaimerHost, collector: GarbageCollector, gracePeriods: GracePeriods, keep_ms: number) {
+  constructor(host: ChunkReclaimerHost, timers: TimerHeap, collector: GarbageCollector, keep_ms: number) {
     this.#host = host;
+    this.#timers = timers;
     this.#collector = collector;
-    this.#gracePeriods = gracePeriods;
     this.#removed = new GracePeriods(keep_ms);
   }
 
@@ -48,43 +64,72 @@ export class ChunkReclaimer {
     for (const chunk of chunks) this.#removed.touch(chunk, this.#host.clusterTime());
   }
 
-  /** Purges the files that were removed before this call. Only one call can run at a time. */
+  /** Purges the files that were removed before this call, and deletes their chunks and those of failed uploads. */
   reclaim(done: ReclaimCallback): void {
+    this.#purge('removed files', (problem) => {
+      if (problem !== null) done(problem);
+      else this.#collector.rewritePacks((error) => done(error && describeRewriteFailure(error)));
+    });
+  }
+
+  /** Deletes the chunks of failed uploads soon, because an upload was refused for lack of space. */
+  onUploadRefused(): void {
+    this.#hasRefusedUpload = true;
+    if (this.#isHandlingRefusal) return;
+    this.#isHandlingRefusal = true;
+    this.#after(REFUSAL_DELAY_MS, () => {
+      this.#hasRefusedUpload = false;
+      const startedAt = this.#timers.now();
+      this.#purge('no files', (problem) => {
+        if (problem !== null) this.#host.event('garbage collection failed', { error: problem });
+        const work_ms = this.#timers.now() - startedAt - RENEWAL_WAIT_MS;
+        this.#after(Math.max(PAUSE_MS_MIN, PAUSE_FACTOR * work_ms), () => {
+          this.#isHandlingRefusal = false;
+          if (this.#hasRefusedUpload) this.onUploadRefused();
+        });
+      });
+    });
+  }
+
+  #purge(scope: 'removed files' | 'no files', done: ReclaimCallback): void {
+    if (this.#used !== null) {
+      this.#waitingPurges.push(() => this.#purge(scope, done));
+      return;
+    }
     const used = new BloomFilter(USED_FILTER_BITS);
     const startedAt = this.#host.clusterTime();
     this.#used = used;
     const finish: ReclaimCallback = (problem) => {
       this.#used = null;
+      this.#waitingPurges.shift()?.();
       done(problem);
     };
     const mustKeep = (chunk: ChunkHash, time: number) =>
-      used.has(chunk) ||
-      (this.#gracePeriods.isInGracePeriod(chunk, time) && !this.#removed.isInGracePeriod(chunk, time));
+      used.has(chunk) || (scope === 'no files' && this.#removed.isInGracePeriod(chunk, time));
     const collect = () =>
-      this.#collector.collect((garbageCount) => {
-        if (garbageCount === null) finish('the chunks in use could not be listed: run `repair`');
-        else this.#collector.rewritePacks((error) => finish(error && describeRewriteFailure(error)));
-      }, mustKeep);
+      this.#host.whenRemovalsRecorded(() => this.#collector.collect(({ problem }) => finish(problem), mustKeep));
     const purge = (upTo: number) =>
       this.#host.purgeFiles(upTo, (count) => {
         if (count === null) return finish('the cluster rejected the purge: check that all nodes are upgraded');
         this.#whenCurrent(finish, ({ purgedAt }) => {
           // A purge in the same millisecond as `startedAt` does not void the promises of that millisecond.
           if (count > 0 || purgedAt <= startedAt) purge(upTo);
-          else collect();
+          else this.#after(RENEWAL_WAIT_MS, collect);
         });
       });
-    this.#whenCurrent(finish, ({ lastChangeNumber }) => purge(lastChangeNumber));
+    this.#whenCurrent(finish, ({ lastChangeNumber }) => purge(scope === 'no files' ? NO_FILES : lastChangeNumber));
+  }
+
+  #after(delay_ms: number, task: () => void): void {
+    this.#timers.set(new CallbackTimer(task), delay_ms);
   }
 
   #whenCurrent(fail: ReclaimCallback, task: (files: { purgedAt: number; lastChangeNumber: number }) => void): void {
-    this.#host.catchUp((isCurrent) =>
-      this.#host.whenRemovalsRecorded(() => {
-        const files = isCurrent ? this.#host.metadata() : null;
-        if (files === null) fail('the node has no contact with the leader of the coordination group');
-        else task(files);
-      }),
-    );
+    this.#host.catchUp((isCurrent) => {
+      const files = isCurrent ? this.#host.metadata() : null;
+      if (files === null) fail('the node has no contact with the leader of the coordination group');
+      else task(files);
+    });
   }
 }
 

@@ -27,6 +27,8 @@ export interface ChunkReplicatorHost {
   /** Returns how many nodes and zones among `members` must store a new file. */
   quorumOf(members: readonly string[]): CopyQuorum;
   clusterTime(): number;
+  /** Called if too few nodes have space for an upload. */
+  onUploadRefused(): void;
 }
 
 type ErrorCallback = (error: ConcordError | null) => void;
@@ -86,7 +88,7 @@ export class ChunkReplicator {
           const reasons = failures.map(({ message }) => message).join('; ');
           finish(
             new ConcordError(
-              failureCodeOf(failures, members.length - needed),
+              this.#classifyFailures(failures, members.length - needed),
               `only ${storedCount} of ${members.length} nodes stored the file chunk: ${reasons}`,
             ),
           );
@@ -121,8 +123,10 @@ export class ChunkReplicator {
       if (confirmedAt.size >= needed && quorum.isMetBy([...confirmedAt.keys()])) finish(null);
       else if (remaining === 0) {
         const zones = quorum.zones > 1 ? ` in at least ${quorum.zones} zones` : '';
-        const message = `${confirmedAt.size} of ${members.length} nodes have the file, but ${needed} are required${zones}: ${failures.map((error) => error.message).join('; ')}`;
-        const code = failureCodeOf(failures, members.length - needed);
+        const isDeleted = failures.length > 0 && failures.every(({ code }) => code === 'NO_COPY');
+        const advice = isDeleted ? '. If a purge has deleted the chunks of this upload, upload the file again' : '';
+        const message = `${confirmedAt.size} of ${members.length} nodes have the file, but ${needed} are required${zones}: ${failures.map((error) => error.message).join('; ')}${advice}`;
+        const code = this.#classifyFailures(failures, members.length - needed);
         finish(new ConcordError(code, message, { details: { nodes: [...confirmedAt.keys()], needed } }));
       }
     };
@@ -158,6 +162,25 @@ export class ChunkReplicator {
         next(null);
       });
     forEachLimited(queries, nodes.length, query, () => done(missing.size === 0));
+  }
+
+  /** Lists those of `nodes` that have a chunk, or that cannot confirm that they lack it. */
+  findPossibleHolders(chunk: ChunkHash, nodes: readonly string[], done: (holders: readonly string[]) => void): void {
+    const holders = new Set(nodes);
+    const query = (node: string, next: (error: null) => void) =>
+      this.#queryPresence(node, [chunk], (error, _, [isPresent]) => {
+        const isUnknown = error !== null || (node === this.#host.self && this.#local.store.hasUnreadablePacks);
+        if (!isUnknown && isPresent === false) holders.delete(node);
+        next(null);
+      });
+    forEachLimited(nodes, nodes.length, query, () => done([...holders]));
+  }
+
+  /** Clients retry TOO_FEW_COPIES until their timeout, which does not help if too many disks are full. */
+  #classifyFailures(failures: readonly ConcordError[], spareNodeCount: number) {
+    if (failures.filter(({ code }) => code === 'NO_SPACE').length <= spareNodeCount) return 'TOO_FEW_COPIES';
+    this.#host.onUploadRefused();
+    return 'NO_SPACE';
   }
 
   get #membersUnknownMessage(): string {
@@ -243,6 +266,8 @@ export class ChunkReplicator {
   }
 
   #recordLocalCopy(chunk: ChunkHash, error: ConcordError | null, done: (error: ConcordError | null) => void): void {
+    // A purge that began during the fetch must keep the chunk, because the confirmation is newer than the purge.
+    this.#local.touch(chunk);
     if (error === null) this.#holders.add(chunk, this.#host.self, this.#host.clusterTime());
     done(error);
   }
@@ -276,9 +301,4 @@ export class ChunkReplicator {
       else done(null, Number(time), present);
     });
   }
-}
-
-/** Clients retry TOO_FEW_COPIES until their timeout, which does not help if too many disks are full. */
-function failureCodeOf(failures: readonly ConcordError[], spareNodeCount: number) {
-  return failures.filter(({ code }) => code === 'NO_SPACE').length > spareNodeCount ? 'NO_SPACE' : 'TOO_FEW_COPIES';
 }

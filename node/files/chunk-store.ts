@@ -85,6 +85,10 @@ export class ChunkStore {
     return this.#awaitingLoad === null;
   }
 
+  get hasUnreadablePacks(): boolean {
+    return this.#files.hasUnreadablePacks;
+  }
+
   get chunkCount(): number {
     return this.#index.size;
   }
@@ -301,6 +305,20 @@ export class ChunkStore {
       const { packs } = this.#index;
       this.#compactPacks([...new Set([...(isThorough ? packs.withGarbage : packs.sparse), ...packs.mergeable])], done);
     });
+  }
+
+  /** Rewrites one pack at a time, the emptiest first, so that each can use the space that the previous ones freed. */
+  compactGradually(done: Callback): void {
+    const sweep = (onSwept: () => void) => {
+      const packs = this.#index.packs.withGarbage.sort((a, b) => a.live_bytes - b.live_bytes);
+      const rewrite = (pack: Pack, next: Callback) =>
+        this.#files.afterRemovals(() => this.#moveChunksOutOf([pack], next));
+      forEachLimited(packs, 1, rewrite, (error: FileError | null) => {
+        onSwept();
+        done(error);
+      });
+    };
+    this.compact({ sweep });
   }
 
   #mergeSmallPacks(): void {

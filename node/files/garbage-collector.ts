@@ -1,21 +1,22 @@
 /**
  * Mark-and-sweep garbage collection of chunks that no file references. Marking goes through the versions oldest first,
- * so it includes versions created while it runs. A version created after marking has only marked or recently uploaded
- * chunks, and the grace period protects the latter if the collection ends in time.
+ * and resumes before each step of the sweep, so it includes versions created meanwhile. A version created later has
+ * only marked or recently uploaded chunks, and the grace period protects the latter if the collection ends in time.
  */
 
-import { type Callback, forEachLimited } from '../environment/callbacks.js';
+import { type Callback, forEachLimited, isOutOfSpace } from '../environment/callbacks.js';
 import type { FileService } from '../services/files/file-service.js';
 import type { VersionRow } from '../services/files/rows.js';
 import { BloomFilter } from './bloom-filter.js';
+import type { ChunkStore } from './chunk-store.js';
 import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import type { GracePeriods } from './grace-periods.js';
-import type { LocalChunks } from './local-chunks.js';
 import { DOWNTIME_FRACTION_MAX } from './settings.js';
 
 /** Maximum versions marked per loop iteration. `SWEEP_BATCH_MAX` limits the chunks swept per iteration. */
 const MARK_BATCH_MAX = 1000;
 const SWEEP_BATCH_MAX = 2000;
+const CONCURRENT_INDEX_READS_MAX = 8;
 /** Bloom filter bits per chunk. One garbage chunk in 400 is a false positive, a different one in each collection. */
 const FILTER_BITS_PER_CHUNK = 16;
 const FILTER_BITS_MIN = 1 << 16;
@@ -26,120 +27,152 @@ export interface GarbageCollectorHost {
   /** Cluster time in ms, as of the last entry that this node applied. */
   clusterTime(): number;
   defer(task: () => void): void;
+  /** Reads a chunk from this node or any other, even if this node cannot store it. */
+  readChunk(chunk: ChunkHash, done: (error: unknown, data: Buffer | null) => void): void;
+  /** Lists the members that have a chunk, or cannot confirm that they lack it. */
+  findPossibleHolders(chunk: ChunkHash, done: (nodes: readonly string[]) => void): void;
 }
+
+export interface CollectionResult {
+  /** The number of unreferenced chunks, deleted or not. */
+  readonly garbageCount: number;
+  /** Why the collection was aborted, and the next step; null if it was completed. */
+  readonly problem: string | null;
+}
+
+/** The chunks of all file versions up to `lastVersion`. */
+interface Marks {
+  readonly chunks: BloomFilter;
+  lastVersion: number;
+}
+
+type ProblemCallback = (problem: string | null) => void;
 
 type ChunkFilter = (chunk: ChunkHash, clusterTime: number) => boolean;
 
 export class GarbageCollector {
   removedCount = 0;
   readonly #host: GarbageCollectorHost;
-  readonly #local: LocalChunks;
+  readonly #store: ChunkStore;
   readonly #gracePeriods: GracePeriods;
   /** Time limit of a collection in cluster time, after which a newly committed file's chunks could be deleted. */
   readonly #collection_ms_max: number;
   #runCount = 0;
 
   /** `keep_ms` is a chunk's grace period after its last use. A file must be committed within half of it. */
-  constructor(host: GarbageCollectorHost, local: LocalChunks, gracePeriods: GracePeriods, keep_ms: number) {
+  constructor(host: GarbageCollectorHost, store: ChunkStore, gracePeriods: GracePeriods, keep_ms: number) {
     this.#host = host;
-    this.#local = local;
+    this.#store = store;
     this.#gracePeriods = gracePeriods;
     this.#collection_ms_max = keep_ms * (1 / 2 - DOWNTIME_FRACTION_MAX);
   }
 
-  /**
-   * Runs a collection. `done` receives the number of unreferenced chunks, deleted or not; null if it was aborted.
-   * `mustKeep` selects the unreferenced chunks that stay. Default: those in their grace period.
-   */
+  /** Runs a collection. `mustKeep` selects the unreferenced chunks that stay. Default: those in their grace period. */
   collect(
-    done: (garbageCount: number | null) => void,
+    done: (result: CollectionResult) => void,
     mustKeep: ChunkFilter = (chunk, time) => this.#gracePeriods.isInGracePeriod(chunk, time),
   ): void {
     const deadline = this.#host.clusterTime() + this.#collection_ms_max;
-    this.#mark((marked) => {
-      if (marked === null) return done(null);
+    const chunkCount = this.#host.metadata()?.totalChunks ?? 0;
+    const bits = 2 ** Math.ceil(Math.log2(Math.max(FILTER_BITS_MIN, chunkCount * FILTER_BITS_PER_CHUNK)));
+    const marks = { chunks: new BloomFilter(Math.min(FILTER_BITS_MAX, bits), this.#runCount++ % 8), lastVersion: 0 };
+    this.#mark(marks, (problem) => {
+      if (problem !== null) return done({ garbageCount: 0, problem });
       const sweep = (startMoves: () => void) =>
-        this.#sweep(marked, mustKeep, deadline, (garbageCount) => {
+        this.#sweep(marks, mustKeep, deadline, (result) => {
           startMoves();
-          done(garbageCount);
+          done(result);
         });
-      this.#local.store.compact({ sweep });
+      this.#store.compact({ sweep });
     });
   }
 
   /** Frees the space of collected chunks that share a pack with chunks in use, by copying the latter. */
   rewritePacks(done: Callback): void {
-    this.#local.store.compact({ isThorough: true, done });
+    const onRewritten: Callback = (error) => (isOutOfSpace(error) ? this.#store.compactGradually(done) : done(error));
+    this.#store.compact({ isThorough: true, done: onRewritten });
   }
 
-  /** Marks the chunks of all file versions. `done` receives null if an index chunk cannot be read. */
-  #mark(done: (marked: BloomFilter | null) => void): void {
-    const chunkCount = this.#host.metadata()?.totalChunks ?? 0;
-    const bits = 2 ** Math.ceil(Math.log2(Math.max(FILTER_BITS_MIN, chunkCount * FILTER_BITS_PER_CHUNK)));
-    const marked = new BloomFilter(Math.min(FILTER_BITS_MAX, bits), this.#runCount++ % 8);
-    const runBatch = (from: number) => {
-      const metadata = this.#host.metadata();
-      if (metadata === null) return done(null);
-      const multiChunk: VersionRow[] = [];
-      let last = from;
-      let count = 0;
-      for (const version of metadata.versionsAfter(from)) {
-        marked.add(version.root);
-        if (hasIndex(version.size)) multiChunk.push(version);
-        last = version.number;
-        if (++count === MARK_BATCH_MAX) break;
-      }
+  /** Marks the chunks of the remaining file versions. During a successful call of `done`, no version is unmarked. */
+  #mark(marks: Marks, done: ProblemCallback): void {
+    const metadata = this.#host.metadata();
+    if (metadata === null) {
+      done('the node was reloading the file metadata: retry');
+      return;
+    }
+    const multiChunk: VersionRow[] = [];
+    let count = 0;
+    for (const version of metadata.versionsAfter(marks.lastVersion)) {
+      marks.chunks.add(version.root);
+      if (hasIndex(version.size)) multiChunk.push(version);
+      marks.lastVersion = version.number;
+      if (++count === MARK_BATCH_MAX) break;
+    }
+    if (count < MARK_BATCH_MAX && multiChunk.length === 0) done(null);
+    else
       forEachLimited(
         multiChunk,
-        1,
-        (version, next: (error: 'no index' | null) => void) => this.#markChunks(version, marked, next),
-        (error) => {
-          if (error !== null) done(null);
-          else if (count === 0) done(marked);
-          else this.#host.defer(() => runBatch(last));
-        },
+        CONCURRENT_INDEX_READS_MAX,
+        (version, next: ProblemCallback) => this.#markChunks(version, marks.chunks, next),
+        (problem) => (problem === null ? this.#host.defer(() => this.#mark(marks, done)) : done(problem)),
       );
-    };
-    runBatch(0);
   }
 
-  #markChunks({ root, size, number }: VersionRow, marked: BloomFilter, done: (error: 'no index' | null) => void): void {
-    this.#local.read(root, (index) => {
-      const chunks = index && parseChunkIndex(index, size);
-      for (const chunk of chunks ?? []) marked.add(chunk);
-      // An unreadable index chunk does not matter if its version was removed during the read.
-      done(chunks === null && this.#host.metadata()?.findVersion(number) !== undefined ? 'no index' : null);
+  /**
+   * Without a version's index chunk, any local chunk may be the last copy of a part of that version. If no member has
+   * the index chunk, the version is lost, and its other chunks are garbage.
+   */
+  #markChunks({ root, size, number }: VersionRow, marked: BloomFilter, done: ProblemCallback): void {
+    this.#host.readChunk(root, (_, index) => {
+      if (index !== null) {
+        for (const chunk of parseChunkIndex(index, size) ?? []) marked.add(chunk);
+        done(null);
+        return;
+      }
+      this.#host.findPossibleHolders(root, (nodes) => {
+        const metadata = this.#host.metadata();
+        const isRemoved = metadata !== null && metadata.findVersion(number) === undefined;
+        done(nodes.length === 0 || isRemoved ? null : describeUnreadableIndex(number, nodes));
+      });
     });
   }
 
   /** Removes unmarked chunks, a batch per loop iteration. Aborts at the cluster time `deadline`. */
-  #sweep(
-    marked: BloomFilter,
-    mustKeep: ChunkFilter,
-    deadline: number,
-    done: (garbageCount: number | null) => void,
-  ): void {
-    const { store } = this.#local;
-    const hashes = store.hashes();
+  #sweep(marks: Marks, mustKeep: ChunkFilter, deadline: number, done: (result: CollectionResult) => void): void {
+    const store = this.#store;
+    let hashes = store.hashes();
     // Sweep only the chunks that existed at the start, because newer chunks are in use.
     let remaining = store.chunkCount;
     let garbageCount = 0;
-    const runBatch = () => {
+    /** Garbage that appended chunks extend. It gets another pass if this pass removes any chunk. */
+    let parents: ChunkHash[] = [];
+    let removedBefore = this.removedCount;
+    const runBatch = (problem: string | null) => {
       const time = this.#host.clusterTime();
-      if (time > deadline) return done(null);
+      if (problem !== null || time > deadline)
+        return done({ garbageCount, problem: problem ?? 'the garbage collection took too long: retry' });
       for (let i = 0; i < SWEEP_BATCH_MAX && remaining > 0; i++, remaining--) {
         const { value: chunk } = hashes.next();
         if (chunk === undefined) remaining = 0;
-        else if (!marked.has(chunk)) {
+        else if (!marks.chunks.has(chunk)) {
           garbageCount++;
           if (mustKeep(chunk, time)) continue;
-          store.remove(chunk);
-          this.removedCount++;
+          if (store.remove(chunk)) this.removedCount++;
+          else parents.push(chunk);
         }
       }
-      if (remaining > 0) this.#host.defer(runBatch);
-      else done(garbageCount);
+      if (remaining <= 0 && this.removedCount > removedBefore) {
+        garbageCount -= parents.length;
+        [hashes, remaining, parents, removedBefore] = [parents.values(), parents.length, [], this.removedCount];
+      }
+      if (remaining > 0) this.#host.defer(() => this.#mark(marks, runBatch));
+      else done({ garbageCount, problem: null });
     };
-    runBatch();
+    this.#mark(marks, runBatch);
   }
+}
+
+function describeUnreadableIndex(version: number, nodes: readonly string[]): string {
+  const names = nodes.join(', ');
+  return `the index chunk of file version ${version} can only be on ${names}, where it cannot be read now: start or restart ${names} and check the disk, or run \`remove NODE --force\` for a node that is gone`;
 }

@@ -47,24 +47,29 @@ function loadPack(
   isComplete: boolean,
   done: (entries: readonly PackEntry[] | null) => void,
 ): void {
+  const onUnreadable = () => {
+    files.hasUnreadablePacks = true;
+    done(null);
+  };
   const onCorrupt = () => {
     if (isComplete) files.quarantine(number, () => done(null));
     else files.remove(number, () => done(null));
   };
   files.read(number, 0, PACK_PREAMBLE_BYTES, (error, preamble) => {
-    if (error) return done(null);
+    if (error) return onUnreadable();
     const bytes = packHeaderLength(preamble);
     if (bytes === 0 || bytes > PACK_BYTES_MAX) return onCorrupt();
     files.read(number, 0, bytes, (readError, header) => {
-      if (readError) return done(null);
+      if (readError) return onUnreadable();
       const entries = decodePackHeader(header);
       if (entries === null) onCorrupt();
       else if (isComplete) done(entries);
       else
         readIntactChunks(files, number, entries, (intact) => {
           // Bytes that a killed process wrote are readable, but may not be durable yet.
-          if (intact === null) done(null);
-          else if (intact.length === entries.length) files.sync(number, (error) => done(error ? null : entries));
+          if (intact === null) onUnreadable();
+          else if (intact.length === entries.length)
+            files.sync(number, (error) => (error ? onUnreadable() : done(entries)));
           else if (intact.length === 0) onCorrupt();
           else files.replace(number, intact, done);
         });

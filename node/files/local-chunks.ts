@@ -10,7 +10,7 @@ export interface LocalChunksHost {
   /** Cluster time in ms, as of the last entry that this node applied. */
   clusterTime(): number;
   /** Returns a function to call when the chunk's write has ended, or null if the disk has no space for the chunk. */
-  admitChunk(bytes: number, isAccepted: boolean): (() => void) | null;
+  admitChunk(bytes: number, isAccepted: boolean): ((hasFit: boolean) => void) | null;
   /** Called when a chunk arrives, whether or not a file references it. */
   onChunkArrived(): void;
 }
@@ -48,7 +48,7 @@ export class LocalChunks {
     this.#host.onChunkArrived();
     const time = this.#host.clusterTime();
     const onWritten = (error: FileError | null) => {
-      onWriteEnded();
+      onWriteEnded(!isOutOfSpace(error));
       if (error === null) done(null, time);
       else if (prefix !== null && error.code === 'ENOENT') done(new ConcordError('NO_COPY', error.message), 0);
       else done(this.#toWriteError(error), 0);

@@ -1,5 +1,6 @@
 /** Schedules the periodic work on a node's chunks: garbage collection and scrubbing. */
 import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';
+import type { NodeEvent } from '../stats/node-event.js';
 import type { GarbageCollector, GarbageCollectorHost } from './garbage-collector.js';
 import { type Scrubber, ScrubFindings, type Throttle } from './scrubber.js';
 import { DOWNTIME_FRACTION_MAX } from './settings.js';
@@ -17,7 +18,9 @@ const DEEP_SCRUB_INTERVAL_MS = 7 * LIGHT_SCRUB_INTERVAL_MS;
 const SCRUB_PAUSE_FACTOR = 10;
 const SCRUB_PAUSE_MS_MIN = 2;
 
-type MaintenanceHost = Pick<GarbageCollectorHost, 'metadata' | 'clusterTime'>;
+export interface MaintenanceHost extends Pick<GarbageCollectorHost, 'metadata' | 'clusterTime'> {
+  event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
+}
 
 export class MaintenanceScheduler {
   readonly findings = new ScrubFindings();
@@ -91,9 +94,10 @@ export class MaintenanceScheduler {
       return;
     }
     this.#hasNoGarbage = true;
-    this.#collector.collect((garbageCount) => {
-      if (garbageCount !== 0) this.#hasNoGarbage = false;
-      if (garbageCount !== null) this.#lastCollectedAt = time;
+    this.#collector.collect(({ garbageCount, problem }) => {
+      if (garbageCount > 0 || problem !== null) this.#hasNoGarbage = false;
+      if (problem === null) this.#lastCollectedAt = time;
+      else this.#host.event('garbage collection failed', { error: problem });
       reschedule();
     });
   }

@@ -22,7 +22,7 @@ import { ChunkReplicator, type ChunkReplicatorHost } from './chunk-replicator.js
 import { ChunkStore } from './chunk-store.js';
 import { type ChunkHash, formatChunkHash, hasIndex, matchesChunkHash, parseChunkIndex } from './chunks.js';
 import { FileAdmin } from './file-admin.js';
-import { GarbageCollector } from './garbage-collector.js';
+import { GarbageCollector, type GarbageCollectorHost } from './garbage-collector.js';
 import { GracePeriods } from './grace-periods.js';
 import { loadGracePeriods, saveGracePeriods } from './grace-periods-file.js';
 import { IncrementalHashes } from './incremental-hashes.js';
@@ -48,9 +48,9 @@ interface NodeFilesOptions extends FileSettings {
 }
 
 export interface NodeFilesHost
-  extends ChunkReplicatorHost,
+  extends Omit<ChunkReplicatorHost, 'onUploadRefused'>,
     VersionSyncHost,
-    Pick<ChunkReclaimerHost, 'purgeFiles' | 'catchUp'>,
+    Pick<ChunkReclaimerHost, 'purgeFiles' | 'catchUp' | 'event'>,
     Omit<LocalChunksHost, 'onChunkArrived'>,
     Pick<PeerChunksHost, 'nodes'> {
   /** All members, including those that are leaving, because they may have chunks that the others lack. */
@@ -117,7 +117,14 @@ export class NodeFiles {
     });
     this.#hashes = new IncrementalHashes((chunk, done) => this.#fetcher.read(chunk, (_, data) => done(data)));
     this.#fetcher = new ChunkFetcher(this.#local, this.#peers, this.#hashes, () => host.allMembers());
-    this.#replicator = new ChunkReplicator(host, this.#local, this.#peers, holders, this.#fetcher);
+    const onUploadRefused = () => this.reclaimer.onUploadRefused();
+    this.#replicator = new ChunkReplicator(
+      { ...host, onUploadRefused },
+      this.#local,
+      this.#peers,
+      holders,
+      this.#fetcher,
+    );
     this.#appender = new Appender(this.#fetcher, this.#hashes);
     this.#appendQueue = new AppendQueue(timers, (path) => host.metadata()?.newest(path)?.number ?? 0);
     this.sync = new VersionSync(host, this.store, this.#peers, this.#fetcher);
@@ -128,13 +135,19 @@ export class NodeFiles {
       timers,
     );
     this.admin = new FileAdmin(timers, this.#scrubber, () => host.metadata(), this.store);
-    this.#collector = new GarbageCollector({ ...host, defer }, this.#local, periods, keep_ms);
+    const collectorHost: GarbageCollectorHost = {
+      ...host,
+      defer,
+      readChunk: (chunk, done) => this.#fetcher.read(chunk, done),
+      findPossibleHolders: (chunk, done) => this.#replicator.findPossibleHolders(chunk, host.allMembers(), done),
+    };
+    this.#collector = new GarbageCollector(collectorHost, this.store, periods, keep_ms);
     this.#maintenance = new MaintenanceScheduler(host, timers, this.#collector, this.#scrubber, keep_ms);
     const whenRemovalsRecorded = (done: () => void) => {
       if (this.#removedVersions.length === 0) done();
       else this.#onRemovalsRecorded = done;
     };
-    this.reclaimer = new ChunkReclaimer({ ...host, whenRemovalsRecorded }, this.#collector, periods, keep_ms);
+    this.reclaimer = new ChunkReclaimer({ ...host, whenRemovalsRecorded }, timers, this.#collector, keep_ms);
     loadGracePeriods(env.files, directory, previousBootId, (saved) => {
       if (saved === null) return;
       periods.restore(saved.buckets);
@@ -279,7 +292,9 @@ export class NodeFiles {
     const reject = (error: ConcordError) => sendFailure(client, correlation, error);
     switch (message.kind) {
       case 'chunks_have':
-        this.#local.checkPresence(message.hashes.map(hashToString), (time, flags) => respond([time, flags]));
+        this.#local.checkPresence(message.hashes.map(hashToString), (time, flags) =>
+          respond([time, flags, this.#host.metadata()?.purgedAt ?? 0]),
+        );
         return;
       case 'chunk_write':
         this.#serveWrite(message, respond, reject);

@@ -13,10 +13,14 @@ const REPLACEMENT_SUFFIX = '.new';
 const CORRUPT_SUFFIX = '.damaged';
 
 export class PackFiles {
+  /** True if a pack could not be loaded, so that this node may have chunks that its index lacks. */
+  hasUnreadablePacks = false;
   readonly #files: FileSystem;
   readonly #directory: string;
   readonly #readers: SegmentFiles;
   #isDirectoryDurable = false;
+  #removalCount = 0;
+  readonly #awaitingRemovals: (() => void)[] = [];
 
   constructor(files: FileSystem, directory: string) {
     this.#files = files;
@@ -72,7 +76,18 @@ export class PackFiles {
   }
 
   remove(number: number, done: () => void): void {
-    this.#readers.retire(number, () => this.#files.remove(this.#pathOf(number), done));
+    this.#removalCount++;
+    const onRemoved = () => {
+      if (--this.#removalCount === 0) for (const task of this.#awaitingRemovals.splice(0)) task();
+      done();
+    };
+    this.#readers.retire(number, () => this.#files.remove(this.#pathOf(number), onRemoved));
+  }
+
+  /** Runs a task once the packs that are being removed have freed their space. */
+  afterRemovals(task: () => void): void {
+    if (this.#removalCount === 0) task();
+    else this.#awaitingRemovals.push(task);
   }
 
   /** Renames a corrupt pack instead of deleting it, so that an operator can investigate. */

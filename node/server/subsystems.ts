@@ -312,6 +312,7 @@ export class Subsystems {
       supports: (peer, version) => this.#members.features.supports(peer, version),
       isPeerLowOnSpace: (peer) =>
         this.network.peers.isUp(peer) && !this.#members.gossip.peersWithSpace().includes(peer),
+      chunkBytes: () => this.files.store.usedBytes,
       isRebuildSource: (group, member) => this.integrity.recovery.isRebuildSource(group, member),
       onRebuilt: (replica) => this.integrity.recovery.onReplicaRebuilt(replica),
       persistRepaired: (group, done) => this.#members.markRepaired(group, done),
@@ -477,6 +478,7 @@ export class Subsystems {
       self,
       admitChunk: (bytes, isAccepted) =>
         this.#isLowOnSpace() ? null : this.stateStorage.reserve.admitChunk(bytes, isAccepted),
+      event: (name, fields) => this.handlers.event(name, fields),
       nodes: () => [this.network.localAddress],
       members: () => [...groups.clusterMap.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
       quorumOf: (members) => groups.files.quorumOf(members),

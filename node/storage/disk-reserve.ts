@@ -8,6 +8,7 @@
  */
 import type { FileSystem } from '../environment/environment.js';
 import type { StoreUsage } from '../environment/state-store.js';
+import { DiskQuota, type DiskSize } from './disk-quota.js';
 import type { ReaderLimits } from './long-readers.js';
 import { SEGMENT_BYTES_MIN } from './segment-preallocator.js';
 
@@ -24,6 +25,19 @@ const RESUME_RESERVE_FRACTION = 1 / 16;
 const RESUME_DELAY_MS = 200;
 /** The reserve must hold the current segment, the next one and those that await a checkpoint. */
 const SEGMENTS_PER_RESERVE = 16;
+/** A probe for a quota succeeds if this many segments of the maximum size fit. */
+const PROBED_SEGMENTS = 2;
+/**
+ * A checkpoint that reaches an unknown quota can end only in the space of checkpointed segments. While the log is too
+ * short to have enough of them, the node therefore probes for a quota in advance.
+ */
+const EARLY_PROBES = [
+  { afterWrittenBytes: 4 << 20, bytes: 64 << 20 },
+  { afterWrittenBytes: 32 << 20, bytes: 256 << 20 },
+] as const;
+/** With less reported space, the file of an early probe could start a refusal. */
+const EARLY_PROBE_FREE_BYTES_MIN = 4 * RESERVE_BYTES_MAX;
+const UNLIMITED: DiskSize = { totalBytes: Number.POSITIVE_INFINITY, freeBytes: Number.POSITIVE_INFINITY };
 /** Transactions up to this size are attempted even if they may not fit, because they can be those that free space. */
 const SMALL_TRANSACTION_BYTES = 16 << 10;
 
@@ -74,10 +88,17 @@ export interface DiskReserveHost {
   usage(): NodeUsage;
   /** Returns the size of all segment files. */
   logFileBytes(): number;
+  /** Returns the size of the log, the state store and the chunks. */
+  storedBytes(): number;
+  /** True while a write of the log or the state store waits for space. */
+  isWriteBlocked(): boolean;
+  /** True while a checkpoint is making progress. */
+  isCheckpointing(): boolean;
   /** Returns the number of nodes, including this one, that can be proposing entries for this node's log. */
   leaderCount(): number;
   onMeasured(): void;
   onRefusalChanged(data: 'data' | 'keys', isRefusing: boolean): void;
+  onQuotaFound(limitBytes: number): void;
 }
 
 export interface DiskSpace {
@@ -95,6 +116,8 @@ export interface LogLimits {
   /** False if the space of every checkpointed segment is needed, so that none is kept for absent members. */
   readonly canRetain: boolean;
   readonly freeBytes: number;
+  /** Lowers the `segment_bytes` setting under a quota. */
+  readonly segmentBytesMax: number;
 }
 
 /** `backlog`: the command can be retried after the next checkpoints. `too large`: it would not fit even then. */
@@ -137,6 +160,14 @@ export class DiskReserve {
   readonly #directory: string;
   readonly #log_budget: number;
   readonly #host: DiskReserveHost;
+  readonly #quota: DiskQuota;
+  /** True if a write has failed or resumed, and the node has not yet decided whether to probe for a quota. */
+  #needsProbe = false;
+  #isDecidingOnProbe = false;
+  #wasWriteBlocked = false;
+  /** The progress through `EARLY_PROBES`, which starts again if a quota is lifted. */
+  #earlyProbes = { count: 0, writtenBytes: 0 };
+  #segmentBytesMax = Number.POSITIVE_INFINITY;
   #reserveBytes = 0;
   #freeBytes = Number.POSITIVE_INFINITY;
   #logFileBytes = 0;
@@ -163,6 +194,22 @@ export class DiskReserve {
     this.#directory = directory;
     this.#log_budget = log_budget;
     this.#host = host;
+    this.#quota = new DiskQuota(files, directory, {
+      now: () => host.now(),
+      storedBytes: () => host.storedBytes(),
+      onProbed: (limitBytes, previousLimitBytes) => {
+        if (Number.isFinite(limitBytes) && !Number.isFinite(previousLimitBytes)) host.onQuotaFound(limitBytes);
+        if (Number.isFinite(previousLimitBytes)) this.#earlyProbes = { count: 0, writtenBytes: 0 };
+        // The probe itself can make other writes fail.
+        this.#needsProbe = false;
+        if (!this.#isMeasuring) this.#measure();
+      },
+    });
+  }
+
+  /** True while the real free space is being measured, so that a checkpoint might not fit. */
+  get isProbing(): boolean {
+    return this.#needsProbe || this.#quota.isProbing || this.#dueEarlyProbe !== undefined;
   }
 
   get space(): DiskSpace {
@@ -234,6 +281,7 @@ export class DiskReserve {
       budgetBytes: Math.min(this.#log_budget, this.#logSpaceBytes / 4),
       canRetain: this.#freeBytes >= this.#reserveBytes / 2,
       freeBytes: this.#freeBytes,
+      segmentBytesMax: this.#segmentBytesMax,
     };
   }
 
@@ -278,14 +326,19 @@ export class DiskReserve {
    * Accounts for a chunk, and returns a function to call when its write has ended. Returns null if the chunk would use
    * the reserve or the queue share. A copy of a chunk that the cluster has already accepted can use the queue share.
    */
-  admitChunk(bytes: number, isAccepted: boolean): (() => void) | null {
+  admitChunk(bytes: number, isAccepted: boolean): ((hasFit: boolean) => void) | null {
     if (bytes > this.#chunkSpaceBytes(isAccepted ? 0 : this.#queueShareBytes)) {
       this.#refusedChunkBytes = bytes;
       return null;
     }
     this.#writingChunkBytes += bytes;
-    return () => {
+    return (hasFit) => {
       this.#writingChunkBytes -= bytes;
+      if (!hasFit) {
+        this.#refusedChunkBytes = bytes;
+        this.#needsProbe = true;
+        return;
+      }
       this.#freeBytes -= bytes;
       this.#totals.chunkBytes += bytes;
       this.onWritten(bytes);
@@ -308,6 +361,7 @@ export class DiskReserve {
   /** Brings the next measurement forward, because this many bytes were written. */
   onWritten(bytes: number): void {
     this.#writtenBytes += bytes;
+    this.#earlyProbes.writtenBytes += bytes;
   }
 
   measureSoon(): void {
@@ -316,6 +370,12 @@ export class DiskReserve {
 
   /** Starts a measurement if one is due. Returns the monotonic time at which to call it again. */
   poll(): number {
+    const isWriteBlocked = this.#host.isWriteBlocked();
+    // The state store reports its growth only when a write ends, so a probe during the write finds too low a limit.
+    if (isWriteBlocked !== this.#wasWriteBlocked) this.#needsProbe ||= isWriteBlocked || this.#quota.isKnown;
+    this.#wasWriteBlocked = isWriteBlocked;
+    this.#probeEarlyIfDue();
+    if (this.#needsProbe) this.#probeIfUnexplained();
     if (this.#isMeasuring) return Number.POSITIVE_INFINITY;
     const { data, keys } = this.#refusals;
     const dueAt = Math.min(this.#measuredAt + this.#measureInterval_ms, data.resumeAt, keys.resumeAt);
@@ -385,27 +445,70 @@ export class DiskReserve {
     this.#writtenBytes = 0;
     const { unfinished, pinnedBytes = 0, reclaimableBytes = 0, ...usage } = this.#host.usage();
     const before = { ...this.#totals };
+    this.#readSize((reported) => {
+      this.#isMeasuring = false;
+      const { commandBytes, chunkBytes } = this.#totals;
+      const { totalBytes, freeBytes } = this.#quota.apply({
+        totalBytes: reported.totalBytes,
+        freeBytes: Math.max(0, reported.freeBytes - (chunkBytes - before.chunkBytes)),
+      });
+      const isKnown = reported !== UNLIMITED || this.#quota.isKnown;
+      this.#reserveBytes = isKnown ? reserveBytesOf(totalBytes) : 0;
+      this.#freeBytes = freeBytes;
+      this.#segmentBytesMax = segmentBytesFor(this.#quota.isKnown ? totalBytes : 0, Number.POSITIVE_INFINITY);
+      this.#logFileBytes = this.#host.logFileBytes();
+      this.#pinnedBytes = pinnedBytes;
+      this.#reclaimableBytes = reclaimableBytes;
+      this.#headroomBytes = isKnown ? headroomBytesOf(totalBytes, unfinished) : 0;
+      this.#leaderCount = this.#host.leaderCount();
+      this.#usage = { ...usage, unappliedBytes: usage.unappliedBytes + commandBytes - before.commandBytes };
+      if (this.#refusedChunkBytes <= this.#chunkSpaceBytes(this.#queueShareBytes)) this.#refusedChunkBytes = 0;
+      this.#updateRefusal('keys', this.keyMarginBytes);
+      this.#updateRefusal('data', this.#newDataMarginBytes);
+      if (this.#isProbeRepeatDue) this.#probeIfUnexplained();
+      this.#host.onMeasured();
+    });
+  }
+
+  get #dueEarlyProbe(): (typeof EARLY_PROBES)[number] | undefined {
+    const probe = EARLY_PROBES[this.#earlyProbes.count];
+    if (probe === undefined || this.#earlyProbes.writtenBytes < probe.afterWrittenBytes) return undefined;
+    const hasSpace = Number.isFinite(this.#freeBytes) && this.#freeBytes > EARLY_PROBE_FREE_BYTES_MIN;
+    return hasSpace && !this.#quota.isKnown ? probe : undefined;
+  }
+
+  #probeEarlyIfDue(): void {
+    const probe = this.#dueEarlyProbe;
+    if (probe === undefined || this.#host.isCheckpointing()) return;
+    this.#earlyProbes.count++;
+    // Without syncs, a probe that finds no quota rarely reaches the disk.
+    this.#quota.probe(probe.bytes, { durable: false });
+  }
+
+  get #isProbeRepeatDue(): boolean {
+    const isLimited = this.#quota.isKnown && (this.isRefusingKeys || this.isRefusingChunks);
+    return (isLimited || this.#wasWriteBlocked) && this.#quota.isProbeDue && !this.#host.isCheckpointing();
+  }
+
+  /** Probes only if the file system reports an unexplained reserve of free space, so that a probe never fills a disk. */
+  #probeIfUnexplained(): void {
+    if (this.#isDecidingOnProbe) return;
+    this.#isDecidingOnProbe = true;
+    this.#readSize((reported) => {
+      this.#isDecidingOnProbe = false;
+      this.#needsProbe = false;
+      const reserveBytes = reserveBytesOf(reported.totalBytes);
+      if (reported.freeBytes - (this.#quota.isKnown ? this.#freeBytes : 0) <= reserveBytes) return;
+      this.#quota.probe(Math.ceil((PROBED_SEGMENTS * reserveBytes) / SEGMENTS_PER_RESERVE), { durable: true });
+    });
+  }
+
+  /** Some file systems report no size. The node then learns of a full disk only when a write fails. */
+  #readSize(done: (reported: DiskSize) => void): void {
     this.#files.totalBytes(this.#directory, (totalError, totalBytes) =>
-      this.#files.freeBytes(this.#directory, (freeError, freeBytes) => {
-        this.#isMeasuring = false;
-        const { commandBytes, chunkBytes } = this.#totals;
-        // Some file systems report no size. The node then learns of a full disk only when a write fails.
-        const isKnown = totalError === null && freeError === null && totalBytes > 0;
-        this.#reserveBytes = isKnown ? reserveBytesOf(totalBytes) : 0;
-        this.#freeBytes = isKnown
-          ? Math.max(0, freeBytes - (chunkBytes - before.chunkBytes))
-          : Number.POSITIVE_INFINITY;
-        this.#logFileBytes = this.#host.logFileBytes();
-        this.#pinnedBytes = pinnedBytes;
-        this.#reclaimableBytes = reclaimableBytes;
-        this.#headroomBytes = isKnown ? headroomBytesOf(totalBytes, unfinished) : 0;
-        this.#leaderCount = this.#host.leaderCount();
-        this.#usage = { ...usage, unappliedBytes: usage.unappliedBytes + commandBytes - before.commandBytes };
-        if (this.#refusedChunkBytes <= this.#chunkSpaceBytes(this.#queueShareBytes)) this.#refusedChunkBytes = 0;
-        this.#updateRefusal('keys', this.keyMarginBytes);
-        this.#updateRefusal('data', this.#newDataMarginBytes);
-        this.#host.onMeasured();
-      }),
+      this.#files.freeBytes(this.#directory, (freeError, freeBytes) =>
+        done(totalError === null && freeError === null && totalBytes > 0 ? { totalBytes, freeBytes } : UNLIMITED),
+      ),
     );
   }
 

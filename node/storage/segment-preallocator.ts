@@ -29,6 +29,8 @@ interface SegmentRequest {
 export class SegmentPreallocator {
   /** The free space of the disk, as last measured. */
   freeBytes = Number.POSITIVE_INFINITY;
+  /** Lowers `segment_bytes` if the disk turns out to be smaller than it was at startup. */
+  segmentBytesMax = Number.POSITIVE_INFINITY;
   readonly #options: PreallocatorOptions;
   #nextId: number;
   #readySegment: Segment | null;
@@ -78,7 +80,7 @@ export class SegmentPreallocator {
 
   /** True for a segment that was created with a much larger size, as by a release that ignored the size of the disk. */
   isOversized({ size }: Segment): boolean {
-    return size > 2 * Math.max(this.#options.segment_bytes, SEGMENT_BYTES_MIN);
+    return size > 2 * Math.max(this.#segmentBytes, SEGMENT_BYTES_MIN);
   }
 
   /** Calls `onReady` with the next segment as soon as it exists and has at least `size` bytes. */
@@ -181,7 +183,11 @@ export class SegmentPreallocator {
 
   /** A segment leaves half of the free space to the checkpoints that allow older segments to be deleted. */
   #nextSegmentBytes(): number {
-    return Math.min(this.#options.segment_bytes, Math.max(SEGMENT_BYTES_MIN, Math.floor(this.freeBytes / 2)));
+    return Math.min(this.#segmentBytes, Math.max(SEGMENT_BYTES_MIN, Math.floor(this.freeBytes / 2)));
+  }
+
+  get #segmentBytes(): number {
+    return Math.min(this.#options.segment_bytes, this.segmentBytesMax);
   }
 
   #scheduleRetry(): void {

@@ -228,8 +228,9 @@ export class WriteAheadLog {
   }
 
   /** Reports the free space of the disk, so that new segments can be shortened to fit. */
-  setFreeBytes(bytes: number): void {
-    this.#preallocator.freeBytes = bytes;
+  setSpace({ freeBytes, segmentBytesMax }: Pick<SegmentPreallocator, 'freeBytes' | 'segmentBytesMax'>): void {
+    this.#preallocator.freeBytes = freeBytes;
+    this.#preallocator.segmentBytesMax = segmentBytesMax;
   }
 
   /** Gives up most of the preallocated segment, whose space a checkpoint needs. */

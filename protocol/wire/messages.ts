@@ -134,8 +134,9 @@ export const MESSAGES = {
     change: bytes(LIMITS.body_bytes_max),
   }),
   /**
-   * Asks which of these file chunks the node has on disk. The response is [cluster time, [one flag per chunk]]. The
-   * node keeps those chunks for at least an hour of cluster time, so that a new file can use them.
+   * Asks which of these file chunks the node has on disk. The response is [cluster time, [one flag per chunk], cluster
+   * time of the last `file.purge` (since 0.9.0)]. The node keeps those chunks for at least an hour of cluster time, or
+   * until the next purge, so that a new file can use them.
    */
   chunks_have: message(17, 'client', {
     correlation,

@@ -32,6 +32,9 @@ const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
 ]);
 /** How often the nodes are notified that a chunk is still needed. They keep an unreferenced chunk for an hour. */
 const RETENTION_RENEWAL_MS = 20 * 60_000;
+/** How often a running upload checks for a `file.purge`. Nodes wait 4 s before they delete the chunks of uploads. */
+const PURGE_POLL_MS = 1000;
+const PURGE_POLL_TIMEOUT_MS = 10_000;
 /** Maximum chunk reads in flight across all files, so that each response arrives in time on a slow network. */
 const READS_IN_FLIGHT_MAX = 32;
 /** Maximum number of chunks to read ahead, for one file and across all files. */
@@ -54,6 +57,9 @@ export type StagedAppend = readonly [
   state: Buffer | null,
   ...FileCopies,
 ];
+
+/** The result of `chunks_have`. Nodes before 0.9.0 omit `purged_at`, and keep an upload's chunks during a purge. */
+type ChunkPresence = readonly [time: number, flags: readonly boolean[], purged_at?: number];
 
 export class ChunkClient {
   readonly #queries: Queries;
@@ -144,6 +150,28 @@ export class ChunkClient {
     };
   }
 
+  /** Renews the chunks of an upload after each purge, which would delete them, until the returned function is called. */
+  retainThroughPurges(hashes: readonly Buffer[], signal: AbortSignal | undefined): () => void {
+    const { timers } = this.#queries;
+    let lastPurgedAt = 0;
+    let isReleased = false;
+    const onPolled = ([_time, _flags, purgedAt = 0]: ChunkPresence) => {
+      if (isReleased || purgedAt <= lastPurgedAt) return;
+      lastPurgedAt = purgedAt;
+      void this.#renewRetention(hashes, signal);
+    };
+    const pollTimer = new CallbackTimer(() => {
+      for (const { node } of this.#queries.links.all.filter(({ isUp }) => isUp))
+        this.#queryHasChunks(node, [], { timeout_ms: PURGE_POLL_TIMEOUT_MS, signal, node }).then(onPolled, () => {});
+      timers.set(pollTimer, PURGE_POLL_MS);
+    });
+    timers.set(pollTimer, PURGE_POLL_MS);
+    return () => {
+      isReleased = true;
+      timers.clear(pollTimer);
+    };
+  }
+
   /** The number of chunks that one download can currently read ahead. */
   get readAheadChunks(): number {
     return Math.max(
@@ -155,22 +183,20 @@ export class ChunkClient {
     );
   }
 
-  async #renewRetention(hashes: readonly Buffer[], signal: AbortSignal): Promise<void> {
+  async #renewRetention(hashes: readonly Buffer[], signal: AbortSignal | undefined): Promise<void> {
     const { value: batchSize } = FILE_SERVICE.limits.hashes_per_message_max;
-    for (const { node } of this.#queries.links.all.filter(({ isUp }) => isUp))
+    const renewAt = async (node: string) => {
       for (let i = 0; i < hashes.length; i += batchSize)
         await this.#queryHasChunks(node, hashes.slice(i, i + batchSize), {
           timeout_ms: TRANSFER_TIMEOUT_MS_MIN,
           signal,
           node,
         }).catch(() => {});
+    };
+    await Promise.all(this.#queries.links.all.filter(({ isUp }) => isUp).map(({ node }) => renewAt(node)));
   }
 
-  #queryHasChunks(
-    node: string,
-    hashes: readonly Buffer[],
-    options: ChunkOptions,
-  ): Promise<readonly [number, readonly boolean[]]> {
+  #queryHasChunks(node: string, hashes: readonly Buffer[], options: ChunkOptions): Promise<ChunkPresence> {
     return this.#requestAt(node, options, (correlation) => ({ kind: 'chunks_have', correlation, hashes: [...hashes] }));
   }
 

@@ -78,23 +78,24 @@ export class FileCatalog {
   }
 
   /** Replicates the chunks to enough nodes, and then creates the file version. @throws ConcordError CONFLICT */
-  async commit(
-    write: FileWrite,
-    staged: Omit<UploadedFile, 'hashes'>,
-    ifVersion: number | undefined,
-  ): Promise<StoredFile> {
-    for (let attempt = 1; ; attempt++) {
-      const { copies, callOptions } = write;
-      const fileCopies = await this.#chunkClient().replicate(staged.root, staged.size, copies, {
-        ...callOptions,
-        node: '',
-      });
-      try {
-        return await this.put(write, staged, fileCopies, ifVersion);
-      } catch (error) {
-        if (!(error instanceof ConcordError) || error.code !== 'RESTAGE' || attempt === REPLICATE_ATTEMPTS_MAX)
-          throw error;
+  async commit(write: FileWrite, staged: UploadedFile, ifVersion: number | undefined): Promise<StoredFile> {
+    const { copies, callOptions } = write;
+    const stopPolling = this.#chunkClient().retainThroughPurges([staged.root, ...staged.hashes], callOptions.signal);
+    try {
+      for (let attempt = 1; ; attempt++) {
+        const fileCopies = await this.#chunkClient().replicate(staged.root, staged.size, copies, {
+          ...callOptions,
+          node: '',
+        });
+        try {
+          return await this.put(write, staged, fileCopies, ifVersion);
+        } catch (error) {
+          if (!(error instanceof ConcordError) || error.code !== 'RESTAGE' || attempt === REPLICATE_ATTEMPTS_MAX)
+            throw error;
+        }
       }
+    } finally {
+      stopPolling();
     }
   }
 

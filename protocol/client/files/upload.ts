@@ -102,6 +102,7 @@ export class FileUpload {
     const unlisten = onAbort(signal, cancel);
     if (signal?.aborted === true) cancel();
     const release = this.#chunkClient.retain(this.#hashes, this.#abortController.signal);
+    const stopPolling = this.#chunkClient.retainThroughPurges(this.#hashes, this.#abortController.signal);
     let size = this.#hashes.length * CHUNK_BYTES;
     try {
       for await (const chunk of splitIntoChunks(untilAborted(this.#abortController.signal, pieces))) {
@@ -134,6 +135,7 @@ export class FileUpload {
     } finally {
       unlisten();
       release();
+      stopPolling();
     }
     // Report only the first failure, which caused any others.
     throw toUploadError(failures[0]);

@@ -281,7 +281,7 @@ export const FILE_SERVICE = {
       argument: tuple(version),
       result: u53,
       description:
-        'Permanently deletes up to 1,000 removed files, oldest first, and makes all uploads that were staged earlier fail with `RESTAGE`. Only nodes send it, for `compact --purge`. Argument: `[version]`: only files that were removed up to this version are deleted. Result: the number of deleted files.',
+        'Permanently deletes up to 1,000 removed files, oldest first, and makes all uploads that were staged earlier fail with `RESTAGE`. Only nodes send it, for `compact --purge` and after an upload was refused for lack of space. Argument: `[version]`: only files that were removed up to this version are deleted. Result: the number of deleted files.',
       text: ([upTo]) => `purge the files that were removed up to version ${upTo}`,
     }),
     'file.find': read(117, {

@@ -48,6 +48,8 @@ export class DiskFaults {
   free_bytes = Number.POSITIVE_INFINITY;
   /** The size that the disk reports, from which a node derives its reserve. It does not limit `free_bytes`. */
   total_bytes = Number.POSITIVE_INFINITY;
+  /** Free space that the disk reports in addition, but that writes cannot use, as under a user quota. */
+  beyond_quota_bytes = 0;
   /** The space that `setFreeSpace` has taken from a disk with a capacity, or null if the disk has no capacity. */
   #withheld_bytes: number | null = null;
   #failures: InjectedFailure[] = [];

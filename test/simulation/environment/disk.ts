@@ -287,11 +287,21 @@ class MountedFiles implements FileSystem {
   }
 
   freeBytes(directory: string, done: Callback<number>): void {
-    this.#perform('freeBytes', directory, done, () => () => this.#disk.faults.free_bytes);
+    this.#perform(
+      'freeBytes',
+      directory,
+      done,
+      () => () => this.#disk.faults.free_bytes + this.#disk.faults.beyond_quota_bytes,
+    );
   }
 
   totalBytes(directory: string, done: Callback<number>): void {
-    this.#perform('totalBytes', directory, done, () => () => this.#disk.faults.total_bytes);
+    this.#perform(
+      'totalBytes',
+      directory,
+      done,
+      () => () => this.#disk.faults.total_bytes + this.#disk.faults.beyond_quota_bytes,
+    );
   }
 
   syncDirectory(path: string, done: Callback): void {

@@ -146,12 +146,15 @@ describe('compaction', () => {
       // The small files now share a pack.
       for (const path of paths.slice(0, 10)) await files.runCommand('file.remove', [path, null]);
       cluster.disk('n2').faults.setFreeSpace(50_000);
+      // The node first shortens its log, which frees space.
+      await cluster.advance(12_000);
+      cluster.disk('n2').faults.setFreeSpace(50_000);
       const { before, after, error } = await compact('n2', { purge: true });
       expect(error).to.match(/removed files was not freed.*add disk space/);
       expect(after?.files).to.equal(before.files);
     });
 
-    it('keeps chunks that another node has purged only if it has restarted gracefully since', async () => {
+    it('deletes chunks that another node has purged, even after a restart or a crash', async () => {
       await purge('n1');
       // Otherwise the node would replay the purge from its log.
       for (const node of ['n2', 'n3']) await compact(node);
@@ -163,16 +166,19 @@ describe('compaction', () => {
       cluster.start('n3');
       await cluster.advance(3000);
       await purge('n2', 'n3');
-      expect(chunkCounts()).to.deep.equal([3, 6, 3]);
+      expect(chunkCounts()).to.deep.equal([3, 3, 3]);
     });
 
     it('keeps the chunks of an upload in flight, which commits after it is staged again', async () => {
       const data = pseudoRandomBytes(FILE_BYTES, 3);
       const staged = await files.stageChunks(data, 'n1', 'all');
-      await purge(...cluster.ids);
-      expect(chunkCounts()).to.deep.equal([6, 6, 6]);
+      for (const node of cluster.ids) await request('compact', node, { purge: true });
+      await cluster.advance(1000);
       expect(await commitOutcome(data, staged)).to.equal('RESTAGE');
-      expect(await commitOutcome(data, await files.spreadChunks(data, 'n1', 'all'))).to.be.a('number');
+      const restaged = await files.spreadChunks(data, 'n1', 'all');
+      await cluster.advance(6000);
+      expect(chunkCounts()).to.deep.equal([6, 6, 6]);
+      expect(await commitOutcome(data, restaged)).to.be.a('number');
     });
 
     it('rejects an upload that relies on copies which the purge deleted, and copies them again', async () => {
@@ -189,7 +195,7 @@ describe('compaction', () => {
       const hashes = splitIntoChunks(REMOVED).chunks.slice(0, 1).map(sha256);
       await request('compact', 'n2', { purge: true });
       await files.requestValue('n2', { kind: 'chunks_have', hashes });
-      await cluster.advance(3000);
+      await cluster.advance(6000);
       expect(chunkCounts()).to.deep.equal([6, 4, 6]);
     });
 

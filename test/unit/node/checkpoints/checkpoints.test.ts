@@ -28,7 +28,7 @@ describe("a Raft group's checkpoint", () => {
       isDelayed: () => false,
       onProgress() {},
     });
-    checkpoints = new Checkpoints(store, new Map(), stub(), stub(), host);
+    checkpoints = new Checkpoints(store, new Map(), stub({ writtenBytes: 0 }), stub(), host);
     // The replica has applied entry 5, and entry 6 changes the configuration.
     replica = stub<Replica>({
       applied: 5,

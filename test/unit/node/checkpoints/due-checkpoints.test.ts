@@ -10,7 +10,12 @@ import { stub } from '../../../support/stub.js';
 
 const BUDGET_BYTES = 1 << 20;
 
-function createCheckpoints(replicas: readonly Replica[], pin: SegmentPin | null, now = () => 0): Checkpoints {
+function createCheckpoints(
+  replicas: readonly Replica[],
+  pin: SegmentPin | null,
+  now = () => 0,
+  writtenBytes = 0,
+): Checkpoints {
   const store = stub<StateStore>({
     spaces: () => [],
     begin: () => ({ add() {}, commit: (_, done) => done(null), abort() {} }),
@@ -26,7 +31,7 @@ function createCheckpoints(replicas: readonly Replica[], pin: SegmentPin | null,
     isDelayed: () => false,
     onProgress() {},
   });
-  const log = stub<WriteAheadLog>({ usedBytes: () => BUDGET_BYTES, findSegmentPin: () => pin });
+  const log = stub<WriteAheadLog>({ usedBytes: () => BUDGET_BYTES, findSegmentPin: () => pin, writtenBytes });
   return new Checkpoints(store, new Map(), log, { memory_budget: BUDGET_BYTES, log_budget: BUDGET_BYTES }, host);
 }
 
@@ -57,6 +62,16 @@ describe('a Raft group that applies no further entries', () => {
       while (checkpoints.writeSlice());
     }
     expect([checkpoints.indexOf('s0'), checkpoints.indexOf('s1')]).to.deep.equal([5, 5]);
+  });
+
+  it('gets a checkpoint once other groups have written 16 MiB to the log, so that it pins no old segment', () => {
+    const checkpointedIndexAfter = (writtenBytes: number) => {
+      const checkpoints = createCheckpoints([createReplica(5, { id: 'c' })], null, () => 0, writtenBytes);
+      checkpoints.checkDue();
+      while (checkpoints.writeSlice());
+      return checkpoints.indexOf('c');
+    };
+    expect([15 << 20, 17 << 20].map(checkpointedIndexAfter)).to.deep.equal([0, 5]);
   });
 
   function findRewriteLimits(isMember: boolean): number[] {

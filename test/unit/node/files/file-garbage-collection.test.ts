@@ -2,10 +2,12 @@
 import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import type { ChunkStore } from '../../../../node/files/chunk-store.js';
-import { GarbageCollector } from '../../../../node/files/garbage-collector.js';
+import { hashChunk } from '../../../../node/files/chunks.js';
+import { GarbageCollector, type GarbageCollectorHost } from '../../../../node/files/garbage-collector.js';
 import { GracePeriods } from '../../../../node/files/grace-periods.js';
-import { MaintenanceScheduler } from '../../../../node/files/maintenance-scheduler.js';
+import { type MaintenanceHost, MaintenanceScheduler } from '../../../../node/files/maintenance-scheduler.js';
 import type { FileService } from '../../../../node/services/files/file-service.js';
+import type { VersionRow } from '../../../../node/services/files/rows.js';
 import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
 import { stub } from '../../../support/stub.js';
 import { VirtualTime } from '../../../support/virtual-time.js';
@@ -23,23 +25,68 @@ describe('chunk garbage collection', () => {
     });
     const names = stub<FileService>({ totalChunks: 0, versionsAfter: () => [].values() });
     const tasks: (() => void)[] = [];
-    const results: (number | null)[] = [];
+    const results: (number | string)[] = [];
     let time = GRACE_PERIOD_MS;
-    const host = {
+    const host = stub<GarbageCollectorHost>({
       metadata: () => names,
       clusterTime: () => time,
       defer: (task: () => void) => tasks.push(task),
-    };
-    const collector = new GarbageCollector(host, stub({ store }), new GracePeriods(GRACE_PERIOD_MS), GRACE_PERIOD_MS);
-    const run = () => collector.collect((unneeded) => results.push(unneeded));
+    });
+    const collector = new GarbageCollector(host, store, new GracePeriods(GRACE_PERIOD_MS), GRACE_PERIOD_MS);
+    const run = () => collector.collect(({ garbageCount, problem }) => results.push(problem ?? garbageCount));
     run();
     const remaining = chunks.size;
     time += GRACE_PERIOD_MS;
     tasks.shift()?.();
-    expect([results, remaining > 0, chunks.size]).to.deep.equal([[null], true, remaining]);
+    expect([results, remaining > 0, chunks.size]).to.deep.equal([
+      ['the garbage collection took too long: retry'],
+      true,
+      remaining,
+    ]);
     run();
     while (tasks.length > 0) tasks.shift()?.();
     expect([results[1], chunks.size]).to.deep.equal([remaining, 0]);
+  });
+
+  it('keeps the chunk of a version that is committed during the sweep', () => {
+    const hashes = Array.from({ length: 5000 }, (_, i) => hashChunk(Buffer.from(`${i}`)));
+    const chunks = new Set(hashes);
+    const store = stub<ChunkStore>({
+      chunkCount: chunks.size,
+      hashes: () => chunks.keys(),
+      remove: (chunk) => chunks.delete(chunk),
+      compact: (options) => options?.sweep?.(() => {}),
+    });
+    const versions: VersionRow[] = [];
+    const names = stub<FileService>({ totalChunks: 0, versionsAfter: (number) => versions.slice(number).values() });
+    const tasks: (() => void)[] = [];
+    const host = stub<GarbageCollectorHost>({
+      metadata: () => names,
+      clusterTime: () => 0,
+      defer: (task) => tasks.push(task),
+    });
+    new GarbageCollector(host, store, new GracePeriods(GRACE_PERIOD_MS), GRACE_PERIOD_MS).collect(() => {});
+    versions.push(stub({ number: 1, size: 4, root: hashes.at(-1) ?? '' }));
+    while (tasks.length > 0) tasks.shift()?.();
+    expect([...chunks]).to.deep.equal(hashes.slice(-1));
+  });
+
+  it('logs why a scheduled collection failed, and tries again', () => {
+    const clock = new VirtualTime();
+    const problems = ['no index'];
+    const events: unknown[] = [];
+    let runCount = 0;
+    const collector = stub<GarbageCollector>({
+      collect: (done) => done({ garbageCount: 0, problem: problems[runCount++] ?? null }),
+    });
+    const host = stub<MaintenanceHost>({
+      metadata: () => stub(),
+      clusterTime: () => clock.now(),
+      event: (...event) => events.push(event),
+    });
+    new MaintenanceScheduler(host, new TimerHeap(clock), collector, stub({ scrubAll() {} }), GRACE_PERIOD_MS).start();
+    clock.advance(3 * GRACE_PERIOD_MS);
+    expect([events, runCount]).to.deep.equal([[['garbage collection failed', { error: 'no index' }]], 2]);
   });
 
   it('waits for the grace period after a node starts, even if its cluster time then jumps far ahead', () => {
@@ -50,10 +97,14 @@ describe('chunk garbage collection', () => {
     const collector = stub<GarbageCollector>({
       collect(done) {
         runs.push(clock.now());
-        done(0);
+        done({ garbageCount: 0, problem: null });
       },
     });
-    const host = { metadata: () => stub<FileService>({ fileAfter: () => undefined }), clusterTime: () => time };
+    const host = {
+      metadata: () => stub<FileService>({ fileAfter: () => undefined }),
+      clusterTime: () => time,
+      event() {},
+    };
     const scheduler = new MaintenanceScheduler(host, timers, collector, stub({ scrubAll() {} }), GRACE_PERIOD_MS);
     scheduler.start();
     clock.after(GRACE_PERIOD_MS / 100, () => {

@@ -12,6 +12,7 @@ describe('chunk replication', () => {
       members: () => [],
       quorumOf: () => ({ nodes: 0, zones: 1, isMetBy: () => true }),
       clusterTime: () => 0,
+      onUploadRefused() {},
     };
     const errorCodes: (string | undefined)[] = [];
     new ChunkReplicator(host, stub(), stub(), stub(), stub()).write('a', Buffer.alloc(1), (error) =>

@@ -6,6 +6,7 @@ import { type ChunkHash, hashChunk } from '../../../../node/files/chunks.js';
 import { GarbageCollector } from '../../../../node/files/garbage-collector.js';
 import type { GracePeriods } from '../../../../node/files/grace-periods.js';
 import type { FileService } from '../../../../node/services/files/file-service.js';
+import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
 import { SimulatedDisk } from '../../../simulation/environment/disk.js';
 import { stub } from '../../../support/stub.js';
 import { VirtualTime } from '../../../support/virtual-time.js';
@@ -25,8 +26,10 @@ class Fixture {
       stub<FileService>({ totalChunks: 0, versionsAfter: () => [].values(), purgedAt: 1, lastChangeNumber: 0 }),
     clusterTime: () => 0,
     defer: (task: () => void) => this.time.defer(task),
+    readChunk() {},
+    findPossibleHolders() {},
   };
-  readonly #collector = new GarbageCollector(this.#host, stub({ store: this.store }), this.#gracePeriods, KEEP_MS);
+  readonly #collector = new GarbageCollector(this.#host, this.store, this.#gracePeriods, KEEP_MS);
   #chunkCount = 0;
 
   /** Starts writing one pack, with small chunks that are in use and one large chunk that is not. */
@@ -39,14 +42,19 @@ class Fixture {
     this.#collector.collect(done);
   }
 
+  /** Runs a purge, during which an upload uses the chunks in `kept`. */
   purge(): void {
     const host: ChunkReclaimerHost = {
       ...this.#host,
+      event() {},
       purgeFiles: (_, done) => done(0),
       catchUp: (done) => done(true),
       whenRemovalsRecorded: (done) => done(),
     };
-    new ChunkReclaimer(host, this.#collector, this.#gracePeriods, KEEP_MS).reclaim(() => {});
+    const reclaimer = new ChunkReclaimer(host, new TimerHeap(this.time), this.#collector, KEEP_MS);
+    reclaimer.reclaim(() => {});
+    for (const chunk of this.kept) reclaimer.onChunkUsed(chunk);
+    this.time.advance(5000);
   }
 
   get diskBytes(): number {

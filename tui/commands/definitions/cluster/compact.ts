@@ -32,7 +32,7 @@ export const COMPACT_COMMANDS = {
         name: 'purge',
         kind: 'switch',
         effect: 'destroys',
-        help: 'also delete all removed files permanently, so that `revert` cannot restore them, and free their space',
+        help: 'also delete all removed files permanently, so that `revert` cannot restore them, and free their space and that of failed uploads',
       },
     ],
     effect: 'changes',
