@@ -16,6 +16,7 @@ import { REBUILD_TERM, SnapshotSender } from '../snapshots/sender.js';
 import { StalledFollowers } from '../snapshots/stalled-followers.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import type { CheckpointMetadata } from '../storage/checkpoint-metadata.js';
+import { CheckpointOverQuota } from '../storage/disk-quota.js';
 import { type Admission, DiskReserve, PRESSURE } from '../storage/disk-reserve.js';
 import { LongReaders } from '../storage/long-readers.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';
@@ -49,6 +50,9 @@ const STALL_OFFERS_SINCE = RULES_V5;
 /** Leaders of this entry version send an ordinary snapshot if a member that lacks entries requests a rebuild. */
 const SNAPSHOT_REQUESTS_SINCE = RULES_V7;
 
+/** A node restarts after one to three times this long, if a checkpoint is blocked by a quota. */
+const OVER_QUOTA_DELAY_MS = 5000;
+
 export interface StateStorageHost {
   wake(): void;
   onStatusChanged(): void;
@@ -76,6 +80,7 @@ export interface StateStorageOptions
   readonly groups: Groups;
   readonly budgets: StorageBudgets;
   readonly needsRepair: boolean;
+  readonly quotaBytes?: number | undefined;
 }
 
 export class StateStorage {
@@ -107,11 +112,12 @@ export class StateStorage {
   /** True if an entry was applied or a checkpoint has ended since the last check. */
   #hasChanges = true;
   #isPrefetching = false;
+  #overQuotaRestartAt: number | null = null;
   #isClosed = false;
 
   constructor(
     env: Environment,
-    { store, checkpointMetadata, log, groups, budgets, needsRepair, corruptions }: StateStorageOptions,
+    { store, checkpointMetadata, log, groups, budgets, needsRepair, corruptions, quotaBytes }: StateStorageOptions,
     host: StateStorageHost,
   ) {
     this.#env = env;
@@ -126,7 +132,7 @@ export class StateStorage {
     const { wake, onStatusChanged, send, event } = host;
     const fatal = (error: Error) => this.#fatal(error);
     this.#log = log;
-    this.reserve = this.#createReserve();
+    this.reserve = this.#createReserve(quotaBytes);
     this.#stalledFollowers = this.#createStalledFollowers();
     this.checkpoints = new Checkpoints(store, checkpointMetadata, log, budgets, {
       reserve: this.reserve,
@@ -411,41 +417,58 @@ export class StateStorage {
     this.store.close(done);
   }
 
-  #createReserve(): DiskReserve {
+  /** Gives the checkpoint time to use the space of deleted segments. The delay is random, so that nodes take turns. */
+  #restartIfOverQuota(): void {
+    const { quotaBytes } = this.reserve;
+    const now = this.#env.scheduler.now();
+    if (!this.store.isDiskFull || !Number.isFinite(quotaBytes)) this.#overQuotaRestartAt = null;
+    else this.#overQuotaRestartAt ??= now + OVER_QUOTA_DELAY_MS * (1 + 2 * (this.#env.random.uint32() / 2 ** 32));
+    if (now >= (this.#overQuotaRestartAt ?? Number.POSITIVE_INFINITY))
+      this.#host.fatal(new CheckpointOverQuota(quotaBytes));
+  }
+
+  #createReserve(quotaBytes: number | undefined): DiskReserve {
     const { wake, onStatusChanged, event, peers } = this.#host;
     let hasSeenFreeSpace = false;
-    return new DiskReserve(this.#env.files, this.#log.directory, this.budgets.log_budget, {
-      now: () => this.#env.scheduler.now(),
-      usage: () => ({
-        ...this.store.usage(),
-        reclaimableBytes: this.longReaders.reclaimableBytes,
-        unfinished: this.#unfinishedJobs.count(this.#groups, this.checkpoints, this.reserve.isRefusing),
-        dirtyBytes: this.checkpoints.unflushedBytes,
-        isCheckpointBlocked: this.checkpoints.isBlocked,
-        unappliedBytes: [...this.#groups.replicas()].reduce((sum, replica) => sum + unappliedBytesOf(replica), 0),
-      }),
-      logFileBytes: () => this.#log.fileBytes(),
-      storedBytes: () => this.#log.fileBytes() + this.store.usage().fileBytes + this.#host.chunkBytes(),
-      isWriteBlocked: () => this.#isWriteBlocked,
-      isCheckpointing: () => this.checkpoints.isRunning && !this.store.isDiskFull,
-      onQuotaFound: (limit_bytes) => event('disk quota reached', { limit_bytes }),
-      leaderCount: () => Math.min(peers().length + 1, LEADERS_MAX),
-      onMeasured: () => {
-        if (this.#isClosed) return;
-        if (this.longReaders.enforce(this.reserve.readerLimits)) this.reserve.measureSoon();
-        this.#log.setSpace(this.reserve.logLimits);
-        // After a start without a free byte, do not wait for a checkpoint to fail: LMDB can crash on a failed write.
-        hasSeenFreeSpace ||= this.reserve.logLimits.freeBytes > 0;
-        if (!hasSeenFreeSpace || this.store.isDiskFull || this.checkpoints.isBlocked) this.#log.yieldSpace();
-        wake();
+    return new DiskReserve(
+      this.#env.files,
+      this.#log.directory,
+      this.budgets.log_budget,
+      {
+        now: () => this.#env.scheduler.now(),
+        usage: () => ({
+          ...this.store.usage(),
+          reclaimableBytes: this.longReaders.reclaimableBytes,
+          unfinished: this.#unfinishedJobs.count(this.#groups, this.checkpoints, this.reserve.isRefusing),
+          dirtyBytes: this.checkpoints.unflushedBytes,
+          isCheckpointBlocked: this.checkpoints.isBlocked,
+          unappliedBytes: [...this.#groups.replicas()].reduce((sum, replica) => sum + unappliedBytesOf(replica), 0),
+        }),
+        logFileBytes: () => this.#log.fileBytes(),
+        storedBytes: () => this.#log.fileBytes() + this.store.usage().fileBytes + this.#host.chunkBytes(),
+        isWriteBlocked: () => this.#isWriteBlocked,
+        isCheckpointing: () => this.checkpoints.isRunning && !this.store.isDiskFull,
+        onQuotaFound: (limit_bytes) => event('disk quota reached', { limit_bytes }),
+        leaderCount: () => Math.min(peers().length + 1, LEADERS_MAX),
+        onMeasured: () => {
+          if (this.#isClosed) return;
+          if (this.longReaders.enforce(this.reserve.readerLimits)) this.reserve.measureSoon();
+          this.#log.setSpace(this.reserve.logLimits);
+          // After a start without a free byte, do not wait for a checkpoint to fail: LMDB can crash on a failed write.
+          hasSeenFreeSpace ||= this.reserve.logLimits.freeBytes > 0;
+          if (!hasSeenFreeSpace || this.store.isDiskFull || this.checkpoints.isBlocked) this.#log.yieldSpace();
+          wake();
+          if (quotaBytes === undefined) this.#restartIfOverQuota();
+        },
+        onRefusalChanged: (data, isRefusing) => {
+          event(`${isRefusing ? 'refusing' : 'accepting'} new ${data}`, {
+            reserve_bytes: this.reserve.space.reserveBytes,
+          });
+          onStatusChanged();
+        },
       },
-      onRefusalChanged: (data, isRefusing) => {
-        event(`${isRefusing ? 'refusing' : 'accepting'} new ${data}`, {
-          reserve_bytes: this.reserve.space.reserveBytes,
-        });
-        onStatusChanged();
-      },
-    });
+      quotaBytes,
+    );
   }
 
   #createStalledFollowers(): StalledFollowers {

@@ -31,6 +31,8 @@ export interface NodeOptions extends NetworkOptions, PlacementSettings {
   readonly cache?: CacheSettings;
   /** The grace period for unreferenced file chunks. Default: `FILE_SETTINGS`. */
   readonly files?: FileSettings;
+  /** The disk quota that an earlier boot in this process has found. */
+  readonly quotaBytes?: number;
   /** Lower limits for the state machines, for tests. All members must have the same limits. */
   readonly limits?: MachineLimits;
   readonly faults?: FaultInjection;

@@ -33,6 +33,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'damaged',
   'deliveries stopped',
   'disk full',
+  'restarting within the disk quota',
   'disk quota reached',
   'disk stalled',
   'dropping job history',

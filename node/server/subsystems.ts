@@ -298,8 +298,14 @@ export class Subsystems {
   }
 
   #createStateStorage(recovered: RecoveredStorage): StateStorage {
-    const { budgets, identity } = this.options;
-    const storageOptions = { ...recovered, groups: this.groups, budgets, needsRepair: identity.repairing.length > 0 };
+    const { budgets, identity, quotaBytes } = this.options;
+    const storageOptions = {
+      ...recovered,
+      groups: this.groups,
+      budgets,
+      quotaBytes,
+      needsRepair: identity.repairing.length > 0,
+    };
     return new StateStorage(this.env, storageOptions, {
       wake: this.wake,
       fatal: this.fatal,

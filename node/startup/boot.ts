@@ -11,6 +11,7 @@ import { Node } from '../server/node.js';
 import { bootIdsAfterRollback } from '../storage/boot-ids.js';
 import type { StoreOpenAttempt } from '../storage/crash-guard.js';
 import { DataFileGuard } from '../storage/data-file-guard.js';
+import { CheckpointOverQuota } from '../storage/disk-quota.js';
 import { DataLostError, OlderCopyError } from '../storage/errors.js';
 import { type Identity, readIdentity, writeIdentity } from '../storage/identity.js';
 import { IdentityWriter } from './identity-writer.js';
@@ -76,7 +77,10 @@ function openNode(
     const quarantineAndReport = () =>
       identityWriter.close(() => prepareRepair(env, data, error, event, (damaged) => handlers.fatal(error, damaged)));
     // Close the data before quarantining it. Also finish the open attempt, because it ended in an error, not a crash.
-    if (node !== null && (isCorruptOrRolledBack(error) || error instanceof ShardCountConflict))
+    if (
+      node !== null &&
+      (isCorruptOrRolledBack(error) || error instanceof ShardCountConflict || error instanceof CheckpointOverQuota)
+    )
       node.halt(() => {
         if (openAttempt === null) quarantineAndReport();
         else openAttempt.finish(quarantineAndReport);

@@ -4,6 +4,7 @@ import type { NodeHandlers } from '../config/node-options.js';
 import type { Environment } from '../environment/environment.js';
 import { ShardCountConflict } from '../network/bootstrap.js';
 import type { Node } from '../server/node.js';
+import { CheckpointOverQuota } from '../storage/disk-quota.js';
 import { type BootHandlers, type BootOptions, bootNode, isCorruptOrRolledBack } from './boot.js';
 
 /** Maximum number of boots of a node in one process. If more are needed, repairs are not helping. */
@@ -67,6 +68,12 @@ export class NodeRunner {
     if (error instanceof ShardCountConflict && this.#options.isShardCountDefault && !this.#isStopping) {
       this.#options = { ...this.#options, shards: error.shards, isShardCountDefault: false };
       this.#handlers.event('restarting with the shard count of a peer', { shards: error.shards });
+      this.#boot(damaged);
+      return;
+    }
+    if (error instanceof CheckpointOverQuota && !this.#isStopping) {
+      this.#options = { ...this.#options, quotaBytes: error.quotaBytes };
+      this.#handlers.event('restarting within the disk quota', { limit_bytes: error.quotaBytes });
       this.#boot(damaged);
       return;
     }

@@ -44,6 +44,7 @@ export type NodeEvent =
   | 'replicas agree'
   | 'replicas differ'
   | 'restarting to repair data'
+  | 'restarting within the disk quota'
   | 'restarting with the shard count of a peer'
   | 'role'
   | 'schedule problem'

@@ -26,19 +26,39 @@ export interface DiskQuotaHost {
   onProbed(limitBytes: number, previousLimitBytes: number): void;
 }
 
+/**
+ * A checkpoint that began before the node knew its quota does not fit. It cannot be cancelled, and it blocks all later
+ * ones, so deleting data would free nothing. The node boots again, and then begins only checkpoints that fit.
+ */
+export class CheckpointOverQuota extends Error {
+  override readonly name = 'CheckpointOverQuota';
+  readonly quotaBytes: number;
+
+  constructor(quotaBytes: number) {
+    super(`a checkpoint does not fit in the disk quota of ${quotaBytes} bytes`);
+    this.quotaBytes = quotaBytes;
+  }
+}
+
 export class DiskQuota {
   readonly #files: FileSystem;
   readonly #path: string;
   readonly #host: DiskQuotaHost;
-  #limitBytes = Number.POSITIVE_INFINITY;
+  #limitBytes: number;
   #nextProbeAt = Number.NEGATIVE_INFINITY;
   #isProbing = false;
 
-  constructor(files: FileSystem, logDirectory: string, host: DiskQuotaHost) {
+  constructor(files: FileSystem, logDirectory: string, limitBytes: number, host: DiskQuotaHost) {
+    this.#limitBytes = limitBytes;
     this.#files = files;
     // No segment has the number 0, and recovery deletes this file after a crash.
     this.#path = segmentPath(logDirectory, 0, 'tmp');
     this.#host = host;
+  }
+
+  /** Infinity if no limit is known. */
+  get limitBytes(): number {
+    return this.#limitBytes;
   }
 
   get isKnown(): boolean {
@@ -64,7 +84,7 @@ export class DiskQuota {
    * Measures the limit. If `extraBytes` fit beyond the known limit, the node assumes that it has none. On NFS and ZFS,
    * only `durable` writes reliably fail at the limit.
    */
-  probe(extraBytes: number, { durable }: { readonly durable: boolean }): void {
+  probe(extraBytes: number): void {
     if (this.#isProbing) return;
     this.#isProbing = true;
     const startedAt = this.#host.now();
@@ -78,7 +98,7 @@ export class DiskQuota {
       this.#host.onProbed(this.#limitBytes, previous);
     };
     const bytes = (this.isKnown ? this.#freeBytes : 0) + extraBytes;
-    this.#files.open(this.#path, { create: true, durable }, (error, file) => {
+    this.#files.open(this.#path, { create: true, durable: true }, (error, file) => {
       if (error) finish(isOutOfSpace(error) && !isOutOfDescriptors(error) ? 0 : null);
       else fill(file, bytes, (freeBytes) => file.close(() => this.#files.remove(this.#path, () => finish(freeBytes))));
     });

@@ -27,16 +27,6 @@ const RESUME_DELAY_MS = 200;
 const SEGMENTS_PER_RESERVE = 16;
 /** A probe for a quota succeeds if this many segments of the maximum size fit. */
 const PROBED_SEGMENTS = 2;
-/**
- * A checkpoint that reaches an unknown quota can end only in the space of checkpointed segments. While the log is too
- * short to have enough of them, the node therefore probes for a quota in advance.
- */
-const EARLY_PROBES = [
-  { afterWrittenBytes: 4 << 20, bytes: 64 << 20 },
-  { afterWrittenBytes: 32 << 20, bytes: 256 << 20 },
-] as const;
-/** With less reported space, the file of an early probe could start a refusal. */
-const EARLY_PROBE_FREE_BYTES_MIN = 4 * RESERVE_BYTES_MAX;
 const UNLIMITED: DiskSize = { totalBytes: Number.POSITIVE_INFINITY, freeBytes: Number.POSITIVE_INFINITY };
 /** Transactions up to this size are attempted even if they may not fit, because they can be those that free space. */
 const SMALL_TRANSACTION_BYTES = 16 << 10;
@@ -164,9 +154,9 @@ export class DiskReserve {
   /** True if a write has failed or resumed, and the node has not yet decided whether to probe for a quota. */
   #needsProbe = false;
   #isDecidingOnProbe = false;
+  /** The quota that the figures below include. */
+  #measuredQuotaBytes = Number.POSITIVE_INFINITY;
   #wasWriteBlocked = false;
-  /** The progress through `EARLY_PROBES`, which starts again if a quota is lifted. */
-  #earlyProbes = { count: 0, writtenBytes: 0 };
   #segmentBytesMax = Number.POSITIVE_INFINITY;
   #reserveBytes = 0;
   #freeBytes = Number.POSITIVE_INFINITY;
@@ -189,17 +179,22 @@ export class DiskReserve {
   #isMeasuring = false;
   readonly #refusals = { data: new Refusal(), keys: new Refusal() };
 
-  constructor(files: FileSystem, directory: string, log_budget: number, host: DiskReserveHost) {
+  constructor(
+    files: FileSystem,
+    directory: string,
+    log_budget: number,
+    host: DiskReserveHost,
+    quotaBytes = Number.POSITIVE_INFINITY,
+  ) {
     this.#files = files;
     this.#directory = directory;
     this.#log_budget = log_budget;
     this.#host = host;
-    this.#quota = new DiskQuota(files, directory, {
+    this.#quota = new DiskQuota(files, directory, quotaBytes, {
       now: () => host.now(),
       storedBytes: () => host.storedBytes(),
       onProbed: (limitBytes, previousLimitBytes) => {
         if (Number.isFinite(limitBytes) && !Number.isFinite(previousLimitBytes)) host.onQuotaFound(limitBytes);
-        if (Number.isFinite(previousLimitBytes)) this.#earlyProbes = { count: 0, writtenBytes: 0 };
         // The probe itself can make other writes fail.
         this.#needsProbe = false;
         if (!this.#isMeasuring) this.#measure();
@@ -207,9 +202,14 @@ export class DiskReserve {
     });
   }
 
+  /** Infinity unless the node has found a quota that the file system does not report. */
+  get quotaBytes(): number {
+    return this.#quota.limitBytes;
+  }
+
   /** True while the real free space is being measured, so that a checkpoint might not fit. */
   get isProbing(): boolean {
-    return this.#needsProbe || this.#quota.isProbing || this.#dueEarlyProbe !== undefined;
+    return this.#needsProbe || this.#quota.isProbing || this.#quota.limitBytes !== this.#measuredQuotaBytes;
   }
 
   get space(): DiskSpace {
@@ -361,7 +361,6 @@ export class DiskReserve {
   /** Brings the next measurement forward, because this many bytes were written. */
   onWritten(bytes: number): void {
     this.#writtenBytes += bytes;
-    this.#earlyProbes.writtenBytes += bytes;
   }
 
   measureSoon(): void {
@@ -374,8 +373,8 @@ export class DiskReserve {
     // The state store reports its growth only when a write ends, so a probe during the write finds too low a limit.
     if (isWriteBlocked !== this.#wasWriteBlocked) this.#needsProbe ||= isWriteBlocked || this.#quota.isKnown;
     this.#wasWriteBlocked = isWriteBlocked;
-    this.#probeEarlyIfDue();
-    if (this.#needsProbe) this.#probeIfUnexplained();
+    // A probe would take the space of a running checkpoint.
+    if (this.#needsProbe && !this.#host.isCheckpointing()) this.#probeIfUnexplained();
     if (this.#isMeasuring) return Number.POSITIVE_INFINITY;
     const { data, keys } = this.#refusals;
     const dueAt = Math.min(this.#measuredAt + this.#measureInterval_ms, data.resumeAt, keys.resumeAt);
@@ -455,6 +454,7 @@ export class DiskReserve {
       const isKnown = reported !== UNLIMITED || this.#quota.isKnown;
       this.#reserveBytes = isKnown ? reserveBytesOf(totalBytes) : 0;
       this.#freeBytes = freeBytes;
+      this.#measuredQuotaBytes = this.#quota.limitBytes;
       this.#segmentBytesMax = segmentBytesFor(this.#quota.isKnown ? totalBytes : 0, Number.POSITIVE_INFINITY);
       this.#logFileBytes = this.#host.logFileBytes();
       this.#pinnedBytes = pinnedBytes;
@@ -468,21 +468,6 @@ export class DiskReserve {
       if (this.#isProbeRepeatDue) this.#probeIfUnexplained();
       this.#host.onMeasured();
     });
-  }
-
-  get #dueEarlyProbe(): (typeof EARLY_PROBES)[number] | undefined {
-    const probe = EARLY_PROBES[this.#earlyProbes.count];
-    if (probe === undefined || this.#earlyProbes.writtenBytes < probe.afterWrittenBytes) return undefined;
-    const hasSpace = Number.isFinite(this.#freeBytes) && this.#freeBytes > EARLY_PROBE_FREE_BYTES_MIN;
-    return hasSpace && !this.#quota.isKnown ? probe : undefined;
-  }
-
-  #probeEarlyIfDue(): void {
-    const probe = this.#dueEarlyProbe;
-    if (probe === undefined || this.#host.isCheckpointing()) return;
-    this.#earlyProbes.count++;
-    // Without syncs, a probe that finds no quota rarely reaches the disk.
-    this.#quota.probe(probe.bytes, { durable: false });
   }
 
   get #isProbeRepeatDue(): boolean {
@@ -499,7 +484,7 @@ export class DiskReserve {
       this.#needsProbe = false;
       const reserveBytes = reserveBytesOf(reported.totalBytes);
       if (reported.freeBytes - (this.#quota.isKnown ? this.#freeBytes : 0) <= reserveBytes) return;
-      this.#quota.probe(Math.ceil((PROBED_SEGMENTS * reserveBytes) / SEGMENTS_PER_RESERVE), { durable: true });
+      this.#quota.probe(Math.ceil((PROBED_SEGMENTS * reserveBytes) / SEGMENTS_PER_RESERVE));
     });
   }
 

@@ -35,6 +35,7 @@ const DROP_BATCH_ROWS = 4_096;
 const DISK_FULL_RETRY_MS = 250;
 /** The longest backoff of a failed transaction while the disk stays full. */
 const DISK_FULL_BACKOFF_MS_MAX = 20_000;
+const UNEXPLAINED_ERRORS_MAX = 5;
 
 /** On a copy-on-write file system, a transaction starts only if these bytes are free in addition to its rows. */
 const FREE_SPACE_BYTES_MIN = 256 << 10;
@@ -65,6 +66,7 @@ class StoreWorker {
   readonly #dropJobs: WriteJob[] = [];
   /** For each job that failed for lack of space: its current backoff, and the monotonic time at which that ends. */
   readonly #backoffs = new Map<WriteJob, { readonly ms: number; readonly until: number }>();
+  readonly #unexplainedErrors = new WeakMap<WriteJob, number>();
   /** The compaction whose copy is being built. `copy` is null before the first step. */
   #compaction: { readonly id: number; copy: StoreCopy | null } | null = null;
   /** The compaction whose previous file the main thread still reads. */
@@ -134,7 +136,7 @@ class StoreWorker {
       }
     } catch (error) {
       const failure = toStoreFailure(error);
-      if (isDiskFullFailure(failure, this.#directory)) {
+      if (isDiskFullFailure(failure, this.#directory) || this.#mayHaveLackedSpace(job, failure)) {
         await this.#closeIfPanicked();
         this.#backOff(job);
         return { ...failure, code: 'ENOSPC' };
@@ -143,6 +145,17 @@ class StoreWorker {
     }
     if (isComplete) this.#completeJob(queue, this.#fatalFailure);
     return null;
+  }
+
+  /**
+   * While a job waits for space, the node frees segments and probes for a quota. Space can therefore appear between a
+   * partial write and the test for it. An I/O error that keeps recurring is real.
+   */
+  #mayHaveLackedSpace(job: WriteJob, { code }: StoreFailure): boolean {
+    if (code !== 'EIO' || !this.#backoffs.has(job)) return false;
+    const count = (this.#unexplainedErrors.get(job) ?? 0) + 1;
+    this.#unexplainedErrors.set(job, count);
+    return count <= UNEXPLAINED_ERRORS_MAX;
   }
 
   /**

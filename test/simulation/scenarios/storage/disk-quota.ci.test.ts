@@ -98,9 +98,10 @@ describe('a disk quota', () => {
     await start(1);
     await fill(enqueue);
     const { faults } = cluster.disk('n1');
-    faults.setFreeSpace(faults.free_bytes + QUOTA_BYTES);
+    // The pending checkpoint needs up to twice the size of its rows.
+    faults.setFreeSpace(faults.free_bytes + 2 * QUOTA_BYTES);
     await waitForSpace();
-    expect(availableBytes()[0]).to.be.within(QUOTA_BYTES / 2, QUOTA_BYTES);
+    expect(availableBytes()[0]).to.be.within(QUOTA_BYTES / 2, 2 * QUOTA_BYTES);
   });
 
   it('is not assumed after a single failed write', async () => {

@@ -1,0 +1,43 @@
+/** Tests a real node that reaches a quota in the middle of a checkpoint. */
+import { randomBytes } from 'node:crypto';
+import { expect } from 'chai';
+import { connect } from '../../../protocol/client/index.js';
+import { findFreeAddresses } from '../../../tui/supervisor/ports.js';
+import { describeIf } from '../../support/conditional-tests.js';
+import { RealNode } from '../../support/processes/real-node.js';
+import { CAN_MOUNT_SMALL_DISK, SmallDisk } from '../../support/processes/small-disk.js';
+import { until } from '../../support/until.js';
+
+/** The first checkpoint begins after 16 MiB of jobs, which then do not fit a second time. */
+const QUOTA_BYTES = 28 << 20;
+const JOB_COUNT = 180;
+const PRELOAD = new URL('../../support/processes/hidden-quota.js', import.meta.url).href;
+
+describeIf({ 'user namespaces': CAN_MOUNT_SMALL_DISK }, 'a quota that blocks a checkpoint', function () {
+  this.timeout(120_000);
+
+  it('makes the node restart with all jobs, and accept new ones after a purge', async () => {
+    const disk = await SmallDisk.mount(QUOTA_BYTES);
+    const [listen = ''] = await findFreeAddresses(1);
+    const settings = { id: 'n1', listen, data: `${disk.path}/data`, cluster: 'test', peers: `n1=${listen}` };
+    const node = new RealNode({ ...settings, flags: ['--segment-bytes', '1MiB'], runtime: ['--import', PRELOAD] });
+    try {
+      await node.start();
+      await using client = await connect({ nodes: [listen], timeout_ms: 30_000 });
+      const queue = client.queue('jobs');
+      const add = () =>
+        queue.produce(randomBytes(100_000)).then(
+          () => true,
+          ({ code }) => !expect(code).to.equal('NO_SPACE'),
+        );
+      const added = (await Promise.all(Array.from({ length: JOB_COUNT }, add))).filter(Boolean).length;
+      const hasRestarted = () => node.log().some(({ msg }) => msg === 'restarting within the disk quota');
+      await until('the node restarts', hasRestarted, () => JSON.stringify(node.log().slice(-10)), 60_000);
+      expect(await queue.purge()).to.equal(added);
+      await until('the node accepts a job', add, () => JSON.stringify(node.log().slice(-10)), 60_000);
+    } finally {
+      await node.kill();
+      disk.remove();
+    }
+  });
+});
