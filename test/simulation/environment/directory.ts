@@ -17,6 +17,11 @@ export class SimulatedDirectory {
   readonly #durableEntries = new Map<string, DirectoryEntry>();
   #pendingChanges: DirectoryChange[] = [];
 
+  /** The entries as of the last sync. */
+  get durableEntries(): ReadonlyMap<string, DirectoryEntry> {
+    return this.#durableEntries;
+  }
+
   change(...names: DirectoryChange): void {
     this.#pendingChanges.push(names);
     applyChange(this.entries, names);

@@ -117,6 +117,20 @@ export class SimulatedDisk {
     return inode.read(0, inode.length);
   }
 
+  /** Returns the synced contents of a directory's files, by name. Omits files whose path is not synced, or removed. */
+  durableFiles(path: string): Map<string, Buffer> {
+    const durableChildren = (parent: DirectoryEntry | undefined) =>
+      parent instanceof SimulatedDirectory
+        ? [...parent.durableEntries].filter(([name]) => parent.entries.has(name))
+        : [];
+    let directory: DirectoryEntry | undefined = this.#root;
+    for (const name of splitPath(path)) directory = new Map(durableChildren(directory)).get(name);
+    const files = new Map<string, Buffer>();
+    for (const [name, entry] of durableChildren(directory))
+      if (entry instanceof Inode) files.set(name, entry.durableBytes);
+    return files;
+  }
+
   /** Creates a file whose name and contents are already durable. */
   #createDurableFile(path: string, bytes: Buffer): void {
     const inode = new Inode();

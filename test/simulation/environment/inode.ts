@@ -61,6 +61,13 @@ export class Inode {
   #cachedContent = new FileContent();
   #durableContent = new FileContent();
   #pendingWrites: PendingWrite[] = [];
+  #durableBytes: Buffer | null = null;
+
+  /** The content that is certain to survive a power failure. Returns the same buffer until that content changes. */
+  get durableBytes(): Buffer {
+    this.#durableBytes ??= this.#durableContent.read(0, this.#durableContent.length);
+    return this.#durableBytes;
+  }
 
   get length(): number {
     return this.#cachedContent.length;
@@ -93,6 +100,7 @@ export class Inode {
    * their bytes may have been overwritten since. A write whose sync had failed is lost once a later write is durable.
    */
   markSynced(covered: readonly PendingWrite[]): void {
+    if (covered.length > 0) this.#durableBytes = null;
     const done = new Set(covered);
     const last = this.#pendingWrites.findLastIndex((write) => done.has(write));
     for (const write of this.#pendingWrites) if (done.has(write)) this.#durableContent.write(write.offset, write.data);
@@ -113,6 +121,7 @@ export class Inode {
         for (const [offset, piece] of survivingSectors(write, random)) this.#durableContent.write(offset, piece);
     }
     this.#pendingWrites = [];
+    this.#durableBytes = null;
     this.#cachedContent = this.#durableContent.copy();
   }
 
@@ -120,6 +129,7 @@ export class Inode {
   flipBit(bit: number): void {
     this.#cachedContent.flipBit(bit);
     this.#durableContent.flipBit(bit);
+    this.#durableBytes = null;
   }
 }
 

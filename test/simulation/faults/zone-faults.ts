@@ -65,11 +65,18 @@ export const ZONE_FAULTS = {
  */
 export function drawZones(dice: Dice, config: SeedConfig): SeedConfig {
   if (config.newcomers === 0 || config.corruptibleNode !== '' || !dice.happens(ZONE_SEED_SHARE)) return config;
-  const layout = dice.pick(ZONE_LAYOUTS);
-  const zones = Array.from({ length: NODES_MAX }, (_, i) => [`n${i + 1}`, layout[i % layout.length] ?? '']);
+  const zones = drawZoneLayout(dice);
   const names = Object.keys(ZONE_FAULTS) as [FaultName];
   const zoneFaults = Array.from({ length: Math.ceil(config.faults.length * ZONE_FAULT_RATIO) }, () => dice.pick(names));
-  return { ...config, zones: Object.fromEntries(zones), faults: [...config.faults, ...zoneFaults] };
+  return { ...config, zones, faults: [...config.faults, ...zoneFaults] };
+}
+
+/** Returns a random zone for each node ID. */
+export function drawZoneLayout(dice: Dice): Record<string, string> {
+  const layout = dice.pick(ZONE_LAYOUTS);
+  return Object.fromEntries(
+    Array.from({ length: NODES_MAX }, (_, i) => [`n${i + 1}`, layout[i % layout.length] ?? '']),
+  );
 }
 
 /** Returns all nodes in the zone of a random node. */

@@ -57,8 +57,8 @@ export const FEATURE_NAMES = [
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 
 /**
- * No seed draws `small-disks`, `overload` or `web-cache`. They run only with `--work` or `--each-work`, so that no seed
- * changes its workload.
+ * No seed draws `small-disks`, `overload`, `web-cache` or `file-safety`. They run only with `--work` or `--each-work`,
+ * so that no seed changes its workload.
  */
 export const WORKLOAD_NAMES = [
   'queue',
@@ -70,6 +70,7 @@ export const WORKLOAD_NAMES = [
   'small-disks',
   'overload',
   'web-cache',
+  'file-safety',
 ] as const;
 export type WorkloadName = (typeof WORKLOAD_NAMES)[number];
 

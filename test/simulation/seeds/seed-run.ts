@@ -47,6 +47,8 @@ import { UniqueJobWorkload } from '../workloads/features/unique-workload.js';
 import { UserWorkload } from '../workloads/features/user-workload.js';
 import { WatchWorkload } from '../workloads/features/watch-workload.js';
 import { WatchedCacheWorkload } from '../workloads/features/watched-cache-workload.js';
+import { addFileSafety } from '../workloads/file-safety/file-safety-config.js';
+import { runFileSafety } from '../workloads/file-safety/file-safety-run.js';
 import { FileWorkload } from '../workloads/file-workload.js';
 import { LargeJobWorkload } from '../workloads/large-job-workload.js';
 import { LockWorkload } from '../workloads/lock-workload.js';
@@ -117,6 +119,7 @@ const COMPARISONS_SALT = 0xd19e57;
 const ZONES_SALT = 0x20e5;
 const OVERLOAD_SALT = 0x10ad;
 const WEB_CACHE_SALT = 0x3eb;
+const FILE_SAFETY_SALT = 0x5afe;
 const FEATURE_SALT = 0xfea7;
 const FEATURE_CONFIG_SALT = 0xfea75;
 
@@ -205,6 +208,7 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
   const withZones = drawZones(dice(ZONES_SALT), withFeatures);
   if (workload === 'overload') return addOverload(dice(OVERLOAD_SALT), withZones);
   if (workload === 'web-cache') return addWebCache(dice(WEB_CACHE_SALT), withZones);
+  if (workload === 'file-safety') return addFileSafety(dice(FILE_SAFETY_SALT), withZones);
   return workload === 'small-disks' ? addSmallDisks(withZones) : withZones;
 }
 
@@ -251,6 +255,7 @@ export async function runSeed(
   // run nondeterministic.
   if (['jobs', 'workers', 'flows', 'transactions'].includes(config.workload)) Error.stackTraceLimit = 0;
   try {
+    if (config.workload === 'file-safety') return await runFileSafety(seed, cluster, config);
     // The overload itself takes as long as a normal fault phase.
     return await new SeedRun(seed, cluster, config).run(config.workload === 'overload' ? 'short' : length);
   } catch (error) {
@@ -277,6 +282,7 @@ class SeedRun {
     this.#dice = new Dice(cluster.streams.get('liveness'));
     const dice = new Dice(cluster.streams.get('workload'));
     const { workload } = config;
+    if (workload === 'file-safety') throw new TypeError('file-safety has its own phases: use `runFileSafety`');
     this.#workload = isFeatureWorkload(workload)
       ? new FEATURE_WORKLOADS[workload](new FeatureContext(cluster, config, dice), config)
       : new WORKLOADS[workload](cluster, config, dice);

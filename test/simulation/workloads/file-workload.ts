@@ -17,6 +17,7 @@ import {
   registerModel,
 } from '../checkers/history/register.js';
 import { InvariantViolation } from '../checkers/invariant-violation.js';
+import { ToleranceChecker } from '../checkers/tolerance-checker.js';
 import type { SimulatedCluster } from '../cluster/cluster.js';
 import type { Dice, SeedConfig } from '../seeds/seed-config.js';
 import type { ClientWorkload } from './workload-runner.js';
@@ -43,7 +44,7 @@ const LARGE_APPEND_BYTES = 200_000;
  * Additional error codes that file calls can return, for example because too few nodes had free space or were
  * reachable, or because a new leader has not contacted all members yet.
  */
-const ALLOWED_FILE_ERRORS: ReadonlySet<string> = new Set([
+export const ALLOWED_FILE_ERRORS: ReadonlySet<string> = new Set([
   'NO_SUCH_FILE',
   'TOO_FEW_COPIES',
   'NO_COPY',
@@ -85,6 +86,7 @@ export class FileWorkload implements ClientWorkload {
     this.#cluster = cluster;
     this.#dice = dice;
     this.calls = new CallChecker(cluster);
+    new ToleranceChecker(cluster).start();
   }
 
   runRandomAction(client: Cluster): Promise<unknown> {

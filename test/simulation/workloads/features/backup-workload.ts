@@ -3,10 +3,9 @@
  * it.
  */
 import { LastBackup } from '../../../../node/services/backups/last-backup.js';
-import { BackupWriter, RECORD_KIND } from '../../../../protocol/backup/backup-format.js';
 import { listUsers } from '../../../../protocol/client/admin/listings.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
-import { decode, encode } from '../../../../protocol/encoding/codec.js';
+import { decode } from '../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
 import { ALLOWED_ERRORS } from '../../checkers/allowed-errors.js';
@@ -14,6 +13,7 @@ import type { CallChecker } from '../../checkers/call-checker.js';
 import { checkRestoredPrefix } from '../../checkers/features/backup-check.js';
 import { RestoredCluster } from '../../checkers/features/restored-cluster.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
+import { takeBackup } from '../../cluster/backup.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 
@@ -125,29 +125,12 @@ export class BackupWorkload implements ClientWorkload {
     await this.#write(client, undefined, { fence: lock.fence });
   }
 
-  /**
-   * Takes a backup with the same requests as `concord backup`, because that CLI command cannot run on simulated time.
-   */
   async #backUp(client: Cluster): Promise<void> {
     const { cluster } = this.#context;
     const acknowledgedWrites = new Set(this.#acknowledgedWrites);
-    const writer = new BackupWriter();
-    const shards = cluster.groups.filter((group) => group !== COORDINATION_GROUP);
-    const pieces = [writer.begin('concord', shards.length)];
+    let bytes: Buffer;
     try {
-      for (const group of [...shards, COORDINATION_GROUP]) {
-        const leader = client.leaderOf(group);
-        const { node, value } = await client.admin('backup', { group }, leader === '' ? {} : { node: leader });
-        const { reading, head } = value as { readonly reading: number; readonly head: Buffer };
-        pieces.push(writer.add(RECORD_KIND.group, encode([group, head])));
-        for (let part = 0; ; part++) {
-          const { rows } = (await client.admin('backup', { reading, part }, { node })).value as {
-            readonly rows: Buffer;
-          };
-          if (rows.length === 0) break;
-          pieces.push(writer.add(RECORD_KIND.rows, rows));
-        }
-      }
+      bytes = await takeBackup(client, cluster.groups);
     } catch (error) {
       if (!(error instanceof ConcordError)) throw error;
       if (!ALLOWED_BACKUP_ERRORS.has(error.code) && error.code !== 'UNKNOWN_NODE')
@@ -155,7 +138,7 @@ export class BackupWorkload implements ClientWorkload {
       return cluster.note(`the backup of ${client.clientId} fails with ${error.code}`);
     }
     cluster.note(`${client.clientId} has a backup with at least ${acknowledgedWrites.size} writes`);
-    this.#backups.push({ bytes: Buffer.concat([...pieces, writer.end()]), acknowledgedWrites });
+    this.#backups.push({ bytes, acknowledgedWrites });
     const { code } = await this.#context.call(
       client,
       'record a backup',
