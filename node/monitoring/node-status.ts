@@ -118,6 +118,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
       match: replica.raft.matchIndexes(),
       since_ms: Math.round(groups.roleDuration_ms(group)),
       voters: configuration.voters,
+      ...previousVotersField(replica),
       learners: configuration.learners,
       aim: targetMembers?.voters ?? null,
       ...sources.integrity.statusOf(replica),
@@ -175,6 +176,13 @@ export function buildNodeState(sources: StatusSources): NodeState {
     slowest: slowestCommands(groups),
     ...(options.faults && { faults: options.faults.activeFaults() }),
   };
+}
+
+/** The other replicas can still be in joint consensus until the entry that ends it is committed. */
+function previousVotersField({ raft }: Replica): Pick<GroupState, 'previous_voters'> {
+  const configurations = [raft.configuration, raft.configurationAt(Math.max(raft.commit, raft.log.start.index))];
+  const joint = configurations.find(({ outgoing }) => outgoing.length > 0);
+  return joint === undefined ? {} : { previous_voters: joint.outgoing };
 }
 
 function snapshotFields(

@@ -41,6 +41,8 @@ export interface GroupState {
   readonly since_ms: number;
   /** The ids of the voting members of the Raft group. */
   readonly voters: readonly string[];
+  /** Present until a change of `voters` is committed: the previous voters, of which a majority is also needed. */
+  readonly previous_voters?: readonly string[];
   /** The ids of the members that receive all entries but do not vote. */
   readonly learners: readonly string[];
   /** On a leader during a membership change: the voters of the target configuration. Otherwise null. */

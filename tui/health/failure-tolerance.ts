@@ -14,7 +14,7 @@ import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { type ClusterStatus, clusterMapOf, isUp, replicasOf } from './cluster-status.js';
 import { fileSafetyOf } from './file-copies.js';
 import { diskFailureOf } from './quorum-health.js';
-import { groupRows, isLeaving } from './status-rows.js';
+import { findNewestReplica, groupRows, isLeaving } from './status-rows.js';
 
 /** The worst-case numbers of node and zone failures after which every durable command still works, and every file has a copy. */
 export interface FailureTolerance {
@@ -70,8 +70,11 @@ export function computeQuorumMargins(status: ClusterStatus): {
   const staying = stayingMembers(status);
   const files = fileQuorumOf(staying, zoneOf, replicas ?? REPLICAS_DEFAULT);
   const quorums: QuorumRule[] = [
-    ...groupRows(status, status.groups).map(({ group, replicas: voters }) => {
-      return { group, eligibleNodes: voters, needed: majorityOf(voters.length), failureDomainsNeeded: 1 };
+    ...groupRows(status, status.groups).flatMap(({ group, replicas: voters }) => {
+      const previous = findNewestReplica(status, group)?.previous_voters;
+      return [voters, ...(previous === undefined ? [] : [previous])].map((ids) => {
+        return { group, eligibleNodes: ids, needed: majorityOf(ids.length), failureDomainsNeeded: 1 };
+      });
     }),
     { group: '', eligibleNodes: staying, needed: files.nodes, failureDomainsNeeded: files.domains },
   ];

@@ -86,13 +86,18 @@ export interface GroupRow {
   readonly doing: string | null;
 }
 
+/** Returns the state of a Raft group's leader, or else that of its most up-to-date replica. */
+export function findNewestReplica(status: ClusterStatus, group: string): GroupState | undefined {
+  const states = replicasOf(status, group).map(({ state }) => state);
+  return findLeader(status, group)?.state ?? states.sort((a, b) => b.term - a.term || b.commit - a.commit)[0];
+}
+
 /** Returns a row for each Raft group, from its leader's state or else from its most up-to-date replica. */
 export function groupRows(status: ClusterStatus, groups: readonly string[]): GroupRow[] {
   return groups.map((group) => {
     const replicas = replicasOf(status, group);
     const leader = findLeader(status, group);
-    const states = replicas.map(({ state }) => state);
-    const newest = leader?.state ?? states.sort((a, b) => b.term - a.term || b.commit - a.commit)[0];
+    const newest = findNewestReplica(status, group);
     return {
       group,
       replicas: newest?.voters ?? [],
