@@ -37,6 +37,7 @@ import { CHECKPOINT_MUTATIONS } from './definitions/checkpoints.js';
 import { CLIENT_MUTATIONS } from './definitions/client.js';
 import { DETERMINISM_MUTATIONS } from './definitions/determinism.js';
 import { ELECTION_MUTATIONS } from './definitions/election.js';
+import { FILE_SAFETY_MUTATIONS } from './definitions/file-safety.js';
 import { FILE_MUTATIONS } from './definitions/files.js';
 import { HEALTH_MUTATIONS } from './definitions/health.js';
 import { LEADER_ELECTION_MUTATIONS } from './definitions/leader-elections.js';
@@ -105,6 +106,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...BULLMQ_MUTATIONS,
   ...CHUNKED_TRANSFER_MUTATIONS,
   ...FILE_MUTATIONS,
+  ...FILE_SAFETY_MUTATIONS,
   ...HEALTH_MUTATIONS,
   ...OVERLOAD_MUTATIONS,
   ...WEB_CACHE_MUTATIONS,
