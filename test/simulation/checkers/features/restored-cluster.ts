@@ -27,6 +27,11 @@ export class RestoredCluster extends SimulatedCluster {
     return cluster;
   }
 
+  /** Reads the cluster map, because the Raft checker has no entries of a restored cluster. */
+  override isRemoved(id: string): boolean {
+    return this.map?.member(id)?.state === 'removed';
+  }
+
   /**
    * Skips the Raft checks, because they follow a log from its first entry and a restored log starts above index 2^40.
    */
