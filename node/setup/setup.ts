@@ -17,9 +17,10 @@ import { ConcordError } from '../../protocol/errors.js';
 import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
 import { invokingUserName } from '../../protocol/platform/os-user.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
+import { assessFiles } from '../../protocol/schema/file-safety.js';
 import type { NodeState } from '../../protocol/schema/node-state.js';
 import type { ResultOf } from '../../protocol/schema/operations.js';
-import { REPLICAS_DEFAULT } from '../../protocol/schema/primitives/replication.js';
+import { NO_ZONES, REPLICAS_DEFAULT } from '../../protocol/schema/primitives/replication.js';
 import { decodeAsciiText } from '../../protocol/secrets/secret-text.js';
 import type { Credentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
@@ -242,10 +243,21 @@ async function waitForReplicas(cluster: Cluster): Promise<string> {
     const isReplicated = (value as ResultOf<'shard.map'>).every(
       ([, replicas, , , settled]) => settled && replicas.length > 2,
     );
-    if (isReplicated) return 'The cluster tolerates the failure of any one node';
+    if (isReplicated)
+      return (await hasSpareFileCopies(cluster))
+        ? 'The cluster tolerates the failure of any one node'
+        : 'The cluster tolerates no node failure until more nodes have its files: see `concord health`';
     await sleep(POLL_INTERVAL_MS);
   }
-  return 'The cluster will tolerate the failure of any one node once the replicas have moved: see `concord status`';
+  return 'The cluster will tolerate the failure of any one node once its replicas and files are in place: see `concord status`';
+}
+
+/** Does not wait for the copies, which can take hours. False if the node has not counted them yet. */
+async function hasSpareFileCopies(cluster: Cluster): Promise<boolean> {
+  const { file_copies, members } = (await cluster.admin('status', {})).value as NodeState;
+  if (!file_copies?.census) return false;
+  const holders = members.map(({ id, connected }) => ({ id, isUp: connected, isReliable: true }));
+  return assessFiles(file_copies.census, holders, NO_ZONES).marginLeft.nodes > 0;
 }
 
 async function connectWhenJoined(credentials: Credentials, address: string): Promise<Cluster> {
