@@ -9,7 +9,8 @@ export const LAYERS = {
   '.': ['node tui', 'protocol'],
   node: [
     '*',
-    'setup recover runtime',
+    'setup',
+    'recover runtime',
     'startup',
     'server',
     'monitoring',

@@ -1,6 +1,6 @@
 /** Checks and clears the data directory for setup and reset. It can be a mount point that also holds other files. */
 
-import { existsSync, lchownSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, lchownSync, readdirSync, readFileSync, renameSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
 import { syncDirectoryIfSupported } from '../../protocol/platform/durable-directory.js';
@@ -76,6 +76,19 @@ export function deleteNodeFiles(data: string): void {
     .map(({ name }) => join(data, name))
     .filter((path) => path !== join(deleted));
   for (const path of [...others, deleted]) rmSync(path, { recursive: true, force: true });
+}
+
+/** Returns the total size of the files directly in a directory. Any that cannot be read count as empty. */
+export function sumFileSizes(directory: string): number {
+  const orZero = (measure: () => number) => {
+    try {
+      return measure();
+    } catch {
+      return 0;
+    }
+  };
+  const sizeOf = (name: string) => orZero(() => statSync(join(directory, name)).size);
+  return orZero(() => readdirSync(directory).reduce((total, name) => total + sizeOf(name), 0));
 }
 
 function deletedIdentityPath(data: string): string {

@@ -4,15 +4,19 @@ import { dirname, resolve } from 'node:path';
 import { Command } from 'commander';
 import { parse } from 'yaml';
 import { listMembers } from '../../protocol/client/admin/listings.js';
-import { connect } from '../../protocol/client/index.js';
+import { type Cluster, connect } from '../../protocol/client/index.js';
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
+import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
+import type { NodeState } from '../../protocol/schema/node-state.js';
 import { readCredentials } from '../../protocol/tls/certificate-files.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { type NodeConfig, readConfig, readHostEnvironment } from '../config/config.js';
 import { usageError } from '../startup/load-identity.js';
+import type { Identity } from '../storage/identity.js';
 import { isConfigWrittenBySetup, isMachineSetUp } from './config-files.js';
 import { checkNodeStopped, isNodeDirectory, readStoredIdentity } from './data-directory.js';
+import { checkLastCopies } from './last-copies.js';
 import { invokingUser, removeOperatorSecret } from './operator.js';
 import { DEFAULT_DATA, parseCommand } from './options.js';
 import { validateOptions } from './plan.js';
@@ -20,6 +24,7 @@ import { readSetupRecord, undoSetup } from './record.js';
 import { hasSystemd } from './systemd-service.js';
 
 const MEMBERSHIP_TIMEOUT_MS = 5000;
+const STATUS_TIMEOUT_MS = 3000;
 
 /** Runs `concord-node reset` with these command-line arguments. @throws ConcordError */
 export async function resetMachine(args: readonly string[]): Promise<void> {
@@ -47,12 +52,15 @@ export async function resetMachine(args: readonly string[]): Promise<void> {
     data === configuredData
       ? ''
       : `Nothing in ${configuredData} is deleted, because it has no identity.json of a node. `;
-  const warning = config === null || force ? '' : await checkMemberRemoved(config);
+  const loss = config === null || data === null ? '' : await checkLastCopies(config, () => fetchState(config));
+  const lossNotice = loss === '' ? '' : `Warning: ${loss}. `;
+  const warning = config === null || force ? '' : await checkMemberRemoved(config, lossNotice);
   if (configuredData !== null && !hasSystemd()) await checkNodeStopped(configuredData);
   if (!yes) {
     const targets = `the node's service, settings and certificate${data === null ? '' : `, and its data in ${data}`}`;
-    throw usageError(`this deletes ${targets}. ${keptNotice}${warning}Confirm with --yes`);
+    throw usageError(`this deletes ${targets}. ${keptNotice}${warning}${lossNotice}Confirm with --yes`);
   }
+  if (loss !== '') process.stderr.write(`warning: ${loss}\n`);
   await undoSetup({ directories: data === DEFAULT_DATA ? [data] : [], createsUser: false, ...record, data });
   if (config !== null) removeOperatorSecret(invokingUser(), config);
   process.stdout.write(`✓ ${config?.id ?? 'the unfinished setup'} was deleted from this machine\n`);
@@ -70,33 +78,51 @@ function readSettings(): NodeConfig {
   }
 }
 
-/** Returns a warning to show before a reset, or ''. @throws ConcordError USAGE if the cluster may need the data */
-async function checkMemberRemoved(config: NodeConfig): Promise<string> {
+/**
+ * Returns a warning to show before a reset, or ''. A refusal includes `loss`, which is a sentence or ''.
+ * @throws ConcordError USAGE if the cluster may need the data
+ */
+async function checkMemberRemoved(config: NodeConfig, loss: string): Promise<string> {
   const { id, data } = config;
   const identity = await readStoredIdentity(data).catch((error: Error) => {
     throw usageError(
-      `cannot determine whether ${id} is still a member (${error.message}). To reset it anyway, add --force`,
+      `cannot determine whether ${id} is still a member (${error.message}). ${loss}To reset it anyway, add --force`,
     );
   });
   if (identity === null || !identity.bootstrapped) return '';
   const others = Object.keys(identity.members);
   if (others.length === 0) return `${id} is the only node, so this deletes its cluster: take a backup first. `;
-  const nodes = others.flatMap((other) => config.peers.get(other) ?? identity.addresses[other] ?? []);
-  const isMember = await isStillMember(config, nodes, identity.incarnation).catch((error: Error) => {
+  const isMember = await isStillMember(config, identity).catch((error: Error) => {
     throw usageError(
-      `cannot ask ${others.join(', ')} whether ${id} is still a member (${error.message}). ${data} may hold the last ` +
-        'copy of some data: save it with `concord-node recover`. To reset the node anyway, add --force',
+      `cannot ask ${others.join(', ')} whether ${id} is still a member (${error.message}). ${loss}${data} may hold the ` +
+        'last copy of some data: save it with `concord-node recover`. To reset the node anyway, add --force',
     );
   });
   if (!isMember) return '';
   throw usageError(
-    `${id} is still a member: run \`concord remove ${id}\` first, so that its replicas move to other nodes`,
+    `${id} is still a member. ${loss}Run \`concord remove ${id}\` first, so that its data moves to other nodes`,
   );
 }
 
-async function isStillMember(config: NodeConfig, nodes: string[], incarnation: string): Promise<boolean> {
-  const env = { ...realEnv(), network: new TlsNetwork(readCredentials(config)) };
-  await using cluster = await connect({ nodes, env, timeout_ms: MEMBERSHIP_TIMEOUT_MS });
+async function isStillMember(config: NodeConfig, identity: Identity): Promise<boolean> {
+  await using cluster = await connectTo(config, listOtherAddresses(config, identity), MEMBERSHIP_TIMEOUT_MS);
   const { rows } = await listMembers(cluster);
-  return rows.some(([, , memberIncarnation, state]) => memberIncarnation === incarnation && state !== 'removed');
+  return rows.some(([, , incarnation, state]) => incarnation === identity.incarnation && state !== 'removed');
+}
+
+/** Returns the state of this node or of another member, which needs no quorum. @throws if none responds */
+async function fetchState(config: NodeConfig): Promise<NodeState> {
+  const identity = await readStoredIdentity(config.data);
+  const own = (await isDirectoryLocked(config.data, 'node')) ? [config.advertise || config.listen] : [];
+  const others = identity === null ? [] : listOtherAddresses(config, identity);
+  await using cluster = await connectTo(config, [...own, ...others], STATUS_TIMEOUT_MS);
+  return (await cluster.admin('status', {})).value as NodeState;
+}
+
+function listOtherAddresses({ peers }: NodeConfig, { members, addresses }: Identity): string[] {
+  return Object.keys(members).flatMap((other) => peers.get(other) ?? addresses[other] ?? []);
+}
+
+function connectTo(config: NodeConfig, nodes: string[], timeout_ms: number): Promise<Cluster> {
+  return connect({ nodes, env: { ...realEnv(), network: new TlsNetwork(readCredentials(config)) }, timeout_ms });
 }
