@@ -13,6 +13,7 @@ import type { NodeRow, TestKubernetes } from './test-kubernetes.js';
 const NAMESPACE = 'chart';
 const DOMAIN = 'cluster.test';
 const INITIAL_IDS = ['concord-0', 'concord-1', 'concord-2'];
+const SAFETY_CHECK = 'Waiting until the cluster is safe';
 const HELM_UPGRADE = `helm upgrade concord ${CHART_PATH} --reset-then-reuse-values`;
 const VALUES = {
   clusterDomain: DOMAIN,
@@ -34,7 +35,7 @@ const VALUES = {
 export async function testChart(kubernetes: TestKubernetes): Promise<void> {
   await install(kubernetes);
   const client = await kubernetes.startClient('shop', `concord-client.${NAMESPACE}.svc.${DOMAIN}:7101`);
-  for (const step of [rollOut, evictDuringPartition, backUp, scale]) {
+  for (const step of [rollOut, evictDuringPartition, backUp, scale, replaceVolume]) {
     await step(kubernetes);
     await client.awaitProbeSuccess();
   }
@@ -70,6 +71,7 @@ function awaitZones(kubernetes: TestKubernetes, expected: string): Promise<void>
 }
 
 async function rollOut(kubernetes: TestKubernetes): Promise<void> {
+  await followManual(kubernetes, SAFETY_CHECK);
   let fewestReady = INITIAL_IDS.length;
   const sampler = setInterval(() => {
     const ready = kubernetes.workers().filter(({ isReady, isStopping }) => isReady && !isStopping);
@@ -146,7 +148,9 @@ async function scale(kubernetes: TestKubernetes): Promise<void> {
   const refusal = await failureOf(shell(`${HELM_UPGRADE} --set replicaCount=3`));
   verify(/concord-3 is still a member/.test(refusal), 'the chart refuses to scale down before the nodes are removed');
 
+  await followManual(kubernetes, SAFETY_CHECK);
   await followManual(kubernetes, 'Scaling down');
+  await followManual(kubernetes, SAFETY_CHECK);
   // The same steps for the next pod, except that the operator forgets to delete its claim.
   await followManual(kubernetes, 'Scaling down', (command) =>
     command.includes('delete pvc') ? '' : command.replace('concord-4', 'concord-3').replace('Count=4', 'Count=3'),
@@ -161,4 +165,18 @@ async function scale(kubernetes: TestKubernetes): Promise<void> {
   });
   await followManual(kubernetes, 'Scaling up again');
   await kubernetes.awaitMembers([...INITIAL_IDS, 'concord-3-r2']);
+}
+
+async function replaceVolume(kubernetes: TestKubernetes): Promise<void> {
+  const lost = kubernetes.worker('concord-0');
+  await lost.container.exec('mv /data/identity.json /data/base /data/log /tmp');
+  await shell('kubectl delete pod concord-0');
+  await eventually('a pod that has lost its data exits', () => {
+    const worker = kubernetes.worker('concord-0');
+    return worker !== lost && worker.exits.length > 0;
+  });
+  await followManual(kubernetes, 'Replacing a lost volume');
+  await followManual(kubernetes, SAFETY_CHECK);
+  const members = (await kubernetes.concord<NodeRow[]>('nodes')).map(({ id }) => id);
+  verify(members.includes('concord-0-r2'), `the wait has ended only after the new node joined: ${members}`);
 }
