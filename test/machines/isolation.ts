@@ -18,12 +18,13 @@ function unshareArgs(...command: string[]): string[] {
   return [...UNSHARE_FLAGS, 'sh', '-c', 'PATH=$0; mount -t tmpfs tmpfs /run && "$@"; exit $?', PATH, ...command];
 }
 
-export const MACHINE_REQUIREMENTS = 'Linux with user namespaces, `unshare`, `ip`, `bash`, `gzip` and `curl`';
+export const MACHINE_REQUIREMENTS = 'Linux with user namespaces, `unshare`, `ip`, `tc`, `bash`, `gzip` and `curl`';
 
 /** True if this system has the `MACHINE_REQUIREMENTS`. */
 export function canSimulateMachines(): boolean {
   const links = 'ip netns add m && ip -n m link add sw type bridge && ip -n m link add p1 type veth peer name p2';
-  return canRun('unshare', ...unshareArgs('bash', '-c', `${links} && gzip --version && curl --version`));
+  const limit = 'tc -n m qdisc add dev p1 root tbf rate 1mbit burst 32kbit latency 400ms';
+  return canRun('unshare', ...unshareArgs('bash', '-c', `${links} && ${limit} && gzip --version && curl --version`));
 }
 
 /** Passes the scenario's output to `onOutput`, and resolves with true if the scenario passed. */

@@ -230,6 +230,12 @@ export class SimulatedMachine {
     execFileSync('ip', ['netns', 'exec', this.#namespace, 'tc', 'qdisc', 'del', 'dev', 'eth', 'root']);
   }
 
+  /** Limits this machine's incoming bandwidth to `kbit` kbit/s. `null` ends the limit. */
+  limitIncomingBandwidth(kbit: number | null): void {
+    const qdisc = kbit === null ? ['pfifo'] : ['tbf', 'rate', `${kbit}kbit`, 'burst', '64kb', 'latency', '100ms'];
+    execFileSync('tc', ['-n', SWITCH_NAMESPACE, 'qdisc', 'replace', 'dev', this.#switchPort, 'root', ...qdisc]);
+  }
+
   async remove(): Promise<void> {
     await this.stop('SIGKILL');
     runIp('netns', 'del', this.#namespace);

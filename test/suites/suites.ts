@@ -110,7 +110,7 @@ export const SUITES: readonly Suite[] = [
     needs: [registry, history],
     minutes: 60,
   },
-  { name: 'machines', command: 'node dist/test/machines/main.js', needs: [machines, systemProgram('tc')], minutes: 60 },
+  { name: 'machines', command: 'node dist/test/machines/main.js', needs: [machines], minutes: 60 },
   {
     name: 'partitions',
     command: 'node dist/test/machines/main.js',

@@ -2,12 +2,14 @@
 import { DISK_PROBE_FILE } from '../../../node/storage/node-files.js';
 import { verify } from '../../support/report.js';
 import { DATA_DIRECTORY, HOME, type Operator } from './operator.js';
+import { awaitSafety, survive } from './safety.js';
 import type { Runbook, Section } from './section.js';
 
 /** The number of rounds of data in monday.backup. */
 let backedUpRounds = 0;
 
 async function takeBackup(operator: Operator, section: Section): Promise<void> {
+  await operator.storeLargeFiles(operator.m1);
   await section.run(operator.m1);
   backedUpRounds = operator.storedRounds;
   await operator.checkCluster(operator.m1);
@@ -37,9 +39,9 @@ async function restore(operator: Operator, section: Section): Promise<void> {
   }
   const output = await section.run(m1);
   verifyRestored(output);
-  await operator.join(output, m2, m3);
   operator.storedRounds = backedUpRounds;
-  await operator.checkCluster(m3);
+  await awaitSafety(operator, [m2, m3], () => operator.join(output, m2, m3));
+  await survive(operator, m1, [m2, m3]);
 }
 
 async function recover(operator: Operator, section: Section): Promise<void> {

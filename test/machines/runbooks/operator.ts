@@ -5,12 +5,14 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { sumFileSizes } from '../../../node/setup/data-directory.js';
 import { DISK_PROBE_FILE } from '../../../node/storage/node-files.js';
 import { projectRoot } from '../../mutations/project-files.js';
 import { print, verify } from '../../support/report.js';
 import { until } from '../../support/until.js';
 import { DIST_DIRECTORY, type SimulatedMachine } from '../machine.js';
 import { CLI_SCRIPT, NODE_SCRIPT, parseInvitation, SimulatedSite } from '../site.js';
+import { LARGE_FILES } from './file-contents.js';
 
 /** Ann's home directory, in which all commands run. It is in a directory that each machine has for itself. */
 export const HOME = '/var/lib/ann';
@@ -32,6 +34,8 @@ export class Operator {
   readonly machines = [this.m1, this.m2, this.m3, this.m4, this.m5];
   /** The number of rounds of data that the cluster must hold. See `stored-data.ts`. */
   storedRounds = 0;
+  /** The rounds that also have large files. */
+  #largeRounds: number[] = [];
 
   constructor() {
     for (const [name, path] of Object.entries({ node: process.execPath, concord: CLI_SCRIPT }))
@@ -106,10 +110,12 @@ export class Operator {
     }
   }
 
-  /** Runs the line that `setup` or `invite` has printed in `output` on each of the machines. */
-  async join(output: string, ...machines: SimulatedMachine[]): Promise<void> {
+  /** Runs the line that `setup` or `invite` has printed in `output` on each machine. Returns the last one's output. */
+  async join(output: string, ...machines: SimulatedMachine[]): Promise<string> {
+    let joined = '';
     for (const machine of machines)
-      await this.run(machine, `echo ${parseInvitation(output)} | sudo concord-node setup`);
+      joined = await this.run(machine, `echo ${parseInvitation(output)} | sudo concord-node setup`);
+    return joined;
   }
 
   /** Sets up n1 to n3 on m1 to m3, and stores data. */
@@ -136,13 +142,30 @@ export class Operator {
 
   /** Checks the data of all earlier rounds through the node at `address`, and stores another round. */
   async checkData(machine: SimulatedMachine, address: string, certificates: readonly string[] = []): Promise<void> {
-    await machine.run([STORED_DATA_SCRIPT, `${this.storedRounds}`, address, ...certificates]);
+    await machine.run([STORED_DATA_SCRIPT, `${this.storedRounds}`, this.#largeRounds.join(), address, ...certificates]);
     print(`✓ the cluster has its ${this.storedRounds++} rounds of data, and accepts more`);
+  }
+
+  /** Like `checkData`, for a cluster that `setup` created. It does not wait for nodes that are down. */
+  readBack(machine: SimulatedMachine): Promise<void> {
+    return this.checkData(machine, '127.0.0.1:7101', SETUP_CERTIFICATES);
+  }
+
+  /** Like `readBack`, but the new round also has files that take a minute to cross a slow link. */
+  storeLargeFiles(machine: SimulatedMachine): Promise<void> {
+    this.#largeRounds.push(this.storedRounds);
+    return this.readBack(machine);
+  }
+
+  /** True if the machine's disk holds at least as many bytes of file contents as all large files have. */
+  hasLargeFiles(machine: SimulatedMachine): boolean {
+    const bytes = sumFileSizes(machine.hostPathOf(`${DATA_DIRECTORY}/files`));
+    return bytes >= this.#largeRounds.length * LARGE_FILES.count * LARGE_FILES.bytes;
   }
 
   /** Checks the data and the health of a cluster that `setup` created, through the node on `machine`. */
   async checkCluster(machine: SimulatedMachine): Promise<void> {
-    await this.checkData(machine, '127.0.0.1:7101', SETUP_CERTIFICATES);
+    await this.readBack(machine);
     await this.awaitOutput(machine, 'sudo concord health', 'healthy');
   }
 

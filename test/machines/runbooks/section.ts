@@ -60,7 +60,7 @@ export class Section {
       const { machineName, text, output: printed } = this.take();
       const target = machineName === '' ? machine : this.#operator.machines.find(({ name }) => name === machineName);
       if (target === undefined) throw new Error(`the prompt of \`${text}\` names an unknown machine`);
-      const command = text.replace(/\b[A-Z]+\b/g, (word) => placeholders[word] ?? word);
+      const command = text.replace(/\w+/g, (word) => placeholders[word] ?? word);
       output = await this.#operator.run(target, this.#shellOptions + command);
       if (text.startsWith('set ')) this.#shellOptions += `${text}; `;
       for (const line of printed) verify(toPattern(line).test(output), `the output has the line "${line}"`);
