@@ -6,7 +6,7 @@ import { verify } from '../../support/report.js';
 import type { SimulatedMachine } from '../machine.js';
 import { parseInvitation } from '../site.js';
 import { DATA_DIRECTORY, HOME, type Operator } from './operator.js';
-import { awaitSafety, runSafetyCheck, SAFETY_HEADING, survive } from './safety.js';
+import { awaitSafety, SAFETY_HEADING, survive } from './safety.js';
 import type { Runbook, Section } from './section.js';
 
 async function waitUntilSafe(operator: Operator, section: Section): Promise<void> {
@@ -51,16 +51,12 @@ async function removeNode(operator: Operator, section: Section): Promise<void> {
   const { m1, m2, m3, m4 } = operator;
   await operator.run(m4, 'sudo systemctl stop concord-node');
   await operator.storeLargeFiles(m1);
-  const remove = async () => {
+  await awaitSafety(operator, [m4], async () => {
+    await operator.run(m4, 'sudo systemctl start concord-node');
+    await operator.awaitOutput(m1, 'sudo concord status', 'up 4 of 4');
     await section.run(m1);
     await operator.reset(m3);
-  };
-  await awaitSafety(
-    operator,
-    [m4],
-    () => operator.run(m4, 'sudo systemctl start concord-node'),
-    () => remove().then(() => runSafetyCheck(operator, m1)),
-  );
+  });
   await survive(operator, m2, [m4]);
 }
 
@@ -70,6 +66,7 @@ async function replaceNode(operator: Operator, section: Section): Promise<void> 
   const commandCount = section.remaining.length;
   const replace = async (machine: SimulatedMachine, id: string) => {
     await operator.crash(machine);
+    m2.limitIncomingBandwidth(null);
     // The wiped machine serves as the new one, because later sections run commands on it.
     await operator.run(
       machine,

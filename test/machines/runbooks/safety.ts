@@ -10,11 +10,11 @@ export const SAFETY_HEADING = 'Waiting until the cluster is safe';
 export const SLOW_LINK_KBIT = 2000;
 /** At this rate, the remaining files still take longer than one poll of the check. */
 const FASTER_LINK_KBIT = 100_000;
-/** The time for a check that ignores files to pass, once the Raft groups are in place. */
-const WRONG_VERDICT_MS = 4000;
+/** Longer than the pause between two attempts of any check in the manual. */
+const CHECK_PAUSE_MS = 2000;
 
 /** Runs the manual's check, with a shorter pause between its attempts. */
-export function runSafetyCheck(operator: Operator, machine: SimulatedMachine): Promise<unknown> {
+function runSafetyCheck(operator: Operator, machine: SimulatedMachine): Promise<string> {
   const block = readCodeBlocks('maintenance').find(({ heading }) => heading === SAFETY_HEADING);
   if (block === undefined) throw new Error(`maintenance.md has no commands under "${SAFETY_HEADING}"`);
   return operator.run(machine, `sleep() { command sleep 0.1; }; ${block.text}`);
@@ -32,17 +32,23 @@ export async function awaitSafety(
 ): Promise<void> {
   for (const machine of receivers) machine.limitIncomingBandwidth(SLOW_LINK_KBIT);
   await start();
-  const checked = check().then(() => true);
-  const placed = operator
-    .awaitOutput(receivers[0], 'sudo concord replicas', '4 of 4 shards in place, on 3 nodes each')
-    .then(() => sleep(WRONG_VERDICT_MS, false));
-  if (await Promise.race([checked, placed])) return;
-  verify(
-    !receivers.some((machine) => operator.hasLargeFiles(machine)),
-    'the Raft groups are in place before the files',
-  );
-  for (const machine of receivers) machine.limitIncomingBandwidth(FASTER_LINK_KBIT);
-  await checked;
+  const checked = check();
+  const isComplete = (machine: SimulatedMachine) => operator.hasLargeFiles(machine);
+  if ((await Promise.race([checked, awaitRaftGroups(operator, receivers[0])])) === undefined) {
+    verify(!receivers.some(isComplete), 'the Raft groups are in place before the files');
+    for (const machine of receivers) machine.limitIncomingBandwidth(FASTER_LINK_KBIT);
+  }
+  // `health` skips a node whose state does not cross the busy link in time. The cluster must survive even then.
+  const isSkipped = (await checked).trimEnd().endsWith('its state was not checked');
+  verify(isSkipped || receivers.every(isComplete), 'the check has waited for the files on each node that it reached');
+}
+
+/** Waits until the Raft groups survive a failure, and then until a check that ignores files would have passed. */
+async function awaitRaftGroups(operator: Operator, machine: SimulatedMachine): Promise<void> {
+  await operator.awaitOutput(machine, `sudo concord replicas --json | grep '"placed":4,'`, '"memory_write_failures":1');
+  await sleep(CHECK_PAUSE_MS);
+  // On a busy machine, the check's commands are slow. These take as long as the rest of one attempt and another.
+  await operator.awaitOutput(machine, 'for i in 1 2 3 4; do sudo concord status; done', 'survives');
 }
 
 /**
@@ -54,12 +60,9 @@ export async function survive(
   victim: SimulatedMachine,
   receivers: readonly [SimulatedMachine, ...SimulatedMachine[]],
 ): Promise<void> {
-  const areComplete = receivers.every((machine) => operator.hasLargeFiles(machine));
   await operator.crash(victim);
   for (const machine of receivers) machine.limitIncomingBandwidth(null);
   await operator.readBack(receivers[0]);
-  // If an earlier node with the files is left, the read alone does not reveal a check that has passed too early.
-  verify(areComplete, `the check has waited for the files on ${receivers.map(({ name }) => name).join(' and ')}`);
   await operator.run(victim, 'sudo systemctl start concord-node');
   await operator.awaitOutput(victim, 'sudo concord health', 'healthy');
 }
