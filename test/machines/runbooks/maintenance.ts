@@ -50,7 +50,8 @@ async function addNode(operator: Operator, section: Section): Promise<void> {
 async function removeNode(operator: Operator, section: Section): Promise<void> {
   const { m1, m2, m3, m4 } = operator;
   await operator.run(m4, 'sudo systemctl stop concord-node');
-  await operator.storeLargeFiles(m1);
+  // On a busy machine, the removal can outlast the transfer of one round.
+  for (let round = 0; round < 2; round++) await operator.storeLargeFiles(m1);
   await awaitSafety(operator, [m4], async () => {
     await operator.run(m4, 'sudo systemctl start concord-node');
     await operator.awaitOutput(m1, 'sudo concord status', 'up 4 of 4');
