@@ -25,9 +25,9 @@ export async function readStoredCensus(env: Environment, data: string, scratch: 
         ([group, index, term]) => group === COORDINATION_GROUP && index === position.index && term === position.term,
       ),
     );
-    const { census } = machine.service(FileService);
-    census.catchUp(Number.POSITIVE_INFINITY);
-    return census.summary;
+    const census = machine.service(FileService)?.census;
+    census?.catchUp(Number.POSITIVE_INFINITY);
+    return census?.summary ?? null;
   } finally {
     await node.close();
   }
