@@ -42,6 +42,9 @@ export class ChunkReclaimer {
   readonly #collector: GarbageCollector;
   /** The chunks of recently removed versions, which clients may be reading. */
   readonly #removed: GracePeriods;
+  /** The chunks that were recently used by clients that do not notice a purge, as in releases up to 0.8.0. */
+  #unrenewed: GracePeriods;
+  readonly #keep_ms: number;
   /** The chunks that were used since the running purge began; null if none is running. */
   #used: BloomFilter | null = null;
   readonly #waitingPurges: (() => void)[] = [];
@@ -53,7 +56,14 @@ export class ChunkReclaimer {
     this.#host = host;
     this.#timers = timers;
     this.#collector = collector;
+    this.#keep_ms = keep_ms;
     this.#removed = new GracePeriods(keep_ms);
+    this.#unrenewed = new GracePeriods(keep_ms);
+  }
+
+  /** Keeps the chunks of an upload whose client would not renew them, until an upload is refused. */
+  keepThroughPurges(chunks: readonly ChunkHash[]): void {
+    for (const chunk of chunks) this.#unrenewed.touch(chunk, this.#host.clusterTime());
   }
 
   onChunkUsed(chunk: ChunkHash): void {
@@ -79,6 +89,7 @@ export class ChunkReclaimer {
     this.#isHandlingRefusal = true;
     this.#after(REFUSAL_DELAY_MS, () => {
       this.#hasRefusedUpload = false;
+      this.#unrenewed = new GracePeriods(this.#keep_ms);
       const startedAt = this.#timers.now();
       this.#purge('no files', (problem) => {
         if (problem !== null) this.#host.event('garbage collection failed', { error: problem });
@@ -105,7 +116,10 @@ export class ChunkReclaimer {
       done(problem);
     };
     const mustKeep = (chunk: ChunkHash, time: number) =>
-      used.has(chunk) || (scope === 'no files' && this.#removed.isInGracePeriod(chunk, time));
+      used.has(chunk) ||
+      (this.#removed.isInGracePeriod(chunk, time)
+        ? scope === 'no files'
+        : this.#unrenewed.isInGracePeriod(chunk, time));
     const collect = () =>
       this.#host.whenRemovalsRecorded(() => this.#collector.collect(({ problem }) => finish(problem), mustKeep));
     const purge = (upTo: number) =>

@@ -292,11 +292,13 @@ export class NodeFiles {
     const reject = (error: ConcordError) => sendFailure(client, correlation, error);
     switch (message.kind) {
       case 'chunks_have':
+        if (!client.renewsChunks) this.reclaimer.keepThroughPurges(message.hashes.map(hashToString));
         this.#local.checkPresence(message.hashes.map(hashToString), (time, flags) =>
           respond([time, flags, this.#host.metadata()?.purgedAt ?? 0]),
         );
         return;
       case 'chunk_write':
+        if (!client.renewsChunks) this.reclaimer.keepThroughPurges([hashToString(message.hash)]);
         this.#serveWrite(message, respond, reject);
         return;
       case 'chunk_read':

@@ -58,6 +58,7 @@ export interface Requester {
   readonly origin?: ClientOrigin | undefined;
   readonly acceptsWakeups?: boolean;
   readonly acceptsChunkedValues?: boolean;
+  readonly renewsChunks?: boolean;
   /** Has the reply to a request pass through `replace`. Unlike `replaceResponse`, it keeps the requester's identity. */
   replaceReply?(correlation: number, replace: ReplaceReply): void;
   respond(message: WireMessage): void;

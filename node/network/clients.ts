@@ -52,6 +52,7 @@ export class ClientConnection implements Requester {
   acceptsDelayReports = false;
   acceptsWakeups = false;
   acceptsChunkedValues = false;
+  renewsChunks = false;
   #replyReplacers: Map<number, ReplaceReply> | undefined;
   #acceptsCapacityReports = false;
   #session = 0;

@@ -506,3 +506,5 @@ export const FEATURE_RESERVE = 'reserve:1';
 export const FEATURE_WAKEUP = 'wakeup:1';
 /** In a client's hello: the client downloads the job bodies and results that are stored in chunks. */
 export const FEATURE_CHUNKED_VALUES = 'chunked_values:1';
+/** In `hello`: the client polls for purges during an upload, and then uses the upload's chunks again. */
+export const FEATURE_CHUNK_RENEWAL = 'chunk_renewal:1';

@@ -10,6 +10,7 @@ import { withClaim } from '../../wire/client-claims.js';
 import type { CloseReason } from '../../wire/connection.js';
 import { isForeignSecret } from '../../wire/failure-cause.js';
 import {
+  FEATURE_CHUNK_RENEWAL,
   FEATURE_CHUNKED_VALUES,
   FEATURE_FLOW,
   FEATURE_RESERVE,
@@ -368,7 +369,14 @@ export class LinkPool implements LinkOwner {
       bootstrapped: false,
       address: '',
       features: withClaim(
-        [FEATURE_FLOW, FEATURE_RESERVE, FEATURE_WAKEUP, FEATURE_VERSIONS, FEATURE_CHUNKED_VALUES],
+        [
+          FEATURE_FLOW,
+          FEATURE_RESERVE,
+          FEATURE_WAKEUP,
+          FEATURE_VERSIONS,
+          FEATURE_CHUNKED_VALUES,
+          FEATURE_CHUNK_RENEWAL,
+        ],
         'os_user',
         this.#env.osUser,
       ),

@@ -7,7 +7,7 @@ import type { Cluster } from '../../../../protocol/client/index.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { type ArgumentOf, OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { FILE_SERVICE, HASH_BYTES } from '../../../../protocol/schema/services/files.js';
-import type { MessageOf, WireMessage } from '../../../../protocol/wire/messages.js';
+import { FEATURE_CHUNK_RENEWAL, type MessageOf, type WireMessage } from '../../../../protocol/wire/messages.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { RawClient } from '../scenario-helpers.js';
 
@@ -49,6 +49,8 @@ export class FileClient {
   readonly #client: Cluster;
   readonly #connections = new Map<string, RawClient>();
   #correlation = 0;
+  /** The features of new connections. */
+  features = [FEATURE_CHUNK_RENEWAL];
 
   private constructor(cluster: SimulatedCluster, client: Cluster) {
     this.#cluster = cluster;
@@ -163,7 +165,7 @@ export class FileClient {
   async request(node: string, message: FileRequest): Promise<WireMessage> {
     let connection = this.#connections.get(node);
     if (connection === undefined || connection.closeReason !== '') {
-      connection = await new RawClient(this.#cluster, node).waitUntilConnected();
+      connection = await new RawClient(this.#cluster, node, { features: this.features }).waitUntilConnected();
       this.#connections.set(node, connection);
     }
     return await connection.request({ ...message, correlation: ++this.#correlation });

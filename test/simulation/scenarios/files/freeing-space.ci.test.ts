@@ -153,6 +153,17 @@ describe('freeing the space of chunks', () => {
       expect((await read('new')).equals(data)).to.equal(true);
     });
 
+    it('keeps the chunks of a client that does not notice purges, but not those of its removed file', async () => {
+      files.features = [];
+      await files.put('old', GARBAGE, 'n1', 'all');
+      await files.runCommand('file.remove', ['old', null]);
+      await files.stageChunks(KEPT, 'n1', 'all');
+      await purgeAll();
+      expect(chunkCounts()).to.deep.equal([3, 0, 0]);
+      await files.commit('new', KEPT, await files.spreadChunks(KEPT, 'n1', 'quorum'));
+      expect((await read('new')).equals(KEPT)).to.equal(true);
+    });
+
     it('fails an upload whose client was paused during the purge, and creates no file', async () => {
       const { outcome, resume } = await startUpload();
       const uploader = cluster.processOf('a');
