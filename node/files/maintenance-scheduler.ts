@@ -8,8 +8,7 @@ import { DOWNTIME_FRACTION_MAX } from './settings.js';
 const GC_CHECKS_PER_GRACE_PERIOD = 20;
 /** The interval between garbage collections while they still find garbage, as a fraction of the grace period. */
 const GC_INTERVAL_FRACTION = 1 / 3;
-/** A light scrub checks that all chunks are present. */
-const LIGHT_SCRUB_DELAY_MS = 5000;
+/** A light scrub checks that all chunks are present. After a start, `VersionScanner` does that. */
 const LIGHT_SCRUB_INTERVAL_MS = 86_400_000;
 /** A deep scrub reads and verifies the bytes of all chunks. */
 const DEEP_SCRUB_DELAY_MS = 600_000;
@@ -59,7 +58,7 @@ export class MaintenanceScheduler {
     this.#startClusterTime = this.#host.clusterTime();
     this.#startedAt_ms = this.#timers.now();
     this.#timers.set(this.#collectTimer, this.#keep_ms / GC_CHECKS_PER_GRACE_PERIOD);
-    this.#scheduleScrub(LIGHT_SCRUB_DELAY_MS, LIGHT_SCRUB_INTERVAL_MS, false);
+    this.#scheduleScrub(LIGHT_SCRUB_INTERVAL_MS, LIGHT_SCRUB_INTERVAL_MS, false);
     this.#scheduleScrub(DEEP_SCRUB_DELAY_MS, DEEP_SCRUB_INTERVAL_MS, true);
   }
 

@@ -173,7 +173,12 @@ export class NodeFiles {
   get copies(): FileCopiesState {
     this.#updateCensus();
     const { isConfirmed: confirmed, lacking } = this.sync;
-    return { census: this.#host.metadata()?.census.summary ?? null, confirmed, lacking };
+    return {
+      census: this.#host.metadata()?.census.summary ?? null,
+      confirmed,
+      lacking,
+      unreadable: this.store.hasUnreadablePacks,
+    };
   }
 
   #updateCensus(): void {

@@ -24,7 +24,7 @@ const IN_FLIGHT_BYTES_MAX = 4 << 20;
 const VERSION_CHARGE_BYTES_MIN = 64 << 10;
 /** Maximum number of versions whose fetch begins, or that are queued for a retry, in one loop iteration. */
 const STEPS_PER_ITERATION_MAX = 500;
-/** The delay between retries doubles up to the maximum while no connected member has any missing version. */
+/** The delay before a retry. For versions that no connected member has, it doubles up to the maximum. */
 const RETRY_MS_MIN = 5000;
 const RETRY_MS_MAX = 600_000;
 /** `verify` repairs nothing, so the node leaves the operator this long to run `repair` before it fetches the version. */
@@ -63,12 +63,14 @@ export class VersionSync {
   readonly #fetching = new Set<number>();
   #in_flight_bytes = 0;
   #isRunning = false;
-  /** The missing versions after this one are still to be queued for a retry; null between retries. */
+  /** The retry of all missing versions has queued those up to this one; null between such retries. */
   #retryAfter: number | null = null;
-  /** False if the queues have all versions that need a retry, as they do if only the disk was full. */
-  #hasUnqueued = false;
   #retry_ms = RETRY_MS_MIN;
-  readonly #retryTimer = new CallbackTimer(() => this.#retry());
+  readonly #retryAllTimer = new CallbackTimer(() => this.#retryAll());
+  /** The versions whose fetch has failed, although a connected member has them. */
+  readonly #failed = createIndex<number, true>(compareNumbers);
+  #isRetryingFailed = false;
+  readonly #retryFailedTimer = new CallbackTimer(() => this.#retryFailed());
   /** When a fetched chunk last did not fit on the disk, in monotonic ms. */
   #diskFullAt = Number.NEGATIVE_INFINITY;
   /** Prevents fetching the same chunks in a loop while the disk is full. */
@@ -149,8 +151,7 @@ export class VersionSync {
   /** Retries the missing versions, because other nodes are reachable now. */
   retryMissing(): void {
     this.#retry_ms = RETRY_MS_MIN;
-    this.#hasUnqueued = true;
-    this.#retry();
+    if (this.#missing.all.size > 0) this.#retryAll();
   }
 
   /** Records the result of a check. If `shouldFetch` is false, a missing version waits for the next retry. */
@@ -249,29 +250,27 @@ export class VersionSync {
 
   #classify(metadata: FileService, version: VersionRow): MissingVersion['source'] {
     const holders = metadata.nodesWith(version).filter((id) => id !== this.#host.self);
-    const isConnected = holders.some((id) => this.#host.isConnected(id));
+    const isConnected = holders.some((id) => this.#host.isConnected(id) || this.#peers.isUp(id));
     const source = isConnected ? 'connected' : holders.length > 0 ? 'absent' : 'none';
     this.#update(version.number, { source, isNewest: metadata.isNewest(version.number) });
     return source;
   }
 
-  #scheduleRetry(within_ms: number, isQueued = false): void {
-    this.#hasUnqueued ||= !isQueued;
-    if (this.#retryTimer.slot === UNSET_SLOT || this.#retryTimer.at_ms > this.#now + within_ms)
-      this.#peers.timers.set(this.#retryTimer, within_ms);
+  #scheduleRetry(within_ms: number, timer = this.#retryAllTimer): void {
+    if (timer.slot === UNSET_SLOT || timer.at_ms > this.#now + within_ms) this.#peers.timers.set(timer, within_ms);
   }
 
-  #retry(): void {
-    this.#peers.timers.clear(this.#retryTimer);
-    if (this.#missing.all.size === 0) {
-      this.#isPaused = false;
-      this.#failingSince = Number.POSITIVE_INFINITY;
-      return;
-    }
-    if (this.#hasUnqueued) this.#retryAfter = 0;
-    this.#hasUnqueued = false;
-    this.#isPaused = false;
+  #retryAll(): void {
+    this.#peers.timers.clear(this.#retryAllTimer);
+    this.#retryAfter = 0;
     this.#retry_ms = Math.min(RETRY_MS_MAX, 2 * this.#retry_ms);
+    this.#fetchVersions();
+  }
+
+  #retryFailed(): void {
+    if (this.#missing.obtainable.size === 0) this.#failingSince = Number.POSITIVE_INFINITY;
+    this.#isPaused = false;
+    this.#isRetryingFailed = true;
     this.#fetchVersions();
   }
 
@@ -296,14 +295,24 @@ export class VersionSync {
 
   /** Returns false if no version is left to queue for a retry. */
   #queueNextRetry(metadata: FileService): boolean {
-    if (this.#retryAfter === null) return false;
-    const [[number] = []] = this.#missing.all.scan(this.#retryAfter + 1);
-    this.#retryAfter = number ?? null;
+    const number = this.#takeNextRetry();
     if (number === undefined) return false;
     const version = metadata.findVersion(number);
     if (version === undefined) this.#forget(number);
     else if (!this.#fetching.has(number)) this.#enqueue(metadata, version);
     return true;
+  }
+
+  #takeNextRetry(): number | undefined {
+    const [failed] = (this.#isRetryingFailed && this.#failed.first()) || [];
+    if (failed !== undefined) {
+      this.#failed.delete(failed);
+      return failed;
+    }
+    this.#isRetryingFailed = false;
+    const [[number] = []] = this.#retryAfter === null ? [] : this.#missing.all.scan(this.#retryAfter + 1);
+    this.#retryAfter = number ?? null;
+    return number;
   }
 
   /** Starts fetching one version. Returns false if there is nothing to do now. */
@@ -334,12 +343,12 @@ export class VersionSync {
     };
     let bytes = size;
     const fetchPart = (chunk: ChunkHash, next: (error: ConcordError | null) => void) =>
-      this.#fetchChunk(chunk, (error) => {
+      this.#fetchChunk(number, chunk, (error) => {
         if (error === null) bytes = Math.max(0, bytes - CHUNK_BYTES);
         if (bytes < (this.#missing.all.get(number)?.bytes ?? 0)) this.#update(number, { bytes });
         next(error);
       });
-    this.#fetchChunk(root, (error) => {
+    this.#fetchChunk(number, root, (error) => {
       if (error !== null || !hasIndex(size)) finish(error);
       else
         this.#fetcher.read(root, (readError, index) => {
@@ -350,12 +359,14 @@ export class VersionSync {
     });
   }
 
-  #fetchChunk(chunk: ChunkHash, done: (error: ConcordError | null) => void): void {
+  #fetchChunk(version: number, chunk: ChunkHash, done: (error: ConcordError | null) => void): void {
     this.#store.has(chunk, (isPresent) => {
       if (isPresent) done(null);
       else
         this.#fetcher.fetchIncrementally(chunk, (error) => {
-          if (error === null) this.#failingSince = Number.POSITIVE_INFINITY;
+          // New uploads must not hide that the node cannot get the files for which its readiness waits.
+          const isProgress = error === null && (version <= (this.#startVersion ?? 0) || !this.#hasBacklog);
+          if (isProgress) this.#failingSince = Number.POSITIVE_INFINITY;
           done(error);
         });
     });
@@ -367,11 +378,12 @@ export class VersionSync {
     if (code === 'NO_SPACE') {
       this.#isPaused = true;
       this.#diskFullAt = this.#now;
-      this.#queue.put(version.number, true);
-      this.#scheduleRetry(RETRY_MS_MIN, true);
-    } else if (source === 'connected') {
-      this.#failingSince = Math.min(this.#failingSince, this.#now);
-      this.#scheduleRetry(RETRY_MS_MIN);
-    } else this.#scheduleRetry(this.#retry_ms);
+    } else if (source === 'connected') this.#failingSince = Math.min(this.#failingSince, this.#now);
+    else {
+      this.#scheduleRetry(this.#retry_ms);
+      return;
+    }
+    this.#failed.put(version.number, true);
+    this.#scheduleRetry(RETRY_MS_MIN, this.#retryFailedTimer);
   }
 }

@@ -493,6 +493,8 @@ export interface FileCopiesState {
   readonly confirmed: boolean;
   /** The files that the node lacks. Null if it lacks none, other than uploads of the last 10 seconds. */
   readonly lacking: LackingFiles | null;
+  /** True if the node could not read a pack when it started, so that it may have files that it reports as missing. */
+  readonly unreadable: boolean;
 }
 
 /** A limit on stored data of which at least 80 % is used. */

@@ -56,6 +56,13 @@ export function describeLack(lacking: LackingFiles): string {
   return lacking.obstacle === 'space' ? `has no disk space for ${files}` : `lacks ${files}`;
 }
 
+/** Returns the members that may have files which the cluster's records do not list for them. */
+export function findUncheckedMembers({ members }: ClusterStatus): string[] {
+  const isChecked = ({ file_copies: copies }: NodeState) =>
+    copies === undefined || (copies.confirmed && !copies.unreadable);
+  return members.filter(({ state }) => state === null || !isChecked(state)).map(({ id }) => id);
+}
+
 /** `goal`: the failures that the Raft groups survive. */
 export function fileProblems(status: ClusterStatus, goal: FailureMargin): HealthProblem[] {
   const safety = fileSafetyOf(status);
@@ -67,6 +74,12 @@ export function fileProblems(status: ClusterStatus, goal: FailureMargin): Health
     if (confirmed || state?.starting || census?.groups.length === 0) return [];
     return [{ description: `${id} is checking which files it has`, remedy: `stop no other node until ${id} is done` }];
   });
+  for (const { id, state } of status.members)
+    if (state?.file_copies?.unreadable)
+      problems.push({
+        description: `${id} could not read some of its file contents when it started`,
+        remedy: `check the permissions of \`files\` in the data directory, the open file limit and the disk, and restart ${id}`,
+      });
   const { lost, unreachable } = safety;
   const atRisk = safety.findAtRisk(goal);
   if (unreachable.versions > 0)

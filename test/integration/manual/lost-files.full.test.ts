@@ -70,6 +70,10 @@ describe('the procedure for lost files', function () {
     await copyBackFromArchive();
     await waitForLost(...PATHS.slice(1));
     expect((await run(GIVE_UP.replace(' --yes', ''))).code, 'without --yes').to.equal(2);
+    await cluster.kill('n3');
+    expect((await run(GIVE_UP)).err).to.contain('nothing was deleted, because n3 may still have');
+    await cluster.start('n3');
+    await until('n3 has checked its disk', async () => !/n3/.test((await run('concord health')).out));
     expect((await run(GIVE_UP)).out.match(/photos\/\S+/g)).to.deep.equal(PATHS.slice(1));
     await until('the cluster is healthy', async () => (await run('concord health')).code === 0);
     expect((await run('concord ls')).out.match(/photos\/\S+/g)).to.deep.equal(['photos/1.jpg', 'photos/empty']);

@@ -38,8 +38,8 @@ export const FILE_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: VERSION_SYNC_FILE,
-        before: 'if (this.#hasUnqueued) this.#retryAfter = 0;',
-        after: '',
+        before: 'const number = this.#takeNextRetry();',
+        after: 'const number = [].at(0);',
       },
     ],
     caughtBy: {

@@ -96,6 +96,41 @@ describe('a node that lacks files', () => {
     await waitForCensus('n2', 'n1 n2 n3: 3');
   });
 
+  it('becomes ready despite further uploads if the holders cannot read one, and keeps retrying it', async () => {
+    await start();
+    cluster.kill('n3');
+    const data = pseudoRandomBytes(1000);
+    await cluster.result(app.files.put('x', data));
+    for (const id of ['n1', 'n2']) {
+      const path = `/${id}/files/${cluster.node(id).files.store.locate(hashToString(sha256(data)))?.file}`;
+      cluster.disk(id).faults.fail({ operation: 'read', path, code: 'EIO', times: Number.POSITIVE_INFINITY });
+    }
+    cluster.start('n3');
+    await cluster.advance(3000);
+    expect(isReady('n3')).to.equal(false);
+    for (let i = 0; i < 4; i++) {
+      cluster.disk('n3').faults.fail({ operation: 'write', path: '/n3/files', code: 'EIO' });
+      await putFiles(`a${i}`, 1);
+      await cluster.advance(9000);
+    }
+    expect([isReady('n3'), copiesAt('n3')?.lacking?.obstacle]).to.deep.equal([true, 'source']);
+    for (const id of ['n1', 'n2']) cluster.disk(id).faults.heal();
+    await waitForCensus('n1', 'n1 n2 n3: 5');
+  });
+
+  it('reports a pack that it could not read at its start', async () => {
+    await start({ nodeIds: ['n1'] });
+    await putFiles('a', 1);
+    cluster.kill('n1');
+    cluster.disk('n1').faults.fail({ operation: 'read', path: '/n1/files/', code: 'EIO' });
+    cluster.start('n1');
+    await waitForCensus('n1', ': 1');
+    expect(copiesAt('n1')?.unreadable).to.equal(true);
+    cluster.kill('n1');
+    cluster.start('n1');
+    await waitForCensus('n1', 'n1: 1');
+  });
+
   it('stays ready and almost idle if files are lost, until an upload or a removal ends the loss', async () => {
     await start();
     await putFiles('a', 3, 20, 'all');

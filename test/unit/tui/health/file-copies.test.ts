@@ -9,6 +9,7 @@ import {
 import { formatToleranceLines } from '../../../../tui/commands/definitions/cluster/tolerance-text.js';
 import type { ClusterStatus } from '../../../../tui/health/cluster-status.js';
 import { computeTolerance } from '../../../../tui/health/failure-tolerance.js';
+import { findUncheckedMembers } from '../../../../tui/health/file-copies.js';
 import { describeProblems } from '../../../../tui/health/problems.js';
 import { groupState, nodeState } from '../../../support/tui/command-fakes.js';
 import { healthyEvents } from '../../../support/tui/fake-cluster.js';
@@ -24,7 +25,7 @@ function censusOf(...holders: string[]): FileCensus {
 }
 
 function copies(census: FileCensus | null, own: Partial<FileCopiesState> = {}): Partial<NodeState> {
-  return { file_copies: { census, confirmed: true, lacking: null, ...own } };
+  return { file_copies: { census, confirmed: true, lacking: null, unreadable: false, ...own } };
 }
 
 /** A null in `changes` is a node that is down. */
@@ -121,6 +122,16 @@ describe('cluster status with files', () => {
     expect(problems.join()).not.to.contain('no copy');
     expect([countAbandonedFiles(status, 'n3'), findLastCopyObstacle(status, 'n3')]).to.deep.equal([58, null]);
     expect(findAbsentHolderObstacle(status, 'n3')?.reason).to.equal('it is down, and has the last copy of 58 files');
+  });
+
+  it('does not rule out copies on a node that is down, is checking its disk or cannot read it', () => {
+    const census = censusOf('');
+    expect(findUncheckedMembers(statusWith(census))).to.deep.equal([]);
+    const changes = { n1: null, n2: copies(census, { confirmed: false }), n3: copies(census, { unreadable: true }) };
+    expect(findUncheckedMembers(statusWith(census, changes))).to.deep.equal(IDS);
+    expect(describeProblems(statusWith(census, changes))).to.include(
+      'n3 could not read some of its file contents when it started',
+    );
   });
 
   it('refuses to kill a running node that has last copies', () => {

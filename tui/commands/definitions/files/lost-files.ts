@@ -2,7 +2,10 @@
 import { ConcordError } from '../../../../protocol/errors.js';
 import { type CommandCall, runWithReceipt } from '../../../connection/command-call.js';
 import { pluralize } from '../../../format/format.js';
-import { advice, suggest } from '../../../syntax/advice.js';
+import { findUncheckedMembers } from '../../../health/file-copies.js';
+import { fetchSettledStatus } from '../../../health/settled-status.js';
+import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
+import { formatList } from '../../../syntax/names.js';
 import { defineCommand } from '../define-command.js';
 
 const CONCURRENT_REMOVALS_MAX = 64;
@@ -30,7 +33,7 @@ export const LOST_FILE_COMMANDS = {
     returns: '[{path, version, size, sha256}]',
     help: 'list the files of which no node has a copy',
     details:
-      'A file is lost if no member has the complete contents of its newest version. A file whose only copy is on a member that is down is not lost: `health` names that member. To get a lost file back, `put` it again, or `revert` it to an earlier version. `lost remove` returns the files that it has deleted, and skips any that change while it runs.\n`size`: the file size in bytes.',
+      'A file is lost if no member has the complete contents of its newest version. A file whose only copy is on a member that is down is not lost: `health` names that member. To get a lost file back, `put` it again, or `revert` it to an earlier version. `lost remove` returns the files that it has deleted, and skips any that change while it runs. It deletes nothing while a member is down or cannot read its disk.\n`size`: the file size in bytes.',
     examples: ['lost', 'lost remove --yes'],
     format: 'rows',
     async run({ arguments: { action } }, call) {
@@ -41,6 +44,7 @@ export const LOST_FILE_COMMANDS = {
         return rows;
       });
       if (action === undefined || lost.length === 0) return toOutcome(lost);
+      await requireAllChecked(call);
       const removed = await removeFiles(lost, call);
       const note = advice`deleted ${pluralize(removed.length, 'lost file')}; for 24 hours, ${suggest('versions <path>')} lists the earlier versions that \`revert\` can restore`;
       return { ...toOutcome(removed), notes: [note] };
@@ -48,6 +52,14 @@ export const LOST_FILE_COMMANDS = {
     screenResult: (rows) => rows.map(({ sha256: _, ...row }) => row),
   }),
 } as const;
+
+/** A node reports a new copy only after a moment, so one that is down or has just started may have a lost file. */
+async function requireAllChecked(call: CommandCall): Promise<void> {
+  const nodes = findUncheckedMembers(await fetchSettledStatus(call));
+  if (nodes.length === 0) return;
+  const text = advice`nothing was deleted, because ${formatList(nodes)} may still have some of the files. Fix the problems that ${suggest('health')} reports for a node, or remove the node, and retry`;
+  throw new AdviceError('WRONG_STATE', text, { details: { nodes } });
+}
 
 async function removeFiles(lost: readonly LostFile[], call: CommandCall): Promise<LostFile[]> {
   const { files } = await call.cluster();
