@@ -63,7 +63,7 @@ export function findUncheckedMembers({ members }: ClusterStatus): string[] {
   return members.filter(({ state }) => state === null || !isChecked(state)).map(({ id }) => id);
 }
 
-/** `goal`: the failures that the Raft groups survive. */
+/** `goal`: the failures that the Raft groups survive. A single copy is too few even if they survive none. */
 export function fileProblems(status: ClusterStatus, goal: FailureMargin): HealthProblem[] {
   const safety = fileSafetyOf(status);
   if (safety === null) return [];
@@ -81,7 +81,7 @@ export function fileProblems(status: ClusterStatus, goal: FailureMargin): Health
         remedy: `check the permissions of \`files\` in the data directory, the open file limit and the disk, and restart ${id}`,
       });
   const { lost, unreachable } = safety;
-  const atRisk = safety.findAtRisk(goal);
+  const atRisk = safety.findAtRisk({ ...goal, nodes: Math.max(goal.nodes, Math.min(1, status.members.length - 1)) });
   if (unreachable.versions > 0)
     problems.push({
       description: `no running node has ${describeFiles(unreachable)}: the only copies are on ${formatNames(unreachable.on)}`,

@@ -13,14 +13,14 @@ export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
         after: 'const files = fileSafetyOf({ ...status, members: [] });',
       },
     ],
-    caughtBy: { seed: 6, workload: 'file-safety' },
+    caughtBy: { workload: 'file-safety', seed: 6 },
   },
   {
     name: 'unchecked-node-counts-as-holder',
     description: 'A node that has restarted without its files counts as a holder until it has reported the loss.',
     source: 'Analysis of Concord',
     edits: [{ file: 'tui/health/file-copies.ts', before: 'state?.file_copies?.confirmed !== false && ', after: '' }],
-    caughtBy: { seed: 10, workload: 'file-safety' },
+    caughtBy: { workload: 'file-safety', seed: 10 },
   },
   {
     name: 'census-ignores-fetched-versions',
@@ -33,7 +33,7 @@ export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
         after: '[...b.missing].filter(',
       },
     ],
-    caughtBy: { seed: 10, workload: 'file-safety' },
+    caughtBy: { workload: 'file-safety', seed: 10 },
   },
   {
     name: 'ordinary-upload-raises-warning',

@@ -2,8 +2,10 @@
 import { expect } from 'chai';
 import type { FileCensus, FileCopiesState, LackingFiles, NodeState } from '../../../../protocol/schema/node-state.js';
 import {
+  canFilesBlockRemoval,
   countAbandonedFiles,
   findAbsentHolderObstacle,
+  findFileObstacle,
   findLastCopyObstacle,
 } from '../../../../tui/commands/definitions/cluster/removal-obstacles.js';
 import { formatToleranceLines } from '../../../../tui/commands/definitions/cluster/tolerance-text.js';
@@ -132,6 +134,20 @@ describe('cluster status with files', () => {
     expect(describeProblems(statusWith(census, changes))).to.include(
       'n3 could not read some of its file contents when it started',
     );
+  });
+
+  it('keeps naming the only holder while it is leaving', () => {
+    const members = IDS.map((id) => ({ id, address: '', connected: true, leaving: id === 'n1' }));
+    const status = statusWith(censusOf('n1'), Object.fromEntries(IDS.map((id) => [id, { members }])));
+    expect(describeProblems(status)).to.include('too few nodes have 58 files (61.0 MB): the only copies are on n1');
+  });
+
+  it('blocks a removal if a remaining node has no space for a file that it must take over', () => {
+    const census = censusOf('n1 n2');
+    const status = statusWith(census, { n3: copies(census, { lacking: { ...AMOUNT, obstacle: 'space' } }) });
+    expect(canFilesBlockRemoval(status, 'n1')).to.equal(true);
+    expect(findFileObstacle(status, 'n1', { path: 'a', on: IDS })).to.equal(null);
+    expect(findFileObstacle(status, 'n1', { path: 'b', on: ['n1', 'n2'] })?.reason).to.contain('n3 has no space');
   });
 
   it('refuses to kill a running node that has last copies', () => {

@@ -295,7 +295,7 @@ export const CLUSTER_COMMANDS = {
       {
         name: 'force',
         kind: 'switch',
-        help: 'remove a node that does not respond, without waiting for it; a local node is killed first',
+        help: 'remove the node even if it does not respond; a local node is killed first',
       },
     ],
     effect: 'destroys',

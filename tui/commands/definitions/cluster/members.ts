@@ -39,8 +39,10 @@ export async function removeNode(node: string, force: boolean, call: CommandCall
     if (!force) await requireResponsive(node, cluster, call);
     else if (supervisor !== null && localNode?.pid != null)
       await call.awaitOrCancel(supervisor.control('kill', node), false);
-    await withRemovalError(node, markAsLeaving(node, force, cluster, call));
-    moved = await awaitRemoval({ node, isForced: force }, moved, call);
+    // The removal loses only files that the operator was told about, also if the node goes down later.
+    const keepsFiles = lastCopies === 0;
+    await withRemovalError(node, markAsLeaving(node, keepsFiles, cluster, call));
+    moved = await awaitRemoval({ node, keepsFiles }, moved, call);
   } else if (localNode === undefined) {
     // The node is not a member. Send the command anyway, so that the cluster returns the error.
     await cluster.command('member.leave', [node], call.callOptions(undefined));
@@ -55,13 +57,14 @@ export async function removeNode(node: string, force: boolean, call: CommandCall
   return { result: { node, state: 'removed', moved, lost_files: lastCopies }, ...(notes.length > 0 && { notes }) };
 }
 
-async function markAsLeaving(node: string, force: boolean, cluster: Cluster, call: CommandCall): Promise<void> {
+async function markAsLeaving(node: string, keepsFiles: boolean, cluster: Cluster, call: CommandCall): Promise<void> {
   const options = call.callOptions(undefined);
   try {
-    await cluster.command('member.leave', force ? [node] : [node, true], options);
+    await cluster.command('member.leave', keepsFiles ? [node, true] : [node], options);
   } catch (error) {
     // Releases up to 0.8.0 do not know `keep_files`, and reject the argument as malformed.
-    if (force || !(error instanceof ConcordError) || !['INVALID', 'UNKNOWN_COMMAND'].includes(error.code)) throw error;
+    if (!keepsFiles || !(error instanceof ConcordError) || !['INVALID', 'UNKNOWN_COMMAND'].includes(error.code))
+      throw error;
     await cluster.command('member.leave', [node], options);
   }
 }

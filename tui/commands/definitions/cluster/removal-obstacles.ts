@@ -31,6 +31,8 @@ interface RemainingMembers {
   /** Members that are up, and whose disk is neither full nor stalled. */
   readonly writable: readonly string[];
   readonly stalled: readonly string[];
+  /** Writable members whose disk is too full for the files that they lack. */
+  readonly crowded: readonly string[];
 }
 
 /** The coordination group can shrink to this number of voters if necessary. */
@@ -129,7 +131,7 @@ export function findLastCopyObstacle(status: ClusterStatus, node: string): Remov
   return { code: 'REMOVAL_BLOCKED', reason, nextStep: 'Remove it without --force', groups: [] };
 }
 
-/** For a node that has gone down during its removal without `--force`. */
+/** For a node that has gone down during its removal. */
 export function findAbsentHolderObstacle(status: ClusterStatus, node: string): RemovalObstacle | null {
   const count = countAbandonedFiles(status, node);
   if (count === 0) return null;
@@ -142,7 +144,7 @@ export function findAbsentHolderObstacle(status: ClusterStatus, node: string): R
 export function canFilesBlockRemoval(status: ClusterStatus, node: string): boolean {
   const remaining = getRemainingMembers(status, node);
   // Removing a member that is down does not wait for its files to be copied.
-  return isMemberUp(status, node) && !hasEnoughCopies(status, remaining, remaining.writable);
+  return isMemberUp(status, node) && !hasEnoughCopies(status, remaining, listFetchers(remaining));
 }
 
 /** Returns null if enough other members have the file or can fetch it. `on` lists its current holders. */
@@ -152,11 +154,13 @@ export function findFileObstacle(
   { path, on }: { readonly path: string; readonly on: readonly string[] },
 ): RemovalObstacle | null {
   const remaining = getRemainingMembers(status, node);
-  const possibleHolders = remaining.all.filter((id) => on.includes(id) || remaining.writable.includes(id));
+  const possibleHolders = remaining.all.filter((id) => on.includes(id) || listFetchers(remaining).includes(id));
   if (!on.includes(node) || hasEnoughCopies(status, remaining, possibleHolders)) return null;
   const reason = `it has one of the last copies of the file ${path}, and too few other nodes can store it: ${describeUnusableNodes(remaining)}`;
   return { code: 'REMOVAL_BLOCKED', reason, nextStep: suggestNextStep(remaining), groups: [] };
 }
+
+const listFetchers = ({ writable, crowded }: RemainingMembers) => writable.filter((id) => !crowded.includes(id));
 
 function hasEnoughCopies(status: ClusterStatus, { all }: RemainingMembers, holders: readonly string[]): boolean {
   const { replicas, zoneOf } = clusterMapOf(status);
@@ -168,16 +172,17 @@ function getRemainingMembers(status: ClusterStatus, node: string): RemainingMemb
   const up = all.filter(isUp);
   const writable = up.filter(({ state }) => diskFailureOf(state) === null);
   const stalled = up.filter(({ state }) => diskFailureOf(state) === 'stalled');
+  const crowded = writable.filter(({ state }) => state?.file_copies?.lacking?.obstacle === 'space');
   const ids = (members: typeof all) => members.map(({ id }) => id);
-  return { all: ids(all), up: ids(up), writable: ids(writable), stalled: ids(stalled) };
+  return { all: ids(all), up: ids(up), writable: ids(writable), stalled: ids(stalled), crowded: ids(crowded) };
 }
 
-function describeUnusableNodes({ all, up, writable, stalled }: RemainingMembers): string {
+function describeUnusableNodes({ all, up, writable, stalled, crowded }: RemainingMembers): string {
   const down = all.filter((id) => !up.includes(id)).map((id) => `${id} is down`);
   const unwritable = up
     .filter((id) => !writable.includes(id))
     .map((id) => `the disk of ${id} is ${stalled.includes(id) ? 'stalled' : 'full'}`);
-  return formatList([...down, ...unwritable]);
+  return formatList([...down, ...unwritable, ...crowded.map((id) => `the disk of ${id} has no space for more files`)]);
 }
 
 function suggestNextStep({ all, up, stalled }: RemainingMembers): string {

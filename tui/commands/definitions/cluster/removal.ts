@@ -30,7 +30,8 @@ import {
 
 interface Removal {
   readonly node: string;
-  readonly isForced: boolean;
+  /** True if the node stays while it has the last copy of a file, even if it is down. */
+  readonly keepsFiles: boolean;
 }
 
 export interface RemovalTiming {
@@ -209,14 +210,14 @@ interface RemovalProgress {
 }
 
 async function observeRemoval(
-  { node, isForced }: Removal,
+  { node, keepsFiles }: Removal,
   isWaitingForFiles: boolean,
   call: CommandCall,
 ): Promise<RemovalProgress> {
   const status = await fetchStatusOnce(call);
   const obstacle =
     findGroupObstacle(status, node, false) ??
-    (isForced ? null : findAbsentHolderObstacle(status, node)) ??
+    (keepsFiles ? findAbsentHolderObstacle(status, node) : null) ??
     (await findBlockingFile(status, node, call));
   const replicas = status.groups.flatMap((group) => replicasOf(status, group));
   const positions = replicas.flatMap(({ state: { role, voters, aim, match } }) =>

@@ -309,7 +309,12 @@ export const FILE_COMMANDS = {
       const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) =>
         files.revert(path, version, options),
       );
-      return toOutcome(toFileRow(entry));
+      const outcome = toOutcome(toFileRow(entry));
+      if (entry.on.length > 0 || entry.size === 0) return outcome;
+      return {
+        ...outcome,
+        notes: [`no node has the contents of version ${version}, so the file is lost: revert to another version`],
+      };
     },
     successText: describeStoredFile,
   }),

@@ -37,21 +37,26 @@ export const LOST_FILE_COMMANDS = {
     examples: ['lost', 'lost remove --yes'],
     format: 'rows',
     async run({ arguments: { action } }, call) {
-      const { entry: lost, toOutcome } = await runWithReceipt(call, async (options, { files }) => {
-        const rows: LostFile[] = [];
-        for await (const { path, version, size, sha256, on } of files.list('', options))
-          if (on.length === 0 && size > 0) rows.push({ path, version, size, sha256 });
-        return rows;
-      });
+      const { entry: lost, toOutcome } = await listLostFiles(call);
       if (action === undefined || lost.length === 0) return toOutcome(lost);
       await requireAllChecked(call);
       const removed = await removeFiles(lost, call);
       const note = advice`deleted ${pluralize(removed.length, 'lost file')}; for 24 hours, ${suggest('versions <path>')} lists the earlier versions that \`revert\` can restore`;
       return { ...toOutcome(removed), notes: [note] };
     },
+    describeLoss: async (_, call) => `it deletes ${pluralize((await listLostFiles(call)).entry.length, 'lost file')}`,
     screenResult: (rows) => rows.map(({ sha256: _, ...row }) => row),
   }),
 } as const;
+
+function listLostFiles(call: CommandCall) {
+  return runWithReceipt(call, async (options, { files }) => {
+    const rows: LostFile[] = [];
+    for await (const { path, version, size, sha256, on } of files.list('', options))
+      if (on.length === 0 && size > 0) rows.push({ path, version, size, sha256 });
+    return rows;
+  });
+}
 
 /** A node reports a new copy only after a moment, so one that is down or has just started may have a lost file. */
 async function requireAllChecked(call: CommandCall): Promise<void> {

@@ -103,7 +103,12 @@ describe('`remove` command', () => {
     const context = createCommandContext(cluster, supervisor);
     context.view.select({ use: 'n3' });
     expect(await runForErrorCode(context, 'remove n3')).to.equal('CONFIRM');
-    expect(await runForResult(context, 'remove n3 --yes')).to.deep.equal({ node: 'n3', state: 'removed', moved: 2, lost_files: 0 });
+    expect(await runForResult(context, 'remove n3 --yes')).to.deep.equal({
+      node: 'n3',
+      state: 'removed',
+      moved: 2,
+      lost_files: 0,
+    });
     expect(cluster.stateByMember.get('n3')).to.equal('removed');
     expect(supervisor.nodes.map(({ id }) => id)).to.deep.equal(['n1', 'n2']);
     expect(context.view.use, 'commands no longer go to the removed node').to.equal('auto');

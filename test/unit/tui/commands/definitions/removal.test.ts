@@ -187,7 +187,7 @@ describe('remove command: after the request is sent', () => {
     };
     const context = createCommandContext(createCluster({ ...scenario, isRemoved }));
     const call = new CommandCall(command, context, signal, () => ({}));
-    return awaitRemoval({ node: 'n3', isForced: false }, 1, call, timing).catch((error: ConcordError) => error);
+    return awaitRemoval({ node: 'n3', keepsFiles: true }, 1, call, timing).catch((error: ConcordError) => error);
   }
 
   it('reports that the member may be marked as leaving if the reply is lost', async () => {

@@ -97,7 +97,7 @@ describe('command completion', () => {
     expect(complete('transfer n', 10, completionNames).from).to.equal(9);
     expect(complete('transfer(n', 10, completionNames).from).to.equal(9);
     expect(complete('log --f 5', 7, completionNames)).to.deep.include({ from: 4 });
-    expect(completionsFor('lo|g 5')).to.deep.equal(['locks', 'lock', 'log', 'lose']);
+    expect(completionsFor('lo|g 5')).to.deep.equal(['locks', 'lock', 'lost', 'log', 'lose']);
   });
 
   it('never throws, and returns a position within the line for any input', () => {
