@@ -57,11 +57,12 @@ describe('the home nodes of keys', () => {
 
   it('return to a node that keeps crashing only after it has been stable', async () => {
     const ledAfterRestart: boolean[] = [];
-    for (let i = 0; i < 4; i++) {
+    // Each of the other two nodes counts the outages separately, and keeps a new leadership for 2 s.
+    for (let i = 0; i < 8; i++) {
       cluster.kill('n3');
       await cluster.advance(2000);
       cluster.start('n3');
-      await cluster.advance(3000);
+      await cluster.advance(6000);
       ledAfterRestart.push(leaders().includes('n3'));
     }
     expect([ledAfterRestart[0], ledAfterRestart.at(-1)]).to.deep.equal([true, false]);
