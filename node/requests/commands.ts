@@ -492,7 +492,9 @@ export class CommandHandler {
     if (!raft.isLeader) return rejectCommand(command, notLeader());
     if (outdated !== '') return rejectCommand(command, outdatedMemberError(outdated));
     if (remaining_ms < 0 || (remaining_ms === 0 && requiredIndex > knownIndex)) {
-      const message = `timed out waiting for this node to learn of session ${Math.max(session, requiredSession)}`;
+      const timeout = `timed out waiting for this node to learn of session ${Math.max(session, requiredSession)}`;
+      const cause = `: this node, the leader of Raft group ${raft.id}, is cut off from Raft group ${this.#coordination.raft.id}`;
+      const message = timeout + (this.#coordination.raft.leader === '' ? cause : '');
       return rejectCommand(command, new ConcordError('DEADLINE', message));
     }
     if (requiredIndex > knownIndex) return requiredIndex;

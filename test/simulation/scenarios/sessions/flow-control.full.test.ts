@@ -97,8 +97,9 @@ describe('flow control on a shard with slow disks', () => {
       await cluster.advance(100);
     }
     await cluster.advance(3500);
-    const { added = 0, unknown = 0, OVERLOADED = 0 } = counts;
-    expect(added + unknown + OVERLOADED).to.equal(1200);
+    // A leader rejects a command with a definite DEADLINE if its time ends while it waits for its turn.
+    const { added = 0, unknown = 0, OVERLOADED = 0, DEADLINE = 0 } = counts;
+    expect(added + unknown + OVERLOADED + DEADLINE).to.equal(1200);
     expect(added).to.be.above(150);
     expect(unknown).to.be.below(added / 10);
   });
