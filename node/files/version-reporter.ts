@@ -43,7 +43,7 @@ export class VersionReporter {
   /** Counts the missing versions that the cluster believed this node to have, and those that a report has covered. */
   readonly #losses = { found: 0, reported: 0 };
 
-  /** `checkedUpTo` returns the version up to which `missing` is complete, or null while the node checks all versions. */
+  /** `checkedUpTo` returns the version up to which `missing` is complete, or null during a check of all versions. */
   constructor(
     host: VersionReporterHost,
     timers: TimerHeap,
@@ -61,7 +61,7 @@ export class VersionReporter {
     return this.#losses.reported < this.#losses.found;
   }
 
-  /** Called if the cluster's record of a version may be wrong. `isLoss`: it names this node, which lacks the version. */
+  /** Called if the cluster's record of a version may be wrong. `isLoss`: it names this node as a holder. */
   onVersionChanged(number: number, isLoss: boolean): void {
     this.#changed.add(number);
     if (isLoss) this.#losses.found++;

@@ -27,7 +27,7 @@ const STEPS_PER_ITERATION_MAX = 500;
 /** The delay before a retry. For versions that no connected member has, it doubles up to the maximum. */
 const RETRY_MS_MIN = 5000;
 const RETRY_MS_MAX = 600_000;
-/** `verify` repairs nothing, so the node leaves the operator this long to run `repair` before it fetches the version. */
+/** `verify` repairs nothing, so the operator has this long to run `repair` before the node fetches the version. */
 const VERIFIED_RETRY_MS = 60_000;
 const CATCH_UP_RETRY_MS = 200;
 /** The last copy of an ordinary upload arrives within this time. */

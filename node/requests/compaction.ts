@@ -26,7 +26,7 @@ export interface CompactorHost {
   readonly cacheFlush_ms: number;
   replicas(): Iterable<Replica>;
   chunkBytes(): number;
-  /** Permanently deletes removed files and this node's unreferenced chunks. `done` receives null or a failure's reason. */
+  /** Permanently deletes removed files and this node's unreferenced chunks. `done` receives null or why it failed. */
   purgeFiles(done: (problem: string | null) => void): void;
   event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
   /** Stops the node, which then repairs its corrupt data. */

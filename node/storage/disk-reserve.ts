@@ -475,7 +475,7 @@ export class DiskReserve {
     return (isLimited || this.#wasWriteBlocked) && this.#quota.isProbeDue && !this.#host.isCheckpointing();
   }
 
-  /** Probes only if the file system reports an unexplained reserve of free space, so that a probe never fills a disk. */
+  /** Probes only if the file system reports an unexplained reserve of free space, so that it never fills a disk. */
   #probeIfUnexplained(): void {
     if (this.#isDecidingOnProbe) return;
     this.#isDecidingOnProbe = true;

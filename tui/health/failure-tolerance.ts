@@ -16,7 +16,7 @@ import { fileSafetyOf } from './file-copies.js';
 import { diskFailureOf } from './quorum-health.js';
 import { findNewestReplica, groupRows, isLeaving } from './status-rows.js';
 
-/** The worst-case numbers of node and zone failures after which every durable command still works, and every file has a copy. */
+/** The worst-case numbers of node and zone failures after which durable commands work and every file has a copy. */
 export interface FailureTolerance {
   /** The replication factor; null if no node reports it, as in release 0.2.0. */
   readonly replicas: number | null;

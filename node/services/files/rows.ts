@@ -11,7 +11,7 @@ export interface VersionRow {
   readonly size: number;
   /** The Raft group's wall-clock time at which the version was created, in ms. */
   readonly createdAt: number;
-  /** Space-separated IDs of the members that had the complete contents at its creation, or as `file.copies` reported. */
+  /** Space-separated IDs of the members that had all its contents at its creation, or as `file.copies` reported. */
   readonly nodes: string;
   readonly root: string;
   /** The SHA-256 of the contents, or '' if `root` already is that hash. */

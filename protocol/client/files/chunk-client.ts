@@ -150,7 +150,7 @@ export class ChunkClient {
     };
   }
 
-  /** Renews the chunks of an upload after each purge, which would delete them, until the returned function is called. */
+  /** Renews an upload's chunks after each purge, which would delete them, until the returned function is called. */
   retainThroughPurges(hashes: readonly Buffer[], signal: AbortSignal | undefined): () => void {
     const { timers } = this.#queries;
     let lastPurgedAt = 0;

@@ -1,5 +1,5 @@
 /**
- * Checks the failure tolerance that the cluster reports against the disks: if it claims to survive N failures, then more
+ * Checks the cluster's reported failure tolerance against the disks: if it claims to survive N failures, then more
  * than N nodes or zones must have each committed file version, and the committed entries of each Raft group.
  *
  * The cluster's state supplies only the list of versions, the members and their zones, never who has a copy.

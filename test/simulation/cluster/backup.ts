@@ -4,7 +4,7 @@ import type { Cluster } from '../../../protocol/client/types.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 
-/** Returns an archive with the state of the Raft groups, and with `chunks` as its file contents. @throws ConcordError */
+/** Returns an archive with the state of the Raft groups, and `chunks` as its file contents. @throws ConcordError */
 export async function takeBackup(
   client: Cluster,
   groups: readonly string[],

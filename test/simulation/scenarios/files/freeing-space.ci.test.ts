@@ -1,4 +1,4 @@
-/** Tests that nodes free the space of unreferenced chunks despite missing index chunks, failed uploads and full disks. */
+/** Tests that nodes reclaim unreferenced chunks despite missing index chunks, failed uploads and full disks. */
 import { expect } from 'chai';
 import { hashToString } from '../../../../node/services/files/rows.js';
 import type { Cluster } from '../../../../protocol/client/types.js';

@@ -1,4 +1,4 @@
-/** The situations in which files have fewer copies than the Raft groups have replicas. Each begins on a settled cluster. */
+/** Situations in which files have fewer copies than Raft groups have replicas. Each begins on a settled cluster. */
 import { RestoredCluster } from '../../checkers/features/restored-cluster.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
 import { takeBackup } from '../../cluster/backup.js';

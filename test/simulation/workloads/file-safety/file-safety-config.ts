@@ -6,7 +6,7 @@ import type { Dice, SeedConfig } from '../../seeds/seed-config.js';
 
 const FAULT_NAMES = ['kill -9', 'power cut', 'pause', 'isolation', ...Object.keys(ZONE_FAULTS)] as FaultName[];
 
-/** Gives a seed a fast network and the default timeouts of Raft, so that only its episodes delay the copies of files. */
+/** Gives a seed a fast network and the default Raft timeouts, so that only its episodes delay the copies of files. */
 export function addFileSafety(dice: Dice, config: SeedConfig): SeedConfig {
   const { zones: _, ...withoutZones } = config;
   return {

@@ -1,5 +1,5 @@
 /**
- * Runs a seed of the `file-safety` workload: a few random episodes, each of which leaves files with too few copies for a
+ * Runs a seed of the `file-safety` workload: a few random episodes that each leave files with too few copies for a
  * while. `ToleranceChecker` rejects a verdict that is too high at any time, and `settle` one that stays too low.
  */
 import type { SimulatedCluster } from '../../cluster/cluster.js';
