@@ -21,7 +21,9 @@ export function updateOutages(before: ScreenState, after: ScreenState): Outages 
     // A node can time out between two updates, so `before` may show it as absent although it has no outage yet.
     const wasPresent = lastOutage === undefined ? old?.heard != null : lastOutage.back !== null;
     const current =
-      old !== undefined && wasPresent && outageCauseOf(after, node) !== null ? startOutage(after, old) : lastOutage;
+      old !== undefined && wasPresent && outageCauseOf(after, node) !== null
+        ? startOutage(after, old, hasProcessJustEnded(before, after))
+        : lastOutage;
     const outage = current && advanceOutage(after, node, current);
     if (outage) next[node.id] = outage;
   }
@@ -32,13 +34,26 @@ export function outageCauseOf(state: ScreenState, node: NodeView): OutageCause |
   return absenceOf(state, node) ?? (isIsolated(state, node) ? 'cut-off' : null);
 }
 
-/** Creates an outage that starts now, from the node's state just before it. */
-function startOutage(state: ScreenState, node: NodeView): Outage {
+function hasProcessJustEnded(before: ScreenState, after: ScreenState): boolean {
+  const hasEnded = (state: ScreenState, node: NodeView | undefined) => {
+    const cause = node === undefined ? null : absenceOf(state, node);
+    return cause !== null && PROCESS_OUTAGE_CAUSES.has(cause);
+  };
+  return Object.values(after.nodes).some(
+    (node) => hasEnded(after, node) && !hasEnded(before, ownValue(before.nodes, node.id)),
+  );
+}
+
+/**
+ * Creates an outage that starts now, from the node's state just before it. `isSudden`: a process has just ended, so the
+ * outage is no cut that was noticed late, and groups that the node lost earlier do not belong to it.
+ */
+function startOutage(state: ScreenState, node: NodeView, isSudden: boolean): Outage {
   const { groups, told } = node;
   const hasLed = ([id, { role, term, alone }]: [string, ReplicaView]) => {
     // A leader that is cut off steps down before its links time out, but stays in the term that it has won.
     const campaign = told.histories?.[id]?.campaign;
-    const isRecent = alone !== null && state.now - alone < CUT_DETECTION_MS;
+    const isRecent = !isSudden && alone !== null && state.now - alone < CUT_DETECTION_MS;
     return (
       role === 'leader' || (isIsolated(state, node) && isRecent && campaign?.won === true && campaign.term === term)
     );

@@ -149,6 +149,15 @@ describe('network partitions in the TUI and the status commands', () => {
     expect(cardOf(screen, 'n1')).to.include({ commit: 0, isCutFromGroup: true, uncommitted: 0 });
   });
 
+  it('does not attribute an earlier failover to a node that is isolated when its last peer is paused', () => {
+    const campaign = { term: 7, cause: 'bootstrap', previous_leader: '', voters: IDS, votes: IDS, won: true } as const;
+    const history = { terms: [], vote: '', campaign, pre_vote: null, ballots: [], step_down: null, discarded: null };
+    const screen = settle(buildReports(splitOff(['n1', 'n4']), () => ({ histories: { s0: history } })));
+    const groups = { s0: groupState({ role: 'precandidate', leader: '', voters: VOTERS.s0 }) };
+    screen.observe({ kind: 'status', node: 'n1', whole: false, state: { groups } }).setProcesses(['n4', 'paused']);
+    expect(screen.state.outages.n1).to.deep.include({ why: 'cut-off', led: [] });
+  });
+
   it('shows a single cut link, and finds that only the node between its ends is critical', () => {
     const screen = settle(buildReports((a, b) => [a, b].sort().join() === 'n1,n2'));
     expect(rowsOf(screen)[0]).to.equal('the link n1/n2 is cut');
