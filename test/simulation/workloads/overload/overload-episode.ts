@@ -8,12 +8,15 @@ import { type Counters, checkAtMost, readByNode, readCounters } from './readings
 
 const TICK_MS = 50;
 const STEP_TIMEOUT_MS = 120_000;
+/** Disks with equal sync times stay in the phase in which they began, which decides the measured capacity. */
+const DISK_DRIFT = 1.07;
 /** The overload lasts until the cluster has stored this much, or must store it for producers with long timeouts. */
 const OVERLOAD_BYTES = 6_000_000;
 /** More than a leader keeps in its log uncommitted, so that the closed loop keeps the bottleneck busy. */
 const CLOSED_LOOP_BYTES = 4 * REPLICATION_WINDOW_BYTES;
-/** The closed loop warms up for this many bytes of jobs, and then measures the capacity for three times as many. */
 const WARM_UP_BYTES = 4 * REPLICATION_WINDOW_BYTES;
+/** The closed loop measures the capacity for long enough that the disks drift through all their phases. */
+const MEASURED_BYTES = 10 * WARM_UP_BYTES;
 /** The load after the overload, as a share of the capacity. */
 const LIGHT_LOAD = 0.1;
 
@@ -100,8 +103,9 @@ export class OverloadEpisode {
     const cluster = this.#cluster;
     const { bottleneck, bytes_per_ms } = this.#config;
     const sync_ms = REPLICATION_WINDOW_BYTES / bytes_per_ms / 2;
-    for (const id of cluster.ids)
-      if (bottleneck === 'disks') cluster.disk(id).faults.slow({ operation: 'sync', ms: sync_ms });
+    for (const [i, id] of cluster.ids.entries())
+      if (bottleneck === 'disks')
+        cluster.disk(id).faults.slow({ operation: 'sync', ms: sync_ms * DISK_DRIFT ** (i - 1) });
       else for (const other of cluster.ids) cluster.network.throttle(id, other, bytes_per_ms);
   }
 
@@ -126,7 +130,7 @@ export class OverloadEpisode {
       return countStored() / (time.now() - startedAt);
     };
     await store(WARM_UP_BYTES);
-    return store(3 * WARM_UP_BYTES);
+    return store(MEASURED_BYTES);
   }
 
   async #measureIdleLatency(): Promise<number> {
