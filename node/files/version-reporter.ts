@@ -104,7 +104,7 @@ export class VersionReporter {
     this.#isReporting = true;
     // The corrections go first, because a report that covers fewer versions than the last one exposes their rows.
     this.#correct(upTo, checkedUpTo, changed, (isCorrected) =>
-      this.#host.reportVersions(upTo, missing, (isReported) => {
+      this.#send(upTo, missing, (isReported) => {
         this.#isReporting = false;
         const isComplete = isCorrected && isReported;
         if (isComplete && this.hasUnreportedLoss) {
@@ -116,6 +116,13 @@ export class VersionReporter {
           if (number > checkedUpTo) this.onVersionChanged(number, this.#missing.get(number) !== undefined);
         if (!isComplete) this.#schedule(isReported ? PROGRESS_REPORT_DELAY_MS : REPORT_DELAY_MS);
       }),
+    );
+  }
+
+  /** The leader replies before this node applies the report. Until then, this node's census hides a loss. */
+  #send(upTo: number, missing: readonly number[], done: Done): void {
+    this.#host.reportVersions(upTo, missing, (isReported) =>
+      isReported && this.hasUnreportedLoss ? this.#host.catchUp(done) : done(isReported),
     );
   }
 

@@ -67,6 +67,19 @@ describe('a node that lacks files', () => {
     expect(seen.size).to.be.above(6);
   });
 
+  it('confirms its copies only when its own census no longer lists those that it has lost', async () => {
+    await start();
+    await putFiles('a', 3, 20, 'all');
+    const id = cluster.ids.find((other) => !cluster.replica(other, 'c')?.raft.isLeader) ?? '';
+    const others = cluster.ids.filter((other) => other !== id).join(' ');
+    restartWithoutFiles(id);
+    cluster
+      .disk(id)
+      .faults.fail({ operation: 'write', path: `/${id}/files`, code: 'ENOSPC', times: Number.POSITIVE_INFINITY });
+    await cluster.until(() => copiesAt(id)?.confirmed === true, STEP_TIMEOUT_MS);
+    expect(censusAt(id)).to.deep.equal([`${others}: 3`]);
+  });
+
   it('is ready if its disk has no room for them', async () => {
     await start();
     cluster.kill('n3');
