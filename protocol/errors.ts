@@ -346,7 +346,7 @@ export const CODES = {
   NO_COPY: defineCode(
     true,
     'No reachable node has an intact copy of the file data.',
-    'Start the nodes that are down, then retry. If all are up, the file may be lost: run `concord lost`.',
+    'Start the nodes that are down, then retry. If all are up, the file may be lost.',
   ),
   LOCAL_FILE: defineCode(
     true,

@@ -155,7 +155,7 @@ describe('network partitions in the TUI and the status commands', () => {
     const screen = settle(buildReports(splitOff(['n1', 'n4']), () => ({ histories: { s0: history } })));
     const groups = { s0: groupState({ role: 'precandidate', leader: '', voters: VOTERS.s0 }) };
     screen.observe({ kind: 'status', node: 'n1', whole: false, state: { groups } }).setProcesses(['n4', 'paused']);
-    expect(screen.state.outages.n1).to.deep.include({ why: 'cut-off', led: [] });
+    expect(screen.state.outages['n1']).to.deep.include({ why: 'cut-off', led: [] });
   });
 
   it('shows a single cut link, and finds that only the node between its ends is critical', () => {
