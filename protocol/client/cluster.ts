@@ -1,4 +1,5 @@
 /** Implements `Cluster`: the queue, lock, cache and file services, which share one `ClusterConnection`. */
+
 import { decode, encode } from '../encoding/codec.js';
 import { ConcordError } from '../errors.js';
 import type { Env } from '../platform/env.js';
@@ -26,6 +27,7 @@ import type { FlowJob, FlowResult, Queue, QueueSummary } from './queues/types.js
 import type { WorkerHooks } from './queues/workers/in-flight-messages.js';
 import { checkFunction, checkName, describeValue, throwInvalid, tryAsync } from './session/arguments.js';
 import type { CommandPolicy, WaitListeners } from './session/calls/call.js';
+import { copyArgument } from './session/calls/request-body.js';
 import { fullResponse } from './session/calls/results.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { ConnectionMonitor } from './session/connection-monitor.js';
@@ -152,8 +154,8 @@ export class Client implements Cluster {
   command<N extends OperationName>(
     name: N,
     argument: ArgumentOf<N>,
-    options?: OperationOptions,
-    isUrgent = false,
+    rawOptions?: OperationOptions,
+    isUrgent?: boolean,
     listeners?: WaitListeners,
   ): Promise<CallResponse> {
     if (name === 'session.open' || name === 'lane.void' || name === 'lane.confirm')
@@ -164,14 +166,22 @@ export class Client implements Cluster {
         ),
       );
     return tryAsync(() => {
-      CLUSTER_OPTIONS.command.check(options);
+      const options = CLUSTER_OPTIONS.command.check(rawOptions);
       const destination = this.#destinationOf(name, options?.key ?? options?.queue);
       // The caller can crash in the handler of a job, which counts as a failure only if the job's arrival is confirmed.
       const confirmsEagerly = name === 'queue.work' || name === 'bullmq.work';
-      const policy = { isUnbatched: true, isUrgent, confirmsEagerly, ...listeners };
+      // The BullMQ backend, which always passes `isUrgent`, never changes its buffers.
+      const copiesValues = isUrgent === undefined;
+      const policy = { isUnbatched: true, isUrgent: isUrgent ?? false, confirmsEagerly, copiesValues, ...listeners };
       const run = () =>
         name === 'queue.dequeue'
-          ? this.#connection.compatibility.call(destination, 'queue.take', argument as [number], options, fullResponse)
+          ? this.#connection.compatibility.call(
+              destination,
+              'queue.take',
+              copyArgument(argument) as [number],
+              options,
+              fullResponse,
+            )
           : this.#connection.runAt(destination, name, argument, options, fullResponse, policy);
       return this.#reportOutages(name, destination, options, run);
     });
@@ -204,9 +214,14 @@ export class Client implements Cluster {
     return onError ? this.#connection.longRunningCalls.during({ subject, groups: [group], onError }, run) : run();
   }
 
-  read<N extends OperationName>(name: N, argument: ArgumentOf<N>, options?: OperationOptions): Promise<CallResponse> {
+  read<N extends OperationName>(
+    name: N,
+    argument: ArgumentOf<N>,
+    rawOptions?: OperationOptions,
+  ): Promise<CallResponse> {
     return tryAsync(() => {
-      const { key, queue, group } = CLUSTER_OPTIONS.read.check(options) ?? {};
+      const options = CLUSTER_OPTIONS.read.check(rawOptions);
+      const { key, queue, group } = options ?? {};
       if (group !== undefined && !this.groups.includes(group))
         throwInvalid(`unknown Raft group ${describeValue(group)}`);
       const destination = group === undefined ? this.#destinationOf(name, key ?? queue) : { group, name: '' };

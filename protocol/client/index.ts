@@ -1,6 +1,7 @@
 /** The client library of Concord: `const cluster = await connect({ nodes: ['127.0.0.1:7101'] })`. */
 
 import { LIMITS } from '../limits.js';
+import { bindContext, detachEnv } from '../platform/async-context.js';
 import { realEnv } from '../platform/real-env.js';
 import { SecretStore } from '../secrets/secret-store.js';
 import { decodeAsciiText } from '../secrets/secret-text.js';
@@ -35,9 +36,8 @@ export async function connect(options: ConnectOptions): Promise<Cluster> {
     throwInvalid(
       `connect() requires an options object such as { nodes: ['127.0.0.1:7101'] }, got ${describeValue(options)}`,
     );
-  CLUSTER_OPTIONS.connect.check(options);
-  const { secret, ca } = options;
-  let env = options.env ?? { ...realEnv(), deputy: createKeepaliveHandle };
+  const { secret, ca, env: ownEnv } = CLUSTER_OPTIONS.connect.check(options);
+  let env = ownEnv ?? { ...realEnv(), deputy: createKeepaliveHandle };
   const settings: ClientSettings = {
     nodes: checkNodes(options.nodes),
     cluster: options.cluster ?? '',
@@ -48,11 +48,12 @@ export async function connect(options: ConnectOptions): Promise<Cluster> {
     telemetry: checkTelemetry(options.telemetry),
   };
   checkSettings(settings);
-  if (options.env === undefined && secret !== undefined) {
+  if (ownEnv === undefined && secret !== undefined) {
     const caPem = parseCa(ca);
-    env = { ...env, network: new SecretNetwork(await SecretStore.open(secret, settings.timeout_ms), caPem) };
+    const source = typeof secret === 'function' ? bindContext(secret) : secret;
+    env = { ...env, network: new SecretNetwork(await SecretStore.open(source, settings.timeout_ms), caPem) };
   }
-  const client = new Client(settings, env, env.deputy?.());
+  const client = new Client(settings, ownEnv ?? detachEnv(env), env.deputy?.());
   await client.connect();
   return client;
 }

@@ -8,7 +8,6 @@ import { CACHE_SERVICE } from '../../schema/services/cache.js';
 import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
-import { CACHE_OPTIONS } from './options.js';
 import type { KeysOptions } from './types.js';
 
 type KeyPage = ResultOf<'line.keys'>;
@@ -19,10 +18,10 @@ const KEYS_PER_PAGE = CACHE_SERVICE.limits.lines_per_command_max.value;
 export async function* listKeys(
   connection: ClusterConnection,
   prefix: string,
-  rawOptions: KeysOptions | undefined,
+  readOptions: () => KeysOptions | undefined,
   filterExisting: (keys: readonly string[]) => Promise<ReadonlySet<string>>,
 ): AsyncGenerator<string, void, undefined> {
-  const { after = '', onUnavailable, ...options } = checkOptions(CACHE_OPTIONS.keys.check(rawOptions));
+  const { after = '', onUnavailable, ...options } = checkOptions(readOptions());
   for (const text of [prefix, after])
     if (typeof text !== 'string' || text.length > LIMITS.name_length_max)
       throwInvalid(

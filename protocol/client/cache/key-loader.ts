@@ -1,6 +1,7 @@
 /** Implements `getOrSet()`: each call alternates between reading its key and taking part in a `SharedLoad`. */
-import { AsyncResource } from 'node:async_hooks';
+
 import type { ConcordError } from '../../errors.js';
+import { bindContext } from '../../platform/async-context.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { routeOperation } from '../../schema/routing.js';
 import { LOAD_SERVICE } from '../../schema/services/loads.js';
@@ -66,7 +67,7 @@ export class KeyLoader {
     const shard = routeOperation('line.lease', key, links.shards);
     const target = { shard, load_timeout_ms, route: pickOptions(options, ROUTE_OPTIONS) ?? {} };
     // `load` must see the `AsyncLocalStorage` of its own call, and not that of the call that began the shared load.
-    const bound = { ...request, load: AsyncResource.bind(request.load) };
+    const bound = { ...request, load: bindContext(request.load) };
     for (let failures = 0; value === undefined; value = await readAgain()) {
       const outcome = await this.#share(target, bound, { ...options, timeout_ms }, started_ms);
       if (outcome.kind === 'failed' && (!outcome.canRetry || ++failures === FAILED_LOADS_MAX)) throw outcome.error;

@@ -74,7 +74,7 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
   constructor(
     connection: ClusterConnection,
     target: WatchTarget,
-    options: WatchOptions | undefined,
+    rawOptions: WatchOptions | undefined,
     openWatches: Set<ShardWatchOwner>,
     quota?: WatchQuota,
   ) {
@@ -83,7 +83,8 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     this.#status = new IteratorStatus(connection.longRunningCalls);
     this.#openWatches = openWatches.add(this);
     try {
-      const { signal, timeout_ms } = connection.checkCall(CACHE_OPTIONS.watch.check(options));
+      const options = CACHE_OPTIONS.watch.check(rawOptions);
+      const { signal, timeout_ms } = connection.checkCall(options);
       const groups = groupsOf(target, connection.links.shards);
       const call = this.#status.open({
         subject: `the watch of ${target.isPrefix ? 'prefix' : 'key'} ${describeValue(target.name)}`,

@@ -80,7 +80,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     get: async <V extends T = T>(key: string, options?: CallOptions) =>
       decodeRecord(this.#host.tryHit(key)?.safeRecord ?? (await this.#loadRecord(key, options))) as V | undefined,
     entry: (key, options) => this.#readEntry(key, options, decodeRecord),
-    getMany: (keys, options) => this.#getMany(keys, (key) => this.copyingReads.get(key, options)),
+    getMany: (keys, options) => this.#getMany(keys, options, this.copyingReads),
     onInvalidate: (listener) => this.onInvalidate(listener),
   };
 
@@ -178,13 +178,15 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
   }
 
   getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>> {
-    return this.#getMany(keys, (key) => this.get<V>(key, options));
+    return this.#getMany(keys, options, this);
   }
 
   async #getMany<V extends T>(
     keys: Iterable<string>,
-    get: (key: string) => Promise<V | undefined>,
+    rawOptions: CallOptions | undefined,
+    reads: Pick<NearReads<T>, 'get'>,
   ): Promise<Map<string, V>> {
+    const options = CACHE_OPTIONS.get.check(rawOptions);
     const uniqueKeys = [...new Set(checkKeys(keys))];
     const loaded = new Map<string, V | undefined>();
     const changed = new Set<string>();
@@ -193,7 +195,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     };
     this.#listeners.add(listener);
     this.#internalListenerCount++;
-    const load = async (key: string) => loaded.set(key, await get(key));
+    const load = async (key: string) => loaded.set(key, await reads.get<V>(key, options));
     await forEachConcurrent(uniqueKeys, load, READS_IN_FLIGHT_MAX).finally(() => {
       this.#listeners.delete(listener);
       this.#internalListenerCount--;

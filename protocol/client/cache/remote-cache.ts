@@ -22,6 +22,7 @@ import {
   checkOptions,
   describeValue,
   type ResolvedOptions,
+  readNow,
   throwInvalid,
   toVersionCondition,
   tryAsync,
@@ -120,9 +121,10 @@ export class RemoteCache<T> implements Cache<T> {
     reader: KeyReader,
     key: string,
     load: (signal: AbortSignal) => V | PromiseLike<V>,
-    options: GetOrSetOptions | undefined,
+    rawOptions: GetOrSetOptions | undefined,
   ): Promise<V> {
-    const { expire_ms = 0 } = parseWriteOptions(CACHE_OPTIONS.getOrSet.check(options));
+    const options = CACHE_OPTIONS.getOrSet.check(rawOptions);
+    const { expire_ms = 0 } = parseWriteOptions(options);
     const evictable = checkFlag('evictable', options?.evictable);
     return (await this.#loader.run(reader, key, { load, expire_ms, evictable }, options ?? {})) as V;
   }
@@ -153,9 +155,10 @@ export class RemoteCache<T> implements Cache<T> {
     return await this.#increment(key, by, options);
   }
 
-  async ttl(key: string, options?: CallOptions): Promise<number | undefined> {
+  async ttl(key: string, rawOptions?: CallOptions): Promise<number | undefined> {
     checkName('the key', key);
-    const resolved = this.#connection.checkCall(CACHE_OPTIONS.ttl.check(options));
+    const options = CACHE_OPTIONS.ttl.check(rawOptions);
+    const resolved = this.#connection.checkCall(options);
     this.flushIncrements();
     const remainingOptions = this.#connection.compatibility.startDeadline(options);
     const decode = responseValue<ResultOf<'line.ttl'>>;
@@ -174,9 +177,9 @@ export class RemoteCache<T> implements Cache<T> {
     return version > 0;
   }
 
-  async register(key: string, value: T, options?: RegisterOptions): Promise<KeyRegistration<T>> {
+  async register(key: string, value: T, rawOptions?: RegisterOptions): Promise<KeyRegistration<T>> {
     checkName('the key', key);
-    const { onError } = checkOptions(CACHE_OPTIONS.register.check(options));
+    const options = CACHE_OPTIONS.register.check(rawOptions);
     const shard = this.#shardFor(key);
     const { group } = shard;
     const target: RegisteredKey = {
@@ -190,7 +193,7 @@ export class RemoteCache<T> implements Cache<T> {
       },
       onClosed: () => this.#registrations.delete(registration),
     };
-    const registration = new Registration<T>(this.#connection, key, target, onError);
+    const registration = new Registration<T>(this.#connection, key, target, options?.onError);
     this.#registrations.add(registration);
     try {
       await registration.open(value, options);
@@ -234,7 +237,8 @@ export class RemoteCache<T> implements Cache<T> {
     return this.#write(key, () => null, CACHE_OPTIONS.delete, options);
   }
 
-  async getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>> {
+  async getMany<V extends T = T>(keys: Iterable<string>, rawOptions?: CallOptions): Promise<Map<string, V>> {
+    const options = CACHE_OPTIONS.get.check(rawOptions);
     if (this.#usesNearCache(options)) return this.#nearReads().getMany<V>(keys, options);
     const values = new Map<string, V>();
     await forEachConcurrent(new Set(checkKeys(keys)), async (key) => {
@@ -244,24 +248,33 @@ export class RemoteCache<T> implements Cache<T> {
     return values;
   }
 
-  async setMany(entries: Iterable<readonly [string, T]>, options?: SetOptions): Promise<void> {
+  async setMany(entries: Iterable<readonly [string, T]>, rawOptions?: SetOptions): Promise<void> {
     if (!isIterableObject(entries))
       throwInvalid(
         `\`entries\` must be an iterable of [key, value] pairs, such as Object.entries(object), got ${describeValue(entries)}`,
       );
-    await forEachConcurrent(new Map(entries), ([key, value]) => this.set(key, value, options));
+    const options = CACHE_OPTIONS.set.check(rawOptions);
+    // Most writes start later, when the application may have changed their values.
+    const encoded = Array.from(
+      new Map(entries),
+      ([key, value]) => [checkName('the key', key), encodeCacheValue(value)] as const,
+    );
+    await forEachConcurrent(encoded, ([key, bytes]) => this.#write(key, () => bytes, CACHE_OPTIONS.set, options));
   }
 
-  async deleteMany(keys: Iterable<string>, options?: WriteOptions): Promise<void> {
+  async deleteMany(keys: Iterable<string>, rawOptions?: WriteOptions): Promise<void> {
+    const options = CACHE_OPTIONS.delete.check(rawOptions);
     await forEachConcurrent(new Set(checkKeys(keys)), (key) => this.delete(key, options));
   }
 
-  keys(prefix = '', options?: KeysOptions): AsyncIterable<string> {
+  keys(prefix = '', rawOptions?: KeysOptions): AsyncIterable<string> {
+    const options = readNow(() => CACHE_OPTIONS.keys.check(rawOptions));
     const probe = new KeyExistenceProbe(this.#connection, (key, resolved, flags) =>
       this.#readAtNode(key, resolved, flags),
     );
     // The probe needs no fencing token, because the shard checked the token when it listed the keys.
-    const filterExisting = (keys: readonly string[]) => probe.filterExisting(keys, this.#connection.checkCall(options));
+    const filterExisting = (keys: readonly string[]) =>
+      probe.filterExisting(keys, this.#connection.checkCall(options()));
     return listKeys(this.#connection, prefix, options, filterExisting);
   }
 

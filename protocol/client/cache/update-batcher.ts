@@ -5,6 +5,7 @@
 
 import { decodeCacheValue, encodeCacheValue, withDecodedValue } from '../../coherence/wire.js';
 import { ConcordError } from '../../errors.js';
+import { bindContext, runDetached } from '../../platform/async-context.js';
 import type { Random } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import type { LinkPool } from '../links/links.js';
@@ -93,7 +94,8 @@ export class UpdateBatcher {
     if (queue === undefined) {
       queue = new UpdateQueue(this.#env, key, this.#targetOf(key, durability));
       this.#queueByRoute.set(route, queue);
-      void queue.drain(() => this.#queueByRoute.delete(route));
+      const created = queue;
+      void runDetached(() => created.drain(() => this.#queueByRoute.delete(route)));
     }
     return queue.add(request);
   }
@@ -138,6 +140,7 @@ class UpdateQueue {
       };
       const call: UpdateCall = {
         ...request,
+        change: bindContext(request.change),
         deadline_ms: timers.now() + timeout_ms,
         isWriting: false,
         retryCause: undefined,

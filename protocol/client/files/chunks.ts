@@ -41,11 +41,17 @@ export function parseIndex(index: Buffer, size: number): Buffer[] {
   );
 }
 
+/** The pieces that no application can change, whose chunks therefore need no copy. */
+const ownPieces = new WeakSet<object>();
+
 /** Opens a buffer, stream or local file for upload. @throws ConcordError INVALID, LOCAL_FILE */
 export async function openSource(source: FileSource): Promise<UploadSource> {
   // Copy the bytes now, because the application may modify its buffer during the upload.
-  if (types.isUint8Array(source))
-    return { pieces: yieldOnce(Buffer.from(source)), totalBytes: source.length, close() {} };
+  if (types.isUint8Array(source)) {
+    const copy = Buffer.from(source);
+    ownPieces.add(copy);
+    return { pieces: yieldOnce(copy), totalBytes: source.length, close() {} };
+  }
   if (typeof source === 'object' && source !== null) {
     if (Symbol.asyncIterator in source) return openStream(source);
     if (typeof source.file === 'string') return openFile(source.file);
@@ -171,7 +177,7 @@ export async function* splitIntoChunks(pieces: AsyncIterable<unknown>): AsyncGen
       const part = rest.subarray(0, CHUNK_BYTES - length);
       rest = rest.subarray(part.length);
       length += part.length;
-      parts.push(Buffer.from(part));
+      parts.push(ownPieces.has(piece as object) ? part : Buffer.from(part));
       if (length === CHUNK_BYTES) yield takeChunk();
     }
   }

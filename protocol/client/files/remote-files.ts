@@ -19,10 +19,12 @@ import {
   deriveClientId,
   describeValue,
   type ResolvedOptions,
+  readNow,
   throwInvalid,
   toVersionCondition,
 } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
+import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import { FileAppender } from './appender.js';
 import { ChunkClient } from './chunk-client.js';
@@ -52,6 +54,8 @@ import { createFileHasher, FileUpload, fileTooBigError } from './upload.js';
 
 const { operations, limits } = FILE_SERVICE;
 
+type ListOptions = Parameters<Files['list']>[1];
+
 export class RemoteFiles implements Files, ClientService {
   readonly #connection: ClusterConnection;
   #lazyChunkClient: ChunkClient | undefined;
@@ -66,10 +70,11 @@ export class RemoteFiles implements Files, ClientService {
   }
 
   async put(path: string, source: FileSource, rawOptions?: PutOptions): Promise<StoredFile> {
+    const readOptions = readNow(() => copyWriteOptions(FILE_OPTIONS.put, rawOptions));
     const { pieces, totalBytes, close } = await openSource(source);
     // Close the source even if the arguments are invalid, because an open connection would keep the process alive.
     try {
-      const options = checkOptions(FILE_OPTIONS.put.check(rawOptions));
+      const options = readOptions();
       const write = this.#prepareWrite(path, options, totalBytes);
       const { ifVersion, onProgress } = options;
       if (totalBytes !== null && totalBytes > limits.file_bytes_max.value) throw fileTooBigError(`${totalBytes} bytes`);
@@ -97,9 +102,10 @@ export class RemoteFiles implements Files, ClientService {
   }
 
   async append(path: string, source: FileSource, rawOptions?: AppendOptions): Promise<StoredFile> {
+    const readOptions = readNow(() => copyWriteOptions(FILE_OPTIONS.append, rawOptions));
     const { pieces, totalBytes, close } = await openSource(source);
     try {
-      const options: PutOptions = checkOptions(FILE_OPTIONS.append.check(rawOptions));
+      const options = readOptions();
       const write = this.#prepareWrite(path, options, totalBytes);
       // A JavaScript caller can pass `contentType` or `metadata` despite the type. Preserve the omitted one.
       const found = write.description && (await this.#catalog.findWithDescription(path, 0, options));
@@ -141,9 +147,16 @@ export class RemoteFiles implements Files, ClientService {
     return found && toFileInfo(path, ...found);
   }
 
-  async *list(prefix = '', options?: Parameters<Files['list']>[1]): AsyncGenerator<FileState, void, undefined> {
+  list(prefix = '', options?: ListOptions): AsyncGenerator<FileState, void, undefined> {
+    return this.#list(
+      prefix,
+      readNow(() => FILE_OPTIONS.list.check(options)),
+    );
+  }
+
+  async *#list(prefix: string, readOptions: () => ListOptions): AsyncGenerator<FileState, void, undefined> {
     if (typeof prefix !== 'string') throwInvalid(`the path prefix must be a string, got ${describeValue(prefix)}`);
-    FILE_OPTIONS.list.check(options);
+    const options = readOptions();
     const pageSize = limits.files_per_list_max.value;
     for (let after = options?.after ?? ''; ; ) {
       const argument = [prefix, after, pageSize] as const;
@@ -182,8 +195,9 @@ export class RemoteFiles implements Files, ClientService {
     return this.#runCommand('file.move', [from, to, toVersionCondition(options.ifVersion)], options);
   }
 
-  async versions(path: string, options?: CallOptions): Promise<readonly FileVersion[]> {
-    this.#checkPathAndOptions(path, FILE_OPTIONS.versions.check(options));
+  async versions(path: string, rawOptions?: CallOptions): Promise<readonly FileVersion[]> {
+    const options = FILE_OPTIONS.versions.check(rawOptions);
+    this.#checkPathAndOptions(path, options);
     return this.#connection.readAt(COORDINATION_DESTINATION, 'file.versions', [path], options, ({ value }) =>
       operations['file.versions'].result
         .check(value)
@@ -191,8 +205,9 @@ export class RemoteFiles implements Files, ClientService {
     );
   }
 
-  async revert(path: string, version: number, options: CallOptions = {}): Promise<FileState> {
-    this.#checkPathAndOptions(path, FILE_OPTIONS.revert.check(options));
+  async revert(path: string, version: number, rawOptions: CallOptions = {}): Promise<FileState> {
+    const options = FILE_OPTIONS.revert.check(rawOptions);
+    this.#checkPathAndOptions(path, options);
     const newVersion = await this.#runCommand('file.revert', [path, checkVersion(version)], options);
     const row = await this.#catalog.find(path, newVersion, options);
     if (row === undefined) throw noSuchFileError(path, newVersion);
@@ -287,6 +302,13 @@ function mergeDescription(
     const { code = 'INVALID', message } = error as FieldError;
     throw new ConcordError(code, `invalid \`contentType\` or \`metadata\`: ${message}`);
   }
+}
+
+/** @throws ConcordError INVALID */
+function copyWriteOptions(names: OptionNames, rawOptions: PutOptions | undefined): PutOptions {
+  const { metadata, ...options } = checkOptions(names.check(rawOptions));
+  if (metadata === undefined || metadata === null) return options;
+  return { ...options, metadata: Object.fromEntries(metadataEntries(metadata)) as typeof metadata };
 }
 
 function metadataEntries(metadata: unknown): [string, unknown][] {

@@ -1,7 +1,9 @@
 /** Starts and stops the keepalive thread, a worker thread that all clients of this process share. */
+
 import timers from 'node:timers';
 import { URL } from 'node:url';
 import { Worker } from 'node:worker_threads';
+import { runDetached } from '../../platform/async-context.js';
 import { machineUptimeMs } from '../../platform/clock.js';
 import type { KeepaliveThread } from './renewer.js';
 import type { KeepaliveMessage } from './thread-program.js';
@@ -29,7 +31,7 @@ export function createKeepaliveHandle(): KeepaliveThread {
   return {
     now: machineUptimeMs,
     keep(session) {
-      if (keepaliveThread === undefined) keepaliveThread = startThread();
+      if (keepaliveThread === undefined) keepaliveThread = runDetached(startThread);
       keepaliveThread?.postMessage([clientNumber, session] satisfies KeepaliveMessage);
       if (session === null) clientsWithSession.delete(clientNumber);
       else clientsWithSession.add(clientNumber);

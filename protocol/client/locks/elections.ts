@@ -1,5 +1,7 @@
 /** A client's election service: checks the arguments of calls, and ends candidates and leaderships with the client. */
+
 import { ConcordError } from '../../errors.js';
+import { bindContext } from '../../platform/async-context.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { COORDINATION_DESTINATION } from '../../schema/routing.js';
 import { cancelledError, onAbort } from '../session/abort.js';
@@ -43,10 +45,12 @@ export class ElectionService implements ClientService {
     return {
       name,
       campaign: (value, options) => this.#campaign(name, value, options),
-      run: (value, lead, options) =>
-        OptionalPromise.of(this.#run(name, value, lead, options), (error) =>
-          reportRunError(name, options, 'the run has ended', error),
-        ),
+      run: (value, lead, options) => {
+        const onError = typeof options?.onError === 'function' ? bindContext(options.onError) : undefined;
+        return OptionalPromise.of(this.#run(name, value, lead, options), (error) =>
+          reportRunError(name, onError, 'the run has ended', error),
+        );
+      },
       leader: (options) => this.#readLeader(name, options),
       observe: (options) => new LeaderObserver(this.#connection, name, options),
     };
@@ -82,7 +86,7 @@ export class ElectionService implements ClientService {
   ): Promise<void> {
     checkFunction('the second argument of election.run()', lead);
     const { signal, onError } = checkOptions(ELECTION_OPTIONS.run.check(input));
-    const report = (error: unknown) => reportRunError(name, input, 'campaigning again after an error', error);
+    const report = (error: unknown) => reportRunError(name, onError, 'campaigning again after an error', error);
     const options = { ...(signal !== undefined && { signal }), ...(onError !== undefined && { onError }) };
     await this.#withCandidate(name, value, options, async (candidate) => {
       await this.#runExclusively(name, candidate.stopSignal, () => candidate.run(lead, report));
@@ -141,8 +145,8 @@ export class ElectionService implements ClientService {
   }
 }
 
-function reportRunError(name: string, options: ElectionRunOptions | undefined, outcome: string, error: unknown): void {
-  if (typeof options?.onError === 'function') callListener(`election ${name}: onError`, options.onError, error);
+function reportRunError(name: string, onError: ElectionRunOptions['onError'], outcome: string, error: unknown): void {
+  if (typeof onError === 'function') callListener(`election ${name}: onError`, onError, error);
   else emitErrorWarning(`election ${name}: ${outcome}`, error);
 }
 

@@ -1,5 +1,7 @@
 /** Long-polls the cluster for events on the session's locks that the client did not cause, such as revocations. */
+
 import type { ConcordError } from '../../errors.js';
+import { runDetached } from '../../platform/async-context.js';
 import { LOCK_EVENT_KINDS, PERMISSION_LOST_EVENT } from '../../schema/services/locks.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { isPermanent, LongRunningCall } from '../session/long-running-calls.js';
@@ -50,6 +52,10 @@ export class LockEventPoller {
     if (this.#isPolling || !this.#shouldPoll()) return;
     this.#isPolling = true;
     this.#retrier.cancel();
+    runDetached(() => this.#pollAndContinue());
+  }
+
+  #pollAndContinue(): void {
     this.#poll().then(
       () => {
         this.#isPolling = false;

@@ -1,4 +1,5 @@
 /** A client's lock and semaphore service: creates owners, tracks their holds and dispatches lock events. */
+
 import { ConcordError } from '../../errors.js';
 import { checkFunction, checkOptions } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
@@ -7,6 +8,7 @@ import { PERMISSION_LOST_REASON } from './hold-state.js';
 import { LockEventPoller } from './lock-event-poller.js';
 import { LockHandle, type LockHold } from './lock-handle.js';
 import { ClientLockOwner } from './lock-owner.js';
+import { LOCK_OPTIONS } from './options.js';
 import { createSemaphore } from './semaphore.js';
 import { type HoldHandle, SessionHolds } from './session-holds.js';
 import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './types.js';
@@ -53,8 +55,9 @@ export class LockService implements ClientService {
     return context;
   }
 
-  async withLock<T>(name: string, run: (lock: Lock) => T | Promise<T>, options?: LockRequestOptions): Promise<T> {
+  async withLock<T>(name: string, run: (lock: Lock) => T | Promise<T>, rawOptions?: LockRequestOptions): Promise<T> {
     checkFunction('the second argument of withLock()', run);
+    const options = LOCK_OPTIONS.acquire.check(rawOptions);
     const lock = await this.#acquire(name, options);
     let result: T;
     try {

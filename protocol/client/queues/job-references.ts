@@ -28,12 +28,13 @@ export class JobResolver {
    * @throws ConcordError INVALID; NOT_FOUND if no job has the key
    */
   async run<T, O extends CallOptions | undefined>(
-    job: JobReference,
+    reference: JobReference,
     options: O,
     call: (id: number, options: O) => Promise<T>,
   ): Promise<T> {
-    const lookup = parseReference(job, this.#destination().name);
+    const lookup = parseReference(reference, this.#destination().name);
     if (typeof lookup === 'number') return await call(lookup, options);
+    const job = copyReference(reference);
     const remainingOptions = this.#compatibility.startDeadline(options);
     let missing: { readonly id: number; readonly error: unknown } | undefined;
     for (;;) {
@@ -53,10 +54,11 @@ export class JobResolver {
 
   /** Like `run`, for a read that resolves with undefined if there is no such job. */
   async find<T, O extends CallOptions | undefined>(
-    job: JobReference,
+    reference: JobReference,
     options: O,
     read: (id: number, options: O) => Promise<T | undefined>,
   ): Promise<T | undefined> {
+    const job = copyReference(reference);
     if (typeof job === 'number') return await this.run(job, options, read);
     try {
       return await this.run(job, options, async (id, callOptions) => {
@@ -69,6 +71,12 @@ export class JobResolver {
       throw error;
     }
   }
+}
+
+/** For a call that uses the reference after it has returned. An invalid reference stays as it is, for its error. */
+export function copyReference(job: JobReference): JobReference {
+  const { id, key, unique, group, queue } = Object(job) as Record<string, unknown>;
+  return (id ?? key ?? unique) === undefined ? job : ({ id, key, unique, group, queue } as JobReference);
 }
 
 /** Returns the job's id, or the argument that looks it up. @throws ConcordError INVALID */

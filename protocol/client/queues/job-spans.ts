@@ -96,7 +96,7 @@ export function traceProcess(
   task: TracedTask,
   runHandler: () => unknown,
 ): Promise<unknown> {
-  // The active context is that of the socket on which the job arrived, and has nothing to do with the job.
+  // The active context is that of the `work()` call, and has nothing to do with the job.
   const parent = api.propagation.extract(api.ROOT_CONTEXT, task.headers);
   const span = startSpan(api, connection, 'process', task.target.name, parent, {
     kind: SPAN_KINDS.consumer,

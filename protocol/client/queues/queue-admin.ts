@@ -109,11 +109,15 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
   };
 
   readonly purge = async (rawOptions?: Parameters<QueueAdmin['purge']>[0]): Promise<number> => {
-    const { state: rawState, older_than_ms: rawAge, ...options } = checkOptions(rawOptions);
+    const { state: givenState, older_than_ms: _, ...others } = checkOptions(rawOptions);
     // Reject a state that is passed under any other option name, because ignoring it would purge live jobs.
-    const [key] = Object.entries(options).find(([, value]) => JOB_STATES.includes(value as JobState)) ?? [];
-    if (key !== undefined && !rawState) throwInvalid(`queue.purge has no option ${describeValue(key)}: use state`);
-    QUEUE_OPTION_NAMES.purge.check(rawOptions);
+    const [key] = Object.entries(others).find(([, value]) => JOB_STATES.includes(value as JobState)) ?? [];
+    if (key !== undefined && !givenState) throwInvalid(`queue.purge has no option ${describeValue(key)}: use state`);
+    const {
+      state: rawState,
+      older_than_ms: rawAge,
+      ...options
+    } = checkOptions(QUEUE_OPTION_NAMES.purge.check(rawOptions));
     const state = checkState(rawState, JOB_STATES);
     const older_than_ms = checkDuration('older_than_ms', rawAge);
     if (state !== 'completed' && older_than_ms === 0)
@@ -129,8 +133,8 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     }
   };
 
-  readonly delete = async (options?: CallOptions): Promise<QueueDeletion> => {
-    QUEUE_OPTION_NAMES.delete.check(options);
+  readonly delete = async (rawOptions?: CallOptions): Promise<QueueDeletion> => {
+    const options = QUEUE_OPTION_NAMES.delete.check(rawOptions);
     // Delete the schedules first, or they would refill the queue.
     const schedules = await deleteSchedules(this.#compatibility, this.#destination(), options);
     let pageCount = 0;
@@ -171,16 +175,16 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     return { paused_ms, rate_limited_ms };
   };
 
-  readonly partition = async (name: string, options?: CallOptions): Promise<PartitionStatus> => {
-    QUEUE_OPTION_NAMES.partition.check(options);
+  readonly partition = async (name: string, rawOptions?: CallOptions): Promise<PartitionStatus> => {
+    const options = QUEUE_OPTION_NAMES.partition.check(rawOptions);
     const fields = await this.#request('queue.partition', [[['partition', checkName('the partition', name)]]], options);
     const { ready = 0, taken = 0, limit = null, rate_limited_ms = 0 } = fromPairs(fields);
     return { ready, taken, limit, rate_limited_ms };
   };
 
-  readonly settings = async (rawOptions?: Partial<QueueSettings>, options?: CallOptions): Promise<QueueSettings> => {
-    const requested = checkOptions(QUEUE_OPTION_NAMES.settingsChange.check(rawOptions));
-    QUEUE_OPTION_NAMES.settings.check(options);
+  readonly settings = async (change?: Partial<QueueSettings>, rawOptions?: CallOptions): Promise<QueueSettings> => {
+    const requested = checkOptions(QUEUE_OPTION_NAMES.settingsChange.check(change));
+    const options = QUEUE_OPTION_NAMES.settings.check(rawOptions);
     const changes: ArgumentOf<'queue.configure'>[0] = SETTING_ENTRIES.flatMap(([name, setting]) => {
       const value = requested[name];
       return value === undefined || value === null ? [] : [[name, encodeSetting(name, setting, value)]];

@@ -31,7 +31,7 @@ import type { ChildJob } from './flows/child-job.js';
 import { listChildren } from './flows/flows.js';
 import { listBodies } from './job-arguments.js';
 import { encodeJob, resolveJobOptions } from './job-options.js';
-import { JobResolver } from './job-references.js';
+import { copyReference, JobResolver } from './job-references.js';
 import { traceReceive } from './job-spans.js';
 import type { AwaitResultOptions, JobReference } from './job-types.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
@@ -133,19 +133,20 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     this.#connection = queues.connection;
   }
 
-  readonly enqueue = (value: Job, options?: CallOptions, unused?: unknown): Promise<number> =>
+  readonly enqueue = (value: Job, rawOptions?: CallOptions, unused?: unknown): Promise<number> =>
     tryAsync(() => {
       const [target, body] = [this.#destination(), encodeValue(value)];
-      QUEUE_OPTION_NAMES.enqueue.checkForJob(value, options);
+      const options = QUEUE_OPTION_NAMES.enqueue.checkForJob(value, rawOptions);
       if (unused !== undefined) QUEUE_OPTION_NAMES.enqueue.checkSurplusArgument(unused);
       if (this.#connection.settings.telemetry === undefined)
         return this.#queues.enqueueBatcher.add(target, body, options);
       return produceJobs(this.#connection, target, [[body, []]], options).then(([produced]) => produced?.id ?? 0);
     });
 
-  readonly dequeue = (rawOptions?: WaitOptions): Promise<{ id: number; body: Job } | undefined> =>
+  readonly dequeue = (input?: WaitOptions): Promise<{ id: number; body: Job } | undefined> =>
     tryAsync(() => {
-      const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTION_NAMES.dequeue.check(rawOptions));
+      const rawOptions = QUEUE_OPTION_NAMES.dequeue.check(input);
+      const [options, wait_ms] = this.#parseWaitOptions(rawOptions);
       const { compatibility, timers } = this.#connection;
       const remaining = compatibility.startOwnDeadline(rawOptions);
       const waitEnd_ms = wait_ms && timers.now() + wait_ms;
@@ -171,12 +172,13 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
 
   readonly produce = async (
     body: Job,
-    options?: ProduceOptions & { readonly dedup?: string },
+    rawOptions?: ProduceOptions & { readonly dedup?: string },
     extraArgument?: unknown,
   ): Promise<ProduceResult> => {
     if (extraArgument !== undefined)
       throwInvalid("queue.produce() takes (body, options): pass the job's name as the option jobName");
-    const job = encodeJob(body, checkOptions(QUEUE_OPTION_NAMES.produce.checkForJob(body, options)));
+    const options = QUEUE_OPTION_NAMES.produce.checkForJob(body, rawOptions);
+    const job = encodeJob(body, checkOptions(options));
     const [produced] = await produceJobs(this.#connection, this.#destination(), [job], options);
     if (produced === undefined)
       throw new ConcordError('INTERNAL', 'the cluster accepted the message but returned no id');
@@ -195,16 +197,17 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     if (all.length === 0) return [];
     checkMessageCount('the number of messages in one produceMany() call', all.length);
     const jobs = all.map((body, index) => encodeJob(body, resolveJobOptions(options, body, index)));
-    return await produceJobs(this.#connection, this.#destination(), jobs, rawOptions, true);
+    return await produceJobs(this.#connection, this.#destination(), jobs, options, true);
   };
 
   readonly children = async <Result>(job: JobReference, options?: CallOptions): Promise<ChildJob<Result>[]> =>
-    await this.#jobs.run(job, options, (id, left) =>
+    await this.#jobs.run(job, QUEUE_OPTION_NAMES.children.check(options), (id, left) =>
       listChildren<Result>(this.#connection, this.#destination(), id, left),
     );
 
-  readonly consume = async (rawOptions?: ConsumeOptions): Promise<Message<Job>[]> => {
-    const [options, wait_ms] = this.#parseWaitOptions(QUEUE_OPTION_NAMES.consume.check(rawOptions));
+  readonly consume = async (input?: ConsumeOptions): Promise<Message<Job>[]> => {
+    const rawOptions = QUEUE_OPTION_NAMES.consume.check(input);
+    const [options, wait_ms] = this.#parseWaitOptions(rawOptions);
     const n = checkMessageCount('`n`', rawOptions?.n);
     const visibility_ms = checkVisibility(rawOptions?.visibility_ms);
     const context = this.#context();
@@ -261,9 +264,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       responseValue<boolean>,
     );
 
-  readonly listen = async (listener: (event: JobEvent) => void, options?: EventSelection): Promise<() => void> => {
-    if (typeof options === 'object') QUEUE_OPTION_NAMES.listen.check(options);
-    else QUEUE_OPTION_NAMES.listen.checkSurplusArgument(options);
+  readonly listen = async (listener: (event: JobEvent) => void, rawOptions?: EventSelection): Promise<() => void> => {
+    const options = typeof rawOptions === 'object' ? QUEUE_OPTION_NAMES.listen.check(rawOptions) : undefined;
+    if (options === undefined) QUEUE_OPTION_NAMES.listen.checkSurplusArgument(rawOptions);
     const subscription =
       (options?.after ?? options?.job ?? (options?.lifecycle || null)) === null
         ? this.#queues.subscriptionFor(this.#destination())
@@ -271,9 +274,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     return await subscription.listen(listener, options?.onError);
   };
 
-  readonly emit = async (value: unknown, options?: CallOptions): Promise<number> => {
+  readonly emit = async (value: unknown, rawOptions?: CallOptions): Promise<number> => {
     const argument: ArgumentOf<'queue.emit'> = [['value', checkJobValueSize('event', encodeValue(value))]];
-    QUEUE_OPTION_NAMES.emit.check(options);
+    const options = QUEUE_OPTION_NAMES.emit.check(rawOptions);
     return (
       fromPairs(await this.#connection.compatibility.request(this.#destination(), 'queue.emit', argument, options))
         .number ?? 0
@@ -283,17 +286,17 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   readonly events = (options?: JobEventsOptions): JobEventIterator =>
     new BufferedJobEvents(this.#connection, this.#destination, options);
 
-  readonly result = async (job: JobReference, options?: WaitOptions): Promise<JobStatus | undefined> =>
+  readonly result = async (job: JobReference, rawOptions?: WaitOptions): Promise<JobStatus | undefined> => {
+    const options = QUEUE_OPTION_NAMES.result.check(rawOptions);
     // The wait does not count towards `timeout_ms`, so the call keeps its own options.
-    await this.#jobs.find(job, QUEUE_OPTION_NAMES.result.check(options), (id) =>
-      getJobResult(this.#queues, this.#destination(), id, options),
-    );
+    return await this.#jobs.find(job, options, (id) => getJobResult(this.#queues, this.#destination(), id, options));
+  };
 
   readonly awaitResult = async (job: JobReference, options?: AwaitResultOptions): Promise<unknown> =>
     await awaitJobResult(
       { get: (found, left) => this.readJob(found, left, ['result']), result: this.result },
       this.#destination().name,
-      job,
+      copyReference(job),
       QUEUE_OPTION_NAMES.awaitResult.check(options),
       () => this.#connection.timers.now(),
     );

@@ -156,6 +156,18 @@ export function checkFunction(label: string, value: unknown): void {
   if (typeof value !== 'function') throwInvalid(`${label} must be a function, got ${describeValue(value)}`);
 }
 
+/** Reads arguments now for a call that uses them later. The function returns the result of `read`, or throws its error. */
+export function readNow<T>(read: () => T): () => T {
+  try {
+    const value = read();
+    return () => value;
+  } catch (error) {
+    return () => {
+      throw error;
+    };
+  }
+}
+
 /** Returns the promise from `run`, or a rejected promise if `run` throws synchronously. */
 export function tryAsync<T>(run: () => Promise<T>): Promise<T> {
   try {

@@ -17,7 +17,7 @@ import { type ResolvedOptions, resolveOptions, tryAsync } from './arguments.js';
 import { createRejecter } from './calls/async-stack.js';
 import type { CommandPolicy, CommandSpec } from './calls/call.js';
 import { Queries, type QuerySpec } from './calls/query.js';
-import { encodeRequestBody } from './calls/request-body.js';
+import { copyArgument, encodeRequestBody } from './calls/request-body.js';
 import { fullResponse, withOnReceipt } from './calls/results.js';
 import { type QueryKind, runQuery } from './calls/run-query.js';
 import { Downloads } from './chunked/downloads.js';
@@ -167,6 +167,11 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
           ? encodeRequestBody(name, kind, argument)
           : splitCommand(name, argument, destination.name, this.random);
       const isWhole = Buffer.isBuffer(encoded);
+      if (!isWhole && policy?.copiesValues)
+        return this.runAt(destination, name, copyArgument(argument), options, toResult, {
+          ...policy,
+          copiesValues: false,
+        });
       if (OPERATIONS[name].needsKeepalive) this.session.keepaliveBridge.activate();
       // List each field, because V8 uses a slow path for an object literal with a spread in the middle.
       const spec: CommandSpec = {

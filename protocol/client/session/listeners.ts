@@ -1,4 +1,5 @@
 /** The listeners that an application has registered with one method of a client. */
+import { bindContext } from '../../platform/async-context.js';
 import { checkFunction } from './arguments.js';
 
 const LISTENERS_MAX = 1024;
@@ -17,8 +18,8 @@ export function registerListener<T>(
 ): () => void {
   checkFunction('the listener', listener);
   checkListenerLimit(name, listeners.size);
-  // Wrap the listener, so that one function can be registered twice.
-  const wrapper = (event: T) => listener(event);
+  // Each registration has its own wrapper, so one function can be registered twice.
+  const wrapper = bindContext(listener);
   listeners.add(wrapper);
   return () => listeners.delete(wrapper);
 }

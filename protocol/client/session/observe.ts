@@ -1,5 +1,6 @@
 /** Implements `cluster.observe()`: subscribes to each node's status, caches the latest state and notifies listeners. */
 
+import { bindContext } from '../../platform/async-context.js';
 import type { NodeStateDelta } from '../../schema/node-state.js';
 import type { CloseReason } from '../../wire/connection.js';
 import type { Link, NodeResponse, PushMessage } from '../links/link.js';
@@ -46,7 +47,7 @@ export class NodeObservers implements ClientService {
   /** Adds a listener, which receives the cached node states asynchronously. Returns a function that removes it. */
   add(callback: (event: NodeEvent) => void, interval_ms: number): () => void {
     checkListenerLimit('observe', this.#listeners.size);
-    const listener: NodeListener = { callback, interval_ms, isStarted: false };
+    const listener: NodeListener = { callback: bindContext(callback), interval_ms, isStarted: false };
     this.#listeners.add(listener);
     this.#updateSubscriptions();
     this.#connection.timers.defer(() => this.#replayCachedState(listener));

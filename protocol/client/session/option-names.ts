@@ -2,8 +2,11 @@
  * Checks the keys of an options object. A misspelt option or an alias is rejected, because the call would not do what
  * was intended. Other unknown keys only cause a warning, so that applications can pass a larger object.
  */
+
+import { bindContext } from '../../platform/async-context.js';
 import { editDistance } from '../../util/edit-distance.js';
 import { describeValue, throwInvalid } from './arguments.js';
+import { gateDownloads, gateOf } from './chunked/download-gate.js';
 import { BULLMQ_JOB_OPTIONS, isHandle, isLibraryObject, isStringJob } from './option-sources.js';
 import type { CallOptions } from './types.js';
 
@@ -59,7 +62,11 @@ export class OptionNames {
     return this;
   }
 
-  /** Returns `input` unchanged. @throws ConcordError INVALID if a key is a misspelt option or an alias of one */
+  /**
+   * Returns a copy of the options, which a call must use from then on, because the application can change its object.
+   * The callbacks in the copy run in the caller's async context. Nested objects are not copied.
+   * @throws ConcordError INVALID if a key is a misspelt option or an alias of one
+   */
   check<T extends object | null | undefined>(input: T): T {
     if (input === undefined || input === null) return input;
     if (typeof input !== 'object')
@@ -67,8 +74,11 @@ export class OptionNames {
         `options must be an object, got ${describeValue(input)}. ${this.#callName} accepts: ${this.#keyList()}`,
       );
     const options = input as Readonly<Record<string, unknown>>;
+    const copy = this.#copy(options);
     let ignored: string[] | undefined;
     for (const key of Object.keys(options)) {
+      // An option that is set to undefined can differ from an omitted one, as `unique` does.
+      if (this.#keys.has(key) && copy[key] === undefined) copy[key] = undefined;
       if (this.#keys.has(key) || isAbsent(options[key])) continue;
       const intended = this.#findIntendedOption(key);
       // If the caller also sets the right option, the call does what was intended.
@@ -80,7 +90,7 @@ export class OptionNames {
       this.#warnedKeys.add(key);
     }
     if (ignored !== undefined) this.#warn(ignored);
-    return input;
+    return copy as T;
   }
 
   /** Like `check`, but rejects every unknown key, for input in which an ignored key would drop part of the work. */
@@ -90,7 +100,7 @@ export class OptionNames {
       const intended = this.#findIntendedOption(key) ?? `one of ${this.#keyList()}`;
       throwInvalid(`${this.#callName} has no option ${describeValue(key)}: use ${intended}`);
     }
-    return input;
+    return this.#copy(input) as T;
   }
 
   /**
@@ -116,6 +126,19 @@ export class OptionNames {
       this.#hasWarnedOfArgument = true;
       emitIgnored(`${this.#callName} has no parameter for ${describeValue(input)}, and ignores that argument`);
     }
+  }
+
+  /** Reads each option by name, because an application's object can inherit it, as a lock does its `fence`. */
+  #copy(options: object): Record<string, unknown> {
+    const gate = gateOf(options);
+    const copy = (gate === undefined ? {} : gateDownloads(gate)) as Record<string, unknown>;
+    for (const key of this.#keys) {
+      const value = (options as Readonly<Record<string, unknown>>)[key];
+      if (value === undefined) continue;
+      copy[key] =
+        typeof value === 'function' && key.startsWith('on') ? bindContext(value as () => void, options) : value;
+    }
+    return copy;
   }
 
   /** Returns why `input` is more likely a job's data than its options, or undefined. */

@@ -30,8 +30,8 @@ export class TransactionRunner implements ClientService {
     connection.watch(this);
   }
 
-  async run(input: TransactionSpec | TransactionFunction, options: CallOptions | undefined): Promise<unknown> {
-    TRANSACTION_OPTIONS.call.check(options);
+  async run(input: TransactionSpec | TransactionFunction, rawOptions: CallOptions | undefined): Promise<unknown> {
+    const options = TRANSACTION_OPTIONS.call.check(rawOptions);
     if (typeof input !== 'function')
       return await commitTransaction(this.#connection, encodeTransaction(input), options);
     const call = new TransactionCall(this.#connection, options, this.#turns);

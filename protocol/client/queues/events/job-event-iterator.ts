@@ -30,10 +30,15 @@ export class BufferedJobEvents implements JobEventIterator {
   #removeAbortListener = () => {};
 
   /** Subscribes immediately. Invalid arguments fail `ready` and the iteration, as any other error does. */
-  constructor(connection: ClusterConnection, target: () => RequestDestination, options: JobEventsOptions | undefined) {
+  constructor(
+    connection: ClusterConnection,
+    target: () => RequestDestination,
+    rawOptions: JobEventsOptions | undefined,
+  ) {
     this.#status = new IteratorStatus(connection.longRunningCalls);
     try {
-      const { signal } = connection.checkCall(pickSignal(QUEUE_OPTION_NAMES.events.check(options)));
+      const options = QUEUE_OPTION_NAMES.events.check(rawOptions);
+      const { signal } = connection.checkCall(pickSignal(options));
       const destination = target();
       const call = this.#status.open({
         subject: `the event iterator of queue ${destination.name}`,

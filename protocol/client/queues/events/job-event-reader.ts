@@ -18,7 +18,7 @@ import type { ClusterConnection } from '../../session/connection.js';
 import type { LongRunningCall } from '../../session/long-running-calls.js';
 import { Retrier } from '../../session/retrier.js';
 import { loadEventResult } from '../chunked/results.js';
-import { JobResolver } from '../job-references.js';
+import { copyReference, JobResolver } from '../job-references.js';
 import type { JobReference } from '../job-types.js';
 import type { JobEvent, LifecycleOption, ListenOptions } from '../types.js';
 import { decodeJobEvent } from './job-status.js';
@@ -60,7 +60,7 @@ export class JobEventReader {
   ) {
     if (after !== undefined && after !== null)
       this.#cursor = checkInteger('`after`', after, 0, Number.MAX_SAFE_INTEGER);
-    this.#job = job ?? undefined;
+    this.#job = job === undefined || job === null ? undefined : copyReference(job);
     this.#hasLifecycle = checkFlag('lifecycle', lifecycle);
     this.#downloadOptions = gateDownloads(gateOf(options));
     this.#connection = connection;

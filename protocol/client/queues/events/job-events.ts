@@ -1,6 +1,7 @@
 /** Delivers a queue's job events. A client's listeners on one queue share a subscription, unless they select events. */
 
 import type { ConcordError } from '../../../errors.js';
+import { bindContext, runDetached } from '../../../platform/async-context.js';
 import type { RequestDestination } from '../../../schema/routing.js';
 import { checkFunction, tryAsync } from '../../session/arguments.js';
 import { callListener } from '../../session/callbacks.js';
@@ -54,14 +55,17 @@ export class JobEventSubscription {
   async listen(listener: JobListener, onError: ListenerEntry['onError'], id = ALL_JOBS): Promise<() => void> {
     checkFunction('the listener', listener);
     checkErrorHandler(onError);
-    const entry = { listener, onError };
+    const entry = { listener: bindContext(listener), onError };
     const listeners = this.#listenersByJob.get(id) ?? new Set();
     this.#listenersByJob.set(id, listeners.add(entry));
-    this.#subscribed ??= new Promise((resolve, reject) => {
-      this.#onActive = resolve;
-      this.#onStartFailed = reject;
-      this.#start();
-    });
+    this.#subscribed ??= runDetached(
+      () =>
+        new Promise((resolve, reject) => {
+          this.#onActive = resolve;
+          this.#onStartFailed = reject;
+          this.#start();
+        }),
+    );
     await this.#subscribed;
     return () => {
       if (!listeners.delete(entry) || listeners.size > 0) return;

@@ -6,8 +6,9 @@ import { decodeResult } from '../../../schema/job-results.js';
 import type { ResultOf } from '../../../schema/operations.js';
 import { type RequestDestination, routeQueue } from '../../../schema/routing.js';
 import { DEAD_CHILD_POLICIES, FLOW_SERVICE } from '../../../schema/services/queues/flows.js';
+import type { JobOptionEntry } from '../../../schema/services/queues/job-options.js';
 import { ADD_RESULT, type AddressedJob, COMMIT_RESULT } from '../../../schema/services/queues/jobs.js';
-import { checkName, describeValue, throwInvalid } from '../../session/arguments.js';
+import { checkName, describeValue, readNow, throwInvalid } from '../../session/arguments.js';
 import { PRODUCER_POLICY } from '../../session/calls/call.js';
 import { responseValue } from '../../session/calls/results.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
@@ -25,18 +26,19 @@ const { flow_jobs_max, flow_depth_max } = FLOW_SERVICE.limits;
 export async function addFlow(
   connection: ClusterConnection,
   root: FlowJob,
-  options?: CallOptions,
+  rawOptions?: CallOptions,
 ): Promise<FlowResult> {
-  QUEUE_OPTION_NAMES.flow.check(options);
+  const options = QUEUE_OPTION_NAMES.flow.check(rawOptions);
   const { jobs, parentIndexes } = encodeFlow(root);
-  const target = routeQueue(root.queue, connection.links.shards);
+  const rootQueue = root.queue;
+  const target = routeQueue(rootQueue, connection.links.shards);
   const decode = responseValue<ResultOf<'queue.commit'>>;
   const committed = await traceSend(connection, jobs, options, (traced, callOptions) =>
     connection.runAt(target, 'queue.commit', [[], traced], callOptions, decode, PRODUCER_POLICY),
   );
   const added = COMMIT_RESULT.toFields(committed).added.map(ADD_RESULT.toFields);
   const { id: rootId = 0, status } = added[0] ?? {};
-  if (status === 'duplicate') return { queue: root.queue, id: rootId, children: [], duplicate: true };
+  if (status === 'duplicate') return { queue: rootQueue, id: rootId, children: [], duplicate: true };
   const results = jobs.map(([queue], i) => ({ queue, id: added[i]?.id ?? 0, children: [] as FlowResult[] }));
   for (const [i, result] of results.entries()) results[parentIndexes[i] ?? -1]?.children.push(result);
   return results[0] as FlowResult;
@@ -48,14 +50,47 @@ export function encodeFlow(root: FlowJob) {
   const parentIndexes: (number | undefined)[] = [];
   const visit = (job: FlowChild, parentIndex: number | undefined, level: number) => {
     if (level > flow_depth_max.value) throwInvalid(`a flow can have up to ${flow_depth_max.value} levels`);
-    if (jobs.length === flow_jobs_max.value)
-      throwInvalid(`a flow can have up to ${flow_jobs_max.value} jobs: give each child a batch of work`);
+    checkFlowSize(jobs.length + 1);
     const index = jobs.push(encodeFlowJob(job, parentIndex, jobs)) - 1;
     parentIndexes.push(parentIndex);
     for (const child of job.children ?? []) visit(child, index, level + 1);
   };
   visit(root, undefined, 1);
   return { jobs, parentIndexes };
+}
+
+/** The children of one `runChildren()` call. */
+export interface EncodedChildren {
+  /** The number of direct children. */
+  readonly count: number;
+  /** Returns the children and their descendants. The running job has position 0. @throws ConcordError INVALID */
+  readonly jobs: () => AddressedJob[];
+}
+
+/** Encodes children now, although they are sent only when the handler waits for nothing else. */
+export function encodeChildren(queue: string, children: readonly FlowChild[]): EncodedChildren {
+  return { count: children.length, jobs: readNow(() => encodeFlow({ queue, body: null, children }).jobs.slice(1)) };
+}
+
+/** Lists the jobs of several calls as the descendants of one root. @throws ConcordError INVALID */
+export function joinChildren(calls: Iterable<EncodedChildren>): AddressedJob[] {
+  const joined: AddressedJob[] = [];
+  for (const { jobs } of calls) {
+    const offset = joined.length;
+    const shift = (entry: JobOptionEntry): JobOptionEntry => {
+      if (entry[0] !== 'parent') return entry;
+      const [position, policy] = entry[1];
+      return ['parent', [position === 0 ? 0 : position + offset, policy]];
+    };
+    for (const [queue, body, entries] of jobs()) joined.push([queue, body, entries.map(shift)]);
+    checkFlowSize(joined.length + 1);
+  }
+  return joined;
+}
+
+function checkFlowSize(jobCount: number): void {
+  if (jobCount > flow_jobs_max.value)
+    throwInvalid(`a flow can have up to ${flow_jobs_max.value} jobs: give each child a batch of work`);
 }
 
 /** `parentIndex` is a position in `earlierJobs`, or undefined for the root. @throws ConcordError INVALID */
@@ -91,8 +126,7 @@ export async function listChildren<Result>(
   id: number,
   options?: CallOptions,
 ): Promise<ChildJob<Result>[]> {
-  QUEUE_OPTION_NAMES.children.check(options);
-  const remaining = connection.compatibility.startOwnDeadline(options);
+  const remaining = connection.compatibility.startOwnDeadline(QUEUE_OPTION_NAMES.children.check(options));
   return await rereadIfGone(async () => {
     const pages = readChildPages(connection.compatibility, target, id, remaining());
     const children: ChildJob<Result>[] = [];

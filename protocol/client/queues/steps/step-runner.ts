@@ -1,9 +1,18 @@
 /** Runs the durable steps and sleeps of one delivery of a job. protocol/client/docs/steps.md has the replay rules. */
+
 import { ConcordError } from '../../../errors.js';
 import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../schema/services/queues/job-updates.js';
-import { checkDuration, checkFunction, checkName, describeValue, throwInvalid } from '../../session/arguments.js';
+import {
+  checkDuration,
+  checkFunction,
+  checkName,
+  describeValue,
+  readNow,
+  throwInvalid,
+} from '../../session/arguments.js';
 import { isAwaitedBy } from '../../session/calls/async-stack.js';
 import type { ChildJob } from '../flows/child-job.js';
+import { type EncodedChildren, encodeChildren } from '../flows/flows.js';
 import type { RetryPolicy } from '../retry-policy.js';
 import type { FlowChild } from '../types.js';
 import { describeError } from '../workers/error-description.js';
@@ -17,6 +26,7 @@ const ENTRIES_MAX = JOB_UPDATE_SERVICE.limits.job_state_entries_max.value;
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
 export interface StepHost extends StepClock {
+  readonly queue: string;
   loadState(): Promise<SavedState>;
   /** @throws if the worker no longer has the job, so that no further step may start */
   checkActive(): void;
@@ -27,7 +37,7 @@ export interface StepHost extends StepClock {
   /** Stores the sleeps, and requeues the job in the same command. */
   release(sleeps: string[], delay_ms: number): Promise<unknown>;
   /** Adds the children of each call, and blocks the job in the same command. */
-  spawn(calls: ReadonlyMap<string, readonly FlowChild[]>): Promise<unknown>;
+  spawn(calls: ReadonlyMap<string, EncodedChildren>): Promise<unknown>;
   children(): Promise<ChildJob[]>;
   /** Stops waiting for the handler. The attempt ends as `outcome` does. */
   endAttempt(outcome: Promise<unknown>): void;
@@ -48,7 +58,7 @@ export class StepRunner implements DurableSteps {
   readonly #resultErrors = new Set<unknown>();
   /** The duration of each sleep that the release will store. */
   readonly #newSleeps = new Map<string, number>();
-  readonly #newChildren = new Map<string, readonly FlowChild[]>();
+  readonly #newChildren = new Map<string, EncodedChildren>();
   readonly #backoffs = new Set<{ readonly end_ms: number; readonly cancel: () => void }>();
   readonly #idleWaiters: (() => void)[] = [];
   /** The calls of `run` in progress, except those that have returned the job. */
@@ -73,6 +83,7 @@ export class StepRunner implements DurableSteps {
   async step<T>(name: string, run: () => T | PromiseLike<T>, options?: StepOptions): Promise<T> {
     if (this.#isSuspended) return await forever();
     const isLate = this.#handlerState !== 'running';
+    const policy = readNow(() => parseStepPolicy(options));
     this.#claimName(name);
     this.#busyCount++;
     try {
@@ -90,7 +101,7 @@ export class StepRunner implements DurableSteps {
       // A running step needs its nested steps in order to settle.
       if (isLate && !isNested) throwInvalid(`cannot run step ${describeValue(name)}: the handler has ended`);
       // Even the first run gets the stored value, so that every delivery continues with the same one.
-      return decodeSavedValue(await this.#runStep(name, run, parseStepPolicy(options), replay)) as T;
+      return decodeSavedValue(await this.#runStep(name, run, policy(), replay)) as T;
     } catch (error) {
       // The handler can try a failed step again.
       this.#usedNames.delete(name);
@@ -111,6 +122,7 @@ export class StepRunner implements DurableSteps {
   }
 
   runChildren<Result>(name: string, children: readonly FlowChild[]): Promise<ChildJob<Result>[]> {
+    const encoded = Array.isArray(children) ? encodeChildren(this.#host.queue, children) : undefined;
     return this.#waitDurably(name, ({ journal, order }) => {
       const stored = journal.takeOutcome(name);
       if (stored !== undefined && 'result' in stored) {
@@ -119,9 +131,9 @@ export class StepRunner implements DurableSteps {
           .stored(stored.rank)
           .then(async () => (await this.#host.children()).slice(...range) as ChildJob<Result>[]);
       }
-      if (!Array.isArray(children))
+      if (encoded === undefined)
         throwInvalid(`runChildren() takes (name, array of jobs), got ${describeValue(children)}`);
-      return children.length === 0 ? Promise.resolve([]) : () => this.#newChildren.set(name, children);
+      return encoded.count === 0 ? Promise.resolve([]) : () => this.#newChildren.set(name, encoded);
     });
   }
 

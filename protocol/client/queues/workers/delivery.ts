@@ -24,7 +24,7 @@ import { callOptionNames } from '../../session/option-names.js';
 import { OptionalPromise } from '../../session/optional-promise.js';
 import type { CallOptions, CallResponse } from '../../session/types.js';
 import type { ChildJob } from '../flows/child-job.js';
-import { encodeFlow, listChildren } from '../flows/flows.js';
+import { type EncodedChildren, joinChildren, listChildren } from '../flows/flows.js';
 import { decodeHeaders, type JobHeaders } from '../job-headers.js';
 import { encodeJob } from '../job-options.js';
 import { traceSend } from '../job-spans.js';
@@ -39,7 +39,7 @@ import {
 } from '../steps/saved-state.js';
 import type { ThrottleOptions } from '../throttle-types.js';
 import { checkPauseDuration, isGroupScope } from '../throttling.js';
-import type { AckOptions, FlowChild, FollowUpMessage, Message, NackOptions, NackResult } from '../types.js';
+import type { AckOptions, FollowUpMessage, Message, NackOptions, NackResult } from '../types.js';
 import { type AckBatcher, isLateAck, toAckError } from './ack-batcher.js';
 import { describeError } from './error-description.js';
 import type { DeliveryKey, InFlightMessages } from './in-flight-messages.js';
@@ -264,11 +264,12 @@ export class Delivery<Job> implements Message<Job> {
     );
   }
 
-  reject(reason: string | Error = '', options?: CallOptions): Promise<void> {
+  reject(reason: string | Error = '', rawOptions?: CallOptions): Promise<void> {
     return this.#settleOrWarn('reject', 'returned', () => {
       this.reportedFailure = reason || 'the job was rejected';
       const [text] = types.isNativeError(reason) ? describeError(reason) : [String(reason)];
-      const settlement = settlements.reject(this.#deliveryKey, text, QUEUE_OPTION_NAMES.reject.check(options));
+      const options = QUEUE_OPTION_NAMES.reject.check(rawOptions);
+      const settlement = settlements.reject(this.#deliveryKey, text, options);
       return this.#send(settlement, options, ACK_POLICY, (result) => void this.#recordNack(result));
     });
   }
@@ -281,10 +282,11 @@ export class Delivery<Job> implements Message<Job> {
     return this.warnIfIgnored('log', append());
   }
 
-  save(entries: Readonly<Record<string, unknown>>, options?: CallOptions): Promise<void> {
+  save(entries: Readonly<Record<string, unknown>>, rawOptions?: CallOptions): Promise<void> {
     const store = async () => {
       const changes = encodeStateChanges(entries);
-      await this.sendUpdate({ state: changes }, OPTION_NAMES.save.check(options));
+      const options = OPTION_NAMES.save.check(rawOptions);
+      await this.sendUpdate({ state: changes }, options);
       // A large state that has not been read yet needs no change, because the read will return these entries.
       if (this.#savedState === undefined && this.#property('state') === null) return;
       const saved = await this.loadState(options).catch(() => undefined);
@@ -411,13 +413,10 @@ export class Delivery<Job> implements Message<Job> {
   }
 
   /** Ends the delivery, and lets the job wait for new children. */
-  protected returnWithChildren(
-    calls: ReadonlyMap<string, readonly FlowChild[]>,
-    options: CallOptions,
-  ): Promise<unknown> {
+  protected returnWithChildren(calls: ReadonlyMap<string, EncodedChildren>, options: CallOptions): Promise<unknown> {
     const { connection, target } = this.#context;
-    const [_root, ...jobs] = encodeFlow({ queue: this.queue, body: null, children: [...calls.values()].flat() }).jobs;
-    const counts = Array.from(calls, ([name, { length }]): [string, number] => [name, length]);
+    const jobs = joinChildren(calls.values());
+    const counts = Array.from(calls, ([name, { count }]): [string, number] => [name, count]);
     const settling = this.#settle('returned', () => {
       this.beforeSettling();
       this.#markSettleRequested();

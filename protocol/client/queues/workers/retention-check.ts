@@ -1,6 +1,7 @@
 /** Caches whether a queue retains job results and events. Workers check only if they have a result or progress. */
 
 import { ConcordError } from '../../../errors.js';
+import { runDetached } from '../../../platform/async-context.js';
 import type { RequestDestination } from '../../../schema/routing.js';
 import { QUEUE_STATUS } from '../../../schema/services/queues/queue-core.js';
 import type { ClusterConnection } from '../../session/connection.js';
@@ -10,7 +11,7 @@ const RETENTION_CACHE_TTL_MS = { on: 30_000, off: 1000 };
 export class RetentionCheck {
   readonly #connection: ClusterConnection;
   readonly #target: RequestDestination;
-  #cached: Promise<boolean> = Promise.resolve(false);
+  #cached: Promise<boolean> | undefined;
   #cachedUntil_ms = Number.NEGATIVE_INFINITY;
 
   constructor(connection: ClusterConnection, target: RequestDestination) {
@@ -20,9 +21,9 @@ export class RetentionCheck {
 
   isEnabled(): Promise<boolean> {
     const { timers } = this.#connection;
-    if (timers.now() >= this.#cachedUntil_ms) {
+    if (this.#cached === undefined || timers.now() >= this.#cachedUntil_ms) {
       this.#cachedUntil_ms = timers.now() + RETENTION_CACHE_TTL_MS.off;
-      this.#cached = this.#fetchSetting();
+      this.#cached = runDetached(() => this.#fetchSetting());
     }
     return this.#cached;
   }

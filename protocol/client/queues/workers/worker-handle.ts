@@ -12,6 +12,24 @@ const PAUSE_OPTIONS = noOptions('worker.pause');
 const RESUME_OPTIONS = noOptions('worker.resume');
 const NO_PROGRESS: WorkProgress = Object.freeze({ running: 0, done: 0, failed: 0 });
 
+const WORKER = Symbol('worker');
+const workerOf = (handle: object) => Reflect.get(handle, WORKER) as ControlledWorker;
+/** All handles share these, because V8 retains the accessors of the first handle, and with them their closure. */
+const ACCESSORS = {
+  get state() {
+    return workerOf(this).state;
+  },
+  get progress() {
+    return workerOf(this).progress;
+  },
+  get concurrency() {
+    return workerOf(this).concurrency;
+  },
+  set concurrency(value) {
+    workerOf(this).concurrency = value;
+  },
+};
+
 /** Starts the worker that `create` returns. If `create` throws, the handle rejects and its worker is closed. */
 export function startWorker(create: () => ControlledWorker): WorkerHandle {
   const worker = createOrFail(create);
@@ -27,20 +45,8 @@ export function startWorker(create: () => ControlledWorker): WorkerHandle {
     () => ended.catch(() => {}),
     () => {},
   );
-  const members: Omit<WorkerHandle, keyof Promise<unknown>> = {
+  const members: Omit<WorkerHandle, keyof Promise<unknown> | keyof typeof ACCESSORS> = {
     ready,
-    get state() {
-      return worker.state;
-    },
-    get progress() {
-      return worker.progress;
-    },
-    get concurrency() {
-      return worker.concurrency;
-    },
-    set concurrency(value) {
-      worker.concurrency = value;
-    },
     pause(...unused) {
       PAUSE_OPTIONS.checkSurplusArgument(...unused);
       return worker.pause();
@@ -54,7 +60,8 @@ export function startWorker(create: () => ControlledWorker): WorkerHandle {
       await worker.close();
     },
   };
-  return Object.defineProperties(ended, Object.getOwnPropertyDescriptors(members)) as WorkerHandle;
+  const descriptors = { ...Object.getOwnPropertyDescriptors(ACCESSORS), [WORKER]: { value: worker } };
+  return Object.assign(Object.defineProperties(ended, descriptors), members) as WorkerHandle;
 }
 
 function createOrFail(create: () => ControlledWorker): ControlledWorker {

@@ -166,6 +166,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   #ensureSteps(): StepRunner {
     const { connection } = this.#context;
     this.#steps ??= new StepRunner({
+      queue: this.queue,
       loadState: () => this.loadState(NO_TIMEOUT),
       checkActive: () => {
         // After reading `signal`, the worker does not ack the job even if the handler catches the error.

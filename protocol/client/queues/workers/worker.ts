@@ -2,6 +2,7 @@
 
 import { encodeValue } from '../../../encoding/user-value.js';
 import { ConcordError } from '../../../errors.js';
+import { bindContext, runDetached } from '../../../platform/async-context.js';
 import { CallbackTimer } from '../../../platform/timer-heap.js';
 import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
 import { cancelledError, onAbort } from '../../session/abort.js';
@@ -153,7 +154,7 @@ export class QueueWorker<Job> implements ControlledWorker {
     const { workers } = this.#context.inFlight;
     workers.add(this);
     this.#cleanups.push(() => workers.delete(this));
-    if (this.#handlesSignals) this.#cleanups.push(shutdownSignals.listen(() => this.stop()));
+    if (this.#handlesSignals) this.#cleanups.push(runDetached(() => shutdownSignals.listen(() => this.stop())));
     this.#advance();
     await this.#ended.promise;
     if (this.#fatalFetchError !== undefined) throw this.#fatalFetchError;
@@ -445,12 +446,13 @@ export class QueueWorker<Job> implements ControlledWorker {
     this.#scheduleAdvance();
   }
 
-  #callHandler(task: WorkerTask<Job>): unknown {
+  /** Bound as a whole, so that the job's span is entered within the context of `work()`. */
+  readonly #callHandler = bindContext((task: WorkerTask<Job>): unknown => {
     const { connection } = this.#context;
     const { telemetry } = connection.settings;
     const call = () => task.untilAttemptEnds(this.#handler(task.body, task));
     return telemetry === undefined ? call() : traceProcess(telemetry, connection, task, call);
-  }
+  });
 
   #ackWithResult(task: WorkerTask<Job>, value: unknown): void {
     let result: Buffer;

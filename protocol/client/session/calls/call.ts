@@ -55,6 +55,8 @@ export interface CommandPolicy {
   readonly uploadOrder?: object | 'producer' | undefined;
   /** Called if the command must wait for uploads. `wait` resolves when the command enters its lane, or has failed. */
   readonly onUploading?: ((wait: Promise<void>) => void) | undefined;
+  /** If true, the argument belongs to the application, so the command copies the values that it uploads later. */
+  readonly copiesValues?: boolean | undefined;
   /** If true, a closing client still accepts the command. Default: `spansSessions`. */
   readonly runsWhileClosing?: boolean | undefined;
   /** Called when a command that has waited for uploads enters its lane. */
@@ -122,8 +124,8 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
   kind: CallKind;
   /** True if later calls need not wait for this one (see `CommandPolicy.isUrgent`). */
   readonly isIndependent: boolean;
-  readonly onPending: (() => void) | undefined;
-  readonly onWakeup: CommandPolicy['onWakeup'];
+  onPending: (() => void) | undefined;
+  onWakeup: CommandPolicy['onWakeup'];
   /** True if the command's messages stay reserved until confirmed. They are requeued if the call is abandoned. */
   readonly reservesMessages: boolean;
   /** True if a message, lock or permit that arrives after the call was abandoned is released. */
@@ -228,6 +230,8 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
     this.#onReceipt = undefined;
     this.#toResult = undefined;
     this.#onLateResult = undefined;
+    this.onPending = undefined;
+    this.onWakeup = undefined;
     this.#resolve = undefined;
     this.#reject = undefined;
   }
@@ -342,6 +346,8 @@ export class Call extends CallProgress implements HeapTimer, LinkRequest {
   #settle(): void {
     this.isSettled = true;
     this.#unsubscribeAbort?.();
+    // The call can stay in a send queue, and the signal's other listeners refer to the caller's async context.
+    this.#unsubscribeAbort = undefined;
   }
 }
 

@@ -43,3 +43,9 @@ function isSingleBuffer(argument: unknown): argument is readonly [Buffer] {
 function encodeSingleBufferFast(bytes: Buffer): Buffer {
   return new MsgpackWriter(Buffer.allocUnsafe(1 + encodedBinarySize(bytes))).array(1).bytes(bytes).view();
 }
+
+/** Copies the arrays and buffers of an operation's argument, which the application can change after its call. */
+export function copyArgument<T>(argument: T): T {
+  if (Buffer.isBuffer(argument)) return Buffer.from(argument) as T;
+  return Array.isArray(argument) ? (argument.map(copyArgument) as T) : argument;
+}

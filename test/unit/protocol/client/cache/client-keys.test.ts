@@ -46,7 +46,7 @@ describe('client listing of keys by prefix', () => {
         return new Set(keys.filter((key) => cachedKeys.includes(key)));
       };
       const keys: string[] = [];
-      for await (const key of listKeys(connection, prefix, options, has)) keys.push(key);
+      for await (const key of listKeys(connection, prefix, () => options, has)) keys.push(key);
       return keys;
     };
     return {

@@ -39,7 +39,7 @@ describe('cache.keys', () => {
     );
     const keys: string[] = [];
     const has = () => Promise.reject(new ConcordError('DEADLINE'));
-    for await (const key of listKeys(connection, '', options, has)) keys.push(key);
+    for await (const key of listKeys(connection, '', () => options, has)) keys.push(key);
     return keys;
   }
   const codeOf = (listing: Promise<unknown>) => listing.catch((error: ConcordError) => error.code);

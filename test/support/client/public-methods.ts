@@ -1,0 +1,48 @@
+/** Derives the library's methods that take objects or callbacks from its type declarations. */
+import { join } from 'node:path';
+import { projectRoot } from '../../mutations/project-files.js';
+import { type Declaration, readExports } from '../docs/declarations.js';
+
+export interface PublicMethod {
+  /** The names of all fields of the object types among the parameters. */
+  readonly fields: ReadonlySet<string>;
+  /** The names of the parameters and fields that are functions. */
+  readonly callbacks: ReadonlySet<string>;
+}
+
+const METHOD_PATTERN = /^(?:function )?\w+(?:<.*?>)?\((.*)\): /;
+const PRIMITIVE_PARAMETERS_PATTERN = /^(?:\w+\??: (?:string|number|boolean)(?:, |$))*$/;
+/** A parameter or field whose type is a function, or a union with one. */
+const CALLBACK_PATTERN = /(\w+)\??: (?:[\w |]*\()?(?:\([^()]*\) =>|\w*Handlers?<)/g;
+
+/** Returns each function and method that has a parameter of a type other than string, number or boolean. */
+export function readPublicMethods(): Map<string, PublicMethod> {
+  const exports = readExports(join(projectRoot(), 'dist/protocol/client/index.d.ts'));
+  const typeByName = new Map(exports.map((declaration) => [declaration.name, declaration]));
+  const parametersByMethod = new Map<string, string>();
+  const add = (name: string, { signature }: Declaration) => {
+    const [, parameters = ''] = METHOD_PATTERN.exec(signature) ?? [];
+    // Overloads share one entry.
+    if (!PRIMITIVE_PARAMETERS_PATTERN.test(parameters))
+      parametersByMethod.set(name, `${parametersByMethod.get(name) ?? ''} ${parameters}`);
+  };
+  for (const declaration of exports) {
+    if (declaration.signature.startsWith('function ')) add(declaration.name, declaration);
+    if (!declaration.signature.startsWith('interface ')) continue;
+    for (const member of declaration.members) add(`${declaration.name}.${member.name}`, member);
+  }
+
+  /** Appends the fields of the option types that `text` names, and of the types that those extend. */
+  const withOptionTypes = (text: string): string =>
+    Array.from(text.matchAll(/\b\w+(?:Options|Change)\b/g), ([name]) => typeByName.get(name))
+      .map((type) => type?.signature.replace(/^\w+ \w+/, '').split(/ \{(.*)/) ?? [])
+      .reduce((all, [heritage = '', fields = '']) => `${all} ${fields} ${withOptionTypes(heritage)}`, text);
+  const namesIn = (text: string, pattern: RegExp) =>
+    new Set(Array.from(text.matchAll(pattern), ([, name = '']) => name));
+  return new Map(
+    Array.from(parametersByMethod, ([name, parameters]) => {
+      const text = withOptionTypes(parameters);
+      return [name, { fields: namesIn(text, /(\w+)\?: /g), callbacks: namesIn(text, CALLBACK_PATTERN) }];
+    }),
+  );
+}
