@@ -1,6 +1,7 @@
 /** A store for express-rate-limit: `rateLimit({ store: new ConcordRateLimitStore(cluster), ... })`. */
 import type { Cluster } from '../types.js';
 import {
+  CallOrder,
   describeValue,
   emitStoreWarning,
   KeySpace,
@@ -22,6 +23,12 @@ export interface RateLimitWindow {
   totalHits: number;
   /** The end of the window, by this process's clock. */
   resetTime: Date;
+}
+
+/** Consecutive changes of one counter that are sent without a wait, because the cache orders them. */
+interface CounterChanges {
+  /** The number of increments minus the number of decrements. */
+  surplus: number;
 }
 
 const WINDOW_ADVICE = 'rateLimit({ store, windowMs })';
@@ -47,6 +54,7 @@ export class ConcordRateLimitStore {
   readonly prefix: string;
   readonly #counters: KeySpace<number>;
   readonly #cluster: Cluster;
+  readonly #order = new CallOrder<'read' | CounterChanges>();
   #window_ms: number | undefined;
   #isDecrementFailing = false;
 
@@ -75,7 +83,9 @@ export class ConcordRateLimitStore {
   async get(id: string): Promise<RateLimitWindow | undefined> {
     const { cache, readOptions } = this.#counters;
     const key = this.#counters.keyOf(id);
-    const [count, ttl_ms] = await Promise.all([cache.get<number>(key, readOptions), cache.ttl(key, readOptions)]);
+    const [count, ttl_ms] = await this.#order.run(id, 'read', () =>
+      Promise.all([cache.get<number>(key, readOptions), cache.ttl(key, readOptions)]),
+    );
     return count === undefined || ttl_ms === undefined ? undefined : this.#toWindow(Math.max(0, count), ttl_ms);
   }
 
@@ -83,11 +93,16 @@ export class ConcordRateLimitStore {
   async increment(id: string): Promise<RateLimitWindow> {
     const { cache, writeOptions } = this.#counters;
     const key = this.#counters.keyOf(id);
-    const { value, ttl_ms } = await this.#add(key, 1);
-    // A counter that was set by hand has no expiry, and would block its client forever.
-    if (ttl_ms === Number.POSITIVE_INFINITY) await cache.expire(key, this.#requireWindow(), writeOptions);
-    // The counter can be negative while `decrement()` corrects it, and the limiter requires a positive count.
-    return this.#toWindow(Math.max(1, value), ttl_ms);
+    const last = this.#order.lastKind(id);
+    const changes = typeof last === 'object' ? last : { surplus: 0 };
+    changes.surplus++;
+    return await this.#order.run(id, changes, async () => {
+      const { value, ttl_ms } = await this.#add(key, 1);
+      // A counter that was set by hand has no expiry, and would block its client forever.
+      if (ttl_ms === Number.POSITIVE_INFINITY) await cache.expire(key, this.#requireWindow(), writeOptions);
+      // The counter can be negative while `decrement()` corrects it, and the limiter requires a positive count.
+      return this.#toWindow(Math.max(1, value), ttl_ms);
+    });
   }
 
   /**
@@ -96,7 +111,7 @@ export class ConcordRateLimitStore {
    */
   async decrement(id: string): Promise<void> {
     try {
-      await this.#subtractOne(this.#counters.keyOf(id));
+      await this.#subtractOne(id);
       this.#isDecrementFailing = false;
     } catch (error) {
       if (!this.#isDecrementFailing)
@@ -110,20 +125,27 @@ export class ConcordRateLimitStore {
 
   /** Ends the client's window. */
   resetKey(id: string): Promise<void> {
-    return this.#counters.delete(id);
+    return this.#order.run(id, undefined, (id) => this.#counters.delete(id));
   }
 
   /** Ends the windows of all clients. */
   resetAll(): Promise<void> {
-    return this.#counters.clear();
+    return this.#order.runExclusive(() => this.#counters.clear());
   }
 
-  async #subtractOne(key: string): Promise<void> {
+  async #subtractOne(id: string): Promise<void> {
     const { cache, readOptions } = this.#counters;
-    if (((await cache.get<number>(key, readOptions)) ?? 0) <= 0) return;
-    // A conditional write would keep failing during a burst. If the counter has expired or reached 0 since the read,
-    // undo the subtraction, which would otherwise admit an extra request.
-    if ((await this.#add(key, -1)).value < 0) await this.#add(key, 1);
+    const key = this.#counters.keyOf(id);
+    const last = this.#order.lastKind(id);
+    // Earlier increments make the count positive. Without the read, a busy client's next increments need not wait.
+    const changes = typeof last === 'object' && last.surplus > 0 ? last : undefined;
+    if (changes) changes.surplus--;
+    await this.#order.run(id, changes, async () => {
+      if (!changes && ((await cache.get<number>(key, readOptions)) ?? 0) <= 0) return;
+      // A conditional write would keep failing during a burst. If the counter has expired or reached 0 since the read,
+      // undo the subtraction, which would otherwise admit an extra request.
+      if ((await this.#add(key, -1)).value < 0) await this.#add(key, 1);
+    });
   }
 
   #add(key: string, amount: number) {

@@ -2,6 +2,7 @@
 import { type SessionData, Store } from 'express-session';
 import type { Cluster } from '../types.js';
 import {
+  CallOrder,
   checkDuration,
   emitStoreWarning,
   KeySpace,
@@ -26,6 +27,13 @@ export interface SessionStoreOptions extends StoreOptions {
 
 type Callback<T = void> = (error: unknown, result?: T) => void;
 
+/** Consecutive calls of `touch()` for one session, which share one write of the last cookie. */
+interface Touch {
+  cookie: SessionData['cookie'];
+  hasStarted: boolean;
+  done?: Promise<void>;
+}
+
 const DEFAULT_EXPIRE_MS = 86_400_000;
 const OPTIONS = new OptionNames(
   'ConcordSessionStore',
@@ -37,6 +45,7 @@ const OPTIONS = new OptionNames(
 export class ConcordSessionStore extends Store {
   readonly #sessions: KeySpace<string>;
   readonly #defaultTtl_ms: number;
+  readonly #order = new CallOrder<'read' | 'write' | Touch>();
 
   /** @throws ConcordError INVALID for an invalid argument */
   constructor(cluster: Cluster, options?: SessionStoreOptions) {
@@ -49,56 +58,72 @@ export class ConcordSessionStore extends Store {
   /** Returns the session, or null if it does not exist. */
   override get(id: string, callback: Callback<SessionData | null>): void {
     respond(callback, async () => {
-      const stored = await this.#sessions.read(id);
+      const stored = await this.#order.run(id, 'read', (id) => this.#sessions.read(id));
       return stored === undefined ? null : JSON.parse(stored.value);
     });
   }
 
   override set(id: string, session: SessionData, callback?: Callback): void {
-    respond(callback, () => this.#write(id, session));
+    respond(callback, async () => {
+      const [json, ttl_ms] = [JSON.stringify(session), this.#ttlOf(session.cookie)];
+      await this.#order.run(id, 'write', (id) => this.#sessions.write(id, json, ttl_ms));
+    });
   }
 
   /** Stores the session's cookie and its new expiry. It never restores a destroyed session or older session data. */
   override touch(id: string, { cookie }: SessionData, callback?: Callback): void {
     respond(callback, async () => {
-      const stored = await this.#sessions.read(id);
-      if (stored === undefined) return;
-      // Extending only the key's expiry would leave an old date in the cookie, and a later `save()` would then delete
-      // the session. A conflict needs no retry: a concurrent request has just renewed or destroyed the session.
-      await tryConditionalWrite(
-        this.#write(id, { ...JSON.parse(stored.value), cookie }, { ifVersion: stored.version }),
-      );
+      const touch: Touch = { cookie: JSON.parse(JSON.stringify({ cookie })).cookie, hasStarted: false };
+      const last = this.#order.lastKind(id);
+      // Each of a browser's parallel requests touches the session. An expired cookie must still delete the session.
+      if (typeof last === 'object' && !last.hasStarted && this.#ttlOf(last.cookie) > 0) {
+        last.cookie = touch.cookie;
+        return last.done;
+      }
+      touch.done = this.#order.run(id, touch, (id) => this.#touch(id, touch));
+      return touch.done;
     });
   }
 
   override destroy(id: string, callback?: Callback): void {
-    respond(callback, () => this.#sessions.delete(id));
+    respond(callback, async () => this.#order.run(id, 'write', (id) => this.#sessions.delete(id)));
   }
 
   /** Returns all sessions, each with its `id`. */
   override all(callback: Callback<(SessionData & { id: string })[]>): void {
-    respond(callback, async () => {
-      const sessions = [];
-      for await (const [id, json] of this.#sessions.entries()) sessions.push({ ...JSON.parse(json), id });
-      return sessions;
-    });
+    respond(callback, () =>
+      this.#order.runExclusive(async () => {
+        const sessions = [];
+        for await (const [id, json] of this.#sessions.entries()) sessions.push({ ...JSON.parse(json), id });
+        return sessions;
+      }),
+    );
   }
 
   /** Returns the number of sessions. */
   override length(callback: Callback<number>): void {
-    respond(callback, () => this.#sessions.count());
+    respond(callback, () => this.#order.runExclusive(() => this.#sessions.count()));
   }
 
   /** Deletes all sessions. */
   override clear(callback?: Callback): void {
-    respond(callback, () => this.#sessions.clear());
+    respond(callback, () => this.#order.runExclusive(() => this.#sessions.clear()));
   }
 
-  async #write(id: string, session: SessionData, condition?: { readonly ifVersion: number }): Promise<void> {
+  async #touch(id: string, touch: Touch): Promise<void> {
+    touch.hasStarted = true;
+    const stored = await this.#sessions.read(id);
+    if (stored === undefined) return;
+    // Extending only the key's expiry would leave an old date in the cookie, and a later `save()` would then delete
+    // the session. A conflict needs no retry: a concurrent request has just renewed or destroyed the session.
+    const json = JSON.stringify({ ...JSON.parse(stored.value), cookie: touch.cookie });
+    await tryConditionalWrite(this.#sessions.write(id, json, this.#ttlOf(touch.cookie), { ifVersion: stored.version }));
+  }
+
+  #ttlOf(cookie: SessionData['cookie'] | undefined): number {
     // `expires` is a string in a session that `get()` has returned.
-    const expires = session.cookie?.expires;
-    const ttl_ms = expires ? new Date(expires).getTime() - Date.now() : this.#defaultTtl_ms;
-    await this.#sessions.write(id, JSON.stringify(session), ttl_ms, condition);
+    const expires = cookie?.expires;
+    return expires ? new Date(expires).getTime() - Date.now() : this.#defaultTtl_ms;
   }
 }
 

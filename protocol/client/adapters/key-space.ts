@@ -1,9 +1,9 @@
 /** The cache keys of one store. The CommonJS build shares this module between the adapters. */
 
+import { decodeCacheValue, encodeCacheValue } from '../../coherence/wire.js';
 import { escapeText, hashIfLonger, isHash, unescapeText } from '../../encoding/key-encoding.js';
 import type { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
-import { createBatchMapper } from '../../util/batches.js';
 import { isPrintable } from '../../util/printable.js';
 import { readVersioned } from '../cache/remote-cache.js';
 import type { Cache, Durability } from '../cache/types.js';
@@ -17,9 +17,10 @@ import {
 } from '../session/arguments.js';
 import { type KeysOf, OptionNames } from '../session/option-names.js';
 import type { Cluster } from '../types.js';
+import { CallOrder } from './call-order.js';
 import type { StoreOptions } from './types.js';
 
-export { checkDuration, checkFlag, describeValue, OptionNames, throwInvalid };
+export { CallOrder, checkDuration, checkFlag, describeValue, OptionNames, throwInvalid };
 
 /** The longest prefix and the longest namespace together leave room for the hash of an id. */
 const PREFIX_LENGTH_MAX = 128;
@@ -148,7 +149,24 @@ export function emitStoreWarning(code: string, text: string): void {
   process.emitWarning(text, { type: 'ConcordWarning', code });
 }
 
-export const mapInBatches = createBatchMapper(BATCH_SIZE);
+/**
+ * Makes the calls for all items at once, so that each has its place in the call order. A call must await
+ * `previousBatch` before it sends a request, which bounds the requests in flight and stops them after a failure.
+ */
+export async function mapInBatches<I, R>(
+  items: readonly I[],
+  call: (item: I, previousBatch: Promise<unknown> | undefined) => Promise<R>,
+): Promise<R[]> {
+  const batches: Promise<R[]>[] = [];
+  for (let start = 0; start < items.length; start += BATCH_SIZE)
+    batches.push(Promise.all(items.slice(start, start + BATCH_SIZE).map(async (item) => call(item, batches.at(-1)))));
+  return (await Promise.all(batches)).flat();
+}
+
+/** Returns a value that is stored like `value`, and that later changes of `value` do not affect. */
+export function copyValue(value: unknown): unknown {
+  return typeof value === 'object' ? decodeCacheValue(encodeCacheValue(value)) : value;
+}
 
 /** Resolves to false if a conditional write fails because the key has changed. */
 export async function tryConditionalWrite(write: Promise<void>): Promise<boolean> {

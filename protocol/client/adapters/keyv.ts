@@ -2,7 +2,9 @@
 import { EventEmitter } from 'node:events';
 import type { Cluster } from '../types.js';
 import {
+  CallOrder,
   checkFlag,
+  copyValue,
   describeValue,
   emitStoreWarning,
   KeySpace,
@@ -48,6 +50,7 @@ export class ConcordKeyvStore extends EventEmitter {
   #namespace: string | undefined;
   readonly #allNamespaces: KeySpace<unknown>;
   readonly #evictable: boolean;
+  readonly #order = new CallOrder<'read' | 'write'>();
 
   /** @throws ConcordError INVALID for an invalid argument */
   constructor(cluster: Cluster, options?: KeyvStoreOptions) {
@@ -59,58 +62,86 @@ export class ConcordKeyvStore extends EventEmitter {
   }
 
   async get<Value>(key: string): Promise<Value | undefined> {
-    return (await this.#keys.read(key))?.value as Value | undefined;
+    return (await this.#read(key))?.value as Value | undefined;
   }
 
   async getMany<Value>(keys: string[]): Promise<(Value | undefined)[]> {
-    return mapInBatches(keys, (key) => this.get<Value>(key));
+    return mapInBatches(keys, async (key, after) => (await this.#read(key, after))?.value as Value | undefined);
   }
 
   async has(key: string): Promise<boolean> {
-    return (await this.#keys.read(key)) !== undefined;
+    return (await this.#read(key)) !== undefined;
   }
 
   async hasMany(keys: string[]): Promise<boolean[]> {
-    return mapInBatches(keys, (key) => this.has(key));
+    return mapInBatches(keys, async (key, after) => (await this.#read(key, after)) !== undefined);
   }
 
   /** Stores the value for `ttl` milliseconds. Without `ttl`, or with 0, the value does not expire. */
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
-    await this.#keys.write(key, value, ttl || Number.POSITIVE_INFINITY, { evictable: this.#evictable });
-    return true;
+    return await this.#set(key, value, ttl);
   }
 
   /** Resolves to an array with `true` for each entry. If the call fails, some entries may have been written. */
   // biome-ignore lint/suspicious/noExplicitAny: Keyv 5 declares this result as void, but returns it as boolean[].
   async setMany(entries: { key: string; value: unknown; ttl?: number }[]): Promise<any> {
-    return mapInBatches(entries, ({ key, value, ttl }) => this.set(key, value, ttl));
+    return mapInBatches(entries, ({ key, value, ttl }, after) => this.#set(key, value, ttl, after));
   }
 
   /** Resolves to true if the key existed. Of several concurrent deletions of one value, only one resolves to true. */
   async delete(key: string): Promise<boolean> {
-    const keys = this.#keys;
-    const stored = await keys.read(key);
-    if (stored === undefined) return false;
-    if (await tryConditionalWrite(keys.delete(key, { ifVersion: stored.version }))) return true;
-    if ((await keys.read(key)) === undefined) return false;
-    // Another client is writing the key, and could make every further conditional deletion fail.
-    await keys.delete(key);
-    return true;
+    return await this.#delete(key);
   }
 
   /** Resolves to true if all keys existed. */
   async deleteMany(keys: string[]): Promise<boolean> {
-    return (await mapInBatches([...new Set(keys)], (key) => this.delete(key))).every(Boolean);
+    return (await mapInBatches([...new Set(keys)], (key, after) => this.#delete(key, after))).every(Boolean);
   }
 
   /** Deletes all entries of the namespace. */
   async clear(): Promise<void> {
-    await this.#keys.clear();
+    const keys = this.#keys;
+    await this.#order.runExclusive(() => keys.clear());
   }
 
   /** Lists the keys and values of the namespace. */
   async *iterator<Value>(): AsyncGenerator<[key: string, value: Awaited<Value>], void> {
-    yield* this.#keys.entries() as AsyncGenerator<[string, Awaited<Value>], void>;
+    const entries = this.#keys.entries() as AsyncGenerator<[string, Awaited<Value>], void>;
+    // Later calls wait only for the first entry, because the caller's loop can await them.
+    const first = await this.#order.runExclusive(() => entries.next());
+    if (first.done) return;
+    yield first.value;
+    yield* entries;
+  }
+
+  #read(key: string, previousBatch?: Promise<unknown>) {
+    const keys = this.#keys;
+    return this.#order.run(key, 'read', (id) => previousBatch?.then(() => keys.read(id)) ?? keys.read(id));
+  }
+
+  #set(key: string, value: unknown, ttl: number | undefined, previousBatch?: Promise<unknown>): Promise<boolean> {
+    const keys = this.#keys;
+    const stored = previousBatch === undefined && this.#order.isIdle(key) ? value : copyValue(value);
+    // The cache orders writes as it receives them, so a write that waits for a batch must not share its turn.
+    return this.#order.run(key, previousBatch === undefined ? 'write' : undefined, async (id) => {
+      if (previousBatch !== undefined) await previousBatch;
+      await keys.write(id, stored, ttl || Number.POSITIVE_INFINITY, { evictable: this.#evictable });
+      return true;
+    });
+  }
+
+  #delete(key: string, previousBatch?: Promise<unknown>): Promise<boolean> {
+    const keys = this.#keys;
+    return this.#order.run(key, undefined, async (id) => {
+      if (previousBatch !== undefined) await previousBatch;
+      const stored = await keys.read(id);
+      if (stored === undefined) return false;
+      if (await tryConditionalWrite(keys.delete(id, { ifVersion: stored.version }))) return true;
+      if ((await keys.read(id)) === undefined) return false;
+      // Another client is writing the key, and could make every further conditional deletion fail.
+      await keys.delete(id);
+      return true;
+    });
   }
 
   #setNamespace(namespace: string | undefined): void {

@@ -204,6 +204,12 @@ describe('adapters', () => {
       expect(results).to.have.members([true, false, false]);
     });
 
+    it('returns true from only one of several stores that delete a key concurrently', async () => {
+      await createKeyv('tokens').set('token', 1);
+      const results = await Promise.all([1, 2, 3].map(() => createKeyv('tokens').delete('token')));
+      expect(results).to.have.members([true, false, false]);
+    });
+
     it('deletes a key that another client overwrites during the deletion', async () => {
       const keyv = createKeyv('overwritten');
       await keyv.set('key', 1);
