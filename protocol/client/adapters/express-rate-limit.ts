@@ -54,7 +54,7 @@ export class ConcordRateLimitStore {
   readonly prefix: string;
   readonly #counters: KeySpace<number>;
   readonly #cluster: Cluster;
-  readonly #order = new CallOrder<'read' | CounterChanges>();
+  readonly #order = new CallOrder<'read' | 'decrement' | CounterChanges>();
   #window_ms: number | undefined;
   #isDecrementFailing = false;
 
@@ -140,7 +140,7 @@ export class ConcordRateLimitStore {
     // Earlier increments make the count positive. Without the read, a busy client's next increments need not wait.
     const changes = typeof last === 'object' && last.surplus > 0 ? last : undefined;
     if (changes) changes.surplus--;
-    await this.#order.run(id, changes, async () => {
+    await this.#order.run(id, changes ?? 'decrement', async () => {
       if (!changes && ((await cache.get<number>(key, readOptions)) ?? 0) <= 0) return;
       // A conditional write would keep failing during a burst. If the counter has expired or reached 0 since the read,
       // undo the subtraction, which would otherwise admit an extra request.

@@ -299,6 +299,15 @@ describe('a store', () => {
     expect(reads.count).to.equal(0);
   });
 
+  it('runs consecutive decrements of a counter concurrently, and stops at 0', async () => {
+    const store = createCounters(client);
+    await all(store.increment('a'));
+    const reads = countCalls('get');
+    const calls = [1, 2, 3].map(() => store.decrement('a'));
+    expect(reads.count).to.equal(3);
+    expect((await all(...calls, store.increment('a'))).at(-1)).to.include({ totalHits: 1 });
+  });
+
   it('fails the waiting calls in an outage without a timeout for each, and works again afterwards', async () => {
     const store = new ConcordKeyvStore(client, { timeout_ms: 200 });
     const writes = countCalls('set');
