@@ -11,61 +11,77 @@ interface Outage {
   readonly lastCall: number;
 }
 
+/** The deletion of all ids of a store, which can take many seconds. */
+export interface Sweep {
+  run(): Promise<void>;
+  /** Deletes `id` ahead of the others, after which `run()` leaves it alone. Only the first call has an effect. */
+  deleteEarly(id: string): Promise<void>;
+}
+
 /** Consecutive calls that run concurrently. */
 interface Turn<Kind> {
   readonly kind: Kind | undefined;
   /** Resolves when the earlier turns have ended. Undefined if there were none. */
   readonly start: Promise<Outage | undefined> | undefined;
+  /** The earlier sweeps that had not ended when the turn was created. */
+  readonly sweeps: readonly Sweep[];
+  earlyDeletions?: Promise<unknown>;
   unfinishedCount: number;
-  outage: Outage | undefined;
-  onEnd: ((outage: Outage | undefined) => void) | undefined;
+  outage?: Outage | undefined;
+  /** Set when a later call waits for the turn, which no call can then join. */
+  end?: Promise<Outage | undefined>;
+  onEnd?: (outage: Outage | undefined) => void;
 }
 
 /** Consecutive calls of the same `Kind` do not wait for each other, so they must commute or be ordered by the cache. */
 export class CallOrder<Kind> {
-  /** The last unfinished turn of each id, unless it precedes `#barrier`. */
+  /** The last unfinished turn of each id. */
   readonly #turnById = new Map<string, Turn<Kind>>();
-  /** The end of the last unfinished call of `runExclusive()`. */
-  #barrier: Promise<Outage | undefined> | undefined;
+  readonly #turnBySweep = new Map<Sweep, Turn<Kind>>();
   #lastCall = 0;
 
   /** If true, `run()` calls its action synchronously. */
   isIdle(id: string): boolean {
-    return this.#barrier === undefined && !this.#turnById.has(String(id));
+    return this.#turnBySweep.size === 0 && !this.#turnById.has(String(id));
   }
 
   /** Returns the kind that a call needs to run concurrently with the previous call for `id`. */
   lastKind(id: string): Kind | undefined {
-    return this.#turnById.get(String(id))?.kind;
+    const last = this.#turnById.get(String(id));
+    return last?.end === undefined ? last?.kind : undefined;
   }
 
   /** Runs `action` after the earlier calls for the id. Without a `kind`, it runs concurrently with none of them. */
   run<R>(rawId: string, kind: Kind | undefined, action: (id: string) => Promise<R>): Promise<R> {
     const id = String(rawId);
     const last = this.#turnById.get(id);
-    const turn =
-      kind !== undefined && kind === last?.kind ? last : createTurn(kind, last ? endOf(last) : this.#barrier);
+    const turn: Turn<Kind> =
+      last && kind !== undefined && kind === this.lastKind(id)
+        ? last
+        : { kind, start: last && endOf(last), sweeps: [...this.#turnBySweep.keys()], unfinishedCount: 0 };
     this.#turnById.set(id, turn);
     return this.#runInTurn(turn, id, action);
   }
 
-  /** Runs `action` after all earlier calls, and before all later calls. */
-  runExclusive<R>(action: () => Promise<R>): Promise<R> {
-    const ends = Promise.all([this.#barrier, ...Array.from(this.#turnById.values(), endOf)]);
-    const turn = createTurn<Kind>(
-      undefined,
-      ends.then((outages) => outages.reduce(latestOutage)),
-    );
-    this.#turnById.clear();
-    const barrier = endOf(turn);
-    this.#barrier = barrier;
-    void barrier.then(() => {
-      if (this.#barrier === barrier) this.#barrier = undefined;
-    });
-    return this.#runInTurn(turn, '', action);
+  /** Runs `list` after all earlier calls. Like a SCAN in Redis, it delays no later call, and can see its effect. */
+  runListing<R>(list: () => Promise<R>): Promise<R> {
+    return this.#runInTurn(this.#createTurnAfterAll(), '', list);
   }
 
-  async #runInTurn<R>(turn: Turn<Kind>, id: string, action: (id: string) => Promise<R>): Promise<R> {
+  /** Runs `sweep` after all earlier calls. A later call waits only for the deletion of its own id. */
+  async runSweep(sweep: Sweep): Promise<void> {
+    const turn = this.#createTurnAfterAll();
+    this.#turnBySweep.set(sweep, turn);
+    await this.#runInTurn(turn, '', () => sweep.run(), sweep);
+  }
+
+  #createTurnAfterAll(): Turn<Kind> {
+    const ends = Promise.all([...this.#turnById.values(), ...this.#turnBySweep.values()].map(endOf));
+    const start = ends.then((outages) => outages.reduce(latestOutage, undefined));
+    return { kind: undefined, start, sweeps: [], unfinishedCount: 0 };
+  }
+
+  async #runInTurn<R>(turn: Turn<Kind>, id: string, action: (id: string) => Promise<R>, sweep?: Sweep): Promise<R> {
     const call = ++this.#lastCall;
     turn.unfinishedCount++;
     const outage = turn.start && (await turn.start);
@@ -74,12 +90,17 @@ export class CallOrder<Kind> {
     const lastCall = this.#lastCall;
     try {
       if (isAbandoned) throw toUnsentError(outage.error);
+      if (turn.sweeps.length > 0) {
+        turn.earlyDeletions ??= Promise.all(turn.sweeps.map((s) => this.#turnBySweep.has(s) && s.deleteEarly(id)));
+        await turn.earlyDeletions;
+      }
       return await action(id);
     } catch (error) {
       turn.outage = latestOutage(turn.outage, isAbandoned ? outage : toOutage(error, lastCall));
       throw error;
     } finally {
       if (--turn.unfinishedCount === 0) {
+        if (sweep) this.#turnBySweep.delete(sweep);
         if (this.#turnById.get(id) === turn) this.#turnById.delete(id);
         turn.onEnd?.(turn.outage);
       }
@@ -87,15 +108,11 @@ export class CallOrder<Kind> {
   }
 }
 
-function createTurn<Kind>(kind: Kind | undefined, start: Turn<Kind>['start']): Turn<Kind> {
-  return { kind, start, unfinishedCount: 0, outage: undefined, onEnd: undefined };
-}
-
-/** Must be called at most once for a turn, and no call may join the turn afterwards. */
 function endOf(turn: Turn<unknown>): Promise<Outage | undefined> {
-  return new Promise((resolve) => {
+  turn.end ??= new Promise((resolve) => {
     turn.onEnd = resolve;
   });
+  return turn.end;
 }
 
 function latestOutage(a: Outage | undefined, b: Outage | undefined): Outage | undefined {

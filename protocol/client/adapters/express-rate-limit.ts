@@ -130,7 +130,7 @@ export class ConcordRateLimitStore {
 
   /** Ends the windows of all clients. */
   resetAll(): Promise<void> {
-    return this.#order.runExclusive(() => this.#counters.clear());
+    return this.#order.runSweep(this.#counters.createSweep());
   }
 
   async #subtractOne(id: string): Promise<void> {

@@ -92,7 +92,7 @@ export class ConcordSessionStore extends Store {
   /** Returns all sessions, each with its `id`. */
   override all(callback: Callback<(SessionData & { id: string })[]>): void {
     respond(callback, () =>
-      this.#order.runExclusive(async () => {
+      this.#order.runListing(async () => {
         const sessions = [];
         for await (const [id, json] of this.#sessions.entries()) sessions.push({ ...JSON.parse(json), id });
         return sessions;
@@ -102,12 +102,12 @@ export class ConcordSessionStore extends Store {
 
   /** Returns the number of sessions. */
   override length(callback: Callback<number>): void {
-    respond(callback, () => this.#order.runExclusive(() => this.#sessions.count()));
+    respond(callback, () => this.#order.runListing(() => this.#sessions.count()));
   }
 
   /** Deletes all sessions. */
   override clear(callback?: Callback): void {
-    respond(callback, () => this.#order.runExclusive(() => this.#sessions.clear()));
+    respond(callback, () => this.#order.runSweep(this.#sessions.createSweep()));
   }
 
   async #touch(id: string, touch: Touch): Promise<void> {

@@ -17,7 +17,7 @@ import {
 } from '../session/arguments.js';
 import { type KeysOf, OptionNames } from '../session/option-names.js';
 import type { Cluster } from '../types.js';
-import { CallOrder } from './call-order.js';
+import { CallOrder, type Sweep } from './call-order.js';
 import type { StoreOptions } from './types.js';
 
 export { CallOrder, checkDuration, checkFlag, describeValue, OptionNames, throwInvalid };
@@ -122,8 +122,32 @@ export class KeySpace<T> {
     return count;
   }
 
-  async clear(): Promise<void> {
-    for await (const keys of this.#keyBatches()) await this.cache.deleteMany(keys, this.writeOptions);
+  /** Prepares the deletion of all keys. */
+  createSweep(): Sweep {
+    const earlyDeletionByKey = new Map<string, Promise<void>>();
+    let batch: Promise<unknown> = Promise.resolve();
+    let isComplete = false;
+    return {
+      run: async () => {
+        for await (const keys of this.#keyBatches()) {
+          batch = this.cache.deleteMany(
+            keys.filter((key) => !earlyDeletionByKey.has(key)),
+            this.writeOptions,
+          );
+          await batch;
+        }
+        isComplete = true;
+        await Promise.all(earlyDeletionByKey.values());
+      },
+      deleteEarly: async (id) => {
+        const key = this.keyOf(id);
+        if (isComplete || earlyDeletionByKey.has(key)) return;
+        // The batch in flight can contain the key.
+        const deletion = Promise.allSettled([batch]).then(() => this.delete(id));
+        earlyDeletionByKey.set(key, deletion);
+        await deletion;
+      },
+    };
   }
 
   async *#keyBatches(): AsyncGenerator<string[], void> {

@@ -100,18 +100,13 @@ export class ConcordKeyvStore extends EventEmitter {
 
   /** Deletes all entries of the namespace. */
   async clear(): Promise<void> {
-    const keys = this.#keys;
-    await this.#order.runExclusive(() => keys.clear());
+    await this.#order.runSweep(this.#keys.createSweep());
   }
 
   /** Lists the keys and values of the namespace. */
   async *iterator<Value>(): AsyncGenerator<[key: string, value: Awaited<Value>], void> {
     const entries = this.#keys.entries() as AsyncGenerator<[string, Awaited<Value>], void>;
-    // Later calls wait only for the first entry, because the caller's loop can await them.
-    const first = await this.#order.runExclusive(() => entries.next());
-    if (first.done) return;
-    yield first.value;
-    yield* entries;
+    yield* await this.#order.runListing(async () => entries);
   }
 
   #read(key: string, previousBatch?: Promise<unknown>) {

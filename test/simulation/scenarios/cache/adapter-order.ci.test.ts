@@ -22,6 +22,9 @@ const IDS = ['a', 'b', 'x'.repeat(300)];
 /** More ids than a store sends in one batch. */
 const FILLER_IDS = Array.from({ length: 256 }, (_, i) => `filler ${i}`);
 
+/** The methods that can see later calls. */
+const LISTINGS = ['iterator', 'all', 'length'];
+
 /** Returns a random integer from 0 to `count` - 1. */
 type Draw = (count: number) => number;
 /** Calls a store, applies the call to a sequential model, and returns both results. */
@@ -167,6 +170,7 @@ describe('random unawaited calls', () => {
             calls.push(`${method}(${id[0]})`);
             results.push(actual.catch((error) => error));
             expected.push(modelled);
+            if (LISTINGS.includes(method)) await cluster.result(actual);
             if (move && i === CALLS_PER_ROUND / 2) await move();
             if (draw(5) === 0) await cluster.advance(draw(4));
           }
@@ -205,6 +209,32 @@ describe('a store', () => {
     const entries = ['big', ...FILLER_IDS].map((key) => ({ key, value: key === 'big' ? 'x'.repeat(900_000) : 1 }));
     const failure = store.setMany(entries).catch(({ code }) => code);
     expect(await all(failure, store.hasMany(FILLER_IDS.slice(-2)))).to.deep.equal(['TOO_BIG', [true, false]]);
+  });
+
+  it('answers later calls while `clear()` still runs, and keeps their writes', async () => {
+    const store = new ConcordKeyvStore(client);
+    const ids = Array.from({ length: 2000 }, (_, i) => `key ${i}`);
+    await all(store.setMany(ids.map((key) => ({ key, value: 'old' }))));
+    let isCleared = false;
+    const cleared = store.clear().then(() => (isCleared = true));
+    expect([...(await all(store.get('key 998'), store.set('key 999', 'new'))), isCleared]).to.deep.equal([
+      undefined,
+      true,
+      false,
+    ]);
+    await all(cleared);
+    expect((await cluster.result(store.getMany(ids))).filter(Boolean)).to.deep.equal(['new']);
+  });
+
+  it('answers later calls while `all()` still runs', async () => {
+    const store = promisifySessions(new ConcordSessionStore(client));
+    await all(...FILLER_IDS.map((id) => store.set(id, sessionOf('ada'))));
+    const finished: string[] = [];
+    await all(
+      store.all().then(() => finished.push('all')),
+      store.get('a').then(() => finished.push('get')),
+    );
+    expect(finished).to.deep.equal(['get', 'all']);
   });
 
   it('runs the calls that a loop over `iterator()` awaits', async () => {
