@@ -4,6 +4,7 @@
  */
 import { constants } from 'node:os';
 import timers from 'node:timers';
+import { isMainThread } from 'node:worker_threads';
 import { afterDuplicateSignals } from '../../../platform/signal-debounce.js';
 
 const SHUTDOWN_SIGNALS = ['SIGTERM', 'SIGINT'] as const;
@@ -11,11 +12,17 @@ type Signal = (typeof SHUTDOWN_SIGNALS)[number];
 
 /** How long the application has to exit on its own after all workers have finished. */
 const EXIT_GRACE_MS = 5000;
+/** The default `drain_ms` of releases up to 0.8.0. A copy of such a release does not show when its workers finish. */
+const OLDER_COPY_DRAIN_MS = 25_000;
+const THREAD_WARNING =
+  'a worker in a worker thread cannot shut down gracefully, because only the main thread receives SIGTERM and ' +
+  "SIGINT: pass `signals: false`, and call the worker's close() when the main thread reports a signal";
 
 export interface SignalProcess {
   on(signal: Signal, listener: (signal: Signal) => void): unknown;
   off(signal: Signal, listener: (signal: Signal) => void): unknown;
-  listenerCount(signal: Signal): number;
+  emit(event: Signal, signal: Signal): unknown;
+  listeners(signal: Signal): readonly { readonly name: string }[];
   readonly pid: number;
   kill(pid: number, signal: Signal): unknown;
   exit(code: number): unknown;
@@ -25,21 +32,28 @@ interface ShutdownRequest {
   readonly signal: Signal;
   /** True shortly after the first signal, while another signal is treated as a duplicate of the first. */
   ignoresDuplicates: boolean;
+  /** True if a copy of release 0.8.0 or older also has workers. It ends the process unless it finds a listener. */
+  readonly hasOlderCopy: boolean;
 }
 
 export class ShutdownSignals {
   readonly #process: SignalProcess;
   readonly #exitGrace_ms: number;
+  readonly #olderCopyDrain_ms: number;
   readonly #listeners = new Set<() => void>();
   #shutdownRequest: ShutdownRequest | undefined;
+  #needsThreadWarning = !isMainThread;
 
-  constructor(process: SignalProcess, exitGrace_ms = EXIT_GRACE_MS) {
+  constructor(process: SignalProcess, exitGrace_ms = EXIT_GRACE_MS, olderCopyDrain_ms = OLDER_COPY_DRAIN_MS) {
     this.#process = process;
     this.#exitGrace_ms = exitGrace_ms;
+    this.#olderCopyDrain_ms = olderCopyDrain_ms;
   }
 
   /** Calls `onShutdown` at the first signal, or soon if it is past. Call the returned function when work has ended. */
   listen(onShutdown: () => void): () => void {
+    if (this.#needsThreadWarning) process.emitWarning(THREAD_WARNING, { type: 'ConcordWarning' });
+    this.#needsThreadWarning = false;
     if (this.#shutdownRequest !== undefined) {
       // A late listener has nothing to finish, so the exit does not wait for it. Notify it from the event loop, because
       // an application may start a new worker whenever one ends.
@@ -61,12 +75,16 @@ export class ShutdownSignals {
       if (!this.#shutdownRequest.ignoresDuplicates) this.#terminate(signal);
       return;
     }
-    const request = { signal, ignoresDuplicates: true };
+    // As PID 1, each copy keeps its listener until its own exit delay has passed, so the last copy ends the process.
+    const hasOlderCopy =
+      this.#process.pid !== 1 &&
+      this.#process.listeners(signal).some((listener) => listener !== this.#onSignal && listener.name === '#onSignal');
+    const request = { signal, ignoresDuplicates: true, hasOlderCopy };
     this.#shutdownRequest = request;
     afterDuplicateSignals(() => {
       request.ignoresDuplicates = false;
       // Let the OS handle the next signal, except as PID 1 of a container, for which signals have no default action.
-      if (this.#shutdownRequest === request && this.#process.pid !== 1) this.#removeHandlers();
+      if (this.#shutdownRequest === request && this.#process.pid !== 1 && !hasOlderCopy) this.#removeHandlers();
     });
     for (const listener of [...this.#listeners]) listener();
   };
@@ -80,18 +98,40 @@ export class ShutdownSignals {
     const onTimeout = () => {
       if (this.#shutdownRequest === request) this.#terminate(request.signal);
     };
-    timers.setTimeout(onTimeout, this.#exitGrace_ms).unref();
+    // The older copy ends the process when its workers have finished, unless it has already found this copy's listener.
+    if (request.hasOlderCopy) this.#removeHandlers();
+    timers.setTimeout(onTimeout, this.#exitGrace_ms + (request.hasOlderCopy ? this.#olderCopyDrain_ms : 0)).unref();
   }
 
   #terminate(signal: Signal): void {
     this.#shutdownRequest = undefined;
     this.#removeHandlers();
     // If the application has its own signal listeners, let the process continue. New workers can then start again.
-    if (this.#process.listenerCount(signal) > 0) return;
+    const { length } = this.#process.listeners(signal);
+    if (length > countSignalExitListeners(this.#process)) return;
     const { pid } = this.#process;
     if (pid === 1) this.#process.exit(128 + constants.signals[signal]);
+    // A real signal would reach signal-exit only later, when a new worker can have added a listener again.
+    else if (length > 0) this.#process.emit(signal, signal);
     else this.#process.kill(pid, signal);
   }
 }
 
-export const shutdownSignals = new ShutdownSignals(process);
+/**
+ * The package signal-exit ignores a signal that has other listeners. Otherwise, it runs its handlers and ends the
+ * process. Its versions 3 and 4 each publish how many of their copies listen.
+ */
+function countSignalExitListeners(process: SignalProcess): number {
+  const emitters = [
+    Reflect.get(process, '__signal_exit_emitter__'),
+    Reflect.get(globalThis, Symbol.for('signal-exit emitter')),
+  ];
+  return emitters.reduce((sum, emitter) => sum + (emitter?.count ?? 0), 0);
+}
+
+const SHARED = Symbol.for('concord.shutdownSignals');
+const holder: typeof process & { [SHARED]?: Pick<ShutdownSignals, 'listen'> } = process;
+holder[SHARED] ??= new ShutdownSignals(process);
+
+/** Shared by all copies of the library, so that the exit waits for all workers. `listen` must stay compatible. */
+export const shutdownSignals = holder[SHARED];

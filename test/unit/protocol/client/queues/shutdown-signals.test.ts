@@ -107,4 +107,64 @@ describe('graceful shutdown of a process with workers', () => {
     new ShutdownSignals(process).listen(() => {})();
     expect(process.listenerCount('SIGTERM')).to.equal(0);
   });
+
+  /** Like signal-exit, ends the process if only `count` listeners exist. */
+  function addSoleListener(process: FakeProcess, count: number): void {
+    process.on('SIGTERM', () => {
+      if (process.listenerCount('SIGTERM') === count) process.emit('ended', 'signal-exit');
+    });
+  }
+
+  /** Sends SIGTERM to an idle worker, and returns how the process has ended after the exit delay. */
+  async function terminateIdle(process: FakeProcess, olderCopyWait_ms?: number): Promise<unknown[]> {
+    const endings: unknown[] = [];
+    process.on('ended', (how) => endings.push(how));
+    const finished = new ShutdownSignals(process, 1, olderCopyWait_ms).listen(() => finished());
+    process.emit('SIGTERM', 'SIGTERM');
+    await new Promise((resolve) => setTimeout(resolve, 10));
+    return endings;
+  }
+
+  it('lets signal-exit 3 end the process, unless the application also has a handler', async () => {
+    const [alone, withHandler] = [new FakeProcess(), new FakeProcess().on('SIGTERM', () => {})];
+    for (const process of [alone, withHandler])
+      addSoleListener(Object.assign(process, { __signal_exit_emitter__: { count: 1 } }), 1);
+    expect([await terminateIdle(alone), await terminateIdle(withHandler)]).to.deep.equal([['signal-exit'], []]);
+  });
+
+  it('lets signal-exit 4 end the process', async () => {
+    const emitter = Symbol.for('signal-exit emitter');
+    const process = new FakeProcess();
+    addSoleListener(process, 1);
+    Reflect.set(globalThis, emitter, { count: 1 });
+    try {
+      expect(await terminateIdle(process)).to.deep.equal(['signal-exit']);
+    } finally {
+      Reflect.deleteProperty(globalThis, emitter);
+    }
+  });
+
+  describe('beside a copy of release 0.8.0', () => {
+    /** Adds the listener of that release, which removes itself before the copy's workers have finished. */
+    function withOlderCopy(): FakeProcess {
+      const process = new FakeProcess();
+      const listeners = { '#onSignal': () => queueMicrotask(() => process.off('SIGTERM', listeners['#onSignal'])) };
+      return process.on('SIGTERM', listeners['#onSignal']);
+    }
+
+    it("ends the process only after the time that the copy's workers can need", async () => {
+      expect(await terminateIdle(withOlderCopy(), 60_000)).to.deep.equal([]);
+      expect(await terminateIdle(withOlderCopy(), 0)).to.deep.equal([7]);
+    });
+
+    it('keeps a listener until its workers have finished, so that the copy does not end the process', async () => {
+      const process = withOlderCopy();
+      const finished = new ShutdownSignals(process).listen(() => {});
+      process.emit('SIGTERM', 'SIGTERM');
+      await waitForSignalDebounce();
+      expect(process.listenerCount('SIGTERM')).to.equal(1);
+      finished();
+      expect(process.listenerCount('SIGTERM')).to.equal(0);
+    });
+  });
 });
