@@ -50,7 +50,7 @@ export const LAYERS = {
     'chunks',
     'core',
   ],
-  protocol: ['client', 'coherence tls config backup cron', 'wire', 'schema secrets', 'encoding platform util', '*'],
+  protocol: ['client', 'coherence tls config backup cron', 'wire', 'schema secrets', 'encoding platform', 'util', '*'],
   'protocol/client': [
     'adapters',
     'admin',

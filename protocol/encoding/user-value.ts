@@ -6,6 +6,7 @@
 import { types } from 'node:util';
 import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
+import { describeThrown } from '../util/thrown-value.js';
 import { isPlainObject } from './codec.js';
 import { createScratchBuffer, MsgpackWriter } from './writer.js';
 
@@ -56,8 +57,7 @@ class ValueEncoder {
       this.#write(value);
     } catch (cause) {
       if (this.#hasThrown) throw cause;
-      const message = (cause as Partial<Error> | null | undefined)?.message;
-      const advice = `its getter or toJSON threw${typeof message === 'string' ? `: ${message}` : ''}`;
+      const advice = `its getter or toJSON threw: ${describeThrown(cause)}`;
       throw Object.assign(this.#createError('the value', advice), { cause });
     }
     const bytes = this.#writer.copy();

@@ -3,6 +3,7 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { ConcordError } from '../errors.js';
 import type { Timer } from '../platform/env.js';
+import { describeThrown } from '../util/thrown-value.js';
 import { parseSecrets, redactSecrets, type Secrets } from './secret-text.js';
 
 const { emitWarning } = process;
@@ -182,12 +183,8 @@ function callSource(source: () => unknown): unknown {
 /** The original error is not attached as `cause`, because it can contain the secret. */
 function sourceError(error: unknown): ConcordError {
   if (error instanceof ConcordError && error.code === 'BAD_CONFIG') return error;
-  let cause: string;
-  try {
-    cause = String((error as Partial<Error> | null | undefined)?.message ?? error);
-  } catch {
-    cause = 'a value that cannot be converted to a string';
-  }
+  // A secret in a truncated field would escape the redaction.
+  const cause = describeThrown(error, Number.POSITIVE_INFINITY);
   const line = redactSecrets(cause).replace(/\s+/g, ' ').slice(0, CAUSE_LENGTH_MAX);
   return new ConcordError('INVALID', `the \`secret\` function failed: ${line}`);
 }

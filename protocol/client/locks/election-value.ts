@@ -2,6 +2,7 @@
 import { ConcordError } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { LOCK_SERVICE } from '../../schema/services/locks.js';
+import { describeThrown } from '../../util/thrown-value.js';
 import { describeValue, throwInvalid } from '../session/arguments.js';
 import type { ElectionLeader } from './election-types.js';
 
@@ -36,7 +37,7 @@ function stringify(value: unknown): string | undefined {
     });
   } catch (error) {
     if (error instanceof ConcordError) throw error;
-    return throwNotJson(String(error).split('\n')[0] ?? '');
+    return throwNotJson(describeThrown(error).split('\n')[0] ?? '');
   }
 }
 

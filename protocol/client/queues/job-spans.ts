@@ -3,6 +3,7 @@
 import { ConcordError, isUnknownCommand } from '../../errors.js';
 import { findHeaderProblem, type Header } from '../../schema/services/queues/job-headers.js';
 import { ADDRESSED_JOB, type AddressedJob } from '../../schema/services/queues/jobs.js';
+import { describeThrown } from '../../util/thrown-value.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { SpanAttributes, SpanOptions, TelemetryApi, TelemetrySpan } from '../session/telemetry.js';
 import type { CallOptions } from '../session/types.js';
@@ -175,7 +176,7 @@ async function endAfter<T>(span: TelemetrySpan, run: () => Promise<T>): Promise<
 }
 
 function recordFailure(span: TelemetrySpan, error: unknown): void {
-  const message = error instanceof Error ? error.message : typeof error === 'string' ? error : '';
+  const message = describeThrown(error);
   const type =
     error instanceof ConcordError ? error.code : (error instanceof Error && error.constructor.name) || '_OTHER';
   span.setAttributes({ 'error.type': type });

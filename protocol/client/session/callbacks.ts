@@ -1,5 +1,7 @@
 /** Calls an application's listeners so that their errors become process warnings and do not end the process. */
+import { types } from 'node:util';
 import { ConcordError } from '../../errors.js';
+import { attempt, describeThrown } from '../../util/thrown-value.js';
 
 const { emitWarning } = process;
 
@@ -20,11 +22,11 @@ export function emitErrorWarning(prefix: string, error: unknown): void {
 
 /** Formats any thrown value, including an object that cannot be converted to a string. */
 function describeError(error: unknown): string {
-  try {
-    if (!(error instanceof ConcordError)) return String(error);
-    // Omit the generic hint for INVALID and TOO_BIG: the message states the limit, and the hint may name another.
-    return error.code === 'INVALID' || error.code === 'TOO_BIG' ? error.message : `${error.message}. ${error.hint}`;
-  } catch {
-    return 'a value that cannot be converted to a string';
-  }
+  return attempt(() => describeInstance(error)) ?? describeThrown(error);
+}
+
+function describeInstance(error: unknown): string | undefined {
+  if (!(error instanceof ConcordError)) return types.isNativeError(error) ? String(error) : undefined;
+  // Omit the generic hint for INVALID and TOO_BIG: the message states the limit, and the hint may name another.
+  return error.code === 'INVALID' || error.code === 'TOO_BIG' ? error.message : `${error.message}. ${error.hint}`;
 }

@@ -154,6 +154,12 @@ describe('OpenTelemetry tracing', function () {
     for (const attempt of attempts) expect(attempt.parentSpanContext?.spanId).to.equal(idOf(spanNamed('send flaky')));
   });
 
+  it('records the fields of a thrown plain object', async () => {
+    await client.queue('plain').produce(1);
+    const [attempt] = await runHandlers('plain', 1, () => Promise.reject({ status: 502 }));
+    expect(attempt?.status.message).to.equal('{ status: 502 }');
+  });
+
   it('records the error code of a failed send', async () => {
     await client
       .queue('aborted')

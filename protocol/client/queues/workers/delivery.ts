@@ -267,7 +267,7 @@ export class Delivery<Job> implements Message<Job> {
   reject(reason: string | Error = '', rawOptions?: CallOptions): Promise<void> {
     return this.#settleOrWarn('reject', 'returned', () => {
       this.reportedFailure = reason || 'the job was rejected';
-      const [text] = types.isNativeError(reason) ? describeError(reason) : [String(reason)];
+      const [text] = describeError(reason);
       const options = QUEUE_OPTION_NAMES.reject.check(rawOptions);
       const settlement = settlements.reject(this.#deliveryKey, text, options);
       return this.#send(settlement, options, ACK_POLICY, (result) => void this.#recordNack(result));

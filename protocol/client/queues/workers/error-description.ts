@@ -1,7 +1,7 @@
 /** Converts a thrown value and its causes to the reason and the stack trace that a queue stores. */
-import { inspect } from 'node:util';
 import { clipText } from '../../../encoding/fields.js';
 import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
+import { attempt, describeThrown } from '../../../util/thrown-value.js';
 
 const { reason_length_max, stack_length_max } = QUEUE_SERVICE.limits;
 /** Ends the search for causes, because a getter can create a new cause each time. */
@@ -9,7 +9,6 @@ const VISITED_ERRORS_MAX = 100;
 /** More errors than this would leave too few characters for each. */
 const DESCRIBED_ERRORS_MAX = 5;
 const AGGREGATED_ERRORS_MAX = 3;
-const UNPRINTABLE = 'the thrown value cannot be converted to a string';
 
 /** The labels that introduce an error in the reason and in the stack trace. */
 const LABELS = {
@@ -30,7 +29,7 @@ interface ChainedError {
 export function describeError(error: unknown): [reason: string, stack: string] {
   const chain = listChain(error).map(({ value, label }) => ({
     label,
-    message: messageOf(value, label !== LABELS.thrown),
+    message: describeThrown(value),
     stack: stringProperty(value, 'stack'),
   }));
   const reasons = chain.map(({ label, message }) => label.reason + message);
@@ -65,14 +64,6 @@ function causesOf(error: unknown): unknown[] {
   return [...first, property(error, 'cause')].filter((cause) => cause !== undefined && cause !== null);
 }
 
-function messageOf(value: unknown, isCause: boolean): string {
-  const message = stringProperty(value, 'message') || attempt(() => String(value));
-  // Nested objects are left out, because a cause such as an HTTP response contains the request's credentials.
-  if (isCause && (message === undefined || message === '[object Object]'))
-    return attempt(() => inspect(value, { depth: 0, breakLength: Number.POSITIVE_INFINITY })) ?? UNPRINTABLE;
-  return message ?? UNPRINTABLE;
-}
-
 /** Joins `parts` in at most `length_max` characters. Truncates the longest parts, so that every part is included. */
 function joinWithin(parts: readonly string[], length_max: number): string {
   let share = length_max;
@@ -95,13 +86,4 @@ function stringProperty(value: unknown, name: string): string {
 
 function property(value: unknown, name: string | number): unknown {
   return attempt(() => Object(value)[name]);
-}
-
-/** Returns undefined if `read` throws, as the getters and proxies of an application can. */
-function attempt<T>(read: () => T): T | undefined {
-  try {
-    return read();
-  } catch {
-    return undefined;
-  }
 }

@@ -156,4 +156,10 @@ describe('jobs by ID', () => {
     expect(await run(`job jobs ${other.id} cancel --yes`)).to.include({ state: 'ready' });
     expect(await cluster.result(runForErrorCode(context, `job jobs ${other.id}`))).to.equal('NOT_FOUND');
   });
+
+  it('stores the fields of a plain object that is passed to reject()', async () => {
+    await cluster.result(jobs.produce(1));
+    await cluster.result((await consumeOne()).reject({ status: 502 } as never));
+    expect(await cluster.result(jobs.dead())).to.have.nested.property('[0].reason', '{ status: 502 }');
+  });
 });

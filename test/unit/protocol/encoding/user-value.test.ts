@@ -124,6 +124,13 @@ describe('encoding of user values', () => {
     expect(encodeErrorOf(parent).message).to.contain('a circular reference at children.0.parent:');
   });
 
+  it('reports the fields of a plain object that toJSON throws', () => {
+    const toJSON = () => {
+      throw { status: 502 };
+    };
+    expect(encodeErrorOf({ toJSON }).message).to.contain('threw: { status: 502 }');
+  });
+
   it('reports the path and the cause if toJSON throws', () => {
     const cause = new Error('not loaded');
     const toJSON = () => {

@@ -334,8 +334,8 @@ describe('client job queues', () => {
       expect(failureReasons).to.deep.equal([
         [1, 'no such file', 'Error: no such file'],
         [2, 'gone', ''],
-        [3, '[object Object]', ''],
-        [4, 'the thrown value cannot be converted to a string', ''],
+        [3, '{ message: 7 }', ''],
+        [4, '[Object: null prototype] {}', ''],
       ]);
       expect(argumentsOf('queue.nack')).to.deep.equal([[5, 1, null, false]]);
       fake.groups.s0.entryVersion = OPERATIONS['queue.fail'].since - 1;

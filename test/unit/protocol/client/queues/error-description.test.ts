@@ -1,10 +1,22 @@
 /** Tests the conversion of thrown values and their causes to a reason and a stack trace. */
+import { once } from 'node:events';
 import { runInNewContext } from 'node:vm';
 import { expect } from 'chai';
 import { describeError } from '../../../../../protocol/client/queues/workers/error-description.js';
+import { emitErrorWarning } from '../../../../../protocol/client/session/callbacks.js';
 
 const reasonOf = (error: unknown) => describeError(error)[0];
 const causedBy = (cause: unknown) => new Error('failed', { cause });
+
+/** Takes over the listeners of `warning`, because Node.js prints the warning in one of them. */
+async function warningOf(thrown: unknown): Promise<string> {
+  const listeners = process.listeners('warning');
+  process.removeAllListeners('warning');
+  emitErrorWarning('failed', thrown);
+  const [{ message }] = await once(process, 'warning');
+  for (const listener of listeners) process.on('warning', listener);
+  return message;
+}
 
 describe('the description of a thrown value', () => {
   it('is the message and the stack trace of an error without a cause', () => {
@@ -72,5 +84,43 @@ describe('the description of a thrown value', () => {
     const { proxy, revoke } = Proxy.revocable({}, {});
     revoke();
     expect(reasonOf(causedBy(proxy))).to.match(/^failed; caused by: ./);
+  });
+
+  const circular: Record<string, unknown> = { status: 502 };
+  circular['self'] = circular;
+  const fail = () => {
+    throw new Error('getter');
+  };
+  const NON_ERRORS: Record<string, [thrown: unknown, reason: string]> = {
+    'a plain object': [{ status: 502, headers: { authorization: 'secret' } }, '{ status: 502, headers: [Object] }'],
+    'an array': [[{ path: 'to', request: {} }, 'late'], "[ { path: 'to', request: {} }, 'late' ]"],
+    'a Map': [new Map([['to', { code: 5 }]]), "Map(1) { 'to' => { code: 5 } }"],
+    'an object without a prototype': [
+      Object.assign(Object.create(null), { code: 5 }),
+      '[Object: null prototype] { code: 5 }',
+    ],
+    'a circular object': [circular, '<ref *1> { status: 502, self: [Circular *1] }'],
+    'an object whose getter throws': [
+      Object.defineProperty({ code: 5 }, 'message', { get: fail, enumerable: true }),
+      '{ code: 5, message: [Getter] }',
+    ],
+    'an object with a long field': [
+      { body: 'x'.repeat(1e6), code: 5 },
+      `{ body: '${'x'.repeat(100)}'... 999900 more characters, code: 5 }`,
+    ],
+    'an object with its own toString': [{ toString: () => 'declined' }, 'declined'],
+    'an object that cannot be inspected': [
+      Object.defineProperty({}, Symbol.toStringTag, { get: fail }),
+      'the thrown value cannot be converted to a string',
+    ],
+  };
+  for (const [kind, [thrown, reason]] of Object.entries(NON_ERRORS))
+    it(`gives ${kind} the same text as a reason and in a warning`, async () => {
+      expect([reasonOf(thrown), await warningOf(thrown)]).to.deep.equal([reason, `failed: ${reason}`]);
+    });
+
+  it('truncates a huge value in a warning', async () => {
+    const huge = Object.fromEntries(Array.from({ length: 1000 }, (_, i) => [`field${i}`, i]));
+    for (const thrown of [huge, 'x'.repeat(1e6)]) expect(await warningOf(thrown)).to.have.length(2008);
   });
 });
