@@ -124,6 +124,12 @@ describe('encoding of user values', () => {
     expect(encodeErrorOf(parent).message).to.contain('a circular reference at children.0.parent:');
   });
 
+  it('calls the toJSON of a plain object only if it is enumerable', () => {
+    const withToJson = (enumerable: boolean) =>
+      Object.defineProperty({ a: 1 }, 'toJSON', { value: () => 2, enumerable });
+    expect([true, false].map(withToJson).map(roundTrip)).to.deep.equal([2, { a: 1 }]);
+  });
+
   it('reports the fields of a plain object that toJSON throws', () => {
     const toJSON = () => {
       throw { status: 502 };
