@@ -4,6 +4,7 @@ import { FLOW_SCENARIOS, SCHEDULER_SCENARIOS } from '../../support/client/bullmq
 import { LARGE_VALUE_SCENARIOS } from '../../support/client/bullmq/large-value-scenarios.js';
 import { QUEUE_SCENARIOS } from '../../support/client/bullmq/queue-scenarios.js';
 import { defineScenarioTests } from '../../support/client/bullmq/suite.js';
+import { SURROGATE_SCENARIOS } from '../../support/client/bullmq/surrogate-scenarios.js';
 import { WORKER_SCENARIOS } from '../../support/client/bullmq/worker-scenarios.js';
 
 describe('a BullMQ application', () =>
@@ -14,4 +15,5 @@ describe('a BullMQ application', () =>
     ...FLOW_SCENARIOS,
     ...SCHEDULER_SCENARIOS,
     ...LARGE_VALUE_SCENARIOS,
+    ...SURROGATE_SCENARIOS,
   ]));

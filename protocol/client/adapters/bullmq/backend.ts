@@ -24,6 +24,7 @@ import { Retries } from './retries.js';
 import { createSchedulerMethods } from './schedulers.js';
 import { createSettingsMethods, dropOldWorkerSettings } from './settings.js';
 import type { SharedState } from './shared-state.js';
+import { toTextFields, toWellFormed } from './well-formed.js';
 import { createWorkerMethods } from './worker.js';
 import type { LinkedWorker } from './worker-link.js';
 
@@ -190,7 +191,7 @@ export function createBackend(
       return (await (events.isClosed ? events.read() : persist(() => events.read()))) ?? null;
     },
     async publishEvent(fields) {
-      const strings = Object.fromEntries(Object.entries(fields).map(([field, value]) => [field, String(value)]));
+      const strings = toTextFields(fields);
       const number = await queue.handle.emit(strings, queue.options).catch(ignoring('INVALID'));
       if (number === undefined) await enableEvents(queue);
       return `${number || (await queue.handle.emit(strings, queue.options))}-0`;
@@ -236,7 +237,7 @@ export function createBackend(
     const { order, subjectAt = 0, continuesIn } = rule;
     const { pipeline } = queue;
     // The argument is a job, or the id of a job or scheduler.
-    const subject = Object(args[subjectAt]).id ?? args[subjectAt];
+    const subject = toWellFormed(Object(args[subjectAt]).id ?? args[subjectAt]);
     const isRead = order === 'read' || order === 'query';
     pipeline.awaitRemovalOf(subject);
     if (isRead && role === 'worker') return pipeline.readBeside(subject, call);
@@ -253,8 +254,9 @@ export function createBackend(
   const guarded = Object.fromEntries(
     Object.entries(methods).map(([name, method]: [string, (...args: never[]) => Promise<unknown>]) => {
       const rule = METHOD_RULES[name as MethodName];
-      const { outage } = rule;
-      const guard = (...args: never[]) => {
+      const { outage, jsonAt } = rule;
+      const guard = (...given: never[]) => {
+        const args = given.map((argument, i) => (i === jsonAt ? argument : toWellFormed(argument)));
         const call = () => runInOrder(rule, args, () => method(...args));
         return (outage === 'fail' ? connection.track(call) : outage === 'retry' ? persist(call) : call()).catch(
           rethrow,

@@ -8,6 +8,7 @@ import type { ClientInstance } from './redis/client-instance.js';
 import { findMerge, listRedisAddresses } from './redis-servers.js';
 import type { ClientUser } from './shared-client.js';
 import type { SharedState } from './shared-state.js';
+import { toWellFormed } from './well-formed.js';
 
 // An application's tests may replace the global with a fake.
 const { setImmediate } = globalThis;
@@ -157,7 +158,7 @@ export class Connection implements ClientUser {
 
   /** Returns the start of the native names of a prefix's queues. */
   tagOf(prefix: string): string {
-    return bullMQTagOf(prefix, this.db);
+    return bullMQTagOf(toWellFormed(prefix), this.db);
   }
 
   /** Warns if this process has opened the same native queue for another Redis server. */

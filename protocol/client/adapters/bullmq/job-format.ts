@@ -1,7 +1,6 @@
 /** Converts between BullMQ's jobs and those of the protocol. */
 import type { JobJson, JobsOptions, KeepJobs } from 'bullmq';
 import { decodeBody } from '../../../encoding/body-value.js';
-import { clipText } from '../../../encoding/fields.js';
 import { fromPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQJobState, SettlementFields } from '../../../schema/services/queues/bullmq.js';
 import { BULLMQ_PRIORITY_MAX, BULLMQ_STATES } from '../../../schema/services/queues/bullmq.js';
@@ -11,6 +10,7 @@ import type { SavedStateField } from '../../../schema/services/queues/job-update
 import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queues/queue-model.js';
 import { unsupported } from './failures.js';
 import type { SharedState } from './shared-state.js';
+import { toWellFormed } from './well-formed.js';
 
 export { parseBody, toReturnValue } from '../../admin/bullmq-codec.js';
 
@@ -24,7 +24,7 @@ export const toNativeName = (name: unknown) =>
 
 /** No job has an id that the protocol cannot carry, and none has the empty id. */
 export const toReference = (jobId: unknown) =>
-  clipText(String(jobId), JOB_KEY_BYTES_MAX) === String(jobId) ? String(jobId) : '';
+  String(jobId).length <= JOB_KEY_BYTES_MAX ? toWellFormed(String(jobId)) : '';
 
 export function decodeSavedState(bytes: Buffer | null | undefined): BullMQState {
   if (!bytes) return {};

@@ -21,6 +21,8 @@ export interface MethodRule {
   readonly outage?: 'fail' | 'retry';
   /** The position of the argument that names the call's job. Default: 0. */
   readonly subjectAt?: number;
+  /** The position of an argument that is stored as JSON, and therefore keeps its unpaired surrogates. */
+  readonly jsonAt?: number;
   readonly adds?: true;
   /** If this returns false for the arguments of a `query`, the call is a `read`. */
   readonly isOneRequest?: (...args: unknown[]) => boolean;
@@ -48,7 +50,7 @@ export const METHOD_RULES: Readonly<Record<MethodName, MethodRule>> = {
 
   // A worker's own fetch is retried, and a manual one fails. Both join a batch.
   moveToActive: {},
-  moveToCompleted: BATCHED,
+  moveToCompleted: { ...BATCHED, jsonAt: 1 },
   moveToFailed: BATCHED,
   moveToDelayed: BATCHED,
   moveToWaitingChildren: BATCHED,
@@ -59,8 +61,8 @@ export const METHOD_RULES: Readonly<Record<MethodName, MethodRule>> = {
   extendLocks: { outage: 'fail' },
   moveStalledJobsToWait: { order: 'change', outage: 'retry' },
 
-  updateData: COMMAND,
-  updateProgress: COMMAND,
+  updateData: { ...COMMAND, jsonAt: 1 },
+  updateProgress: { ...COMMAND, jsonAt: 1 },
   addLog: COMMAND,
   clearLogs: COMMAND,
   changeDelay: COMMAND,

@@ -16,6 +16,7 @@ import type { Connection } from './connection.js';
 import { unsupported } from './failures.js';
 import { COMMAND_BYTES_MAX, COMMAND_JOBS_MAX, type Pipeline } from './pipeline.js';
 import type { SharedState } from './shared-state.js';
+import { toWellFormed } from './well-formed.js';
 
 type Options = { readonly timeout_ms: number; readonly signal?: AbortSignal };
 
@@ -37,10 +38,10 @@ export class NativeQueue {
   constructor(connection: Connection, prefix: string, name: string) {
     this.connection = connection;
     this.shared = connection.shared;
-    this.prefix = prefix;
+    this.prefix = toWellFormed(prefix);
     this.qualifiedName = `${prefix}:${name}`;
     this.tag = connection.tagOf(prefix);
-    this.name = this.tag + name;
+    this.name = this.tag + toWellFormed(name);
     this.pipeline = this.shared.pipelines.of(connection, this.tag, connection.isWorker);
   }
 
@@ -68,7 +69,8 @@ export class NativeQueue {
   }
 
   /** Converts the qualified name of a queue of the same flow. @throws ConcordError INVALID */
-  nativeNameOf(qualifiedName: string): string {
+  nativeNameOf(givenName: string): string {
+    const qualifiedName = toWellFormed(givenName);
     const name = qualifiedName.slice(this.prefix.length + 1);
     if (!qualifiedName.startsWith(`${this.prefix}:`) || name.includes(':'))
       unsupported(

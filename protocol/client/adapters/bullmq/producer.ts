@@ -17,6 +17,7 @@ import { hasCode, isUnavailable, toRefusalError } from './failures.js';
 import { checkSize, DATA_BYTES_MAX, toMs, toNativeName, toPlacement, toReference } from './job-format.js';
 import { NativeQueue, nextChunk } from './native-queue.js';
 import type { Batcher } from './pipeline.js';
+import { toOptionsJson, toWellFormed } from './well-formed.js';
 
 type FlowEntry = Parameters<IQueueBackend['addFlow']>[0][number];
 
@@ -44,8 +45,8 @@ export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob'
   };
   function add(job: BullMQJob, { id, parent, opts }: JobJson): Promise<Verdict> {
     const isSpecial = Boolean(parent || opts.deduplication);
-    queue.pipeline.awaitRemovalOf(id);
-    if (parent) queue.pipeline.awaitRemovalOf(parent.id);
+    queue.pipeline.awaitRemovalOf(toWellFormed(id));
+    if (parent) queue.pipeline.awaitRemovalOf(toWellFormed(parent.id));
     return new Promise((resolve, reject) => queue.pipeline.join(batcher, { job, isSpecial, resolve, reject }));
   }
 
@@ -74,7 +75,7 @@ export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob'
       const { pipeline } = flows.queue;
       const order = flows.first.length === entries.length ? 'keyed' : 'exclusive';
       const bytes = flows.first.reduce((sum, job) => sum + bytesOf(job), 0);
-      for (const { jobId } of entries) pipeline.awaitRemovalOf(jobId);
+      for (const { jobId } of entries) pipeline.awaitRemovalOf(toWellFormed(jobId));
       const verdicts = await pipeline.run(order, () => addFlows(entries, flows), bytes);
       return verdicts.map((verdict) => [null, typeof verdict === 'number' ? -verdict : verdict]);
     },
@@ -130,7 +131,9 @@ function toFlows(connection: Connection, entries: readonly FlowEntry[]) {
   const queue = new NativeQueue(connection, prefix, queueName);
   const childrenByKey = new Map<string | undefined, [string, string][]>();
   const nodes = entries.map(({ jobData: job, jobId, prefix, queueName }) => {
-    const expected = childrenByKey.get(job.parentKey)?.push([jobId, policyOf(job.opts).replace('continue', 'ignore')])
+    const expected = childrenByKey
+      .get(job.parentKey)
+      ?.push([toWellFormed(jobId), policyOf(job.opts).replace('continue', 'ignore')])
       ? true
       : undefined;
     const children: [string, string][] = [];
@@ -153,7 +156,7 @@ async function addFlows(
   const verdicts = await commitFlows(queue, first, jobs.slice(first.length, end));
   const others = entries.slice(end);
   const rest = others.length > 0 ? await addFlows(others, toFlows(queue.connection, others)) : [];
-  return entries.map(({ jobId }, i) => verdicts[i] ?? rest[i - end] ?? jobId);
+  return entries.map(({ jobId }, i) => verdicts[i] ?? rest[i - end] ?? toWellFormed(jobId));
 }
 
 async function commitFlows(queue: NativeQueue, first: BullMQJob[], staged: readonly BullMQJob[]): Promise<Verdict[]> {
@@ -184,15 +187,16 @@ function toWire(
   flow?: BullMQJobFields,
   children: JobBody['children'] = [],
 ): BullMQJob {
-  const { name, opts, timestamp, repeatJobKey, parent } = job;
+  const { opts, timestamp, repeatJobKey, parent } = job;
+  const name = toWellFormed(job.name);
   const { delay, deduplication: mode } = opts;
   const body = {
     name,
     data: checkSize(job.data ?? '{}', DATA_BYTES_MAX, `data of the job ${name}`),
-    opts: JSON.stringify(opts),
+    opts: toOptionsJson(opts),
     timestamp,
   };
-  if (repeatJobKey !== undefined) Object.assign(body, { repeatJobKey });
+  if (repeatJobKey !== undefined) Object.assign(body, { repeatJobKey: toWellFormed(repeatJobKey) });
   else if (Reflect.get(opts, 'repeat'))
     queue.shared.warnOnce(
       `a job of queue ${queue.name} has the option repeat, but BullMQ 6 runs it only once: use upsertJobScheduler()`,
@@ -208,7 +212,7 @@ function toWire(
     flow && { ...flow, children: children.length || undefined },
     delay && delay > 0 && { due: toMs(timestamp + Number(delay)), delay_ms: toMs(delay) },
     parent && {
-      parent: [...locateParent(queue, parent), policyOf(opts), JSON.stringify(parent)],
+      parent: [...locateParent(queue, parent), policyOf(opts), toOptionsJson(parent)],
     },
     mode && {
       dedup: checkId(mode.id, TEXT_BYTES_MAX, 'a deduplication id'),

@@ -7,6 +7,7 @@ import type { KeyRegistration } from '../../types.js';
 import { hasCode, isUnavailable } from './failures.js';
 import type { NativeQueue } from './native-queue.js';
 import type { RegisteredClient } from './settings.js';
+import { toWellFormed } from './well-formed.js';
 
 /** After this time, the deletion of the key continues in the background. */
 const CLOSE_WAIT_MS = 1000;
@@ -30,7 +31,12 @@ export class ClientRegistration {
       this.#keys.clear();
       Promise.all([this.open(name), this.#workerId && this.publishWorkerId(this.#workerId)]).catch(() => {});
     };
-    const client: RegisteredClient = { sendsOptions: true, name, id: this.#queue.cluster.clientId, since: Date.now() };
+    const client: RegisteredClient = {
+      sendsOptions: true,
+      name: toWellFormed(name),
+      id: this.#queue.cluster.clientId,
+      since: Date.now(),
+    };
     await this.#register('client', randomUUID(), client, 'does not list this client');
   }
 

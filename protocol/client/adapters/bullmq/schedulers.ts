@@ -10,6 +10,7 @@ import { rethrowRefusal } from './failures.js';
 import { checkSize, toMs, toPlacement } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';
 import { resolveRange, sliceRange } from './native-queue.js';
+import { toOptionsJson, toWellFormed } from './well-formed.js';
 
 const PAGE_MAX = 1000;
 
@@ -29,7 +30,7 @@ export function createSchedulerMethods(queue: NativeQueue) {
       now: Date.now(),
       next: toMs(cronTime),
       immediately: !delay,
-      job_options: JSON.stringify(opts),
+      job_options: toOptionsJson(opts),
     };
   }
 
@@ -53,9 +54,9 @@ export function createSchedulerMethods(queue: NativeQueue) {
     addJobScheduler: (id, cronTime, data, templateOptions, repeat, jobOptions) =>
       send(id, 'upsert', {
         ...describeNextJob(cronTime, jobOptions),
-        name: String(repeat.name),
+        name: toWellFormed(String(repeat.name)),
         data: checkSize(data, INLINE_JSON_BYTES_MAX, `data of the scheduler ${id}`),
-        opts: JSON.stringify(templateOptions),
+        opts: toOptionsJson(templateOptions),
         pattern: repeat.pattern || undefined,
         tz: repeat.tz || undefined,
         every: toOptional(repeat.every),

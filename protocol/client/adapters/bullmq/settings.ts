@@ -5,6 +5,7 @@ import type { QueueSettings } from '../../types.js';
 import { unsupported } from './failures.js';
 import { toMs } from './job-format.js';
 import type { NativeQueue } from './native-queue.js';
+import { toTextFields, toWellFormed } from './well-formed.js';
 
 interface Metadata {
   readonly fields?: Readonly<Record<string, string>>;
@@ -94,13 +95,10 @@ export function createSettingsMethods(queue: NativeQueue) {
     hasQueueMetaField: async (field) => (await getQueueMetaField(field)) !== null,
     async getQueueMetaFields(fields) {
       const meta = await getQueueMeta();
-      return fields.map((field) => meta[field] ?? null);
+      return fields.map((field) => meta[toWellFormed(field)] ?? null);
     },
     async setQueueMeta({ concurrency, ...values }) {
-      if (concurrency === undefined)
-        return await writeFields(
-          Object.fromEntries(Object.entries(values).map(([name, value]) => [name, String(value)])),
-        );
+      if (concurrency === undefined) return await writeFields(toTextFields(values));
       if (!(Number(concurrency) >= 1))
         unsupported(`the global concurrency ${concurrency}`, 'call pause() or removeGlobalConcurrency()');
       return await writeConcurrency(Number(concurrency));
@@ -108,7 +106,7 @@ export function createSettingsMethods(queue: NativeQueue) {
     removeQueueMetaFields: (names) =>
       names.includes('concurrency')
         ? writeConcurrency(0)
-        : writeFields(Object.fromEntries(names.map((name) => [name, undefined]))),
+        : writeFields(Object.fromEntries(names.map((name) => [toWellFormed(name), undefined]))),
     pause: async (paused) => void (await queue.command('queue.configure', [[['paused', paused]]])),
     isMaxed: async () => (await queue.status()).maxed === true,
     setRateLimit: async (duration_ms) => void (await queue.manage('limit', { value: Math.max(1, toMs(duration_ms)) })),

@@ -31,6 +31,7 @@ import type { ClientRegistration } from './registration.js';
 import type { Retries } from './retries.js';
 import { StalledCheck } from './stalled-check.js';
 import { type HeldLock, TransferLocks } from './transfer-locks.js';
+import { toWellFormed } from './well-formed.js';
 
 /** The fields that BullMQ stores after a failed attempt. `tm` is the telemetry metadata. */
 type FailureFields = { readonly failedReason?: string; readonly stacktrace?: string; readonly tm?: string };
@@ -68,7 +69,8 @@ export function createWorkerMethods(
   fetchesManually = () => false,
 ) {
   const { locks } = queue.shared;
-  const { maxStalledCount = 1, name: workerName } = options;
+  const { maxStalledCount = 1 } = options;
+  const workerName = toWellFormed(options.name);
   const lock_ms = () => toVisibility(options.lockDuration ?? 30_000);
   const fetcher = new Fetcher(queue, options.concurrency, () => ({
     lock_ms: lock_ms(),
@@ -300,7 +302,7 @@ export function createWorkerMethods(
     extendLock: (jobId, token, duration_ms) => extendLock(jobId, token, duration_ms),
     async extendLocks(jobIds, tokens, duration_ms) {
       const results = await Promise.all(
-        jobIds.map((jobId, i) => extendLock(jobId, tokens[i] ?? '', duration_ms, RENEWAL_POLICY)),
+        jobIds.map((jobId, i) => extendLock(jobId, toWellFormed(tokens[i] ?? ''), duration_ms, RENEWAL_POLICY)),
       );
       return jobIds.filter((_, i) => results[i] === 0);
     },
@@ -316,7 +318,7 @@ function toStateChanges(saved: BullMQState): SettlementFields['state'] {
 
 /** Keeps the newest stack traces that fit, because a failure that cannot be saved would be retried forever. */
 function toSavedFailure({ failedReason, stacktrace = '[]', tm }: FailureFields): BullMQState {
-  const stacks = (JSON.parse(stacktrace) as string[]).map((stack) => clipText(String(stack), TEXT_LENGTH_MAX / 2));
+  const stacks = (JSON.parse(stacktrace) as string[]).map((stack) => String(stack).slice(0, TEXT_LENGTH_MAX / 2));
   let bytes = 0;
   const lastDropped = stacks.findLastIndex((stack) => {
     bytes += Buffer.byteLength(JSON.stringify(stack)) + 1;
@@ -325,6 +327,6 @@ function toSavedFailure({ failedReason, stacktrace = '[]', tm }: FailureFields):
   return {
     failedReason: failedReason === undefined ? undefined : clipText(String(failedReason), TEXT_LENGTH_MAX),
     stacktrace: JSON.stringify(stacks.slice(lastDropped + 1)),
-    ...(tm !== undefined && { telemetry: tm }),
+    ...(tm !== undefined && { telemetry: toWellFormed(tm) }),
   };
 }
