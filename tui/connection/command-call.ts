@@ -82,6 +82,7 @@ export interface CommandOutcome<R = unknown> {
   readonly found?: false;
   readonly unwell?: true;
   readonly unavailable?: UnavailableParts;
+  readonly truncated?: boolean;
   readonly notes?: readonly Text[];
   /** Replaces the command's `successText` with facts that its result does not contain. */
   readonly summary?: Text;

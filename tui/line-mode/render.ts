@@ -15,9 +15,10 @@ export function renderJson(reply: Reply): string {
   return formatJson({ ...jsonFields({ ...reply, result }), unavailable });
 }
 
-/** The keys that every JSON reply has, in their order. `JSON.stringify` omits `found` if it is undefined. */
-export function jsonFields({ command, ok, result, error, node, group, term, index, ms, found }: Reply): object {
-  return { command, ok, result: toJson(result), error: toJson(error), node, group, term, index, ms, found };
+/** The keys that every JSON reply has, in their order. `JSON.stringify` omits `found` and `truncated` if undefined. */
+export function jsonFields(reply: Reply): object {
+  const { command, ok, result, error, node, group, term, index, ms, found, truncated } = reply;
+  return { command, ok, result: toJson(result), error: toJson(error), node, group, term, index, ms, found, truncated };
 }
 
 /** Renders a reply as text. `command` is null if parsing failed. Truncates table cells longer than `cell_max`. */

@@ -161,7 +161,7 @@ export function successReply(
   elapsed_ms: number | null,
   place = DEFAULT_PLACE,
 ): Reply {
-  const { result, node, group, term, index, ms, found, unwell, unavailable, notes, summary } = outcome;
+  const { result, node, group, term, index, ms, found, unwell, unavailable, truncated, notes, summary } = outcome;
   const reply: Reply = {
     command: line,
     ok: true,
@@ -178,6 +178,7 @@ export function successReply(
     ...(found === undefined ? {} : { found }),
     ...(unwell === undefined ? {} : { unwell }),
     ...(unavailable === undefined ? {} : { unavailable }),
+    ...(truncated === undefined ? {} : { truncated }),
     ...(notes === undefined ? {} : { notes: notes.map((note) => place.render(note)) }),
     ...(summary === undefined ? {} : { summary: place.render(summary) }),
   };

@@ -35,6 +35,8 @@ export interface Reply {
   readonly unwell?: true;
   /** The Raft groups and nodes that are missing from a partial result. Absent if the result is complete. */
   readonly unavailable?: UnavailableParts;
+  /** Present in the result of a listing that has a limit. True if the listing has omitted rows for that reason. */
+  readonly truncated?: boolean;
   readonly trace?: TraceReport;
   /** The success message, if the command has supplied one. Omitted from JSON. */
   readonly summary?: string;

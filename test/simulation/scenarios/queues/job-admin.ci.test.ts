@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { Cluster, Queue, Task } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { renderText } from '../../../../tui/line-mode/render.js';
+import { renderJson, renderText } from '../../../../tui/line-mode/render.js';
 import { createCommandContext, runForErrorCode, runForResult, runLine } from '../../../support/tui/command-fakes.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { expectFailure, leaderOf, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
@@ -162,4 +162,20 @@ describe('jobs by ID', () => {
     await cluster.result((await consumeOne()).reject({ status: 502 } as never));
     expect(await cluster.result(jobs.dead())).to.have.nested.property('[0].reason', '{ status: 502 }');
   });
+
+  for (const command of ['peek', 'dead', 'completed'])
+    it(`reports in a note and in JSON whether \`${command}\` has omitted jobs`, async () => {
+      await cluster.result(jobs.produceMany([1, 2, 3]));
+      for (let i = 0; i < 3 && command !== 'peek'; i++) {
+        const message = await consumeOne();
+        await cluster.result<unknown>(command === 'dead' ? message.reject() : message.ack());
+      }
+      const list = async (options: string) => {
+        const reply = await cluster.result(runLine(createCommandContext(client), `${command} jobs ${options}`));
+        const { result, truncated } = JSON.parse(renderJson(reply));
+        return [result.length, truncated, reply.notes];
+      };
+      expect(await list('1 --offset 1')).to.deep.equal([1, true, ['more jobs exist: continue with --offset 2']]);
+      expect(await list('3')).to.deep.equal([3, false, undefined]);
+    });
 });

@@ -232,8 +232,8 @@ export const CACHE_COMMANDS = {
         adminQuery('lines', { limit: LISTED_LINES_MAX, ...(state === undefined ? {} : { state }) }),
       );
       const cluster = await call.cluster();
-      const result = toCacheLineRows(responses, cluster.groups.length - 1);
-      return markFailedNodes(noteOmittedCopies({ result }, responses), responses);
+      const outcome = toCacheLineListing(responses, cluster.groups.length - 1);
+      return markFailedNodes(noteOmittedCopies(outcome, responses), responses);
     },
     cacheStatePattern: /(?<=^ +\{.*")([MESI])(?=")/,
   }),
@@ -402,7 +402,7 @@ function noteOmittedCopies<R>(outcome: CommandOutcome<R>, responses: readonly Me
       ({ id }) =>
         advice`the cache of ${id} has no lease, so its copies are neither served nor listed; see ${suggest('health')}`,
     );
-  return notes.length === 0 ? outcome : { ...outcome, notes };
+  return notes.length === 0 ? outcome : { ...outcome, notes: [...notes, ...(outcome.notes ?? [])] };
 }
 
 function mergeCacheLines(responses: readonly MemberResponse[]): Map<string, MergedCacheLine> {
@@ -419,7 +419,7 @@ function mergeCacheLines(responses: readonly MemberResponse[]): Map<string, Merg
   return lines;
 }
 
-function toCacheLineRows(responses: readonly MemberResponse[], shards: number): object[] {
+function toCacheLineListing(responses: readonly MemberResponse[], shards: number): CommandOutcome<object[]> {
   // A node that returned a full page may have more keys, so results after the page's last key are incomplete.
   const [lastCompleteKey] = responses
     .flatMap((response) => {
@@ -427,8 +427,11 @@ function toCacheLineRows(responses: readonly MemberResponse[], shards: number): 
       return lines.length < LISTED_LINES_MAX ? [] : lines.slice(-1).map(({ name }) => name);
     })
     .sort();
-  return [...mergeCacheLines(responses)]
+  const result = [...mergeCacheLines(responses)]
     .filter(([name]) => lastCompleteKey === undefined || name <= lastCompleteKey)
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([name, line]) => ({ key: name, group: routeOperation('line.find', name, shards).group, ...line }));
+  if (lastCompleteKey === undefined) return { result, truncated: false };
+  const note = advice`a node lists at most ${String(LISTED_LINES_MAX)} keys, so more can be cached: look one up with ${suggest('line <key>')}`;
+  return { result, truncated: true, notes: [note] };
 }

@@ -42,7 +42,7 @@ export const KEY_COMMANDS = {
         for await (const key of keyStream) if (keys.push(key) > n) break;
         return keys;
       });
-      const page = toOutcome(entry.slice(0, n).map((key) => ({ key })));
+      const page = { ...toOutcome(entry.slice(0, n).map((key) => ({ key }))), truncated: entry.length > n };
       if (entry.length === 0 && prefix.includes('*'))
         return listing.finish({ ...page, notes: ['`keys` takes a prefix, not a pattern: omit the *'] });
       if (entry.length <= n) return listing.finish(page);

@@ -24,6 +24,12 @@ export const LISTING_FLAGS = [
   { name: 'priority', kind: 'priority', help: 'list only jobs with this priority (default: all)' },
 ] as const;
 
+/** Reports whether a listing omits jobs. To detect that, the caller reads `n` + 1 jobs, and passes how many it got. */
+export function describeTruncation(readCount: number, { n, offset = 0 }: { n: number; offset?: number | undefined }) {
+  const truncated = readCount > n;
+  return { truncated, ...(truncated && { notes: [`more jobs exist: continue with --offset ${offset + n}`] }) };
+}
+
 interface SelectionFlags {
   readonly key?: string;
   readonly unique?: string;

@@ -16,7 +16,14 @@ import { omitUsualColumns } from '../screen-columns.js';
 import { isBullMQ, openQueue, readListedJobs } from './bullmq-queues.js';
 import { noteOmitted, sizeColumn, sizeHelp } from './chunked-values.js';
 import { explainRetention } from './job-events.js';
-import { findJobId, identityColumns, JOB_ID_ARGUMENT, JOB_SELECTION_FLAGS, LISTING_FLAGS } from './job-selection.js';
+import {
+  describeTruncation,
+  findJobId,
+  identityColumns,
+  JOB_ID_ARGUMENT,
+  JOB_SELECTION_FLAGS,
+  LISTING_FLAGS,
+} from './job-selection.js';
 
 const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
 
@@ -176,9 +183,13 @@ export const JOB_COMMANDS = {
       const cursor = after === undefined ? undefined : cursorAfter({ id: after });
       const downloads = call.isRaw ? (['result'] as const) : [];
       const { entry: rows, toOutcome } = await runWithReceipt(call, (options) =>
-        explainRetention(queue, call, inspector.jobs({ ...selection, state: 'completed', cursor, downloads }, options)),
+        explainRetention(
+          queue,
+          call,
+          inspector.jobs({ ...selection, n: n + 1, state: 'completed', cursor, downloads }, options),
+        ),
       );
-      const entry = rows.map(decodeJob);
+      const entry = rows.slice(0, n).map(decodeJob);
       const bullMQJobs = (await isBullMQ(queue, call))
         ? await readListedJobs(queue, entry, call, downloads)
         : undefined;
@@ -191,7 +202,7 @@ export const JOB_COMMANDS = {
           call,
         );
       const [bodySizeOf, resultSizeOf] = [columnOf('body'), columnOf('result')];
-      return toOutcome(
+      const outcome = toOutcome(
         jobs.map((job, i) => {
           const { id, body, result, failures, created, started, finished } = toJobRow(queue, job);
           return {
@@ -208,6 +219,7 @@ export const JOB_COMMANDS = {
           };
         }),
       );
+      return { ...outcome, ...describeTruncation(rows.length, selection) };
     },
     screenResult: (rows) =>
       omitUsualColumns(

@@ -48,7 +48,7 @@ import {
 } from './bullmq-queues.js';
 import { sizeColumn } from './chunked-values.js';
 import { JOB_FLAGS, type JobFlags, toJobOptions } from './job-flags.js';
-import { identityColumns } from './job-selection.js';
+import { describeTruncation, identityColumns } from './job-selection.js';
 import { describeProduced } from './produced-text.js';
 
 type StoredMessage = NonNullable<ResultOf<'queue.dequeue'>>;
@@ -248,15 +248,16 @@ export async function peekMessages(
 ) {
   const [selection] = parseListingOptions(listing);
   const inspector = RemoteQueueAdmin.inspectorOf((await call.cluster()).queue(queue));
-  const { entry, toOutcome } = await runWithReceipt(call, (options) =>
-    inspector.messages({ ...selection, state, downloads: call.isRaw ? ['body'] : [] }, options),
+  const { entry: read, toOutcome } = await runWithReceipt(call, (options) =>
+    inspector.messages({ ...selection, n: selection.n + 1, state, downloads: call.isRaw ? ['body'] : [] }, options),
   );
+  const entry = read.slice(0, selection.n);
   const stacks = withStacks ? await inspector.stackTraces(entry, call.callOptions(call.node)) : [];
   const bullMQJobs = (await isBullMQ(queue, call)) ? await readListedJobs(queue, entry, call) : undefined;
   const identityOf = identityColumns(entry);
   const sizes = entry.map(({ body }) => parseReference(body)?.size);
   const sizeOf = sizeColumn('body', sizes, call);
-  return toOutcome(
+  const outcome = toOutcome(
     entry.map((message, i) => {
       const { id, state, body, deliveries, failures, until_ms, reason } = message;
       const [job, value] = [bullMQJobs?.[i], sizes[i] === undefined ? decodePlainBody(body) : null];
@@ -270,6 +271,7 @@ export async function peekMessages(
       };
     }),
   );
+  return { ...outcome, ...describeTruncation(read.length, selection) };
 }
 
 export async function runBulkOperation(

@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import type { Cache, WriteOptions } from '../../../../../protocol/client/types.js';
 import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
+import { renderJson } from '../../../../../tui/line-mode/render.js';
 import { stub } from '../../../../support/stub.js';
 import { createCommandContext, FakeCluster, runForResult, runLine } from '../../../../support/tui/command-fakes.js';
 
@@ -70,6 +71,19 @@ describe('CLI cache commands', () => {
     expect(first.notes).to.deep.equal(['more keys exist: continue with `keys user: --after user:2`']);
     const rest = await runLine(context, 'keys user: --after user:2');
     expect([rest.result, rest.notes]).to.deep.equal([[{ key: 'user:30' }], undefined]);
+    expect([first, rest].map((reply) => JSON.parse(renderJson(reply)).truncated)).to.deep.equal([true, false]);
+  });
+
+  it('reports whether `lines` has reached the limit of a node', async () => {
+    const list = async (length: number) => {
+      const lines = Array.from({ length }, (_, i) => [`k${1000 + i}`, 'S', 1, '']);
+      const { truncated, notes = [] } = await runLine(createCommandContext(new FakeCluster({ lines })), 'lines');
+      return [truncated, notes.length];
+    };
+    expect([await list(499), await list(500)]).to.deep.equal([
+      [false, 0],
+      [true, 1],
+    ]);
   });
 
   it("shows in the `line` command which caches hold a key, by node name or by an application's near cache name", async () => {

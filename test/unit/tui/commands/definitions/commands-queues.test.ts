@@ -280,11 +280,12 @@ describe('CLI queue commands', () => {
     const ids = async (line: string) =>
       ((await runForResult(createCommandContext(cluster), line)) as { id: number }[]).map((row) => row.id);
     expect(await ids('peek jobs')).to.deep.equal([1, 2, 3]);
+    // One message more than the default of 20 shows whether the listing is truncated.
     expect(cluster.requests.map(({ argument }) => argument)).to.deep.equal([
-      ['', 9, 0, 20],
-      ['', 9, 1, 19],
-      ['', 8, 2, 18],
-      ['', 7, 3, 17],
+      ['', 9, 0, 21],
+      ['', 9, 1, 20],
+      ['', 8, 2, 19],
+      ['', 7, 3, 18],
     ]);
     id = 0;
     const deadLetters = (await runForResult(createCommandContext(cluster), 'dead jobs 2')) as {
