@@ -1,11 +1,13 @@
 /** Parses and validates the value of a setting. */
 
 import { type BaseUnit, baseUnitOfSetting, describeUnits, parseQuantity } from '../../protocol/config/quantity.js';
+import { adviseQuotes, splitPeers } from '../../protocol/config/setting-text.js';
 import { ALL_SETTINGS, SETTINGS, type SettingDeclaration } from '../../protocol/config/settings.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { isAddress } from '../../protocol/platform/address.js';
 import { ZONE_PATTERN, ZONE_RULE } from '../../protocol/schema/primitives/replication.js';
 import { NODE_ID_PATTERN, NODE_ID_RULE } from '../../protocol/schema/services/cluster.js';
+import { splitList } from '../../protocol/util/comma-list.js';
 import { ownValue } from '../../protocol/util/records.js';
 
 /** A parsed but not yet validated setting value, or an Error that describes the expected syntax. */
@@ -36,15 +38,15 @@ export function parseSetting(setting: SettingDeclaration, input: string | undefi
     case 'yes':
       return ownValue(BOOLEAN_VALUES, text) ?? parseError('expected true or false');
     case 'addresses':
-      return text === '' ? [] : text.split(',').map((address) => address.trim());
+      return text === '' ? [] : splitList(text);
     case 'peers': {
       const peers = new Map<string, string>();
-      for (const pair of text === '' ? [] : text.split(',')) {
+      for (const pair of text === '' ? [] : splitPeers(text)) {
         const separator = pair.indexOf('=');
         if (separator < 1) return parseError('expected name=host:port pairs, separated by commas');
-        const name = pair.slice(0, separator).trim();
+        const name = pair.slice(0, separator);
         if (peers.has(name)) return parseError(`${name} is listed twice`);
-        peers.set(name, pair.slice(separator + 1).trim());
+        peers.set(name, pair.slice(separator + 1));
       }
       return peers;
     }
@@ -102,7 +104,8 @@ function validateAddress(value: unknown): string | null {
 }
 
 function validateText(setting: SettingDeclaration, value: unknown): string | null {
-  if (typeof value !== 'string' || value === '') return 'must be a non-empty string';
+  if (typeof value !== 'string' || value === '')
+    return `must be a non-empty string${setting.choices === undefined ? adviseQuotes(value) : ''}`;
   if (setting.choices?.includes(value) === false) return `must be one of ${setting.choices.join(', ')}`;
   if (setting === SETTINGS.id && !NODE_ID_PATTERN.test(value)) return `must be ${NODE_ID_RULE}`;
   if (setting === SETTINGS.zone && !ZONE_PATTERN.test(value)) return `must be ${ZONE_RULE}`;

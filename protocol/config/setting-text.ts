@@ -1,4 +1,5 @@
 /** Detects settings that contain uninterpreted shell syntax, and formats values so that they can be pasted. */
+import { splitList } from '../util/comma-list.js';
 
 /** Removes surrounding whitespace and one pair of quotes, both of which an env file can leave in a value. */
 export function unquote(text: string): string {
@@ -20,6 +21,17 @@ export function findStrayPathText(path: string): string | null {
   if (path.startsWith('~')) return `the ~ in ${JSON.stringify(path)} is not expanded; write the absolute path`;
   if (/^\$|\$\{/.test(path)) return `the variable in ${JSON.stringify(path)} is not expanded; write the absolute path`;
   return findStrayText(path);
+}
+
+/** Splits `n1=host:port,n2=host:port` into its pairs, which can have spaces around the `=`. */
+export function splitPeers(text: string): string[] {
+  return splitList(text.replace(/\s*=\s*/g, '='));
+}
+
+/** Returns the end of an error about a value in a YAML or JSON file that must be text; '' if quotes would not help. */
+export function adviseQuotes(value: unknown): string {
+  const type = typeof value;
+  return type === 'number' || type === 'boolean' ? `; put the value in quotes, or it is read as a ${type}` : '';
 }
 
 /** Quotes a string unless YAML and the shell both read it literally. An IPv6 address, for example, needs quotes. */

@@ -2,6 +2,7 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { isAddress } from '../../protocol/platform/address.js';
+import { splitList } from '../../protocol/util/comma-list.js';
 import type { FaultMode } from '../supervisor/types.js';
 import { type CommandPlace, DEFAULT_PLACE } from '../syntax/advice.js';
 import { parseWaitTime } from '../syntax/value.js';
@@ -154,8 +155,8 @@ async function findOwnNodeConnection(): Promise<Pick<GlobalOptions, 'connect' | 
 const CLUSTER_NAME_PATTERN = /^[^\s:,]+$/;
 
 function parseAddresses(text: string): string[] {
-  if (CLUSTER_NAME_PATTERN.test(text)) return [text];
-  const list = text.split(',');
+  const list = splitList(text);
+  if (CLUSTER_NAME_PATTERN.test(text.trim())) return list;
   const invalid = list.find((address) => !isAddress(address));
   if (invalid !== undefined) throw new InvalidArgumentError(`Expected host:port, got ${JSON.stringify(invalid)}.`);
   return list;

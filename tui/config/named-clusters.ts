@@ -9,12 +9,14 @@ import {
   MEMBER_ADDRESSES_FILE,
   readMemberAddresses,
 } from '../../protocol/config/member-addresses.js';
+import { adviseQuotes } from '../../protocol/config/setting-text.js';
 import { YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isAddress } from '../../protocol/platform/address.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { parseSecrets } from '../../protocol/secrets/secret-text.js';
 import { keyIdOf } from '../../protocol/tls/chain.js';
+import { splitList } from '../../protocol/util/comma-list.js';
 import { decodeTextFile, TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { homeDirectory } from '../platform/home-directory.js';
 import { findClosestName } from '../syntax/closest-name.js';
@@ -126,7 +128,7 @@ function validateEntry(name: string, entry: unknown, parsed: YamlFile): FileMist
   if (unknownKey !== undefined)
     return [{ ...errorAt(unknownKey, `${name}: unknown key ${unknownKey}; use nodes or secret_file`), unknownKey }];
   if (secret_file !== undefined && (typeof secret_file !== 'string' || secret_file === ''))
-    return [errorAt('secret_file', `${name}: secret_file must be the path of a file`)];
+    return [errorAt('secret_file', `${name}: secret_file must be the path of a file${adviseQuotes(secret_file)}`)];
   const addresses = toAddresses(nodes);
   const invalid = addresses.find((address) => !isAddress(address));
   if (addresses.length > 0 && invalid === undefined) return [];
@@ -141,6 +143,6 @@ function toFields(entry: unknown): Readonly<Record<string, unknown>> {
 }
 
 function toAddresses(nodes: unknown): string[] {
-  if (typeof nodes === 'string') return nodes.split(',').map((address) => address.trim());
+  if (typeof nodes === 'string') return splitList(nodes);
   return nodes == null ? [] : [nodes].flat().map(String);
 }

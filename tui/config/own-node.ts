@@ -13,13 +13,14 @@ import {
 } from '../../protocol/config/member-addresses.js';
 import { fitMemorySettings } from '../../protocol/config/memory-settings.js';
 import { parseQuantity } from '../../protocol/config/quantity.js';
-import { unquote } from '../../protocol/config/setting-text.js';
+import { splitPeers, unquote } from '../../protocol/config/setting-text.js';
 import { NODE_CONFIG_FILE, SETTINGS, toEnvVarName } from '../../protocol/config/settings.js';
 import { YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { formatAddress, isAddress, parseAddress } from '../../protocol/platform/address.js';
 import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import type { CertificatePaths } from '../../protocol/tls/certificate-files.js';
+import { splitList } from '../../protocol/util/comma-list.js';
 import { decodeTextFile } from '../../protocol/util/text-decoding.js';
 import { tryOr } from '../platform/control-flow.js';
 import type { LoginSource } from './login.js';
@@ -84,7 +85,7 @@ export function readOwnNode(file: string, variables: NodeEnvVariables = process.
     id,
     listenAddress,
     address: text('advertise') || toLocalAddress(listenAddress),
-    seeds: [...peers, ...text('join').split(',')].map((address) => address.trim()),
+    seeds: [...peers, ...splitList(text('join'))].map((address) => address.trim()),
     httpAddress: text('http'),
     dataDirectory: path('data'),
     logFile: text('log_file') === 'stdout' ? '' : path('log_file'),
@@ -127,9 +128,7 @@ function readStoredAddresses(data: string): unknown[] {
 /** The addresses in a YAML map, or in the text `n1=host:port,n2=host:port`. */
 function parsePeers(peers: unknown): string[] {
   if (typeof peers === 'object' && peers !== null) return Object.values(peers).map(String);
-  return String(peers)
-    .split(',')
-    .map((peer) => peer.slice(peer.indexOf('=') + 1));
+  return splitPeers(String(peers)).map((peer) => peer.slice(peer.indexOf('=') + 1));
 }
 
 function toLocalAddress(listen: string): string {

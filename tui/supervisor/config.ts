@@ -5,7 +5,7 @@ import * as yaml from 'yaml';
 import * as z from 'zod';
 import { type FileMistake, traceMistakes } from '../../protocol/config/file-mistakes.js';
 import { type BaseUnit, describeUnits, parseQuantity } from '../../protocol/config/quantity.js';
-import { findStrayPathText } from '../../protocol/config/setting-text.js';
+import { adviseQuotes, findStrayPathText } from '../../protocol/config/setting-text.js';
 import { findVersionMismatch, YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
@@ -56,7 +56,8 @@ const REPLICAS_ERROR = `expected a replication factor from 1 to ${REPLICAS_MAX}`
 const ZONE_ERROR = `expected a zone: ${ZONE_RULE}`;
 const ADDRESS_ERROR = 'expected a loopback address with a port, such as 127.0.0.1:7101 or "[::1]:7101"';
 
-const nameSchema = z.string({ error: NAME_ERROR }).regex(NAME_PATTERN, { error: NAME_ERROR });
+const textSchema = (rule: string) => z.string({ error: ({ input }) => rule + adviseQuotes(input) });
+const nameSchema = textSchema(NAME_ERROR).regex(NAME_PATTERN, { error: NAME_ERROR });
 const addressSchema = z.string({ error: ADDRESS_ERROR }).refine(isLoopback, { error: ADDRESS_ERROR });
 
 const nullByDefault = (setting: z.ZodType<number>) => setting.nullable().default(null);
@@ -64,7 +65,7 @@ const nullByDefault = (setting: z.ZodType<number>) => setting.nullable().default
 const configSchema = z.strictObject({
   version: z.literal(CONFIG_FORMAT_VERSION),
   cluster: nameSchema,
-  data: z.string({ error: 'expected the path of a directory' }).min(1, { error: 'expected the path of a directory' }),
+  data: textSchema('expected the path of a directory').min(1, { error: 'expected the path of a directory' }),
   nodes: z
     .record(nameSchema, addressSchema, { error: 'expected a line "name: address" for each node' })
     .superRefine((nodes, context) => {
@@ -88,7 +89,7 @@ const configSchema = z.strictObject({
   evictable_bytes: nullByDefault(quantitySchema('bytes', 1 << 20, 2 ** 40)),
   replicas: integerSchema(1, REPLICAS_MAX, REPLICAS_ERROR).optional(),
   zones: z
-    .record(nameSchema, z.string({ error: ZONE_ERROR }).regex(ZONE_PATTERN, { error: ZONE_ERROR }), {
+    .record(nameSchema, textSchema(ZONE_ERROR).regex(ZONE_PATTERN, { error: ZONE_ERROR }), {
       error: 'expected a line "name: zone" for each node that has a zone',
     })
     .optional(),

@@ -2,7 +2,8 @@
 import type { LockMode, LockModeWord } from '../../protocol/client/types.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { findLockMode, LOCK_MODE_RULE, LOCK_SERVICE } from '../../protocol/schema/services/locks.js';
-import type { Token } from './lexer.js';
+import { splitList } from '../../protocol/util/comma-list.js';
+import { type Token, textOf } from './lexer.js';
 import { quoteTruncated, usageError } from './usage-error.js';
 
 const LOCKS_MAX = LOCK_SERVICE.limits.locks_per_request_max.value;
@@ -32,8 +33,7 @@ export function readLockMode(token: Token): LockMode {
 }
 
 export function readLockModes(token: Token): readonly LockMode[] {
-  if (token.form !== 'bare') return [parseLockMode('', token)];
-  return token.text.split(',').map((item) => parseLockMode(item, token));
+  return splitList(textOf(token)).map((item) => parseLockMode(item, token));
 }
 
 function parseLockMode(text: string, token: Token): LockMode {

@@ -4,6 +4,7 @@
  */
 import { basename } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
+import { splitList } from '../../util/comma-list.js';
 import type { ConnectOptions } from '../types.js';
 import { TIMEOUT_MS_MAX } from './bullmq/connection.js';
 import { createFactory } from './bullmq/factory.js';
@@ -34,10 +35,10 @@ const VITEST_WARNING =
 const isInTestContext = !(basename instanceof Function);
 
 function readConnectOptions(): ConnectOptions {
-  const nodes = process.env['CONCORD_NODES']?.match(/[^\s,]+/g);
+  const nodes = splitList(process.env['CONCORD_NODES'] ?? '').filter((address) => address !== '');
   const secret = process.env['CONCORD_SECRET'];
   const timeout = process.env['CONCORD_BULLMQ_TIMEOUT_MS']?.trim();
-  if (!nodes)
+  if (nodes.length === 0)
     throwInvalid(
       "Concord's BullMQ preload has no cluster address: set CONCORD_NODES to host:port,... before Node.js starts",
     );

@@ -2,6 +2,7 @@
 import { dirname, resolve } from 'node:path';
 import { LIMITS } from '../../../protocol/limits.js';
 import { isAddress } from '../../../protocol/platform/address.js';
+import { splitList } from '../../../protocol/util/comma-list.js';
 import { findClosestName } from '../../syntax/closest-name.js';
 import {
   type BarrierStep,
@@ -91,7 +92,7 @@ function compileTarget(raw: RawBatch, { source, errors, hasDroppedParts }: Compi
     return { kind: 'temp', ...(temp === true ? { nodes: 3 } : temp), ...(faults === undefined ? {} : { faults }) };
   }
   if (temp !== undefined) errors.add(source.locateKey(['temp']), 'a batch can set `temp` or `connect`, but not both');
-  const addresses = typeof connect === 'string' ? connect.split(',').map((part) => part.trim()) : connect;
+  const addresses = typeof connect === 'string' ? splitList(connect) : connect;
   addresses.forEach((address, i) => {
     const path = typeof connect === 'string' ? ['connect'] : ['connect', i];
     if (!isAddress(address))

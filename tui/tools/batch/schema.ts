@@ -1,5 +1,6 @@
 /** The zod schema of a batch file. Rules that span several fields are checked by `compileBatch`. */
 import * as z from 'zod';
+import { adviseQuotes } from '../../../protocol/config/setting-text.js';
 import { CODES, isErrorCode } from '../../../protocol/errors.js';
 import { REPLICAS_MAX } from '../../../protocol/schema/primitives/replication.js';
 import { findClosestName } from '../../syntax/closest-name.js';
@@ -22,7 +23,8 @@ const FAULTS_ERROR = 'expected hold-writes, which makes a killed node lose its u
 const DRILL_SETTINGS_ERROR = 'expected drill settings, such as { outage: 5s, durability: quorum }';
 const ADDRESS_ERROR = 'expected node addresses, as host:port,host:port or as a list';
 
-const nonEmptyString = (rule: string) => z.string({ error: rule }).min(1, { error: rule });
+const textSchema = (rule: string) => z.string({ error: ({ input }) => rule + adviseQuotes(input) });
+const nonEmptyString = (rule: string) => textSchema(rule).min(1, { error: rule });
 const clientNameSchema = nonEmptyString(CLIENT_NAME_ERROR)
   .regex(/^[A-Za-z0-9][A-Za-z0-9._-]*$/, { error: CLIENT_NAME_ERROR })
   .max(BATCH_LIMITS.name_length_max, { error: CLIENT_NAME_ERROR });
@@ -203,7 +205,7 @@ export const batchSchema = z.strictObject({
       error: `the batch name can have at most ${BATCH_LIMITS.name_length_max} characters`,
     })
     .optional(),
-  description: z.string({ error: 'expected a string' }).optional(),
+  description: textSchema('expected a string').optional(),
   connect: z
     .union([nonEmptyString(ADDRESS_ERROR), z.array(nonEmptyString(ADDRESS_ERROR)).min(1)], { error: ADDRESS_ERROR })
     .optional(),

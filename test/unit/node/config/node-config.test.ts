@@ -383,4 +383,25 @@ describe('node configuration', () => {
       );
     });
   });
+
+  it('accepts spaces and line breaks in a list, and a trailing comma', () => {
+    const peers = 'n1 = 127.0.0.1:7101, n2=127.0.0.1:7102\nn3=127.0.0.1:7103,\n';
+    expect(readFromFlags({ ...REQUIRED_FLAGS, peers }).peers).to.deep.equal(readFromFlags(REQUIRED_FLAGS).peers);
+    const flags = { ...REQUIRED_FLAGS, peers: undefined, join: '127.0.0.1:7102, 127.0.0.1:7103, ' };
+    expect(readFromFlags(flags).join).to.deep.equal(['127.0.0.1:7102', '127.0.0.1:7103']);
+  });
+
+  it('rejects an empty item within a list, which an unset variable leaves', () => {
+    expect(configError({ ...REQUIRED_FLAGS, peers: PEERS.replace(',', ',,') })).to.contain('expected name=host:port');
+    expect(configError({ ...REQUIRED_FLAGS, peers: undefined, join: ',' })).to.contain('must be host:port');
+  });
+
+  it('advises quotes for a number or a boolean only where they make the value valid', () => {
+    const errorOf = (line: string) => configError({}, `${CONFIG_YAML}${line}\n`);
+    expect(errorOf('zone: 1')).to.contain(
+      'zone: must be a non-empty string; put the value in quotes, or it is read as a number',
+    );
+    expect(errorOf('log_file: true')).to.contain('put the value in quotes, or it is read as a boolean');
+    for (const line of ['zone: [a]', 'advertise: 7101', 'log_level: 1']) expect(errorOf(line)).to.not.contain('quotes');
+  });
 });

@@ -86,4 +86,23 @@ describe('named clusters', () => {
     const unknown = await connect({}).catch((caught: Error) => caught.message);
     expect(unknown).to.match(/^CONCORD_CONNECT: "gone" is neither a host:port address nor a cluster name/);
   });
+
+  for (const text of ['a:1, b:2', ' a:1 ,b:2, ', 'a:1,\r\nb:2\n', 'a:1\nb:2'])
+    it(`accepts the list ${JSON.stringify(text)} in CONCORD_CONNECT and in clusters.yaml`, async () => {
+      process.env['CONCORD_CONNECT'] = text;
+      expect(await connect({})).to.deep.equal(['a:1', 'b:2']);
+      writeClustersFile(`prod: ${JSON.stringify(text)}\n`);
+      process.env['CONCORD_CONNECT'] = 'prod\n';
+      expect(await connect({})).to.deep.equal(['a:1', 'b:2']);
+    });
+
+  it('rejects a list without an address instead of using the local cluster', async () => {
+    process.env['CONCORD_CONNECT'] = ' , ';
+    expect(await connect({}).catch((error: Error) => error.message)).to.contain('Expected host:port, got ""');
+  });
+
+  it('advises quotes for a secret_file that is a number', () => {
+    writeClustersFile('prod: { nodes: "a:1", secret_file: 2024 }\n');
+    expect(() => findNamedCluster('prod', clustersFilePath())).to.throw('put the value in quotes');
+  });
 });

@@ -251,4 +251,13 @@ describe('the default configuration file', () => {
       expect(text).to.match(new RegExp(`^# .*\\n(?:# .*\\n)*#?${option}:`, 'm'));
     }
   });
+
+  it('advises quotes for a zone, cluster name or path that is a number or a boolean', () => {
+    const texts = [
+      `${VALID_CONFIG}zones: { n1: 1 }`,
+      VALID_CONFIG.replace('cluster: test', 'cluster: true'),
+      VALID_CONFIG.replace('../data/test', '2024'),
+    ];
+    for (const text of texts) expect(parseErrorOf(text)).to.contain('put the value in quotes');
+  });
 });

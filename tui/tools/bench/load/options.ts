@@ -4,6 +4,7 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { FILE_SERVICE } from '../../../../protocol/schema/services/files.js';
 import { SHARDS_DEFAULT } from '../../../../protocol/schema/shards.js';
+import { splitList } from '../../../../protocol/util/comma-list.js';
 import { addGlobalOptions, type GlobalOptions } from '../../../config/global-options.js';
 import { parseDuration } from '../../../syntax/value.js';
 import { type LoadParameters, READ_BENCH_QUEUE_LENGTH } from './workloads.js';
@@ -242,7 +243,7 @@ export function resolveBenchOptions(kind: BenchKind, options: GlobalOptions & Pa
 }
 
 function parseDepths(text: string): number[] {
-  const list = text.split(',');
+  const list = splitList(text);
   if (list.length > IN_FLIGHT_VALUES_MAX)
     throw new InvalidArgumentError(`Expected at most ${IN_FLIGHT_VALUES_MAX} values.`);
   return list.map(integerParser(1, CLIENTS_MAX * LIMITS.window_max));

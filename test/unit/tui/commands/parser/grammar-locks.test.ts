@@ -130,4 +130,8 @@ describe('parsing of other lock and semaphore commands', () => {
     expect(usageForLine('sem')).to.equal('sem name [set|acquire|release] [n] [--wait duration]');
     expect(usageForLine('fence')).to.equal('fence lock:token');
   });
+
+  it('accepts a quoted list of modes with spaces', () => {
+    expect(parseCommand('acquire a b --mode "s, x"').flags).to.deep.equal({ mode: ['s', 'x'] });
+  });
 });

@@ -32,6 +32,16 @@ function parseErrors(text: string, file = 'b.yaml', set: Record<string, unknown>
 const batchWithSteps = (...lines: string[]) => `version: 1\nsteps:\n${lines.map((line) => `  ${line}\n`).join('')}`;
 
 describe('batch file parsing', () => {
+  it('advises quotes for a name or description that is a number or a boolean', () => {
+    for (const line of ['name: 2024', 'description: true'])
+      expect(parseErrors(`${line}\n${batchWithSteps('- size')}`).join()).to.contain('put the value in quotes');
+  });
+
+  it('accepts a trailing comma in `connect`', () => {
+    const { target } = parseText(`connect: a:1, b:2,\n${batchWithSteps('- size')}`);
+    expect(target).to.deep.equal({ kind: 'connect', addresses: ['a:1', 'b:2'] });
+  });
+
   it('reads the steps of a single client in short and long form', () => {
     const batch = parseText(batchWithSteps('- enqueue(5)', '- run: dequeue', '  expect: 5', '- sleep: 200ms'));
     expect(batch).to.include({ file: 'b.yaml', name: 'b', continueOnFailure: false });
