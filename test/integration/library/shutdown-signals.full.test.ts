@@ -31,10 +31,10 @@ describe('the graceful shutdown of a worker beside other code', function () {
     setInterval(() => {}, 1000);
     const queue = (await ${connecting()}).queue('${queue}');
     await queue.produce(1);
-    await new Promise((started) => queue.work(async () => {
-      const signal = new Promise((resolve) => process.once('SIGTERM', resolve));
+    let worker;
+    await new Promise((started) => worker = queue.work(async () => {
       started();
-      await signal;
+      while (worker.state === 'running') await new Promise((resolve) => setTimeout(resolve, 10));
       setTimeout(() => console.log('draining'), 400);
       await new Promise((resolve) => setTimeout(resolve, ${duration_ms}));
       console.log('finished');

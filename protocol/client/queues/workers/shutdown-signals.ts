@@ -12,17 +12,20 @@ type Signal = (typeof SHUTDOWN_SIGNALS)[number];
 
 /** How long the application has to exit on its own after all workers have finished. */
 const EXIT_GRACE_MS = 5000;
-/** The default `drain_ms` of releases up to 0.8.0. A copy of such a release does not show when its workers finish. */
-const OLDER_COPY_DRAIN_MS = 25_000;
+/**
+ * The additional time for work whose end is unknown: the cleanup of a `process.once()` listener, or the jobs of a copy
+ * of 0.8.0 or older, whose default `drain_ms` this is.
+ */
+const FOREIGN_WORK_MS = 25_000;
 const THREAD_WARNING =
   'a worker in a worker thread cannot shut down gracefully, because only the main thread receives SIGTERM and ' +
   "SIGINT: pass `signals: false`, and call the worker's close() when the main thread reports a signal";
 
 export interface SignalProcess {
-  on(signal: Signal, listener: (signal: Signal) => void): unknown;
+  prependListener(signal: Signal, listener: (signal: Signal) => void): unknown;
   off(signal: Signal, listener: (signal: Signal) => void): unknown;
   emit(event: Signal, signal: Signal): unknown;
-  listeners(signal: Signal): readonly { readonly name: string }[];
+  listeners(signal: Signal): readonly unknown[];
   readonly pid: number;
   kill(pid: number, signal: Signal): unknown;
   exit(code: number): unknown;
@@ -34,20 +37,22 @@ interface ShutdownRequest {
   ignoresDuplicates: boolean;
   /** True if a copy of release 0.8.0 or older also has workers. It ends the process unless it finds a listener. */
   readonly hasOlderCopy: boolean;
+  /** True if the application has received the signal. Its listener can be gone later, as after `process.once()`. */
+  isHandledByApplication: boolean;
 }
 
 export class ShutdownSignals {
   readonly #process: SignalProcess;
   readonly #exitGrace_ms: number;
-  readonly #olderCopyDrain_ms: number;
+  readonly #foreignWork_ms: number;
   readonly #listeners = new Set<() => void>();
   #shutdownRequest: ShutdownRequest | undefined;
   #needsThreadWarning = !isMainThread;
 
-  constructor(process: SignalProcess, exitGrace_ms = EXIT_GRACE_MS, olderCopyDrain_ms = OLDER_COPY_DRAIN_MS) {
+  constructor(process: SignalProcess, exitGrace_ms = EXIT_GRACE_MS, foreignWork_ms = FOREIGN_WORK_MS) {
     this.#process = process;
     this.#exitGrace_ms = exitGrace_ms;
-    this.#olderCopyDrain_ms = olderCopyDrain_ms;
+    this.#foreignWork_ms = foreignWork_ms;
   }
 
   /** Calls `onShutdown` at the first signal, or soon if it is past. Call the returned function when work has ended. */
@@ -61,7 +66,8 @@ export class ShutdownSignals {
       return () => timers.clearImmediate(immediate);
     }
     const wrapper = () => onShutdown();
-    if (this.#listeners.size === 0) for (const signal of SHUTDOWN_SIGNALS) this.#process.on(signal, this.#onSignal);
+    if (this.#listeners.size === 0)
+      for (const signal of SHUTDOWN_SIGNALS) this.#process.prependListener(signal, this.#onSignal);
     this.#listeners.add(wrapper);
     return () => {
       if (!this.#listeners.delete(wrapper) || this.#listeners.size > 0) return;
@@ -71,15 +77,18 @@ export class ShutdownSignals {
   }
 
   readonly #onSignal = (signal: Signal): void => {
+    const isHandledByApplication = this.#hasApplicationListener(signal);
     if (this.#shutdownRequest !== undefined) {
+      // An application that has removed its listener and raises the signal again expects the process to end.
+      this.#shutdownRequest.isHandledByApplication = isHandledByApplication;
       if (!this.#shutdownRequest.ignoresDuplicates) this.#terminate(signal);
       return;
     }
     // As PID 1, each copy keeps its listener until its own exit delay has passed, so the last copy ends the process.
     const hasOlderCopy =
       this.#process.pid !== 1 &&
-      this.#process.listeners(signal).some((listener) => listener !== this.#onSignal && listener.name === '#onSignal');
-    const request = { signal, ignoresDuplicates: true, hasOlderCopy };
+      this.#process.listeners(signal).some((other) => other !== this.#onSignal && isOfOlderCopy(other));
+    const request = { signal, ignoresDuplicates: true, hasOlderCopy, isHandledByApplication };
     this.#shutdownRequest = request;
     afterDuplicateSignals(() => {
       request.ignoresDuplicates = false;
@@ -100,38 +109,54 @@ export class ShutdownSignals {
     };
     // The older copy ends the process when its workers have finished, unless it has already found this copy's listener.
     if (request.hasOlderCopy) this.#removeHandlers();
-    timers.setTimeout(onTimeout, this.#exitGrace_ms + (request.hasOlderCopy ? this.#olderCopyDrain_ms : 0)).unref();
+    const { isHandledByApplication, hasOlderCopy, signal } = request;
+    const hasLostListener = isHandledByApplication && !this.#hasApplicationListener(signal);
+    timers
+      .setTimeout(onTimeout, this.#exitGrace_ms + (hasOlderCopy || hasLostListener ? this.#foreignWork_ms : 0))
+      .unref();
+  }
+
+  #hasApplicationListener(signal: Signal): boolean {
+    const others = this.#process.listeners(signal).filter((other) => other !== this.#onSignal && !isOfOlderCopy(other));
+    return others.length > countSignalExitListeners(this.#process, others);
   }
 
   #terminate(signal: Signal): void {
     this.#shutdownRequest = undefined;
     this.#removeHandlers();
     // If the application has its own signal listeners, let the process continue. New workers can then start again.
-    const { length } = this.#process.listeners(signal);
-    if (length > countSignalExitListeners(this.#process)) return;
+    const listeners = this.#process.listeners(signal);
+    if (listeners.length > countSignalExitListeners(this.#process, listeners)) return;
     const { pid } = this.#process;
     if (pid === 1) this.#process.exit(128 + constants.signals[signal]);
     // A real signal would reach signal-exit only later, when a new worker can have added a listener again.
-    else if (length > 0) this.#process.emit(signal, signal);
+    else if (listeners.length > 0) this.#process.emit(signal, signal);
     else this.#process.kill(pid, signal);
   }
 }
 
+/** Releases up to 0.8.0 do not mark their listener. This property name in its source survives minification. */
+function isOfOlderCopy(listener: unknown): boolean {
+  return String(listener).includes('.ignoresDuplicates');
+}
+
 /**
  * The package signal-exit ignores a signal that has other listeners. Otherwise, it runs its handlers and ends the
- * process. Its versions 3 and 4 each publish how many of their copies listen.
+ * process. Its versions 3 and 4 each publish how many of their copies listen. That number is outdated after
+ * `removeAllListeners()`, so only listeners that look up the other listeners can count.
  */
-function countSignalExitListeners(process: SignalProcess): number {
+function countSignalExitListeners(process: SignalProcess, listeners: readonly unknown[]): number {
   const emitters = [
     Reflect.get(process, '__signal_exit_emitter__'),
     Reflect.get(globalThis, Symbol.for('signal-exit emitter')),
   ];
-  return emitters.reduce((sum, emitter) => sum + (emitter?.count ?? 0), 0);
+  const published = emitters.reduce((sum, emitter) => sum + (emitter?.count ?? 0), 0);
+  return Math.min(published, listeners.filter((listener) => String(listener).includes('.listeners(')).length);
 }
 
 const SHARED = Symbol.for('concord.shutdownSignals');
 const holder: typeof process & { [SHARED]?: Pick<ShutdownSignals, 'listen'> } = process;
-holder[SHARED] ??= new ShutdownSignals(process);
+holder[SHARED] ??= new ShutdownSignals(process as NodeJS.EventEmitter & typeof process);
 
 /** Shared by all copies of the library, so that the exit waits for all workers. `listen` must stay compatible. */
 export const shutdownSignals = holder[SHARED];

@@ -111,19 +111,35 @@ describe('graceful shutdown of a process with workers', () => {
   /** Like signal-exit, ends the process if only `count` listeners exist. */
   function addSoleListener(process: FakeProcess, count: number): void {
     process.on('SIGTERM', () => {
-      if (process.listenerCount('SIGTERM') === count) process.emit('ended', 'signal-exit');
+      if (process.listeners('SIGTERM').length === count) process.emit('ended', 'signal-exit');
     });
   }
 
   /** Sends SIGTERM to an idle worker, and returns how the process has ended after the exit delay. */
-  async function terminateIdle(process: FakeProcess, olderCopyWait_ms?: number): Promise<unknown[]> {
+  async function terminateIdle(process: FakeProcess, foreignWork_ms?: number): Promise<unknown[]> {
     const endings: unknown[] = [];
     process.on('ended', (how) => endings.push(how));
-    const finished = new ShutdownSignals(process, 1, olderCopyWait_ms).listen(() => finished());
+    const finished = new ShutdownSignals(process, 1, foreignWork_ms).listen(() => queueMicrotask(finished));
     process.emit('SIGTERM', 'SIGTERM');
     await new Promise((resolve) => setTimeout(resolve, 10));
     return endings;
   }
+
+  it('waits longer for the cleanup of a handler that was added with once()', async () => {
+    const create = () => new FakeProcess().once('SIGTERM', () => {});
+    expect([await terminateIdle(create(), 60_000), await terminateIdle(create(), 0)]).to.deep.equal([[], [7]]);
+  });
+
+  it('does not wait longer if a once() handler raises the signal again', async () => {
+    const process: FakeProcess = new FakeProcess().once('SIGTERM', () => process.emit('SIGTERM', 'SIGTERM'));
+    expect(await terminateIdle(process, 60_000)).to.deep.equal([7]);
+  });
+
+  it('calls a handler once if the application has removed the listener of signal-exit', async () => {
+    const process = Object.assign(new FakeProcess(), { __signal_exit_emitter__: { count: 1 } });
+    process.on('SIGTERM', () => process.emit('ended', 'handler'));
+    expect(await terminateIdle(process)).to.deep.equal(['handler']);
+  });
 
   it('lets signal-exit 3 end the process, unless the application also has a handler', async () => {
     const [alone, withHandler] = [new FakeProcess(), new FakeProcess().on('SIGTERM', () => {})];
@@ -148,8 +164,9 @@ describe('graceful shutdown of a process with workers', () => {
     /** Adds the listener of that release, which removes itself before the copy's workers have finished. */
     function withOlderCopy(): FakeProcess {
       const process = new FakeProcess();
-      const listeners = { '#onSignal': () => queueMicrotask(() => process.off('SIGTERM', listeners['#onSignal'])) };
-      return process.on('SIGTERM', listeners['#onSignal']);
+      const request = { ignoresDuplicates: true };
+      const listener = () => request.ignoresDuplicates && queueMicrotask(() => process.off('SIGTERM', listener));
+      return process.on('SIGTERM', listener);
     }
 
     it("ends the process only after the time that the copy's workers can need", async () => {
