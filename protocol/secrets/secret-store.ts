@@ -3,7 +3,7 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { ConcordError } from '../errors.js';
 import type { Timer } from '../platform/env.js';
-import { describeThrown } from '../util/thrown-value.js';
+import { attempt, ownTextOf } from '../util/thrown-value.js';
 import { parseSecrets, redactSecrets, type Secrets } from './secret-text.js';
 
 const { emitWarning } = process;
@@ -183,8 +183,8 @@ function callSource(source: () => unknown): unknown {
 /** The original error is not attached as `cause`, because it can contain the secret. */
 function sourceError(error: unknown): ConcordError {
   if (error instanceof ConcordError && error.code === 'BAD_CONFIG') return error;
-  // A secret in a truncated field would escape the redaction.
-  const cause = describeThrown(error, Number.POSITIVE_INFINITY);
+  // The fields of a thrown object can contain the credentials of the secret's source.
+  const cause = attempt(() => ownTextOf(error)) ?? 'it has thrown a value without a message';
   const line = redactSecrets(cause).replace(/\s+/g, ' ').slice(0, CAUSE_LENGTH_MAX);
   return new ConcordError('INVALID', `the \`secret\` function failed: ${line}`);
 }

@@ -75,10 +75,7 @@ describe('the secret store', () => {
   const failures: Record<string, readonly [() => unknown, string]> = {
     throws: [() => JSON.parse('{'), 'function failed: '],
     rejects: [() => Promise.reject(new Error(`cannot use\n${SECRET}`)), 'cannot use ann@concord/REDACTED'],
-    'rejects with a plain object': [
-      () => Promise.reject({ got: ' '.repeat(70) + SECRET }),
-      "{ got: ' ann@concord/REDACTED' }",
-    ],
+    'rejects with a plain object': [() => Promise.reject({ vault: 'login' }), 'a value without a message'],
     hangs: [() => new Promise(() => {}), 'did not return within 10 ms'],
     'returns no secret': [async () => undefined, 'got undefined'],
   };

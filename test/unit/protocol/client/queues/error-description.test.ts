@@ -94,6 +94,15 @@ describe('the description of a thrown value', () => {
   const NON_ERRORS: Record<string, [thrown: unknown, reason: string]> = {
     'a plain object': [{ status: 502, headers: { authorization: 'secret' } }, '{ status: 502, headers: [Object] }'],
     'an array': [[{ path: 'to', request: {} }, 'late'], "[ { path: 'to', request: {} }, 'late' ]"],
+    'an object with credentials': [
+      { host: 'db', password: "it's", 'x-api-key': 'k', tokens: 5 },
+      "{ host: 'db', password: [redacted], 'x-api-key': [redacted], tokens: 5 }",
+    ],
+    'an object with a custom inspector in a field': [
+      { url: new URL('https://ann:hidden@example.com') },
+      '{ url: URL {} }',
+    ],
+    'a fetch response': [new Response('', { status: 502, headers: { 'set-cookie': 'a' } }), 'Response { status: 502 }'],
     'a Map': [new Map([['to', { code: 5 }]]), "Map(1) { 'to' => { code: 5 } }"],
     'an object without a prototype': [
       Object.assign(Object.create(null), { code: 5 }),
