@@ -299,7 +299,10 @@ export class ConcordBoardAdapter extends BaseAdapter {
   /** A listing has no times, stack traces or progress. */
   async #load(state: JobState, ids: number[]): Promise<JobInfo[]> {
     const queue = await openQueue(this.#source);
-    const jobs = await mapInBatches(ids, (id) => queue.get(id, NO_DOWNLOADS));
+    const jobs = await mapInBatches(ids, async (id, previousBatch) => {
+      await previousBatch;
+      return await queue.get(id, NO_DOWNLOADS);
+    });
     return jobs.filter((job): job is JobInfo => job?.state === state);
   }
 }

@@ -41,8 +41,10 @@ export class CallOrder<Kind> {
   #lastCall = 0;
 
   /** If true, `run()` calls its action synchronously. */
-  isIdle(id: string): boolean {
-    return this.#turnBySweep.size === 0 && !this.#turnById.has(String(id));
+  startsAtOnce(id: string, kind: Kind): boolean {
+    const last = this.#turnById.get(String(id));
+    if (last === undefined) return this.#turnBySweep.size === 0;
+    return kind === this.lastKind(id) && last.start === undefined && last.sweeps.length === 0;
   }
 
   /** Returns the kind that a call needs to run concurrently with the previous call for `id`. */

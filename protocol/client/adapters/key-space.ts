@@ -187,9 +187,10 @@ export async function mapInBatches<I, R>(
   return (await Promise.all(batches)).flat();
 }
 
-/** Returns a value that is stored like `value`, and that later changes of `value` do not affect. */
+/** Returns a value that is stored like `value`, and that later changes do not affect. @throws ConcordError */
 export function copyValue(value: unknown): unknown {
-  return typeof value === 'object' ? decodeCacheValue(encodeCacheValue(value)) : value;
+  const bytes = encodeCacheValue(value);
+  return typeof value === 'object' ? decodeCacheValue(bytes) : value;
 }
 
 /** Resolves to false if a conditional write fails because the key has changed. */

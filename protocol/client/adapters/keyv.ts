@@ -31,6 +31,23 @@ export interface KeyvStoreOptions extends StoreOptions {
 warnOfLibraryVersion('keyv', { majors: [5, 6] });
 
 const KEYS = { ...STORE_KEYS, evictable: true } as const;
+interface Entry {
+  readonly value: unknown;
+  readonly ttl_ms: number;
+}
+
+/**
+ * A write or deletion that waits for earlier calls. Later calls for the key join it and share its requests, so that a
+ * busy key builds no backlog.
+ */
+interface Changes {
+  readonly keys: KeySpace<unknown>;
+  /** What the key contains after the last call that has joined. */
+  entry: Entry | undefined;
+  isOpen: boolean;
+  done?: Promise<boolean>;
+}
+
 const OPTIONS = new OptionNames('ConcordKeyvStore', KEYS, {
   ...STORE_ALIASES,
   namespace: 'new Keyv({ store, namespace })',
@@ -50,7 +67,9 @@ export class ConcordKeyvStore extends EventEmitter {
   #namespace: string | undefined;
   readonly #allNamespaces: KeySpace<unknown>;
   readonly #evictable: boolean;
-  readonly #order = new CallOrder<'read' | 'write'>();
+  readonly #order = new CallOrder<'read' | 'write' | Changes>();
+  /** Set while a call for many keys makes the call for one of them, which must send nothing before this resolves. */
+  #previousBatch: Promise<unknown> | undefined;
 
   /** @throws ConcordError INVALID for an invalid argument */
   constructor(cluster: Cluster, options?: KeyvStoreOptions) {
@@ -66,7 +85,7 @@ export class ConcordKeyvStore extends EventEmitter {
   }
 
   async getMany<Value>(keys: string[]): Promise<(Value | undefined)[]> {
-    return mapInBatches(keys, async (key, after) => (await this.#read(key, after))?.value as Value | undefined);
+    return this.#mapMany(keys, (key) => this.get<Value>(key));
   }
 
   async has(key: string): Promise<boolean> {
@@ -74,28 +93,34 @@ export class ConcordKeyvStore extends EventEmitter {
   }
 
   async hasMany(keys: string[]): Promise<boolean[]> {
-    return mapInBatches(keys, async (key, after) => (await this.#read(key, after)) !== undefined);
+    return this.#mapMany(keys, (key) => this.has(key));
   }
 
   /** Stores the value for `ttl` milliseconds. Without `ttl`, or with 0, the value does not expire. */
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
-    return await this.#set(key, value, ttl);
+    const ttl_ms = ttl || Number.POSITIVE_INFINITY;
+    const keys = this.#keys;
+    // The cache orders writes as it receives them, so consecutive ones need not wait for each other.
+    if (this.#previousBatch === undefined && this.#order.startsAtOnce(key, 'write'))
+      await this.#order.run(key, 'write', (id) => this.#write(keys, id, { value, ttl_ms }));
+    else await this.#change(key, { value: copyValue(value), ttl_ms });
+    return true;
   }
 
   /** Resolves to an array with `true` for each entry. If the call fails, some entries may have been written. */
   // biome-ignore lint/suspicious/noExplicitAny: Keyv 5 declares this result as void, but returns it as boolean[].
   async setMany(entries: { key: string; value: unknown; ttl?: number }[]): Promise<any> {
-    return mapInBatches(entries, ({ key, value, ttl }, after) => this.#set(key, value, ttl, after));
+    return this.#mapMany(entries, ({ key, value, ttl }) => this.set(key, value, ttl));
   }
 
   /** Resolves to true if the key existed. Of several concurrent deletions of one value, only one resolves to true. */
   async delete(key: string): Promise<boolean> {
-    return await this.#delete(key);
+    return await this.#change(key, undefined);
   }
 
   /** Resolves to true if all keys existed. */
   async deleteMany(keys: string[]): Promise<boolean> {
-    return (await mapInBatches([...new Set(keys)], (key, after) => this.#delete(key, after))).every(Boolean);
+    return (await this.#mapMany([...new Set(keys)], (key) => this.delete(key))).every(Boolean);
   }
 
   /** Deletes all entries of the namespace. */
@@ -109,34 +134,55 @@ export class ConcordKeyvStore extends EventEmitter {
     yield* await this.#order.runListing(async () => entries);
   }
 
-  #read(key: string, previousBatch?: Promise<unknown>) {
-    const keys = this.#keys;
-    return this.#order.run(key, 'read', (id) => previousBatch?.then(() => keys.read(id)) ?? keys.read(id));
-  }
-
-  #set(key: string, value: unknown, ttl: number | undefined, previousBatch?: Promise<unknown>): Promise<boolean> {
-    const keys = this.#keys;
-    const stored = previousBatch === undefined && this.#order.isIdle(key) ? value : copyValue(value);
-    // The cache orders writes as it receives them, so a write that waits for a batch must not share its turn.
-    return this.#order.run(key, previousBatch === undefined ? 'write' : undefined, async (id) => {
-      if (previousBatch !== undefined) await previousBatch;
-      await keys.write(id, stored, ttl || Number.POSITIVE_INFINITY, { evictable: this.#evictable });
-      return true;
+  /** `call` uses the public method for one key, which a subclass can override. */
+  #mapMany<I, R>(items: readonly I[], call: (item: I) => Promise<R>): Promise<R[]> {
+    return mapInBatches(items, (item, previousBatch) => {
+      this.#previousBatch = previousBatch;
+      try {
+        return call(item);
+      } finally {
+        this.#previousBatch = undefined;
+      }
     });
   }
 
-  #delete(key: string, previousBatch?: Promise<unknown>): Promise<boolean> {
-    const keys = this.#keys;
-    return this.#order.run(key, undefined, async (id) => {
+  async #read(key: string): Promise<{ readonly value: unknown } | undefined> {
+    const [keys, previousBatch, waiting] = [this.#keys, this.#previousBatch, this.#findWaitingChanges(key)];
+    if (waiting === undefined)
+      return await this.#order.run(key, 'read', (id) => previousBatch?.then(() => keys.read(id)) ?? keys.read(id));
+    const { entry } = waiting;
+    await waiting.done;
+    return exists(entry) ? { value: copyValue(entry.value) } : undefined;
+  }
+
+  /** Writes `entry`, or deletes the key without one. For a deletion, resolves to true if the key existed. */
+  async #change(key: string, entry: Entry | undefined): Promise<boolean> {
+    const [keys, previousBatch, waiting] = [this.#keys, this.#previousBatch, this.#findWaitingChanges(key)];
+    if (waiting !== undefined) {
+      const existed = exists(waiting.entry);
+      waiting.entry = entry;
+      await waiting.done;
+      return existed;
+    }
+    const changes: Changes = { keys, entry, isOpen: previousBatch === undefined };
+    changes.done = this.#order.run(key, changes, async (id) => {
+      changes.isOpen = false;
       if (previousBatch !== undefined) await previousBatch;
-      const stored = await keys.read(id);
-      if (stored === undefined) return false;
-      if (await tryConditionalWrite(keys.delete(id, { ifVersion: stored.version }))) return true;
-      if ((await keys.read(id)) === undefined) return false;
-      // Another client is writing the key, and could make every further conditional deletion fail.
-      await keys.delete(id);
-      return true;
+      const existed = entry === undefined && (await deleteExisting(keys, id));
+      if (changes.entry !== undefined) await this.#write(keys, id, changes.entry);
+      else if (entry !== undefined) await keys.delete(id);
+      return existed;
     });
+    return await changes.done;
+  }
+
+  #findWaitingChanges(key: string): Changes | undefined {
+    const last = this.#previousBatch === undefined ? this.#order.lastKind(key) : undefined;
+    return typeof last === 'object' && last.isOpen && last.keys.prefix === this.#keys.prefix ? last : undefined;
+  }
+
+  #write(keys: KeySpace<unknown>, id: string, { value, ttl_ms }: Entry): Promise<void> {
+    return keys.write(id, value, ttl_ms, { evictable: this.#evictable });
   }
 
   #setNamespace(namespace: string | undefined): void {
@@ -152,4 +198,18 @@ export class ConcordKeyvStore extends EventEmitter {
   get #keys(): KeySpace<unknown> {
     return this.#allNamespaces.within(this.namespace ?? '');
   }
+}
+
+function exists(entry: Entry | undefined): entry is Entry {
+  return entry !== undefined && entry.ttl_ms > 0;
+}
+
+async function deleteExisting(keys: KeySpace<unknown>, id: string): Promise<boolean> {
+  const stored = await keys.read(id);
+  if (stored === undefined) return false;
+  if (await tryConditionalWrite(keys.delete(id, { ifVersion: stored.version }))) return true;
+  if ((await keys.read(id)) === undefined) return false;
+  // Another client is writing the key, and could make every further conditional deletion fail.
+  await keys.delete(id);
+  return true;
 }

@@ -314,6 +314,22 @@ describe('a store', () => {
     return calls;
   }
 
+  it('lets the waiting Keyv calls for a key share one write', async () => {
+    const store = new ConcordKeyvStore(client);
+    const writes = countCalls('set');
+    const calls = Array.from({ length: 100 }, (_, i) => [store.delete('a'), store.set('a', i), store.get('a')]);
+    const expected = calls.map((_, i) => [i > 0, true, i]);
+    expect([await all(...calls.flat()), writes.count]).to.deep.equal([expected.flat(), 1]);
+  });
+
+  it("uses a Keyv subclass's methods in the calls for many keys", async () => {
+    const store = new (class extends ConcordKeyvStore {
+      override set = (key: string, value: unknown) => super.set(key, `encoded ${value}`);
+    })(client);
+    await all(store.setMany([{ key: 'a', value: 1 }]));
+    expect(await all(store.get('a'))).to.deep.equal(['encoded 1']);
+  });
+
   it('writes the waiting touches of a session once', async () => {
     const store = promisifySessions(new ConcordSessionStore(client));
     await all(store.set('a', sessionOf('ada')));
