@@ -254,12 +254,14 @@ export class RemoteCache<T> implements Cache<T> {
         `\`entries\` must be an iterable of [key, value] pairs, such as Object.entries(object), got ${describeValue(entries)}`,
       );
     const options = CACHE_OPTIONS.set.check(rawOptions);
-    // Most writes start later, when the application may have changed their values.
-    const encoded = Array.from(
-      new Map(entries),
-      ([key, value]) => [checkName('the key', key), encodeCacheValue(value)] as const,
+    // Most writes start later, when the application may have changed an object. Many keys can share one value.
+    const bytesByObject = new Map<unknown, Buffer>();
+    const writes = [...new Map(entries)];
+    for (const [, value] of writes)
+      if (Object(value) === value && !bytesByObject.has(value)) bytesByObject.set(value, encodeCacheValue(value));
+    await forEachConcurrent(writes, ([key, value]) =>
+      this.#write(key, () => bytesByObject.get(value) ?? encodeCacheValue(value), CACHE_OPTIONS.set, options),
     );
-    await forEachConcurrent(encoded, ([key, bytes]) => this.#write(key, () => bytes, CACHE_OPTIONS.set, options));
   }
 
   async deleteMany(keys: Iterable<string>, rawOptions?: WriteOptions): Promise<void> {

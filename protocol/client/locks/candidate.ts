@@ -51,8 +51,8 @@ export class Candidate<Value> {
   constructor(host: CandidateHost, name: string, value: Value, onError: LongRunningOptions['onError']) {
     this.#host = host;
     this.#name = name;
-    this.#value = value;
     this.#note = encodeCandidateValue(value);
+    this.#value = JSON.parse(this.#note);
     this.#call = host.connection.longRunningCalls.open({
       subject: `the campaign for election ${name}`,
       groups: [COORDINATION_GROUP],

@@ -135,8 +135,9 @@ export class OptionNames {
     for (const key of this.#keys) {
       const value = (options as Readonly<Record<string, unknown>>)[key];
       if (value === undefined) continue;
-      copy[key] =
-        typeof value === 'function' && key.startsWith('on') ? bindContext(value as () => void, options) : value;
+      // `onDuplicate` is called at once, and the number of its parameters matters.
+      const isListener = typeof value === 'function' && key.startsWith('on') && key !== 'onDuplicate';
+      copy[key] = isListener ? bindContext(value as () => void, options) : value;
     }
     return copy;
   }

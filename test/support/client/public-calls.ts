@@ -234,7 +234,12 @@ const LOCK_CALLS: Record<string, PublicCall> = {
     await semaphore.setLimit(1);
     await (await semaphore.acquire(1, c.options())).release(c.given({}));
   },
-  'Election.campaign': async (c) => (await c.client.election(c.name).campaign(c.given(BODY), c.options())).resign(),
+  async 'Election.campaign'(c) {
+    const leadership = await c.client.election(c.name).campaign(c.given(BODY), c.options());
+    // Reads the value, which must not be the caller's object.
+    JSON.stringify(leadership.value);
+    await leadership.resign();
+  },
   'Election.run'(c) {
     const stop = new AbortController();
     const lead = c.callback('lead', () => stop.abort());
