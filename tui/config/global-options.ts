@@ -1,5 +1,7 @@
 /** The global options of `concord`, which can precede or follow a command. */
+
 import { type Command, InvalidArgumentError } from 'commander';
+import { unquote } from '../../protocol/config/setting-text.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { isAddress } from '../../protocol/platform/address.js';
 import { splitList } from '../../protocol/util/comma-list.js';
@@ -124,7 +126,7 @@ export async function resolveAddresses(options: GlobalOptions, useDefaultCluster
     return { ...options, ...(await resolveConnection(connect, options)) };
   }
   try {
-    return { ...options, ...(await resolveConnection(parseAddresses(fromEnv), options)) };
+    return { ...options, ...(await resolveConnection(parseAddresses(unquote(fromEnv)), options)) };
   } catch (error) {
     const code = error instanceof ConcordError ? error.code : 'USAGE';
     throw new ConcordError(code, `CONCORD_CONNECT: ${(error as Error).message}`);

@@ -96,6 +96,11 @@ describe('named clusters', () => {
       expect(await connect({})).to.deep.equal(['a:1', 'b:2']);
     });
 
+  it('ignores the quotes that an env file leaves in CONCORD_CONNECT', async () => {
+    process.env['CONCORD_CONNECT'] = '"a:1, b:2"';
+    expect(await connect({})).to.deep.equal(['a:1', 'b:2']);
+  });
+
   it('rejects a list without an address instead of using the local cluster', async () => {
     process.env['CONCORD_CONNECT'] = ' , ';
     expect(await connect({}).catch((error: Error) => error.message)).to.contain('Expected host:port, got ""');
