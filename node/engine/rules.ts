@@ -23,6 +23,8 @@ export const RULES_V6 = 6;
 export const RULES_V7 = 7;
 /** The state machine behaviour of release 0.8.0. */
 export const RULES_V8 = 8;
+/** The state machine behaviour of release 0.9.0. */
+export const RULES_V9 = 9;
 
 const RULES_ROW_KEY = 0;
 
