@@ -170,18 +170,17 @@ export const CACHE_COMMANDS = {
     tooManyArgumentsMessage: '`del` deletes one key: run it once for each key',
     format: 'record',
     async run({ arguments: { key }, flags }, call) {
-      if (!flags['if-version']) {
-        const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-          cluster.cache().entry(key, options),
-        );
-        if (entry === undefined) return { ...toOutcome({ key, version: 0 }), found: false };
-      }
+      const read = flags['if-version']
+        ? undefined
+        : await runWithReceipt(call, (options, cluster) => cluster.cache().entry(key, options));
+      // A missing key is deleted too, which cancels a `getOrSet()` that is loading it.
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.cache().delete(key, {
           ...options,
           ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
         }),
       );
+      if (read !== undefined && read.entry === undefined) return { ...toOutcome({ key, version: 0 }), found: false };
       return toOutcome({ key, version: entry.version });
     },
     successText: ({ key }) => `deleted key ${key}`,

@@ -55,7 +55,8 @@ describe('CLI cache commands', () => {
     const messageOf = async (line: string) => summarizeReply(await runLine(context, line));
     expect(await messageOf('del seta')).to.equal('key seta does not exist: nothing was deleted');
     expect(await messageOf('del seat')).to.equal('deleted key seat');
-    expect(deleted).to.deep.equal(['seat']);
+    // The deletion of a missing key cancels its load.
+    expect(deleted).to.deep.equal(['seta', 'seat']);
   });
 
   it('lists the first page of `keys` with a prefix, and suggests the command for the next page', async () => {
