@@ -317,6 +317,11 @@ export const CODES = {
     'The shard has reached its limit on the number of cache keys.',
     'Delete keys that are no longer needed, or give keys an expiry.',
   ),
+  LOAD_FAILED: defineCode(
+    true,
+    'The load functions of two other getOrSet() calls for the key have failed, so this call did not run its own.',
+    'Check the source of the value, such as the database. The calls that ran the loads have the original errors.',
+  ),
   // File errors.
   NO_SUCH_FILE: defineCode(
     true,

@@ -31,6 +31,23 @@ export function encodeValue(value: unknown): Buffer {
   return bytes;
 }
 
+/**
+ * Returns what encoding and decoding would return, but without their limits: on size, depth, text, dates and keys.
+ * Returns undefined for a value that JSON omits. @throws Error for an unsupported type or a cycle
+ */
+export function copyAsStored(input: unknown, key: string | number = ''): unknown {
+  const value = toJsonValue(input, key);
+  if (isOmitted(value)) return undefined;
+  if (typeof value === 'bigint') throw new TypeError('a BigInt cannot be stored');
+  if (typeof value !== 'object' || value === null) return value;
+  if (Array.isArray(value)) return Array.from(value, (item, i) => copyAsStored(item, i) ?? null);
+  if (types.isUint8Array(value)) return Buffer.from(value);
+  if (types.isDate(value)) return new Date(value.getTime());
+  if (!isPlainObject(value) && findOpaqueType(value) !== undefined) throw new TypeError('the type cannot be stored');
+  const fields = Object.entries(value).map(([name, field]) => [name, copyAsStored(field, name)]);
+  return Object.fromEntries(fields.filter(([, field]) => field !== undefined));
+}
+
 /** Encodes one value at a time. It must not be reused after it has thrown. */
 class ValueEncoder {
   readonly #scratch = createScratchBuffer();

@@ -683,6 +683,9 @@ class Loads(Model):
                 t = self.in_phase(s, loader, 'asking')
                 request = self.execute if self.mistake == 'lease-beside-owner' else self.enqueue
                 yield f'loader {loader} requests the lease', not is_next, request(t, 'lease', loader)
+            if phase == 'waiting' and row.lease:  # After two loads of others, whichever loads those were.
+                t = self.in_phase(s, loader, 'done')
+                yield f'loader {loader} loads without a lease, and stores nothing', False, t
             if phase == 'loading':  # A loader can hang or die, so the system must come to rest without this step.
                 t = self.in_phase(s, loader, 'storing', loaded)
                 request = self.execute if self.mistake == 'fill-unrecalled' else self.enqueue

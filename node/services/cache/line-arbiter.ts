@@ -11,6 +11,7 @@ import {
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { EVICTABLE_MARKERS, HELD_LINE_STATE, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
+import type { AwaitedLoad } from '../../../protocol/schema/services/loads.js';
 import { getOrInsert } from '../../../protocol/util/maps.js';
 import { RULES_V4, RULES_V7 } from '../../engine/rules.js';
 import {
@@ -38,7 +39,7 @@ import {
   stateAfterRecall,
   toLineRequest,
 } from './line-request.js';
-import { NOT_FILLED, READ_AGAIN } from './load-leases.js';
+import { NOT_FILLED, toVerdict } from './load-leases.js';
 import {
   EXPIRY_RECALL_OPERATION,
   holdOf,
@@ -249,11 +250,11 @@ export class LineArbiter {
   }
 
   /** Grants a load lease, unless the key has a value, a lease, or an owner, whose writes the shard would not see. */
-  leaseIfMissing(key: string, session: number, ttl_ms: number, at: Position): Outcome {
+  leaseIfMissing(key: string, session: number, ttl_ms: number, at: Position, awaited?: AwaitedLoad): Outcome {
     const { loads } = this.directory;
     const mayExist = (this.#keys.find(key)?.position ?? 0) > 0 || (this.#lines.get(key)?.owner ?? 0) > 0;
-    if (mayExist || loads.has(key)) return READ_AGAIN;
-    return loads.checkLimit() ?? loads.grant(key, session, ttl_ms, at);
+    if (mayExist || loads.has(key)) return toVerdict('retry', 0, awaited);
+    return loads.checkLimit() ?? loads.grant(key, session, ttl_ms, at, awaited);
   }
 
   #refusesOwnership(key: string, take: FieldsOf<'line.take'>): boolean {

@@ -9,13 +9,14 @@ import { PermittedNames } from '../../engine/listing-scope.js';
 import { listInSteps } from '../../engine/listing-steps.js';
 import { NameScan } from '../../engine/name-scan.js';
 import { ResponsePage } from '../../engine/paging.js';
-import { RULES_V4 } from '../../engine/rules.js';
+import { RULES_V4, RULES_V9 } from '../../engine/rules.js';
 import { type CacheNotices, type Instant, type Outcome, rejection, result } from '../../engine/service.js';
 import type { CoherenceDirectory } from './directory.js';
 import { decodeLineRequest, isConflicting, stateAfterRecall } from './line-request.js';
-import { holdOf, type LineRow, RECALL_LEVEL } from './rows.js';
+import { holdOf, type KeyRow, type LineRow, RECALL_LEVEL } from './rows.js';
 
 const KEYS_PER_STEP = 25_000;
+const NO_VALUE = { position: 0, expires: 0 };
 
 export class CacheLineQueries {
   readonly #directory: CoherenceDirectory;
@@ -98,19 +99,37 @@ export class CacheLineQueries {
 
   listKeys({ prefix, after, limit }: FieldsOf<'line.keys'>, start: Instant, scope = PermittedNames.ALL): Outcome {
     const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
-    const scan = new NameScan((from) => this.#directory.keys.scanAfter('', from), scope, prefix, after);
+    const { keys, loads } = this.#directory;
+    const listsLoads = start.rulesVersion >= RULES_V9;
+    const rowsFrom = (from: string) => withKeys(keys.scanAfter('', from), listsLoads ? loads.keysFrom(from) : []);
+    const scan = new NameScan(rowsFrom, scope, prefix, after);
     return listInSteps(start, KEYS_PER_STEP, (keys_max, now) => {
       for (const [key, { position, expires }] of scan.next(keys_max)) {
         if (page.isFull) break;
         const isOwned = (this.#directory.lines.get(key)?.owner ?? 0) > 0;
         // An expired value stays in its row until a log entry removes it, and one entry removes at most 1,000 values.
         const hasExpired = now.rulesVersion >= RULES_V4 && expires > 0 && expires <= now.date;
-        page.add([key, isOwned ? null : position > 0 && !hasExpired]);
+        page.add([key, isOwned || (listsLoads && loads.has(key)) ? null : position > 0 && !hasExpired]);
       }
       // Clients continue after a short page of this operation, with a new timeout.
       return scan.isPaused && page.rows.length === 0 ? undefined : result(encode(page.rows));
     });
   }
+}
+
+type ListedRow = [key: string, row: Pick<KeyRow, 'position' | 'expires'>];
+
+/** Adds a row without a value for each of the sorted `keys` that is missing from the sorted `rows`. */
+function* withKeys(rows: Iterable<ListedRow>, keys: Iterable<string>): IterableIterator<ListedRow> {
+  const iterator = keys[Symbol.iterator]();
+  let next = iterator.next();
+  for (const row of rows) {
+    const [key] = row;
+    for (; !next.done && next.value <= key; next = iterator.next())
+      if (next.value !== key) yield [next.value, NO_VALUE];
+    yield row;
+  }
+  for (; !next.done; next = iterator.next()) yield [next.value, NO_VALUE];
 }
 
 /** Rows that release 0.2.0 wrote can hold a version above 2^53 - 1, which clients reject. */

@@ -37,6 +37,7 @@ export const toLineRequest = {
   'line.expire': (expiry: FieldsOf<'line.expire'>): LineRequest => ({ write: { keepsValue: true, ...expiry } }),
   'line.bind': (write: FieldsOf<'line.bind'>): LineRequest => ({ write, binds: true }),
   'line.lease': (load: FieldsOf<'line.lease'>): LineRequest => ({ load }),
+  'line.load': (load: FieldsOf<'line.load'>): LineRequest => ({ load }),
   'line.fill': ({ lease, ...change }: FieldsOf<'line.fill'>): LineRequest => ({
     write: { ...change, condition: null },
     lease,

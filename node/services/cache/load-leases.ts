@@ -1,6 +1,8 @@
 /** Stores which session is loading each missing key, and the commands that wait for those loads. */
+
 import { encode } from '../../../protocol/encoding/codec.js';
 import { u32, u53 } from '../../../protocol/encoding/fields.js';
+import type { AwaitedLoad, LoadVerdict } from '../../../protocol/schema/services/loads.js';
 import { type Outcome, type Position, rejection, result } from '../../engine/service.js';
 import { indexBy } from '../../engine/tables/indexes.js';
 import { numberRow, recordRow } from '../../engine/tables/stored-table.js';
@@ -19,12 +21,15 @@ interface LoadLease {
 }
 
 /** Its `deadline` is unused: every lease ahead of the waiter ends, and its client cancels the command at a timeout. */
-interface LoadWaiter extends Waiter {
+export interface LoadWaiter extends Waiter {
   readonly ttl_ms: number;
 }
 
 /** Has no value, because 1,000 cached responses with a large one would exceed `lane_bytes_max`. */
-export const READ_AGAIN = result(encode(['retry', 0]));
+export function toVerdict(verdict: LoadVerdict, lease: number, awaited?: AwaitedLoad): Outcome {
+  return result(encode(awaited === undefined ? [verdict, lease] : [verdict, lease, awaited]));
+}
+
 export const NOT_FILLED = result(encode([0]));
 
 const LEASE_ROW = { ...recordRow({ session: u53, id: u53, deadline: u53 }), since: 9 };
@@ -32,7 +37,13 @@ const WAITER_ROW = { ...recordRow({ session: u53, lane: u53, deadline: u53, ttl_
 const INDEX_KEY = tupleKey('number', 'string');
 
 export class LoadLeases {
+  /** The `line.lease` commands, which can wait for many loads. */
   readonly waiters: WaitQueues<LoadWaiter>;
+  /** The `line.load` commands, which all get a verdict when a lease ends. */
+  readonly oneLoadWaiters: WaitQueues<LoadWaiter>;
+  readonly waitQueues: readonly WaitQueues<LoadWaiter>[];
+  /** Keys of `unserved` -> the log index below which waiters have waited for a load that failed. */
+  readonly failures: Table<string, number>;
   /** Keys whose lease has ended and whose waiters must be served -> the log index below which waiters get `bypass`. */
   readonly unserved: Table<string, number>;
   readonly byDeadline: ReadonlyIndex<readonly [deadline: number, key: string], LoadLease>;
@@ -44,13 +55,26 @@ export class LoadLeases {
     this.#limits = limits;
     this.#leases = tables.open('cache.loads', stringKey, LEASE_ROW);
     this.waiters = new WaitQueues(tables, 'cache.loads.waiters', WAITER_ROW);
+    this.oneLoadWaiters = new WaitQueues(tables, 'cache.loads.one_load_waiters', { ...WAITER_ROW, since: 10 });
+    this.waitQueues = [this.waiters, this.oneLoadWaiters];
+    this.failures = tables.open('cache.loads.failures', stringKey, { ...numberRow, since: 10 });
     this.unserved = tables.open('cache.loads.unserved', stringKey, { ...numberRow, since: 9 });
     this.byDeadline = indexBy(this.#leases, INDEX_KEY, (key, { deadline }) => [deadline, key]);
     this.#bySession = indexBy(this.#leases, INDEX_KEY, (key, { session }) => [session, key]);
   }
 
   get size(): number {
-    return this.#leases.size + this.waiters.size;
+    return this.#leases.size + this.waiters.size + this.oneLoadWaiters.size;
+  }
+
+  /** Returns the ID of the key's lease, which is the log index of its grant, or 0. */
+  idOf(key: string): number {
+    return this.#leases.get(key)?.id ?? 0;
+  }
+
+  /** Yields the keys that have a lease, in order. */
+  *keysFrom(from: string): IterableIterator<string> {
+    for (const [key] of this.#leases.scan(from)) yield key;
   }
 
   has(key: string): boolean {
@@ -71,15 +95,16 @@ export class LoadLeases {
     return rejection('WAIT_LIMIT', `load limit reached (${loads_max} per shard): load fewer keys at a time`);
   }
 
-  grant(key: string, session: number, ttl_ms: number, at: Position): Outcome {
+  grant(key: string, session: number, ttl_ms: number, at: Position, awaited?: AwaitedLoad): Outcome {
     this.#leases.put(key, { session, id: at.index, deadline: at.time + ttl_ms });
-    return result(encode(['granted', at.index]));
+    return toVerdict('granted', at.index, awaited);
   }
 
   /** Ends the key's lease, if it has one. The waiters from before the log index `bypassIndex` get no lease. */
   end(key: string, bypassIndex = 0): void {
     if (!this.has(key)) return;
     this.#leases.delete(key);
-    if (this.waiters.lengthOf(key) > 0) this.unserved.put(key, bypassIndex || (this.unserved.get(key) ?? 0));
+    if (this.waitQueues.some((queue) => queue.lengthOf(key) > 0))
+      this.unserved.put(key, bypassIndex || (this.unserved.get(key) ?? 0));
   }
 }

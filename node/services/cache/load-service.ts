@@ -1,4 +1,5 @@
 /** Handles load leases. Their waiters are not in the key's wait queue, so they delay no read or write of the key. */
+
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { type AccessRequirement, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
@@ -20,16 +21,19 @@ import {
   TOO_MANY_UNCONFIRMED,
 } from '../../engine/service.js';
 import { lowestKeyElement } from '../../engine/tables/table.js';
+import type { WaitQueues } from '../../engine/wait-queues.js';
 import type { LineArbiter } from './line-arbiter.js';
 import { toLineRequest } from './line-request.js';
-import { type LoadLeases, NOT_FILLED } from './load-leases.js';
-
-const BYPASS = result(encode(['bypass', 0]));
+import { type LoadLeases, type LoadWaiter, NOT_FILLED, toVerdict } from './load-leases.js';
 
 export class LoadService implements GroupService<typeof LOAD_SERVICE> {
   readonly declaration = LOAD_SERVICE;
   readonly handlers: Handlers<typeof LOAD_SERVICE> = {
-    'line.lease': (...parameters) => this.#requestLease(...parameters),
+    'line.lease': (...parameters) => this.#requestLease(this.#loads.waiters, ...parameters),
+    'line.load': (argument, command, at, effects) =>
+      !argument.waits && this.#loads.has(command.name)
+        ? toVerdict('bypass', 0)
+        : this.#requestLease(this.#loads.oneLoadWaiters, argument, command, at, effects),
     'line.fill': (argument, command, at, effects) => {
       // The arbiter checks the lease too, but only after it has recalled the copies of a newer value.
       if (!this.#loads.isHeld(command.name, command.session, argument.lease)) return NOT_FILLED;
@@ -37,9 +41,10 @@ export class LoadService implements GroupService<typeof LOAD_SERVICE> {
       this.#serveWaiters(command.name, at, effects);
       return outcome;
     },
-    'line.abandon': ({ lease, bypass }, { name, session }, at, effects) => {
+    'line.abandon': ({ lease, bypass, failed }, { name, session }, at, effects) => {
       const isHeld = this.#loads.isHeld(name, session, lease);
       if (isHeld) this.#loads.end(name, bypass ? at.index : 0);
+      if (isHeld && failed && this.#loads.oneLoadWaiters.lengthOf(name) > 0) this.#loads.failures.put(name, at.index);
       this.#serveWaiters(name, at, effects);
       return result(encode(isHeld));
     },
@@ -54,12 +59,12 @@ export class LoadService implements GroupService<typeof LOAD_SERVICE> {
   }
 
   cancelWaits(commands: readonly CommandId[]): void {
-    for (const { session, lane } of commands) this.#loads.waiters.cancel(session, lane);
+    for (const { session, lane } of commands) for (const queue of this.#loads.waitQueues) queue.cancel(session, lane);
   }
 
   onSessionsEnded(sessions: readonly number[], at: Position): void {
     for (const session of sessions) {
-      this.#loads.waiters.removeSession(session);
+      for (const queue of this.#loads.waitQueues) queue.removeSession(session);
       for (const key of withinBudget(at, this.#loads.keysOf(session))) this.#loads.end(key);
     }
   }
@@ -69,7 +74,7 @@ export class LoadService implements GroupService<typeof LOAD_SERVICE> {
   }
 
   waitClaims({ session, lane }: CommandId): AccessRequirement[] {
-    const waiter = this.#loads.waiters.find(session, lane);
+    const waiter = this.#loads.waiters.find(session, lane) ?? this.#loads.oneLoadWaiters.find(session, lane);
     return waiter === undefined ? [] : [writeAccess('key', waiter.name)];
   }
 
@@ -99,31 +104,44 @@ export class LoadService implements GroupService<typeof LOAD_SERVICE> {
     return { cache_loads: { held: this.#loads.size, limit: this.#arbiter.limits.loads_max } };
   }
 
-  #requestLease(argument: FieldsOf<'line.lease'>, command: Command, at: Position, effects: Effects): Outcome {
+  #requestLease(
+    queue: WaitQueues<LoadWaiter>,
+    argument: FieldsOf<'line.lease'>,
+    command: Command,
+    at: Position,
+    effects: Effects,
+  ): Outcome {
     const { name, session, lane } = command;
     if (!this.#loads.has(name))
       return this.#arbiter.request(toLineRequest['line.lease'](argument), command, at, effects);
     const refusal = effects.canWait(session) ? this.#loads.checkLimit() : TOO_MANY_PENDING;
     if (refusal !== undefined) return refusal;
-    this.#loads.waiters.add({ name, logIndex: at.index, session, lane, deadline: 0, ttl_ms: argument.ttl_ms });
+    queue.add({ name, logIndex: at.index, session, lane, deadline: 0, ttl_ms: argument.ttl_ms });
     return PENDING;
   }
 
-  /** Serves the waiters of a lease that has ended, until the key has a new one. `advance` continues unfinished work. */
+  /** Serves the waiters of a lease that has ended, and grants the next one. `advance` continues unfinished work. */
   #serveWaiters(key: string, at: Position, effects: Effects): void {
-    const { unserved, waiters } = this.#loads;
+    const { unserved, failures, waitQueues, oneLoadWaiters } = this.#loads;
     const bypassIndex = unserved.get(key);
     if (bypassIndex === undefined) return;
-    for (const waiter of waiters.waitersFor(key)) {
-      const { session, lane, logIndex, ttl_ms } = waiter;
-      const mustBypass = logIndex < bypassIndex;
-      if (!mustBypass && this.#loads.has(key)) break;
-      if (!this.#budget.isAvailable(at) || effects.isWaitSuspended(waiter)) return;
-      this.#budget.spend(1);
-      waiters.remove(waiter);
-      if (!effects.hasCapacity(session)) effects.settle(session, lane, TOO_MANY_UNCONFIRMED);
-      else effects.settle(session, lane, mustBypass ? BYPASS : this.#arbiter.leaseIfMissing(key, session, ttl_ms, at));
-    }
+    const failureIndex = failures.get(key) ?? 0;
+    for (const queue of waitQueues)
+      for (const waiter of queue.waitersFor(key)) {
+        const { session, lane, logIndex, ttl_ms } = waiter;
+        const awaited = queue !== oneLoadWaiters ? undefined : logIndex < failureIndex ? 'failed' : 'ended';
+        const mustBypass = logIndex < bypassIndex;
+        const nextLease = mustBypass ? 0 : this.#loads.idOf(key);
+        if (nextLease > 0 && (awaited === undefined || logIndex > nextLease)) break;
+        if (!this.#budget.isAvailable(at) || effects.isWaitSuspended(waiter)) return;
+        this.#budget.spend(1);
+        queue.remove(waiter);
+        if (!effects.hasCapacity(session)) effects.settle(session, lane, TOO_MANY_UNCONFIRMED);
+        else if (mustBypass || nextLease > 0)
+          effects.settle(session, lane, toVerdict(mustBypass ? 'bypass' : 'passed', 0, awaited));
+        else effects.settle(session, lane, this.#arbiter.leaseIfMissing(key, session, ttl_ms, at, awaited));
+      }
     unserved.delete(key);
+    failures.delete(key);
   }
 }

@@ -6,7 +6,7 @@ import type { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { isPrintable } from '../../util/printable.js';
 import { readVersioned } from '../cache/remote-cache.js';
-import type { Cache, Durability } from '../cache/types.js';
+import type { Cache, Durability, KeysOptions } from '../cache/types.js';
 import {
   checkDuration,
   checkFlag,
@@ -129,7 +129,7 @@ export class KeySpace<T> {
     let isComplete = false;
     return {
       run: async () => {
-        for await (const keys of this.#keyBatches()) {
+        for await (const keys of this.#keyBatches({ includeLoading: true })) {
           batch = this.cache.deleteMany(
             keys.filter((key) => !earlyDeletionByKey.has(key)),
             this.writeOptions,
@@ -150,9 +150,9 @@ export class KeySpace<T> {
     };
   }
 
-  async *#keyBatches(): AsyncGenerator<string[], void> {
+  async *#keyBatches(options?: KeysOptions): AsyncGenerator<string[], void> {
     const keys: string[] = [];
-    for await (const key of this.cache.keys(this.prefix, this.readOptions))
+    for await (const key of this.cache.keys(this.prefix, { ...this.readOptions, ...options }))
       if (keys.push(key) === BATCH_SIZE) yield keys.splice(0);
     yield keys;
   }

@@ -5,7 +5,7 @@ import { LIMITS } from '../../limits.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
 import { CACHE_SERVICE } from '../../schema/services/cache.js';
-import { checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
+import { checkFlag, checkOptions, describeValue, throwInvalid } from '../session/arguments.js';
 import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { KeysOptions } from './types.js';
@@ -21,7 +21,7 @@ export async function* listKeys(
   readOptions: () => KeysOptions | undefined,
   filterExisting: (keys: readonly string[]) => Promise<ReadonlySet<string>>,
 ): AsyncGenerator<string, void, undefined> {
-  const { after = '', onUnavailable, ...options } = checkOptions(readOptions());
+  const { after = '', includeLoading, onUnavailable, ...options } = checkOptions(readOptions());
   for (const text of [prefix, after])
     if (typeof text !== 'string' || text.length > LIMITS.name_length_max)
       throwInvalid(
@@ -29,6 +29,7 @@ export async function* listKeys(
       );
   if (onUnavailable !== undefined && typeof onUnavailable !== 'function')
     throwInvalid(`\`onUnavailable\` must be a function, got ${describeValue(onUnavailable)}`);
+  const listsUnknown = checkFlag('includeLoading', includeLoading);
   connection.checkCall(options);
   const incompleteShards = new Set<string>();
   /** Returns undefined if the shard is unavailable and the caller allows a partial listing. */
@@ -56,10 +57,10 @@ export async function* listKeys(
       // Only a key's owning cache knows if it has a value. Skip that query after a failure, or each page would time
       // out.
       const existing =
-        ownedKeys.length === 0 || incompleteShards.has(group)
+        listsUnknown || ownedKeys.length === 0 || incompleteShards.has(group)
           ? undefined
           : await skipIfUnavailable(group, filterExisting(ownedKeys));
-      for (const [key, exists] of page) if (exists === true || existing?.has(key)) yield key;
+      for (const [key, exists] of page) if (exists ?? (listsUnknown || existing?.has(key))) yield key;
       [cursor] = lastRow;
     }
   }

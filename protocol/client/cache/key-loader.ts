@@ -4,7 +4,7 @@ import type { ConcordError } from '../../errors.js';
 import { bindContext } from '../../platform/async-context.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { routeOperation } from '../../schema/routing.js';
-import { LOAD_SERVICE } from '../../schema/services/loads.js';
+import { type AwaitedLoad, LOAD_SERVICE } from '../../schema/services/loads.js';
 import { onAbort } from '../session/abort.js';
 import { checkFunction, checkInteger } from '../session/arguments.js';
 import { abandonedQueryError, callError, explainKeyOutage } from '../session/calls/call-errors.js';
@@ -18,8 +18,8 @@ import type { GetOrSetOptions } from './types.js';
 const DEFAULT_LOAD_TIMEOUT_MS = 30_000;
 /** By default, a call has time for a load that hangs and for the one that takes over. */
 const LOADS_PER_TIMEOUT = 2;
-/** A call fails once this many loads that it shared have failed, so that calls do not pile up behind a broken source. */
-const FAILED_LOADS_MAX = 3;
+/** After waiting for this many loads of other calls, a call starts its own, or fails if they have all failed. */
+const AWAITED_LOADS_MAX = 2;
 
 const READ_OPTIONS = Object.keys(CALL_KEYS) as (keyof CallOptions)[];
 const ROUTE_OPTIONS = ['node', 'fence'] as const;
@@ -27,13 +27,13 @@ const ROUTE_OPTIONS = ['node', 'fence'] as const;
 /** The cache on which `getOrSet()` was called. */
 export interface KeyReader {
   get(key: string, options: CallOptions | undefined): Promise<unknown>;
-  /** Returns a value in the form in which `get` would. */
-  decode(bytes: Buffer | null): unknown;
+  /** Gives a new copy of a value the form in which `get` would return it. */
+  adopt(value: unknown): unknown;
   /** True if `get` keeps a copy in this process, on which `peek()` and `onInvalidate` depend. */
   readonly keepsCopy: boolean;
 }
 
-type LoadRequest = Omit<LoadMember, 'onOutcome' | 'onNotStored'>;
+type LoadRequest = Pick<LoadMember, 'load' | 'expire_ms' | 'evictable'>;
 
 export class KeyLoader {
   readonly #connection: ClusterConnection;
@@ -64,16 +64,30 @@ export class KeyLoader {
         timeout_ms: Math.min(left_ms, options.timeout_ms ?? settings.timeout_ms),
       });
     };
-    const shard = routeOperation('line.lease', key, links.shards);
-    const target = { shard, load_timeout_ms, route: pickOptions(options, ROUTE_OPTIONS) ?? {} };
-    // `load` must see the `AsyncLocalStorage` of its own call, and not that of the call that began the shared load.
-    const bound = { ...request, load: bindContext(request.load) };
-    for (let failures = 0; value === undefined; value = await readAgain()) {
-      const outcome = await this.#share(target, bound, { ...options, timeout_ms }, started_ms);
-      if (outcome.kind === 'failed' && (!outcome.canRetry || ++failures === FAILED_LOADS_MAX)) throw outcome.error;
+    const shard = routeOperation('line.load', key, links.shards);
+    const route = pickOptions(options, ROUTE_OPTIONS) ?? {};
+    let [awaitedCount, failedCount] = [0, 0];
+    const onAwaited = (load: AwaitedLoad) => {
+      awaitedCount++;
+      if (load === 'failed') failedCount++;
+    };
+    const member = { ...request, load: bindLoad(request.load), onAwaited };
+    while (value === undefined) {
+      if (failedCount >= AWAITED_LOADS_MAX) throw loadsFailedError(key);
+      const target = { shard, load_timeout_ms, route, waits: awaitedCount < AWAITED_LOADS_MAX };
+      // The calls of a client that stop waiting together share one load. If that hangs too, each runs its own.
+      const isAlone = awaitedCount > AWAITED_LOADS_MAX;
+      const outcome = await this.#share(target, member, { ...options, timeout_ms }, started_ms, isAlone);
+      if (outcome.kind === 'failed') throw outcome.error;
+      if (outcome.kind === 'retry') value = await readAgain();
+      if (outcome.kind === 'interrupted') {
+        onAwaited(outcome.hasFailed ? 'failed' : 'ended');
+        const isLast = failedCount >= AWAITED_LOADS_MAX || awaitedCount > AWAITED_LOADS_MAX;
+        if (outcome.hasFailed && isLast) throw outcome.error;
+      }
       if (outcome.kind !== 'loaded') continue;
       if (outcome.isStored && reader.keepsCopy) value = await readAgain().catch(() => undefined);
-      return value === undefined ? reader.decode(outcome.bytes) : value;
+      return value === undefined ? reader.adopt(outcome.copy()) : value;
     }
     return value;
   }
@@ -87,16 +101,17 @@ export class KeyLoader {
   /** Takes part in one load, until its outcome or until the call's timeout or cancellation. */
   #share(
     target: LoadTarget,
-    request: LoadRequest,
+    request: Omit<LoadMember, 'onOutcome' | 'onNotStored'>,
     { signal, onError, timeout_ms }: GetOrSetOptions & { readonly timeout_ms: number },
     started_ms: number,
+    isAlone: boolean,
   ): Promise<LoadOutcome> {
     const { timers, longRunningCalls } = this.#connection;
     this.#connection.checkCall(undefined);
     if (signal?.aborted) throw abandonedQueryError('CANCELLED', true);
     const { name: key, group } = target.shard;
     const id = JSON.stringify(target);
-    const newest = this.#loadByTarget.get(id);
+    const newest = isAlone ? undefined : this.#loadByTarget.get(id);
     const load = newest?.canJoin ? newest : new SharedLoad(this.#connection, target);
     return new Promise((resolve) => {
       const call = longRunningCalls.open({ subject: `getOrSet() of key ${key}`, groups: [group], onError });
@@ -119,7 +134,7 @@ export class KeyLoader {
       this.#loadByMember.set(member, load);
       load.join(member);
       if (load === newest) return;
-      this.#loadByTarget.set(id, load);
+      if (!isAlone) this.#loadByTarget.set(id, load);
       void load.run(() => {
         if (this.#loadByTarget.get(id) === load) this.#loadByTarget.delete(id);
       });
@@ -133,6 +148,23 @@ export class KeyLoader {
     const error = callError(isDefinite ? 'DEADLINE' : 'TIMEOUT', { subject: `key ${key}`, isDefinite }, problem);
     return stage === 'loading' ? error : explainKeyOutage(this.#connection.links, error, key);
   }
+}
+
+/** `load` and the listeners on its signal must see their own call's async context, whichever call starts or ends it. */
+function bindLoad(load: LoadMember['load']): LoadMember['load'] {
+  return bindContext((shared) => {
+    const own = new AbortController();
+    onAbort(
+      shared,
+      bindContext(() => own.abort(shared.reason)),
+    );
+    return load(own.signal);
+  });
+}
+
+function loadsFailedError(key: string): ConcordError {
+  const problem = `getOrSet() has waited for ${AWAITED_LOADS_MAX} loads of other calls, which have failed`;
+  return callError('LOAD_FAILED', { subject: `key ${key}`, isDefinite: true }, problem);
 }
 
 /** Returns undefined if none of the options is set, because only a `get()` without options takes the fastest path. */

@@ -129,8 +129,12 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
   }
 
   getOrSet<V>(key: string, load: (signal: AbortSignal) => V | PromiseLike<V>, options?: GetOrSetOptions): Promise<V> {
-    const decode = (bytes: Buffer | null) => deepFreeze(decodeCacheValue(bytes));
-    return this.#remote.getOrSetWith({ get: this.get.bind(this), decode, keepsCopy: true }, key, load, options);
+    return this.#remote.getOrSetWith(
+      { get: this.get.bind(this), adopt: deepFreeze, keepsCopy: true },
+      key,
+      load,
+      options,
+    );
   }
 
   set(key: string, value: T, options?: SetOptions): Promise<WriteResult> {

@@ -18,7 +18,7 @@ const DELETE_KEYS: KeysOf<Omit<WriteOptions, 'expire_ms' | 'evictable'>> = {
   durability: true,
   ...CALL_KEYS,
 };
-const LIST_KEYS: KeysOf<KeysOptions> = { after: true, onUnavailable: true, ...CALL_KEYS };
+const LIST_KEYS: KeysOf<KeysOptions> = { after: true, includeLoading: true, onUnavailable: true, ...CALL_KEYS };
 const NEAR_KEYS: KeysOf<NearCacheOptions> = { lines: true, bytes: true };
 
 const EXPIRY_NAMES = ['EX', 'PX', 'EXAT', 'PXAT', 'ttl', 'expiry', 'expiration', 'expiresIn', 'expireAt', 'maxAge'];

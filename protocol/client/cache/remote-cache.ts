@@ -113,7 +113,11 @@ export class RemoteCache<T> implements Cache<T> {
   }
 
   getOrSet<V>(key: string, load: (signal: AbortSignal) => V | PromiseLike<V>, options?: GetOrSetOptions): Promise<V> {
-    const reader = { get: this.get.bind(this), decode: decodeCacheValue, keepsCopy: this.#usesNearCache(options) };
+    const reader = {
+      get: this.get.bind(this),
+      adopt: (value: unknown) => value,
+      keepsCopy: this.#usesNearCache(options),
+    };
     return this.getOrSetWith(reader, key, load, options);
   }
 

@@ -2,11 +2,15 @@
  * One attempt to load a missing key for several `getOrSet()` calls: obtains the load lease, runs one call's `load`, and
  * stores the result. Calls can join only until `load` starts, because a later call may follow a deletion of the key.
  */
-import { encodeCacheValue } from '../../coherence/wire.js';
-import { ConcordError, isUnknownCommand } from '../../errors.js';
+
+import { decodeCacheValue, encodeCacheValue } from '../../coherence/wire.js';
+import { copyAsStored } from '../../encoding/user-value.js';
+import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import type { ResultOf } from '../../schema/operations.js';
 import type { RequestDestination } from '../../schema/routing.js';
+import type { AwaitedLoad } from '../../schema/services/loads.js';
+import { attempt } from '../../util/thrown-value.js';
 import { onAbort } from '../session/abort.js';
 import { TIMEOUT_MS_MAX } from '../session/arguments.js';
 import { callError, toDefiniteError } from '../session/calls/call-errors.js';
@@ -16,17 +20,21 @@ import { isPermanent } from '../session/long-running-calls.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 
 export type LoadOutcome =
-  /** `bytes` is null if `load` has returned undefined. */
-  | { readonly kind: 'loaded'; readonly bytes: Buffer | null; readonly isStored: boolean }
+  /** `copy` returns the value as a new object. */
+  | { readonly kind: 'loaded'; readonly copy: () => unknown; readonly isStored: boolean }
   /** The call must read the key again. */
   | { readonly kind: 'retry' }
-  /** With `canRetry`, only the `load` of another call has failed. */
-  | { readonly kind: 'failed'; readonly error: unknown; readonly canRetry?: boolean };
+  /** Another client has got the next lease. */
+  | { readonly kind: 'passed' }
+  /** The `load` of another call has ended without a value: `hasFailed` is false for its timeout or cancellation. */
+  | { readonly kind: 'interrupted'; readonly error: unknown; readonly hasFailed: boolean }
+  | { readonly kind: 'failed'; readonly error: unknown };
 
 export interface LoadMember {
   readonly load: (signal: AbortSignal) => unknown;
   readonly expire_ms: number;
   readonly evictable: boolean;
+  onAwaited(load: AwaitedLoad): void;
   onOutcome(outcome: LoadOutcome): void;
   onNotStored(error: ConcordError): void;
 }
@@ -35,10 +43,21 @@ export interface LoadMember {
 export interface LoadTarget {
   readonly shard: RequestDestination;
   readonly load_timeout_ms: number;
+  /** If false, the load starts without a lease instead of waiting for one. */
+  readonly waits: boolean;
   readonly route: Pick<CallOptions, 'node' | 'fence'>;
 }
 
 const NO_LEASE = 0;
+/** The errors after which the cache would refuse the value of any other client too. */
+const REFUSAL_CODES: ReadonlySet<ErrorCode> = new Set(['NO_SPACE', 'KEY_LIMIT', 'TOO_BIG']);
+
+/** The result of a load: either its bytes, or the reason why the cache cannot store it. Neither for undefined. */
+interface LoadedValue {
+  readonly copy: () => unknown;
+  readonly bytes?: Buffer;
+  readonly refusal?: ConcordError;
+}
 
 export class SharedLoad {
   stage: 'waiting' | 'loading' | 'storing' = 'waiting';
@@ -75,53 +94,62 @@ export class SharedLoad {
   }
 
   async #attempt(): Promise<LoadOutcome> {
-    const [verdict, lease] = await this.#requestLease();
+    const [verdict, lease, awaited] = await this.#requestLease();
+    if (awaited !== undefined) for (const member of this.#members) member.onAwaited(awaited);
+    if (verdict === 'retry' || verdict === 'passed') return { kind: verdict };
     const [loader] = this.#members;
-    if (verdict === 'retry' || loader === undefined) {
-      this.#abandon(lease, false);
+    if (loader === undefined) {
+      this.#abandon(lease);
       return { kind: 'retry' };
     }
-    let bytes: Buffer | null;
+    let loaded: LoadedValue;
     try {
-      const value = await this.#runLoad(loader);
-      bytes = value === undefined ? null : this.#encode(value);
+      loaded = this.#encode(await this.#runLoad(loader));
       this.#abort.signal.throwIfAborted();
     } catch (error) {
-      this.#abandon(lease, false);
+      // If its own call has ended, `load` has probably thrown for that reason, and its source may be healthy.
+      const hasFailed = this.#members.has(loader) && !this.#abort.signal.aborted;
+      this.#abandon(lease, { failed: hasFailed });
       this.fail(loader, error);
-      return { kind: 'failed', error, canRetry: true };
+      return { kind: 'interrupted', error, hasFailed };
     }
-    if (bytes === null) this.#abandon(lease, true);
-    const isStored = bytes !== null && lease !== NO_LEASE && (await this.#store(lease, bytes, loader));
-    return { kind: 'loaded', bytes, isStored };
+    const { copy, bytes, refusal } = loaded;
+    if (bytes === undefined) this.#abandon(lease, { bypass: true });
+    if (refusal !== undefined) for (const member of this.#members) member.onNotStored(refusal);
+    const isStored = bytes !== undefined && lease !== NO_LEASE && (await this.#store(lease, bytes, loader));
+    return { kind: 'loaded', copy, isStored };
   }
 
-  #encode(value: unknown): Buffer {
+  /** @throws ConcordError if the value has a type that the cache never stores, which is a programming error */
+  #encode(value: unknown): LoadedValue {
+    if (value === undefined) return { copy: () => undefined };
     try {
-      return encodeCacheValue(value);
+      const bytes = encodeCacheValue(value);
+      return { bytes, copy: () => decodeCacheValue(bytes) };
     } catch (error) {
       if (!(error instanceof ConcordError)) throw error;
       const call = { subject: `key ${this.#target.shard.name}`, isDefinite: true };
-      throw callError(
-        error.code,
-        call,
-        `cannot store the result of the load function: ${error.message}`,
-        error.details,
-      );
+      const problem = `cannot store the result of the load function: ${error.message}`;
+      const refusal = callError(error.code, call, problem, error.details);
+      const snapshot = attempt(() => copyAsStored(value));
+      if (snapshot === undefined) throw refusal;
+      return { refusal, copy: () => copyAsStored(snapshot) };
     }
   }
 
-  async #requestLease(): Promise<ResultOf<'line.lease'>> {
-    const { shard, load_timeout_ms, route } = this.#target;
+  async #requestLease(): Promise<ResultOf<'line.load'>> {
+    const { shard, load_timeout_ms, waits, route } = this.#target;
     // Each member has its own deadline, and the last one to leave cancels the command.
     const options = { ...route, timeout_ms: TIMEOUT_MS_MAX, signal: this.#abort.signal };
-    const decode = responseValue<ResultOf<'line.lease'>>;
+    const decode = responseValue<ResultOf<'line.load'>>;
     const onLateResult = (response: CallResponse) => {
       const [_verdict, lease] = decode(response);
-      this.#abandon(lease, false);
+      this.#abandon(lease);
     };
     try {
-      return await this.#connection.runAt(shard, 'line.lease', [load_timeout_ms], options, decode, { onLateResult });
+      return await this.#connection.compatibility.call(shard, 'line.load', [load_timeout_ms, waits], options, decode, {
+        onLateResult,
+      });
     } catch (error) {
       if (error instanceof ConcordError && error.code === 'SESSION_EXPIRED') return ['retry', NO_LEASE];
       if (!isUnknownCommand(error)) throw toDefiniteError(error);
@@ -170,19 +198,21 @@ export class SharedLoad {
       return version > 0;
     } catch (thrown) {
       const error = thrown as ConcordError;
-      this.#abandon(lease, error.code === 'NO_SPACE' || error.code === 'KEY_LIMIT');
-      if (isPermanent(error) || error.code === 'FENCED') throw error;
+      const bypass = REFUSAL_CODES.has(error.code);
+      this.#abandon(lease, { bypass });
+      if (!bypass && (isPermanent(error) || error.code === 'FENCED')) throw error;
       for (const member of this.#members) member.onNotStored(error);
       return false;
     }
   }
 
-  /** With `bypass`, the waiting clients load concurrently. Otherwise each would wait for all those before it. */
-  #abandon(lease: number, bypass: boolean): void {
+  /** With `bypass`, the waiting clients load concurrently, because none of them could store its value for the others. */
+  #abandon(lease: number, { bypass = false, failed = false } = {}): void {
     if (lease === NO_LEASE) return;
+    const argument = failed ? ([lease, bypass, true] as const) : ([lease, bypass] as const);
     this.#connection
-      .runAt(this.#target.shard, 'line.abandon', [lease, bypass], undefined, responseValue, { mustRun: true })
-      // The lease also ends at its time limit, and with the session.
-      .catch(() => {});
+      .runAt(this.#target.shard, 'line.abandon', argument, undefined, responseValue, { mustRun: true })
+      // Release 0.8.0 rejects `failed`. After another error, the lease ends at its time limit or with the session.
+      .catch(() => failed && this.#abandon(lease));
   }
 }

@@ -43,6 +43,9 @@ const PAGE_SIZE = QUEUE_SERVICE.limits.messages_per_command_max.value;
 const EMPTYING_ROUNDS_MAX = 20;
 
 export const FALLBACKS: { readonly [N in OperationName]?: Fallback<N> } = {
+  // For release 0.8.0, which keeps a command waiting until it gets the lease or the key has a value.
+  'line.load': async ([ttl_ms, waits], { send }) => (waits ? await send('line.lease', [ttl_ms]) : ['bypass', 0]),
+
   // For release 0.3.0 and earlier.
   async 'queue.return'([receipts], { send }) {
     await Promise.allSettled(receipts.map(([id, delivery]) => send('queue.nack', [id, delivery, null, true])));

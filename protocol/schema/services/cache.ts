@@ -207,7 +207,7 @@ const LIST_KEYS = read(89, {
   argument: params(param('prefix', key, 'the prefix of the keys'), ...PAGE),
   result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
   description:
-    'Lists the cache keys of one shard in order, one page at a time. Result: one row `[key, whether it has a value]` per key. The second item is nil if a cache holds the key exclusively, because only that cache knows. A page can be short, so continue until a page is empty.',
+    'Lists the cache keys of one shard in order, one page at a time. Result: one row `[key, whether it has a value]` per key. The second item is nil if a cache holds the key exclusively, because only that cache knows, or if the key has a load lease. A page can be short, so continue until a page is empty.',
   text: ({ prefix }) => `keys ${prefix}`,
 });
 

@@ -1,6 +1,6 @@
 /** Declares load leases, with which one client computes the value of a missing key while the others wait. */
 
-import { flag, oneOf, tuple, u32, u53 } from '../../encoding/fields.js';
+import { either, type FieldValue, flag, oneOf, tuple, u32, u53 } from '../../encoding/fields.js';
 import { identifier, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
@@ -16,6 +16,17 @@ const limits = {
 
 const KEY_WRITE_ACCESS = { fromName: (name: string) => writeAccess('key', name) };
 const LEASE = param('lease', identifier('lease', u53), 'the ID from `line.lease`');
+const LEASE_TTL = param(
+  'ttl_ms',
+  ranged('ttl_ms', u32, 1, limits.load_ms_max.value),
+  'the duration of the lease, from its grant',
+);
+const VERDICT = oneOf('granted', 'retry', 'bypass', 'passed');
+const AWAITED_LOAD = oneOf('ended', 'failed');
+
+export type LoadVerdict = FieldValue<typeof VERDICT>;
+/** How the load ended for which a `line.load` has waited. */
+export type AwaitedLoad = FieldValue<typeof AWAITED_LOAD>;
 
 export const LOAD_SERVICE = {
   home: 'shard',
@@ -34,16 +45,23 @@ export const LOAD_SERVICE = {
       since: 8,
       needs: KEY_WRITE_ACCESS,
       nameRule: KEY_NAMING,
-      argument: params(
-        param(
-          'ttl_ms',
-          ranged('ttl_ms', u32, 1, limits.load_ms_max.value),
-          'the duration of the lease, from its grant',
-        ),
-      ),
+      supersededBy: 'line.load',
+      argument: params(LEASE_TTL),
       result: tuple(oneOf('granted', 'retry', 'bypass'), u53),
       description:
         "Requests the load lease of a cache key that does not exist: the right to store its value with `line.fill`. The lease ends with any write or deletion of the key, after `ttl_ms`, or with the sender's session. Result: `[verdict, lease ID or 0]`. After `granted`, compute the value. After `retry`, read the key again. After `bypass`, compute the value and do not store it. While the key has another lease or an owner, the leader responds with `pending` and sends the result later.",
+      text: ({ ttl_ms }, name) => `lease ${name} to load it within ${formatExactMs(ttl_ms)}`,
+    }),
+    'line.load': command(254, {
+      needsKeepalive: true,
+      lasting: ['wait', 'hold'],
+      since: 9,
+      needs: KEY_WRITE_ACCESS,
+      nameRule: KEY_NAMING,
+      argument: params(LEASE_TTL, param('waits', flag, 'wait for the end of a lease that the key has')),
+      result: either(tuple(VERDICT, u53), tuple(VERDICT, u53, AWAITED_LOAD)),
+      description:
+        'Like `line.lease`, but waits for at most one other lease, so that the client can bound its wait. If the next lease goes to another command, the verdict is `passed`: repeat the command. After a wait, a third item says whether the other load has `failed`, or has `ended` in any other way. Without `waits`, the verdict is `bypass` if the key has a lease.',
       text: ({ ttl_ms }, name) => `lease ${name} to load it within ${formatExactMs(ttl_ms)}`,
     }),
     'line.fill': command(150, {
@@ -65,10 +83,14 @@ export const LOAD_SERVICE = {
       // The command affects and reveals only a lease of the caller's own session.
       needs: NO_PERMISSION,
       nameRule: KEY_NAMING,
-      argument: params(LEASE, param('bypass', flag, 'the value cannot be stored, so a further lease would be useless')),
+      argument: params(
+        LEASE,
+        param('bypass', flag, 'the value cannot be stored, so a further lease would be useless'),
+        param('failed', flag, 'the source of the value has reported an error', { default: false, since: 9 }),
+      ),
       result: flag,
       description:
-        "Ends a load lease of the sender's session without a write. The first waiting `line.lease` is granted, or with `bypass`, all of them get that verdict. Result: false if the lease had already ended.",
+        "Ends a load lease of the sender's session without a write. The first waiting request for the lease is granted, or with `bypass`, all of them get that verdict. Result: false if the lease had already ended.",
       text: (_, name) => `abandon the load of ${name}`,
     }),
   },

@@ -72,6 +72,32 @@ describe('a load lease', () => {
     expect(verdicts()).to.eql(Array(WAITERS).fill('FORBIDDEN'));
   });
 
+  const requestOnce = (session: number, waits = true) => shard.run(session, 'line.load', [TTL_MS, waits], 'k');
+  const ends = () => {
+    shard.pass(0);
+    return shard.responses.map(([, response]) =>
+      (response as unknown[]).filter((part) => typeof part === 'string').join(),
+    );
+  };
+
+  it('gives every earlier `line.load` a verdict when it ends, even if that takes several entries', () => {
+    shard.addWaiters(WAITERS, (session) => requestOnce(session));
+    shard.run(loader, 'line.abandon', [lease, false, true], 'k');
+    expect(requestOnce(other)).to.equal('PENDING');
+    expect(ends()).to.eql(['granted,failed', ...Array(WAITERS - 1).fill('passed,failed')]);
+  });
+
+  it('keeps no `line.load` waiting behind the commands of older clients', () => {
+    shard.addWaiters(2, request, 1);
+    requestOnce(other);
+    remove();
+    expect(ends()).to.eql(['granted', 'passed,ended']);
+  });
+
+  it('is bypassed by a `line.load` that does not wait', () => {
+    expect([requestOnce(other, false), fill()]).to.eql([['bypass', 0], [1]]);
+  });
+
   it('lets only the earlier waiters bypass the cache, even if that takes several entries', () => {
     shard.addWaiters(WAITERS, request);
     shard.run(loader, 'line.abandon', [lease, true], 'k');

@@ -201,7 +201,10 @@ export const SCENARIOS: Record<string, Scenario> = {
     size: 10_000,
     endings: ['release', 'cancel', 'session end', 'revocation'],
     gather(group, size) {
-      const request = (session: number) => group.run(session, 'line.lease', [WAIT_MS], KEY);
+      const request = (session: number) =>
+        session % 2 === 0
+          ? group.run(session, 'line.lease', [WAIT_MS], KEY)
+          : group.run(session, 'line.load', [WAIT_MS, true], KEY);
       const loader = group.openSession();
       const [_verdict, lease] = request(loader) as ResultOf<'line.lease'>;
       return {

@@ -5,6 +5,7 @@ const ARBITER_FILE = 'node/services/cache/line-arbiter.ts';
 const DIRECTORY_FILE = 'node/services/cache/directory.ts';
 const SERVICE_FILE = 'node/services/cache/load-service.ts';
 const CLIENT_FILE = 'protocol/client/cache/shared-load.ts';
+const LOADER_FILE = 'protocol/client/cache/key-loader.ts';
 const SIMULATION_TEST = 'test/simulation/scenarios/cache/get-or-set.ci.test.ts';
 const DIFFERENTIAL_TEST = 'test/differential/scenarios/loads.ci.test.ts';
 
@@ -79,6 +80,20 @@ export const LOAD_MUTATIONS: readonly Mutation[] = [
     source: 'analysis of Concord',
     edits: [{ file: SERVICE_FILE, before: 'bypass ? at.index : 0', after: '0' }],
     caughtBy: { file: SIMULATION_TEST, title: 'reports a refused store' },
+  },
+  {
+    name: 'load-wait-unbounded',
+    description: 'A call waits for the loads of all clients that are ahead of it.',
+    source: 'analysis of Concord',
+    edits: [{ file: LOADER_FILE, before: 'waits: awaitedCount < AWAITED_LOADS_MAX', after: 'waits: true' }],
+    caughtBy: { file: 'test/simulation/scenarios/cache/load-waits.ci.test.ts', title: 'with 20 clients' },
+  },
+  {
+    name: 'load-timeout-shared',
+    description: "A loader's timeout or cancellation fails the waiting calls.",
+    source: 'analysis of Concord',
+    edits: [{ file: CLIENT_FILE, before: '{ failed: hasFailed }', after: '{ failed: true }' }],
+    caughtBy: { file: SIMULATION_TEST, title: 'does not fail a waiter' },
   },
   {
     name: 'load-lease-passed-to-revoked-waiter',

@@ -2,7 +2,7 @@
 
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { expect } from 'chai';
-import { RULES_V7 } from '../../../../node/engine/rules.js';
+import { RULES_V7, RULES_V8 } from '../../../../node/engine/rules.js';
 import { CACHE_LINE_LIMITS } from '../../../../node/services/cache/limits.js';
 import type { Cluster, GetOrSetOptions } from '../../../../protocol/client/types.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
@@ -101,6 +101,25 @@ describe('getOrSet()', () => {
       expect([call.outcome, await stored()]).to.deep.equal(['old', value]);
     });
 
+  it('lists a key that is being loaded in order, and only with `includeLoading`', async () => {
+    await run(
+      b.cache().setMany(
+        [
+          ['a', 1],
+          ['z', 1],
+        ],
+        { durability: 'quorum' },
+      ),
+    );
+    await begin(a);
+    const list = async (includeLoading: boolean) => {
+      const keys: string[] = [];
+      for await (const key of b.cache().keys('', { includeLoading })) keys.push(key);
+      return keys.join();
+    };
+    expect([await run(list(false)), await run(list(true))]).to.deep.equal(['a,z', 'a,k,z']);
+  });
+
   it('stores the value after reads, a failed condition and expire()', async () => {
     const call = await begin(a);
     await run(Promise.all([b.cache().get('k', { node: 'n2' }), b.nearCache().get('k'), b.cache().expire('k', 1)]));
@@ -125,16 +144,15 @@ describe('getOrSet()', () => {
     expect(outcomesOf(...calls)).to.deep.equal(['pending', 'new']);
   });
 
-  it('names the key and the remedy if a load is too slow or its result too large', async () => {
+  it('names the key and the remedy if a load is too slow or its result invalid', async () => {
     const slow = a.cache().getOrSet('slow', () => new Promise(() => {}), { load_timeout_ms: 100 });
     expect((await expectFailure(cluster, slow)).hint).to.include('load_timeout_ms');
-    const large = a.cache().getOrSet('large', () => Buffer.alloc(900_001));
-    expect((await expectFailure(cluster, large)).message).to.include('key large');
+    const invalid = a.cache().getOrSet('map', () => new Map());
+    expect((await expectFailure(cluster, invalid)).message).to.include('key map');
   });
 
   const failures: Record<string, [fail: (call: LoadCall) => Promise<unknown>, outcome: string, GetOrSetOptions?]> = {
     throws: [(call) => call.finish(new Error('broken')), 'broken'],
-    'returns too much': [(call) => call.finish(Buffer.alloc(900_001)), 'TOO_BIG'],
     'returns a function': [(call) => call.finish(() => {}), 'INVALID'],
     hangs: [() => cluster.advance(30_000), 'DEADLINE'],
     'outlasts its call': [() => cluster.advance(2000), 'DEADLINE', { timeout_ms: 2000 }],
@@ -148,6 +166,76 @@ describe('getOrSet()', () => {
       await second.finish('v');
       expect(outcomesOf(first, second, third)).to.deep.equal([outcome, 'v', 'v']);
       expect([first.signal?.aborted, second.signal?.aborted, third.signal]).to.deep.equal([true, false, undefined]);
+    });
+
+  for (const [name, [fail, outcome, options]] of Object.entries(failures))
+    it(`${outcome === 'broken' || outcome === 'INVALID' ? 'fails' : 'does not fail'} a waiter if the second load ${name}`, async () => {
+      const d = await run(cluster.client('d'));
+      const [first, second] = [await begin(b), await begin(a, options)];
+      const [third, fourth] = [await begin(c), await begin(d)];
+      await first.finish(new Error('first'));
+      await fail(second);
+      await cluster.advance(SETTLE_MS);
+      const waiters = [third, fourth];
+      const isShared = outcome === 'broken' || outcome === 'INVALID';
+      for (const call of waiters) if (call.signal) await call.finish('v');
+      expect([second.outcome, await stored()]).to.deep.equal([outcome, 'v']);
+      expect(outcomesOf(...waiters)).to.have.members([isShared ? 'LOAD_FAILED' : 'v', 'v']);
+    });
+
+  it('does not count the error of a load whose call was cancelled as a failure', async () => {
+    const abort = new AbortController();
+    const [first, second] = [await begin(a), await begin(b, { signal: abort.signal })];
+    const third = await begin(b);
+    await first.finish(new Error('broken'));
+    abort.abort();
+    await second.finish(new Error('aborted'));
+    await third.finish('v');
+    expect([third.outcome, await stored()]).to.deep.equal(['v', 'v']);
+  });
+
+  it("aborts a shared load in its own call's async context", async () => {
+    const context = new AsyncLocalStorage<string>();
+    const seen: unknown[] = [];
+    const load = (signal: AbortSignal) =>
+      new Promise(() => signal.addEventListener('abort', () => seen.push(context.getStore())));
+    const aborts = ['ada', 'bob'].map((name) => {
+      const abort = new AbortController();
+      context.run(name, () => a.cache().getOrSet('k', load, { signal: abort.signal })).catch(() => {});
+      return () => context.run(name, () => abort.abort());
+    });
+    await cluster.advance(SETTLE_MS);
+    for (const abort of aborts) abort();
+    context.disable();
+    expect(seen).to.deep.equal(['ada']);
+  });
+
+  class Row {
+    readonly at = new Date(1);
+    readonly omitted = undefined;
+  }
+  const row = { at: new Date(1) };
+  const nested = (depth: number): unknown => (depth === 0 ? 1 : [nested(depth - 1)]);
+  const unstorable: Record<string, [value: unknown, code: string]> = {
+    'too many bytes': ['x'.repeat(900_001), 'TOO_BIG'],
+    'too many items': [Array(70_000).fill(1), 'TOO_BIG'],
+    'too many levels': [nested(40), 'INVALID'],
+    'half a surrogate pair': ['\ud83d', 'INVALID'],
+    'the key __proto__': [JSON.parse('{ "__proto__": 1 }'), 'INVALID'],
+  };
+  for (const [name, [value, code]] of Object.entries(unstorable))
+    it(`gives each call its own copy of a value with ${name}, and reports that it is not stored`, async () => {
+      const { onError, codes } = new ErrorLog();
+      const calls = [a.cache(), a.nearCache()].map((cache) =>
+        cache.getOrSet('k', () => [new Row(), value], { onError }),
+      );
+      const values = await run(Promise.all(calls));
+      expect(values).to.deep.equal(calls.map(() => [row, value]));
+      expect([values.map(Object.isFrozen), codes, await stored()]).to.deep.equal([
+        [false, true],
+        [code, code],
+        undefined,
+      ]);
     });
 
   it('continues a shared load after the cancellation of the call that runs it', async () => {
@@ -169,7 +257,7 @@ describe('getOrSet()', () => {
     expect([call.outcome, call.signal, loadCount()]).to.deep.equal(['CANCELLED', undefined, 0]);
   });
 
-  it('fails concurrent calls after three failed loads, each in the async context of its own call', async () => {
+  it('fails concurrent calls after two failed loads, each in the async context of its own call', async () => {
     const context = new AsyncLocalStorage<number>();
     const matches: boolean[] = [];
     const holder = await begin(b);
@@ -181,7 +269,7 @@ describe('getOrSet()', () => {
     await cluster.advance(SETTLE_MS);
     await holder.finish(new Error('broken'));
     await run(settled);
-    expect(matches).to.deep.equal([true, true, true]);
+    expect(matches).to.deep.equal([true]);
   });
 
   it('stores no undefined, and then lets all waiters load at once', async () => {
@@ -273,6 +361,18 @@ describe('getOrSet() in a restricted cluster', () => {
     const { onError, codes } = new ErrorLog();
     const value = await run(c.cache().getOrSet('k', () => 1, { onError }));
     expect([value, await stored(), ...codes]).to.deep.equal([1, undefined, 'UNKNOWN_COMMAND']);
+  });
+
+  it('stores one load, and takes over from a failed one, while a member runs 0.8.0', async () => {
+    cluster = new SimulatedCluster(1);
+    cluster.machine('n3').entriesVersion = RULES_V8;
+    cluster.start(...cluster.ids);
+    await makeLeader(cluster, 'n1', ...cluster.groups);
+    [a, b, c] = await run(Promise.all([cluster.client('a'), cluster.client('b'), cluster.client('c')]));
+    const [first, second, third] = [await begin(a), await begin(b), await begin(c)];
+    await first.finish(new Error('broken'));
+    await second.finish('v');
+    expect([...outcomesOf(first, second, third), await stored()]).to.deep.equal(['broken', 'v', 'v', 'v']);
   });
 
   it('needs read permission on the key for a hit, and write permission for a miss', async () => {

@@ -142,9 +142,9 @@ const LIBRARY_CASES: Partial<Record<OperationName, Cases>> = {
       reportsOutage: true,
     },
   },
-  'line.lease': {
+  'line.load': {
     'getOrSet()': {
-      prepare: async (context) => WAIT_CASES['line.lease']?.block?.(context),
+      prepare: async (context) => WAIT_CASES['line.load']?.block?.(context),
       run: ({ userClient, resourceName, onError }) => userClient.cache().getOrSet(resourceName, () => 1, { onError }),
       reportsOutage: true,
     },

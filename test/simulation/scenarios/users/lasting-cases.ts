@@ -94,6 +94,8 @@ const createEventCase = (wait: WaitCase['wait']): WaitCase => ({
 
 const requestLoadLease = async (client: Cluster, key: string) =>
   (await client.command('line.lease', [LONG_WAIT_MS], keyOptions(key))).value as ResultOf<'line.lease'>;
+const requestOneLoad = (client: Cluster, key: string) =>
+  client.command('line.load', [LONG_WAIT_MS, true], keyOptions(key));
 const isLoadLeaseFree = ({ otherClient, resourceName }: PermissionCaseContext) =>
   succeeds(otherClient.command('line.lease', [1], { key: resourceName, timeout_ms: 100 }));
 
@@ -231,6 +233,12 @@ export const WAIT_CASES: Partial<Record<OperationName, WaitCase>> = {
     unblock: ({ otherClient, resourceName }) => otherClient.cache().delete(resourceName),
     isStillAvailable: isLoadLeaseFree,
   },
+  'line.load': {
+    block: ({ otherClient, resourceName }) => requestLoadLease(otherClient, resourceName),
+    wait: ({ userClient, resourceName }) => requestOneLoad(userClient, resourceName),
+    unblock: ({ otherClient, resourceName }) => otherClient.cache().delete(resourceName),
+    isStillAvailable: isLoadLeaseFree,
+  },
   'line.fill': createCacheLineCase(async ({ userClient, resourceName }) => {
     const [_verdict, lease] = await requestLoadLease(userClient, resourceName);
     return userClient.command('line.fill', [lease, encode(1), 0], keyOptions(resourceName));
@@ -311,6 +319,10 @@ export const HOLD_CASES: Partial<Record<OperationName, HoldCase>> = {
   },
   'line.lease': {
     hold: ({ userClient, resourceName }) => requestLoadLease(userClient, resourceName),
+    isFree: isLoadLeaseFree,
+  },
+  'line.load': {
+    hold: ({ userClient, resourceName }) => requestOneLoad(userClient, resourceName),
     isFree: isLoadLeaseFree,
   },
   'watch.open': {

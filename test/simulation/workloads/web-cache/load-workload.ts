@@ -2,9 +2,11 @@
  * Caches the rows of a model database with `getOrSet()`. A writer raises a row's revision and then invalidates its key.
  * Once that is acknowledged, no new call may return an earlier revision.
  */
+
 import type { Cache } from '../../../../protocol/client/cache/types.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
+import type { ConcordError } from '../../../../protocol/errors.js';
 import { LOAD_SERVICE } from '../../../../protocol/schema/services/loads.js';
 import { findCacheLosses } from '../../checkers/cache-losses.js';
 import type { CompletedCommand } from '../../checkers/features/command-replay.js';
@@ -79,7 +81,7 @@ export class LoadWorkload {
       if (context.groupOf(key) === group && !this.#wasRestored(group, key, load))
         throw new InvariantViolation(`Loads: ${description}`);
     for (const { operation, result } of commands) {
-      if (operation === 'line.lease') context.recordCoverage(`lease verdict ${result[0]}`);
+      if (operation === 'line.lease' || operation === 'line.load') context.recordCoverage(`lease verdict ${result[0]}`);
       if (operation === 'line.fill') context.recordCoverage(result[0] > 0 ? 'stored load' : 'voided load');
     }
   }
@@ -111,13 +113,16 @@ export class LoadWorkload {
   #getOrSet(client: Cluster, cache: Cache<Page>, row: Row): Promise<void> {
     const context = this.#context;
     const { dice } = context;
-    const fate = dice.happens(0.8) ? 'returns' : dice.pick(['throws', 'throws', 'hangs', 'hangs', 'dies']);
+    const fate = dice.happens(0.8)
+      ? 'returns'
+      : dice.pick(['throws', 'throws', 'hangs', 'hangs', 'dies', 'cannot store']);
     const load = async () => {
       const page = { revision: row.revision, load: ++this.#loadCount };
       context.cluster.note(`${client.clientId} loads revision ${page.revision} of ${row.key}, and ${fate}`);
       await context.sleep(fate === 'hangs' ? 4 * SHORT_LOAD_TIMEOUT_MS : dice.between(1, LOAD_MS_MAX), client);
       context.recordCoverage(`loader that ${fate}`);
       if (fate === 'throws') throw LOAD_FAILURE;
+      if (fate === 'cannot store') return { ...page, text: '\ud83d' };
       if (fate !== 'dies') return page;
       this.#killClient(client);
       return await new Promise<never>(() => {});
@@ -131,7 +136,7 @@ export class LoadWorkload {
     };
     return this.#read(client, row, 'getOrSet', (options) =>
       cache.getOrSet(row.key, load, { ...options, ...settings }).catch((error: unknown) => {
-        if (error !== LOAD_FAILURE) throw error;
+        if (error !== LOAD_FAILURE && (error as ConcordError).code !== 'LOAD_FAILED') throw error;
         return undefined;
       }),
     );
