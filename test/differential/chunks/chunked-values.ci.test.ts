@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { encodePressureEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
-import { RULES_V7 } from '../../../node/engine/rules.js';
+import { RULES_V7, RULES_V8, RULES_V9 } from '../../../node/engine/rules.js';
 import { screenResult } from '../../../node/requests/chunk-screening.js';
 import { spaceUseOf } from '../../../node/requests/space-use.js';
 import { QUEUE_LIMITS } from '../../../node/services/queues/core/limits.js';
@@ -217,6 +217,67 @@ describe('the limits on chunked values', () => {
     expect(shard.storedAfter()).to.equal(6 * SIZE);
     shard.propose(encodePressureEntry({ jobs_max: 8, dropTarget: SIZE }));
     expect(shard.storedAfter()).to.equal(4 * SIZE);
+  });
+});
+
+describe('the chunked result of a removed job', () => {
+  const EVENT_AGE_MS = 2000;
+
+  function createShard(limits = {}, rules = RULES_V9): ChunkShard {
+    const shard = new ChunkShard(limits, rules);
+    shard.send('queue.configure', [[['keep_ms', 3_600_000]]]);
+    return shard;
+  }
+
+  function complete(shard: ChunkShard, keep_completed = 0, name = QUEUE): Buffer {
+    shard.send('queue.add', [[[SMALL, [['keep_completed', keep_completed]]]]], { name });
+    const result = shard.upload({ name });
+    shard.send('queue.finish', [...shard.consume(name), result], { name });
+    return result;
+  }
+
+  it('stays for its listeners while space suffices, also in a backup', () => {
+    const shard = createShard();
+    complete(shard);
+    shard.pair.restoreBackup();
+    expect([shard.storedAfter(event_value_ms_max - 1), shard.storedAfter(1)]).to.eql([SIZE, 0]);
+  });
+
+  for (const rules of [RULES_V8, RULES_V9])
+    it(`${rules < RULES_V9 ? 'stays' : 'gives way'} while new data is refused, under the rules ${rules}`, () => {
+      const shard = createShard({}, rules);
+      complete(shard);
+      shard.propose(encodePressureEntry({ jobs_max: 8, dropTarget: 0 }));
+      expect([shard.storedAfter(EVENT_AGE_MS - 1), shard.storedAfter(1)]).to.eql([SIZE, rules < RULES_V9 ? SIZE : 0]);
+    });
+
+  it("gives way at the shard's limit of chunks, oldest first", () => {
+    const shard = createShard({ job_chunk_bytes_max: 3 * SIZE, chunked_value_bytes_max: SIZE });
+    const results = [0, 1, 2].map(() => complete(shard));
+    shard.storedAfter(EVENT_AGE_MS);
+    expect(results.map((result) => shard.canDownload(result))).to.eql([false, true, true]);
+  });
+
+  it('is dropped in place of retained jobs, even if that must wait for its listeners', () => {
+    const shard = createShard();
+    const results = [complete(shard, 1, OTHER_QUEUE), complete(shard), complete(shard)];
+    expect(shard.queues.history.bytes).to.be.above(3 * SIZE);
+    const dropAfter = (ms: number) => {
+      shard.storedAfter(ms);
+      shard.propose(encodePressureEntry({ jobs_max: null, dropTarget: SIZE }));
+      shard.storedAfter();
+      return results.map((result, i) => shard.canDownload(result, i === 0 ? OTHER_QUEUE : QUEUE));
+    };
+    expect(dropAfter(0)).to.eql([true, true, true]);
+    expect(dropAfter(EVENT_AGE_MS)).to.eql([true, false, true]);
+  });
+
+  it('gives way if retention has removed the job, and stays if it has not', () => {
+    const shard = createShard();
+    const results = [complete(shard, 1), complete(shard, 1)];
+    shard.propose(encodePressureEntry({ jobs_max: 8, dropTarget: 0 }));
+    shard.storedAfter(EVENT_AGE_MS);
+    expect(results.map((result) => shard.canDownload(result))).to.eql([false, true]);
   });
 });
 

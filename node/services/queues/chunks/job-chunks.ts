@@ -5,7 +5,7 @@
 import { oneOf, text, u32 } from '../../../../protocol/encoding/fields.js';
 import { type ChunkedValue, parseReference, type ValueReference } from '../../../../protocol/schema/chunked-values.js';
 import { VALUE_ID_LENGTH } from '../../../../protocol/schema/services/queues/job-chunks.js';
-import { RULES_V8, StateMachineRules } from '../../../engine/rules.js';
+import { RULES_V8, RULES_V9, StateMachineRules } from '../../../engine/rules.js';
 import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { PagedIndex } from '../../../engine/tables/paged-table.js';
 import { openPagedV5 } from '../../../engine/tables/paged-v5.js';
@@ -16,6 +16,7 @@ import type { Tables } from '../../../engine/tables/tables.js';
 import type { QueueLimits } from '../core/limits.js';
 import { ACCOUNTS, type Account, ChunkUsage } from './chunk-usage.js';
 import { ChunkedValues } from './chunked-values.js';
+import { EventResults } from './event-results.js';
 import { RefusedJobs } from './refused-jobs.js';
 import { EVENT_LISTENERS, ValueLeases } from './value-leases.js';
 
@@ -41,6 +42,7 @@ export class JobChunks {
   readonly usage: ChunkUsage;
   readonly values: ChunkedValues;
   readonly leases: ValueLeases;
+  readonly eventResults: EventResults;
   readonly refused = new RefusedJobs();
   /** The sessions of consumers whose client can download chunks. */
   readonly readers: Table<number, number>;
@@ -52,6 +54,7 @@ export class JobChunks {
     this.usage = new ChunkUsage(tables);
     this.values = new ChunkedValues(tables, this.usage);
     this.leases = new ValueLeases(tables, this.values, this.usage);
+    this.eventResults = new EventResults(tables, this.values, this.usage);
     this.readers = tables.open('queues.chunks.readers', numberKey, { ...numberRow, since: 9 });
     this.#holds = openPagedV5(tables, 'queues.chunks.holds', tupleKey('string', 'number', 'string'), {
       ...HOLD_ROW,
@@ -131,8 +134,10 @@ export class JobChunks {
     at: Instant,
   ): void {
     const value = this.#endUpload(queue, result);
-    if (value !== undefined && hasEvent)
-      this.leases.grant([EVENT_LISTENERS, value.id], at.time + this.#limits.event_value_ms_max);
+    if (value !== undefined && hasEvent) {
+      if (at.rulesVersion >= RULES_V9) this.eventResults.hold(value.id, at);
+      else this.leases.grant([EVENT_LISTENERS, value.id], at.time + this.#limits.event_value_ms_max);
+    }
     if (isRetained) {
       this.moveBody(queue, id, 'completed');
       this.hold(queue, id, 'result', result, 'completed');

@@ -1,7 +1,7 @@
 /**
- * Drops history until the shard has reached the target of the last `pressure` entry. The queue that stores the most
- * loses its job events first, and then its oldest completed jobs with their progress and logs. The logs of other jobs
- * go only while deliveries are stopped.
+ * Drops history until the shard has reached the target of the last `pressure` entry. The chunked results that only
+ * events hold go first. Next, the queue that stores the most loses its job events, and then its oldest completed jobs
+ * with their progress and logs. The logs of other jobs go only while deliveries are stopped.
  */
 import { firstItems, hasBudget } from '../../../engine/entry-budget.js';
 import type { Instant } from '../../../engine/service.js';
@@ -14,7 +14,7 @@ import type { JobRecords } from '../state/job-records.js';
 
 /** What the rows of a completed job take in the state store, without its body, result, state and log. */
 const COMPLETED_JOB_BYTES = 400;
-/** Younger events stay, because connected listeners may not have read them yet. */
+/** Younger events and their results stay, because connected listeners may not have read them yet. */
 const EVENT_AGE_MS_MIN = 2000;
 
 export class JobHistory implements JobFeature {
@@ -31,29 +31,39 @@ export class JobHistory implements JobFeature {
 
   /** Estimates the disk space that the shard can free. Completed jobs count with their share of the job tables. */
   get bytes(): number {
-    const { retention, jobTables, messages, pressure } = this.#stores;
+    const { retention, jobTables, messages, pressure, chunks } = this.#stores;
     const { size } = retention.completed;
     const rowBytes = size === 0 ? 0 : (jobTables.bytes * size) / (size + messages.size);
-    return this.#eventAndJobBytes + Math.max(rowBytes, pressure.isStopped ? this.#records.logBytes : 0);
+    const logBytes = pressure.isStopped ? this.#records.logBytes : 0;
+    return this.#eventAndJobBytes + chunks.eventResults.bytes + Math.max(rowBytes, logBytes);
   }
 
   /** Returns the sizes of the history of about `count` of the largest queues, largest first. Empty if unknown. */
   largestSizes(count: number): number[] {
     if (!this.#stores.retention.completed.totals.isComplete) return [];
     const queues = new Set([...this.#findLargestQueues(count), ...this.#findLargestLogQueue()]);
-    return [...queues].map((queue) => Math.max(this.#bytesOf(queue), this.#logBytesOf(queue))).sort((a, b) => b - a);
+    const sizes = [...queues].map((queue) => Math.max(this.#bytesOf(queue), this.#logBytesOf(queue)));
+    // The results of all queues go in one order, so they count as one queue.
+    const { bytes } = this.#stores.chunks.eventResults;
+    if (bytes > 0) sizes.push(bytes);
+    return sizes.sort((a, b) => b - a);
   }
 
   deadline(): number {
-    const { droppedBytes, dropTarget } = this.#stores.pressure.state;
-    return droppedBytes < dropTarget ? 0 : Number.POSITIVE_INFINITY;
+    return this.#isBelowTarget ? 0 : this.#resultDeadline();
   }
 
   advance(at: Instant): void {
-    if (this.deadline() > 0) return;
-    const { pressure, jobTables, counts, retention } = this.#stores;
+    this.#releaseResults(at);
+    if (!this.#isBelowTarget || this.#resultDeadline() <= at.time) return;
+    const { pressure, jobTables, counts, retention, chunks } = this.#stores;
     let { droppedBytes, dropTarget } = pressure.state;
     for (let count = 0; droppedBytes < dropTarget && hasBudget(at, count); count++) {
+      // If the young results suffice, retained jobs stay, because a later `pressure` entry can drop those results.
+      if (droppedBytes + chunks.eventResults.bytes >= dropTarget) {
+        dropTarget = droppedBytes;
+        break;
+      }
       const bytesBefore = this.#eventAndJobBytes + jobTables.bytes;
       const kind = retention.completed.totals.isComplete ? this.#dropFromLargestQueue(at) : this.#dropOldest(at);
       if (kind === undefined) dropTarget = droppedBytes;
@@ -61,6 +71,32 @@ export class JobHistory implements JobFeature {
       droppedBytes += Math.max(0, bytesBefore - this.#eventAndJobBytes - jobTables.bytes);
     }
     pressure.update({ droppedBytes, dropTarget });
+  }
+
+  get #isBelowTarget(): boolean {
+    const { droppedBytes, dropTarget } = this.#stores.pressure.state;
+    return droppedBytes < dropTarget;
+  }
+
+  /** Returns the cluster time at which the oldest result of an event must go. Unlike history, it yields to new jobs. */
+  #resultDeadline(): number {
+    const { chunks, pressure, limits } = this.#stores;
+    // Values without holders count as stored until they are deleted.
+    const isAtLimit =
+      !chunks.values.hasUnheld &&
+      chunks.usage.total.stored + limits.chunked_value_bytes_max > limits.job_chunk_bytes_max;
+    const lacksSpace = isAtLimit || pressure.isRefusing || this.#isBelowTarget;
+    return chunks.eventResults.oldestTime + (lacksSpace ? EVENT_AGE_MS_MIN : limits.event_value_ms_max);
+  }
+
+  #releaseResults(at: Instant): void {
+    const { chunks, pressure, counts } = this.#stores;
+    for (let count = 0; this.#resultDeadline() <= at.time && hasBudget(at, count); count++) {
+      const bytes = chunks.eventResults.releaseOldest();
+      if (bytes === 0 || !(pressure.isRefusing || this.#isBelowTarget)) continue;
+      counts.droppedHistory.event++;
+      pressure.update({ droppedBytes: pressure.state.droppedBytes + bytes });
+    }
   }
 
   get #eventAndJobBytes(): number {

@@ -26,7 +26,7 @@ const limits = {
   value_lease_ms_max: limit(600_000, 'Time for which a shard keeps an unused upload after its last chunk.'),
   event_value_ms_max: limit(
     60_000,
-    'Time for which the listeners of job events can download a chunked result if its job is not retained.',
+    'Time for which the listeners of job events can download a chunked result if its job is not retained. A shard that lacks space drops the result earlier.',
   ),
 };
 

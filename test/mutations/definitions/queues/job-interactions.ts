@@ -161,6 +161,15 @@ export const JOB_INTERACTION_MUTATIONS: readonly Mutation[] = [
     caughtBy: { file: CHUNK_TEST, title: 'stay for the listeners' },
   },
   {
+    name: 'event-results-before-rules-switch',
+    description: 'A replica drops the result of a removed job that a replica of release 0.8.0 keeps.',
+    source: 'analysis of Concord',
+    edits: [
+      { file: 'node/services/queues/chunks/job-chunks.ts', before: 'at.rulesVersion >= RULES_V9', after: 'true' },
+    ],
+    caughtBy: { file: CHUNK_TEST, title: 'stays while new data is refused' },
+  },
+  {
     name: 'chunks-of-staged-job-unheld',
     description: 'A committed flow loses its chunks with the session of its producer.',
     source: 'analysis of Concord',
