@@ -61,6 +61,8 @@ const SCHEDULING_POLL_MS = 10;
  * arrives. The margin is small, because a slow disk can delay every response by three syncs.
  */
 const RESPONSE_MS_MAX = CONFIRMATION_MS_MAX - 3000;
+/** The errors that one lock or result can cause. */
+const SETTLEMENT_ERROR_CODES = ['WRONG_STATE', 'NO_SPACE', 'INVALID'] as const;
 
 function bytesOf({ settlement, isManual }: Request): number {
   // A stored token is for one job, and a release must return the time of the limiter's window.
@@ -185,7 +187,10 @@ export class Fetcher {
         },
       });
     } catch (error) {
-      idleWait.end(command, error);
+      // The caller of a refused settlement gets its error, which must not also fail BullMQ's wait.
+      const isRefused = command.stage === 'settling' && hasCode(error, ...SETTLEMENT_ERROR_CODES);
+      idleWait.end(command, isRefused ? undefined : error);
+      if (isRefused) idleWait.wake();
       throw hasCode(controller.signal.reason, 'TIMEOUT') ? controller.signal.reason : error;
     } finally {
       clearTimeout(timer);
@@ -316,7 +321,7 @@ export class Fetcher {
     } catch (error) {
       if (tokens.length > 0) this.#idleWait.onFetched();
       // One lock or result can fail the whole command, so each job gets a command of its own.
-      if (requests.length > 1 && hasCode(error, 'WRONG_STATE', 'NO_SPACE', 'INVALID'))
+      if (requests.length > 1 && hasCode(error, ...SETTLEMENT_ERROR_CODES))
         await Promise.all(requests.map((request) => this.#send([request])));
       else for (const { reject } of requests) reject(error);
     }

@@ -1,6 +1,7 @@
 /**
  * Renews the locks of a worker's jobs while large values are transferred. BullMQ renews a lock only while the job's
- * processor runs, and so neither during the download of its data nor while its settlement waits for an upload.
+ * processor runs, and so neither during the download of its data nor while its settlement waits for an upload
+ * or for a retry.
  */
 import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
 import type { Client } from '../../cluster.js';
@@ -23,6 +24,7 @@ export class TransferLocks {
   readonly #untaken: () => readonly Delivered[];
   readonly #downloading = new Set<Delivered>();
   readonly #settling = new Set<HeldLock>();
+  readonly #retrying = new Set<HeldLock>();
   #isScheduled = false;
 
   constructor(queue: NativeQueue, lock_ms: () => number, untaken: () => readonly Delivered[]) {
@@ -35,6 +37,12 @@ export class TransferLocks {
     this.#downloading.add(job);
     this.#schedule();
     return download.finally(() => this.#downloading.delete(job));
+  }
+
+  duringBackoff(lock: HeldLock, wait: Promise<void>): Promise<void> {
+    this.#retrying.add(lock);
+    this.#schedule();
+    return wait.finally(() => this.#retrying.delete(lock));
   }
 
   onSettling(lock: HeldLock): void {
@@ -57,11 +65,12 @@ export class TransferLocks {
     const jobs = this.#downloading.size > 0 ? [...this.#downloading, ...this.#untaken()] : [];
     const locks = jobs.map(JOB_DELIVERY.toFields).map(({ id, delivery }): HeldLock => [id, { delivery }]);
     if ((queue.shared.client.cluster as Partial<Client> | undefined)?.isUploading) locks.push(...this.#settling);
+    locks.push(...this.#retrying);
     // The job's settlement reports a lost lock.
     await Promise.allSettled(
       locks.map(([job, proof]) => queue.change(job, 'extend', { ...proof, value: this.#lock_ms() }, RENEWAL_POLICY)),
     );
     this.#isScheduled = false;
-    if (this.#downloading.size + this.#settling.size > 0) this.#schedule();
+    if (this.#downloading.size + this.#settling.size + this.#retrying.size > 0) this.#schedule();
   }
 }

@@ -11,23 +11,15 @@ import { REFUSALS } from '../../../schema/services/queues/bullmq.js';
 import { type BullMQState, workerIdOf } from '../../../schema/services/queues/bullmq-format.js';
 import { RENEWAL_POLICY, type WaitListeners } from '../../session/calls/call.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
-import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
 import { hasCode, isRefusal, rethrowRefusal } from './failures.js';
 import type { Delivered, Fetched } from './fetcher.js';
 import { Fetcher } from './fetcher.js';
-import {
-  DATA_BYTES_MAX,
-  decodeSavedState,
-  parseBody,
-  toJobJson,
-  toMs,
-  toReference,
-  toRetention,
-} from './job-format.js';
+import { decodeSavedState, parseBody, toJobJson, toMs, toReference, toRetention } from './job-format.js';
 import { describeFailedChild, readJob } from './jobs.js';
 import type { JobMetrics } from './metrics.js';
 import type { NativeQueue } from './native-queue.js';
 import type { ClientRegistration } from './registration.js';
+import { ResultSender } from './result-sender.js';
 import type { Retries } from './retries.js';
 import { StalledCheck } from './stalled-check.js';
 import { type HeldLock, TransferLocks } from './transfer-locks.js';
@@ -80,6 +72,7 @@ export function createWorkerMethods(
   }));
   const stalledCheck = new StalledCheck(queue, options.stalledInterval ?? 30_000, lock_ms());
   const transferLocks = new TransferLocks(queue, lock_ms, () => fetcher.untaken);
+  const results = new ResultSender();
   const stalledIds: string[] = [];
   let publishedId: string | undefined;
   const keyOf = (jobId: string) => `${queue.name}:${jobId}`;
@@ -228,29 +221,19 @@ export function createWorkerMethods(
       return fetcher.interrupt();
     },
 
-    async moveToCompleted({ id: jobId = '' }, returnValue, retention, token, fetchNext) {
-      const text = JSON.stringify(returnValue) as string | undefined;
-      const size = Buffer.byteLength(text ?? '');
-      const complete = (outcome?: SettlementFields) =>
-        settle(
-          jobId,
-          token,
-          'complete',
-          Object.assign(toRetention(retention ?? options.removeOnComplete), outcome),
-          fetchNext,
-        );
-      let next: Fetched | undefined;
-      try {
-        next = await complete(size > DATA_BYTES_MAX ? { oversized: true } : text ? { result: encodeValue(text) } : {});
-      } catch (error) {
-        if (size <= INLINE_JSON_BYTES_MAX || !hasCode(error, 'TOO_BIG', 'QUEUE_FULL', 'NO_SPACE')) throw error;
-        // The cluster has refused the upload. The job still completes if nothing stores or receives its result.
-        next = await complete({ oversized: true }).catch((refusal) => {
-          if (refusal.code === 'TOO_BIG')
-            refusal.message = `cannot store the return value of job ${jobId}: ${error.message}`;
-          throw refusal;
-        });
-      }
+    async moveToCompleted({ id: jobId = '', parentKey }, returnValue, retention, token, fetchNext) {
+      const fields = toRetention(retention ?? options.removeOnComplete);
+      const next = await results.complete(JSON.stringify(returnValue), {
+        jobId,
+        isRemoved: fields.keep === 0,
+        hasParent: Boolean(parentKey),
+        settle: (result) => settle(jobId, token, 'complete', Object.assign(result, fields), fetchNext),
+        wait: (delay_ms) =>
+          transferLocks.duringBackoff(
+            prove(jobId, token),
+            sleep(delay_ms, undefined, { signal: queue.connection.signal }),
+          ),
+      });
       metrics.count('completed');
       return { finishedOn: Date.now(), result: fetchNext ? await startNext(next, token) : [] };
     },

@@ -21,6 +21,7 @@ import type { AckBatcher } from './ack-batcher.js';
 import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
 import { describeError } from './error-description.js';
 import { ProgressReporter } from './progress-reporter.js';
+import { isTemporaryRefusal, resultRetryDelays } from './result-retries.js';
 
 /** The visibility timeout of a job without `limit_ms`. The job is still released when its handler or session ends. */
 const VISIBILITY_MS_MAX = QUEUE_SERVICE.limits.visibility_ms_max.value;
@@ -225,13 +226,30 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
    */
   async finishWithResult(encode: () => Buffer, options: CallOptions): Promise<void> {
     try {
-      await this.ackWithResult(encode(), options);
+      await this.#storeResult(encode(), options);
     } catch (error) {
       const [reason] = describeError(error);
       if (this.isUndecided) await this.ackWithResult(encodeResultError(reason), options).catch(() => {});
       if (this.isUndecided) await this.ack(options).catch(() => {});
       throw error;
     }
+  }
+
+  /** Retries after temporary errors, and keeps the delivery meanwhile. */
+  async #storeResult(result: Buffer, options: CallOptions): Promise<void> {
+    const { timers } = this.#context.connection;
+    for (const delays = resultRetryDelays(); ; )
+      try {
+        await this.ackWithResult(result, options);
+        return;
+      } catch (error) {
+        const delay_ms = delays.next().value;
+        if (delay_ms === undefined || !isTemporaryRefusal(error) || !this.isUndecided) throw error;
+        // Unlike the other timers, this one also fires after the client has closed.
+        const wait = new Promise<void>((resolve) => timers.setStrict(delay_ms, resolve));
+        await this.keepDuring(wait, this.uploadVisibility_ms);
+        if (!this.isUndecided) throw error;
+      }
   }
 
   progress(value: unknown, options?: CallOptions): Promise<void> {

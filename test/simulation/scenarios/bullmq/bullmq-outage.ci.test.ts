@@ -13,7 +13,7 @@ import { startCluster } from '../scenario-helpers.js';
 const OUTAGE_MS = 70_000;
 const LOCK_MS = 600_000;
 const TOKEN = `${'0'.repeat(36)}:1`;
-const JOB = stub<MinimalJob>({ id: 'a' });
+const JOB = stub<MinimalJob>({ id: 'a', parentKey: undefined });
 
 describe('a BullMQ worker in an outage', () => {
   let cluster: SimulatedCluster;

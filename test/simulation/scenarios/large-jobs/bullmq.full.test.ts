@@ -99,10 +99,8 @@ describe('chunked values in the BullMQ backend', () => {
   it('fails a job on an older cluster only if its large result would be stored', async () => {
     const removed = await add('a', 1, { removeOnComplete: true });
     await add('b', 1);
-    work(async () => {
-      beforeTransfer(() => Promise.reject(new ConcordError('UNKNOWN_COMMAND')));
-      return LARGE;
-    });
+    beforeTransfer(() => Promise.reject(new ConcordError('UNKNOWN_COMMAND')));
+    work(async () => LARGE);
     await cluster.advance(LOCK_MS);
     expect(await cluster.result(removed.getState())).to.equal('unknown');
     expect((await cluster.result(queue.getJob('b')))?.failedReason).to.include('needs Concord 0.8.0 on all nodes');

@@ -1,5 +1,6 @@
 /** Tests job results, progress and rate limits from the client library through simulated nodes. */
 import { expect } from 'chai';
+import { RESULT_RETRY_MS_MAX } from '../../../../protocol/client/queues/workers/result-retries.js';
 import type {
   Cluster,
   Handler,
@@ -52,7 +53,7 @@ describe('job results and events', () => {
     const work = jobs.work(handler, { ...options, signals: false, signal: stop.signal });
     await cluster.until(
       () => jobEvents.some((event) => 'id' in event && event.id === id && event.kind !== 'progress'),
-      3 * STEP_TIMEOUT_MS,
+      3 * STEP_TIMEOUT_MS + RESULT_RETRY_MS_MAX,
     );
     stop.abort();
     const counts = await cluster.result(work);

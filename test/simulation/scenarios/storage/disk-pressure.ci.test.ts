@@ -85,6 +85,21 @@ describe('jobs on full disks', () => {
       expect(await waitForConvergence(cluster)).to.equal(true);
     });
 
+  it('drops the chunked results of removed jobs, and keeps the retained jobs of other queues', async () => {
+    await start(4 * DISK_BYTES);
+    await completeAll(JOBS, null);
+    const queue = client.queue(OTHER);
+    await cluster.result(queue.settings({ keep_ms: 600_000 }));
+    for (let n = 0; n < 100; n++) await cluster.result(queue.produce(n, { keep_completed: 0 }));
+    const failures: unknown[] = [];
+    const result = Buffer.alloc(400_000, 1);
+    const worker = queue.work(() => result, { signals: false, onFailure: ({ error }) => void failures.push(error) });
+    for (let i = 0; i < 30 && worker.progress.done < 100; i++) await cluster.advance(1000);
+    expect([worker.progress.done, failures, (await countsOf(JOBS)).completed]).to.eql([100, [], JOB_COUNT]);
+    await cluster.advance(5000);
+    await cluster.result(client.queue(JOBS).enqueue('accepted'));
+  });
+
   /** Completes the jobs with large results, and fetches up to `count` further jobs in the same command. */
   async function work(finished: readonly Job[], count: number): Promise<Job[]> {
     const acks = finished.map(([id, , delivery]) => [id, delivery, VALUE] as const);
@@ -115,6 +130,25 @@ describe('jobs on full disks', () => {
       faults.setFreeSpace(free_bytes);
       expect(await cluster.result(outcome)).to.deep.equal([]);
     }
+  });
+
+  it('stores the result of a worker once another program has freed the disk', async () => {
+    await start(DISK_BYTES);
+    const { faults } = cluster.disk('n1');
+    const queue = client.queue(OTHER);
+    const { id } = await cluster.result(queue.produce(1));
+    const handler = async () => {
+      faults.setFreeSpace(RESERVE_BYTES / 8);
+      await new Promise<void>((resolve) => cluster.time.schedule(20_000, resolve, cluster.testProcess));
+      return VALUE;
+    };
+    const worker = queue.work(handler, { signals: false });
+    await cluster.advance(40_000);
+    const { done } = worker.progress;
+    faults.setFreeSpace(DISK_BYTES / 2);
+    await cluster.advance(10_000);
+    expect(await cluster.result(queue.get(id))).to.deep.include({ result: VALUE, deliveries: 1 });
+    expect(done).to.equal(0);
   });
 
   it('drops only as much history of another shard as the dead letters need, and reports it', async () => {

@@ -25,6 +25,11 @@ class ConnectionClosedError extends Error {
   }
 }
 
+/** BullMQ recognizes this class by its name. */
+class UnrecoverableError extends Error {
+  override name = 'UnrecoverableError';
+}
+
 const bundles = new Map<string, string>();
 const PROTOCOL_DIRECTORY =
   process.env['MUTATED_PROTOCOL'] ?? fileURLToPath(new URL('../../../../protocol', import.meta.url));
@@ -72,7 +77,7 @@ export function loadBackend(
   options: BullMQBackendOptions,
 ): BullMQ.BackendFactory {
   const entry = pathOf('client/adapters/bullmq/factory.js');
-  const library = { ConnectionClosedError, UnrecoverableError: Error } as BullMQLibrary;
+  const library = { ConnectionClosedError, UnrecoverableError } as BullMQLibrary;
   return load<{ createFactory: typeof createFactory }>(cluster, client, entry).createFactory(library, client, options);
 }
 

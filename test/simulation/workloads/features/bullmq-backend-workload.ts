@@ -182,7 +182,7 @@ export class BullMQBackendWorkload {
         Promise.all(this.#startLogCalls(client, worker, jobId, count, completion.result)),
         this.#call(client, `complete ${jobId}`, () =>
           worker.moveToCompleted(
-            stub<MinimalJob>({ id: jobId }),
+            stub<MinimalJob>({ id: jobId, parentKey: undefined }),
             completion.result,
             completion.removes,
             token,
