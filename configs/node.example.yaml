@@ -79,7 +79,7 @@ ca: /etc/concord/ca.pem
 #cache_lines: 50000
 # Maximum total size of the keys and values in this node's cache; the default shrinks to fit the memory limit of a container or cgroup. Range: 1MiB to 64GiB.
 #cache_bytes: 64MiB
-# Maximum total size of the evictable keys on this node, above which the least recently used are deleted; lowered to half of the disk space that other data leaves. Range: 1MiB to 1TiB.
+# Maximum total size of the evictable keys on this node, above which the least recently used are deleted if a majority of a shard's replicas is over budget; lowered to half of the disk space that other data leaves. Range: 1MiB to 1TiB.
 #evictable_bytes: 1GiB
 
 # --- Monitoring ---

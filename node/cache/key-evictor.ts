@@ -1,6 +1,7 @@
 /**
- * Keeps the evictable keys of this node's shards within their budget. Disks and reads differ between nodes, so a node
- * decides, and sends its decision through the log as a `line.evict`. A repeated or late command evicts nothing more.
+ * Keeps the evictable keys of this node's shards within the budget of a majority of their replicas. Disks and reads
+ * differ between nodes, so the leader decides, and sends its decision through the log as a `line.evict`. A repeated or
+ * late command evicts nothing more.
  */
 import type { EvictableKeysState } from '../../protocol/schema/node-state.js';
 import type { FieldsOf } from '../../protocol/schema/operations.js';
@@ -10,13 +11,16 @@ import { CoherenceService } from '../services/cache/coherence-service.js';
 import type { EvictionOrder } from '../services/cache/eviction-order.js';
 import type { LineArbiter } from '../services/cache/line-arbiter.js';
 import type { ServiceCounts } from '../state-machine/create-machines.js';
+import { BudgetQuorum, type BudgetQuorumHost, shardBudgetOf } from './budget-quorum.js';
 import { type EvictionBudget, planEviction } from './eviction-plan.js';
 
 const CHECK_INTERVAL_MS = 50;
 /** Evictable keys get this fraction of the disk space and of the key limit that other data leaves. */
 const ROOM_FRACTION = 1 / 2;
-/** A follower does not see the reads, so it evicts only to protect a disk that is smaller than the leader's. */
-const FOLLOWER_ROOM_FRACTION = 3 / 4;
+/** A leader of 0.8.0 knows only its own budget, so its followers evict too: at this multiple, as they see no reads. */
+const FOLLOWER_BUDGET_RATIO = 3 / 2;
+/** A node logs a warning if its keys and the budget of a majority both exceed this multiple of its own budget. */
+const OVERRULED_RATIO = 5 / 4;
 /** At this multiple of the budget, second chances no longer delay evictions. */
 const URGENT_RATIO = 5 / 4;
 /** The copies of idle near caches must not displace the keys in use, so they protect only this fraction of the keys. */
@@ -28,7 +32,7 @@ interface KeyEvictorGroups {
   shards(): Iterable<Replica>;
 }
 
-export interface KeyEvictorHost {
+export interface KeyEvictorHost extends BudgetQuorumHost {
   readonly shardCount: number;
   /** The setting `evictable_bytes`. */
   readonly bytes_max: number;
@@ -37,6 +41,7 @@ export interface KeyEvictorHost {
   /** Returns the session of this node's cache. */
   cacheSession(): number;
   evict(group: string, plan: FieldsOf<'line.evict'>, done: () => void): void;
+  onOverruled(fields: { readonly bytes: number; readonly bytes_max: number }): void;
 }
 
 interface Shard {
@@ -48,6 +53,7 @@ interface Shard {
 export class KeyEvictor {
   readonly #groups: KeyEvictorGroups;
   readonly #host: KeyEvictorHost;
+  readonly #quorum: BudgetQuorum;
   /** The shards that had evictable keys at the last check. */
   readonly #orderByGroup = new Map<string, EvictionOrder>();
   readonly #groupsInFlight = new Set<string>();
@@ -57,11 +63,14 @@ export class KeyEvictor {
   readonly #passByOrder = new WeakMap<EvictionOrder, { readonly endRank: number; protectable: number }>();
   #nextCheckAt = Number.NEGATIVE_INFINITY;
   #checkedChangeCount = -1;
+  #checkedMarginBytes = 0;
   #isOverBudget = false;
+  #isOverruled = false;
 
   constructor(groups: KeyEvictorGroups, host: KeyEvictorHost) {
     this.#groups = groups;
     this.#host = host;
+    this.#quorum = new BudgetQuorum(host);
   }
 
   get state(): EvictableKeysState {
@@ -71,7 +80,7 @@ export class KeyEvictor {
       keys: sumOf(shards, ({ order }) => order.size),
       keys_max: sumOf(shards, keyBudgetOf),
       bytes,
-      bytes_max: this.#byteBudget(bytes, true),
+      bytes_max: this.#byteBudget(bytes),
       evictions: this.#groups.serviceCounts.cacheLines.evictedKeys,
     };
   }
@@ -85,28 +94,36 @@ export class KeyEvictor {
   /** Returns the monotonic time of the next check, or Infinity if none is needed, so that an idle node does not wake. */
   poll(now: number): number {
     const { changeCount } = this.#groups;
-    if (now >= this.#nextCheckAt && (this.#orderByGroup.size > 0 || changeCount !== this.#checkedChangeCount)) {
+    const marginBytes = this.#host.marginBytes();
+    const hasChanged = changeCount !== this.#checkedChangeCount || marginBytes !== this.#checkedMarginBytes;
+    if (now >= this.#nextCheckAt && (this.#orderByGroup.size > 0 || hasChanged)) {
       this.#nextCheckAt = now + CHECK_INTERVAL_MS;
       this.#checkedChangeCount = changeCount;
-      this.#checkShards();
+      this.#checkedMarginBytes = marginBytes;
+      this.#checkShards(now);
     }
-    return this.#isOverBudget ? this.#nextCheckAt : Number.POSITIVE_INFINITY;
+    return this.#isOverBudget ? this.#nextCheckAt : Math.max(this.#nextCheckAt, this.#quorum.deadline);
   }
 
-  #checkShards(): void {
+  #checkShards(now: number): void {
     const shards = this.#shards();
     const totalBytes = sumOf(shards, ({ order }) => order.bytes);
+    const bytes_max = this.#byteBudget(totalBytes);
+    // A shard can borrow what the others leave, because keys with one hash tag are all in one shard.
+    const shareOf = (nodeBytes: number, { bytes }: EvictionOrder) =>
+      Math.max(Math.floor(nodeBytes / shards.length), nodeBytes - (totalBytes - bytes));
     this.#orderByGroup.clear();
+    for (const { order, replica } of shards) if (order.size > 0) this.#orderByGroup.set(replica.raft.id, order);
+    const shares = [...this.#orderByGroup].map(([id, order]): [string, number] => [id, shareOf(bytes_max, order)]);
+    this.#quorum.update({ kind: 'eviction_budget', bytes_max, shards: shares }, now);
+    this.#warnIfOverruled(totalBytes, bytes_max);
     this.#isOverBudget = false;
     for (const shard of shards) {
       const { order, replica } = shard;
       const { id, isLeader } = replica.raft;
-      if (order.size > 0) this.#orderByGroup.set(id, order);
-      const nodeBytes_max = this.#byteBudget(totalBytes, isLeader);
       const budget = {
         keys_max: isLeader ? keyBudgetOf(shard) : Number.POSITIVE_INFINITY,
-        // A shard can borrow what the others leave, because keys with one hash tag are all in one shard.
-        bytes_max: Math.max(nodeBytes_max / shards.length, nodeBytes_max - (totalBytes - order.bytes)),
+        bytes_max: this.#enforcedBytes(shard, shareOf(this.#host.bytes_max, order)),
       };
       try {
         if (exceeds(order, budget)) this.#evict(shard, budget);
@@ -115,6 +132,32 @@ export class KeyEvictor {
         replica.fail('state', error);
       }
     }
+  }
+
+  /**
+   * Returns the size above which this node evicts a shard's keys. Replicas of 0.8.0 protect their own disks, but leave
+   * `evictable_bytes` to the leader, which therefore assumes that they have its own setting, `settingBytes`.
+   */
+  #enforcedBytes({ replica: { raft }, order }: Shard, settingBytes: number): number {
+    const { id, isLeader, leader } = raft;
+    const budgetWith = (olderBytes: number) =>
+      this.#quorum.budgetOf(id, (report) => shardBudgetOf(report, id), olderBytes);
+    if (order.size === 0) return Number.POSITIVE_INFINITY;
+    if (isLeader) return budgetWith(settingBytes);
+    const hasOlderLeader = leader !== '' && !this.#host.gossip().canReportEvictionBudget(leader);
+    return hasOlderLeader ? budgetWith(Number.POSITIVE_INFINITY) * FOLLOWER_BUDGET_RATIO : Number.POSITIVE_INFINITY;
+  }
+
+  /** Logs one warning each time that a majority with larger budgets takes this node beyond its own. */
+  #warnIfOverruled(bytes: number, bytes_max: number): void {
+    if (bytes <= bytes_max) this.#isOverruled = false;
+    const toleratedBytes = bytes_max * OVERRULED_RATIO;
+    if (this.#isOverruled || bytes <= toleratedBytes) return;
+    this.#isOverruled = [...this.#orderByGroup.keys()].some((id) => {
+      const majorityBytes = this.#quorum.budgetOf(id, (report) => report.bytes_max, this.#host.bytes_max);
+      return majorityBytes > toleratedBytes && Number.isFinite(majorityBytes);
+    });
+    if (this.#isOverruled) this.#host.onOverruled({ bytes, bytes_max });
   }
 
   #evict({ replica, arbiter, order }: Shard, budget: EvictionBudget): void {
@@ -149,11 +192,9 @@ export class KeyEvictor {
     return pass;
   }
 
-  #byteBudget(usedBytes: number, isLeader: boolean): number {
+  #byteBudget(usedBytes: number): number {
     const roomBytes = Math.max(0, usedBytes + this.#host.marginBytes());
-    return isLeader
-      ? Math.min(this.#host.bytes_max, Math.floor(roomBytes * ROOM_FRACTION))
-      : roomBytes * FOLLOWER_ROOM_FRACTION;
+    return Math.floor(Math.min(this.#host.bytes_max, roomBytes * ROOM_FRACTION));
   }
 
   #shards(): Shard[] {

@@ -5,7 +5,7 @@
  */
 
 import type { NodeState } from '../../protocol/schema/node-state.js';
-import { majorityOf } from '../../protocol/schema/primitives/replication.js';
+import { bestMajorityOf, majorityOf } from '../../protocol/schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
@@ -85,7 +85,7 @@ export class DiskSpaceGuard {
     const peers = this.#connectedPeers();
     const replicas = this.#groups.clusterMap.placement(group)?.replicas ?? [self, ...peers];
     const levels = replicas.flatMap((id) => (id === self ? own : peers.includes(id) ? gossip.keyPressureOf(id) : []));
-    return Math.max(KEY_PRESSURE.none, ...levels.sort((a, b) => a - b).slice(0, majorityOf(replicas.length)));
+    return Math.max(KEY_PRESSURE.none, ...bestMajorityOf(levels, replicas.length, (a, b) => a - b));
   }
 
   /** True if this node's cache must not let the keys of a shard grow in memory. */

@@ -38,6 +38,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'disk stalled',
   'dropping job history',
   'entry skipped',
+  'eviction budget overruled',
   'garbage collection failed',
   'http server failed',
   'obsolete state discarded',

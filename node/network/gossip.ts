@@ -7,7 +7,15 @@ import type { MemberClocks } from './member-clocks.js';
 import type { PeerLinks } from './peer-links.js';
 
 /** The log entry version that introduced each gossip message. From version 4, nodes also send pongs during a frame. */
-const MESSAGE_VERSIONS = { room: 2, behind: 3, clock_ask: 3, addresses: 4, pressure: 6, key_pressure: 8 } as const;
+const MESSAGE_VERSIONS = {
+  room: 2,
+  behind: 3,
+  clock_ask: 3,
+  addresses: 4,
+  pressure: 6,
+  key_pressure: 8,
+  eviction_budget: 9,
+} as const;
 
 /** Time that a link's idle timeout allows for a ping and its pong, in addition to the election timeout. */
 const PING_ALLOWANCE_MS = 1000;
@@ -16,6 +24,7 @@ export const ELECTION_MS_MIN = 1000;
 /** While a member of release 0.2.0 receives a large frame, it may send only a `clock_ask` at this interval. */
 const LEGACY_EXTRA_IDLE_MS = 5000;
 
+export type BudgetReport = MessageOf<'eviction_budget'>;
 export type PressureReport = MessageOf<'pressure'>;
 const NO_PRESSURE: PressureReport = { kind: 'pressure', level: 0, reserve_bytes: 0, targets: [] };
 
@@ -29,6 +38,8 @@ export class Gossip {
   readonly #peersBehind = new Set<string>();
   readonly #pressureByPeer = new Map<string, PressureReport>();
   readonly #keyPressureByPeer = new Map<string, number>();
+  readonly #evictionBudgetByPeer = new Map<string, BudgetReport>();
+  #evictionBudget: BudgetReport | undefined;
   #keyPressure = 0;
   #pressure = NO_PRESSURE;
   #isLowOnSpace = false;
@@ -100,6 +111,19 @@ export class Gossip {
     for (const peer of this.#peers.connected()) this.#send(peer, { kind: 'key_pressure', level });
   }
 
+  canReportEvictionBudget(peer: string): boolean {
+    return this.#features.supports(peer, MESSAGE_VERSIONS.eviction_budget);
+  }
+
+  evictionBudgetOf(peer: string): BudgetReport | undefined {
+    return this.#evictionBudgetByPeer.get(peer);
+  }
+
+  setEvictionBudget(report: BudgetReport): void {
+    this.#evictionBudget = report;
+    for (const peer of this.#peers.connected()) this.#send(peer, report);
+  }
+
   isPeerBehind(peer: string): boolean {
     return this.#peersBehind.has(peer);
   }
@@ -126,6 +150,7 @@ export class Gossip {
     if (this.#isLowOnSpace) this.#send(peer, { kind: 'room', lacking: true });
     if (this.#pressure.level > 0) this.#send(peer, this.#pressure);
     if (this.#keyPressure > 0) this.#send(peer, { kind: 'key_pressure', level: this.#keyPressure });
+    if (this.#evictionBudget !== undefined) this.#send(peer, this.#evictionBudget);
     if (this.#isBehind) this.#send(peer, { kind: 'behind', is: true });
     // The clock request precedes all Raft messages, so a member that votes for this node has reported its clock.
     if (this.#features.supports(peer, MESSAGE_VERSIONS.clock_ask)) this.#clocks.onLinkUp(peer);
@@ -139,6 +164,7 @@ export class Gossip {
     this.#peersBehind.delete(peer);
     this.#pressureByPeer.delete(peer);
     this.#keyPressureByPeer.delete(peer);
+    this.#evictionBudgetByPeer.delete(peer);
     this.#clocks.onLinkDown(peer);
   }
 
@@ -164,6 +190,9 @@ export class Gossip {
       case 'key_pressure':
         if (message.level > 0) this.#keyPressureByPeer.set(peer, message.level);
         else this.#keyPressureByPeer.delete(peer);
+        return true;
+      case 'eviction_budget':
+        this.#evictionBudgetByPeer.set(peer, message);
         return true;
       case 'room':
         if (message.lacking) this.#peersLowOnSpace.add(peer);

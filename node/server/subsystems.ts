@@ -469,6 +469,11 @@ export class Subsystems {
       shardCount: options.shards,
       bytes_max: options.cache?.evictable_bytes ?? SETTINGS.evictable_bytes.default,
       marginBytes: () => this.stateStorage.reserve.keyMarginBytes,
+      self: options.id,
+      gossip: () => this.network.members.gossip,
+      connectedPeers: () => this.network.peers.connected(),
+      replicasOf: (group) => this.groups.replica(group)?.raft.configuration.voters ?? [],
+      onOverruled: (fields) => this.handlers.event('eviction budget overruled', fields),
       cacheSession: () => cache.host.session.id,
       evict: (group, plan, done) => cache.host.evictKeys(group, plan, done),
     });

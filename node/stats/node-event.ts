@@ -20,6 +20,7 @@ export type NodeEvent =
   | 'disk stalled'
   | 'dropping job history'
   | 'entry skipped'
+  | 'eviction budget overruled'
   | 'fault'
   | 'garbage collection failed'
   | 'http server failed'

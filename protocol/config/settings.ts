@@ -263,7 +263,7 @@ export const SETTINGS = {
     max: 2 ** 40,
     part: 'memory and disk',
     meaning:
-      'maximum total size of the evictable keys on this node, above which the least recently used are deleted; lowered to half of the disk space that other data leaves',
+      "maximum total size of the evictable keys on this node, above which the least recently used are deleted if a majority of a shard's replicas is over budget; lowered to half of the disk space that other data leaves",
   },
   log_level: {
     kind: 'text',

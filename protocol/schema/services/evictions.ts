@@ -26,7 +26,7 @@ export const EVICTION_SERVICE = {
     evictable_budget_bytes: gauge(
       'bytes',
       [],
-      "Size that the evictable keys of this node's shards can reach before some are evicted.",
+      "Size that the evictable keys of this node's shards can reach within its own budget. A shard evicts keys once a majority of its replicas is over budget.",
     ),
     evicted_keys_total: counter(
       'keys',

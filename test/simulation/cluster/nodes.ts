@@ -67,6 +67,8 @@ export interface SimulationOptions {
   readonly diskBytesOf?: (id: string) => number | undefined;
   /** Settings of the nodes' caches. Default: those of a real node. */
   readonly cache?: CacheSettings;
+  /** Replaces `cache`, by node ID. */
+  readonly cacheByNode?: Readonly<Record<string, CacheSettings>>;
   /** Settings of the nodes' file storage. Default: those of a real node. */
   readonly files?: FileSettings;
   /** Lower limits for the state machines. Default: those of a real node. */
@@ -345,6 +347,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
       budgets: this.options.budgets ?? { memory_budget: 256 << 20, log_budget: 512 << 20 },
       ...(this.options.buffers && { buffers: this.options.buffers }),
       ...(this.options.cache && { cache: this.options.cache }),
+      ...(this.options.cacheByNode?.[id] && { cache: this.options.cacheByNode[id] }),
       ...(this.options.files && { files: this.options.files }),
       ...(this.options.limits && { limits: this.options.limits }),
       ...(this.options.probesQuorum && { http: 'simulated' }),
@@ -430,6 +433,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     else if (eventName === 'peer down') this.note(`${id} lost its link to ${fields['peer']}: ${fields['reason']}`);
     else if (eventName === 'disk stalled' || eventName === 'disk resumed') this.note(`${id} ${eventName}`);
     else if (eventName === 'refusing new data' || eventName === 'accepting new data') this.note(`${id} ${eventName}`);
+    else if (eventName === 'eviction budget overruled') this.count(`${id} ${eventName}`);
     else if (eventName === 'member') {
       this.note(`${id} is a member of ${fields['cluster']}`);
       if (this.machine(id).isImpostor)

@@ -113,4 +113,14 @@ export const EVICTION_MUTATIONS: readonly Mutation[] = [
     edits: [{ file: 'node/cache/key-evictor.ts', before: ' - directory.keys.size + order.size', after: '' }],
     caughtBy: { file: SCENARIOS, title: 'yield the key limit' },
   },
+  {
+    name: 'minority-decides-evictions',
+    description: 'The lowest budget of all replicas limits a shard.',
+    source: 'analysis of Concord',
+    edits: [{ file: 'node/cache/budget-quorum.ts', before: 'Math.min(...majority)', after: 'Math.min(...budgets)' }],
+    caughtBy: {
+      file: 'test/simulation/scenarios/cache/eviction-majority.ci.test.ts',
+      title: 'ignores one small setting among five nodes',
+    },
+  },
 ];

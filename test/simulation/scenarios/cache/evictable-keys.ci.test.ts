@@ -175,9 +175,12 @@ describe('evictable keys', () => {
     expect(keys).to.have.length.within(48, 50);
   });
 
-  for (const [role, node] of Object.entries({ leader: 'n1', follower: 'n3' }))
-    it(`fit the small disk of a ${role}`, async () => {
-      await start({ cache: FAST_FLUSH, diskBytesOf: (id) => (id === node ? 16 << 20 : undefined) });
+  for (const nodes of [
+    ['n1', 'n2'],
+    ['n2', 'n3'],
+  ])
+    it(`fit the small disks of ${nodes.join(' and ')}`, async () => {
+      await start({ cache: FAST_FLUSH, diskBytesOf: (id) => (nodes.includes(id) ? 16 << 20 : undefined) });
       expect(await writePages(120, undefined, Buffer.alloc(100_000))).to.have.length.within(10, 80);
     });
 });
