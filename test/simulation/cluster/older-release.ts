@@ -87,9 +87,8 @@ function downgradeFeature(feature: string, entriesVersion: number): string[] {
  * data directory uses.
  */
 function upgradeFeature(feature: string, entriesVersion: number): string[] {
-  // The node runs the current code, so as a leader it would begin the newest rules if it saw only current peers.
-  if (entriesVersion < NEWEST_ENTRY_VERSION && feature === `entries:${NEWEST_ENTRY_VERSION}`)
-    return [`entries:${NEWEST_ENTRY_VERSION - 1}`];
+  // The node runs the current code, so as a leader it would begin newer rules if it saw only newer peers.
+  if (Number(/^entries:(\d+)$/.exec(feature)?.[1]) > entriesVersion) return [`entries:${entriesVersion}`];
   return [feature.replace(/^(met:\d+-[0-9a-f]+)(?:-\d+)?$/, `$1-${NEWEST_ENTRY_VERSION}`)];
 }
 

@@ -15,8 +15,8 @@ import { ABSENT_KEY, CacheWorkload } from '../cache-workload.js';
 import { FeatureContext } from '../features/context.js';
 import { LoadWorkload } from './load-workload.js';
 
-/** The newest entry version without shard reads, `line.release`, evictions and load leases. */
-const OLDER_ENTRY_VERSION = 7;
+/** Version 7 has no shard reads, `line.release`, evictions or load leases, and 8 has no `line.load` or budget reports. */
+const OLDER_ENTRY_VERSIONS = [7, 8] as const;
 const LOAD_SHARE = 0.35;
 /** Share of the other actions that are reads which need no cache line. */
 const LOOKUP_SHARE = 0.4;
@@ -42,7 +42,8 @@ export class WebCacheWorkload extends CacheWorkload {
     this.#context = context;
     this.#keys = config.caches.keys;
     this.#loads = new LoadWorkload(context, config, (client) => this.killClient(client));
-    for (const id of config.olderNodes ?? []) cluster.machine(id).entriesVersion = OLDER_ENTRY_VERSION;
+    const olderVersion = dice.pick(OLDER_ENTRY_VERSIONS);
+    for (const id of config.olderNodes ?? []) cluster.machine(id).entriesVersion = olderVersion;
     cluster.usesTextbookCache = (client) => {
       if (dice.happens(RELEASED_CLIENT_SHARE)) this.#releasedClients.add(client);
       return this.#releasedClients.has(client);
