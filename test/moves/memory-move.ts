@@ -84,6 +84,7 @@ export class MemoryQueue {
       checkJob: () => undefined,
       checkCapacity: async () => [],
       attachChildren: async () => {},
+      detachChildren: async () => {},
       reserveIds: () => set('reserve', {}),
       setPaused: (isPaused) => set(isPaused ? 'pause' : 'resume', { isPaused }),
       writeRecord: (record) => set('record', { record }),

@@ -89,6 +89,11 @@ export class ConcordTarget extends ConcordSource implements Target {
     });
   }
 
+  /** Concord has detached each child when it removed it. */
+  detachChildren(): Promise<void> {
+    return Promise.resolve();
+  }
+
   async writeScheduler(scheduler: StoredScheduler): Promise<void> {
     await this.cache.set(bullMQKeyOf(this.label, 'scheduler', scheduler.id), scheduler, WRITE_OPTIONS);
   }

@@ -3,7 +3,9 @@
 import { DEFAULT_PLACE } from '../../syntax/advice.js';
 import { describeLostCopies } from './cancellation.js';
 import { identityOf, readContents } from './contents.js';
+import { FlowMerge } from './flow-merge.js';
 import { excludeBrokenFlows, replaceWholeFlows } from './flows.js';
+import { keepIrreplaceableFlows } from './kept-flows.js';
 import type { Entry } from './ledger.js';
 import type { CopyOptions } from './options.js';
 import { schedulerOfRun } from './pairs.js';
@@ -36,8 +38,11 @@ export async function planCopies(
     const history = { entries, ran, issuedId, lastOrigin, wasTargetRunning: !queue.states.target.isPaused };
     copies.push({ ...(await planQueue(queue, contents, history, options, findings)), queue });
   }
-  replaceWholeFlows(copies);
+  replaceWholeFlows(copies, keepIrreplaceableFlows(copies, new FlowMerge(copies), findings.leftBehind));
   await excludeBrokenFlows(copies, findings.problems);
+  // A merge indexes the winners, which have changed.
+  const merge = new FlowMerge(copies);
+  for (const { pairs } of copies) for (const pair of pairs) pair.conflict ??= merge.findConflict(pair);
   return copies;
 }
 

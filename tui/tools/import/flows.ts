@@ -1,10 +1,8 @@
 /** Keeps flows whole. A part of a flow would wait forever or run too early. */
-import { getOrInsert } from '../../../protocol/util/maps.js';
-import { policyOf } from './concord-jobs.js';
 import { isPending } from './contents.js';
 import type { Pair } from './pairs.js';
 import { jobsToCopy, type QueuePlan } from './plan.js';
-import type { Child, Job, Problems, Side, Source } from './queue-ends.js';
+import type { Job, Problems, Side, Source } from './queue-ends.js';
 import { keyOf, listJobs, mapInBatches, SIDES, UNFINISHED_STATES } from './queue-ends.js';
 import { isUnchanged } from './versions.js';
 
@@ -13,15 +11,11 @@ interface FlowGap {
   readonly lostKey?: string | undefined;
 }
 
-const pendingChildrenOf = (job: Job | undefined) =>
+export const pendingChildrenOf = (job: Job | undefined) =>
   job?.children.flatMap(({ key, standing }) => (standing === 'unprocessed' ? [key] : [])) ?? [];
 
 const relativesOf = (job: Job | undefined) =>
   job ? [job.hash['parentKey'] ?? [], ...job.children.map(({ key }) => key)].flat() : [];
-
-/** Returns the pair's job if only the target has it, and the copy keeps it. */
-const keptJobOf = (pair: Pair | undefined) =>
-  pair?.winner === 'target' && !pair.source ? pair.target?.job : undefined;
 
 /** Returns the pairs by the key of their job on one side. */
 export function indexPairs(plans: readonly QueuePlan[], side: Side): Map<string, Pair> {
@@ -30,8 +24,11 @@ export function indexPairs(plans: readonly QueuePlan[], side: Side): Map<string,
   return index;
 }
 
-/** Removing a job cuts its links and can release its parent, so the other jobs of its flow are replaced with it. */
-export function replaceWholeFlows(plans: readonly QueuePlan[]): void {
+/**
+ * Removing a job cuts its links and can release its parent, so the other jobs of its flow are replaced with it, except
+ * for the `kept` ones.
+ */
+export function replaceWholeFlows(plans: readonly QueuePlan[], kept: ReadonlySet<Pair>): void {
   const index = { source: indexPairs(plans, 'source'), target: indexPairs(plans, 'target') };
   const replaced = new Set(
     plans.flatMap(({ pairs }) => pairs.filter((pair) => pair.winner === 'source' && !(pair.isPartial && pair.target))),
@@ -41,7 +38,7 @@ export function replaceWholeFlows(plans: readonly QueuePlan[]): void {
     for (const side of SIDES)
       for (const key of relativesOf(pair[side]?.job)) {
         const other = index[side].get(key);
-        if (other?.winner === undefined || !other.source || !other.target) continue;
+        if (other?.winner === undefined || !other.source || !other.target || kept.has(other)) continue;
         const isWaitingParent =
           key === pair[side]?.job?.hash['parentKey'] &&
           isPending(other.target) &&
@@ -49,62 +46,6 @@ export function replaceWholeFlows(plans: readonly QueuePlan[]): void {
         if (other.winner === 'source' || isWaitingParent || isUnchanged(other.entry, other, 'target'))
           replaced.add(Object.assign(other, { winner: 'source', isPartial: false }));
       }
-  // A parent that only the target has cannot be replaced, so replacing its child would release it for good.
-  for (const pair of replaced) {
-    const { source, target } = pair;
-    const parent = keptJobOf(index.target.get(target?.job?.hash['parentKey'] ?? ''));
-    const isIdleLeaf = isPending(source) && source?.started === target?.started && target?.job?.children.length === 0;
-    if (parent?.state === 'waiting-children' && isIdleLeaf) pair.winner = 'target';
-  }
-}
-
-/**
- * Returns the awaited children that only the target has, by their parent's key. It reads the children's links, because
- * an interrupted copy can have deleted the parent.
- */
-export function indexKeptChildren(plans: readonly QueuePlan[]): Map<string, Job[]> {
-  const index = new Map<string, Job[]>();
-  for (const job of plans.flatMap(({ pairs }) => pairs.flatMap((pair) => keptJobOf(pair) ?? []))) {
-    const { parentKey } = job.hash;
-    if (parentKey && (job.state === 'failed' ? policyOf(job) === 'wait' : job.state !== 'completed'))
-      getOrInsert(index, parentKey, () => []).push(job);
-  }
-  return index;
-}
-
-/** Makes a parent's new copy wait for the `kept` children. Their removal on the source can have released it there. */
-export function withKeptChildren(copy: Job, { entry, source, target }: Pair, kept: readonly Job[] | undefined): Job {
-  if (!kept || !entry || !isPending(source)) return copy;
-  const known = new Set(copy.children.map(({ key }) => key));
-  const added = kept.flatMap(({ key }): Child[] => (known.has(key) ? [] : [{ key, standing: 'unprocessed' }]));
-  const waits = added.length > 0 && !copy.hash['defa'] && (!target || target.job?.state === 'waiting-children');
-  return {
-    ...copy,
-    children: copy.children.concat(added),
-    ...(waits && { state: 'waiting-children', due: undefined }),
-  };
-}
-
-/** Returns the job without waiting for the children that have completed or were removed on the target. */
-export function withCurrentChildren(job: Job, pairByKey: ReadonlyMap<string, Pair>): Job {
-  if (pendingChildrenOf(job).length === 0) return job;
-  const children = job.children.flatMap((child): Child[] => {
-    const { winner, target } = pairByKey.get(child.key) ?? {};
-    if (child.standing !== 'unprocessed' || winner !== 'target') return [child];
-    if (target?.job?.state !== 'completed') return target ? [child] : [];
-    return [
-      {
-        key: child.key,
-        standing: 'processed',
-        result: target.job.hash['returnvalue'],
-        omitted: target.job.omitted?.returnvalue,
-      },
-    ];
-  });
-  children.sort((a, b) => Number(a.standing === 'unprocessed') - Number(b.standing === 'unprocessed'));
-  const isReleased = job.state === 'waiting-children' && children.at(-1)?.standing !== 'unprocessed';
-  const ready = Number(job.hash['priority']) > 0 ? 'prioritized' : 'waiting';
-  return { ...job, children, state: isReleased ? ready : job.state };
 }
 
 /** Postpones the flows that lack a job. If the application has only changed one meanwhile, that is no problem yet. */

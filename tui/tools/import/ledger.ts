@@ -5,7 +5,7 @@
 import { GENERATED_ID } from '../../../protocol/schema/services/queues/bullmq.js';
 import { type ItemType, SETTING_KINDS } from './contents.js';
 import type { RecordedFingerprint } from './fingerprints.js';
-import type { BySide, CopyRecord, Side } from './queue-ends.js';
+import type { BySide, Child, CopyRecord, Side } from './queue-ends.js';
 import { LIMIT_NAMES, otherSide, swapSides } from './queue-ends.js';
 
 export interface Entry extends ItemType {
@@ -19,6 +19,8 @@ export interface Entry extends ItemType {
   readonly origin: Side;
   /** False for an intent, which precedes each change of the target. The copy can then be missing or incomplete. */
   readonly isSettled: boolean;
+  /** In an intent, the outcomes of children that only the replaced parent had. Releases before 0.9.0 ignore them. */
+  readonly outcomes?: readonly Child[] | undefined;
 }
 
 /** The stored format, as release 0.7.0 writes it. A digest follows the marks `pending` and `finished`. */
@@ -30,12 +32,13 @@ export const toTargetId = (id: string, issuedId: number) =>
   GENERATED_ID.test(id) && Number(id) <= issuedId ? `redis-${id}` : id;
 
 export function encodeEntry(entry: Entry, round: number): string {
-  const { key, kind, timestamp, ids, fingerprints, origin, isSettled, isDeleted } = entry;
+  const { key, kind, timestamp, ids, fingerprints, origin, isSettled, isDeleted, outcomes } = entry;
   const type = isDeleted ? DELETED_TYPE : String(timestamp ?? kind);
   const versions = [fingerprints.source, fingerprints.target].map(encodeFingerprint);
   const flags = [Number(origin === 'target'), Number(isSettled)];
   const renamed = ids.target === ids.source ? [] : [ids.target];
-  return JSON.stringify([round, key, type, ...flags, ...versions, ids.source, ...renamed]);
+  const optional = outcomes?.length ? [ids.target, outcomes] : renamed;
+  return JSON.stringify([round, key, type, ...flags, ...versions, ids.source, ...optional]);
 }
 
 /** True for a line of release 0.5.0 or 0.6.0. */
@@ -78,11 +81,12 @@ function decodeType(text: string): ItemType & Pick<Entry, 'isDeleted'> {
 }
 
 function decodeLine(line: string): { round: number; entry: Entry } {
-  const [round, key, type, isReturn, isSettled, source, target, id, targetId = id] = JSON.parse(line);
+  const [round, key, type, isReturn, isSettled, source, target, id, targetId = id, outcomes] = JSON.parse(line);
   const origin = isReturn ? 'target' : 'source';
   const ids = { source: id, target: targetId };
   const fingerprints = { source: decodeFingerprint(source), target: decodeFingerprint(target) };
-  return { round, entry: { key, ...decodeType(type), ids, fingerprints, origin, isSettled: Boolean(isSettled) } };
+  const entry: Entry = { key, ...decodeType(type), ids, fingerprints, origin, isSettled: Boolean(isSettled) };
+  return { round, entry: outcomes ? { ...entry, outcomes } : entry };
 }
 
 /** Releases 0.5.0 and 0.6.0 wrote `<timestamp> <job id>`, `scheduler <id>` and `limits`. */

@@ -12,6 +12,8 @@ export interface Pair extends Versions {
   /** The id that the source's version has or gets on the target. */
   targetId: string;
   isDisputed?: boolean;
+  /** Why the job's flow cannot be merged. The text follows the job's key in the refusal. */
+  conflict?: string | undefined;
   /** True if the target's version is the work of an interrupted copy, which only has to be completed. */
   isPartial?: boolean;
   /** For a scheduler, the side whose next run and iteration count continue. */

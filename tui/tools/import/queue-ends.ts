@@ -168,6 +168,8 @@ export interface Target extends Source {
   addJobs(jobs: readonly Job[], problems: Problems, onProgress: OnProgress): Promise<void>;
   /** `jobs` has the jobs of all queues, by key. */
   attachChildren(parents: readonly Job[], jobs: ReadonlyMap<string, Job>, problems: Problems): Promise<void>;
+  /** Stops a parent's wait for children that `removeJobs` has deleted, and releases it if they were the last ones. */
+  detachChildren(parent: Job, keys: readonly string[]): Promise<void>;
   writeScheduler(scheduler: StoredScheduler): Promise<void>;
   /** Like `addWindow`, keeps a value that the queue already has. */
   addDedupId(id: string, jobId: string, expire_ms: number): Promise<void>;

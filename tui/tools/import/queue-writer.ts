@@ -5,9 +5,9 @@
 import { type Item, readJobItems } from './contents.js';
 import { isInFlow } from './duplicates.js';
 import { isSameVersion, type RecordedFingerprint } from './fingerprints.js';
-import { indexKeptChildren, indexPairs, renameJob, withCurrentChildren, withKeptChildren } from './flows.js';
+import { FlowMerge } from './flow-merge.js';
 import { batchByBytes, hasSameData, omittedBytesOf, restoreValues } from './job-values.js';
-import { type Entry, toTargetId } from './ledger.js';
+import type { Entry } from './ledger.js';
 import { itemOf, type Pair } from './pairs.js';
 import { type Findings, leaveBehind, type QueuePlan } from './plan.js';
 import type { Job, OnProgress, QueueEnd } from './queue-ends.js';
@@ -36,31 +36,19 @@ export async function writeCopies(
   progress: Progress,
   confirm: (copy: Copy) => Promise<void>,
 ): Promise<void> {
-  const pairByKey = indexPairs(copies, 'source');
-  const renamed = copies.filter(({ queue }) => queue.issuedId > 0);
-  const renameKey = (key: string) => {
-    const { source, targetId } = pairByKey.get(key) ?? {};
-    if (source) return key.slice(0, key.length - source.id.length) + targetId;
-    const { queue } = renamed.find((copy) => key.startsWith(keyOf(copy.source, ''))) ?? {};
-    return queue ? keyOf(queue.source, toTargetId(key.slice(keyOf(queue.source, '').length), queue.issuedId)) : key;
-  };
-  const keptChildren = indexKeptChildren(copies);
-  const toCopy = (job: Job, pair: Pair) => {
-    const copy = renameJob(withCurrentChildren(job, pairByKey), pair.targetId, renameKey);
-    return withKeptChildren(copy, pair, keptChildren.get(renameKey(job.key)));
-  };
-  const writers = copies.map((copy) => new QueueWriter(copy, toCopy, findings, progress));
+  const merge = new FlowMerge(copies);
+  const writers = copies.map((copy) => new QueueWriter(copy, merge, findings, progress));
   for (const writer of writers) await writer.announceRemovals();
   for (const writer of writers) await writer.remove();
-  for (const writer of writers) await writer.add(renameKey);
-  const jobs = new Map(Array.from(pairByKey, ([key, { source }]) => [renameKey(key), source?.job as Job]));
-  for (const child of [...keptChildren.values()].flat()) jobs.set(child.key, child);
+  for (const writer of writers) await writer.add(merge.renameKey);
+  const jobs = merge.listJobs();
   for (const writer of writers) await writer.attachChildren(jobs);
   for (const writer of writers) await writer.settle(confirm);
 }
 
 class QueueWriter {
   readonly #copy: Copy;
+  readonly #merge: FlowMerge;
   readonly #findings: Findings;
   readonly #progress: Progress;
   readonly #changed: readonly Pair[];
@@ -68,21 +56,22 @@ class QueueWriter {
   readonly #jobs = new Map<Pair, Job>();
   readonly #keys = new Map<Pair, string>();
 
-  constructor(copy: Copy, toCopy: (job: Job, pair: Pair) => Job, findings: Findings, progress: Progress) {
+  constructor(copy: Copy, merge: FlowMerge, findings: Findings, progress: Progress) {
     this.#copy = copy;
+    this.#merge = merge;
     this.#findings = findings;
     this.#progress = progress;
     this.#changed = copy.pairs.filter(
       (pair) => itemOf(pair) && (pair.winner === 'source' || pair.position === 'source'),
     );
-    for (const pair of this.#changed) if (pair.source?.job) this.#jobs.set(pair, toCopy(pair.source.job, pair));
+    for (const pair of this.#changed) if (pair.source?.job) this.#jobs.set(pair, merge.toCopy(pair.source.job, pair));
   }
 
   async announceRemovals(): Promise<void> {
     const { queue } = this.#copy;
     await queue.mark({ isCopying: true });
     const pairs = this.#changed.filter((pair) => removedItemOf(pair) && (pair.entry || pair.source));
-    await queue.append(pairs.map((pair) => this.#toIntent(pair, (pair.target as Item).id, 'unmatched')));
+    await queue.append(pairs.map((pair) => this.#announce(pair, (pair.target as Item).id, 'unmatched')));
   }
 
   async remove(): Promise<void> {
@@ -109,7 +98,7 @@ class QueueWriter {
     if (lastId > 0) await queue.mark({ idGap: lastId - (await listJobs(target)).length });
     await queue.append(
       this.#changed.flatMap((pair) =>
-        pair.source ? this.#toIntent(pair, pair.targetId, pair.source.fingerprint) : [],
+        pair.source ? this.#announce(pair, pair.targetId, pair.source.fingerprint) : [],
       ),
     );
     const settings = this.#changed.filter((pair) => !itemOf(pair)?.job);
@@ -144,14 +133,20 @@ class QueueWriter {
   /** `jobs` has the jobs of all queues, by their key on the target. */
   async attachChildren(jobs: ReadonlyMap<string, Job>): Promise<void> {
     const { problems } = this.#findings;
-    const parents = [...this.#jobs].filter(([, { key, children }]) => {
-      const rejected = children.find((child) => problems.has(jobs.get(child.key)?.key ?? ''));
-      if (rejected?.standing === 'unprocessed') problems.set(key, `its child ${rejected.key} is not copied`);
-      return children.length > 0 && !problems.has(key);
+    const { queue, pairs } = this.#copy;
+    const kept = pairs.flatMap((pair) => {
+      const relinking = this.#merge.planRelinking(pair);
+      return relinking ? { pair, ...relinking } : [];
     });
-    await this.#writeInBatches(parents, 'linking', (batch) =>
-      this.#copy.queue.target.attachChildren(batch, jobs, problems),
+    const parents = [...this.#jobs, ...kept.map(({ pair, parent }) => [pair, parent] as const)].filter(
+      ([, { key, children }]) => {
+        const rejected = children.find((child) => problems.has(jobs.get(child.key)?.key ?? ''));
+        if (rejected?.standing === 'unprocessed') problems.set(key, `its child ${rejected.key} is not copied`);
+        return children.length > 0 && !problems.has(key);
+      },
     );
+    await this.#writeInBatches(parents, 'linking', (batch) => queue.target.attachChildren(batch, jobs, problems));
+    await mapInBatches(kept, ({ parent, ended }) => queue.target.detachChildren(parent, ended));
   }
 
   /** Passes the jobs to `write` with their large values, which are in memory only during that call. */
@@ -244,6 +239,11 @@ class QueueWriter {
     return state === 'completed' || (copy?.timestamp === original.timestamp && !original.job?.children.length)
       ? 'unmatched'
       : undefined;
+  }
+
+  /** The intent saves what only the target's job has, so that a kill after the job's deletion loses no result. */
+  #announce(pair: Pair, targetId: string, fingerprint: RecordedFingerprint): Entry {
+    return { ...this.#toIntent(pair, targetId, fingerprint), outcomes: this.#merge.findUniqueOutcomes(pair) };
   }
 
   #toIntent(pair: Pair, targetId: string, fingerprint: RecordedFingerprint): Entry {

@@ -52,6 +52,16 @@ for i = 2, #ARGV do
   end
 end`;
 const SCORES_PER_PRIORITY = 2 ** 32;
+/** The arguments are the start of the queue's keys, the parent's id, and the keys of the children. */
+const DETACH_CHILDREN = `
+local start, id = ARGV[1], ARGV[2]
+local awaited = start .. id .. ':dependencies'
+for i = 3, #ARGV do redis.call('SREM', awaited, ARGV[i]) end
+if redis.call('EXISTS', awaited) == 1 or redis.call('ZREM', start .. 'waiting-children', id) == 0 then return 0 end
+local priority = tonumber(redis.call('HGET', start .. id, 'priority')) or 0
+if priority == 0 then return redis.call('LPUSH', start .. 'wait', id) end
+local position = redis.call('INCR', start .. 'pc') % ${SCORES_PER_PRIORITY}
+return redis.call('ZADD', start .. 'prioritized', priority * ${SCORES_PER_PRIORITY} + position, id)`;
 /** A job with such an id would take the place of one of its queue's own keys. */
 const QUEUE_KEY_ENDS = [
   ...COPIED_STATES.slice(1),
@@ -136,6 +146,8 @@ export class RedisTarget extends RedisQueue implements Target {
 
   async attachChildren(parents: readonly Job[]): Promise<void> {
     const now = Date.now();
+    // The last scan lacks the keys that a parent gets here.
+    for (const { id } of parents) this.keys.delete(id);
     const commands = parents.flatMap(({ id, children }) =>
       children.map(({ key, standing, result = '' }): Command => {
         const parent = keyOf(this, id);
@@ -145,6 +157,11 @@ export class RedisTarget extends RedisQueue implements Target {
       }),
     );
     for (const chunk of chunksOf(commands, IDS_PER_COMMAND)) await this.#run(undefined, chunk);
+  }
+
+  async detachChildren({ id }: Job, keys: readonly string[]): Promise<void> {
+    for (const chunk of chunksOf(keys, IDS_PER_COMMAND))
+      await this.redis.call('eval', DETACH_CHILDREN, 0, keyOf(this, ''), id, chunk);
   }
 
   async writeScheduler({ id, next, data, opts, ...fields }: StoredScheduler): Promise<void> {

@@ -41,7 +41,7 @@ const pendingOnlyOn = (side: Side, pairs: readonly Pair[]) =>
   pairs.flatMap((pair) => (!pair.entry && !(pair.source && pair.target) && isPending(pair[side]) && pair[side]) || []);
 
 export function findRefusal(copy: Copy, options: CopyOptions): Refusal | undefined {
-  return checkInterruptedCopy(copy) ?? checkIdentity(copy, options) ?? checkDisputes(copy);
+  return checkInterruptedCopy(copy) ?? checkIdentity(copy, options) ?? checkDisputes(copy) ?? checkFlows(copy);
 }
 
 function checkInterruptedCopy(copy: Copy): Refusal | undefined {
@@ -114,6 +114,16 @@ function checkDisputes(copy: Copy): Refusal | undefined {
     reason: `both sides of queue ${queue.source.name} were used since its last copy: ${lists.join(', and ')}`,
     remedy: `If ${source} is right, ${step}repeat the command with --prepare --replace --yes. If ${target} is right, repeat it with --keep.`,
     nextSteps: [REPLACING_STEP, KEEPING_STEP],
+  };
+}
+
+function checkFlows(copy: Copy): Refusal | undefined {
+  const { source, target } = copy.queue;
+  const conflicts = copy.pairs.flatMap((pair) => (pair.conflict ? `${pair.target?.job?.key} ${pair.conflict}` : []));
+  if (conflicts.length === 0) return undefined;
+  return {
+    reason: `flows of ${nameQueue(copy, 'target')} cannot be merged with their changes on ${source.system}: ${nameSome(conflicts)}`,
+    remedy: `Let each named flow finish on ${target.system}, or remove it from the side whose version you do not need. Then repeat the command.`,
   };
 }
 

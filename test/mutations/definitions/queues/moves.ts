@@ -10,7 +10,7 @@ export const MOVE_MUTATIONS: readonly Mutation[] = [
     name: 'move-forgets-kept-children',
     description: 'After a clean-up of the source, --keep lets a parent run before its child.',
     source: 'the model of moves',
-    edits: edit('flows.ts', 'if (!kept || !entry ||', 'if (!kept || entry ||'),
+    edits: edit('flow-merge.ts', "findNew('unprocessed') && !defa", "findNew('unprocessed') && defa"),
     caughtBy: { file: 'test/unit/tui/tools/import/flows.test.ts', title: 'the child waits on the target' },
   },
   {

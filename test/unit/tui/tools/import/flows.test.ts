@@ -41,7 +41,7 @@ describe('a repeated copy of a flow', () => {
     [
       'the parent ignores the failure of the child',
       ({ concord }) => putChild(concord, 'x', 'failed', { parent: '{"idof":true}' }),
-      'waiting',
+      'waiting x',
     ],
   ];
   for (const [condition, change, parent] of cases)

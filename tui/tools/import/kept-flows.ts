@@ -1,0 +1,55 @@
+/**
+ * Finds the parents that a copy must not replace, because only the target has their current version. Replacing a child
+ * would release such a parent for good, so the jobs that it waits for stay too, at every depth.
+ */
+import { type Item, isPending } from './contents.js';
+import { type FlowMerge, toRecord } from './flow-merge.js';
+import { indexPairs, pendingChildrenOf } from './flows.js';
+import { hasSameData } from './job-values.js';
+import type { Pair } from './pairs.js';
+import type { QueuePlan } from './plan.js';
+import type { Problems } from './queue-ends.js';
+
+/** The ledger saves a parent's outcomes in one line, which must fit into a cache value. */
+const SAVED_OUTCOMES_BYTES_MAX = 128 << 10;
+
+const hasSameContent = ({ job: a }: Item, { job: b }: Item) =>
+  hasSameData(a, b) && (a?.hash['progress'] || '0') === (b?.hash['progress'] || '0');
+
+function isIrreplaceable(pair: Pair, merge: FlowMerge): boolean {
+  const { source, target, winner, isPartial } = pair;
+  if (!target?.job?.children.length || !isPending(target) || winner === undefined) return false;
+  if (winner === 'source' && isPartial) return false;
+  if (!source) return winner === 'target';
+  if (winner === 'target' && target.started > source.started) return true;
+  if (winner === 'target' && target.job.state === 'waiting-children' && !hasSameContent(source, target)) return true;
+  const outcomes = merge.findUniqueOutcomes(pair);
+  return (
+    outcomes.some(({ omitted }) => omitted) || Buffer.byteLength(JSON.stringify(outcomes)) > SAVED_OUTCOMES_BYTES_MAX
+  );
+}
+
+/** Returns the pairs whose job stays on the target. Sets `conflict` if that would undo a run on the source. */
+export function keepIrreplaceableFlows(plans: readonly QueuePlan[], merge: FlowMerge, leftBehind: Problems): Set<Pair> {
+  const index = indexPairs(plans, 'target');
+  const kept = new Set([...index.values()].filter((pair) => isIrreplaceable(pair, merge)));
+  // The loop also visits the pairs that it adds.
+  for (const pair of kept) {
+    const { source, target } = pair;
+    if (pair.winner === 'source' && !pair.isPartial && source?.job && target) {
+      if (source.started > target.started || isPending(source) !== isPending(target))
+        pair.conflict = 'has other attempts on the source, but its flow needs the version on the target';
+      else if (!hasSameContent(source, target))
+        leftBehind.set(source.job.key, 'the changes of its data and progress, because the target keeps its flow');
+      Object.assign(pair, { winner: 'target', targetId: target.id });
+    }
+    if (target?.job?.state !== 'waiting-children') continue;
+    for (const key of pendingChildrenOf(target.job)) {
+      const child = index.get(key);
+      const job = child?.winner && child[child.winner]?.job;
+      // A child that has ended on the source must release its parent.
+      if (child && job && toRecord(job)?.standing === 'unprocessed') kept.add(child);
+    }
+  }
+  return kept;
+}
