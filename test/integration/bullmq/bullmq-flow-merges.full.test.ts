@@ -174,6 +174,32 @@ describeIf({ 'redis-server': hasRedis() }, 'a repeated move of a flow that both 
         expect(await moved.runAll(ALL)).to.deep.equal(['a', 'b', 'late', 'p(a,b,late)', 'root(p)']);
       });
 
+      for (const removed of [['root'], ['a'], ['root', 'a']])
+        test(`keeps the order if the source has obliterated the queues ${removed}`, chain, async (moved) => {
+          if (removed.includes('root')) await (await moved.get('root', moved.source)).remove({ removeChildren: false });
+          for (const name of removed) await moved.queues.on(moved.source, name).obliterate();
+          await (await moved.get('p', moved.source)).updateProgress(1);
+          for (const prepare of [true, false]) await moved.repeat({ prepare, keep: true });
+          expect(await moved.runAll(ALL)).to.deep.equal(['a', 'b', 'p(a,b)', 'root(p)']);
+        });
+
+      test('makes a late parent wait for a job that the target has changed', node('a'), async (moved) => {
+        await (await moved.get('a')).updateData({ step: 2 });
+        await moved.queues.flowsOn(moved.source).add({ ...node('p', [node('a')]), queueName: 'a' });
+        await moved.repeat();
+        expect(await moved.runAll(['a'])).to.deep.equal(['a', 'p(a)']);
+      });
+
+      test('links the kept copies of a killed step, although the source has removed them', chain, async (moved) => {
+        const copy = { ...node('late', [{ ...node('leaf'), queueName: 'b' }]), queueName: 'b' };
+        await moved.queues.flowsOn(moved.source).add(copy);
+        const late = moved.queues.on(target, 'b');
+        for (let killAfter = 12; !(await late.getJob('late')); killAfter++) await moved.step({}, { killAfter });
+        await moved.queues.on(moved.source, 'b').remove('late');
+        await moved.repeat();
+        expect(await moved.runAll(['b'])).to.deep.equal(['b', 'leaf', 'late(leaf)']);
+      });
+
       const retained = node('p', [node('a', [], { removeOnComplete: false })]);
       test('gives a kept parent the result of a child that ran on the source', retained, async (moved) => {
         await (await moved.get('p', moved.source)).remove({ removeChildren: false });

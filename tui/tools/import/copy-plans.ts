@@ -38,9 +38,8 @@ export async function planCopies(
     const history = { entries, ran, issuedId, lastOrigin, wasTargetRunning: !queue.states.target.isPaused };
     copies.push({ ...(await planQueue(queue, contents, history, options, findings)), queue });
   }
-  replaceWholeFlows(copies, keepIrreplaceableFlows(copies, new FlowMerge(copies), findings.leftBehind));
+  replaceWholeFlows(copies, await keepIrreplaceableFlows(copies, findings.leftBehind));
   await excludeBrokenFlows(copies, findings.problems);
-  // A merge indexes the winners, which have changed.
   const merge = new FlowMerge(copies);
   for (const { pairs } of copies) for (const pair of pairs) pair.conflict ??= merge.findConflict(pair);
   return copies;

@@ -9,7 +9,7 @@ import { indexPairs, pendingChildrenOf, renameJob } from './flows.js';
 import { toTargetId } from './ledger.js';
 import type { Pair } from './pairs.js';
 import type { QueuePlan } from './plan.js';
-import { type BySide, type Child, type Job, keyOf } from './queue-ends.js';
+import { type BySide, type Child, type Job, keyOf, type Side } from './queue-ends.js';
 import type { TargetQueue } from './target-queue.js';
 
 /** The changes of a parent that the copy does not replace. */
@@ -25,14 +25,17 @@ type Records = ReadonlyMap<string, Child>;
 
 const isAwaited = (child: Child | undefined) => child?.standing === 'unprocessed';
 const outcomeOf = (child: Child | undefined) => (isAwaited(child) ? undefined : child);
+/** True if an interrupted copy, in either direction, was writing the job on `side`, which can then lack its records. */
+const isIncomplete = ({ entry }: Pair, side: Side) => entry?.isSettled === false && entry.origin !== side;
 const awaitedLast = (children: Child[]) => children.sort((a, b) => Number(isAwaited(a)) - Number(isAwaited(b)));
 const toRecords = (children: readonly Child[] = [], rename = (key: string) => key): Records =>
   new Map(children.map((child) => [rename(child.key), { ...child, key: rename(child.key) }]));
 
 /** Returns how a job counts for its parent, or undefined if it does not. */
 export function toRecord(job: Job, key = job.key): Child | undefined {
-  const { state, hash, omitted } = job;
-  if (hash['parentKey'] === undefined) return undefined;
+  const { state, hash, opts, omitted } = job;
+  // `removeChildDependency()` leaves the option. Without either, only the other side has given the job a parent.
+  if (hash['parentKey'] === undefined && opts.parent) return undefined;
   if (state === 'completed')
     return { key, standing: 'processed', result: hash['returnvalue'], omitted: omitted?.returnvalue };
   const policy = state === 'failed' ? policyOf(job) : 'wait';
@@ -124,7 +127,9 @@ export class FlowMerge {
     const job = pair.winner === 'target' ? pair.target?.job : undefined;
     if (job === undefined || job.state === 'completed') return undefined;
     const isChanged = (key: string) => (this.#index.target.get(key) ?? this.#pairByKey.get(key))?.winner === 'source';
-    const children = this.#mergeChildren(pair).filter(({ key }) => this.#pairByKey.get(key)?.winner === 'source');
+    const children = this.#mergeChildren(pair).filter(
+      ({ key }) => isIncomplete(pair, 'target') || this.#pairByKey.get(key)?.winner === 'source',
+    );
     const [merged, stored] = [toRecords(children), toRecords(job.children)];
     const ended = pendingChildrenOf(job).filter((key) => isChanged(key) && !isAwaited(merged.get(key)));
     // Deleting a job keeps its outcome, but can cut the link of an awaited child.
@@ -134,6 +139,9 @@ export class FlowMerge {
 
   /** Returns what a parent that stays would have to do, if no change of its records can make it do so. */
   findConflict(pair: Pair): string | undefined {
+    const isUnlinked = pair.winner === 'target' && isIncomplete(pair, 'target');
+    if (isUnlinked && pair.target?.job?.state === 'waiting-children' && !this.#mergeChildren(pair).some(isAwaited))
+      return 'is an incomplete copy whose children have ended, and would wait forever';
     const { parent, ended = [] } = (isPending(pair.target) && this.planRelinking(pair)) || {};
     if (parent === undefined) return undefined;
     const failed = parent.children.find(({ standing }) => standing === 'failed');
@@ -160,8 +168,7 @@ export class FlowMerge {
     const { entry, source, target } = pair;
     const original = toRecords(source?.job?.children, this.renameKey);
     const parentKey = source?.job ? this.renameKey(source.job.key) : (target?.job?.key ?? '');
-    // The target's records are incomplete while a copy replaces the parent, in either direction.
-    const isIntact = (side: 'source' | 'target') => pair[side] && (entry?.isSettled !== false || entry.origin === side);
+    const isIntact = (side: Side) => pair[side] && !isIncomplete(pair, side);
     const linked = new Set(entry || !source ? this.#childKeys.get(parentKey) : []);
     const merge = (key: string): Child | undefined => {
       const child = this.#pairByKey.get(key);

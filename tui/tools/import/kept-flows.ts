@@ -3,12 +3,12 @@
  * would release such a parent for good, so the jobs that it waits for stay too, at every depth.
  */
 import { type Item, isPending } from './contents.js';
-import { type FlowMerge, toRecord } from './flow-merge.js';
+import { FlowMerge, toRecord } from './flow-merge.js';
 import { indexPairs, pendingChildrenOf } from './flows.js';
 import { hasSameData } from './job-values.js';
 import type { Pair } from './pairs.js';
-import type { QueuePlan } from './plan.js';
-import type { Problems } from './queue-ends.js';
+import { keyOf, mapInBatches, type Problems } from './queue-ends.js';
+import type { Copy } from './queue-writer.js';
 
 /** The ledger saves a parent's outcomes in one line, which must fit into a cache value. */
 const SAVED_OUTCOMES_BYTES_MAX = 128 << 10;
@@ -29,10 +29,35 @@ function isIrreplaceable(pair: Pair, merge: FlowMerge): boolean {
   );
 }
 
+/**
+ * Returns the jobs whose flow on the target reaches into a queue that is not copied, as after `obliterate()` on the
+ * source. If the source has the link too, `excludeBrokenFlows` reports it.
+ */
+async function findOutwardLinks(copies: readonly Copy[]): Promise<Pair[]> {
+  const starts = copies.map(({ source }) => keyOf(source, ''));
+  const isOutside = (key: string) => !starts.some((start) => key.startsWith(start));
+  const found: Pair[] = [];
+  for (const { queue, pairs } of copies)
+    await mapInBatches(pairs, async (pair) => {
+      const job = pair.target?.job;
+      if (!job || !pair.source || pair.winner === undefined || job.state === 'completed') return;
+      const parentKey = toRecord(job)?.standing === 'unprocessed' ? job.hash['parentKey'] : undefined;
+      for (const key of pendingChildrenOf(job)
+        .concat(parentKey ?? [])
+        .filter(isOutside))
+        if (!(await queue.source.isUnfinished(key)) && (await queue.target.isUnfinished(key))) {
+          found.push(pair);
+          return;
+        }
+    });
+  return found;
+}
+
 /** Returns the pairs whose job stays on the target. Sets `conflict` if that would undo a run on the source. */
-export function keepIrreplaceableFlows(plans: readonly QueuePlan[], merge: FlowMerge, leftBehind: Problems): Set<Pair> {
-  const index = indexPairs(plans, 'target');
+export async function keepIrreplaceableFlows(copies: readonly Copy[], leftBehind: Problems): Promise<Set<Pair>> {
+  const [index, merge] = [indexPairs(copies, 'target'), new FlowMerge(copies)];
   const kept = new Set([...index.values()].filter((pair) => isIrreplaceable(pair, merge)));
+  for (const pair of await findOutwardLinks(copies)) kept.add(pair);
   // The loop also visits the pairs that it adds.
   for (const pair of kept) {
     const { source, target } = pair;

@@ -4,6 +4,7 @@
  */
 import type { JobsOptions } from 'bullmq';
 import type { StoredScheduler } from '../../../protocol/schema/services/queues/bullmq-format.js';
+import { pendingChildrenOf } from './flows.js';
 import { omittedBytesOf } from './job-values.js';
 import type {
   CopyRecord,
@@ -144,7 +145,7 @@ export class RedisTarget extends RedisQueue implements Target {
     await mapInBatches(jobs, add, onProgress);
   }
 
-  async attachChildren(parents: readonly Job[]): Promise<void> {
+  async attachChildren(parents: readonly Job[], jobs: ReadonlyMap<string, Job>): Promise<void> {
     const now = Date.now();
     // The last scan lacks the keys that a parent gets here.
     for (const { id } of parents) this.keys.delete(id);
@@ -156,7 +157,14 @@ export class RedisTarget extends RedisQueue implements Target {
         return ['HSET', `${parent}:${standing === 'processed' ? 'processed' : 'failed'}`, key, result];
       }),
     );
-    for (const chunk of chunksOf(commands, IDS_PER_COMMAND)) await this.#run(undefined, chunk);
+    // A job that Redis keeps can have got its parent on Concord. Without the link, its end would not release the parent.
+    const links = parents.flatMap((parent) => {
+      const link = JSON.stringify({ id: parent.id, queueKey: `${this.prefix}:${this.name}` });
+      return pendingChildrenOf(parent)
+        .filter((key) => jobs.has(key) && !jobs.get(key)?.hash['parentKey'])
+        .map((key): Command => ['HSET', key, 'parentKey', keyOf(this, parent.id), 'parent', link]);
+    });
+    for (const chunk of chunksOf(commands.concat(links), IDS_PER_COMMAND)) await this.#run(undefined, chunk);
   }
 
   async detachChildren({ id }: Job, keys: readonly string[]): Promise<void> {
