@@ -1,6 +1,6 @@
 /** The model's application. It makes random calls on either side, and knows how often each of its jobs must run. */
 import assert from 'node:assert/strict';
-import type { Job, JobsOptions } from 'bullmq';
+import type { FlowJob, Job, JobsOptions } from 'bullmq';
 import type { RandomChoices } from '../differential/random-choices.js';
 import type { System } from './copier.js';
 import type { Queues } from './servers.js';
@@ -9,6 +9,7 @@ export const QUEUE_NAMES = ['a', 'b'] as const;
 export const otherSystem = (system: System): System => (system === 'redis' ? 'concord' : 'redis');
 
 const DAY_MS = 86_400_000;
+const FLOW_DEPTH_MAX = 4;
 const KINDS = ['plain', 'plain', 'plain', 'prioritized', 'delayed', 'jobId', 'deduplicated'] as const;
 
 export interface ModelJob {
@@ -16,7 +17,13 @@ export interface ModelJob {
   readonly queue: string;
   readonly kind: (typeof KINDS)[number] | 'flow';
   readonly addedOn: System;
-  readonly children: readonly ModelJob[];
+  readonly children: ModelJob[];
+  /** The only side that has a late child, until a copy. */
+  onlyOn?: System | undefined;
+  /** True for a child that was added after its flow. If its parent had already ended, it is not part of the flow. */
+  isLate?: boolean;
+  /** True for a child that fails, and whose parent ignores that. */
+  isIgnored?: boolean;
   runs: number;
   updates: number;
   isRemoved: boolean;
@@ -53,15 +60,58 @@ export class Application {
   }
 
   async addFlow(system: System): Promise<void> {
-    const parent = this.#create(system, 'flow', [this.#create(system, 'flow'), this.#create(system, 'flow')]);
-    const toNode = ({ name, queue }: ModelJob) => ({
-      name,
-      queueName: queue,
-      data: dataOf(name),
-      opts: this.#commonOptions(),
+    const create = (depth: number): ModelJob => {
+      const depths = depth === 1 ? [] : [depth - 1, 1];
+      return this.#create(system, 'flow', depths.map(create));
+    };
+    const toNode = (job: ModelJob): FlowJob => ({
+      name: job.name,
+      queueName: job.queue,
+      data: dataOf(job.name),
+      opts: this.#flowOptions(job),
+      ...(job.children.length > 0 && { children: job.children.map(toNode) }),
     });
-    this.#trace.push(`${system}: add the flow ${[parent, ...parent.children].map(({ name }) => name)}`);
-    await this.#queues.flowsOn(system).add({ ...toNode(parent), children: parent.children.map(toNode) });
+    const root = create(2 + this.#random.below(FLOW_DEPTH_MAX - 1));
+    this.#trace.push(`${system}: add the flow ${describeFlow(root)}`);
+    await this.#queues.flowsOn(system).add(toNode(root));
+  }
+
+  /** Adds a child to a parent that waits on `system`, even if the application has moved to the other side. */
+  async addLateChild(system: System): Promise<void> {
+    const parents = (await this.listPending(system)).filter(([, { children }]) => children.length > 0);
+    const [stored, parent] = this.#random.pick(parents) ?? [];
+    if (stored === undefined || parent === undefined || !(await stored.isWaitingChildren())) return;
+    const child = Object.assign(this.#create(system, 'flow'), { isLate: true, onlyOn: system });
+    parent.children.push(child);
+    const link = { id: stored.id as string, queue: stored.queueQualifiedName };
+    const { id } = await this.#queues
+      .on(system, child.queue)
+      .add(child.name, dataOf(child.name), { ...this.#flowOptions(child), parent: link });
+    this.#trace.push(`${system}: add ${child.name} (${id}) to ${parent.name}`);
+  }
+
+  /** Cleans up a side that the application has left. The model keeps the jobs, because the other side has them. */
+  async removeSome(system: System): Promise<void> {
+    for (const [stored, job] of await this.listPending(system)) {
+      if (job.kind !== 'flow' || job.onlyOn === system || !this.#random.chance(0.4)) continue;
+      this.#trace.push(`${system}: clean up ${job.name}`);
+      await stored.remove({ removeChildren: false });
+    }
+  }
+
+  /** From now on, the parents on `target` must wait for the late children of the other side. */
+  noteCopy(target: System): void {
+    for (const job of this.jobs.values()) if (job.onlyOn !== target) job.onlyOn = undefined;
+  }
+
+  /** Removes the parents that a refusal names from `system`, as it advises. Their children stay. */
+  async removeNamedParents(system: System, refusal: string): Promise<void> {
+    for (const [stored, job] of await this.listPending(system)) {
+      if (!refusal.includes(`${stored.queueQualifiedName}:${stored.id} `)) continue;
+      this.#trace.push(`${system}: remove only ${job.name}`);
+      await stored.remove({ removeChildren: false });
+      Object.assign(job, { isRemoved: true, isExcused: true });
+    }
   }
 
   async upsertScheduler(system: System): Promise<void> {
@@ -78,9 +128,9 @@ export class Application {
     const removes = this.#random.chance(0.6);
     this.#trace.push(`${system}: ${removes ? 'remove' : 'update'} ${job.name}`);
     await (removes ? stored.remove() : stored.updateData({ updates: ++job.updates }));
-    for (const changed of removes ? [job, ...job.children] : [job]) {
+    for (const changed of removes ? listFlow(job) : [job]) {
       changed.isRemoved ||= removes;
-      changed.isExcused ||= !isBinding;
+      changed.isExcused ||= !isBinding || (changed !== job && changed.isLate === true);
     }
   }
 
@@ -103,15 +153,14 @@ export class Application {
     this.#trace.push(`${system}: run ${job.name}`);
     assertCanRun(job);
     assert(job.updates > 0 || stored.data.text === dataOf(job.name).text, `a job has wrong data: ${job.name}`);
-    for (const { name: child, runs, isRemoved } of job.children)
-      assert(runs > 0 || isRemoved, `a parent runs before its child: ${job.name}, ${child}`);
+    await checkChildren(stored, job, system);
     job.runs++;
-    const fails = job.kind !== 'flow' && this.#random.chance(0.2);
+    const fails = job.isIgnored || (job.kind !== 'flow' && this.#random.chance(0.2));
     let ending: Promise<unknown> | undefined;
     return () => {
       ending ??= fails
-        ? stored.moveToFailed(new Error('failed'), 'token', false)
-        : stored.moveToCompleted(1, 'token', false);
+        ? stored.moveToFailed(new Error(job.name), 'token', false)
+        : stored.moveToCompleted(job.name, 'token', false);
       return ending;
     };
   }
@@ -169,6 +218,12 @@ export class Application {
     return { timestamp: this.#timestamp++, removeOnComplete: this.#random.chance(0.5) };
   }
 
+  #flowOptions(job: ModelJob): JobsOptions {
+    job.isIgnored = job.children.length === 0 && this.#random.chance(0.25);
+    const failure = job.isIgnored && { ignoreDependencyOnFailure: true, removeOnFail: this.#random.chance(0.5) };
+    return { ...this.#commonOptions(), ...failure };
+  }
+
   async #send(system: System, { name, queue, kind }: ModelJob): Promise<void> {
     const options: Partial<Record<typeof kind, JobsOptions>> = {
       prioritized: { priority: 5 },
@@ -187,6 +242,22 @@ export class Application {
 const dataOf = (name: string) => ({ text: name.padEnd(Number.parseInt(name, 10) % 5 === 0 ? 70_000 : 0) });
 
 const isKeyed = ({ kind }: ModelJob) => kind === 'jobId' || kind === 'deduplicated';
+
+const listFlow = (job: ModelJob): ModelJob[] => [job, ...job.children.flatMap(listFlow)];
+
+const describeFlow = ({ name, children }: ModelJob): string =>
+  children.length > 0 ? `${name}(${children.map(describeFlow)})` : name;
+
+/** Each job's result or failure reason is its name. */
+async function checkChildren(stored: Job, { name, children }: ModelJob, system: System): Promise<void> {
+  if (children.length === 0) return;
+  const outcomes = [await stored.getChildrenValues(), await stored.getIgnoredChildrenFailures()].flatMap(Object.values);
+  for (const child of children) {
+    if (child.isRemoved || child.onlyOn === otherSystem(system)) continue;
+    assert(child.runs > 0, `a parent runs before its child: ${name}, ${child.name}`);
+    assert(outcomes.includes(child.name), `a parent lacks the outcome of its child: ${name}, ${child.name}`);
+  }
+}
 
 function assertCanRun({ name, runs, isRemoved, isExcused }: ModelJob): void {
   assert(isExcused || runs === 0, `a job runs twice: ${name}`);

@@ -77,7 +77,8 @@ class Operator {
     };
     const repeat = () => app.repeat(system, (job) => isComplete && this.#copied[system].has(job));
     const calls = [add, add, add, work, work, work, change, change, repeat, repeat];
-    await this.#random.pick([...calls, () => app.addFlow(system), () => app.upsertScheduler(system)])();
+    const flowCalls = [() => app.addFlow(system), () => app.addLateChild(system)];
+    await this.#random.pick([...calls, ...flowCalls, () => app.upsertScheduler(system)])();
   }
 
   async #act(): Promise<void> {
@@ -100,6 +101,8 @@ class Operator {
       () => this.#checkAndPrepare(target),
       () => this.#resumeByHand(this.#prepared ? otherSystem(this.#prepared) : random.pick(SYSTEMS)),
       () => this.#pauseAndCopy(planned),
+      () => this.#repeatForLateProducer(planned),
+      () => this.#repeatForLateProducer(planned),
     ])();
   }
 
@@ -193,6 +196,23 @@ class Operator {
     }
   }
 
+  /** After a move, flows advance on the target while a forgotten producer or a clean-up changes the source. */
+  async #repeatForLateProducer(target: System): Promise<void> {
+    const [random, source] = [this.#random, otherSystem(target)];
+    await this.#app.addFlow(source);
+    for (const options of [{ prepare: true }, {}]) if (!(await this.#insist(target, options))) return;
+    for (let rounds = 1 + random.below(2); rounds > 0; rounds--) {
+      for (let calls = random.below(8); calls > 0; calls--) await this.#app.work(target);
+      if (random.chance(0.3)) {
+        this.#incomplete.add(source);
+        await this.#app.removeSome(source);
+      }
+      await this.#app.addLateChild(source);
+      if (random.chance(0.3)) await this.#step(target, {}, { killAfter: 10 + random.below(25) });
+      await this.#insist(target, random.chance(0.3) ? { keep: true } : {});
+    }
+  }
+
   /** The procedure of release 0.5.0. The copy cannot see that a queue was resumed and paused again. */
   async #pauseAndCopy(target: System): Promise<void> {
     this.trace.push(`PAUSE ${otherSystem(target)}`);
@@ -205,6 +225,7 @@ class Operator {
   async #insist(target: System, options: CopyOptions, attemptsLeft = 3): Promise<boolean> {
     const { error } = await this.#step(target, options);
     if (error === '' || attemptsLeft === 0 || /is not paused/.test(error)) return error === '';
+    if (/cannot be merged/.test(error)) await this.#app.removeNamedParents(target, error);
     let answer: CopyOptions = /--keep/.test(error) ? { keep: true } : REPLACE;
     if (/is right/.test(error) && this.#home !== target) {
       answer = { prepare: true, ...REPLACE };
@@ -261,7 +282,7 @@ class Operator {
     const pending = await this.#listPending(source);
     for (const job of await this.#listPending(otherSystem(source))) {
       if (job.queue !== queue) continue;
-      assert(!isTargetRunning, 'the step has resumed both sides');
+      assert(!isTargetRunning || job.isExcused, 'the step has resumed both sides');
       const mayBeMissing = job.runs > 0 || job.isRemoved || this.#incomplete.has(source);
       assert(pending.includes(job) || mayBeMissing, `a cancelled move has stranded a job: ${job.name}`);
     }
@@ -276,6 +297,7 @@ class Operator {
     if (!isPrepared) await this.#app.checkComplete(target);
     if (!isPrepared && this.#prepared === target) await this.#checkOrder(target);
     assert(isPrepared || this.#hasPausedByHand || !running.includes(false), 'the move has left a queue paused');
+    this.#app.noteCopy(target);
     this.#incomplete.delete(target);
     this.#resumed.delete(source);
     this.#copied[target] = new Set(this.#app.jobs.values());
