@@ -24,6 +24,8 @@ export interface ModelJob {
   isLate?: boolean;
   /** True for a child that fails, and whose parent ignores that. */
   isIgnored?: boolean;
+  /** The running side to which the application has added the job again before any copy. */
+  repeatedOn?: System;
   runs: number;
   updates: number;
   isRemoved: boolean;
@@ -55,7 +57,8 @@ export class Application {
     const job = this.#random.pick([...this.jobs.values()].filter(isKeyed));
     if (job === undefined) return;
     // A side that is running cannot know of a job that no copy has brought there.
-    if (!isShared(job) && !(await this.#queues.on(system, job.queue).isPaused())) job.isExcused = true;
+    if (!isShared(job) && !(await this.#queues.on(system, job.queue).isPaused()))
+      Object.assign(job, { isExcused: true, repeatedOn: system });
     await this.#send(system, job);
   }
 

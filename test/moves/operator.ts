@@ -282,7 +282,9 @@ class Operator {
     const pending = await this.#listPending(source);
     for (const job of await this.#listPending(otherSystem(source))) {
       if (job.queue !== queue) continue;
-      assert(!isTargetRunning || job.isExcused, 'the step has resumed both sides');
+      // The application itself can add a job with an id again, on a running side that no step has touched.
+      const isAddedAgain = job.repeatedOn === otherSystem(source);
+      assert(!isTargetRunning || isAddedAgain, 'the step has resumed both sides');
       const mayBeMissing = job.runs > 0 || job.isRemoved || this.#incomplete.has(source);
       assert(pending.includes(job) || mayBeMissing, `a cancelled move has stranded a job: ${job.name}`);
     }
