@@ -75,15 +75,15 @@ export class KeyLoader {
     while (value === undefined) {
       if (failedCount >= AWAITED_LOADS_MAX) throw loadsFailedError(key);
       const target = { shard, load_timeout_ms, route, waits: awaitedCount < AWAITED_LOADS_MAX };
-      // The calls of a client that stop waiting together share one load. If that hangs too, each runs its own.
-      const isAlone = awaitedCount > AWAITED_LOADS_MAX;
-      const outcome = await this.#share(target, member, { ...options, timeout_ms }, started_ms, isAlone);
+      const outcome = await this.#share(target, member, { ...options, timeout_ms }, started_ms);
       if (outcome.kind === 'failed') throw outcome.error;
       if (outcome.kind === 'retry') value = await readAgain();
       if (outcome.kind === 'interrupted') {
-        onAwaited(outcome.hasFailed ? 'failed' : 'ended');
-        const isLast = failedCount >= AWAITED_LOADS_MAX || awaitedCount > AWAITED_LOADS_MAX;
-        if (outcome.hasFailed && isLast) throw outcome.error;
+        // Calls that stop waiting together share one load as their own, with the same `load_timeout_ms`. Separate
+        // loads would send every request to a source that hangs.
+        const isOwnLoad = awaitedCount >= AWAITED_LOADS_MAX && outcome.cause !== 'cancellation';
+        onAwaited(outcome.cause === 'failure' ? 'failed' : 'ended');
+        if (isOwnLoad || (outcome.cause === 'failure' && failedCount >= AWAITED_LOADS_MAX)) throw outcome.error;
       }
       if (outcome.kind !== 'loaded') continue;
       if (outcome.isStored && reader.keepsCopy) value = await readAgain().catch(() => undefined);
@@ -104,14 +104,13 @@ export class KeyLoader {
     request: Omit<LoadMember, 'onOutcome' | 'onNotStored'>,
     { signal, onError, timeout_ms }: GetOrSetOptions & { readonly timeout_ms: number },
     started_ms: number,
-    isAlone: boolean,
   ): Promise<LoadOutcome> {
     const { timers, longRunningCalls } = this.#connection;
     this.#connection.checkCall(undefined);
     if (signal?.aborted) throw abandonedQueryError('CANCELLED', true);
     const { name: key, group } = target.shard;
     const id = JSON.stringify(target);
-    const newest = isAlone ? undefined : this.#loadByTarget.get(id);
+    const newest = this.#loadByTarget.get(id);
     const load = newest?.canJoin ? newest : new SharedLoad(this.#connection, target);
     return new Promise((resolve) => {
       const call = longRunningCalls.open({ subject: `getOrSet() of key ${key}`, groups: [group], onError });
@@ -134,7 +133,7 @@ export class KeyLoader {
       this.#loadByMember.set(member, load);
       load.join(member);
       if (load === newest) return;
-      if (!isAlone) this.#loadByTarget.set(id, load);
+      this.#loadByTarget.set(id, load);
       void load.run(() => {
         if (this.#loadByTarget.get(id) === load) this.#loadByTarget.delete(id);
       });

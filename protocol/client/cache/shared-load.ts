@@ -26,8 +26,8 @@ export type LoadOutcome =
   | { readonly kind: 'retry' }
   /** Another client has got the next lease. */
   | { readonly kind: 'passed' }
-  /** The `load` of another call has ended without a value: `hasFailed` is false for its timeout or cancellation. */
-  | { readonly kind: 'interrupted'; readonly error: unknown; readonly hasFailed: boolean }
+  /** The `load` of another call has thrown, has reached `load_timeout_ms`, or has thrown after its call had ended. */
+  | { readonly kind: 'interrupted'; readonly error: unknown; readonly cause: 'failure' | 'timeout' | 'cancellation' }
   | { readonly kind: 'failed'; readonly error: unknown };
 
 export interface LoadMember {
@@ -108,10 +108,10 @@ export class SharedLoad {
       this.#abort.signal.throwIfAborted();
     } catch (error) {
       // If its own call has ended, `load` has probably thrown for that reason, and its source may be healthy.
-      const hasFailed = this.#members.has(loader) && !this.#abort.signal.aborted;
-      this.#abandon(lease, { failed: hasFailed });
+      const cause = this.#abort.signal.aborted ? 'timeout' : this.#members.has(loader) ? 'failure' : 'cancellation';
+      this.#abandon(lease, { failed: cause === 'failure' });
       this.fail(loader, error);
-      return { kind: 'interrupted', error, hasFailed };
+      return { kind: 'interrupted', error, cause };
     }
     const { copy, bytes, refusal } = loaded;
     if (bytes === undefined) this.#abandon(lease, { bypass: true });

@@ -35,7 +35,8 @@ export function describeValue(value: unknown): string {
     const text = redactSecrets(value);
     return JSON.stringify(text.length > 40 ? `${text.slice(0, 40)}...` : text);
   }
-  if (typeof value === 'object' && value !== null) return `a value of type ${value.constructor?.name ?? 'object'}`;
+  if (typeof value === 'object' && value !== null)
+    return `a value of type ${value.constructor?.name || Reflect.get(value, Symbol.toStringTag) || 'object'}`;
   if (typeof value === 'bigint') return `${value}n`;
   return typeof value === 'function' ? 'a function' : String(value);
 }

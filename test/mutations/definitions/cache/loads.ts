@@ -92,7 +92,7 @@ export const LOAD_MUTATIONS: readonly Mutation[] = [
     name: 'load-timeout-shared',
     description: "A loader's timeout or cancellation fails the waiting calls.",
     source: 'analysis of Concord',
-    edits: [{ file: CLIENT_FILE, before: '{ failed: hasFailed }', after: '{ failed: true }' }],
+    edits: [{ file: CLIENT_FILE, before: "{ failed: cause === 'failure' }", after: '{ failed: true }' }],
     caughtBy: { file: SIMULATION_TEST, title: 'does not fail a waiter' },
   },
   {

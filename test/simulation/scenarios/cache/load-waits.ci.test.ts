@@ -29,6 +29,7 @@ const CASES: [fates: Fate[], loadsMax: (clients: number, calls: number) => numbe
   [['expires at once'], (clients) => clients],
   [['throws', 'is invalidated', 'succeeds'], (clients) => clients + 1],
   [['is invalidated', 'throws'], (clients) => clients + 1],
+  [['hangs'], (clients) => clients + 2],
   [['hangs', 'hangs', 'succeeds'], (clients) => clients + 2],
 ];
 
@@ -86,6 +87,8 @@ describe('the wait of getOrSet()', () => {
               .every(({ code, message }) => code === 'LOAD_FAILED' && !message.includes(SOURCE_ERROR)),
             key,
           ).to.equal(true);
+        else if (fates.at(-1) === 'hangs')
+          expect([...new Set(errors.map(({ code }) => code))], key).to.deep.equal(['DEADLINE']);
         else
           expect(errors.length, `errors: ${key}`).to.equal(
             fates.filter((fate) => fate === 'throws' || fate === 'hangs').length,
