@@ -213,7 +213,7 @@ export class BackupReplication {
     if (message.record.length === 0) return;
     const record = decodeBackupRecord(message.record, this.#host.timers.now());
     if (record === undefined || !this.records.store(owner, key, record)) return;
-    this.#orphanFlusher.startChecking();
+    this.#orphanFlusher.onRecordStored(owner);
     this.#peers.send(from, { kind: 'kept', owner, backup, key, version: record.version });
   }
 

@@ -44,8 +44,10 @@ export class OrphanFlusher {
     return this.#flushingOwners.size > 0;
   }
 
-  /** Starts the periodic liveness check. Called whenever a backup record is stored. */
-  startChecking(): void {
+  /** Starts the periodic liveness check. */
+  onRecordStored(owner: number): void {
+    // The owner can fail again before a check has found it responsive, and an earlier flush lacks this record.
+    this.#handledOwners.delete(owner);
     if (this.#checkTimer.slot === UNSET_SLOT) this.#cacheHost.timers.set(this.#checkTimer, LIVENESS_CHECK_INTERVAL_MS);
   }
 
