@@ -122,6 +122,7 @@ export function createBackend(
     startWorker,
     new Retries(connection),
     fetchesManually,
+    () => linkedWorker?.closing !== undefined,
   );
 
   async function disconnect(force = false): Promise<void> {

@@ -190,6 +190,12 @@ export class Connection implements ClientUser {
     else if (problem === undefined && error.code !== 'CLOSED' && !error.details['replaced']) this.#onError(error);
   }
 
+  /** Notes that a call is retried after the cluster has refused it, so that the call does not count as unanswered. */
+  onRetrying(refusal: ConcordError, isFirst: boolean): void {
+    this.#stalled_ms = 0;
+    if (isFirst) this.report(refusal);
+  }
+
   onReplaced(): void {
     // The restored cluster can have given the same job, with the same delivery number, to another worker.
     this.shared.locks.clear();

@@ -2,8 +2,10 @@
  * Completes a worker's jobs with their return values. Only the shard knows whether anything can read a value. It
  * accepts a completion with the flag `oversized` in place of the value only if nothing can, and decides atomically.
  */
+
 import { performance } from 'node:perf_hooks';
 import { encodeValue } from '../../../encoding/user-value.js';
+import type { ConcordError } from '../../../errors.js';
 import type { SettlementFields } from '../../../schema/services/queues/bullmq.js';
 import { QUEUE_LIMIT_DECLARATIONS } from '../../../schema/services/queues/queue-model.js';
 import { isTemporaryRefusal, resultRetryDelays } from '../../queues/workers/result-retries.js';
@@ -25,6 +27,8 @@ export interface Completion {
   /** True if `removeOnComplete` removes the job at once. */
   readonly isRemoved: boolean;
   readonly hasParent: boolean;
+  isClosing(): boolean;
+  onRefused(error: ConcordError, isFirst: boolean): void;
   settle(result: SettlementFields): Promise<Next>;
   /** Keeps the job's lock during the wait. Rejects if the worker is closed by force. */
   wait(delay_ms: number): Promise<void>;
@@ -48,7 +52,7 @@ export class ResultSender {
       this.#requiredUntil_ms = performance.now() + REQUIRED_MS;
     }
     const result = encodeValue(text);
-    for (const delays = resultRetryDelays(); ; )
+    for (let isFirst = true, delays = resultRetryDelays(); ; isFirst = false)
       try {
         return await job.settle({ result });
       } catch (error) {
@@ -63,7 +67,8 @@ export class ResultSender {
         const next = job.isRemoved ? await omitValue(job) : REQUIRED;
         if (next !== REQUIRED) return next;
         const delay_ms = delays.next().value;
-        if (delay_ms === undefined) throw error;
+        if (delay_ms === undefined || job.isClosing()) throw error;
+        job.onRefused(error, isFirst);
         await job.wait(delay_ms).catch(() => Promise.reject(error));
       }
   }

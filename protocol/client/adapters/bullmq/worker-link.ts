@@ -4,6 +4,8 @@
  */
 export interface LinkedWorker {
   isRunning(): boolean;
+  /** Set from the call of `close()` on. */
+  readonly closing?: unknown;
 }
 
 interface WorkerInternals extends LinkedWorker {

@@ -59,6 +59,7 @@ export function createWorkerMethods(
   whenReady: () => Promise<void>,
   retries: Retries,
   fetchesManually = () => false,
+  isClosing = () => false,
 ) {
   const { locks } = queue.shared;
   const { maxStalledCount = 1 } = options;
@@ -227,6 +228,8 @@ export function createWorkerMethods(
         jobId,
         isRemoved: fields.keep === 0,
         hasParent: Boolean(parentKey),
+        isClosing,
+        onRefused: (error, isFirst) => queue.connection.onRetrying(error, isFirst),
         settle: (result) => settle(jobId, token, 'complete', Object.assign(result, fields), fetchNext),
         wait: (delay_ms) =>
           transferLocks.duringBackoff(

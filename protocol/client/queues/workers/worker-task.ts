@@ -224,9 +224,9 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
    * because its side effects have happened: the reason is stored instead, or nothing if the cluster rejects that too.
    * @throws the reason why the result was not stored; `finalState` shows whether the job has completed
    */
-  async finishWithResult(encode: () => Buffer, options: CallOptions): Promise<void> {
+  async finishWithResult(encode: () => Buffer, options: CallOptions, isStopping: () => boolean): Promise<void> {
     try {
-      await this.#storeResult(encode(), options);
+      await this.#storeResult(encode(), options, isStopping);
     } catch (error) {
       const [reason] = describeError(error);
       if (this.isUndecided) await this.ackWithResult(encodeResultError(reason), options).catch(() => {});
@@ -235,8 +235,8 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     }
   }
 
-  /** Retries after temporary errors, and keeps the delivery meanwhile. */
-  async #storeResult(result: Buffer, options: CallOptions): Promise<void> {
+  /** Retries after temporary errors, and keeps the delivery meanwhile. A stopping worker has no time for that. */
+  async #storeResult(result: Buffer, options: CallOptions, isStopping: () => boolean): Promise<void> {
     const { timers } = this.#context.connection;
     for (const delays = resultRetryDelays(); ; )
       try {
@@ -244,7 +244,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
         return;
       } catch (error) {
         const delay_ms = delays.next().value;
-        if (delay_ms === undefined || !isTemporaryRefusal(error) || !this.isUndecided) throw error;
+        if (delay_ms === undefined || !isTemporaryRefusal(error) || !this.isUndecided || isStopping()) throw error;
         // Unlike the other timers, this one also fires after the client has closed.
         const wait = new Promise<void>((resolve) => timers.setStrict(delay_ms, resolve));
         await this.keepDuring(wait, this.uploadVisibility_ms);

@@ -486,7 +486,7 @@ export class QueueWorker<Job> implements ControlledWorker {
 
   async #ackSeparatelyWithResult(task: WorkerTask<Job>, encode: () => Buffer): Promise<void> {
     try {
-      await task.finishWithResult(encode, { timeout_ms: ACK_TIMEOUT_MS });
+      await task.finishWithResult(encode, { timeout_ms: ACK_TIMEOUT_MS }, () => this.#fetcher.isStopped);
     } catch (error) {
       if (task.finalState === 'done') this.#reportFailure({ error, task, completed: true });
       else if (task.finalState !== 'lost') this.#reportFailure({ error, task });

@@ -1,5 +1,6 @@
 /** Tests which results workers send, and how they treat the errors of storing a result. */
 // BullMQ's dependencies define globals, which must exist before the first test.
+import { linkWorkers } from '../../../../protocol/client/adapters/bullmq/worker-link.js';
 import 'bullmq';
 import type * as BullMQ from 'bullmq';
 import { expect } from 'chai';
@@ -122,6 +123,31 @@ describe('the result of a job', () => {
       expect(await runJob()).to.equal(other);
     });
   }
+
+  it('is given up by a native worker that stops, before the drain ends', async () => {
+    const jobs = client.queue('jobs');
+    await cluster.result(jobs.settings({ keep_completed: 1 }));
+    const worker = jobs.work(produce(CHUNKED), { signals: false, onFailure() {} });
+    failTransfers('NO_SPACE', Number.POSITIVE_INFINITY);
+    await cluster.result(jobs.produce(1));
+    await cluster.advance(5000);
+    expect(await cluster.result(worker.close())).to.include({ done: 1, running: 0 });
+  });
+
+  it('is given up by a BullMQ worker that closes, which has reported the refusal once', async () => {
+    linkWorkers(bullmq.Worker);
+    const codes: unknown[] = [];
+    const worker = new bullmq.Worker('media', produce(CHUNKED), OPTIONS);
+    worker.on('error', (error) => codes.push((error as ConcordError).code));
+    failTransfers('NO_SPACE', Number.POSITIVE_INFINITY);
+    await cluster.result(queue.add('a', 1));
+    await cluster.advance(0.6 * RESULT_RETRY_MS_MAX);
+    expect(codes).to.deep.equal(['NO_SPACE']);
+    // A worker that kept retrying would store the result.
+    failTransfers('NO_SPACE', 1);
+    await cluster.result(worker.close());
+    expect(await cluster.result(queue.getFailedCount())).to.equal(1);
+  });
 
   it('leaves its native job in the queue if the client closes while the worker waits for space', async () => {
     await workers.native();
