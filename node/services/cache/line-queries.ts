@@ -9,7 +9,7 @@ import { PermittedNames } from '../../engine/listing-scope.js';
 import { listInSteps } from '../../engine/listing-steps.js';
 import { NameScan } from '../../engine/name-scan.js';
 import { ResponsePage } from '../../engine/paging.js';
-import { RULES_V4, RULES_V9 } from '../../engine/rules.js';
+import { RULES_V4 } from '../../engine/rules.js';
 import { type CacheNotices, type Instant, type Outcome, rejection, result } from '../../engine/service.js';
 import type { CoherenceDirectory } from './directory.js';
 import { decodeLineRequest, isConflicting, stateAfterRecall } from './line-request.js';
@@ -97,11 +97,14 @@ export class CacheLineQueries {
     });
   }
 
-  listKeys({ prefix, after, limit }: FieldsOf<'line.keys'>, start: Instant, scope = PermittedNames.ALL): Outcome {
+  listKeys(
+    { prefix, after, limit, loading }: FieldsOf<'line.keys'>,
+    start: Instant,
+    scope = PermittedNames.ALL,
+  ): Outcome {
     const page = new ResponsePage(Math.min(limit, CACHE_SERVICE.limits.lines_per_command_max.value));
     const { keys, loads } = this.#directory;
-    const listsLoads = start.rulesVersion >= RULES_V9;
-    const rowsFrom = (from: string) => withKeys(keys.scanAfter('', from), listsLoads ? loads.keysFrom(from) : []);
+    const rowsFrom = (from: string) => withKeys(keys.scanAfter('', from), loading ? loads.keysFrom(from) : []);
     const scan = new NameScan(rowsFrom, scope, prefix, after);
     return listInSteps(start, KEYS_PER_STEP, (keys_max, now) => {
       for (const [key, { position, expires }] of scan.next(keys_max)) {
@@ -109,7 +112,7 @@ export class CacheLineQueries {
         const isOwned = (this.#directory.lines.get(key)?.owner ?? 0) > 0;
         // An expired value stays in its row until a log entry removes it, and one entry removes at most 1,000 values.
         const hasExpired = now.rulesVersion >= RULES_V4 && expires > 0 && expires <= now.date;
-        page.add([key, isOwned || (listsLoads && loads.has(key)) ? null : position > 0 && !hasExpired]);
+        page.add([key, isOwned || (loading && loads.has(key)) ? null : position > 0 && !hasExpired]);
       }
       // Clients continue after a short page of this operation, with a new timeout.
       return scan.isPaused && page.rows.length === 0 ? undefined : result(encode(page.rows));

@@ -204,10 +204,14 @@ const LIST_LINES = read(87, {
 const LIST_KEYS = read(89, {
   since: 3,
   needs: READ_ALL_ACCESS,
-  argument: params(param('prefix', key, 'the prefix of the keys'), ...PAGE),
+  argument: params(
+    param('prefix', key, 'the prefix of the keys'),
+    ...PAGE,
+    param('loading', flag, 'also list the keys that have a load lease, with nil', { default: false, since: 9 }),
+  ),
   result: list(tuple(key, orNull(flag)), lines_per_command_max.value),
   description:
-    'Lists the cache keys of one shard in order, one page at a time. Result: one row `[key, whether it has a value]` per key. The second item is nil if a cache holds the key exclusively, because only that cache knows, or if the key has a load lease. A page can be short, so continue until a page is empty.',
+    'Lists the cache keys of one shard in order, one page at a time. Result: one row `[key, whether it has a value]` per key. The second item is nil if a cache holds the key exclusively, because only that cache knows. A page can be short, so continue until a page is empty.',
   text: ({ prefix }) => `keys ${prefix}`,
 });
 
