@@ -79,11 +79,11 @@ export class KeyLoader {
       if (outcome.kind === 'failed') throw outcome.error;
       if (outcome.kind === 'retry') value = await readAgain();
       if (outcome.kind === 'interrupted') {
-        // Calls that stop waiting together share one load as their own, with the same `load_timeout_ms`. Separate
-        // loads would send every request to a source that hangs.
-        const isOwnLoad = awaitedCount >= AWAITED_LOADS_MAX && outcome.cause !== 'cancellation';
+        // Calls that stop waiting together share one load, and have each reached their `load_timeout_ms` with it.
+        // Separate loads would send every request to a source that hangs.
+        const isOwnTimeout = awaitedCount >= AWAITED_LOADS_MAX && outcome.cause === 'timeout';
         onAwaited(outcome.cause === 'failure' ? 'failed' : 'ended');
-        if (isOwnLoad || (outcome.cause === 'failure' && failedCount >= AWAITED_LOADS_MAX)) throw outcome.error;
+        if (isOwnTimeout || (outcome.cause === 'failure' && failedCount >= AWAITED_LOADS_MAX)) throw outcome.error;
       }
       if (outcome.kind !== 'loaded') continue;
       if (outcome.isStored && reader.keepsCopy) value = await readAgain().catch(() => undefined);

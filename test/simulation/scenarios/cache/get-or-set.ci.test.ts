@@ -183,6 +183,19 @@ describe('getOrSet()', () => {
       expect(outcomesOf(...waiters)).to.have.members([isShared ? 'LOAD_FAILED' : 'v', 'v']);
     });
 
+  it('takes over from a first failure, even after two invalidated loads', async () => {
+    await begin(b);
+    await begin(c);
+    const [first, second] = [await begin(a), await begin(a)];
+    for (const _ of [b, c]) {
+      await run(b.cache().delete('k'));
+      await cluster.advance(SETTLE_MS);
+    }
+    await first.finish(new Error('broken'));
+    await second.finish('v');
+    expect(outcomesOf(first, second)).to.deep.equal(['broken', 'v']);
+  });
+
   it('does not count the error of a load whose call was cancelled as a failure', async () => {
     const abort = new AbortController();
     const [first, second] = [await begin(a), await begin(b, { signal: abort.signal })];
