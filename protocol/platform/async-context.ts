@@ -17,7 +17,7 @@ export function bindContext<A extends unknown[], R>(callback: (...args: A) => R,
     scope.runInAsyncScope(() => new AsyncResource(RESOURCE_TYPE).runInAsyncScope(callback, self, ...args));
 }
 
-/** Starts work that can outlive the current call, outside the caller's context. `start` must not run application code. */
+/** Starts work that can outlive the call, outside the caller's context. `start` must not run application code. */
 export function runDetached<T>(start: () => T): T {
   return detachedScope.runInAsyncScope(start);
 }

@@ -416,8 +416,8 @@ export const MESSAGES = {
    */
   key_pressure: message(73, 'peer', { level: u32 }),
   /**
-   * The size that evictable keys can reach on the sender, in bytes: in total, and in each shard that has such keys. Sent
-   * on change and on connect, once the sender has had such keys or no space for them. Needs entries of version 9.
+   * The size that evictable keys can reach on the sender, in bytes: in total, and in each shard that has such keys.
+   * Sent on change and on connect, once the sender has had such keys or no space for them. Needs entries of version 9.
    */
   eviction_budget: message(74, 'peer', { bytes_max: u53, shards: list(tuple(group, u53), LIMITS.shards_max) }),
 } as const;

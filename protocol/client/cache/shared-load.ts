@@ -206,7 +206,7 @@ export class SharedLoad {
     }
   }
 
-  /** With `bypass`, the waiting clients load concurrently, because none of them could store its value for the others. */
+  /** With `bypass`, the waiting clients load concurrently, because none of them could store a value either. */
   #abandon(lease: number, { bypass = false, failed = false } = {}): void {
     if (lease === NO_LEASE) return;
     const argument = failed ? ([lease, bypass, true] as const) : ([lease, bypass] as const);

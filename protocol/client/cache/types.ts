@@ -63,8 +63,8 @@ export interface GetOrSetOptions extends Omit<WriteOptions, 'ifVersion'> {
    */
   readonly timeout_ms?: number;
   /**
-   * Called if an error such as NO_SPACE or TOO_BIG prevents storing the loaded value, which the call still returns, and if an
-   * outage has lasted 5 s. Default: emit a rate-limited process warning.
+   * Called if an error such as NO_SPACE or TOO_BIG prevents storing the loaded value, which the call still returns,
+   * and if an outage has lasted 5 s. Default: emit a rate-limited process warning.
    */
   readonly onError?: (error: ConcordError) => void;
 }
@@ -90,8 +90,8 @@ export interface KeysOptions extends CallOptions {
   /** Lists only keys that sort after this key, such as the last key of a page. Default: start at the first key. */
   readonly after?: string;
   /**
-   * If true, also lists the keys that `getOrSet()` is loading, so that deleting the listed keys cancels those loads. The
-   * listing can then contain other keys without a value. Default: false.
+   * If true, also lists the keys that `getOrSet()` is loading, so that deleting the listed keys cancels those loads.
+   * The listing can then contain other keys without a value. Default: false.
    */
   readonly includeLoading?: boolean;
   /**
@@ -141,10 +141,10 @@ export interface Cache<T = unknown> {
   /** Returns the key's value, or undefined if the key does not exist. */
   get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined>;
   /**
-   * Returns the key's value. If the key does not exist, one call among all clients runs its `load` and stores the result,
-   * while the others wait. If that `load` throws or times out, its call fails and another takes over. After waiting for
-   * two loads, a call starts its own. A result is returned but not stored if it is undefined or too large, or if the key
-   * was written or deleted while `load` ran.
+   * Returns the key's value. If the key does not exist, one call among all clients runs its `load` and stores the
+   * result, while the others wait. If that `load` throws or times out, its call fails and another takes over. After
+   * waiting for two loads, a call starts its own. A result is returned but not stored if it is undefined or too large,
+   * or if the key was written or deleted while `load` ran.
    * @throws ConcordError DEADLINE if `load` exceeds `load_timeout_ms`; LOAD_FAILED if the call has waited for two loads
    * that threw
    */

@@ -157,7 +157,7 @@ export function checkFunction(label: string, value: unknown): void {
   if (typeof value !== 'function') throwInvalid(`${label} must be a function, got ${describeValue(value)}`);
 }
 
-/** Reads arguments now for a call that uses them later. The function returns the result of `read`, or throws its error. */
+/** Reads arguments now for a call that uses them later. The function returns or throws what `read` did. */
 export function readNow<T>(read: () => T): () => T {
   try {
     const value = read();

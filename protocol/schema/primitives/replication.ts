@@ -88,7 +88,7 @@ function sum(numbers: readonly number[]): number {
   return numbers.reduce((total, number) => total + number, 0);
 }
 
-/** Returns the best of the values that replicas have reported, up to a majority of `count`. `compare` sorts best first. */
+/** Returns the best of the replicas' reported values, up to a majority of `count`. `compare` sorts best first. */
 export function bestMajorityOf(values: readonly number[], count: number, compare: (a: number, b: number) => number) {
   return [...values].sort(compare).slice(0, majorityOf(count));
 }

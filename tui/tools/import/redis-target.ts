@@ -157,7 +157,7 @@ export class RedisTarget extends RedisQueue implements Target {
         return ['HSET', `${parent}:${standing === 'processed' ? 'processed' : 'failed'}`, key, result];
       }),
     );
-    // A job that Redis keeps can have got its parent on Concord. Without the link, its end would not release the parent.
+    // A job that Redis keeps can have got its parent on Concord. Without the link, its end releases no parent.
     const links = parents.flatMap((parent) => {
       const link = JSON.stringify({ id: parent.id, queueKey: `${this.prefix}:${this.name}` });
       return pendingChildrenOf(parent)

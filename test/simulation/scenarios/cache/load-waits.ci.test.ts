@@ -16,8 +16,8 @@ type Fate =
   | 'hangs'
   | 'is too large';
 
-/** The fates of consecutive loads, of which the last repeats; and the most loads that all `calls` of `clients` cause. */
-const CASES: [fates: Fate[], loadsMax: (clients: number, calls: number) => number][] = [
+/** The fates of consecutive loads, of which the last repeats; and the most loads that `clients` can cause. */
+const CASES: [fates: Fate[], loadsMax: (clients: number) => number][] = [
   [['succeeds'], () => 1],
   [['throws', 'succeeds'], () => 2],
   [['is invalidated', 'succeeds'], () => 2],
@@ -78,7 +78,7 @@ describe('the wait of getOrSet()', () => {
         const errors = (await cluster.result(Promise.all(calls))).filter((error) => error !== undefined);
         expect(Math.max(...loadRounds), `loads before the last one: ${key}`).to.be.at.most(2);
         expect(currentRound(), `consecutive loads: ${key}`).to.be.at.most(3);
-        expect(loadRounds.length, `loads: ${key}`).to.be.at.most(loadsMax(clientCount, callsPerClient));
+        expect(loadRounds.length, `loads: ${key}`).to.be.at.most(loadsMax(clientCount));
         // Only the calls whose own load has failed may fail, unless two loads have thrown.
         if (fates.at(-1) === 'throws')
           expect(

@@ -15,7 +15,7 @@ import { ABSENT_KEY, CacheWorkload } from '../cache-workload.js';
 import { FeatureContext } from '../features/context.js';
 import { LoadWorkload } from './load-workload.js';
 
-/** Version 7 has no shard reads, `line.release`, evictions or load leases, and 8 has no `line.load` or budget reports. */
+/** Version 7 lacks shard reads, `line.release`, evictions and load leases; 8 lacks `line.load` and budget reports. */
 const OLDER_ENTRY_VERSIONS = [7, 8] as const;
 const LOAD_SHARE = 0.35;
 /** Share of the other actions that are reads which need no cache line. */
