@@ -106,7 +106,7 @@ export const LOAD_MUTATIONS: readonly Mutation[] = [
     name: 'load-lease-leaked-by-cancellation',
     description: 'A load lease that arrives after a cancellation blocks other clients.',
     source: 'analysis of Concord',
-    edits: [{ file: CLIENT_FILE, before: '{ onLateResult }', after: '{}' }],
+    edits: [{ file: CLIENT_FILE, before: '        onLateResult,\n', after: '' }],
     caughtBy: { file: SIMULATION_TEST, title: 'after a cancellation' },
   },
 ];

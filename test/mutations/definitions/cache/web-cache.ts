@@ -23,20 +23,20 @@ export const WEB_CACHE_MUTATIONS: readonly Mutation[] = [
         after: 'true',
       },
     ],
-    caughtBy: { workload: 'web-cache', seed: 2500104 },
+    caughtBy: { workload: 'web-cache', seed: 2600025 },
   },
   {
     name: 'web-cache-permanent-key-evicted',
     description: 'An eviction deletes the permanent value that the recalled owner has written back.',
     source,
     edits: [{ file: ARBITER_FILE, before: 'isEvicted = this.#keys.isBeingEvicted(key)', after: 'isEvicted = true' }],
-    caughtBy: { workload: 'web-cache', seed: 2600025 },
+    caughtBy: { workload: 'web-cache', seed: 2600065 },
   },
   {
     name: 'web-cache-stale-load',
     description: 'The deletion of an absent key leaves its load lease valid, so getOrSet() stores a stale value.',
     source,
     edits: [{ file: ARBITER_FILE, before: "change === 'unchanged' && 'value' in write", after: 'false' }],
-    caughtBy: { workload: 'web-cache', seed: 2 },
+    caughtBy: { workload: 'web-cache', seed: 2600032 },
   },
 ];

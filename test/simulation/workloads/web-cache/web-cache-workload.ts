@@ -35,6 +35,7 @@ export class WebCacheWorkload extends CacheWorkload {
   readonly #homes = new Map<string, string>();
   readonly #observedReplicas = new WeakSet<Replica>();
   #hasEvicted = false;
+  #probingClient: Cluster | undefined;
 
   constructor(cluster: SimulatedCluster, config: SeedConfig, dice: Dice) {
     const context = new FeatureContext(cluster, config, dice);
@@ -90,8 +91,14 @@ export class WebCacheWorkload extends CacheWorkload {
     return this.#context.dice.happens(NAMED_NODE_SHARE) ? super.pickNode() : '';
   }
 
+  override probe(client: Cluster, timeout_ms: number): Promise<string> {
+    this.#probingClient = client;
+    return super.probe(client, timeout_ms);
+  }
+
+  /** The probe must succeed even if a member still runs a release without evictable keys. */
   protected override pickEvictable(client: Cluster): boolean {
-    return !this.#isReleased(client) && this.#context.dice.happens(0.5);
+    return client !== this.#probingClient && !this.#isReleased(client) && this.#context.dice.happens(0.5);
   }
 
   /** A lookup leaves no trace in the log or on the network. */
