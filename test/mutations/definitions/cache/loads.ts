@@ -86,14 +86,17 @@ export const LOAD_MUTATIONS: readonly Mutation[] = [
     description: 'A call waits for the loads of all clients that are ahead of it.',
     source: 'analysis of Concord',
     edits: [{ file: LOADER_FILE, before: 'waits: awaitedCount < AWAITED_LOADS_MAX', after: 'waits: true' }],
-    caughtBy: { file: 'test/simulation/scenarios/cache/load-waits.ci.test.ts', title: 'with 20 clients' },
+    caughtBy: {
+      file: 'test/simulation/scenarios/cache/load-waits.ci.test.ts',
+      title: 'is at most two loads of other callers',
+    },
   },
   {
     name: 'load-timeout-shared',
     description: "A loader's timeout or cancellation fails the waiting calls.",
     source: 'analysis of Concord',
     edits: [{ file: CLIENT_FILE, before: "{ failed: cause === 'failure' }", after: '{ failed: true }' }],
-    caughtBy: { file: SIMULATION_TEST, title: 'does not fail a waiter' },
+    caughtBy: { file: SIMULATION_TEST, title: 'a waiter if the second load' },
   },
   {
     name: 'load-lease-passed-to-revoked-waiter',

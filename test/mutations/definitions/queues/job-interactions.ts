@@ -165,9 +165,13 @@ export const JOB_INTERACTION_MUTATIONS: readonly Mutation[] = [
     description: 'A replica drops the result of a removed job that a replica of release 0.8.0 keeps.',
     source: 'analysis of Concord',
     edits: [
-      { file: 'node/services/queues/chunks/job-chunks.ts', before: 'at.rulesVersion >= RULES_V9', after: 'true' },
+      {
+        file: 'node/services/queues/chunks/job-chunks.ts',
+        before: 'at.rulesVersion >= RULES_V9',
+        after: 'at.rulesVersion >= RULES_V9 - 1',
+      },
     ],
-    caughtBy: { file: CHUNK_TEST, title: 'stays while new data is refused' },
+    caughtBy: { file: CHUNK_TEST, title: 'while new data is refused, under the rules' },
   },
   {
     name: 'chunks-of-staged-job-unheld',
