@@ -149,6 +149,22 @@ describeIf({ 'redis-server': hasRedis() }, 'a repeated move of a flow that both 
         expect(await moved.runAll(ALL)).to.deep.equal(['a', 'b', 'late', 'p(a,b,late)', 'root(p)']);
       });
 
+      const changes: Record<string, [change: (child: Job) => Promise<unknown>, runs: string[]]> = {
+        promoted: [(child) => child.promote(), ['a', 'b', 'p(a,b)']],
+        detached: [(child) => child.removeChildDependency(), ['b', 'p(b)']],
+      };
+      for (const [name, [change, runs]] of Object.entries(changes))
+        test(
+          `applies that the source has ${name} a child of an updated parent`,
+          pairWith({ delay: 3_600_000 }),
+          async (moved) => {
+            await (await moved.get('p')).updateProgress(5);
+            await change(await moved.get('a', moved.source));
+            await moved.repeat();
+            expect(await moved.runAll(ALL)).to.deep.equal(runs);
+          },
+        );
+
       for (const isReversed of [false, true])
         it(`keeps the results if a killed step is ${isReversed ? 'reversed' : 'repeated'}`, async () => {
           for (let killAfter = 12, isKilled = true; isKilled; killAfter += 3) {

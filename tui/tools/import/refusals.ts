@@ -123,7 +123,7 @@ function checkFlows(copy: Copy): Refusal | undefined {
   if (conflicts.length === 0) return undefined;
   return {
     reason: `flows of ${nameQueue(copy, 'target')} cannot be merged with their changes on ${source.system}: ${nameSome(conflicts)}`,
-    remedy: `Let each named flow finish on ${target.system}, or remove it from the side whose version you do not need. Then repeat the command.`,
+    remedy: `Let each named flow finish on ${target.system}, which must be resumed for that, and then repeat the command. Removing a flow from either side discards it on both.`,
   };
 }
 
