@@ -155,8 +155,15 @@ function countSignalExitListeners(process: SignalProcess, listeners: readonly un
 }
 
 const SHARED = Symbol.for('concord.shutdownSignals');
-const holder: typeof process & { [SHARED]?: Pick<ShutdownSignals, 'listen'> } = process;
-holder[SHARED] ??= new ShutdownSignals(process as NodeJS.EventEmitter & typeof process);
+/** The reference is weak, so that an idle copy of the library can be unloaded, as after each test file of Jest. */
+const holder: typeof process & { [SHARED]?: WeakRef<Pick<ShutdownSignals, 'listen'>> } = process;
+const ownSignals = new ShutdownSignals(process as NodeJS.EventEmitter & typeof process);
 
 /** Shared by all copies of the library, so that the exit waits for all workers. `listen` must stay compatible. */
-export const shutdownSignals = holder[SHARED];
+export const shutdownSignals: Pick<ShutdownSignals, 'listen'> = {
+  listen(onShutdown) {
+    const shared = holder[SHARED]?.deref() ?? ownSignals;
+    holder[SHARED] = new WeakRef(shared);
+    return shared.listen(onShutdown);
+  },
+};
