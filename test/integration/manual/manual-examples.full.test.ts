@@ -3,7 +3,7 @@
  * runs as a separate program. The other examples of a page run in order as one program, with `cluster` already
  * connected. A comment `// Prints: TEXT` states a line that the program must print.
  */
-import { readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { startTestCluster } from '../../../tui/testing.js';
@@ -66,7 +66,9 @@ describe('the JavaScript examples of the manual', function () {
 
   async function runExample(code: string, addresses: readonly string[]): Promise<void> {
     const file = join(directory, 'example.mjs');
-    writeFileSync(file, `process.chdir(${JSON.stringify(directory)});\n${withAddresses(code, addresses)}`);
+    // A worker thread that runs the same file cannot change the directory, and need not.
+    const prelude = `if (process.cwd() !== ${JSON.stringify(realpathSync(directory))}) process.chdir(${JSON.stringify(directory)});`;
+    writeFileSync(file, `${prelude}\n${withAddresses(code, addresses)}`);
     const expected = [...code.matchAll(/\/\/ Prints: (.*)/g)].map(([, line = '']) => line);
     const program = new ChildProgram(file);
     try {
