@@ -99,8 +99,8 @@ describe('the description of a thrown value', () => {
       "{ host: 'db', password: [redacted], 'x-api-key': [redacted], tokens: 5 }",
     ],
     'an object with a custom inspector in a field': [
-      { url: new URL('https://ann:hidden@example.com') },
-      '{ url: URL {} }',
+      { headers: new Headers({ 'x-session': 'hidden' }) },
+      '{ headers: Headers {} }',
     ],
     'a fetch response': [new Response('', { status: 502, headers: { 'set-cookie': 'a' } }), 'Response { status: 502 }'],
     'a Map': [new Map([['to', { code: 5 }]]), "Map(1) { 'to' => { code: 5 } }"],
