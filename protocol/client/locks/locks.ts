@@ -10,8 +10,9 @@ import { LockHandle, type LockHold } from './lock-handle.js';
 import { ClientLockOwner } from './lock-owner.js';
 import { LOCK_OPTIONS } from './options.js';
 import { createSemaphore } from './semaphore.js';
+import type { Semaphore } from './semaphore-types.js';
 import { type HoldHandle, SessionHolds } from './session-holds.js';
-import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock, Semaphore } from './types.js';
+import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock } from './types.js';
 
 // Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;

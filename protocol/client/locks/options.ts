@@ -1,4 +1,4 @@
-/** The option names of lock, semaphore and election calls. */
+/** The option names of lock and election calls. */
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
 import type { CampaignOptions, ElectionRunOptions } from './election-types.js';
 import type { AcquireOptions } from './types.js';
@@ -14,14 +14,14 @@ const ACQUIRE_KEYS: KeysOf<AcquireOptions & { context: unknown }> = {
   ...CALL_KEYS,
 };
 const ACQUIRE_ALIASES = { ttl: 'hold_ms', duration: 'hold_ms', expire: 'hold_ms' };
-const WAIT_KEYS = { wait_ms: true, onError: true, ...CALL_KEYS } as const;
+export const WAIT_KEYS = { wait_ms: true, onError: true, ...CALL_KEYS } as const;
+/** The aliases of every call that waits for other holders. `timeout_ms` does not limit that wait. */
+export const WAIT_ALIASES = { timeout: 'wait_ms', acquireTimeout: 'wait_ms' };
 
 export const LOCK_OPTIONS = {
   acquire: new OptionNames('lock.acquire', ACQUIRE_KEYS, ACQUIRE_ALIASES),
   convert: new OptionNames('lock.convert', WAIT_KEYS),
   release: callOptionNames('release'),
-  setLimit: callOptionNames('semaphore.setLimit'),
-  acquirePermits: new OptionNames('semaphore.acquire', WAIT_KEYS, { permits: 'the first argument' }),
 };
 
 const CAMPAIGN_KEYS: KeysOf<CampaignOptions> = WAIT_KEYS;

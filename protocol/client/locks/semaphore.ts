@@ -4,15 +4,21 @@ import type { ResultOf } from '../../schema/operations.js';
 import { ACQUIRE_PERMITS_PARAMS } from '../../schema/services/semaphores.js';
 import { checkName, checkOptions, checkWaitMs, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { callOptionNames, OptionNames } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import { WAIT_MS } from './defaults.js';
 import { HoldState } from './hold-state.js';
-import { LOCK_OPTIONS } from './options.js';
+import { LOCK_OPTIONS, WAIT_ALIASES, WAIT_KEYS } from './options.js';
+import type { Permits, Semaphore } from './semaphore-types.js';
 import type { HoldHandle, SessionHolds } from './session-holds.js';
-import type { Permits, Semaphore } from './types.js';
 
 /** The wire format stores a permit count in 32 bits. */
 const PERMITS_MAX = 2 ** 32 - 1;
+
+const SEMAPHORE_OPTIONS = {
+  setLimit: callOptionNames('semaphore.setLimit'),
+  acquire: new OptionNames('semaphore.acquire', WAIT_KEYS, { ...WAIT_ALIASES, permits: 'the first argument' }),
+};
 
 export function createSemaphore(
   name: string,
@@ -23,7 +29,7 @@ export function createSemaphore(
 ): Semaphore {
   return {
     async acquire(count, rawOptions) {
-      const options = checkOptions(LOCK_OPTIONS.acquirePermits.check(rawOptions));
+      const options = checkOptions(SEMAPHORE_OPTIONS.acquire.check(rawOptions));
       const permits = count ?? 1;
       checkName('the semaphore name', name);
       if (!Number.isInteger(permits) || permits < 1 || permits > PERMITS_MAX)
@@ -41,7 +47,7 @@ export function createSemaphore(
       });
     },
     async setLimit(newLimit, rawOptions) {
-      const options = LOCK_OPTIONS.setLimit.check(rawOptions);
+      const options = SEMAPHORE_OPTIONS.setLimit.check(rawOptions);
       checkName('the semaphore name', name);
       if (!Number.isInteger(newLimit) || newLimit < 0 || newLimit > PERMITS_MAX)
         throwInvalid(

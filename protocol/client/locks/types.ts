@@ -1,4 +1,4 @@
-/** The public types of locks and semaphores. */
+/** The public types of locks. */
 import type { LockMode, LockModeWord } from '../../schema/services/locks.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
 
@@ -114,44 +114,6 @@ export interface NamedLock {
       readonly context?: LockContext;
     },
   ): Promise<Lock>;
-}
-
-/** Permits that were acquired from a semaphore. */
-export interface Permits extends Hold {
-  /** The number of permits held. */
-  readonly permits: number;
-}
-
-/** A handle for a counting semaphore, returned by `cluster.semaphore()`. */
-export interface Semaphore {
-  /**
-   * Acquires a number of permits atomically. The default for `permits` is 1. Requests are granted in arrival order.
-   * @throws ConcordError NO_SUCH_SEMAPHORE, WOULD_BLOCK, LOCK_TIMEOUT or LOCK_LOST
-   */
-  acquire(
-    permits?: number,
-    options?: CallOptions &
-      LongRunningOptions & {
-        /** How long to wait for free permits, in milliseconds, in addition to `timeout_ms`. Default: 30,000. */
-        readonly wait_ms?: number;
-      },
-  ): Promise<Permits>;
-  /**
-   * Creates the semaphore with `limit` permits, or changes its limit. Holders keep their permits if the limit is lowered,
-   * but waiting requests for more than `limit` permits fail. A limit of 0 deletes the semaphore once it has no holders.
-   * @throws ConcordError LOCK_LIMIT if the cluster already has 10,000 semaphores
-   */
-  setLimit(
-    limit: number,
-    options?: CallOptions,
-  ): Promise<{
-    /** The semaphore's new limit. */
-    readonly limit: number;
-    /** The number of permits that are available. */
-    readonly free: number;
-    /** The number of permits that all clients hold. It can exceed a limit that was lowered. */
-    readonly held: number;
-  }>;
 }
 
 /**
