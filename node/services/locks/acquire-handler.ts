@@ -44,7 +44,7 @@ export class AcquireHandler {
 
   /** Grants all requested locks or none. If they are unavailable and `wait_ms` > 0, the command waits for them. */
   acquire(command: Command, argument: FieldsOf<'lock.acquire'>, context: ApplyContext, leaseKey = ''): Outcome {
-    const { locks, wait_ms, hold_ms, delay_ms, birth, note } = argument;
+    const { locks, wait_ms, hold_ms, delay_ms, birth, note, min_hold_ms } = argument;
     const { index } = context.at;
     const invalidReason = validateLocks(locks);
     if (invalidReason !== undefined) return rejection('INVALID', invalidReason);
@@ -53,6 +53,7 @@ export class AcquireHandler {
       kind: 'acquire',
       hold_ms,
       delay_ms,
+      min_hold_ms,
       note,
       leaseKey,
     });
@@ -228,9 +229,16 @@ function validateLocks(locks: readonly (readonly [string, number])[]): string | 
   return undefined;
 }
 
-type RequestOptions = Pick<LockRequest, 'kind' | 'hold_ms' | 'delay_ms' | 'note' | 'leaseKey'>;
+type RequestOptions = Pick<LockRequest, 'kind' | 'hold_ms' | 'delay_ms' | 'min_hold_ms' | 'note' | 'leaseKey'>;
 
-const CONVERSION_OPTIONS: RequestOptions = { kind: 'convert', hold_ms: 0, delay_ms: 0, note: '', leaseKey: '' };
+const CONVERSION_OPTIONS: RequestOptions = {
+  kind: 'convert',
+  hold_ms: 0,
+  delay_ms: 0,
+  min_hold_ms: 0,
+  note: '',
+  leaseKey: '',
+};
 
 function createRequest(
   { session, lane }: Command,
@@ -240,7 +248,7 @@ function createRequest(
   options: RequestOptions,
 ): LockRequest {
   const { index: logIndex, time } = at;
-  const { kind, hold_ms, delay_ms, note, leaseKey } = options;
+  const { kind, hold_ms, delay_ms, min_hold_ms, note, leaseKey } = options;
   const deadline = time + wait_ms;
   return {
     session,
@@ -253,6 +261,7 @@ function createRequest(
     kind,
     hold_ms,
     delay_ms,
+    min_hold_ms,
     note,
     leaseKey,
   };

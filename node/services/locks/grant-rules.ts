@@ -14,11 +14,12 @@ import {
   type HoldRecord,
   hasConflictingHold,
   isConversion,
+  isDelayed,
   type LockRecord,
   type LockRequest,
   type RequestItem,
 } from './model.js';
-import { EXCLUSIVE, type Mode } from './modes.js';
+import { EXCLUSIVE, type Mode, SHARED } from './modes.js';
 import type { LockRejections } from './rejections.js';
 import type { LockTables } from './state.js';
 import type { LockWaitQueue } from './wait-queue.js';
@@ -106,8 +107,10 @@ export class GrantRules {
     const isTokenFromThisEntry = lock.token === index;
     this.state.removeHold(hold);
     this.#counts.recordHold(hold, time);
-    if (isTokenFromThisEntry) this.state.setDelay(lock, Math.max(lock.blockedUntil, time + 1));
+    if (isTokenFromThisEntry) this.state.extendDelay(lock, time + 1);
     else if (hold.mode === EXCLUSIVE) this.state.renewToken(lock, index);
+    const minHoldUntil = hold.minHoldUntil && Math.min(hold.minHoldUntil, this.state.revocationTimeOf(hold));
+    if (minHoldUntil > time) this.state.extendDelay(lock, minHoldUntil, hold.mode);
     this.#markForServing(lock, hold.mode);
     for (const request of owner.requests) {
       if (request.items.some((item) => item.lock === lock && (item.alreadyHeld || isConversion(item))))
@@ -148,7 +151,7 @@ export class GrantRules {
       const lock = this.#locksToServe[i] as LockRecord;
       lock.needsServing = false;
       if (isDone) continue;
-      while (lock.queue !== undefined && lock.blockedUntil === 0 && this.#serveQueueFront(lock, lock.queue, context));
+      while (lock.queue !== undefined && !isDelayed(lock, SHARED) && this.#serveQueueFront(lock, lock.queue, context));
     }
     this.#locksToServe = [];
     if (this.#grantable.size > 0) this.#grantable.clear();
@@ -240,6 +243,7 @@ export class GrantRules {
     }
     const increment = request.kind === 'acquire' ? 1 : 0;
     this.state.updateHold(hold, hold.count + increment, Math.max(hold.delay_ms, request.delay_ms));
+    if (request.min_hold_ms > 0) this.state.setMinHold(hold, Math.max(hold.minHoldUntil, time + request.min_hold_ms));
     if (mode <= hold.mode) return;
     this.state.setMode(hold, mode);
     if (mode === EXCLUSIVE) this.state.renewToken(lock, index);
@@ -262,7 +266,7 @@ export class GrantRules {
 /** True if the lock is already held, or has no lock delay, no conflicting holder and no conflicting earlier waiter. */
 function canGrantItem({ request, lock, mode, order, alreadyHeld }: RequestItem): boolean {
   if (alreadyHeld) return true;
-  if (lock.blockedUntil > 0 || hasConflictingHold(lock, mode, request.owner)) return false;
+  if (isDelayed(lock, mode) || hasConflictingHold(lock, mode, request.owner)) return false;
   return lock.queue === undefined || !lock.queue.isBlocked(mode, order);
 }
 

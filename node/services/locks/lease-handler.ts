@@ -51,7 +51,9 @@ export class LeaseHandler {
     if (granted !== undefined) return this.#begin(granted, user, argument, context);
     if (wait_ms > 0 && this.#waitsFor(user, id).length >= lease_waits_max)
       return rejection('WAIT_LIMIT', `${lease_waits_max} repeats of this request are already waiting for lock ${name}`);
-    const request = { owner, locks: [[name, mode] as const], wait_ms, hold_ms: 0, delay_ms: 0, birth: 0, note };
+    // The minimum hold begins with the lease, because the caller cannot use the hold that precedes it.
+    const options = { hold_ms: 0, delay_ms: 0, min_hold_ms: 0, birth: 0 };
+    const request = { owner, locks: [[name, mode] as const], wait_ms, note, ...options };
     const outcome = this.#acquireHandler.acquire(command, request, context, waitKeyOf(user, id));
     // A lock that was unused has no row yet.
     this.#tables.flushRows();
@@ -64,21 +66,24 @@ export class LeaseHandler {
     return lease === undefined ? rejectUnknownLease(reference.lock) : this.#restart(lease, context);
   }
 
-  release(command: Command, reference: LeaseReference, context: ApplyContext): Outcome {
+  release(command: Command, reference: FieldsOf<'lease.release'>, context: ApplyContext): Outcome {
     const lease = this.#find(command, reference);
     if (lease === undefined) return rejectUnknownLease(reference.lock);
-    this.#end(this.#holdOf(lease), context);
+    const hold = this.#holdOf(lease);
+    if (reference.unused) this.#tables.setMinHold(hold, 0);
+    this.#end(hold, context);
     return result(NULL_VALUE);
   }
 
   #begin(granted: HoldRecord, user: string, argument: FieldsOf<'lease.acquire'>, context: ApplyContext): Outcome {
-    const { lock, id, ttl_ms } = argument;
+    const { lock, id, ttl_ms, min_hold_ms } = argument;
     if (this.#tables.revocationTimeOf(granted) < Number.POSITIVE_INFINITY) {
       this.#end(granted, context);
       return REPEAT_LEASE_REQUEST;
     }
     const lease = { user, id, lock, number: context.at.index, ttl_ms };
     this.#tables.addLease(lease, granted);
+    if (min_hold_ms > 0) this.#tables.setMinHold(this.#holdOf(lease), context.at.time + min_hold_ms);
     // A retry of this request would otherwise wait for its own lease.
     for (const wait of this.#waitsFor(user, id)) this.#grantRules.fail(wait, REPEAT_LEASE_REQUEST, context);
     this.#grantRules.serveWaiters(context);

@@ -4,7 +4,7 @@ import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import { isPrintable } from '../../../protocol/util/printable.js';
 import { holdOfOwner, type LockHolds } from './holds.js';
-import { EXCLUSIVE, type Mode, SHARED } from './modes.js';
+import { CONFLICTING_MODES, EXCLUSIVE, type Mode, SHARED } from './modes.js';
 import type { LockWaitQueue } from './wait-queue.js';
 
 export type LockLimits = LimitValues<typeof LOCK_SERVICE.limits>;
@@ -26,6 +26,8 @@ export interface LockRecord {
   queue: LockWaitQueue<RequestItem> | undefined;
   /** Cluster time in ms before which the lock is not granted, or 0. Stays in effect until `advance` clears it. */
   blockedUntil: number;
+  /** If the delay is the rest of a minimum hold, the mode of that hold: only conflicting modes wait. Otherwise 0. */
+  minHoldMode: Mode | 0;
   /** True if the wait queue must be rechecked before the current log entry is finished. */
   needsServing: boolean;
   /** True if the lock's row may need to be written or deleted before the current log entry is finished. */
@@ -60,6 +62,10 @@ export interface HoldRecord {
   revokedAt: number;
   /** Lock delay: how long the lock stays unavailable after the holder's session ends. */
   delay_ms: number;
+  /** Cluster time in ms until which the lock stays unavailable, even if the hold ends earlier. 0: no minimum hold. */
+  minHoldUntil: number;
+  /** True if a caller has used and released a reentrant acquisition, so that no release can drop the minimum hold. */
+  isMinHoldUsed: boolean;
   readonly note: string;
   previousOfOwner: HoldRecord | undefined;
   nextOfOwner: HoldRecord | undefined;
@@ -100,6 +106,7 @@ export interface LockRequest {
   readonly items: RequestItem[];
   readonly hold_ms: number;
   readonly delay_ms: number;
+  readonly min_hold_ms: number;
   readonly note: string;
   /** The user and id of the lease that the hold is to become, or ''. */
   readonly leaseKey: string;
@@ -125,6 +132,7 @@ export function newLock(name: string, index: number): LockRecord {
     updateOrExclusiveHold: undefined,
     queue: undefined,
     blockedUntil: 0,
+    minHoldMode: 0,
     needsServing: false,
     isDirty: false,
     hasRow: false,
@@ -138,6 +146,11 @@ export function newOwner(session: number, number: number, birthIndex: number): L
 /** The strongest mode in which the lock is held, or 0 if the lock is free. */
 export function strongestModeOf({ holds, updateOrExclusiveHold }: LockRecord): Mode | 0 {
   return updateOrExclusiveHold?.mode ?? (holds.length > 0 ? SHARED : 0);
+}
+
+/** True if a lock delay or the rest of a minimum hold prevents a grant in `mode`. */
+export function isDelayed({ blockedUntil, minHoldMode }: LockRecord, mode: Mode): boolean {
+  return blockedUntil > 0 && (minHoldMode === 0 || CONFLICTING_MODES[minHoldMode].includes(mode));
 }
 
 export function findHold({ holds }: LockRecord, owner: LockOwner): HoldRecord | undefined {

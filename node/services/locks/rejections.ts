@@ -6,7 +6,7 @@ import type { DeadlockWait } from '../../../protocol/schema/node-state.js';
 import { LEASE_SESSION, lockModeName, lockModeWord } from '../../../protocol/schema/services/locks.js';
 import { type Outcome, rejection } from '../../engine/service.js';
 import type { DeadlockCycle, WaitForEdge } from './deadlock.js';
-import { conflictingHolds, type LockOwner, type LockRequest, type RequestItem } from './model.js';
+import { conflictingHolds, isDelayed, type LockOwner, type LockRequest, type RequestItem } from './model.js';
 
 const HOLDERS_IN_DETAILS_MAX = 8;
 /** Maximum number of owners of a deadlock cycle in the error details. The detail `length` has the full count. */
@@ -83,13 +83,13 @@ export class LockRejections {
         const client = this.#clientOf(session);
         holders.push({ session, client, owner: number, lock: lock.name, mode: hold.mode });
       }
-      const isBlocked = conflicting.length > 0 || lock.blockedUntil > 0 || lock.queue?.isBlocked(mode, item.order);
+      const isBlocked = conflicting.length > 0 || isDelayed(lock, mode) || lock.queue?.isBlocked(mode, item.order);
       if (firstBlocked === undefined && isBlocked) firstBlocked = item;
     }
     if (firstBlocked === undefined) return { message: 'the lock is not available', details: { holders } };
-    const { lock, order } = firstBlocked;
+    const { lock, mode, order } = firstBlocked;
     const position = (lock.queue?.countAhead(order) ?? 0) + 1;
-    const delay_left_ms = Math.max(0, lock.blockedUntil - time);
+    const delay_left_ms = isDelayed(lock, mode) ? Math.max(0, lock.blockedUntil - time) : 0;
     const details = { lock: lock.name, holders, position, ...(delay_left_ms > 0 ? { delay_left_ms } : {}) };
     return { message: `${lock.name} ${this.#describeBlocker(firstBlocked, time)}`, details };
   }
@@ -101,8 +101,12 @@ export class LockRejections {
       if (session === LEASE_SESSION) return `is held by a lease in ${lockModeWord(holder.mode)} mode`;
       return `is held by ${this.#clientOf(session) || 'another client'} (session ${session}) in ${lockModeWord(holder.mode)} mode`;
     }
-    if (lock.blockedUntil > 0) {
-      return `is unavailable for another ${Math.max(0, lock.blockedUntil - time)} ms (lock delay), because its holder's session ended`;
+    if (isDelayed(lock, mode)) {
+      const reason =
+        lock.minHoldMode === 0
+          ? "(lock delay), because its holder's session ended"
+          : '(minimum hold), because it was acquired recently';
+      return `is unavailable for another ${Math.max(0, lock.blockedUntil - time)} ms ${reason}`;
     }
     return 'has earlier requests waiting for it';
   }

@@ -33,7 +33,7 @@ export class ReleaseHandler {
 
   /** Lowers the hold count by `times` (0: releases the lock fully). Responds with [mode, remaining count, token]. */
   release({ session }: Command, argument: FieldsOf<'lock.release'>, context: ApplyContext): Outcome {
-    const { owner, lock: name, token, times } = argument;
+    const { owner, lock: name, token, times, unused } = argument;
     const hold = this.#tables.holdOf(session, owner, name);
     if (hold === undefined) return this.#rejections.notHolder(name);
     const { lock } = hold;
@@ -44,7 +44,9 @@ export class ReleaseHandler {
     const remaining = times === 0 ? 0 : hold.count - times;
     if (remaining > 0) {
       this.#tables.updateHold(hold, remaining, hold.delay_ms);
+      if (hold.minHoldUntil > 0 && !unused) this.#tables.setMinHold(hold, hold.minHoldUntil, true);
     } else {
+      if (unused && !hold.isMinHoldUsed) this.#tables.setMinHold(hold, 0);
       this.#grantRules.endHold(hold, context);
       this.#grantRules.serveWaiters(context);
     }
@@ -78,7 +80,7 @@ export class ReleaseHandler {
     const revokedAt =
       at.rulesVersion >= RULES_V7 ? this.#tables.revocationTimeOf(hold) : hold.revokedAt || Number.POSITIVE_INFINITY;
     const until = Math.min(at.time + delay_ms, revokedAt);
-    this.#tables.setDelay(lock, Math.max(lock.blockedUntil, until, at.time + 1));
+    this.#tables.extendDelay(lock, Math.max(until, at.time + 1));
   }
 
   continueRevocations(context: ApplyContext): void {
@@ -97,6 +99,7 @@ export class ReleaseHandler {
         return;
       }
       at.work?.spend(1);
+      if (hold.minHoldUntil > endsAt) this.#tables.setMinHold(hold, endsAt);
       if (endsAt <= at.time) this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
       else this.#requestRelease(hold, endsAt - at.time, context);
     }

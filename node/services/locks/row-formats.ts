@@ -25,10 +25,14 @@ export const HOLD_KEY = tupleKey('number', 'number', 'string');
 
 const NAME_FIELD = text(LIMITS.name_length_max);
 const NOTE_FIELD = text(LOCK_SERVICE.limits.note_length_max.value);
-const LOCK_FIELDS = tuple(u53, u53);
+/** Only a row with a minimum hold has the longest form of its table, which never appears before `RULES_V9`. */
+const LOCK_FIELDS = either(tuple(u53, u53), tuple(u53, u53, u32));
 const HOLD_ITEMS = [u32, u32, u53, u53, flag, u32, NOTE_FIELD] as const;
 /** The longer forms of a hold and of a request never appear before `RULES_V7`. */
-const HOLD_FIELDS = either(tuple(...HOLD_ITEMS), tuple(...HOLD_ITEMS, u53));
+const HOLD_FIELDS = either(
+  either(tuple(...HOLD_ITEMS), tuple(...HOLD_ITEMS, u53)),
+  tuple(...HOLD_ITEMS, u53, u53, flag),
+);
 const ITEM_FIELDS = tuple(NAME_FIELD, u32, u53, flag);
 const REQUEST_ITEMS = [
   u53,
@@ -42,25 +46,46 @@ const REQUEST_ITEMS = [
   NOTE_FIELD,
 ] as const;
 const LEASE_KEY_FIELD = text(LIMITS.name_length_max + 1 + LOCK_SERVICE.limits.lease_id_length_max.value);
-const REQUEST_FIELDS = either(tuple(...REQUEST_ITEMS), tuple(...REQUEST_ITEMS, LEASE_KEY_FIELD));
+const REQUEST_FIELDS = either(
+  either(tuple(...REQUEST_ITEMS), tuple(...REQUEST_ITEMS, LEASE_KEY_FIELD)),
+  tuple(...REQUEST_ITEMS, LEASE_KEY_FIELD, u32),
+);
 
 export const LOCK_ROW: RowCodec<string, LockRecord> = {
-  pack: ({ token, blockedUntil }) => [token, blockedUntil],
+  pack: ({ token, blockedUntil, minHoldMode }) =>
+    minHoldMode === 0 ? [token, blockedUntil] : [token, blockedUntil, minHoldMode],
   unpack(packed, name) {
-    const [token, blockedUntil] = LOCK_FIELDS.check(packed);
-    return { ...newLock(name, token), blockedUntil, hasRow: true };
+    const [token, blockedUntil, mode] = LOCK_FIELDS.check(packed);
+    return {
+      ...newLock(name, token),
+      blockedUntil,
+      minHoldMode: mode === undefined ? 0 : parseMode(mode),
+      hasRow: true,
+    };
   },
 };
 
 export const HOLD_ROW: RowCodec<HoldKey, HoldRecord> = {
-  pack({ mode, count, grantedAt, expiresAt, revoked, delay_ms, note, revokedAt }) {
+  pack({ mode, count, grantedAt, expiresAt, revoked, delay_ms, note, revokedAt, minHoldUntil, isMinHoldUsed }) {
     const packed = [mode, count, grantedAt, expiresAt, revoked, delay_ms, note];
+    if (minHoldUntil > 0) return [...packed, revokedAt, minHoldUntil, isMinHoldUsed];
     return revokedAt === 0 ? packed : [...packed, revokedAt];
   },
   unpack(packed, [session, number, name]) {
-    const [mode, count, grantedAt, expiresAt, revoked, delay_ms, note, revokedAt = 0] = HOLD_FIELDS.check(packed);
+    const [
+      mode,
+      count,
+      grantedAt,
+      expiresAt,
+      revoked,
+      delay_ms,
+      note,
+      revokedAt = 0,
+      minHoldUntil = 0,
+      isMinHoldUsed = false,
+    ] = HOLD_FIELDS.check(packed);
     const [lock, owner] = [newLock(name, 0), newOwner(session, number, 0)];
-    const fields = { count, grantedAt, expiresAt, revoked, revokedAt, delay_ms, note };
+    const fields = { count, grantedAt, expiresAt, revoked, revokedAt, delay_ms, minHoldUntil, isMinHoldUsed, note };
     return { lock, owner, mode: parseMode(mode), ...fields, previousOfOwner: undefined, nextOfOwner: undefined };
   },
 };
@@ -71,14 +96,26 @@ export const OWNER_ROW: RowCodec<SessionRowKey, LockOwner> = {
 };
 
 export const REQUEST_ROW: RowCodec<SessionRowKey, LockRequest> = {
-  pack({ owner, logIndex, requestedAt, deadline, kind, items, hold_ms, delay_ms, note, leaseKey }) {
+  pack({ owner, logIndex, requestedAt, deadline, kind, items, hold_ms, delay_ms, note, leaseKey, min_hold_ms }) {
     const packedItems = items.map(({ lock, mode, order, alreadyHeld }) => [lock.name, mode, order, alreadyHeld]);
     const packed = [owner.number, logIndex, requestedAt, deadline, kind === 'convert', packedItems];
+    if (min_hold_ms > 0) return [...packed, hold_ms, delay_ms, note, leaseKey, min_hold_ms];
     return [...packed, hold_ms, delay_ms, note, ...(leaseKey === '' ? [] : [leaseKey])];
   },
   unpack(packed, [session, lane]) {
-    const [number, logIndex, requestedAt, deadline, isConversion, packedItems, hold_ms, delay_ms, note, leaseKey = ''] =
-      REQUEST_FIELDS.check(packed);
+    const [
+      number,
+      logIndex,
+      requestedAt,
+      deadline,
+      isConversion,
+      packedItems,
+      hold_ms,
+      delay_ms,
+      note,
+      leaseKey = '',
+      min_hold_ms = 0,
+    ] = REQUEST_FIELDS.check(packed);
     const owner = newOwner(session, number, 0);
     const kind = isConversion ? 'convert' : 'acquire';
     const items: RequestItem[] = [];
@@ -93,6 +130,7 @@ export const REQUEST_ROW: RowCodec<SessionRowKey, LockRequest> = {
       items,
       hold_ms,
       delay_ms,
+      min_hold_ms,
       note,
       leaseKey,
     } as const;

@@ -45,6 +45,7 @@ type SessionKey = readonly [number, number];
 export interface HoldOptions {
   readonly hold_ms: number;
   readonly delay_ms: number;
+  readonly min_hold_ms: number;
   readonly note: string;
 }
 
@@ -191,7 +192,7 @@ export class LockTables {
 
   /** Adds a hold. If the lock was free, it gets a new fencing token. */
   addHold(lock: LockRecord, owner: LockOwner, mode: Mode, options: HoldOptions, time: number, index: number): void {
-    const { hold_ms, delay_ms, note } = options;
+    const { hold_ms, delay_ms, min_hold_ms, note } = options;
     const hold: HoldRecord = {
       lock,
       owner,
@@ -202,6 +203,8 @@ export class LockTables {
       revoked: false,
       revokedAt: 0,
       delay_ms,
+      minHoldUntil: min_hold_ms > 0 ? time + min_hold_ms : 0,
+      isMinHoldUsed: false,
       note,
       previousOfOwner: undefined,
       nextOfOwner: undefined,
@@ -221,7 +224,7 @@ export class LockTables {
     const { lock, mode, grantedAt, note } = granted;
     const owner = newOwner(LEASE_SESSION, lease.number, lease.number);
     this.leases.put([lease.user, lease.id], lease);
-    this.addHold(lock, owner, mode, { hold_ms: 0, delay_ms: 0, note }, grantedAt, lease.number);
+    this.addHold(lock, owner, mode, { hold_ms: 0, delay_ms: 0, min_hold_ms: 0, note }, grantedAt, lease.number);
     this.removeHold(granted);
   }
 
@@ -242,6 +245,12 @@ export class LockTables {
     this.#holdRows.touch(holdKeyOf(hold));
     hold.count = count;
     hold.delay_ms = delay_ms;
+  }
+
+  setMinHold(hold: HoldRecord, until: number, isUsed = hold.isMinHoldUsed): void {
+    this.#holdRows.touch(holdKeyOf(hold));
+    hold.minHoldUntil = until;
+    hold.isMinHoldUsed = isUsed && until > 0;
   }
 
   setMode(hold: HoldRecord, mode: Mode): void {
@@ -285,8 +294,21 @@ export class LockTables {
     if (lock.hasRow) this.locks.touch(lock.name);
     this.deadlines.removeDelay(lock);
     lock.blockedUntil = until;
+    if (until === 0) lock.minHoldMode = 0;
     this.deadlines.addDelay(lock);
     this.#markDirty(lock);
+  }
+
+  /**
+   * Adds a lock delay, or with `minHoldMode` the rest of a minimum hold. A lock has only one delay, so overlapping ones
+   * merge: the result has the latest end, and blocks every mode that any of them blocks.
+   */
+  extendDelay(lock: LockRecord, until: number, minHoldMode: Mode | 0 = 0): void {
+    const { blockedUntil } = lock;
+    const endsWithMinHold = (until > blockedUntil ? minHoldMode : lock.minHoldMode) > 0;
+    const earlierMode = blockedUntil === 0 ? SHARED : lock.minHoldMode || EXCLUSIVE;
+    this.setDelay(lock, Math.max(blockedUntil, until));
+    lock.minHoldMode = endsWithMinHold ? (Math.max(earlierMode, minHoldMode || EXCLUSIVE) as Mode) : 0;
   }
 
   /** Creates or deletes the rows of changed locks, once for all changes of a log entry. */

@@ -15,20 +15,40 @@ const reader = new MsgpackReader('the argument');
 
 /** Decodes the argument of `lock.acquire`. Returns undefined if the body has any other shape. */
 export function decodeAcquire(body: Buffer): ArgumentOf<'lock.acquire'> | undefined {
-  return reader.tryReadArray(body, 7, () => {
+  return readAcquire(body, 7) ?? readAcquire(body, 8);
+}
+
+function readAcquire(body: Buffer, itemCount: 7 | 8): ArgumentOf<'lock.acquire'> | undefined {
+  return reader.tryReadArray(body, itemCount, (): ArgumentOf<'lock.acquire'> => {
     const owner = reader.u53();
     const locks: [string, number][] = [];
     for (let remaining = reader.arrayLength(locks_per_request_max); remaining > 0; remaining--) {
       if (reader.arrayLength(2) !== 2) throw new FieldError('expected a lock and its mode');
       locks.push([reader.text(name_length_max), reader.u32()]);
     }
-    return [owner, locks, reader.u32(), reader.u32(), reader.u32(), reader.u53(), reader.text(note_length_max)];
+    const items = [
+      owner,
+      locks,
+      reader.u32(),
+      reader.u32(),
+      reader.u32(),
+      reader.u53(),
+      reader.text(note_length_max),
+    ] as const;
+    return itemCount === 7 ? items : [...items, reader.u32()];
   });
 }
 
 /** Decodes the argument of `lock.release`. Returns undefined if the body has any other shape. */
 export function decodeRelease(body: Buffer): ArgumentOf<'lock.release'> | undefined {
-  return reader.tryReadArray(body, 4, () => [reader.u53(), reader.text(name_length_max), reader.u53(), reader.u32()]);
+  return (
+    reader.tryReadArray(body, 4, readRelease) ??
+    reader.tryReadArray(body, 5, () => [...readRelease(), reader.flag()] as const)
+  );
+}
+
+function readRelease() {
+  return [reader.u53(), reader.text(name_length_max), reader.u53(), reader.u32()] as const;
 }
 
 export function encodeGrant(lock: LockRecord, mode: Mode): Buffer {

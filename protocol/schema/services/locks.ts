@@ -73,7 +73,7 @@ const limits = {
   note_length_max: limit(255, "Length of a holder's note on a lock."),
   lock_rows_max: limit(500, 'Rows in one response about locks or semaphores.'),
   lock_sessions_max: limit(8, 'Sessions in one row of `lock.list`.'),
-  locks_max: limit(200_000, 'Locks that are held, waited for, or in their lock delay after the loss of a holder.'),
+  locks_max: limit(200_000, 'Locks that are held, waited for, or in a lock delay or minimum hold.'),
   lock_holds_max: limit(400_000, 'Lock holds and lock waits of all sessions.'),
   session_holds_max: limit(100_000, 'Lock holds and lock waits of one session.'),
   user_leases_max: limit(50_000, 'Leases of one user, or of all clients of a cluster without users.'),
@@ -110,6 +110,17 @@ const tokenArg = identifier('token', u53);
 const skipParam = <const K extends string>(key: K, rows: string) =>
   param(key, quantity('skip', u32), `the number of ${rows} to skip, for a later page`, { default: 0, since: 1 });
 
+export const MIN_HOLD = param(
+  'min_hold_ms',
+  quantity('min_hold_ms', u32),
+  'how long the lock stays unavailable after its grant, even if it is released or lost earlier',
+  { default: 0, since: 9 },
+);
+const UNUSED = param('unused', flag, 'drop the minimum hold, because the grant never reached its caller', {
+  default: false,
+  since: 9,
+});
+
 const REQUESTED_LOCK = params(LOCK, MODE);
 export const ACQUIRE_PARAMS = params(
   OWNER,
@@ -119,12 +130,14 @@ export const ACQUIRE_PARAMS = params(
   param('delay_ms', quantity('delay_ms', u32), 'how long the locks stay unavailable if their session ends'),
   BIRTH,
   NOTE,
+  MIN_HOLD,
 );
 export const RELEASE_PARAMS = params(
   OWNER,
   LOCK,
   param('token', tokenArg, 'the fencing token, or 0', { default: 0 }),
   param('times', quantity('times', u32), 'the decrease of the hold count; 0 releases the lock fully', { default: 1 }),
+  UNUSED,
 );
 export const CONVERT_PARAMS = params(OWNER, LOCK, MODE, WAIT, BIRTH);
 
@@ -134,12 +147,10 @@ export const LEASE_TTL = param(
   ranged('ttl_ms', u32, limits.lease_ms_min.value, LIMITS.ttl_ms_max),
   'how long the lease lasts after its grant and after each renewal',
 );
-export const LEASE_ACQUIRE_PARAMS = params(LOCK, LEASE_ID, OWNER, MODE, LEASE_TTL, WAIT, NOTE);
-export const LEASE_PARAMS = params(
-  LOCK,
-  LEASE_ID,
-  param('number', identifier('number', u53), 'the number that `lease.acquire` returned'),
-);
+export const LEASE_ACQUIRE_PARAMS = params(LOCK, LEASE_ID, OWNER, MODE, LEASE_TTL, WAIT, NOTE, MIN_HOLD);
+const LEASE_NUMBER = param('number', identifier('number', u53), 'the number that `lease.acquire` returned');
+export const LEASE_PARAMS = params(LOCK, LEASE_ID, LEASE_NUMBER);
+export const LEASE_RELEASE_PARAMS = params(LOCK, LEASE_ID, LEASE_NUMBER, UNUSED);
 
 const lock = named('lock', name);
 const session = named('session', u53);
@@ -224,11 +235,7 @@ export const LOCK_SERVICE = {
   home: 'c',
   limits,
   metrics: {
-    locks: limitedGauge(
-      'locks',
-      ['group'],
-      'Locks that are held, waited for, or in their lock delay after the loss of a holder.',
-    ),
+    locks: limitedGauge('locks', ['group'], 'Locks that are held, waited for, or in a lock delay or minimum hold.'),
     lock_holds: limitedGauge('holds', ['group'], 'Current lock holds. A shared lock counts once per holder.'),
     lock_user_leases: limitedGauge('leases', ['group'], 'Leases of the user that has the most.'),
     lock_waiters: limitedGauge('commands', ['group'], 'Commands that wait for locks.'),
@@ -322,7 +329,7 @@ export const LOCK_SERVICE = {
       malformedMessage: 'invalid argument for lock.revoke: expected [lock, after_ms]',
       result: tuple(named('token or 0', u53), countField('holders')),
       description:
-        'Takes a lock away from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`. A lock delay also ends after `after_ms`, once all nodes run release 0.6.0.',
+        'Takes a lock away from all its holders, and notifies them through `lock.news`. If `after_ms` is 0, the revocation is immediate and the result has the revoked fencing token. Otherwise the holders are asked to release the lock within `after_ms`. A minimum hold also ends after `after_ms`, and so does a lock delay once all nodes run release 0.6.0.',
       text: ({ lock, after_ms }) => `revoke ${lock}${formatMsFlag('after', after_ms)}`,
     }),
     'lease.acquire': command(58, {
@@ -333,10 +340,10 @@ export const LOCK_SERVICE = {
       result: orNull(lease),
       description:
         'Acquires a lock as a lease: a hold that belongs to the user and to no session. Result: `[number, fencing token, ttl_ms]`. If the user already has a lease with this id, the command renews and returns that lease. Otherwise it fails or waits as `lock.acquire` does. A wait ends with the result nil: the owner then usually holds the lock in its session, and the client must repeat the command to turn that hold into the lease. Use the owner for nothing else.',
-      text: ({ lock, mode, ttl_ms, wait_ms }) =>
-        `lease ${lock} --mode ${modeLetter(mode)}${formatMsFlag('ttl', ttl_ms)}${formatMsFlag('wait', wait_ms)}`,
-      summary: ({ lock, mode, ttl_ms, wait_ms }) =>
-        `acquire ${lock} as a lease --mode ${modeWord(mode)}${formatMsFlag('ttl', ttl_ms)}${formatMsFlag('wait', wait_ms)}`,
+      text: ({ lock, mode, ttl_ms, wait_ms, min_hold_ms }) =>
+        `lease ${lock} --mode ${modeLetter(mode)}${formatMsFlag('ttl', ttl_ms)}${formatMsFlag('wait', wait_ms)}${formatMsFlag('min-hold', min_hold_ms)}`,
+      summary: ({ lock, mode, ttl_ms, wait_ms, min_hold_ms }) =>
+        `acquire ${lock} as a lease --mode ${modeWord(mode)}${formatMsFlag('ttl', ttl_ms)}${formatMsFlag('wait', wait_ms)}${formatMsFlag('min-hold', min_hold_ms)}`,
     }),
     'lease.renew': command(59, {
       since: 7,
@@ -350,7 +357,7 @@ export const LOCK_SERVICE = {
     'lease.release': command(60, {
       since: 7,
       needs: ({ lock }) => [writeAccess('lock', lock)],
-      argument: LEASE_PARAMS,
+      argument: LEASE_RELEASE_PARAMS,
       result: named('nil', any),
       description: 'Ends a lease, from any session of its user. Fails with `NOT_HOLDER` if the lease has ended.',
       text: ({ lock, number }) => `release lease ${number} of ${lock}`,
@@ -416,13 +423,13 @@ function modeWord(mode: number): string {
 }
 
 function formatAcquire(
-  { owner, locks, wait_ms, hold_ms, delay_ms, note }: Decoded<typeof ACQUIRE_PARAMS>,
+  { owner, locks, wait_ms, hold_ms, delay_ms, note, min_hold_ms }: Decoded<typeof ACQUIRE_PARAMS>,
   formatMode: (mode: number) => string,
 ): string {
   const names = locks.map(([lock]) => lock).join(' ');
   const modes = locks.map((item) => formatMode(REQUESTED_LOCK.toFields(item).mode));
   const modeText = modes.every((mode) => mode === modes[0]) ? (modes[0] ?? formatMode(LOCK_MODES.x)) : modes.join(',');
   const verb = wait_ms === 0 ? 'try' : 'acquire';
-  const flags = `${formatMsFlag('wait', wait_ms)}${formatMsFlag('hold', hold_ms)}${formatMsFlag('delay', delay_ms)}`;
+  const flags = `${formatMsFlag('wait', wait_ms)}${formatMsFlag('hold', hold_ms)}${formatMsFlag('delay', delay_ms)}${formatMsFlag('min-hold', min_hold_ms)}`;
   return `${verb} ${names} --mode ${modeText}${flags}${note === '' ? '' : ` --note ${note}`}${formatOwner(owner)}`;
 }

@@ -38,11 +38,17 @@ const anyAcquireArgument = fc.tuple(
   anyName,
 );
 const anyReleaseArgument = fc.tuple(anyUint53, anyName, anyUint53, arbitraryMostlyU32);
+const anyArgument = fc.oneof(
+  anyAcquireArgument,
+  anyReleaseArgument,
+  fc.tuple(anyAcquireArgument, arbitraryMostlyU32).map(([items, min_hold_ms]) => [...items, min_hold_ms]),
+  fc.tuple(anyReleaseArgument, fc.boolean()).map(([items, unused]) => [...items, unused]),
+);
 
 describe('fast-path decoding of lock arguments', () => {
   it('decodes and rejects the same inputs as the general codec', () => {
     fc.assert(
-      fc.property(arbitraryBody(fc.oneof(anyAcquireArgument, anyReleaseArgument)), (bytes) => {
+      fc.property(arbitraryBody(anyArgument), (bytes) => {
         const [acquire, release] = [decodeAcquire(bytes), decodeRelease(bytes)];
         expect(acquire && ACQUIRE_PARAMS.toFields(acquire)).to.deep.equal(readArgument('lock.acquire', bytes));
         expect(release && RELEASE_PARAMS.toFields(release)).to.deep.equal(readArgument('lock.release', bytes));
