@@ -12,6 +12,7 @@ import {
   u53,
 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
+import type { Fence } from '../../protocol/schema/fence.js';
 import type { Permission } from '../../protocol/schema/primitives/permissions.js';
 import { PERMISSION_LIST, packPermissions, unpackPermissions } from '../../protocol/schema/services/users.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
@@ -51,6 +52,8 @@ export const ENTRY_KINDS = {
   pressure: 29,
   /** Wraps the entry of a command, and marks its session as able to download chunked job bodies. Version 8. */
   chunkReader: 30,
+  /** `fences` for any group: [minimum, [[lock, token]...] to exempt from it, the same to exempt no more]. Version 9. */
+  exemptingFences: 31,
   /** Bootstraps the cluster: [full name, shard count, replication factor, initial members]. Only in group `c`. */
   found: 32,
   /** Changes the target replicas of shards: [`ShardMove`...]. Only in group `c`. */
@@ -66,6 +69,9 @@ export const ENTRY_SESSIONS_MAX = 10_000;
 
 /** A `revoke` entry has at most this many users, because the permissions of one user can take 50 KB. */
 const REVOCATIONS_MAX = 16;
+
+/** Maximum length of each list of an `exemptingFences` entry. Both lists together fit the work budget of one entry. */
+export const EXEMPTIONS_PER_ENTRY_MAX = 200;
 
 /** Maximum number of schedules in one `plan` entry. Further schedules wait for the next entry. */
 export const PLANS_PER_ENTRY_MAX = 100;
@@ -96,6 +102,14 @@ export interface Revocation {
   readonly sessions: readonly number[];
 }
 
+/** The changes to a Raft group's exempt tokens that accompany an increase of its minimum token. */
+export interface ExemptionChanges {
+  /** Tokens that are still held. */
+  readonly held: readonly Fence[];
+  /** Exempt tokens that are no longer held. */
+  readonly released: readonly Fence[];
+}
+
 export interface PressureDecision {
   /** Maximum number of jobs in flight per queue that retains jobs. Null while the shard accepts new data. */
   readonly jobs_max: number | null;
@@ -122,7 +136,7 @@ export type DecodedEntry =
   | { readonly kind: 'revoke'; readonly revocations: readonly Revocation[] }
   | { readonly kind: 'tick' | 'digest' }
   | ({ readonly kind: 'pressure' } & PressureDecision)
-  | { readonly kind: 'fences'; readonly floor: number }
+  | { readonly kind: 'fences'; readonly floor: number; readonly exemptions?: ExemptionChanges }
   | {
       readonly kind: 'date';
       readonly wall: number;
@@ -151,6 +165,8 @@ const SWEEP_PAYLOAD = tuple(u53, list(u53, ENTRY_SESSIONS_MAX));
 const EXPIRE_PAYLOAD = list(u53, ENTRY_SESSIONS_MAX);
 const REVOKE_PAYLOAD = list(tuple(PERMISSION_LIST, list(u53, ENTRY_SESSIONS_MAX)), REVOCATIONS_MAX);
 const FENCES_PAYLOAD = tuple(u53);
+const FENCE_LIST = list(tuple(text(LIMITS.name_length_max), u53), EXEMPTIONS_PER_ENTRY_MAX);
+const EXEMPTING_FENCES_PAYLOAD = tuple(u53, FENCE_LIST, FENCE_LIST);
 const PRESSURE_PAYLOAD = tuple(orNull(u32), u53);
 const TIMESTAMP = tuple(u53, flag);
 const TIMESTAMP_WITH_SPREAD = tuple(u53, flag, u53);
@@ -179,6 +195,7 @@ export const ENTRY_PAYLOADS: Partial<Record<keyof typeof ENTRY_KINDS, readonly F
   sweep: [SWEEP_PAYLOAD],
   expire: [EXPIRE_PAYLOAD],
   fences: [FENCES_PAYLOAD],
+  exemptingFences: [EXEMPTING_FENCES_PAYLOAD],
   date: [TIMESTAMP, TIMESTAMP_WITH_SPREAD],
   plan: [PLAN_PAYLOAD],
   wallPlan: [WALL_PLAN_PAYLOAD],
@@ -249,9 +266,12 @@ export function encodeDigestEntry(): Buffer {
   return Buffer.from([ENTRY_KINDS.digest]);
 }
 
-/** After this entry, a shard rejects fencing tokens below `floor` and deletes its records of them. */
-export function encodeTokenFloorEntry(floor: number): Buffer {
-  return withHeader(ENTRY_KINDS.fences, 1, encode([floor]));
+/** After this entry, a Raft group rejects tokens below `floor` that are not exempt, and deletes its records of them. */
+export function encodeTokenFloorEntry(floor: number, exemptions?: ExemptionChanges): Buffer {
+  if (exemptions === undefined) return withHeader(ENTRY_KINDS.fences, 1, encode([floor]));
+  const pack = ({ lock, token }: Fence) => [lock, token];
+  const payload = [floor, exemptions.held.map(pack), exemptions.released.map(pack)];
+  return withHeader(ENTRY_KINDS.exemptingFences, 1, encode(payload));
 }
 
 export function encodePressureEntry({ jobs_max, dropTarget }: PressureDecision): Buffer {
@@ -341,6 +361,11 @@ export function decodeEntry(bytes: Buffer): DecodedEntry | undefined {
       case ENTRY_KINDS.fences: {
         const [floor] = FENCES_PAYLOAD.check(decode(bytes.subarray(1)));
         return { kind: 'fences', floor };
+      }
+      case ENTRY_KINDS.exemptingFences: {
+        const [floor, held, released] = EXEMPTING_FENCES_PAYLOAD.check(decode(bytes.subarray(1)));
+        const unpack = ([lock, token]: readonly [string, number]) => ({ lock, token });
+        return { kind: 'fences', floor, exemptions: { held: held.map(unpack), released: released.map(unpack) } };
       }
       case ENTRY_KINDS.pressure: {
         const [jobs_max, dropTarget] = PRESSURE_PAYLOAD.check(decode(bytes.subarray(1)));

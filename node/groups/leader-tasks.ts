@@ -1,13 +1,14 @@
 /** Runs the background tasks of leaders for all replicas, and notifies them of changes in the coordination group. */
 
 import { CronPlanner, type ProblemReporter } from '../leader/cron-planner.js';
-import { FencePruner } from '../leader/fence-pruner.js';
+import { FencePruner, type HeldTokenView } from '../leader/fence-pruner.js';
 import { IsolationGuard } from '../leader/isolation-guard.js';
 import { PermissionRevoker } from '../leader/permission-revoker.js';
 import { type KeepaliveHoldCheck, SessionExpirer } from '../leader/session-expiry.js';
 import { SessionSweeper } from '../leader/session-sweeper.js';
 import type { MultiRaft } from '../raft/multi-raft.js';
 import type { Replica, ReplicaHost } from '../replicas/replica.js';
+import type { ClusterLockService } from '../services/locks/locks.js';
 import type { SessionsProvider } from '../services/sessions/sessions.js';
 import type { UserChange, UserService } from '../services/users/users.js';
 
@@ -23,6 +24,7 @@ export interface LeaderTasksHost extends Pick<ReplicaHost, 'integrity' | 'now'> 
 
 interface HostedGroups extends SessionsProvider {
   readonly users: UserService;
+  readonly locks: ClusterLockService;
   readonly requiresLogin: boolean;
   readonly coordination: Replica;
   readonly multiRaft: MultiRaft;
@@ -53,7 +55,8 @@ export class LeaderTasks {
     const { coordination } = groups;
     this.#groups = groups;
     this.#host = host;
-    this.#tasksByReplica.set(coordination, { tasks: [this.#addRevoker(coordination)], notBefore: 0, wasLeader: true });
+    const tasks = [this.#addRevoker(coordination), new FencePruner(coordination, () => this.#viewLocks())];
+    this.#tasksByReplica.set(coordination, { tasks, notBefore: 0, wasLeader: true });
     const scheduleHeartbeat = (delay_ms: number) => groups.multiRaft.scheduleHeartbeat(host.now() + delay_ms);
     this.sessionExpirer = new SessionExpirer(coordination, groups, scheduleHeartbeat, host.mayHoldKeepalive);
     this.#isolationGuard = new IsolationGuard(coordination, () => groups.shards(), election_ms);
@@ -63,7 +66,7 @@ export class LeaderTasks {
     const revoker = this.#addRevoker(shard);
     const sweeper = new SessionSweeper(shard, this.#groups.coordination, this.#groups);
     this.#sweepers.push(sweeper);
-    const fencePruner = new FencePruner(shard, () => this.#lowestHeldToken());
+    const fencePruner = new FencePruner(shard, () => this.#viewLocks());
     const planner = new CronPlanner(shard, this.#host.onScheduleProblem);
     this.#tasksByReplica.set(shard, { tasks: [revoker, sweeper, fencePruner, planner], notBefore: 0, wasLeader: true });
   }
@@ -137,10 +140,9 @@ export class LeaderTasks {
     this.#host.onUsersChanged?.(new Set(changes.map(({ user }) => user)));
   }
 
-  /** Returns the lowest fencing token that any client can hold, according to this node's state. */
-  #lowestHeldToken(): number {
-    const { suspended, applied, machine } = this.#groups.coordination;
-    return suspended ? 0 : machine.fences.floor(applied + 1);
+  #viewLocks(): HeldTokenView | undefined {
+    const { suspended, applied } = this.#groups.coordination;
+    return suspended ? undefined : { index: applied, held: this.#groups.locks.heldTokens };
   }
 
   /** Makes every shard look for the state of ended sessions in the next loop iteration. */

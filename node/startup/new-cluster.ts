@@ -108,6 +108,7 @@ export function createRowTransform(
       hold.owner.session === LEASE_SESSION ? { ...hold, expiresAt: 1, revokedAt: 1 } : hold,
     ),
     'fences.numbers': mapRowValue(stringKey, numberRow, () => lowestToken),
+    'fences.exempt': () => null,
     files: mapRowValue(stringKey, FILE_ROW, ({ versions, deletionNumber, removedAt }) => ({
       versions: versions.map((row) => ({ ...row, number: row.number + RESTORE_COUNTER_OFFSET, nodes: node })),
       deletionNumber: deletionNumber === 0 ? 0 : deletionNumber + RESTORE_COUNTER_OFFSET,

@@ -65,8 +65,10 @@ export function explainEntry(bytes: Buffer): EntryDescription {
       return explain('tick', 0, 'tick', 'advance the cluster time, for timeouts');
     case 'digest':
       return explain('digest', 0, 'compare replicas');
-    case 'fences':
-      return explain('fences', 0, `fencing tokens below ${entry.floor} are no longer held`);
+    case 'fences': {
+      const state = entry.exemptions === undefined ? 'no longer held' : 'discarded, unless still held';
+      return explain('fences', 0, `fencing tokens below ${entry.floor} are ${state}`);
+    }
     case 'pressure': {
       const limit = entry.jobs_max === null ? 'no job limit' : `${entry.jobs_max} jobs per queue`;
       return explain('pressure', 0, `disk pressure: ${limit}${entry.dropTarget > 0 ? ', drop history' : ''}`);

@@ -12,7 +12,7 @@ import { FencingTokens } from '../engine/fences.js';
 import { CANCELLED, type LaneLimits, Lanes } from '../engine/lanes.js';
 import { decodeEntry, type InternalEntry, type Revocation } from '../engine/log-entries.js';
 import { OperationDispatcher } from '../engine/operation-dispatcher.js';
-import { RULES_V4, RULES_V6, RULES_V8, StateMachineRules } from '../engine/rules.js';
+import { RULES_V4, RULES_V6, RULES_V8, RULES_V9, StateMachineRules } from '../engine/rules.js';
 import {
   type CacheNotice,
   type CacheNotices,
@@ -478,8 +478,9 @@ export class GroupMachine {
         this.#revocations.endHolds(entry.revocations, at, this.#effects);
         return true;
       case 'fences':
-        if (this.#sessionService !== undefined) return false;
-        this.fences.raiseFloor(entry.floor, at.work?.rows_max);
+        if (entry.exemptions === undefined ? this.#sessionService !== undefined : at.rulesVersion < RULES_V9)
+          return false;
+        this.fences.raiseFloor(entry.floor, at.index, at.work?.rows_max, entry.exemptions);
         return true;
       default:
         return this.#services.some((service) => service.applyInternalEntry?.(entry, at, this.#effects));

@@ -100,7 +100,7 @@ export const METRICS = {
   fenced_total: counter(
     'commands',
     ['group'],
-    'Commands rejected because their fencing token was older than one already seen, or than every token still held. Counted by the leader.',
+    'Commands rejected because their fencing token was older than one already seen, or was no longer held. Counted by the leader.',
   ),
   fence_marks: limitedGauge(
     'locks',

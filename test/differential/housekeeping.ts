@@ -49,7 +49,18 @@ export class HousekeepingGenerator {
         .map((kind) => ({ level: this.#random.pick(['read', 'write'] as const), kind, names: '*' }));
       return encodeRevokeEntries([{ rights, sessions: this.#pickSessions() }])[0] ?? encodeTickEntry();
     },
-    fences: () => encodeTokenFloorEntry(this.#random.below(this.#pair.index + 1)),
+    fences: () => {
+      const random = this.#random;
+      const { index, machine } = this.#pair;
+      if (random.chance(0.3)) return encodeTokenFloorEntry(random.below(index + 1));
+      const held = random
+        .subset(['a', 'b'], 0.5)
+        .map((lock) => ({ lock, token: Math.max(1, index - random.below(6)) }));
+      const released = random
+        .subset([...machine.fences.exemptTokens.scan()], 0.3)
+        .map(([lock, token]) => ({ lock, token }));
+      return encodeTokenFloorEntry(Math.max(0, index - random.pick([0, 3, 50])), { held, released });
+    },
     pressure: () => {
       const { droppedBytes = 0 } = this.#pair.machine.service(ShardQueueService)?.lifecycle.pressure.state ?? {};
       return encodePressureEntry({

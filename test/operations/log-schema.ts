@@ -18,6 +18,7 @@ const SINCE_BY_ENTRY_KIND: Record<keyof typeof ENTRY_KINDS, number> = {
   ...{ command: 1, firstCommand: 1, sweep: 1, expire: 1, tick: 1, fences: 1, found: 1, place: 1, settled: 1, gone: 1 },
   ...{ date: 3, plan: 3, digest: 4, wallPlan: 4, revoke: 4, deferredDate: 4, combinedCommand: 4, pressure: 6 },
   chunkReader: 8,
+  exemptingFences: 9,
 };
 
 /** Latin-1 and a sample of other characters, all of which have the same category in every version of Unicode. */

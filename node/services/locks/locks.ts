@@ -29,6 +29,7 @@ import { LockQueries, type LockView } from './queries.js';
 import { type ClientNameLookup, LockRejections } from './rejections.js';
 import { ReleaseHandler } from './release-handler.js';
 import { LockTables } from './state.js';
+import type { HeldTokens } from './token-tracker.js';
 import { decodeAcquire, decodeRelease } from './wire.js';
 
 export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
@@ -135,6 +136,10 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
   /** The lowest fencing token of any held lock, or `appliedIndex` + 1 if no lock is held. */
   lowestHeldToken(appliedIndex: number): number {
     return Math.min(this.#tables.lowestHeldToken(), appliedIndex + 1);
+  }
+
+  get heldTokens(): HeldTokens {
+    return this.#tables.heldTokens;
   }
 
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {

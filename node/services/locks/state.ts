@@ -37,7 +37,7 @@ import {
   REQUEST_ROW,
   REVOCATION_ROW,
 } from './row-formats.js';
-import { TokenTracker } from './token-tracker.js';
+import { type HeldTokens, TokenTracker } from './token-tracker.js';
 import { LockWaitQueue } from './wait-queue.js';
 
 type SessionKey = readonly [number, number];
@@ -151,6 +151,17 @@ export class LockTables {
 
   lowestHeldToken(): number {
     return this.#tokenTracker.lowestHeldToken();
+  }
+
+  get heldTokens(): HeldTokens {
+    return {
+      count: this.#heldLockCount,
+      from: (lowest) => this.#tokenTracker.heldTokensFrom(lowest),
+      has: ({ lock: name, token }) => {
+        const lock = this.locks.get(name);
+        return lock?.token === token && lock.holds.length > 0;
+      },
+    };
   }
 
   /** Returns the named lock. A new lock gets a table row only once it is held, waited for or delayed. */

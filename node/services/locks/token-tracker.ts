@@ -1,7 +1,17 @@
-/** Tracks the lowest fencing token of all held locks. Derived from the locks, and not stored. */
+/** Tracks the fencing tokens of all held locks. Derived from the locks, and not stored. */
+import type { Fence } from '../../../protocol/schema/fence.js';
+import { lowerBound } from '../../../protocol/util/binary-search.js';
 import type { LockRecord } from './model.js';
 
 const STALE_TOKENS_MAX = 1000;
+
+/** The fencing tokens of the held locks. Valid until the next log entry is applied. */
+export interface HeldTokens {
+  readonly count: number;
+  /** Yields the held tokens from `lowest` on, in ascending order. */
+  from(lowest: number): Iterable<Fence>;
+  has(fence: Fence): boolean;
+}
 
 /** Lists fencing tokens in ascending order of issue. An item is stale once its lock is free or has a new token. */
 export class TokenTracker {
@@ -25,6 +35,12 @@ export class TokenTracker {
     this.#tokens = [];
     this.#stalePrefixLength = 0;
     return Number.POSITIVE_INFINITY;
+  }
+
+  *heldTokensFrom(lowest: number): Iterable<Fence> {
+    const tokens = this.#tokens;
+    for (let i = lowerBound(tokens.length, (at) => (tokens[at] as number) < lowest); i < tokens.length; i++)
+      if (this.#isTokenHeld(i)) yield { lock: (this.#locks[i] as LockRecord).name, token: tokens[i] as number };
   }
 
   #isTokenHeld(index: number): boolean {

@@ -471,6 +471,34 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     },
   },
   {
+    name: 'fence-exemption-ends-while-held',
+    description:
+      'A leader whose replica of `c` lags ends the exemption of a token that it does not know yet, so a current holder is fenced out.',
+    source: "Concord's checklist: only a token that is never held again can lose its exemption",
+    edits: [
+      {
+        file: 'node/leader/fence-pruner.ts',
+        before: 'if (token <= index && !held.has({ lock, token }))',
+        after: 'if (index > 0 && !held.has({ lock, token }))',
+      },
+    ],
+    caughtBy: {
+      file: 'test/unit/node/engine/fences-locks.ci.test.ts',
+      title: 'accept held tokens and reject superseded ones, with lagging views and late entries',
+    },
+  },
+  {
+    name: 'fence-exemption-revives-superseded-token',
+    description:
+      'A late entry exempts a token whose successor has been pruned, so a former holder overwrites the work of a later one.',
+    source: "Concord's checklist: an exemption must precede the low-water mark that passes its token",
+    edits: [{ file: 'node/engine/fences.ts', before: 'token >= oldFloor && token >', after: 'token >' }],
+    caughtBy: {
+      file: 'test/unit/node/engine/fences.ci.test.ts',
+      title: 'exempts no token that the low-water mark has already passed',
+    },
+  },
+  {
     name: 'fence-rejects-repeated-token',
     description:
       'A fencing token is rejected as stale once it has been seen, so a holder can send only one fenced command.',

@@ -374,7 +374,7 @@ function drawLockConfig(dice: Dice): LockWorkloadConfig {
   return {
     names: [guard, ...others.map((name): NamedLock => ({ name, kind: dice.pick(kinds) }))],
     hasRevocations: dice.happens(0.4),
-    hasTokenFloods: dice.happens(0.1),
+    hasTokenFloods: dice.happens(0.3),
     holdDuration_ms: dice.pick([5, 50, 300]),
   };
 }

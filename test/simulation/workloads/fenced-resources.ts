@@ -1,8 +1,11 @@
 /**
  * The resources that locks protect in the lock workload. Holders read, modify and write them with their fencing tokens.
  */
+
+import { FENCE_PRUNE_THRESHOLD } from '../../../node/leader/fence-pruner.js';
 import type { Cluster } from '../../../protocol/client/types.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
+import type { ConcordError } from '../../../protocol/errors.js';
 import type { CallResult } from '../checkers/call-checker.js';
 import type { ClientHold } from '../checkers/client-holds.js';
 import { InvariantViolation } from '../checkers/invariant-violation.js';
@@ -23,8 +26,11 @@ const RECENT_FENCES_MAX = 8;
 const TOKEN_FLOOD_LOCKS = 1100;
 const TOKEN_FLOOD_CONCURRENCY = 50;
 const TOKEN_FLOOD_TIMEOUT_MS = 6000;
+/** Time in which a leader usually sets the low-water mark. */
+const TOKEN_FLOOD_PRUNE_MS = 400;
 
 const IGNORE_OUTCOME = { ok: () => {}, rejected: () => {}, unknown: () => {} };
+const ignoreError = () => undefined;
 
 export class FencedResources {
   readonly #cluster: SimulatedCluster;
@@ -35,6 +41,7 @@ export class FencedResources {
   /** Fencing tokens with a counter update in flight. A lock cannot serialize concurrent updates by the same holder. */
   readonly #updatingTokens = new Set<number>();
   readonly #recentFences: string[] = [];
+  #floodCount = 0;
   /** The first hold whose update the counter rejected although the client still held the lock. */
   #wronglyRejectedHold: ClientHold | undefined;
 
@@ -84,21 +91,39 @@ export class FencedResources {
     );
   }
 
-  /** Uses the fencing tokens of many locks, so that the shard must set a low-water mark and discard them. */
+  /**
+   * Holds a lock while a Raft group sees the fencing tokens of so many others that it sets a low-water mark. The group
+   * must then accept the holder's token, which it has never seen. `FenceChecker` checks the token of the hold before.
+   */
   async floodWithTokens(client: Cluster): Promise<void> {
     const timeout_ms = TOKEN_FLOOD_TIMEOUT_MS;
-    const { index } = await client.read('lock.list', ['', 0, 1], { timeout_ms }).catch(() => ({ index: 0 }));
-    if (index === 0) return;
-    for (let done = 0; done < TOKEN_FLOOD_LOCKS; done += TOKEN_FLOOD_CONCURRENCY) {
-      const reads = Array.from({ length: TOKEN_FLOOD_CONCURRENCY }, (_, i) =>
-        client.read('queue.size', [], { timeout_ms, fence: `pile${done + i}:${index}` }).then(
-          () => true,
-          () => false,
-        ),
+    const useShard = this.#dice.happens(0.6);
+    const read = (fence: string) =>
+      (useShard
+        ? client.read('queue.size', [], { timeout_ms, fence })
+        : client.read('lock.waits', [1], { timeout_ms, fence })
+      ).then(
+        () => 'ok',
+        (error: ConcordError) => error.code,
       );
-      if ((await Promise.all(reads)).includes(false)) return;
+    const name = `veteran${this.#floodCount++}`;
+    const acquire = () => client.lock(name).acquire({ wait_ms: 0, timeout_ms }).catch(ignoreError);
+    const previous = await acquire();
+    if (previous === undefined) return;
+    await read(previous.fence);
+    await previous.release({ timeout_ms }).catch(ignoreError);
+    const lock = await acquire();
+    if (lock === undefined) return;
+    for (let done = 0; done < TOKEN_FLOOD_LOCKS; done += TOKEN_FLOOD_CONCURRENCY) {
+      const reads = Array.from({ length: TOKEN_FLOOD_CONCURRENCY }, (_, i) => read(`pile${done + i}:${lock.token}`));
+      if ((await Promise.all(reads)).some((code) => code !== 'ok')) break;
+      if (done + TOKEN_FLOOD_CONCURRENCY > FENCE_PRUNE_THRESHOLD) this.#cluster.count('fences piled up');
     }
-    this.#cluster.count('fences piled up');
+    await this.#locks.sleep(client, TOKEN_FLOOD_PRUNE_MS);
+    if ((await read(lock.fence)) === 'FENCED' && lock.state === 'held')
+      throw new InvariantViolation(`Fencing: ${client.clientId} received FENCED although it holds ${name}`);
+    await read(previous.fence);
+    await lock.release({ timeout_ms }).catch(ignoreError);
   }
 
   /** Increments the counter outside the cluster. Stops waiting for the update after `COUNTER_UPDATE_WAIT_MS`. */

@@ -1,12 +1,16 @@
 /** Tests fencing with real locks: a holder's token is never rejected, and a request with a stale token gets no lock. */
+
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { encodeExpireEntry, encodeTokenFloorEntry } from '../../../../node/engine/log-entries.js';
+import { RULES_V9 } from '../../../../node/engine/rules.js';
+import { type HeldTokenView, PrunePlanner } from '../../../../node/leader/fence-pruner.js';
 import {
   type CoordinationMachine,
   createCoordinationMachine,
   createShardMachine,
 } from '../../../../node/state-machine/create-machines.js';
+import type { Fence } from '../../../../protocol/schema/fence.js';
 import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
 import { LOCK_MODES } from '../../../../protocol/schema/services/locks.js';
 import { openSessionEntry } from '../../../support/services/entry-arbitraries.js';
@@ -144,7 +148,7 @@ describe('fencing in the coordination group', () => {
 /** One step of a random history: acquire, release or convert a lock, end a session, or advance time. */
 type LockAction = {
   readonly do: 'acquire' | 'release' | 'convert' | 'end' | 'wait';
-  readonly sessionIndex: number;
+  readonly who: number;
   readonly lock: number;
   readonly mode: number;
 };
@@ -171,6 +175,19 @@ const anyLockActions = fc.array(
   { maxLength: 60, size: 'max' },
 );
 
+function runAction(fixture: LockFixture, { do: action, who, lock: lockIndex, mode }: LockAction): void {
+  const session = fixture.sessions[who] ?? 0;
+  const lock = LOCK_NAMES[lockIndex] ?? '';
+  // Locks that are acquired together have the same token.
+  const locks = lockIndex === 0 ? [lock, 'k2'] : [lock];
+  if (action === 'acquire')
+    fixture.acquire(session, locks, mode, { wait_ms: 50, hold_ms: mode === 2 ? 100 : 0, delay_ms: 40 });
+  else if (action === 'release') fixture.release(session, lock);
+  else if (action === 'convert') fixture.convert(session, lock, mode, 50);
+  else if (action === 'wait') fixture.replica.advance(30);
+  else fixture.replaceSession(session);
+}
+
 describe('token low-water mark computed by the lock service', () => {
   it("never causes a shard to reject a current holder's token, however late the shard receives the mark", () => {
     let checked = 0;
@@ -180,15 +197,8 @@ describe('token low-water mark computed by the lock service', () => {
         const s0 = new TestReplica(createShardMachine('s0'));
         const floors: number[] = [];
         let lane = 0;
-        list.forEach(({ do: action, who: sessionIndex, lock: lockIndex, mode }, i) => {
-          const session = fixture.sessions[sessionIndex] ?? 0;
-          const lock = LOCK_NAMES[lockIndex] ?? '';
-          if (action === 'acquire')
-            fixture.acquire(session, [lock], mode, { wait_ms: 50, hold_ms: mode === 2 ? 100 : 0, delay_ms: 40 });
-          else if (action === 'release') fixture.release(session, lock);
-          else if (action === 'convert') fixture.convert(session, lock, mode, 50);
-          else if (action === 'wait') fixture.replica.advance(30);
-          else fixture.replaceSession(session);
+        list.forEach((action, i) => {
+          runAction(fixture, action);
           floors.push(fixture.group.locks.lowestHeldToken(fixture.replica.index));
           // The shard receives a recent low-water mark, not always the newest.
           s0.apply(encodeTokenFloorEntry(floors[Math.max(0, i - (delays[i] ?? 0))] ?? 0));
@@ -204,4 +214,67 @@ describe('token low-water mark computed by the lock service', () => {
     );
     expect(checked).to.be.above(1000);
   });
+});
+
+describe('exemption of held tokens from the low-water mark', () => {
+  /** Per step: the age of the planner's view of `c`, the most exemptions, the entry to apply, and the token to send. */
+  const anyPruningSteps = fc.array(
+    fc.record({ lag: fc.nat(4), added_max: fc.nat(3), entry: fc.nat(2), sent: fc.nat(5), forgery: fc.nat(8) }),
+    { minLength: 60, maxLength: 60 },
+  );
+
+  function snapshotOf({ group, replica }: LockFixture): HeldTokenView {
+    const all = [...group.locks.heldTokens.from(0)];
+    const has = ({ lock, token }: Fence) => all.some((fence) => fence.lock === lock && fence.token === token);
+    const from = (lowest: number) => all.filter(({ token }) => token >= lowest);
+    return { index: replica.index, held: { count: all.length, from, has } };
+  }
+
+  for (const group of ['s0', 'c'])
+    it(`lets group ${group} accept held tokens and reject superseded ones, with lagging views and late entries`, () => {
+      let exemptCount = 0;
+      let supersededCount = 0;
+      fc.assert(
+        fc.property(anyLockActions, anyPruningSteps, (list, steps) => {
+          const fixture = new LockFixture(SESSION_COUNT);
+          const replica = group === 'c' ? fixture.replica : new TestReplica(createShardMachine(group));
+          replica.version = RULES_V9;
+          const { fences } = replica.machine;
+          const planner = new PrunePlanner();
+          const views: HeldTokenView[] = [];
+          const entries: Buffer[] = [];
+          const issued: Fence[] = [];
+          const highestAccepted = new Map<string, number>();
+          const send = (fence: Fence) => {
+            const isAccepted = fences.checkAndRecord(fence, replica.index + 1) === undefined;
+            const isSuperseded = fence.token < (highestAccepted.get(fence.lock) ?? 0);
+            if (isSuperseded) supersededCount++;
+            expect(isAccepted && isSuperseded, `${fence.lock}:${fence.token} is superseded`).to.equal(false);
+            if (isAccepted) highestAccepted.set(fence.lock, fence.token);
+            return isAccepted || isSuperseded;
+          };
+          list.forEach((action, i) => {
+            const { lag, added_max, entry, sent, forgery } = steps[i] as (typeof steps)[number];
+            runAction(fixture, action);
+            views.unshift(snapshotOf(fixture));
+            const plan = planner.plan(fences, replica.index + 1, (views[lag] ?? views[0]) as HeldTokenView, added_max);
+            entries.unshift(encodeTokenFloorEntry(plan.floor, plan));
+            replica.apply((entries[entry] ?? entries[0]) as Buffer);
+            const holds = fixture.currentHolds().map(([, lock, token]) => ({ lock, token }));
+            issued.unshift(...holds);
+            // Most held tokens are not sent before the mark passes them.
+            for (const fence of holds.filter((_, at) => (at + sent) % 3 === 0)) {
+              expect(send(fence), `${fence.lock}:${fence.token} is held`).to.equal(true);
+              if (fence.token < fences.floor(replica.index + 1)) exemptCount++;
+            }
+            const earlier = issued[sent * 3];
+            if (earlier !== undefined) send(earlier);
+            if (forgery === 0) send({ lock: 'k1', token: fixture.replica.index });
+          });
+        }),
+        { numRuns: 300 },
+      );
+      expect(exemptCount).to.be.above(500);
+      expect(supersededCount).to.be.above(100);
+    });
 });

@@ -299,7 +299,7 @@ describe('fenced commands in a Raft group', () => {
       });
       expect(outcome).to.deep.include({ details: { lock: 'deploy', token: 7, seen: 0 } });
       expect(outcome).to.deep.include({
-        message: 'fencing token deploy:7 is stale: tokens below 8 are no longer held',
+        message: 'fencing token deploy:7 is stale: it is no longer held',
       });
     });
 
@@ -330,14 +330,14 @@ describe('fenced commands in a Raft group', () => {
     it('discards a limited number of tokens per log entry', () => {
       const fences = new FencingTokens(new Tables());
       for (let i = 1; i <= PRUNED_TOKENS_MAX + 5; i++) fences.checkAndRecord({ lock: `lock-${i}`, token: i }, 0);
-      fences.raiseFloor(PRUNED_TOKENS_MAX * 2);
+      fences.raiseFloor(PRUNED_TOKENS_MAX * 2, 0);
       expect(fences.size).to.equal(5);
       expect(
         fences.checkAndRecord({ lock: `lock-${PRUNED_TOKENS_MAX + 3}`, token: PRUNED_TOKENS_MAX + 3 }, 0),
       ).to.deep.include({
         code: 'FENCED',
       });
-      fences.raiseFloor(PRUNED_TOKENS_MAX * 2);
+      fences.raiseFloor(PRUNED_TOKENS_MAX * 2, 0);
       expect(fences.size).to.equal(0);
     });
 
@@ -416,6 +416,15 @@ describe('fenced commands in a Raft group', () => {
       expect(fences.checkAndRecord({ lock: 'deploy', token: 41 }, 42)).to.deep.include({ code: 'FENCED' });
       expect(queriedIndexes).to.deep.equal([41, 42]);
     });
+  });
+
+  it('exempts no token that the low-water mark has already passed', () => {
+    const fences = new FencingTokens(new Tables());
+    const former = { lock: 'deploy', token: 5 };
+    fences.checkAndRecord({ lock: 'deploy', token: 7 }, 0);
+    fences.raiseFloor(10, 0);
+    fences.raiseFloor(6, 0, undefined, { held: [former], released: [] });
+    expect(fences.checkAndRecord(former, 0)?.form).to.equal('rejection');
   });
 
   it('ignores low-water mark entries in the coordination group', () => {

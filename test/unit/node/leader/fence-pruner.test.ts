@@ -1,15 +1,24 @@
 /** Tests that shards discard old fencing tokens only once they cannot be held, in batches, and equally on all nodes. */
+
 import { expect } from 'chai';
 import { PRUNED_TOKENS_MAX } from '../../../../node/engine/fences.js';
 import { encodeCommandEntry, encodeFirstCommandEntry } from '../../../../node/engine/log-entries.js';
+import { RULES_V8, RULES_V9 } from '../../../../node/engine/rules.js';
 import { FENCE_PRUNE_THRESHOLD, FencePruner } from '../../../../node/leader/fence-pruner.js';
 import { toProposal } from '../../../../node/replicas/replica.js';
+import type { OperationName } from '../../../../protocol/schema/operations.js';
 import { GroupsFixture, RecordingClient } from '../../../support/node/groups-fixture.js';
 import { commandEnvelope } from '../../../support/services/test-replica.js';
 
 const LONG_TTL_MS = 1_000_000;
 /** The lowest fencing token that these tests use by default. */
 const FIRST_TOKEN = 1000;
+
+/** The state of `c` in which no lock is held, and `nextToken` is the next token to be issued. */
+const viewWithoutLocks = (nextToken: number) => ({
+  index: nextToken - 1,
+  held: { count: 0, from: () => [], has: () => false },
+});
 
 describe('low-water mark of fencing tokens', () => {
   let fixture: GroupsFixture;
@@ -23,7 +32,7 @@ describe('low-water mark of fencing tokens', () => {
     fixture.makeLeader('n1', 's0');
     fixture.makeLeader('n1', 'c');
     lowest = Object.fromEntries(ids.map((id) => [id, 0]));
-    const floors = ids.map((id) => new FencePruner(fixture.replica(id, 's0'), () => lowest[id] ?? 0));
+    const floors = ids.map((id) => new FencePruner(fixture.replica(id, 's0'), () => viewWithoutLocks(lowest[id] ?? 0)));
     fixture.onIteration = () => {
       for (const floor of floors) floor.onIterationEnd(fixture.now);
     };
@@ -150,6 +159,98 @@ describe('low-water mark of fencing tokens', () => {
     expect(floor('n3')).to.equal(c.applied + 1);
     expect(fencedRead(`deploy:${token}`)).to.equal('FENCED');
   });
+});
+
+describe('pruning of fencing tokens beside long-held locks', () => {
+  const GROUPS = ['s0', 'c'] as const;
+  type Group = (typeof GROUPS)[number];
+  let fixture: GroupsFixture;
+  let session: number;
+  let lanes: Record<Group, number>;
+
+  function run(group: Group, name: OperationName, argument: unknown, fence = ''): unknown {
+    const client = new RecordingClient();
+    const lane = ++lanes[group];
+    const envelope = commandEnvelope(group, session, lane, name, argument as never, { fence, confirmed: lane - 1 });
+    const entry = group === 'c' ? encodeCommandEntry(envelope) : encodeFirstCommandEntry(session, envelope);
+    fixture.replica('n1', group).propose(toProposal(entry), fixture.createWaiter(client, 1, session));
+    fixture.runUntilIdle();
+    return client.outcomes[1];
+  }
+
+  /** Acquires 50 locks per command, and returns their fences. */
+  function acquire(prefix: string, count: number): string[] {
+    return Array.from({ length: count / 50 }).flatMap((_, batch) => {
+      const locks = Array.from({ length: 50 }, (_, i) => [`${prefix}-${batch}-${i}`, 3]);
+      const grants = run('c', 'lock.acquire', [1, locks, 0, 0, 0, 0, '']) as [string, number, number][];
+      return grants.map(([lock, , token]) => `${lock}:${token}`);
+    });
+  }
+
+  const release = (fence: string) => run('c', 'lock.release', [1, fence.split(':')[0], 0, 0]);
+  const isAccepted = (group: Group, fence: string) =>
+    (group === 'c' ? run(group, 'lock.waits', [1], fence) : run(group, 'queue.size', [], fence)) !== 'FENCED';
+  const fencesOf = (group: string) => fixture.replica('n1', group).machine.fences;
+
+  /** Locks each of `count` new names, uses its token in the group, and releases it. Returns the fences. */
+  function useNewLocks(group: Group, count: number): string[] {
+    return Array.from({ length: count / 50 }).flatMap(() => {
+      const fences = acquire(`order${lanes.c}`, 50);
+      expect(fences.filter((fence) => !isAccepted(group, fence))).to.deep.equal([]);
+      fences.forEach(release);
+      fixture.advance(300);
+      return fences;
+    });
+  }
+
+  function start(version: number): void {
+    fixture = new GroupsFixture();
+    fixture.supportedVersion = version;
+    fixture.makeLeader('n1', 's0');
+    fixture.makeLeader('n1', 'c');
+    session = fixture.openSession('n1', LONG_TTL_MS);
+    lanes = { c: 0, s0: 0 };
+  }
+
+  for (const group of GROUPS)
+    it(`discards released tokens in group ${group}, and accepts held tokens that the group has never seen`, () => {
+      start(RULES_V9);
+      const held = acquire('leader', 450);
+      const [released = ''] = useNewLocks(group, 2000);
+      expect(fencesOf(group).size).to.be.at.most(FENCE_PRUNE_THRESHOLD);
+      expect(held.filter((fence) => !isAccepted(group, fence))).to.deep.equal([]);
+      expect(isAccepted(group, released)).to.equal(false);
+    });
+
+  it('ends the exemptions of released locks', () => {
+    start(RULES_V9);
+    const countExemptLeaders = () => [...fencesOf('s0').exemptTokens.scan('leader', 'leaderz')].length;
+    const [kept = '', ...others] = acquire('leader', 450);
+    useNewLocks('s0', 1500);
+    expect(countExemptLeaders()).to.equal(450);
+    others.forEach(release);
+    useNewLocks('s0', 1500);
+    expect(countExemptLeaders()).to.equal(1);
+    expect([isAccepted('s0', kept), isAccepted('s0', others[0] ?? '')]).to.deep.equal([true, false]);
+  });
+
+  it('adds no exemption while the held locks outnumber the tokens that could be discarded', () => {
+    start(RULES_V9);
+    acquire('leader', 500);
+    useNewLocks('s0', 1400);
+    expect([fencesOf('s0').size, fencesOf('s0').exemptTokens.size]).to.deep.equal([1400, 0]);
+  });
+
+  for (const group of GROUPS)
+    it(`keeps all tokens above the lowest held one in group ${group} until every member supports exemptions`, () => {
+      start(RULES_V8);
+      const [held = ''] = acquire('leader', 50);
+      useNewLocks(group, 1100);
+      expect([fencesOf(group).size, fixture.replica('n1', group).machine.ignoredEntries]).to.deep.equal([1100, 0]);
+      fixture.supportedVersion = RULES_V9;
+      useNewLocks(group, 50);
+      expect([fencesOf(group).size <= FENCE_PRUNE_THRESHOLD, isAccepted(group, held)]).to.deep.equal([true, true]);
+    });
 });
 
 describe('fenced read', () => {

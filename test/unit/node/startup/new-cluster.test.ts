@@ -104,7 +104,7 @@ describe('restoring a backup to a new cluster', () => {
     it(`rejects all fencing tokens of the old cluster in a shard whose token low-water mark was ${floor}`, () => {
       const before = new Tables();
       const old = new FencingTokens(before);
-      old.raiseFloor(floor);
+      old.raiseFloor(floor, 0, undefined, { held: [{ lock: 'exempt', token: 3 }], released: [] });
       old.checkAndRecord({ lock: 'seen', token: 7 }, 0);
       const after = new Tables();
       const fences = new FencingTokens(after);
@@ -112,9 +112,10 @@ describe('restoring a backup to a new cluster', () => {
       const accepts = (lock: string, token: number) => fences.checkAndRecord({ lock, token }, 0) === undefined;
       expect([
         accepts('seen', 7),
+        accepts('exempt', 3),
         accepts('unseen', RESTORED_LOG_INDEX - 1),
         accepts('seen', RESTORED_LOG_INDEX),
-      ]).to.deep.equal([false, false, true]);
+      ]).to.deep.equal([false, false, false, true]);
     });
 
   it('rejects the fencing token of a lock held in the backup, even before its session has ended', () => {
