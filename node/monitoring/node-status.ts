@@ -83,6 +83,9 @@ export interface SessionListingRow {
   readonly inflight: number;
   /** Cluster time since the session's last keepalive, in ms. Null while this node does not track the TTL. */
   readonly silence: number | null;
+  /** The host name and the process ID that the client reported, or null. */
+  readonly host: string | null;
+  readonly pid: number | null;
 }
 
 export function buildNodeState(sources: StatusSources): NodeState {
@@ -288,7 +291,8 @@ export function listSessions(
     const inflight = [...groups.replicas()].reduce((sum, { machine }) => sum + machine.pendingCount(id), -listening);
     const locks = groups.locks.holdCountOf(id);
     const origin = { user: groups.sessions.userOf(id) || null, address: addresses?.addressOf(id) ?? null };
-    rows.push({ id, client, ...origin, node, ttl: ttl_ms, age, locks, inflight, silence: silence ?? null });
+    const { host = null, pid = null } = groups.sessions.processOf(id) ?? {};
+    rows.push({ id, client, ...origin, node, ttl: ttl_ms, age, locks, inflight, silence: silence ?? null, host, pid });
   }
   return rows;
 }

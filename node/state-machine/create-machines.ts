@@ -18,6 +18,7 @@ import type { MemberLimits } from '../services/cluster/members.js';
 import { type FileLimits, FileService, type OnVersionDeleted } from '../services/files/file-service.js';
 import { LockCounts } from '../services/locks/counts.js';
 import { ElectionService } from '../services/locks/elections.js';
+import { HolderService } from '../services/locks/holders.js';
 import { ClusterLockService } from '../services/locks/locks.js';
 import type { LockLimits } from '../services/locks/model.js';
 import { MessageStore } from '../services/messages/message-store.js';
@@ -94,7 +95,8 @@ export function createCoordinationMachine(
   const files = new FileService(tables, () => cluster.members(), limits.files, onVersionDeleted, cluster);
   const users = new UserService(tables, sessions, limits.users, onUserChange);
   const elections = new ElectionService(locks, clientOf);
-  const services = [sessions, locks, elections, semaphores, cluster, files, users, new LastBackup(tables)];
+  const holders = new HolderService(locks.queries, sessions);
+  const services = [sessions, locks, holders, elections, semaphores, cluster, files, users, new LastBackup(tables)];
   const machine = new GroupMachine(COORDINATION_GROUP, tables, services, sessions, limits.lanes, fences);
   return { machine, sessions, locks, cluster, files, users };
 }

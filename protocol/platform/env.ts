@@ -121,6 +121,11 @@ export interface Network {
   ): void;
 }
 
+export interface ProcessIdentity {
+  readonly host: string;
+  readonly pid: number;
+}
+
 /** The external dependencies that both a node and a client need. */
 export interface Env {
   readonly scheduler: Scheduler;
@@ -128,6 +133,8 @@ export interface Env {
   readonly random: Random;
   /** The operating system user that a client reports to nodes for their audit logs. Default: none. */
   readonly osUser?: string | undefined;
+  /** The process that a client reports for its session, so that operators can find a lock's holder. Default: none. */
+  readonly processIdentity?: ProcessIdentity | undefined;
   /** How often a client verifies its waits, in ms. The simulator's runs need a shorter interval. Default: 60,000. */
   readonly verifyWaits_ms?: number | undefined;
   /**

@@ -2,6 +2,7 @@
 import { randomFillSync } from 'node:crypto';
 import dns from 'node:dns';
 import net from 'node:net';
+import { hostname } from 'node:os';
 import timers from 'node:timers';
 import { formatAddress, parseAddress } from './address.js';
 import { createMachineClock } from './clock.js';
@@ -42,7 +43,8 @@ export function connectOptionsFor(
 }
 
 export function realEnv(): Env {
-  return { scheduler: realScheduler(), network: realNetwork(), random: realRandom() };
+  const processIdentity = { host: hostname(), pid: process.pid };
+  return { scheduler: realScheduler(), network: realNetwork(), random: realRandom(), processIdentity };
 }
 
 function realScheduler(): Scheduler {

@@ -91,6 +91,10 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     this.#queries = new LockQueries(this.#tables, clientOf);
   }
 
+  get queries(): LockQueries {
+    return this.#queries;
+  }
+
   onRestored(): void {
     this.#tables.onRestored();
   }

@@ -4,7 +4,6 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { FIRST_CLAIM } from '../../engine/claims.js';
-import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { literalPrefixOf, matchesGlob } from '../../engine/glob.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import { listInSteps } from '../../engine/listing-steps.js';
@@ -54,6 +53,15 @@ export interface LockParty {
   readonly mode: Mode;
 }
 
+type PartyRow = readonly [session: number, ...rest: unknown[]];
+
+interface LockPage {
+  /** The result of `lock.find`. */
+  readonly value: unknown;
+  /** The holders and waiters in `value`. */
+  readonly parties: readonly PartyRow[];
+}
+
 export class LockQueries {
   readonly #tables: LockTables;
   readonly #clientOf: ClientNameLookup;
@@ -63,10 +71,14 @@ export class LockQueries {
     this.#clientOf = clientOf;
   }
 
+  find(argument: FieldsOf<'lock.find'>, time: number): Outcome {
+    return result(encode(this.findPage(argument, time)?.value ?? null));
+  }
+
   /** Returns the next holders and waiters of a lock that the client does not have yet. Both share one row limit. */
-  find({ lock: name, skip_holders, skip_waiters }: FieldsOf<'lock.find'>, time: number): Outcome {
+  findPage({ lock: name, skip_holders, skip_waiters }: FieldsOf<'lock.find'>, time: number): LockPage | undefined {
     const lock = this.#tables.locks.get(name);
-    if (lock === undefined) return result(NULL_VALUE);
+    if (lock === undefined) return undefined;
     const { token, holds, queue, blockedUntil } = lock;
     const waiting = queue?.size ?? 0;
     const holders_max = Math.max(RESPONSE_ROWS_MAX / 2, RESPONSE_ROWS_MAX - Math.max(0, waiting - skip_waiters));
@@ -75,7 +87,8 @@ export class LockQueries {
     const frontItems = queue?.firstItems(skip_waiters + RESPONSE_ROWS_MAX - holders.length) ?? [];
     const waiters = frontItems.slice(skip_waiters).map((item) => this.#toWaiterRow(item, time));
     const delay_left_ms = Math.max(0, blockedUntil - time);
-    return result(encode([name, token, holders, waiters, holds.length, waiting, delay_left_ms]));
+    const value = [name, token, holders, waiters, holds.length, waiting, delay_left_ms];
+    return { value, parties: [...holders, ...waiters] };
   }
 
   /** Returns locks that have waiters, followed by the most recently granted locks that are still held. */
@@ -141,13 +154,13 @@ export class LockQueries {
     return result(encode([valid, lock?.token ?? 0]));
   }
 
-  #toHolderRow({ owner, mode, count, grantedAt, expiresAt, note }: HoldRecord, time: number): unknown {
+  #toHolderRow({ owner, mode, count, grantedAt, expiresAt, note }: HoldRecord, time: number): PartyRow {
     const { session, number } = owner;
     const left_ms = expiresAt > 0 ? Math.max(1, expiresAt - time) : 0;
     return [session, this.#clientOf(session), number, mode, count, Math.max(0, time - grantedAt), left_ms, note];
   }
 
-  #toWaiterRow(item: RequestItem, time: number): unknown {
+  #toWaiterRow(item: RequestItem, time: number): PartyRow {
     const { session, owner, requestedAt, deadline } = item.request;
     const waited_ms = Math.max(0, time - requestedAt);
     const left_ms = Math.max(0, deadline - time);

@@ -1,9 +1,10 @@
 /** The session service of the coordination group `c`. Only log entries open and end sessions. */
 
 import { encode } from '../../../protocol/encoding/codec.js';
-import { text, u53 } from '../../../protocol/encoding/fields.js';
+import { text, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { ProcessIdentity } from '../../../protocol/platform/env.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { isCacheClient, nodeOfCache } from '../../../protocol/schema/services/cache.js';
 import { LEASE_CLIENT_NAME, LEASE_SESSION } from '../../../protocol/schema/services/locks.js';
 import { CACHE_SESSION_MARKER, SESSION_SERVICE } from '../../../protocol/schema/services/sessions.js';
@@ -53,6 +54,8 @@ export const SESSION_USER_SINCE = 3;
 
 const SESSION_USER_ROW = { ...plainRow(text(LIMITS.name_length_max)), since: 4 };
 
+const PROCESS_ROW = { ...recordRow({ host: text(limits.host_length_max.value), pid: u32 }), since: 10 };
+
 /** Provides the current session service. Installing a snapshot replaces that service, so do not cache it. */
 export interface SessionsProvider {
   readonly sessions: SessionService;
@@ -71,6 +74,7 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
   readonly #sessionsByUser: ReadonlyIndex<readonly [user: string, id: number], unknown>;
   /** Removed users who still have sessions -> index of the removal. Their earlier sessions cannot be renewed. */
   readonly #removalByUser: Table<string, number>;
+  readonly #processBySession: Table<number, ProcessIdentity>;
   readonly #sessions_max: number;
   readonly handlers: Handlers<typeof SESSION_SERVICE> = {
     'session.open': (argument, command, at) => this.#open(argument, command, at),
@@ -89,6 +93,7 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
     this.#userBySession = tables.open('sessions.users', numberKey, SESSION_USER_ROW);
     this.#sessionsByUser = indexBy(this.#userBySession, tupleKey('string', 'number'), (id, user) => [user, id]);
     this.#removalByUser = tables.open('sessions.removals', stringKey, { ...numberRow, since: 7 });
+    this.#processBySession = tables.open('sessions.processes', numberKey, PROCESS_ROW);
     this.#sessions_max = sessions_max;
   }
 
@@ -108,6 +113,19 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
   /** Returns the user who opened the session, or '' if no login was required. */
   userOf(id: number): string {
     return this.#userBySession.get(id) ?? '';
+  }
+
+  /** Returns undefined if the session has ended, or if its client reported no process. */
+  processOf(id: number): ProcessIdentity | undefined {
+    return this.#processBySession.get(id);
+  }
+
+  /** Returns one `SESSION_PROCESS` row for each of these sessions that has a process. */
+  listProcesses(ids: readonly number[]): [session: number, host: string, pid: number][] {
+    return [...new Set(ids)].flatMap((id) => {
+      const process = this.processOf(id);
+      return process === undefined ? [] : [[id, process.host, process.pid]];
+    });
   }
 
   /** Returns the IDs of a user's open sessions, in ascending order. */
@@ -176,17 +194,19 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
     return { sessions: { held: this.#table.size, limit: this.#sessions_max } };
   }
 
-  #open([client, ttl_ms]: ArgumentOf<'session.open'>, command: Command, at: Position): Outcome {
+  #open({ client, ttl_ms, host, pid }: FieldsOf<'session.open'>, command: Command, at: Position): Outcome {
     if (command.session !== 0) return rejection('INVALID', 'session.open must not be sent within a session');
     const { ttl_ms_min, ttl_ms_max } = LIMITS;
     if (ttl_ms < ttl_ms_min || ttl_ms > ttl_ms_max) {
       return rejection('INVALID', `the session TTL must be ${ttl_ms_min} to ${ttl_ms_max} ms`);
     }
     if (client.length === 0 || !isPrintable(client)) return rejection('INVALID', CLIENT_NAME_RULE);
+    if (!isPrintable(host)) return rejection('INVALID', 'a host name must not contain control characters');
     if (this.#table.size >= this.#sessions_max) {
       return rejection('OVERLOADED', `session limit reached (${this.#sessions_max} per cluster): close unused clients`);
     }
     this.#table.put(at.index, { id: at.index, client, ttl_ms, openedAt: at.time });
+    if (host !== '' || pid !== 0) this.#processBySession.put(at.index, { host, pid });
     // Older node caches do not send `CACHE_SESSION_MARKER`, so this check starts once all nodes are upgraded.
     if (at.hasTimestamp && command.name !== CACHE_SESSION_MARKER && nodeOfCache(client) !== undefined)
       this.#cacheLookalikes.put(at.index, at.index);
@@ -211,6 +231,7 @@ export class SessionService implements GroupService<typeof SESSION_SERVICE> {
   #end(id: number, effects: Effects): boolean {
     this.#expiringSessions.delete(id);
     this.#cacheLookalikes.delete(id);
+    this.#processBySession.delete(id);
     const user = this.userOf(id);
     this.#userBySession.delete(id);
     const removal = this.#removalByUser.get(user);

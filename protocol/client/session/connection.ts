@@ -106,7 +106,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.subscriptions = new Subscriptions(this.queries, settings);
     this.longRunningCalls = new LongRunningCalls(this.timers);
     this.iterationEnd = new IterationEnd(this.timers, this.links);
-    this.session = new Session(this.queries, settings, keepaliveThread);
+    this.session = new Session(this.queries, settings, keepaliveThread, env.processIdentity);
     this.session.watch(this);
     this.links.watch(new WaitVerifier(this.timers, () => this.#listWaits(), env.verifyWaits_ms));
   }

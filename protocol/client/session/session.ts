@@ -4,12 +4,13 @@
  */
 
 import { encode } from '../../encoding/codec.js';
-import { ConcordError, type ErrorCode } from '../../errors.js';
+import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
 import { discountClockDrift } from '../../platform/clock.js';
-import type { Timer } from '../../platform/env.js';
+import type { ProcessIdentity, Timer } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { OPERATIONS } from '../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
+import { OPEN_SESSION_PARAMS } from '../../schema/services/sessions.js';
 import { encodeEnvelope } from '../../wire/envelope.js';
 import type { MessageOf } from '../../wire/messages.js';
 import type { KeepaliveThread } from '../keepalive/renewer.js';
@@ -17,6 +18,7 @@ import type { HopTracer } from './calls/hop-tracer.js';
 import { type Queries, Query } from './calls/query.js';
 import { decodeReply, retryActionFor } from './calls/retry-policy.js';
 import { KeepaliveBridge } from './keepalive-bridge.js';
+import { reportableProcess } from './process-report.js';
 import type { SessionInfo } from './types.js';
 
 const KEEPALIVES_PER_TTL = 3;
@@ -54,6 +56,7 @@ export class Session {
   readonly followsRedirects: boolean;
   readonly keepaliveBridge: KeepaliveBridge;
   readonly #settings: SessionSettings;
+  readonly #process: ProcessIdentity | undefined;
   readonly #timers: TimerHeap;
   readonly #watchers: SessionWatcher[] = [];
   readonly #keepaliveTimer = new CallbackTimer(() => this.#onKeepaliveTimer());
@@ -65,11 +68,17 @@ export class Session {
   #expiryCheckState: 'none' | 'asked' | 'unanswered' = 'none';
   #expiryCheckCount = 0;
 
-  constructor(queries: Queries, settings: SessionSettings, keepaliveThread?: KeepaliveThread) {
+  constructor(
+    queries: Queries,
+    settings: SessionSettings,
+    keepaliveThread?: KeepaliveThread,
+    process?: ProcessIdentity,
+  ) {
     this.queries = queries;
     this.followsRedirects = settings.follow;
     this.keepaliveBridge = new KeepaliveBridge(keepaliveThread, queries, settings.ttl_ms);
     this.#settings = settings;
+    this.#process = process;
     this.#timers = queries.timers;
     queries.links.session = this;
     queries.links.watch(this);
@@ -169,9 +178,13 @@ export class Session {
   }
 
   /** Opens a session. If a response is lost, the retry may open a second session, and the first expires unused. */
-  #open(tracer?: HopTracer): void {
+  #open(tracer?: HopTracer, omitsProcess = false): void {
     const { clientId, ttl_ms, follow: followsRedirects, purpose: name = '' } = this.#settings;
-    const body = encode([clientId, ttl_ms]);
+    // Each attempt decides anew, because it can go to a node that was not connected before.
+    const encodeBody = () => {
+      const process = omitsProcess ? undefined : reportableProcess(this.#process, this.queries.links.all);
+      return encode(OPEN_SESSION_PARAMS.toTuple({ client: clientId, ttl_ms, ...process }));
+    };
     const operation = OPERATIONS['session.open'].number;
     const principal = this.queries.links.identity?.user ?? '';
     const header = { group: COORDINATION_GROUP, session: 0, lane: 0, confirmed: 0, name, fence: '', principal };
@@ -188,10 +201,14 @@ export class Session {
         buildMessage: (correlation, deadline_ms) => ({
           kind: 'command',
           correlation,
-          envelope: encodeEnvelope({ ...header, deadline_ms, operation, body }),
+          envelope: encodeEnvelope({ ...header, deadline_ms, operation, body: encodeBody() }),
         }),
         onResponse: (response, link, sent_ms) => this.#onOpenResponse(response, link.node, sent_ms),
-        onFailure: (error) => this.#onOpenFailed(error),
+        onFailure: (error) => {
+          // The leader can know of an older member to which this client is not connected.
+          if (isUnknownCommand(error) && !omitsProcess) this.#open(tracer, true);
+          else this.#onOpenFailed(error);
+        },
         tracer,
       },
       OPEN_TIMEOUT_MS,

@@ -6,6 +6,7 @@ import { CLUSTER_SERVICE } from './cluster.js';
 import { ELECTION_SERVICE } from './elections.js';
 import { EVICTION_SERVICE } from './evictions.js';
 import { FILE_SERVICE } from './files.js';
+import { HOLDER_SERVICE } from './holders.js';
 import { KEY_SERVICE } from './key-operations.js';
 import { LANE_SERVICE } from './lanes.js';
 import { LOAD_SERVICE } from './loads.js';
@@ -42,6 +43,7 @@ export const SERVICES = [
   JOB_CHUNK_SERVICE,
   BULLMQ_SERVICE,
   LOCK_SERVICE,
+  HOLDER_SERVICE,
   ELECTION_SERVICE,
   SEMAPHORE_SERVICE,
   CLUSTER_SERVICE,

@@ -12,11 +12,26 @@ import { command, limit, read } from './service.js';
 
 const limits = {
   sessions_max: limit(100_000, 'Open sessions in a cluster.'),
+  host_length_max: limit(64, 'Length of the host name that a session reports. The client library truncates it.'),
   session_rows_max: limit(1000, 'Rows in one response to `session.list` or to the admin request `sessions`.'),
 };
 
 const client = text(LIMITS.name_length_max);
 const session = named('session', u53);
+
+const HOST = param(
+  'host',
+  text(limits.host_length_max.value),
+  'the host name of the client, which nodes cannot verify',
+);
+const PID = param('pid', identifier('pid', u32), 'the process ID of the client, which nodes cannot verify');
+export const SESSION_PROCESS = params(param('session', session, 'the ID of the session'), HOST, PID);
+export const OPEN_SESSION_PARAMS = params(
+  param('client', client, 'the name of the client'),
+  param('ttl_ms', ranged('ttl_ms', u32, LIMITS.ttl_ms_min, LIMITS.ttl_ms_max), 'the time to live of the session'),
+  { ...HOST, default: '', since: 9 },
+  { ...PID, default: 0, since: 9 },
+);
 
 /** A cache sets this `name` in the envelope of its `session.open`, to identify itself as a cache. */
 export const CACHE_SESSION_MARKER = 'cache';
@@ -38,14 +53,15 @@ export const SESSION_SERVICE = {
       audit: 'if forbidden',
       since: 1,
       // Node caches hold each other's unflushed writes, so an ordinary client must not impersonate a node's cache.
-      needs: ([name], marker) =>
-        marker === CACHE_SESSION_MARKER && nodeOfCache(name) !== undefined ? OPERATE_ACCESS : NO_PERMISSION,
-      argument: tuple(client, ranged('ttl_ms', u32, LIMITS.ttl_ms_min, LIMITS.ttl_ms_max)),
-      malformedMessage: 'invalid argument for session.open: expected [client name, ttl_ms]',
+      needs: ({ client }, marker) =>
+        marker === CACHE_SESSION_MARKER && nodeOfCache(client) !== undefined ? OPERATE_ACCESS : NO_PERMISSION,
+      argument: OPEN_SESSION_PARAMS,
+      malformedMessage:
+        'invalid argument for session.open: expected [client name, ttl_ms] or [client name, ttl_ms, host, pid]',
       result: session,
       description:
-        'Opens a session: the lease under which a client sends commands and holds locks and messages. Argument: `[client name, ttl_ms]`. Result: the session ID. The name must not be empty or contain control characters. Set `session` and `lane` to 0 in the envelope. The cache of a node identifies itself by setting `name` in the envelope to `cache`.',
-      text: ([name, ttl_ms]) => `open session ${name} ${formatExactMs(ttl_ms)}`,
+        'Opens a session: the lease under which a client sends commands and holds locks and messages. Result: the session ID. The client name must not be empty, and neither it nor the host name can contain control characters. Set `session` and `lane` to 0 in the envelope. The cache of a node identifies itself by setting `name` in the envelope to `cache`.',
+      text: ({ client, ttl_ms }) => `open session ${client} ${formatExactMs(ttl_ms)}`,
     }),
     'session.close': command(2, {
       isHousekeeping: true,

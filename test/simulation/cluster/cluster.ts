@@ -11,7 +11,7 @@ import { Client } from '../../../protocol/client/cluster.js';
 import { connect } from '../../../protocol/client/index.js';
 import { createRenewer } from '../../../protocol/client/keepalive/renewer.js';
 import type { Cluster, ConnectOptions } from '../../../protocol/client/types.js';
-import type { ClientIdentity, Network } from '../../../protocol/platform/env.js';
+import type { ClientIdentity, ProcessIdentity, Network } from '../../../protocol/platform/env.js';
 import { InvariantViolation } from '../checkers/invariant-violation.js';
 import type { SimulatedProcess } from '../environment/time.js';
 import { SimulatedNodes } from './nodes.js';
@@ -28,6 +28,7 @@ export class SimulatedCluster extends SimulatedNodes {
   allowsWaitRepairs = false;
   /** Decides whether a new client routes and reads keys as those of release 0.7.0 do. */
   usesTextbookCache: (client: string) => boolean = () => false;
+  processIdentityOf = (client: string): ProcessIdentity => ({ host: `host-${client}`, pid: 4711 });
   readonly #clientProcesses = new Map<string, SimulatedProcess>();
   readonly #connectedClients = new Map<string, Client>();
 
@@ -42,6 +43,7 @@ export class SimulatedCluster extends SimulatedNodes {
         scheduler: process,
         network: this.#networkOf(process, identity),
         random: this.streams.get(`client ${name}`),
+        processIdentity: this.processIdentityOf(name),
         verifyWaits_ms: this.options.verifyWaits_ms,
         usesTextbookCache: this.usesTextbookCache(name),
         deputy: () => {

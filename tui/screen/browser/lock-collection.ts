@@ -1,6 +1,8 @@
 /** The browser's list of locks, and the holders and waiters of each. */
+
+import { tryNextPage } from '../../../protocol/client/locks/lock-details.js';
 import { lockModeWord } from '../../../protocol/schema/services/locks.js';
-import { findLock, type LockListRow, tryNextPage } from '../../commands/definitions/locks/lock-pages.js';
+import { findLock, type LockListRow } from '../../commands/definitions/locks/lock-pages.js';
 import { formatAge, formatCount } from '../../format/format.js';
 import { formatTableOrNone } from '../../format/table.js';
 import type { Collection, ListItem, ListRequest } from './collection.js';
@@ -25,12 +27,12 @@ export const LOCK_COLLECTION: Collection = {
   async describe({ cluster, options }, name) {
     const { value: lock } = await findLock(cluster, name, options);
     if (lock === null) return null;
-    const holders = lock.holders.map(({ client, session, mode, age, left, note }) => ({
+    const holders = lock.holders.map(({ client, session, mode, age, left, note, host, pid }) => ({
       ...{ client, session, mode: modeLabel(mode), 'held for': formatAge(age) },
-      ...{ 'expires in': left === null ? null : formatAge(left), note },
+      ...{ 'expires in': left === null ? null : formatAge(left), note, host, pid },
     }));
-    const waiters = lock.queue.map(({ client, session, mode, age }) => ({
-      ...{ client, session, mode: modeLabel(mode), 'waiting for': formatAge(age) },
+    const waiters = lock.queue.map(({ client, session, mode, age, host, pid }) => ({
+      ...{ client, session, mode: modeLabel(mode), 'waiting for': formatAge(age), host, pid },
     }));
     return {
       fields: [

@@ -54,6 +54,7 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'bullmq.children',
   'bullmq.values',
   'lock.find',
+  'lock.describe',
   'member.list',
   'member.page',
   'line.watch',

@@ -314,10 +314,10 @@ export const CLUSTER_COMMANDS = {
     section: 'cluster',
     synonyms: ['clients', 'who'],
     effect: 'reads',
-    returns: '[{id, client, user, address, node, ttl, age, locks, inflight}]',
+    returns: '[{id, client, user, address, node, ttl, age, locks, inflight, host, pid}]',
     help: 'list the sessions of clients and node caches',
     details:
-      "Each node's cache has a session, named cache:<node>. A client's near cache has one too, named near:<client name>.\n`user`: the user that logged in; null for a session without a login.\n`address`: the client's network address; null after a leader change, until the next keepalive.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.",
+      "Each node's cache has a session, named cache:<node>. A client's near cache has one too, named near:<client name>.\n`user`: the user that logged in; null for a session without a login.\n`address`: the client's network address; null after a leader change, until the next keepalive.\n`ttl`, `age`: the session's time to live and its age, in milliseconds.\n`locks`: the number of locks that the session holds.\n`inflight`: the number of the session's commands that are waiting.\n`host`, `pid`: the host name and process ID that the client reported; null if the client or a node ran release 0.8.0 or earlier when the session was opened.",
     examples: ['sessions'],
     format: 'rows',
     run: (_, call) => listSessions(call, call.namedNode),

@@ -18,7 +18,19 @@ export async function fetchClientNames(call: CommandCall): Promise<ReadonlyMap<n
   return names;
 }
 
-const SESSION_COLUMNS = ['id', 'client', 'user', 'address', 'node', 'ttl', 'age', 'locks', 'inflight'] as const;
+const SESSION_COLUMNS = [
+  'id',
+  'client',
+  'user',
+  'address',
+  'node',
+  'ttl',
+  'age',
+  'locks',
+  'inflight',
+  'host',
+  'pid',
+] as const;
 
 /** One row of the `sessions` table. A column is null if the cluster does not report it. */
 export type SessionTableRow = Readonly<Record<(typeof SESSION_COLUMNS)[number], unknown>>;

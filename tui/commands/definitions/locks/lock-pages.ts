@@ -1,4 +1,5 @@
 /** Reads locks from the cluster, page by page, and decodes the results. */
+import { type LockDetails, readLock, tryNextPage } from '../../../../protocol/client/locks/lock-details.js';
 import type { CallOptions, Cluster, LockMode, Receipt } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
@@ -6,8 +7,6 @@ import { LOCK_SERVICE, lockModeName } from '../../../../protocol/schema/services
 
 export type LockListRow = ResultOf<'lock.list'>[number];
 type WaitEdgeRow = ResultOf<'lock.waits'>[number];
-
-export type LockDetails = ReturnType<typeof decodeLock>;
 
 const PAGE_ROWS_MAX = LOCK_SERVICE.limits.lock_rows_max.value;
 
@@ -40,39 +39,12 @@ export async function listWaits(cluster: Cluster, options: CallOptions): Promise
 }
 
 /** Reads a lock with all its holders and waiters. The value is null if it has neither. */
-export async function findLock(
+export function findLock(
   cluster: Cluster,
   lock: string,
   options: CallOptions,
 ): Promise<PagedResult<LockDetails | null>> {
-  let receipt = await cluster.read('lock.find', [lock], options);
-  if (receipt.value === null) return { receipt, value: null };
-  const details = decodeLock(receipt);
-  const { holders, queue } = details;
-  for (let page = details; holders.length < page.holderCount || queue.length < page.waiterCount; ) {
-    const next = await tryNextPage(cluster.read('lock.find', [lock, holders.length, queue.length], options));
-    if (next?.value == null) break;
-    page = decodeLock(next);
-    if (page.holders.length + page.queue.length === 0) break;
-    receipt = next;
-    holders.push(...page.holders);
-    queue.push(...page.queue);
-  }
-  return { receipt, value: details };
-}
-
-/** Decodes one page of `lock.find`. `holderCount` and `waiterCount` are totals of all pages. Modes stay numeric. */
-export function decodeLock({ value }: Receipt) {
-  const [lock, token, holderRows, waiterRows, holderCount, waiterCount, delay_ms] = value as NonNullable<
-    ResultOf<'lock.find'>
-  >;
-  const holders = holderRows.map(([session, client, owner, mode, count, age, left, note]) => {
-    return { session, client, owner, mode, count, age, left: left || null, note: note || null };
-  });
-  const queue = waiterRows.map(([session, client, owner, mode, age, left, conversion]) => {
-    return { session, client, owner, mode, age, left, conversion };
-  });
-  return { lock, token, holders, queue, holderCount, waiterCount, delay_ms };
+  return readLock((name, argument) => cluster.read(name, argument, options), lock);
 }
 
 /** Collects the rows of the first page, and fetches another page as long as the last one was full. */
@@ -87,16 +59,6 @@ async function collectPages<R>(first: Receipt, fetchNext: (rows: R[]) => Promise
     rows.push(...(next.value as R[]));
   }
   return { receipt, value: rows };
-}
-
-/** Returns null if a node of an earlier release rejects paging. Its first page is then the whole result. */
-export async function tryNextPage(request: Promise<Receipt>): Promise<Receipt | null> {
-  try {
-    return await request;
-  } catch (error) {
-    if (error instanceof ConcordError && error.code === 'INVALID') return null;
-    throw error;
-  }
 }
 
 /** Returns the lock mode with this number; null for 0, which means not held. */

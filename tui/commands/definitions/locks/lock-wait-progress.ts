@@ -1,10 +1,12 @@
 /** Reports the lock's holders and the command's position in the wait queue while a command waits for a lock. */
+
+import type { LockDetails } from '../../../../protocol/client/locks/lock-details.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { lockModeWord } from '../../../../protocol/schema/services/locks.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { escapeHidden } from '../../../syntax/format-value.js';
 import { formatList } from '../../../syntax/names.js';
-import { findLock, type LockDetails } from './lock-pages.js';
+import { findLock } from './lock-pages.js';
 
 const POLL_INTERVAL_MS = 1000;
 

@@ -1,5 +1,6 @@
 /** CLI commands for locks. */
 import { type Cluster, type Lock, type LockMode, WAIT_MS } from '../../../../protocol/client/index.js';
+import { decodeLock } from '../../../../protocol/client/locks/lock-details.js';
 import { problemOf } from '../../../../protocol/client/session/calls/call-errors.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
@@ -20,15 +21,7 @@ import { formatValue } from '../../../syntax/format-value.js';
 import { formatList } from '../../../syntax/names.js';
 import { fetchClientNames } from '../cluster/list-sessions.js';
 import { defineCommand } from '../define-command.js';
-import {
-  decodeLock,
-  decodeLockMode,
-  findLock,
-  type LockListRow,
-  listLocks,
-  listWaits,
-  withModeNames,
-} from './lock-pages.js';
+import { decodeLockMode, findLock, type LockListRow, listLocks, listWaits, withModeNames } from './lock-pages.js';
 import { withWaitPosition } from './lock-wait-progress.js';
 import { drawWaitGraph, type WaitGraphEdge, type WaitGraphOwner } from './wait-graph.js';
 
@@ -222,7 +215,7 @@ export const LOCK_COMMANDS = {
     returns: '{lock, mode, holders, queue, lastToken, delay}',
     help: 'show the holders and waiters of a lock',
     details:
-      "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: the holders of the lock, as {session, client, owner, mode, count, age, left, note}, where `left` is the remaining time of --hold or of a lease. A lease has the session 0.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion}, where `left` is the remaining wait time.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
+      "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: the holders of the lock, as {session, client, owner, mode, count, age, left, note, host, pid}, where `age` is the time since the grant and `left` is the remaining time of --hold or of a lease. A lease has the session 0.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion, host, pid}, where `left` is the remaining wait time.\n`host`, `pid`: the host name and process ID that the client reported, as in `sessions`; null for a lease.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
     examples: ['lock build'],
     tooManyArgumentsMessage: advice`\`lock <name>\` only shows a lock. To take it, use ${suggest('acquire <name>')}; to run a program under it, use ${suggestInShell('with-lock <name> -- <program>')} in a shell`,
     format: { description: 'one line, a table of holders and a table of waiters', text: formatLock },

@@ -1,6 +1,7 @@
 /** The routes of locks. */
 import { randomUUID } from 'node:crypto';
 import * as z from 'zod';
+import { decodeLock } from '../../../../protocol/client/locks/lock-details.js';
 import {
   LEASE_TTL,
   LOCK_MODE_WORDS,
@@ -8,7 +9,6 @@ import {
   lockModeWord,
   NOTE,
 } from '../../../../protocol/schema/services/locks.js';
-import { decodeLock } from '../../../commands/definitions/locks/lock-pages.js';
 import { defineRoute, FENCE_HEADER, integer, runWait, schemaOf, WAIT_MS } from '../route.js';
 import { parseIdempotencyKey } from '../validation.js';
 

@@ -250,12 +250,39 @@ describe('lock inspection commands', () => {
   });
 
   it('shows the holders and waiters with `lock`, or empty lists for an unused lock', async () => {
-    const context = createCommandContext(new FakeCluster({ 'lock.find': LOCK_FIND_RESPONSE }));
+    const context = createCommandContext(
+      new FakeCluster({ 'lock.describe': [LOCK_FIND_RESPONSE, [[14, 'web-1', 42]]] }),
+    );
     expect(await runForResult(context, 'lock build')).to.deep.equal({
       lock: 'build',
       mode: 'x',
-      holders: [{ session: 14, client: 'ci', owner: 1, mode: 'x', count: 2, age: 4100, left: 55_900, note: 'nightly' }],
-      queue: [{ session: 17, client: 'cli-2', owner: 1, mode: 's', age: 1300, left: 28_700, conversion: false }],
+      holders: [
+        {
+          session: 14,
+          client: 'ci',
+          owner: 1,
+          mode: 'x',
+          count: 2,
+          age: 4100,
+          left: 55_900,
+          note: 'nightly',
+          host: 'web-1',
+          pid: 42,
+        },
+      ],
+      queue: [
+        {
+          session: 17,
+          client: 'cli-2',
+          owner: 1,
+          mode: 's',
+          age: 1300,
+          left: 28_700,
+          conversion: false,
+          host: null,
+          pid: null,
+        },
+      ],
       lastToken: 118,
       delay: null,
     });
@@ -360,15 +387,17 @@ describe('`sem` command', () => {
 
 describe('text output of `lock`', () => {
   it('has a summary line, a table of holders and a table of waiters', async () => {
-    const context = createCommandContext(new FakeCluster({ 'lock.find': LOCK_FIND_RESPONSE }));
+    const context = createCommandContext(
+      new FakeCluster({ 'lock.describe': [LOCK_FIND_RESPONSE, [[14, 'web-1', 42]]] }),
+    );
     expect(renderText(await runLine(context, 'lock build'), 'lock').split('\n')).to.deep.equal([
       'lock build  mode x  lastToken 118  delay -',
       'holders',
-      'session  client  owner  mode  count  age  left  note',
-      '     14  ci          1  x         2  4s   56s   nightly',
+      'session  client  owner  mode  count  age  left  note     host   pid',
+      '     14  ci          1  x         2  4s   56s   nightly  web-1   42',
       'queue',
-      'session  client  owner  mode  age  left  conversion',
-      '     17  cli-2       1  s     1s   29s   false',
+      'session  client  owner  mode  age  left  conversion  host  pid',
+      '     17  cli-2       1  s     1s   29s   false          -    -',
     ]);
     const screen = renderOnScreen(await runLine(context, 'lock build'));
     for (const text of [

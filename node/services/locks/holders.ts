@@ -1,0 +1,31 @@
+/** Joins the holders and waiters of a lock with the processes of their sessions. */
+
+import { encode } from '../../../protocol/encoding/codec.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
+import { HOLDER_SERVICE } from '../../../protocol/schema/services/holders.js';
+import { type GroupResourceUsage, type GroupService, type Handlers, type Outcome, result } from '../../engine/service.js';
+import type { SessionService } from '../sessions/sessions.js';
+import type { LockQueries } from './queries.js';
+
+export class HolderService implements GroupService<typeof HOLDER_SERVICE> {
+  readonly declaration = HOLDER_SERVICE;
+  readonly #locks: LockQueries;
+  readonly #sessions: SessionService;
+  readonly handlers: Handlers<typeof HOLDER_SERVICE> = {
+    'lock.describe': (argument, _query, { time }) => this.#describe(argument, time),
+  };
+
+  constructor(locks: LockQueries, sessions: SessionService) {
+    this.#locks = locks;
+    this.#sessions = sessions;
+  }
+
+  resourceUsage(): GroupResourceUsage {
+    return {};
+  }
+
+  #describe(argument: FieldsOf<'lock.describe'>, time: number): Outcome {
+    const { value = null, parties = [] } = this.#locks.findPage(argument, time) ?? {};
+    return result(encode([value, this.#sessions.listProcesses(parties.map(([session]) => session))]));
+  }
+}
