@@ -303,8 +303,8 @@ export const CODES = {
   ),
   NO_SUCH_SEMAPHORE: defineCode(
     true,
-    'The semaphore does not exist.',
-    'Create it first: cluster.semaphore(name).setLimit(permits).',
+    'The semaphore does not exist: it has no stored limit, and the request passed none.',
+    'Pass a limit, as in semaphore.acquire(1, { limit: 3 }), or store one first with semaphore.setLimit(3).',
   ),
   // Cache key errors.
   CONFLICT: defineCode(

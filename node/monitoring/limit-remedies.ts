@@ -67,7 +67,7 @@ export const LIMIT_REMEDIES: { readonly [N in ResourceName]?: readonly [subject:
   lock_waiters: ['commands that wait for locks', 'find the contended locks with `locks`, and shorten their holds'],
   lock_news: ['unconfirmed lock events', 'find the clients with `sessions`, and restart those that hang'],
   fence_marks: ['tracked fencing tokens', 'finish a pending upgrade, or release the locks that have been held longest'],
-  semaphores: ['semaphores', 'remove unused semaphores'],
+  semaphores: ['semaphores', 'remove unused semaphores, and acquire with the option `limit` instead'],
   semaphore_holders: ['semaphore holders', 'release permits'],
   semaphore_waiters: ['commands that wait for permits', 'release or add permits'],
   sessions: ['sessions', 'find the clients with `sessions`, and share one connection per process'],

@@ -86,7 +86,7 @@ export function createCoordinationMachine(
   const sessions = new SessionService(tables, limits.sessions_max);
   const clientOf = (session: number) => sessions.clientOf(session);
   const locks = new ClusterLockService(tables, clientOf, limits.locks, counts.locks);
-  const semaphores = new SemaphoreService(tables, clientOf, limits.semaphores);
+  const semaphores = new SemaphoreService(tables, sessions, limits.semaphores);
   semaphores.onPermitsRevoked = (session, owner, name, effects) =>
     locks.notifyPermitsRevoked(session, owner, name, effects);
   // The lowest held token is read after the entry has advanced time, so locks that have expired are already gone.

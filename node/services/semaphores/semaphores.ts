@@ -1,16 +1,13 @@
 /** The semaphore service: named sets of permits that are granted in FIFO order. Every wait has a deadline. */
-import { encode } from '../../../protocol/encoding/codec.js';
-import { u32, u53 } from '../../../protocol/encoding/fields.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { type AccessRequirement, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
-import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { SEMAPHORE_SERVICE } from '../../../protocol/schema/services/semaphores.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import { FIRST_CLAIM, type HoldClaim, type HoldScan } from '../../engine/claims.js';
 import { DeferredWaiters } from '../../engine/deferred-waiters.js';
 import { firstItems, hasBudget, withinBudget } from '../../engine/entry-budget.js';
-import { NULL_VALUE } from '../../engine/fast-codec.js';
-import { ResponsePage } from '../../engine/paging.js';
+import { PermittedNames } from '../../engine/listing-scope.js';
+import { RULES_V9 } from '../../engine/rules.js';
 import {
   type Command,
   type CommandId,
@@ -26,89 +23,61 @@ import {
   TOO_MANY_PENDING,
   TOO_MANY_UNCONFIRMED,
 } from '../../engine/service.js';
-import { indexBy, totalsBy } from '../../engine/tables/indexes.js';
-import { numberRow, plainRow, recordRow } from '../../engine/tables/stored-table.js';
-import type { ReadonlyIndex, Table } from '../../engine/tables/table.js';
-import { compareStrings, stringKey, tupleKey } from '../../engine/tables/table-keys.js';
+import { numberRow } from '../../engine/tables/stored-table.js';
+import type { Table } from '../../engine/tables/table.js';
+import { compareStrings, stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
-import { type Waiter, type WaiterCodec, WaitQueues, waiterKeyFields } from '../../engine/wait-queues.js';
+import type { WaitQueues } from '../../engine/wait-queues.js';
 import { validateLockName } from '../locks/model.js';
-import type { ClientNameLookup } from '../locks/rejections.js';
 import { encodeIntegers } from '../locks/wire.js';
+import { SemaphoreQueries, type SessionLookup } from './queries.js';
+import { type PermitKey, type PermitWaiter, type RequestDetails, SemaphoreTables } from './state.js';
 
 export type SemaphoreLimits = LimitValues<typeof SEMAPHORE_SERVICE.limits>;
 
 export const SEMAPHORE_LIMITS: SemaphoreLimits = toLimitValues(SEMAPHORE_SERVICE.limits);
 
-interface PermitWaiter extends Waiter {
-  readonly owner: number;
-  readonly permits: number;
-}
-
-type PermitKey = readonly [session: number, owner: number, name: string];
-type HolderKey = readonly [name: string, session: number, owner: number];
-
-const HOLDER_KEY = tupleKey('string', 'number', 'number');
-const WAITER_ROW: WaiterCodec<PermitWaiter> = recordRow(
-  { session: u53, lane: u53, owner: u53, permits: u53, deadline: u53 },
-  waiterKeyFields,
-);
+type PermitRequest = Omit<FieldsOf<'sem.acquire'>, 'wait_ms'> & { readonly session: number };
 
 /** Maximum holders named in an error message. Client names can be long, and the message has a length limit. */
 const HOLDERS_IN_MESSAGE_MAX = 2;
+const STORED_LIMIT_ADVICE = 'store no limit, and acquire with the option `limit` instead';
 
 export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> {
   readonly declaration = SEMAPHORE_SERVICE;
   /** Notifies a holder that its permits were revoked because its user lost the permission. */
   onPermitsRevoked: (session: number, owner: number, name: string, effects: Effects) => void = () => {};
-  /** The limit of each semaphore. A semaphore with a limit of 0 exists until its permits are released. */
-  readonly #semaphores: Table<string, number>;
-  readonly #permits: Table<PermitKey, number>;
-  /** Derived index: the `permits` table, keyed by semaphore name first. */
-  readonly #permitsByHolder: ReadonlyIndex<HolderKey, number>;
-  /** The held permits of each semaphore. They can exceed its limit if the limit was lowered. */
-  readonly #heldByName: ReadonlyMap<string, number>;
+  readonly #tables: SemaphoreTables;
+  readonly #queries: SemaphoreQueries;
   readonly #waiters: WaitQueues<PermitWaiter>;
   readonly #deferred: DeferredWaiters;
   /** For each semaphore whose limit was lowered: the log index of the next waiter to compare with the limit. */
   readonly #limitChecks: Table<string, number>;
-  readonly #clientOf: ClientNameLookup;
+  readonly #sessions: SessionLookup;
   readonly #limits: SemaphoreLimits;
   readonly handlers: Handlers<typeof SEMAPHORE_SERVICE> = {
     'sem.set': (argument, _command, at, effects) => this.#setLimit(argument, at, effects),
     'sem.acquire': (argument, command, at, effects) => this.#acquire(command, argument, at, effects),
     'sem.release': (argument, { session }, at, effects) => this.#release(session, argument, at, effects),
-    'sem.find': ({ name }) => this.#find(name),
+    'sem.find': ({ name }) => this.#queries.find(name),
+    'sem.describe': (argument, _query, { time }) => this.#queries.describe(argument, time),
+    'sem.list': (argument, _query, now) => this.#queries.list(argument, now),
+    'sem.list_scoped': ([patterns, argument], _query, now) =>
+      this.#queries.list(argument, now, new PermittedNames(patterns)),
   };
 
-  constructor(tables: Tables, clientOf: ClientNameLookup, limits: SemaphoreLimits = SEMAPHORE_LIMITS) {
-    this.#semaphores = openSemaphores(tables);
-    this.#permits = openPermits(tables);
-    this.#permitsByHolder = indexBy(this.#permits, HOLDER_KEY, ([session, owner, name]) => [name, session, owner]);
-    this.#heldByName = totalsBy(
-      this.#permits,
-      ([, , name]) => name,
-      (permits) => permits,
-    );
-    this.#waiters = openPermitWaiters(tables);
+  constructor(tables: Tables, sessions: SessionLookup, limits: SemaphoreLimits = SEMAPHORE_LIMITS) {
+    this.#tables = new SemaphoreTables(tables);
+    this.#queries = new SemaphoreQueries(this.#tables, sessions);
+    this.#waiters = this.#tables.waiters;
     this.#deferred = new DeferredWaiters(tables, 'semaphores.deferred');
     this.#limitChecks = tables.open('semaphores.checks', stringKey, { ...numberRow, since: 7 });
-    this.#clientOf = clientOf;
+    this.#sessions = sessions;
     this.#limits = limits;
   }
 
-  #find(name: string): Outcome {
-    const limit = this.#semaphores.get(name);
-    if (limit === undefined) return result(NULL_VALUE);
-    const holders = new ResponsePage(LOCK_SERVICE.limits.lock_rows_max.value);
-    for (const [[holderSemaphore, session, owner], permits] of this.#permitsByHolder.scan([name, 0, 0])) {
-      if (holderSemaphore !== name || !holders.add([session, this.#clientOf(session), owner, permits])) break;
-    }
-    return result(encode([limit, this.#freePermits(name), holders.rows, this.#waiters.lengthOf(name)]));
-  }
-
   permitsOf(session: number, owner: number, name: string): number {
-    return this.#permits.get([session, owner, name]) ?? 0;
+    return this.#tables.permits.get([session, owner, name]) ?? 0;
   }
 
   cancelWaits(commands: readonly CommandId[], at: Position, effects: Effects): void {
@@ -137,7 +106,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
   }
 
   *#permitRowsOf(sessions: Iterable<number>, from = FIRST_CLAIM): Iterable<[PermitKey, number]> {
-    for (const session of sessions) yield* this.#permits.scan([session, ...from], [session + 1, 0, '']);
+    for (const session of sessions) yield* this.#tables.permits.scan([session, ...from], [session + 1, 0, '']);
   }
 
   onSessionsEnded(sessions: readonly number[], at: Position, effects: Effects): void {
@@ -165,8 +134,10 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
       const waiter = this.#waiters.shiftExpired(at.time);
       if (waiter === undefined) return;
       const { name, permits, session, lane } = waiter;
-      const message = `${this.#describeShortage(name, permits)}; timed out waiting for ${permits}`;
-      effects.settle(session, lane, rejection('LOCK_TIMEOUT', message, { name, free: this.#freePermits(name) }));
+      const limit = this.#limitOf(waiter);
+      const free = this.#tables.freePermits(name, limit);
+      const message = `${this.#describeShortage(name, permits, limit)}; timed out waiting for ${permits}`;
+      effects.settle(session, lane, rejection('LOCK_TIMEOUT', message, { name, free }));
       this.#serveWaiters(name, at, effects);
     }
   }
@@ -178,8 +149,8 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
   resourceUsage(): GroupResourceUsage {
     const { semaphores_max, semaphore_holders_max, semaphore_waiters_max } = this.#limits;
     return {
-      semaphores: { held: this.#semaphores.size, limit: semaphores_max },
-      semaphore_holders: { held: this.#permits.size, limit: semaphore_holders_max },
+      semaphores: { held: this.#tables.storedLimits.size, limit: semaphores_max },
+      semaphore_holders: { held: this.#tables.permits.size, limit: semaphore_holders_max },
       semaphore_waiters: { held: this.#waiters.size, limit: semaphore_waiters_max },
     };
   }
@@ -188,50 +159,57 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     const problem = validateLockName(name);
     if (problem !== undefined) return rejection('INVALID', problem);
     const { semaphores_max } = this.#limits;
-    if (this.#semaphores.get(name) === undefined && limit > 0 && this.#semaphores.size >= semaphores_max)
-      return rejection('LOCK_LIMIT', `semaphore limit reached (${semaphores_max} per cluster)`);
-    const isLowered = limit < (this.#semaphores.get(name) ?? 0);
-    this.#semaphores.put(name, limit);
+    const { storedLimits } = this.#tables;
+    const stored = storedLimits.get(name);
+    if (stored === undefined && limit > 0 && storedLimits.size >= semaphores_max)
+      return rejection('LOCK_LIMIT', `semaphore limit reached (${semaphores_max} per cluster): ${STORED_LIMIT_ADVICE}`);
+    // A first stored limit can be below the limits that the waiters have passed.
+    const isLowered = stored ? limit < stored : at.rulesVersion >= RULES_V9 && this.#waiters.lengthOf(name) > 0;
+    if (stored !== undefined || limit > 0 || !this.#tables.exists(name)) storedLimits.put(name, limit);
     if (isLowered) this.#rejectWaitersOverLimit(name, 0, at, effects);
     this.#serveWaiters(name, at, effects);
-    return this.#permitsResponse(this.#heldByName.get(name) ?? 0, name);
+    return this.#permitsResponse(this.#tables.heldByName.get(name) ?? 0, name, this.#tables.reportedLimitOf(name));
   }
 
   #acquire(command: Command, argument: FieldsOf<'sem.acquire'>, at: Position, effects: Effects): Outcome {
     const { session, lane } = command;
-    const { owner, name, permits, wait_ms } = argument;
-    const limit = this.#semaphores.get(name);
-    if (limit === undefined) return noSuchSemaphoreError(name);
+    const { owner, name, permits, wait_ms, limit: requested } = argument;
+    if (requested === 0 && this.#tables.storedLimits.get(name) === undefined) return this.#noLimitError(name);
+    const problem = requested === 0 ? undefined : validateLockName(name);
+    if (problem !== undefined) return rejection('INVALID', problem);
     if (permits === 0) return rejection('INVALID', 'the number of permits to acquire must be at least 1');
+    const limit = this.#tables.limitFor(name, requested);
     if (permits > limit) return tooManyPermitsError(name, permits, limit);
-    if (this.#waiters.lengthOf(name) === 0 && permits <= this.#freePermits(name)) {
-      if (this.#isHolderLimitReached(session, owner, name)) return this.#holderLimitError();
-      return this.#permitsResponse(this.#adjustPermits(name, session, owner, permits), name);
-    }
-    if (wait_ms === 0)
-      return rejection('WOULD_BLOCK', this.#describeShortage(name, permits), {
-        name,
-        free: this.#freePermits(name),
-      });
+    // Otherwise the request could never be granted if the stored limit were deleted during its wait.
+    if (requested > 0 && permits > requested) return tooManyPermitsError(name, permits, requested);
+    const free = this.#tables.freePermits(name, limit);
+    if (this.#waiters.lengthOf(name) === 0 && permits <= free) return this.#grant({ session, ...argument }, at);
+    if (wait_ms === 0) return rejection('WOULD_BLOCK', this.#describeShortage(name, permits, limit), { name, free });
     if (!effects.canWait(session)) return TOO_MANY_PENDING;
     if (this.#waiters.size >= this.#limits.semaphore_waiters_max)
       return rejection('WAIT_LIMIT', 'too many commands are waiting for semaphore permits');
-    this.#waiters.add({ name, logIndex: at.index, session, lane, owner, permits, deadline: at.time + wait_ms });
+    const deadline = at.time + wait_ms;
+    const details = detailsOf(requested, at);
+    this.#waiters.add({ name, logIndex: at.index, session, lane, owner, permits, deadline, details });
     return PENDING;
   }
 
-  #describeShortage(name: string, permits: number): string {
-    const available = this.#freePermits(name);
-    const summary = `semaphore ${name} has ${available} of ${this.#semaphores.get(name) ?? 0} permits free`;
+  #noLimitError(name: string): Outcome {
+    if (!this.#tables.exists(name)) return noSuchSemaphoreError(name);
+    return rejection('NO_SUCH_SEMAPHORE', `semaphore ${name} has no stored limit, and the request has none`, { name });
+  }
+
+  #describeShortage(name: string, permits: number, limit: number): string {
+    const available = this.#tables.freePermits(name, limit);
+    const summary = `semaphore ${name} has ${available} of ${limit} permits free`;
     if (permits <= available) return `${summary}, but an earlier request is waiting for them`;
     const holders: string[] = [];
-    for (const [[holderSemaphore, session], heldPermits] of this.#permitsByHolder.scan([name, 0, 0])) {
-      if (holderSemaphore !== name) break;
+    for (const { session, permits: heldPermits } of this.#tables.holdersOf(name)) {
       if (holders.length === HOLDERS_IN_MESSAGE_MAX) {
         holders.push('other clients hold the rest');
         break;
       }
-      holders.push(`${this.#clientOf(session) || 'another client'} (session ${session}) holds ${heldPermits}`);
+      holders.push(`${this.#sessions.clientOf(session) || 'another client'} (session ${session}) holds ${heldPermits}`);
     }
     return `${summary}: ${holders.join(', ')}`;
   }
@@ -242,41 +220,50 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     at: Position,
     effects: Effects,
   ): Outcome {
-    if (this.#semaphores.get(name) === undefined) return noSuchSemaphoreError(name);
+    if (!this.#tables.exists(name)) return noSuchSemaphoreError(name);
     if (permits === 0) return rejection('INVALID', 'the number of permits to release must be at least 1');
-    const heldPermits = this.#permits.get([session, owner, name]) ?? 0;
+    const heldPermits = this.#tables.permits.get([session, owner, name]) ?? 0;
     if (heldPermits < permits)
       return rejection(
         'NOT_HOLDER',
         `cannot release ${permits} of the permits of semaphore ${name}: this owner holds ${heldPermits}`,
         { name, held: heldPermits },
       );
+    const requested = this.#tables.grants.get([session, owner, name])?.limit;
     this.#adjustPermits(name, session, owner, -permits);
     this.#serveWaiters(name, at, effects);
-    return this.#permitsResponse(heldPermits - permits, name);
+    return this.#permitsResponse(heldPermits - permits, name, requested);
   }
 
-  /** Grants permits in strict FIFO order. Deletes the semaphore if its limit is 0 and no permits are held. */
+  /** Grants permits in strict FIFO order. Deletes a stored limit of 0 if no permits are held. */
   #serveWaiters(name: string, at: Position, effects: Effects): void {
-    const limit = this.#semaphores.get(name);
-    if (limit === undefined) return;
     for (const waiter of this.#waiters.waitersFor(name)) {
-      if (waiter.permits > this.#freePermits(name)) return;
+      if (waiter.permits > this.#tables.freePermits(name, this.#limitOf(waiter))) return;
       if (!this.#deferred.admit(name, waiter, at, effects)) return;
       this.#waiters.remove(waiter);
-      effects.settle(waiter.session, waiter.lane, this.#grantToWaiter(waiter, effects));
+      const request = { ...waiter, limit: waiter.details?.limit ?? 0 };
+      const outcome = effects.hasCapacity(waiter.session) ? this.#grant(request, at) : TOO_MANY_UNCONFIRMED;
+      effects.settle(waiter.session, waiter.lane, outcome);
     }
-    if (limit === 0 && !this.#heldByName.has(name)) this.#semaphores.delete(name);
+    const { storedLimits, heldByName } = this.#tables;
+    if (storedLimits.get(name) === 0 && !heldByName.has(name)) storedLimits.delete(name);
   }
 
-  #grantToWaiter({ name, session, owner, permits }: PermitWaiter, effects: Effects): Outcome {
-    if (!effects.hasCapacity(session)) return TOO_MANY_UNCONFIRMED;
+  #limitOf({ name, details }: PermitWaiter): number {
+    return this.#tables.limitFor(name, details?.limit);
+  }
+
+  #grant({ name, session, owner, permits, limit }: PermitRequest, at: Position): Outcome {
     if (this.#isHolderLimitReached(session, owner, name)) return this.#holderLimitError();
-    return this.#permitsResponse(this.#adjustPermits(name, session, owner, permits), name);
+    const key = [session, owner, name] as const;
+    const details = detailsOf(limit, at);
+    // An owner that adds permits has held since its first grant.
+    const { startedAt = at.time } = this.#tables.grants.get(key) ?? {};
+    if (details !== undefined) this.#tables.grants.put(key, { ...details, startedAt });
+    return this.#permitsResponse(this.#adjustPermits(name, session, owner, permits), name, limit);
   }
 
   #rejectWaitersOverLimit(name: string, fromLogIndex: number, at: Position, effects: Effects): void {
-    const limit = this.#semaphores.get(name) ?? 0;
     let steps = 0;
     this.#limitChecks.delete(name);
     for (const waiter of this.#waiters.waitersFor(name, fromLogIndex)) {
@@ -285,6 +272,7 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
         return;
       }
       at.work?.spend(1);
+      const limit = this.#limitOf(waiter);
       if (waiter.permits <= limit) continue;
       this.#waiters.remove(waiter);
       effects.settle(waiter.session, waiter.lane, tooManyPermitsError(name, waiter.permits, limit));
@@ -294,15 +282,19 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
   /** Adds `delta`, which can be negative, to the owner's permits. Returns the owner's new number of permits. */
   #adjustPermits(name: string, session: number, owner: number, delta: number): number {
     const heldPermits = this.permitsOf(session, owner, name) + delta;
-    if (heldPermits === 0) this.#permits.delete([session, owner, name]);
-    else this.#permits.put([session, owner, name], heldPermits);
+    const key = [session, owner, name] as const;
+    if (heldPermits > 0) this.#tables.permits.put(key, heldPermits);
+    else {
+      this.#tables.permits.delete(key);
+      this.#tables.grants.delete(key);
+    }
     return heldPermits;
   }
 
   #isHolderLimitReached(session: number, owner: number, name: string): boolean {
     return (
-      this.#permits.size >= this.#limits.semaphore_holders_max &&
-      this.#permits.get([session, owner, name]) === undefined
+      this.#tables.permits.size >= this.#limits.semaphore_holders_max &&
+      this.#tables.permits.get([session, owner, name]) === undefined
     );
   }
 
@@ -313,25 +305,15 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     );
   }
 
-  #permitsResponse(heldPermits: number, name: string): Outcome {
-    return result(encodeIntegers([this.#semaphores.get(name) ?? 0, this.#freePermits(name), heldPermits]));
-  }
-
-  #freePermits(name: string): number {
-    return Math.max(0, (this.#semaphores.get(name) ?? 0) - (this.#heldByName.get(name) ?? 0));
+  #permitsResponse(heldPermits: number, name: string, requested: number | undefined): Outcome {
+    const limit = this.#tables.limitFor(name, requested);
+    return result(encodeIntegers([limit, this.#tables.freePermits(name, limit), heldPermits]));
   }
 }
 
-export function openSemaphores(tables: Tables): Table<string, number> {
-  return tables.open('semaphores', stringKey, plainRow(u32));
-}
-
-export function openPermits(tables: Tables): Table<PermitKey, number> {
-  return tables.open('semaphores.permits', tupleKey('number', 'number', 'string'), numberRow);
-}
-
-export function openPermitWaiters(tables: Tables): WaitQueues<PermitWaiter> {
-  return new WaitQueues(tables, 'semaphores.lines', WAITER_ROW);
+/** Entries of earlier releases must leave the same rows as on the replicas that still run those releases. */
+function detailsOf(limit: number, at: Position): RequestDetails | undefined {
+  return limit > 0 || at.rulesVersion >= RULES_V9 ? { limit, startedAt: at.time } : undefined;
 }
 
 function noSuchSemaphoreError(name: string): Outcome {

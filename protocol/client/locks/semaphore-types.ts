@@ -12,20 +12,26 @@ export interface Permits extends Hold {
 export interface Semaphore {
   /**
    * Acquires a number of permits atomically. The default for `permits` is 1. Requests are granted in arrival order.
-   * @throws ConcordError NO_SUCH_SEMAPHORE, WOULD_BLOCK, LOCK_TIMEOUT or LOCK_LOST
+   * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT or LOCK_LOST; NO_SUCH_SEMAPHORE without `limit` or a stored limit;
+   * INVALID if `permits` exceeds either limit
    */
   acquire(
     permits?: number,
     options?: CallOptions &
       LongRunningOptions & {
+        /**
+         * Grants the request only if at most this many permits are then held in total. The semaphore needs no
+         * `setLimit()`, and exists only while it is in use. A limit from `setLimit()` overrides this option.
+         */
+        readonly limit?: number;
         /** How long to wait for free permits, in milliseconds, in addition to `timeout_ms`. Default: 30,000. */
         readonly wait_ms?: number;
       },
   ): Promise<Permits>;
   /**
-   * Creates the semaphore with `limit` permits, or changes its limit. Holders keep their permits if the limit is lowered,
-   * but waiting requests for more than `limit` permits fail. A limit of 0 deletes the semaphore once it has no holders.
-   * @throws ConcordError LOCK_LIMIT if the cluster already has 10,000 semaphores
+   * Stores the semaphore's limit, which overrides the `limit` option of `acquire()`. Holders keep their permits if the
+   * limit is lowered, but waiting requests for more than `limit` permits fail. A limit of 0 deletes the stored limit.
+   * @throws ConcordError LOCK_LIMIT if 10,000 semaphores already have a stored limit
    */
   setLimit(
     limit: number,

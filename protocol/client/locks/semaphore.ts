@@ -1,8 +1,16 @@
 /** Implements `Semaphore` and `Permits`: acquires a number of permits atomically, and releases them together. */
 
 import type { ResultOf } from '../../schema/operations.js';
-import { ACQUIRE_PERMITS_PARAMS } from '../../schema/services/semaphores.js';
-import { checkName, checkOptions, checkWaitMs, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
+import { ACQUIRE_PERMITS_PARAMS, REQUEST_LIMIT } from '../../schema/services/semaphores.js';
+import {
+  checkInteger,
+  checkName,
+  checkOptions,
+  checkWaitMs,
+  describeValue,
+  throwInvalid,
+  tryAsync,
+} from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { callOptionNames, OptionNames } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
@@ -17,7 +25,11 @@ const PERMITS_MAX = 2 ** 32 - 1;
 
 const SEMAPHORE_OPTIONS = {
   setLimit: callOptionNames('semaphore.setLimit'),
-  acquire: new OptionNames('semaphore.acquire', WAIT_KEYS, { ...WAIT_ALIASES, permits: 'the first argument' }),
+  acquire: new OptionNames(
+    'semaphore.acquire',
+    { limit: true, ...WAIT_KEYS },
+    { ...WAIT_ALIASES, permits: 'the first argument' },
+  ),
 };
 
 export function createSemaphore(
@@ -35,8 +47,10 @@ export function createSemaphore(
       if (!Number.isInteger(permits) || permits < 1 || permits > PERMITS_MAX)
         throwInvalid(`the number of permits must be an integer from 1 to ${PERMITS_MAX}, got ${describeValue(count)}`);
       const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
+      const limit = options.limit == null ? 0 : checkInteger('`limit`', options.limit, 1, PERMITS_MAX);
+      if (limit > 0) connection.compatibility.checkOption(REQUEST_LIMIT);
       const handle = new PermitsHandle(name, permits, nextOwnerId(), sessionHolds, permitsByOwner);
-      const argument = ACQUIRE_PERMITS_PARAMS.toTuple({ owner: handle.owner, name, permits, wait_ms });
+      const argument = ACQUIRE_PERMITS_PARAMS.toTuple({ owner: handle.owner, name, permits, wait_ms, limit });
       return await sessionHolds.acquire('sem.acquire', argument, options, wait_ms, {
         subject: `semaphore ${name}`,
         accept: () => {

@@ -124,7 +124,8 @@ export class SessionHolds {
       if (!(error instanceof ConcordError)) throw error;
       // The end of the session has already released the lock or permits.
       if (error.code === 'SESSION_EXPIRED') return;
-      if (error.code === 'NOT_HOLDER') {
+      // A semaphore without a stored limit ceases to exist with its last holder.
+      if (error.code === 'NOT_HOLDER' || error.code === 'NO_SUCH_SEMAPHORE') {
         const lostError = holdState.markLost('release() found that the cluster no longer lists this owner as a holder');
         holdState.triggerAbort();
         throw lostError;

@@ -28,7 +28,7 @@ export function scopedListing<A, R, L extends Field<A>>(
 ) {
   const operation = read(number, {
     ...(listing.listsShard && { listsShard: true }),
-    since: 4,
+    since: Math.max(4, listing.since),
     needs: ({ patterns }) => patterns.map((pattern) => patternReadAccess(kind, pattern)),
     argument: params(
       param('patterns', NAME_PATTERNS, "name patterns, each of which must be one of the user's permissions"),

@@ -339,13 +339,23 @@ const WAITER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SEMAPHORES_FILE,
-        before: 'if (this.#waiters.lengthOf(name) === 0 && permits <= this.#freePermits(name)) {',
-        after: 'if (permits <= this.#freePermits(name)) {',
+        before: 'if (this.#waiters.lengthOf(name) === 0 && permits <= free)',
+        after: 'if (permits <= free)',
       },
     ],
     caughtBy: {
       file: 'test/unit/node/services/semaphores/semaphores.ci.test.ts',
       title: 'does not let a small request overtake an earlier, larger request',
+    },
+  },
+  {
+    name: 'idle-semaphore-keeps-its-grants',
+    description: "The limit and age of released permits stay stored, so one semaphore per user fills a node's memory.",
+    source: 'redis-semaphore: the key of a semaphore expires with its last holder',
+    edits: [{ file: SEMAPHORES_FILE, before: 'this.#tables.grants.delete(key);', after: '' }],
+    caughtBy: {
+      file: 'test/unit/node/services/semaphores/request-limits.test.ts',
+      title: 'grants each request in order once it fits its own limit, and leaves no row when idle',
     },
   },
 ];

@@ -2,9 +2,8 @@
 
 import { readArgument } from '../../../node/engine/fast-codec.js';
 import type { LogPosition } from '../../../node/engine/service.js';
-import type { Table } from '../../../node/engine/tables/table.js';
 import type { Tables } from '../../../node/engine/tables/tables.js';
-import { openPermits, openPermitWaiters, openSemaphores } from '../../../node/services/semaphores/semaphores.js';
+import { SemaphoreTables } from '../../../node/services/semaphores/state.js';
 import type { SessionService } from '../../../node/services/sessions/sessions.js';
 import type { GroupMachine } from '../../../node/state-machine/group-machine.js';
 import { encode } from '../../../protocol/encoding/codec.js';
@@ -13,8 +12,6 @@ import { responseOf } from '../../support/services/test-replica.js';
 import { InvariantViolation } from './invariant-violation.js';
 import type { LaneCommand } from './lane-model.js';
 
-type PermitKey = readonly [session: number, owner: number, name: string];
-
 const ACQUIRE_OPERATION = OPERATIONS['sem.acquire'].number;
 const FIND_OPERATION = OPERATIONS['sem.find'].number;
 
@@ -22,27 +19,31 @@ const FIND_OPERATION = OPERATIONS['sem.find'].number;
 export class SemaphoreChecker {
   readonly #machine: GroupMachine;
   readonly #sessions: SessionService;
-  readonly #semaphores: Table<string, number>;
-  readonly #permits: Table<PermitKey, number>;
-  readonly #waitQueues: ReturnType<typeof openPermitWaiters>;
+  readonly #tables: SemaphoreTables;
 
   constructor(tables: Tables, machine: GroupMachine, sessions: SessionService) {
     this.#machine = machine;
     this.#sessions = sessions;
-    this.#semaphores = openSemaphores(tables);
-    this.#permits = openPermits(tables);
-    this.#waitQueues = openPermitWaiters(tables);
+    this.#tables = new SemaphoreTables(tables);
   }
 
   /** Checks all semaphore invariants after an entry has been applied. @throws InvariantViolation */
   onApplied(commands: readonly LaneCommand[], { time }: LogPosition): void {
     const heldBySemaphore = new Map<string, number>();
-    for (const [[session, , name], permits] of this.#permits.scan()) {
+    for (const [[session, , name], permits] of this.#tables.permits.scan()) {
       if (!this.#sessions.isOpen(session))
         throw new InvariantViolation(`${permits} permits of ${name} are held by session ${session}, which has ended`);
       heldBySemaphore.set(name, (heldBySemaphore.get(name) ?? 0) + permits);
     }
-    for (const [name, limit] of this.#semaphores.scan()) {
+    const limitByName = new Map<string, number>();
+    for (const [key, { limit }] of this.#tables.grants.scan()) {
+      const [session, , name] = key;
+      if (this.#tables.permits.get(key) === undefined)
+        throw new InvariantViolation(`a grant of ${name} to session ${session} has outlived its permits`);
+      limitByName.set(name, Math.max(limit, limitByName.get(name) ?? 0));
+    }
+    for (const [name, limit] of this.#tables.storedLimits.scan()) limitByName.set(name, limit);
+    for (const [name, limit] of limitByName) {
       const held = heldBySemaphore.get(name) ?? 0;
       if (held > limit)
         throw new InvariantViolation(`Exclusion: ${held} permits of ${name} are held, but the limit is ${limit}`);
@@ -55,8 +56,8 @@ export class SemaphoreChecker {
   }
 
   #checkWaiters(name: string, free: number, time: number): void {
-    const first = this.#waitQueues.first(name);
-    for (const wait of this.#waitQueues.waitersFor(name)) {
+    const first = this.#tables.waiters.first(name);
+    for (const wait of this.#tables.waiters.waitersFor(name)) {
       const { session, lane, permits, deadline } = wait;
       const description = `session ${session} waits for ${permits} permits of ${name}`;
       if (!this.#sessions.isOpen(session)) throw new InvariantViolation(`${description}, but the session has ended`);
@@ -76,7 +77,7 @@ export class SemaphoreChecker {
     const { name = '' } = readArgument('sem.acquire', body) ?? {};
     if (!heldBySemaphore.has(name))
       throw new InvariantViolation(`session ${session} was granted permits of ${name}, but none are recorded as held`);
-    if (this.#waitQueues.first(name) !== undefined)
+    if (this.#tables.waiters.first(name) !== undefined)
       throw new InvariantViolation(`session ${session} was granted permits of ${name} ahead of earlier waiters`);
   }
 }

@@ -127,7 +127,12 @@ export class LockCalls {
   }
 
   /** Acquires semaphore permits for a new owner, and returns that owner. */
-  async acquirePermits(client: Cluster, permits: number, settings: LockRequestSettings): Promise<LockOwner> {
+  async acquirePermits(
+    client: Cluster,
+    permits: number,
+    settings: LockRequestSettings,
+    passesLimit = false,
+  ): Promise<LockOwner> {
     const records = this.histories.permits;
     const owner = this.createOwner(client, null);
     const { clientId } = client;
@@ -140,7 +145,10 @@ export class LockCalls {
     const send = async (): Promise<CallResult<boolean>> => {
       const { timeout_ms, wait_ms, cancelAfter_ms } = settings;
       const signal = cancelAfter_ms === undefined ? {} : { signal: this.#abortAfter(clientId, cancelAfter_ms) };
-      const taken = await client.semaphore(SEMAPHORE_NAME).acquire(permits, { timeout_ms, wait_ms, ...signal });
+      const limit = passesLimit && { limit: PERMIT_LIMIT };
+      const taken = await client
+        .semaphore(SEMAPHORE_NAME)
+        .acquire(permits, { timeout_ms, wait_ms, ...signal, ...limit });
       const hold = new ClientHold(client, owner.id, taken, false, requestedAt);
       // Track the hold as soon as it is granted, so that holds are checked in the order of their responses.
       this.#trackHold(owner, hold);

@@ -46,12 +46,15 @@ export class LockWorkload implements ClientWorkload {
   readonly #dice: Dice;
   readonly #fencedResources: FencedResources;
   readonly #activeActionsByClient = new Map<string, number>();
+  /** If true, the semaphore has no stored limit, and clients use the reads of release 0.9.0. */
+  readonly #usesRequestLimit: boolean;
   #hasSemaphore = false;
 
   constructor(cluster: SimulatedCluster, config: SeedConfig, dice: Dice) {
     this.#cluster = cluster;
     this.#config = config;
     this.#dice = dice;
+    this.#usesRequestLimit = !config.olderNodes?.length && cluster.streams.get('request limit').uint32() % 2 === 0;
     this.#locks = new LockCalls(cluster);
     this.#fencedResources = new FencedResources(cluster, dice, this.#locks, 2 * config.ttl_ms, () =>
       this.#drawTimeout(),
@@ -201,7 +204,7 @@ export class LockWorkload implements ClientWorkload {
 
   async #exercisePermits(client: Cluster): Promise<void> {
     const dice = this.#dice;
-    if (!this.#hasSemaphore) {
+    if (!this.#hasSemaphore && !this.#usesRequestLimit) {
       const timeout_ms = TIMEOUT_MS_MAX;
       const send = async (): Promise<CallResult<unknown>> => {
         const { value, ...logPosition } = await client.command('sem.set', [SEMAPHORE_NAME, PERMIT_LIMIT], {
@@ -225,9 +228,31 @@ export class LockWorkload implements ClientWorkload {
       timeout_ms,
       wait_ms,
       ...cancellation,
-    });
-    if (owner.holds.length > 0) await this.#holdForAWhile(client);
+    }, this.#usesRequestLimit);
+    const [hold] = owner.holds;
+    if (hold !== undefined && this.#usesRequestLimit) await this.#inspectSemaphore(client, hold);
+    if (hold !== undefined) await this.#holdForAWhile(client);
     await this.#locks.releaseAll(owner, () => 0);
+  }
+
+  /** Checks that the semaphore's reads show a hold that outlasts them. */
+  async #inspectSemaphore(client: Cluster, hold: ClientHold): Promise<void> {
+    const timeout_ms = this.#drawTimeout();
+    const isListing = this.#dice.happens(0.5);
+    const send = async (): Promise<CallResult<unknown>> => {
+      const { value, ...logPosition } = await (isListing
+        ? client.read('sem.list', ['*', 100, ''], { timeout_ms })
+        : client.read('sem.describe', [SEMAPHORE_NAME, 0, 0, 0], { timeout_ms }));
+      return { output: value, logPosition };
+    };
+    const spec = { description: `reads ${SEMAPHORE_NAME}`, durationMax_ms: timeout_ms, mustSucceed: false };
+    await this.calls.call(client, spec, send, {
+      ...IGNORE_OUTCOME,
+      ok: (found) => {
+        if (this.#locks.clientHolds.isHeld(hold) && !JSON.stringify(found).includes(`"${client.clientId}"`))
+          throw new InvariantViolation(`${hold.owner} holds permits, but a read does not list it as a holder`);
+      },
+    });
   }
 
   async #revoke(client: Cluster): Promise<void> {
@@ -247,8 +272,9 @@ export class LockWorkload implements ClientWorkload {
     const isFenced = ownHold !== undefined && 'fence' in ownHold.handle && kind !== 'mixed' && dice.happens(0.5);
     const fence = isFenced ? { fence: ownHold.handle.fence } : {};
     const send = async (): Promise<CallResult<unknown>> => {
-      const { value, ...logPosition } = await client.read('lock.find', [name], { timeout_ms, ...fence });
-      return { output: value, logPosition };
+      const read = this.#usesRequestLimit ? 'lock.describe' : 'lock.find';
+      const { value, ...logPosition } = await client.read(read, [name], { timeout_ms, ...fence });
+      return { output: read === 'lock.find' ? value : (value as unknown[])[0], logPosition };
     };
     const description = `reads ${name}${isFenced ? ' fenced' : ''}`;
     const isHeld = () => ownHold !== undefined && this.#locks.clientHolds.isHeld(ownHold);

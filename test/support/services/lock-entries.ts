@@ -71,6 +71,10 @@ const anyLockCommand = fc.oneof(
   { weight: 1, arbitrary: anySessionCommand('session.close', fc.tuple(anySession)) },
   { weight: 2, arbitrary: anySessionCommand('sem.set', fc.tuple(anyLock, fc.nat(4))) },
   { weight: 3, arbitrary: anySessionCommand('sem.acquire', fc.tuple(anyOwner, anyLock, fc.nat(3), anyWait_ms)) },
+  {
+    weight: 2,
+    arbitrary: anySessionCommand('sem.acquire', fc.tuple(anyOwner, anyLock, fc.nat(3), anyWait_ms, fc.nat(4))),
+  },
   { weight: 2, arbitrary: anySessionCommand('sem.release', fc.tuple(anyOwner, anyLock, fc.nat(3))) },
 );
 /** A command, an expiry of sessions, or a tick (null). */

@@ -77,6 +77,7 @@ export const HELP_TOPICS: readonly HelpTopic[] = [
       'revoke',
       'fence',
       'sem',
+      'sems',
     ],
   },
   { name: 'elections', title: 'Leader election', commands: ['election', 'observe', 'campaign', 'resign'] },

@@ -32,7 +32,7 @@ const CLI_HINTS: Partial<Record<ErrorCode, Text | ((names: ReturnType<typeof fin
   NOT_HOLDER: ({ lock }) =>
     advice`Your lock may have expired. To see the current holders, run ${suggest(`lock ${lock}`)}.`,
   NO_SUCH_SEMAPHORE: ({ semaphore }) =>
-    advice`Create the semaphore with ${suggest(`sem ${semaphore} set 3`)}, where 3 is the number of permits.`,
+    advice`Create the semaphore with ${suggest(`sem ${semaphore} set 3`)}, where 3 is the number of permits, or pass --limit to acquire. Without a stored limit, a semaphore exists only while permits are held.`,
   NO_SUCH_FILE: ({ path }) =>
     advice`Run ${suggest('ls')} to list files, or ${suggest(`versions ${path}`)} for earlier versions. To read a cache key, use ${suggest(`read ${path}`)}.`,
   NO_COPY: advice`Start the nodes that are down, then retry. If all are up, run ${suggest('lost')} to list lost files.`,

@@ -27,6 +27,16 @@ describe("a semaphore's setLimit", () => {
     expect((await expectFailure(cluster, acquire())).code).to.equal('NO_SUCH_SEMAPHORE');
   });
 
+  it('is not needed if `acquire` has a valid `limit`', async () => {
+    const { acquire } = client.semaphore('exports');
+    const permits = await cluster.result(acquire(2, { limit: 2 }));
+    expect((await expectFailure(cluster, acquire(1, { limit: 2, wait_ms: 0 }))).code).to.equal('WOULD_BLOCK');
+    await cluster.result(permits.release());
+    expect((await expectFailure(cluster, acquire())).hint).to.contain('{ limit: 3 }');
+    for (const limit of [0, 1.5, 2 ** 32])
+      expect((await expectFailure(cluster, acquire(1, { limit }))).message).to.contain('`limit`');
+  });
+
   it('rejects a limit that is not an integer from 0 to 2^32 - 1', async () => {
     for (const limit of [-1, 1.5, 2 ** 32, '3', undefined]) {
       const { message } = await expectFailure(cluster, client.semaphore('pool').setLimit(limit as number));

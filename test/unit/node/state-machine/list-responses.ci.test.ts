@@ -55,6 +55,8 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'bullmq.values',
   'lock.find',
   'lock.describe',
+  'sem.list',
+  'sem.list_scoped',
   'member.list',
   'member.page',
   'line.watch',

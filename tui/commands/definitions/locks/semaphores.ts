@@ -1,12 +1,14 @@
-/** The `sem` command, which shows, creates, acquires and releases semaphores. */
+/** The commands that list, show, create, acquire and release semaphores. */
 import { type Receipt, WAIT_MS } from '../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
-import { ACQUIRE_PERMITS_PARAMS, PERMIT_HOLDER } from '../../../../protocol/schema/services/semaphores.js';
-import { outcomeOf } from '../../../connection/command-call.js';
+import { ACQUIRE_PERMITS_PARAMS } from '../../../../protocol/schema/services/semaphores.js';
+import { type CommandOutcome, outcomeOf } from '../../../connection/command-call.js';
+import { formatRecord, formatTable, type TableRow } from '../../../format/table.js';
 import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
 import { formatName } from '../../../syntax/format-value.js';
 import { defineCommand } from '../define-command.js';
+import { checkLimitSupport, findSemaphore, listSemaphores } from './semaphore-pages.js';
 
 export const SEMAPHORE_COMMANDS = {
   sem: defineCommand({
@@ -20,7 +22,7 @@ export const SEMAPHORE_COMMANDS = {
         help: 'the action to apply (default: only show the semaphore)',
         optional: true,
         choices: {
-          set: { help: 'create the semaphore with n permits, or change its limit; 0 deletes it', effect: 'changes' },
+          set: { help: 'store a limit of n permits, which overrides --limit; 0 deletes it', effect: 'changes' },
           acquire: { help: 'acquire n permits of the semaphore (default: 1)', effect: 'changes' },
           release: { help: 'release n permits of the semaphore (default: 1)', effect: 'changes' },
         },
@@ -32,19 +34,35 @@ export const SEMAPHORE_COMMANDS = {
         optional: true,
       },
     ],
-    flags: [{ name: 'wait', kind: 'wait', help: 'how long `acquire` waits for the permits (default: 30s)' }],
+    flags: [
+      { name: 'wait', kind: 'wait', help: 'how long `acquire` waits for the permits (default: 30s)' },
+      {
+        name: 'limit',
+        kind: 'permits',
+        help: 'the limit for `acquire`, if the semaphore has no stored limit (default: none)',
+      },
+    ],
     supportsFence: true,
     effect: 'reads',
-    returns: '{name, limit, free, held}',
+    returns: '{name, limit, free, held, holders, queue}',
     help: 'show, create, acquire or release a semaphore',
     details:
-      'Permits are released when their session ends.\n`held`: after acquire and release, the permits that this session holds; otherwise the permits that all sessions hold.\n`limit`, `free`: the total number of permits, and the number that are available.',
-    examples: ['sem pool set 3', 'sem pool acquire', 'sem pool acquire 2 --wait 0', 'sem pool release 2', 'sem pool'],
-    format: 'record',
-    async run({ arguments: { name, action, n }, flags }, call) {
+      'Permits are released when their session ends.\n`held`: after acquire and release, the permits that this session holds; otherwise the permits that all sessions hold.\n`limit`, `free`: the total number of permits, and the number that are available. Without a stored limit, `limit` is the highest that a holder has passed.\n`holders`, `queue`: only without an action. The holders, and the waiters in the order in which they are served, as {session, client, owner, permits, limit, age, host, pid}. `limit` is the one that the request has passed, and `age` is the time since the grant or request, in milliseconds. A waiter also has `left`, its remaining wait time.',
+    examples: [
+      'sem pool set 3',
+      'sem pool acquire',
+      'sem pool acquire 2 --wait 0',
+      'sem pool release 2',
+      'sem pool',
+      'sem exports acquire --limit 2',
+    ],
+    format: { description: 'one line, a table of holders and a table of waiters', text: formatSemaphore },
+    async run({ arguments: { name, action, n }, flags }, call): Promise<CommandOutcome<SemaphoreResult>> {
       const wait_ms = action === 'acquire' ? (flags.wait ?? WAIT_MS) : 0;
-      if (flags.wait !== undefined && action !== 'acquire')
-        throw new ConcordError('USAGE', '--wait applies only to `sem <name> acquire`');
+      for (const flag of ['wait', 'limit'] as const)
+        if (flags[flag] !== undefined && action !== 'acquire')
+          throw new ConcordError('USAGE', `--${flag} applies only to \`sem <name> acquire\``);
+      if (flags.limit === 0) throw new ConcordError('USAGE', '--limit must be at least 1');
       const cluster = await call.cluster();
       const options = call.callOptions(call.node, wait_ms);
       const { owner } = call.locks.getLockContext(cluster);
@@ -57,7 +75,8 @@ export const SEMAPHORE_COMMANDS = {
             );
           return toSemaphoreChangeOutcome(await cluster.command('sem.set', [name, n], options), name);
         case 'acquire': {
-          const argument = ACQUIRE_PERMITS_PARAMS.toTuple({ owner, name, permits: n, wait_ms });
+          if (flags.limit !== undefined) await checkLimitSupport(cluster, name, call.callOptions(call.node));
+          const argument = ACQUIRE_PERMITS_PARAMS.toTuple({ owner, name, permits: n, wait_ms, limit: flags.limit });
           const acquiring = cluster.command('sem.acquire', argument, { ...options, onError: call.onError });
           return toSemaphoreChangeOutcome(
             await call.withWaitNotice(`waiting for permits of semaphore ${name}`, wait_ms, acquiring),
@@ -66,12 +85,39 @@ export const SEMAPHORE_COMMANDS = {
         }
         case 'release':
           return toSemaphoreChangeOutcome(await cluster.command('sem.release', [owner, name, n ?? 1], options), name);
-        default:
-          return toSemaphoreLookupOutcome(await cluster.read('sem.find', [name], options), name);
+        default: {
+          const { receipt, value } = await findSemaphore(cluster, name, options);
+          return outcomeOf(receipt, value);
+        }
       }
     },
     successText: ({ name, limit, free }) => `${free} of ${limit} permits of ${name} are free`,
+    showsResultRows: true,
     canBlock: true,
+  }),
+  sems: defineCommand({
+    section: 'locks',
+    synonyms: ['semaphores'],
+    arguments: [
+      {
+        name: 'glob',
+        kind: 'glob',
+        help: 'a glob for semaphore names, with * and ? (default: all semaphores)',
+        optional: true,
+      },
+    ],
+    supportsFence: true,
+    effect: 'reads',
+    returns: '[{name, limit, free, held, stored, holders, queue, clients, waiting}]',
+    help: 'list the semaphores that have a stored limit or holders',
+    details:
+      '`limit`, `free`, `held`: the total, available and held permits.\n`stored`: true if the limit is stored; otherwise `limit` is the highest that a holder has passed.\n`holders`, `queue`: the numbers of holders and of waiters.\n`clients`, `waiting`: the client names of the first few holders and waiters.',
+    examples: ['sems', 'sems exports*'],
+    format: 'rows',
+    async run({ arguments: { glob = '*' } }, call) {
+      const { receipt, value } = await listSemaphores(await call.cluster(), glob, call.callOptions(call.node));
+      return outcomeOf(receipt, value);
+    },
   }),
 } as const;
 
@@ -80,12 +126,17 @@ function toSemaphoreChangeOutcome(receipt: Receipt, name: string) {
   return outcomeOf(receipt, { name, limit, free, held });
 }
 
-function toSemaphoreLookupOutcome(receipt: Receipt, name: string) {
-  const semaphore = receipt.value as ResultOf<'sem.find'>;
-  if (semaphore === null)
-    throw new ConcordError('NO_SUCH_SEMAPHORE', `semaphore ${name} does not exist`, { details: { name } });
-  const [limit, free, holders] = semaphore;
-  // Either count of held permits can be too low: a limit can be lowered, and the list of holders can be truncated.
-  const listedPermits = holders.map(PERMIT_HOLDER.toFields).reduce((sum, { permits }) => sum + permits, 0);
-  return outcomeOf(receipt, { name, limit, free, held: Math.max(listedPermits, limit - free) });
+type SemaphoreResult = {
+  readonly name: string;
+  readonly limit: number;
+  readonly free: number;
+  readonly held: number;
+  readonly holders?: readonly TableRow[];
+  readonly queue?: readonly TableRow[];
+};
+
+/** The first line is the same for all actions, because scripts parse it. */
+function formatSemaphore({ holders = [], queue = [], ...counts }: SemaphoreResult): string {
+  const titledTable = (name: string, rows: readonly TableRow[]) => (rows.length === 0 ? [] : [name, formatTable(rows)]);
+  return [formatRecord(counts), ...titledTable('holders', holders), ...titledTable('queue', queue)].join('\n');
 }

@@ -367,7 +367,10 @@ describe('`sem` command', () => {
     expect(await runForResult(context, 'sem pool set 3')).to.deep.equal({ name: 'pool', limit: 3, free: 3, held: 0 });
     expect(await runForResult(context, 'sem pool acquire 2 --wait 1s --timeout 2s')).to.include({ free: 1, held: 2 });
     await runForResult(context, 'sem pool release');
-    expect(await runForResult(context, 'sem pool')).to.deep.equal({ name: 'pool', limit: 3, free: 2, held: 1 });
+    expect(await runForResult(context, 'sem pool')).to.deep.equal({
+      ...{ name: 'pool', limit: 3, free: 2, held: 1, queue: [] },
+      holders: [{ session: 7, client: 'test', owner: 1, permits: 1, limit: null, age: null, host: null, pid: null }],
+    });
     expect(cluster.requests.map(({ argument }) => argument)).to.deep.equal([
       ['pool', 3],
       [1, 'pool', 2, 1000],
@@ -375,6 +378,32 @@ describe('`sem` command', () => {
       ['pool'],
     ]);
     expect(cluster.requests[1]?.options).to.include({ timeout_ms: 3000 });
+  });
+
+  it('fetches all pages of holders for `sem`, and of semaphores for `sems`', async () => {
+    const status = [300, 0, 300, false, 300, 0];
+    const holders = Array.from({ length: 300 }, (_, i) => [7, 'test', i + 1, 1, 300, 5]);
+    const cluster = new FakeCluster({
+      'sem.describe': ({ argument }: RecordedRequest) => {
+        const owner = (argument as number[])[2] ?? 0;
+        return [status, holders.slice(owner, owner + 250), [], [[7, 'web-1', 42]]];
+      },
+      'sem.list': ({ argument }: RecordedRequest) => {
+        const isFirst = (argument as string[])[2] === '';
+        return [[[isFirst ? 'a' : 'b', status, ['test'], []]], isFirst];
+      },
+    });
+    const context = createCommandContext(cluster);
+    const found = (await runForResult(context, 'sem pool')) as { holders: unknown[] };
+    expect(found.holders).to.have.length(300);
+    expect(found.holders.at(-1)).to.include({ owner: 300, age: 5, host: 'web-1', pid: 42 });
+    const listed = (await runForResult(context, 'sems')) as { name: string }[];
+    expect(listed.map(({ name }) => name)).to.deep.equal(['a', 'b']);
+  });
+
+  it('rejects --limit if the node runs an earlier release', async () => {
+    const context = createCommandContext(new FakeCluster({ 'sem.acquire': [2, 1, 1] }));
+    expect(await runForErrorCode(context, 'sem pool acquire --limit 2')).to.equal('UNKNOWN_COMMAND');
   });
 
   it('rejects an unknown semaphore and invalid arguments', async () => {
