@@ -478,6 +478,8 @@ export class ConcordError extends Error {
       return this.definite ? QUORUM_HINT : `${QUORUM_HINT} ${CODES.TIMEOUT.hint}`;
     if (this.details['load_timeout_ms'] !== undefined)
       return 'Check the data source that the load function queries, or raise `load_timeout_ms`.';
+    if (this.details['other_lock'] !== undefined)
+      return 'If this call is nested in another lock, pass the outer `lock.context` as `context`, so that the cluster detects a deadlock, or pass all names to one `withLock()`. Otherwise retry.';
     // Override the hint in `CODES`, which assumes an unknown outcome. A retry after INTERNAL would hit the bug again.
     if (this.definite && !CODES[this.code].definite && this.code !== 'INTERNAL')
       return 'The operation did not happen, so it is safe to retry.';

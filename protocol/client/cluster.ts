@@ -18,7 +18,7 @@ import { ElectionService } from './locks/elections.js';
 import { LockService } from './locks/locks.js';
 import { ELECTION_OPTIONS } from './locks/options.js';
 import type { Semaphore } from './locks/semaphore-types.js';
-import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock } from './locks/types.js';
+import type { AcquireOptions, Lock, LockContext, LockEvent, LockList, NamedLock } from './locks/types.js';
 import { CLUSTER_OPTIONS } from './options.js';
 import { addFlow } from './queues/flows/flows.js';
 import type { QueuesOptions } from './queues/job-types.js';
@@ -298,7 +298,7 @@ export class Client implements Cluster {
   }
 
   withLock<T>(
-    name: string,
+    name: string | LockList,
     run: (lock: Lock) => T | Promise<T>,
     options?: AcquireOptions & { readonly context?: LockContext },
   ): Promise<T> {

@@ -9,7 +9,14 @@ import { SecretNetwork } from '../tls/secret-network.js';
 import { Client } from './cluster.js';
 import { createKeepaliveHandle } from './keepalive/thread.js';
 import { CLUSTER_OPTIONS, checkNodes } from './options.js';
-import { checkName, checkTimeout, describeValue, throwInvalid } from './session/arguments.js';
+import {
+  checkDuration,
+  checkName,
+  checkTimeout,
+  describeValue,
+  TIMEOUT_MS_MAX,
+  throwInvalid,
+} from './session/arguments.js';
 import type { ClientSettings } from './session/connection.js';
 import { checkTelemetry } from './session/telemetry.js';
 import type { Cluster, ConnectOptions } from './types.js';
@@ -44,6 +51,7 @@ export async function connect(options: ConnectOptions): Promise<Cluster> {
     clientId: options.clientId ?? `client-${env.random.uint32().toString(16).padStart(8, '0')}`,
     follow: options.follow ?? true,
     ttl_ms: options.ttl_ms ?? DEFAULT_TTL_MS,
+    max_blocked_ms: checkMaxBlocked(options.max_blocked_ms),
     timeout_ms: checkTimeout(options.timeout_ms, DEFAULT_TIMEOUT_MS),
     telemetry: checkTelemetry(options.telemetry),
   };
@@ -56,6 +64,11 @@ export async function connect(options: ConnectOptions): Promise<Cluster> {
   const client = new Client(settings, ownEnv ?? detachEnv(env), env.deputy?.());
   await client.connect();
   return client;
+}
+
+function checkMaxBlocked(ms: number | null | undefined): number | undefined {
+  if (ms === undefined || ms === null || ms === Number.POSITIVE_INFINITY) return undefined;
+  return checkDuration('max_blocked_ms', ms, TIMEOUT_MS_MAX);
 }
 
 function parseCa(ca: unknown): string | undefined {

@@ -14,6 +14,7 @@ const CONNECT_KEYS: KeysOf<ConnectOptions> = {
   secret: true,
   ca: true,
   ttl_ms: true,
+  max_blocked_ms: true,
   timeout_ms: true,
   telemetry: true,
   env: true,

@@ -7,7 +7,7 @@ import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
 import type { Election } from './locks/election-types.js';
 import type { Semaphore } from './locks/semaphore-types.js';
-import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock } from './locks/types.js';
+import type { AcquireOptions, Lock, LockContext, LockEvent, LockList, NamedLock } from './locks/types.js';
 import type { QueuesOptions } from './queues/job-types.js';
 import type { FlowJob, FlowResult, Queue, QueueSummary } from './queues/types.js';
 import type { TelemetryApi } from './session/telemetry.js';
@@ -77,6 +77,12 @@ export interface ConnectOptions {
    * long, it ends the session, releases its locks and redelivers its messages. Default: 10,000.
    */
   readonly ttl_ms?: number;
+  /**
+   * How long the client keeps renewing its session while the event loop is blocked, in milliseconds. After that, the
+   * session expires within about `ttl_ms`, so that a hung process loses its locks, leaderships and messages. Default:
+   * Infinity.
+   */
+  readonly max_blocked_ms?: number;
   /**
    * The timeout of `connect()`, and of every call that does not set its own `timeout_ms`, in milliseconds. Default:
    * 5,000.
@@ -196,16 +202,17 @@ export interface Cluster extends AsyncDisposable {
    */
   lockContext(): LockContext;
   /**
-   * Acquires the lock, calls `run`, and releases the lock even if `run` throws. Resolves with the result of `run`. If
-   * the lock is lost while `run` is running, `lock.signal` is aborted, and the call fails with LOCK_LOST after `run`
-   * has finished.
+   * Acquires the lock, calls `run`, and releases the lock even if `run` throws. Resolves with the result of `run`. A
+   * list of up to 64 locks is acquired atomically: `run` receives the first, and `lock.context.held` has all. If any of
+   * them is lost while `run` is running, `lock.signal` is aborted, and the call fails with LOCK_LOST after `run` has
+   * finished.
    * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK or LOCK_LOST
    */
   withLock<T>(
-    name: string,
+    name: string | LockList,
     run: (lock: Lock) => T | Promise<T>,
     options?: AcquireOptions & {
-      /** The owner that acquires the lock, from `cluster.lockContext()`. Default: a new owner. */
+      /** The owner that acquires the lock: `lock.context` or `cluster.lockContext()`. Default: a new owner. */
       readonly context?: LockContext;
     },
   ): Promise<T>;
@@ -251,6 +258,9 @@ export interface Cluster extends AsyncDisposable {
    * Ends the session, which releases its locks and messages, and closes the connections. Reads, and calls that are
    * waiting for a message or a lock, fail immediately with CLOSED. Other calls in flight get up to 3 s to complete.
    * Before that, uploads of large jobs and results continue until they end, or make no progress for 10 s.
+   *
+   * A running function of `withLock()` or `election.run()` has its signal aborted, but keeps its locks until it ends,
+   * for at most `ttl_ms`. This call waits up to 2 s for such functions.
    */
   close(): Promise<void>;
 }

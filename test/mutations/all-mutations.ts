@@ -41,6 +41,7 @@ import { FILE_SAFETY_MUTATIONS } from './definitions/file-safety.js';
 import { FILE_MUTATIONS } from './definitions/files.js';
 import { HEALTH_MUTATIONS } from './definitions/health.js';
 import { LEADER_ELECTION_MUTATIONS } from './definitions/leader-elections.js';
+import { LOCK_LIFETIME_MUTATIONS } from './definitions/lock-lifetimes.js';
 import { LOCK_MUTATIONS } from './definitions/locks.js';
 import { OVERLOAD_MUTATIONS } from './definitions/overload.js';
 import { BULLMQ_MUTATIONS } from './definitions/queues/bullmq.js';
@@ -83,6 +84,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...TRANSACTION_MUTATIONS,
   ...LOCK_MUTATIONS,
   ...LEADER_ELECTION_MUTATIONS,
+  ...LOCK_LIFETIME_MUTATIONS,
   ...CLIENT_MUTATIONS,
   ...CALL_MUTATIONS,
   ...WATCH_MUTATIONS,

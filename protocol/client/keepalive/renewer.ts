@@ -17,6 +17,11 @@ export interface KeepaliveSession {
    * thread (index 1). In microseconds, by the keepalive thread's clock.
    */
   readonly renewed: BigInt64Array<SharedArrayBuffer>;
+  /**
+   * Shared memory with the time after which the thread sends no keepalives, in microseconds by its clock. The event
+   * loop keeps advancing that time while it runs. Undefined means no limit.
+   */
+  readonly renewUntil?: BigInt64Array<SharedArrayBuffer> | undefined;
   /** The routes to the members, with the most likely leader first. */
   readonly ways: readonly KeepaliveRoute[];
   /** How to verify the nodes' TLS certificates, or null without TLS. */
@@ -57,10 +62,11 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
   const renewals = new Map<number, Renewal>();
 
   function checkRenewal(renewal: Renewal): void {
-    const { ttl_ms, renewed } = renewal.session;
+    const { ttl_ms, renewed, renewUntil } = renewal.session;
     const lastRenewed_ms = Math.max(Number(Atomics.load(renewed, 0)), Number(Atomics.load(renewed, 1))) / 1000;
     const untilDue_ms = lastRenewed_ms + ttl_ms * TAKEOVER_TTL_FRACTION - scheduler.now();
-    if (untilDue_ms <= 0) sendKeepalives(renewal);
+    const isHung = renewUntil !== undefined && scheduler.now() > Number(Atomics.load(renewUntil, 0)) / 1000;
+    if (untilDue_ms <= 0 && !isHung) sendKeepalives(renewal);
     renewal.timer = scheduler.after(untilDue_ms > 0 ? Math.max(untilDue_ms, 1) : ttl_ms * RETRY_TTL_FRACTION, () =>
       checkRenewal(renewal),
     );

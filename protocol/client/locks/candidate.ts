@@ -37,6 +37,7 @@ export interface CandidateHost {
   /** The locks of the elections that the client leads. */
   readonly leadingLocks: Set<LockHandle>;
   acquire(name: string, options: AcquireOptions): Promise<LockHandle>;
+  endGuard(lock: LockHandle): Promise<void> | undefined;
 }
 
 export class Candidate<Value> {
@@ -114,6 +115,7 @@ export class Candidate<Value> {
       isRefusal(this.stopSignal.reason) ? void Promise.resolve().then(requestStop) : requestStop(),
     );
     let hasFailed = false;
+    lock.isGuarding = true;
     try {
       if (!this.stopSignal.aborted && !leadership.signal.aborted) await lead(leadership);
     } catch (error) {
@@ -121,6 +123,8 @@ export class Candidate<Value> {
       if (hasFailed) report(error);
     }
     removeAbortListener();
+    const released = this.#host.endGuard(lock);
+    if (released !== undefined) await released;
     do
       try {
         await leadership.resign();

@@ -17,7 +17,6 @@ import { Candidate, type CandidateHost } from './candidate.js';
 import type { CampaignOptions, Election, ElectionLeader, ElectionRunOptions, Leadership } from './election-types.js';
 import { decodeLeader } from './election-value.js';
 import { LeaderObserver } from './leader-observer.js';
-import type { LockHandle } from './lock-handle.js';
 import type { LockService } from './locks.js';
 import { ELECTION_OPTIONS } from './options.js';
 
@@ -37,7 +36,8 @@ export class ElectionService implements ClientService {
     this.#host = {
       connection,
       leadingLocks: new Set(),
-      acquire: (name, options) => locks.lock(name).acquire(options) as Promise<LockHandle>,
+      acquire: (name, options) => locks.acquireForElection(name, options),
+      endGuard: (lock) => locks.endGuard(lock),
     };
   }
 
@@ -62,7 +62,7 @@ export class ElectionService implements ClientService {
 
   /** Resigns now, so that a successor does not wait until the calls in flight and then the session have ended. */
   onDraining(): void {
-    for (const lock of this.#host.leadingLocks) lock.sendRelease();
+    for (const lock of this.#host.leadingLocks) if (!lock.isGuarding) lock.sendRelease();
     const error = new ConcordError('CLOSED', 'the client was closed during the campaign', { definite: true });
     // Stopping a leader runs its abort listeners, which must not run before the client counts as closing.
     void Promise.resolve().then(() => {

@@ -14,6 +14,10 @@ export class HoldState {
   #lostError: ConcordError | undefined;
   #isPermissionRevoked = false;
   #controller: AbortController | undefined;
+  /** The other holds whose loss also aborts this hold's signal. */
+  #companions: readonly HoldState[] | undefined;
+  /** The hold that has this hold among its companions. */
+  #primary: HoldState | undefined;
 
   /** `label` names the hold in errors. `checkLease` must call `markLost` if the session may have ended. */
   constructor(label: string, checkLease: () => void) {
@@ -32,12 +36,21 @@ export class HoldState {
       this.#controller = new AbortController();
       // Disable the listener limit, because the application may pass this signal to every call under the lock.
       setMaxListeners(0, this.#controller.signal);
-      checkOnRead(this.#controller.signal, () => {
-        if (this.state === 'lost') this.triggerAbort();
-      });
+      checkOnRead(this.#controller.signal, () => this.#abortIfLost());
     }
-    if (this.state === 'lost') this.triggerAbort();
+    this.#abortIfLost();
     return this.#controller.signal;
+  }
+
+  /** Aborts `signal` also if one of `companions` is lost. This hold then stays held, and must still be released. */
+  abortWith(companions: readonly HoldState[]): void {
+    this.#companions = companions;
+    for (const companion of companions) companion.#primary = this;
+  }
+
+  #abortIfLost(): void {
+    if (this.state === 'lost') this.triggerAbort();
+    if (this.#companions !== undefined) for (const companion of this.#companions) companion.#abortIfLost();
   }
 
   /** @throws ConcordError LOCK_LOST or FORBIDDEN if the hold was lost, or NOT_HOLDER if it was released */
@@ -58,6 +71,7 @@ export class HoldState {
 
   triggerAbort(): void {
     this.#controller?.abort(this.#lostError);
+    if (this.#primary !== undefined) this.#primary.#controller?.abort(this.#lostError);
   }
 
   markReleased(): void {

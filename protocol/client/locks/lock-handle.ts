@@ -1,4 +1,5 @@
 /** Implements `Lock`, the application's handle to an acquired lock. */
+import type { CallbackTimer } from '../../platform/timer-heap.js';
 import { formatFence } from '../../schema/fence.js';
 import type { LockMode, LockModeWord } from '../../schema/services/locks.js';
 import { checkOptions, tryAsync } from '../session/arguments.js';
@@ -6,7 +7,7 @@ import type { CallOptions } from '../session/types.js';
 import { HoldState } from './hold-state.js';
 import { LOCK_OPTIONS } from './options.js';
 import type { HoldHandle } from './session-holds.js';
-import type { Lock } from './types.js';
+import type { Lock, LockContext } from './types.js';
 
 /** An owner's hold on one lock, as last reported by the cluster. All of the owner's handles to the lock share it. */
 export interface LockHold {
@@ -14,11 +15,18 @@ export interface LockHold {
   readonly handles: LockHandle[];
   mode: LockMode;
   token: number;
+  /** Set if the cluster ends the hold at a time that is known, by the local clock. */
+  expiry: { readonly timer: CallbackTimer; readonly at_ms: number } | undefined;
+  /** True once the cluster has announced the revocation of the hold. */
+  isBeingRevoked: boolean;
+  /** The end of the minimum hold by the local clock, or undefined if the hold has none. */
+  minHoldEnd_ms: number | undefined;
+  delay_ms: number;
 }
 
-export interface LockHandleOwner {
-  readonly owner: number;
-  checkLease(): void;
+export interface LockHandleOwner extends LockContext {
+  /** Marks the hold as lost if it has expired, or if the session may have. */
+  checkExpiry(hold: LockHold): void;
   register(handle: LockHandle): void;
   unregister(handle: LockHandle): void;
   release(handle: LockHandle, options: CallOptions | undefined): Promise<void>;
@@ -36,18 +44,24 @@ export class LockHandle implements Lock, HoldHandle {
   readonly holdState: HoldState;
   /** The fencing token at the time of the grant. An event with a lower token is about an earlier hold of the lock. */
   readonly grantedToken: number;
+  /** True while a function of `withLock()` or `election.run()` relies on the lock, so `close()` must not free it. */
+  isGuarding = false;
   readonly #owner: LockHandleOwner;
   #releasePromise: Promise<void> | undefined;
 
   constructor(hold: LockHold, owner: LockHandleOwner) {
     this.hold = hold;
     this.grantedToken = hold.token;
-    this.holdState = new HoldState(`lock ${hold.name}`, () => owner.checkLease());
+    this.holdState = new HoldState(`lock ${hold.name}`, () => owner.checkExpiry(this.hold));
     this.#owner = owner;
   }
 
   get owner(): number {
     return this.#owner.owner;
+  }
+
+  get context(): LockContext {
+    return this.#owner;
   }
 
   get name(): string {

@@ -2,6 +2,7 @@
 
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
+import { CallbackTimer } from '../../platform/timer-heap.js';
 import {
   ACQUIRE_PARAMS,
   CONVERT_PARAMS,
@@ -11,6 +12,7 @@ import {
   type LockMode,
   type LockModeWord,
   lockModeName,
+  MIN_HOLD,
   RELEASE_PARAMS,
 } from '../../schema/services/locks.js';
 import {
@@ -23,17 +25,30 @@ import {
 } from '../session/arguments.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { WAIT_MS } from './defaults.js';
+import { InputClock } from './input-clock.js';
 import { LockHandle, type LockHandleOwner, type LockHold } from './lock-handle.js';
 import { LOCK_OPTIONS } from './options.js';
 import type { SessionHolds } from './session-holds.js';
-import type { AcquireOptions, Lock, LockContext } from './types.js';
+import type { AcquireOptions, LockContext, LockList } from './types.js';
 
 /** The wire format stores a duration in 32 bits. */
 const DURATION_MS_MAX = 2 ** 32 - 1;
 
 const OWNER_REQUESTS_MAX = LIMITS.window_max;
 
-type LockList = Parameters<LockContext['acquire']>[0];
+/** The reason for the loss of a hold, by the kind of lock event that reports it. */
+export const END_REASONS = {
+  held_too_long: 'its maximum hold time (`hold_ms`) expired',
+  revoked: 'it was revoked',
+} as const;
+
+/** The durations with which locks were requested. `clock` is set if `hold_ms` is. */
+interface HoldTerms {
+  readonly hold_ms: number;
+  readonly min_hold_ms: number;
+  readonly delay_ms: number;
+  readonly clock: InputClock | undefined;
+}
 
 interface LockGrant {
   readonly name: string;
@@ -43,6 +58,8 @@ interface LockGrant {
 
 export class ClientLockOwner implements LockContext, LockHandleOwner {
   readonly owner: number;
+  /** True for the owner of an election's lock, which the application cannot use as a context. */
+  readonly #isCandidate: boolean;
   readonly #sessionHolds: SessionHolds;
   /** The owners that hold or are requesting a lock, by owner id. Only these can be affected by lock events. */
   readonly #activeOwners: Map<number, ClientLockOwner>;
@@ -55,38 +72,67 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   #deadlockBirthIndex = 0;
   #isDeadlockRetry = false;
 
-  constructor(owner: number, sessionHolds: SessionHolds, activeOwners: Map<number, ClientLockOwner>) {
+  constructor(
+    owner: number,
+    sessionHolds: SessionHolds,
+    activeOwners: Map<number, ClientLockOwner>,
+    isCandidate = false,
+  ) {
     this.owner = owner;
+    this.#isCandidate = isCandidate;
     this.#sessionHolds = sessionHolds;
     this.#activeOwners = activeOwners;
   }
 
-  get held(): readonly Lock[] {
-    this.checkLease();
+  /** True if `context` is an owner of the client that has `sessionHolds`. */
+  static isOf(sessionHolds: SessionHolds, context: unknown): context is ClientLockOwner {
+    return context instanceof ClientLockOwner && context.#sessionHolds === sessionHolds;
+  }
+
+  get held(): readonly LockHandle[] {
+    this.checkAllExpiries();
     return [...this.#handles];
   }
 
-  async acquire(names: LockList, rawOptions?: AcquireOptions): Promise<Lock[]> {
+  async acquire(names: string | LockList, rawOptions?: AcquireOptions): Promise<LockHandle[]> {
     const options = checkOptions(LOCK_OPTIONS.acquire.check(rawOptions));
     const locks = parseLockList(names, options.mode ?? 'x');
     const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
     const hold_ms = checkDuration('hold_ms', options.hold_ms, DURATION_MS_MAX);
     const delay_ms = checkDuration('delay_ms', options.delay_ms, DURATION_MS_MAX);
+    const min_hold_ms = checkDuration('min_hold_ms', options.min_hold_ms, DURATION_MS_MAX);
+    const { timers, compatibility } = this.#sessionHolds.connection;
+    if (min_hold_ms > 0) compatibility.checkOption(MIN_HOLD);
     const { owner } = this;
     const note = options.note ?? '';
     const buildArgument = () =>
-      ACQUIRE_PARAMS.toTuple({ owner, locks, wait_ms, hold_ms, delay_ms, birth: this.#deadlockBirthIndex, note });
-    const handles = await this.#trackRequest(() =>
-      this.#sessionHolds.acquire('lock.acquire', buildArgument(), options, wait_ms, {
-        subject: `lock ${locks[0]?.[0]}`,
-        accept: (response) => this.#acceptGrants(decodeGrants(response)),
-        discard: (response) => {
-          for (const grant of decodeGrants(response)) this.#releaseUnused(grant);
-        },
-      }),
-    );
-    this.#isDeadlockRetry = false;
-    return handles;
+      ACQUIRE_PARAMS.toTuple({
+        owner,
+        locks,
+        wait_ms,
+        hold_ms,
+        delay_ms,
+        birth: this.#deadlockBirthIndex,
+        note,
+        min_hold_ms,
+      });
+    const clock = hold_ms > 0 ? new InputClock(timers, hold_ms) : undefined;
+    const terms = hold_ms + min_hold_ms + delay_ms > 0 ? { hold_ms, min_hold_ms, delay_ms, clock } : undefined;
+    try {
+      const handles = await this.#trackRequest(() =>
+        this.#sessionHolds.acquire('lock.acquire', buildArgument(), options, wait_ms, {
+          subject: `lock ${locks[0]?.[0]}`,
+          accept: (response) => this.#acceptGrants(decodeGrants(response), terms),
+          discard: (response) => {
+            for (const grant of decodeGrants(response)) this.#releaseUnused(grant, terms);
+          },
+        }),
+      );
+      this.#isDeadlockRetry = false;
+      return handles;
+    } finally {
+      clock?.stop();
+    }
   }
 
   release(handle: LockHandle, options: CallOptions | undefined): Promise<void> {
@@ -138,15 +184,53 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     handle.holdState.assertHeld();
   }
 
-  checkLease(): void {
+  checkAllExpiries(): void {
     this.#sessionHolds.checkLease();
+    for (const { hold } of this.#handles) this.#endIfExpired(hold);
+  }
+
+  checkExpiry(hold: LockHold): void {
+    this.#sessionHolds.checkLease();
+    this.#endIfExpired(hold);
+  }
+
+  /** Handles the cluster's announcement that it revokes this owner's hold of lock `name` in `after_ms`. */
+  onRevocationAnnounced(name: string, token: number, after_ms: number): void {
+    const hold = this.#holdByLock.get(name);
+    if (hold === undefined || !hold.handles.some((handle) => token >= handle.grantedToken)) return;
+    hold.isBeingRevoked = true;
+    this.#expireAt(hold, this.#sessionHolds.connection.timers.now() + after_ms, END_REASONS.revoked);
+  }
+
+  /** The cluster reports the expiry too, but a blocked event loop or a partition delays that event. */
+  #expireAt(hold: LockHold, at_ms: number, reason: string): void {
+    if (hold.expiry !== undefined && hold.expiry.at_ms <= at_ms) return;
+    const { timers } = this.#sessionHolds.connection;
+    if (hold.expiry !== undefined) timers.clear(hold.expiry.timer);
+    const timer = new CallbackTimer(() =>
+      // An announcement can be about an earlier shared hold with the same token, in which case a release is needed.
+      hold.isBeingRevoked
+        ? this.onHoldEnded(hold.name, hold.token, reason)
+        : this.#sessionHolds.markLost([...hold.handles], reason),
+    );
+    hold.expiry = { timer, at_ms };
+    timers.set(timer, at_ms - timers.now());
+  }
+
+  #endIfExpired({ expiry, handles }: LockHold): void {
+    if (expiry !== undefined && handles.length > 0 && this.#sessionHolds.connection.timers.now() >= expiry.at_ms)
+      expiry.timer.fire();
   }
 
   register(handle: LockHandle): void {
     const existing = this.#holdByLock.get(handle.name);
     if (existing === undefined) this.#holdByLock.set(handle.name, handle.hold);
     else handle.hold = existing;
-    handle.hold.handles.push(handle);
+    const { handles, expiry } = handle.hold;
+    const { timers } = this.#sessionHolds.connection;
+    // A handle whose release was rejected is registered again.
+    if (expiry !== undefined) timers.set(expiry.timer, expiry.at_ms - timers.now());
+    handles.push(handle);
     this.#handles.add(handle);
     this.#sessionHolds.add(handle);
     this.#activeOwners.set(this.owner, this);
@@ -157,6 +241,8 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const { hold } = handle;
     const index = hold.handles.indexOf(handle);
     if (index >= 0) hold.handles.splice(index, 1);
+    if (hold.handles.length === 0 && hold.expiry !== undefined)
+      this.#sessionHolds.connection.timers.clear(hold.expiry.timer);
     if (hold.handles.length === 0 && this.#holdByLock.get(hold.name) === hold) this.#holdByLock.delete(hold.name);
     this.#deactivateIfIdle();
   }
@@ -193,12 +279,25 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
       return await run();
     } catch (error) {
       if (error instanceof ConcordError && error.code === 'DEADLOCK') this.#recordDeadlock(error.details['birth']);
-      throw error;
+      throw error instanceof ConcordError && error.code === 'LOCK_TIMEOUT' ? this.#explainTimeout(error) : error;
     } finally {
       this.#requestsInFlight--;
       if (this.#requestsInFlight === 0) this.#revokedTokenByLock = undefined;
       this.#deactivateIfIdle();
     }
+  }
+
+  /** The cluster cannot detect a deadlock of nested calls that have different owners, so it ends as a timeout. */
+  #explainTimeout(error: ConcordError): ConcordError {
+    if (this.#isCandidate) return error;
+    for (const other of this.#activeOwners.values()) {
+      const [name] = other.#holdByLock.keys();
+      if (other === this || other.#isCandidate || name === undefined) continue;
+      const advice = 'nested calls must share `lock.context`';
+      const message = `${error.message}; another call of this client holds lock ${name} (${advice})`;
+      return new ConcordError(error.code, message, { details: { ...error.details, other_lock: name } });
+    }
+    return error;
   }
 
   #recordDeadlock(birth: unknown): void {
@@ -207,12 +306,12 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     this.#isDeadlockRetry = true;
   }
 
-  #acceptGrants(grants: readonly LockGrant[]): Lock[] {
+  #acceptGrants(grants: readonly LockGrant[], terms: HoldTerms | undefined): LockHandle[] {
     const revoked = grants.filter(({ name, token }) => token <= (this.#revokedTokenByLock?.get(name) ?? 0));
-    if (revoked.length === 0) return grants.map((grant) => this.#addHandle(grant));
+    if (revoked.length === 0) return grants.map((grant) => this.#addHandle(grant, terms));
     for (const grant of grants) {
       if (revoked.includes(grant)) this.#releaseToken(grant.name, grant.token);
-      else this.#releaseUnused(grant);
+      else this.#releaseUnused(grant, terms);
     }
     throw new ConcordError(
       'LOCK_LOST',
@@ -220,7 +319,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     );
   }
 
-  #addHandle(grant: LockGrant): Lock {
+  #addHandle(grant: LockGrant, terms: HoldTerms | undefined): LockHandle {
     let hold = this.#holdByLock.get(grant.name);
     if (hold !== undefined && grant.token > hold.token && LOCK_MODES[grant.mode] <= LOCK_MODES[hold.mode]) {
       // The higher token is not from a conversion, so the earlier hold has ended and its event has not arrived yet.
@@ -230,11 +329,23 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
       );
       hold = undefined;
     }
-    if (hold === undefined) hold = { name: grant.name, mode: grant.mode, token: grant.token, handles: [] };
+    if (hold === undefined) hold = createHold(grant);
     else updateHold(hold, grant);
+    if (terms !== undefined) this.#applyTerms(hold, terms);
     const handle = new LockHandle(hold, this);
     this.register(handle);
     return handle;
+  }
+
+  /** As in the cluster, a reentrant acquisition can lengthen the minimum hold and the lock delay, but not `hold_ms`. */
+  #applyTerms(hold: LockHold, { hold_ms, min_hold_ms, delay_ms, clock }: HoldTerms): void {
+    hold.delay_ms = Math.max(hold.delay_ms, delay_ms);
+    if (min_hold_ms > 0) {
+      const end_ms = this.#sessionHolds.connection.timers.now() + min_hold_ms;
+      hold.minHoldEnd_ms = Math.max(hold.minHoldEnd_ms ?? end_ms, end_ms);
+    }
+    if (clock !== undefined && hold.handles.length === 0)
+      this.#expireAt(hold, clock.arrival_ms + hold_ms, END_REASONS.held_too_long);
   }
 
   /** Releases one grant with this token, which may already have ended. A grant with a higher token is unaffected. */
@@ -242,8 +353,13 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     this.#sessionHolds.sendInBackground('lock.release', this.#releaseArgument(name, token));
   }
 
-  #releaseUnused(grant: LockGrant): void {
-    this.#sessionHolds.sendInBackground('lock.release', this.#releaseArgument(grant.name));
+  /** Drops the minimum hold too, because the task that it stands for has not run. Older nodes reject that flag. */
+  #releaseUnused(grant: LockGrant, terms: HoldTerms | undefined): void {
+    const unused = terms !== undefined && terms.min_hold_ms > 0;
+    this.#sessionHolds.sendInBackground(
+      'lock.release',
+      RELEASE_PARAMS.toTuple({ owner: this.owner, lock: grant.name, unused }),
+    );
     const hold = this.#holdByLock.get(grant.name);
     if (hold !== undefined) this.#revertUpgrade(hold, grant);
   }
@@ -271,6 +387,19 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   }
 }
 
+function createHold({ name, mode, token }: LockGrant): LockHold {
+  return {
+    name,
+    mode,
+    token,
+    handles: [],
+    expiry: undefined,
+    isBeingRevoked: false,
+    minHoldEnd_ms: undefined,
+    delay_ms: 0,
+  };
+}
+
 function updateHold(hold: LockHold, { mode, token }: LockGrant): void {
   // Responses can arrive out of order, but tokens only increase, so a lower token is stale.
   if (token < hold.token) return;
@@ -278,7 +407,7 @@ function updateHold(hold: LockHold, { mode, token }: LockGrant): void {
   hold.token = token;
 }
 
-function parseLockList(locks: LockList, mode: LockMode | LockModeWord): [string, number][] {
+function parseLockList(locks: string | LockList, mode: LockMode | LockModeWord): [string, number][] {
   const list = Array.isArray(locks) ? (locks as readonly (string | readonly [string, LockMode])[]) : [locks as string];
   return list.map((item) => {
     const [name, itemMode] = Array.isArray(item) ? (item as [string, LockMode]) : [item as string, mode];

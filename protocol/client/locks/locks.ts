@@ -1,18 +1,20 @@
 /** A client's lock and semaphore service: creates owners, tracks their holds and dispatches lock events. */
 
 import { ConcordError } from '../../errors.js';
-import { checkFunction, checkOptions } from '../session/arguments.js';
+import { checkFunction, throwInvalid } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { registerListener } from '../session/listeners.js';
 import { PERMISSION_LOST_REASON } from './hold-state.js';
+import { KeptLocks } from './kept-locks.js';
 import { LockEventPoller } from './lock-event-poller.js';
 import { LockHandle, type LockHold } from './lock-handle.js';
-import { ClientLockOwner } from './lock-owner.js';
+import { readHolders } from './lock-holders.js';
+import { ClientLockOwner, END_REASONS } from './lock-owner.js';
 import { LOCK_OPTIONS } from './options.js';
 import { createSemaphore } from './semaphore.js';
 import type { Semaphore } from './semaphore-types.js';
 import { type HoldHandle, SessionHolds } from './session-holds.js';
-import type { AcquireOptions, Lock, LockContext, LockEvent, NamedLock } from './types.js';
+import type { AcquireOptions, Lock, LockContext, LockEvent, LockList, NamedLock } from './types.js';
 
 // Capture `queueMicrotask` now, because an application's tests may replace the global with a fake.
 const { queueMicrotask } = globalThis;
@@ -26,10 +28,10 @@ export class LockService implements ClientService {
   /** The owners that hold or are requesting a lock, by owner id. */
   readonly #activeOwners = new Map<number, ClientLockOwner>();
   readonly #listeners = new Set<(event: LockEvent) => void>();
-  /** The contexts that this client returned to the application, to detect a context from another client. */
-  readonly #contexts = new WeakSet<LockContext>();
   readonly #permitsByOwner = new Map<number, HoldHandle>();
   #lastOwnerId = 0;
+  /** Set once the client has begun to close. */
+  #keptLocks: KeptLocks | undefined;
 
   constructor(connection: ClusterConnection) {
     connection.watch(this);
@@ -47,28 +49,49 @@ export class LockService implements ClientService {
   }
 
   lock(name: string): NamedLock {
-    return { acquire: (options) => this.#acquire(name, options) };
+    return {
+      acquire: (options) => this.#acquireOne(name, options),
+      tryAcquire: (options) => this.#tryAcquire(name, options),
+      holders: (options) => readHolders(this.#connection, name, options),
+    };
   }
 
   createContext(): LockContext {
-    const context = this.#createOwner();
-    this.#contexts.add(context);
-    return context;
+    return this.#createOwner();
   }
 
-  async withLock<T>(name: string, run: (lock: Lock) => T | Promise<T>, rawOptions?: LockRequestOptions): Promise<T> {
+  async withLock<T>(
+    names: string | LockList,
+    run: (lock: Lock) => T | Promise<T>,
+    rawOptions?: LockRequestOptions,
+  ): Promise<T> {
     checkFunction('the second argument of withLock()', run);
     const options = LOCK_OPTIONS.acquire.check(rawOptions);
-    const lock = await this.#acquire(name, options);
+    const locks = await this.#ownerFor(rawOptions).acquire(names, options);
+    const first = firstOf(locks);
+    // If the client has closed since the grant, it has not kept the locks for the function.
+    if (this.#keptLocks !== undefined) first.holdState.assertHeld();
+    for (const lock of locks) lock.isGuarding = true;
+    if (locks.length > 1) first.holdState.abortWith(locks.slice(1).map(({ holdState }) => holdState));
     let result: T;
     try {
-      result = await run(lock);
+      result = await run(first);
     } catch (error) {
-      await releaseAfterRun(lock, options, error);
+      await this.#releaseAllAfterRun(locks, options, error);
       throw error;
     }
-    await releaseAfterRun(lock, options);
+    await this.#releaseAllAfterRun(locks, options);
     return result;
+  }
+
+  async acquireForElection(name: string, options: AcquireOptions): Promise<LockHandle> {
+    return firstOf(await this.#createOwner(true).acquire(name, options));
+  }
+
+  /** Called when the function that `lock` guards has ended. Returns a promise if the client has closed meanwhile. */
+  endGuard(lock: LockHandle): Promise<void> | undefined {
+    lock.isGuarding = false;
+    return this.#keptLocks?.release(lock);
   }
 
   semaphore(name: string): Semaphore {
@@ -94,31 +117,73 @@ export class LockService implements ClientService {
   }
 
   onDraining(): void {
-    this.#sessionHolds.close();
+    // An expired hold must not become a lease, which would acquire the lock again.
+    for (const owner of [...this.#activeOwners.values()]) owner.checkAllExpiries();
+    this.#keptLocks = new KeptLocks(this.#connection, this.#sessionHolds.close());
     this.#eventPoller.reset();
     this.#listeners.clear();
   }
 
-  async #acquire(name: string, rawOptions?: LockRequestOptions): Promise<Lock> {
-    const options = checkOptions(rawOptions);
-    const { context } = options;
-    if (context !== undefined && context !== null && !this.#contexts.has(context))
-      throw new ConcordError('INVALID', '`context` must be the result of lockContext() on the same client');
-    const [lock] = await (context ?? this.#createOwner()).acquire(name, options);
-    if (lock === undefined)
-      throw new ConcordError('INTERNAL', `the cluster sent an empty response to the request for lock ${name}`);
-    return lock;
+  leaveSessionOpen(): boolean {
+    return this.#keptLocks?.leaveSessionOpen() === true;
   }
 
-  #createOwner(): ClientLockOwner {
-    return new ClientLockOwner(++this.#lastOwnerId, this.#sessionHolds, this.#activeOwners);
+  onSessionClosed(): Promise<void> | undefined {
+    return this.#keptLocks?.waitForFunctions();
+  }
+
+  async #acquireOne(name: string, options?: LockRequestOptions): Promise<Lock> {
+    if (Array.isArray(name))
+      throwInvalid('lock() takes one name, got a list: use withLock() or lockContext().acquire() for several locks');
+    return firstOf(await this.#ownerFor(options).acquire(name, options));
+  }
+
+  async #tryAcquire(name: string, rawOptions?: LockRequestOptions): Promise<Lock | undefined> {
+    const options = LOCK_OPTIONS.tryAcquire.check(rawOptions);
+    const context = this.#ownerFor(rawOptions);
+    try {
+      return await this.#acquireOne(name, { ...options, context, wait_ms: options?.wait_ms ?? 0 });
+    } catch (error) {
+      if (error instanceof ConcordError && (error.code === 'WOULD_BLOCK' || error.code === 'LOCK_TIMEOUT'))
+        return undefined;
+      throw error;
+    }
+  }
+
+  #ownerFor(options: LockRequestOptions | undefined): ClientLockOwner {
+    // A lock that is passed as the options, for its `fence` and `signal`, does not share its owner.
+    const context = options instanceof LockHandle ? undefined : options?.context;
+    if (context === undefined || context === null) return this.#createOwner();
+    if (ClientLockOwner.isOf(this.#sessionHolds, context)) return context;
+    return throwInvalid('`context` must be a `lock.context` or the result of lockContext() on the same client');
+  }
+
+  #createOwner(isCandidate = false): ClientLockOwner {
+    return new ClientLockOwner(++this.#lastOwnerId, this.#sessionHolds, this.#activeOwners, isCandidate);
+  }
+
+  /** Waits for every release, even if one lock was lost. @throws ConcordError LOCK_LOST */
+  #releaseAllAfterRun(
+    locks: readonly LockHandle[],
+    options: LockRequestOptions | undefined,
+    cause?: unknown,
+  ): Promise<void> {
+    if (locks.length === 1) return this.#releaseAfterRun(firstOf(locks), options, cause);
+    return Promise.allSettled(locks.map((lock) => this.#releaseAfterRun(lock, options, cause))).then((releases) => {
+      for (const release of releases) if (release.status === 'rejected') throw release.reason;
+    });
+  }
+
+  #releaseAfterRun(lock: LockHandle, options: LockRequestOptions | undefined, cause: unknown): Promise<void> {
+    const released = this.endGuard(lock);
+    return released?.then(() => releaseAfterRun(lock, options, cause)) ?? releaseAfterRun(lock, options, cause);
   }
 
   #onEvent(event: LockEvent): void {
-    const { kind, owner, lock, token } = event;
+    const { kind, owner, lock, token, ms } = event;
     const context = this.#activeOwners.get(owner);
-    if (kind === 'held_too_long') context?.onHoldEnded(lock, token, 'its maximum hold time (`hold_ms`) expired');
-    if (kind === 'revoked') context?.onHoldEnded(lock, token, 'it was revoked');
+    if (kind === 'held_too_long' || kind === 'revoked') context?.onHoldEnded(lock, token, END_REASONS[kind]);
+    if (kind === 'asked') context?.onRevocationAnnounced(lock, token, ms);
     this.#emit(event);
   }
 
@@ -146,6 +211,12 @@ export class LockService implements ClientService {
         if (this.#listeners.has(listener)) listener(event);
       });
   }
+}
+
+function firstOf(locks: readonly LockHandle[]): LockHandle {
+  const first = locks[0];
+  if (first === undefined) throw new ConcordError('INTERNAL', 'the cluster sent an empty response to a lock request');
+  return first;
 }
 
 /**

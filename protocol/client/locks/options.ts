@@ -7,20 +7,23 @@ const ACQUIRE_KEYS: KeysOf<AcquireOptions & { context: unknown }> = {
   mode: true,
   wait_ms: true,
   hold_ms: true,
+  min_hold_ms: true,
   delay_ms: true,
   note: true,
   context: true,
   onError: true,
   ...CALL_KEYS,
 };
-const ACQUIRE_ALIASES = { ttl: 'hold_ms', duration: 'hold_ms', expire: 'hold_ms' };
 export const WAIT_KEYS = { wait_ms: true, onError: true, ...CALL_KEYS } as const;
 /** The aliases of every call that waits for other holders. `timeout_ms` does not limit that wait. */
-export const WAIT_ALIASES = { timeout: 'wait_ms', acquireTimeout: 'wait_ms' };
+export const WAIT_ALIASES = { timeout: 'wait_ms' };
+const ACQUIRE_ALIASES = { ...WAIT_ALIASES, ttl: 'hold_ms', duration: 'hold_ms', expire: 'hold_ms' };
 
 export const LOCK_OPTIONS = {
   acquire: new OptionNames('lock.acquire', ACQUIRE_KEYS, ACQUIRE_ALIASES),
-  convert: new OptionNames('lock.convert', WAIT_KEYS),
+  tryAcquire: new OptionNames('lock.tryAcquire', ACQUIRE_KEYS, ACQUIRE_ALIASES),
+  holders: callOptionNames('lock.holders'),
+  convert: new OptionNames('lock.convert', WAIT_KEYS, WAIT_ALIASES),
   release: callOptionNames('release'),
 };
 
@@ -31,7 +34,7 @@ const CANDIDATE_ALIASES = { ttl: SESSION_TTL_ADVICE, lease: SESSION_TTL_ADVICE, 
 
 export const ELECTION_OPTIONS = {
   election: new OptionNames('cluster.election', {}, { ttl: SESSION_TTL_ADVICE, lease: SESSION_TTL_ADVICE }),
-  campaign: new OptionNames('election.campaign', CAMPAIGN_KEYS, CANDIDATE_ALIASES),
+  campaign: new OptionNames('election.campaign', CAMPAIGN_KEYS, { ...CANDIDATE_ALIASES, ...WAIT_ALIASES }),
   run: new OptionNames('election.run', RUN_KEYS, { ...CANDIDATE_ALIASES, onFailure: 'onError' }),
   leader: callOptionNames('election.leader'),
   observe: new OptionNames('election.observe', { signal: true, onError: true }),

@@ -51,6 +51,10 @@ export class SessionHolds {
     this.#deferredGrants = new DeferredGrants(connection.timers);
   }
 
+  get connection(): ClusterConnection {
+    return this.#connection;
+  }
+
   /** Returns true if the session's lease is valid. If the lease has run out, all holds are marked lost immediately. */
   checkLease(): boolean {
     return this.#connection.session.hasValidLease();
@@ -104,6 +108,7 @@ export class SessionHolds {
   ): Promise<T> {
     return this.#connection.runAtCoordination(name, argument, options, toResult, {
       mustRun: true,
+      runsWhileClosing: this.#connection.session.isOpen,
       onLateResult: toResult,
     });
   }
@@ -187,9 +192,12 @@ export class SessionHolds {
     this.#listener.onLost(handles);
   }
 
-  close(): void {
-    this.markLost([...this.#heldHandles], 'the client was closed');
+  /** Marks all holds as lost, and returns their handles. */
+  close(): HoldHandle[] {
+    const handles = [...this.#heldHandles];
+    this.markLost(handles, 'the client was closed');
     this.#deferredGrants.failAll(new ConcordError('CLOSED'));
+    return handles;
   }
 
   /** Restores a hold after the cluster rejected its release, unless the session may have expired. */

@@ -20,6 +20,11 @@ export interface AcquireOptions extends CallOptions, LongRunningOptions {
    */
   readonly hold_ms?: number;
   /**
+   * The minimum hold time, in milliseconds. The lock stays unavailable for this long after its grant, even if it is
+   * released or its session ends earlier. Nodes up to 0.8.0 fail with UNKNOWN_COMMAND. Default: 0.
+   */
+  readonly min_hold_ms?: number;
+  /**
    * If the session ends while it holds the lock, no other owner can acquire the lock for this many milliseconds.
    * Default: 0.
    */
@@ -27,6 +32,9 @@ export interface AcquireOptions extends CallOptions, LongRunningOptions {
   /** A note of up to 255 characters, which `concord lock` shows with the holder. Default: none. */
   readonly note?: string;
 }
+
+/** Locks to acquire atomically. Each item is a name or a `[name, mode]` pair. */
+export type LockList = readonly (string | readonly [string, LockMode | LockModeWord])[];
 
 /** A lock or a set of semaphore permits that was acquired. `await using` releases it. */
 export interface Hold extends AsyncDisposable {
@@ -38,8 +46,9 @@ export interface Hold extends AsyncDisposable {
    */
   readonly state: 'held' | 'released' | 'lost';
   /**
-   * Aborted with a LOCK_LOST error when `state` becomes `lost`. Reading `signal.aborted` checks the clock, so it is
-   * correct even after the process was paused or the event loop was blocked.
+   * Aborted with a LOCK_LOST error when `state` becomes `lost`. Reading `signal.aborted` checks the clock, so it
+   * reports an expired session, `hold_ms` or grace period of a revocation even right after the process was paused or
+   * the event loop was blocked.
    */
   readonly signal: AbortSignal;
   /**
@@ -66,6 +75,11 @@ export interface Lock extends Hold {
   /** The lock name and fencing token as `name:token`, for the `fence` option of other calls. */
   readonly fence: string;
   /**
+   * The owner of the lock. Pass it as the `context` option of a nested call, so that the call can reenter the lock and
+   * the cluster detects a deadlock.
+   */
+  readonly context: LockContext;
+  /**
    * Changes the mode of the lock without releasing it. A conversion to a stronger mode may have to wait for other
    * holders.
    * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK or LOCK_LOST
@@ -81,8 +95,8 @@ export interface Lock extends Hold {
 }
 
 /**
- * A lock owner, created by `cluster.lockContext()`. It can acquire its locks again (reentrancy) and convert them. It
- * conflicts with all other owners, including those in the same process.
+ * A lock owner, from `cluster.lockContext()` or `lock.context`. It can acquire its locks again (reentrancy) and convert
+ * them. It conflicts with all other owners, including those in the same process.
  */
 export interface LockContext {
   /** The owner's id, which is unique within this client. */
@@ -93,10 +107,7 @@ export interface LockContext {
    * age, so that it does not starve.
    * @throws ConcordError WOULD_BLOCK, LOCK_TIMEOUT, DEADLOCK or LOCK_LOST
    */
-  acquire(
-    locks: string | readonly (string | readonly [string, LockMode | LockModeWord])[],
-    options?: AcquireOptions,
-  ): Promise<Lock[]>;
+  acquire(locks: string | LockList, options?: AcquireOptions): Promise<Lock[]>;
   /** The locks that the owner holds, in the order in which it acquired them. */
   readonly held: readonly Lock[];
 }
@@ -110,10 +121,48 @@ export interface NamedLock {
    */
   acquire(
     options?: AcquireOptions & {
-      /** The owner that acquires the lock, from `cluster.lockContext()`. Default: a new owner. */
+      /** The owner that acquires the lock: `lock.context` or `cluster.lockContext()`. Default: a new owner. */
       readonly context?: LockContext;
     },
   ): Promise<Lock>;
+  /**
+   * Like `acquire()`, but resolves with undefined if the lock is busy, and `wait_ms` is 0 by default. Other errors,
+   * such as an unreachable cluster, still reject.
+   */
+  tryAcquire(
+    options?: AcquireOptions & {
+      /** The owner that acquires the lock: `lock.context` or `cluster.lockContext()`. Default: a new owner. */
+      readonly context?: LockContext;
+    },
+  ): Promise<Lock | undefined>;
+  /**
+   * Returns the current holders of the lock. It needs read permission and no session, and writes nothing to the Raft
+   * log. A lock in its lock delay, or in the rest of its minimum hold, has no holder. A list of more than 250 holders
+   * can take several reads, and is then not a snapshot.
+   */
+  holders(options?: CallOptions): Promise<LockHolder[]>;
+}
+
+/** An owner that holds a lock, as returned by `holders()`. */
+export interface LockHolder {
+  /** The `clientId` of the holder's client. `lease` for an HTTP lease, or for a function whose client has closed. */
+  readonly clientId: string;
+  /** The host name that the holder reports. Null for a lease, and if the holder or a node runs 0.8.0 or older. */
+  readonly host: string | null;
+  /** The process id that the holder reports. Null for a lease, and if the holder or a node runs 0.8.0 or older. */
+  readonly pid: number | null;
+  /** The id of the holder's session, or 0 for a lease. */
+  readonly session: number;
+  /** The id of the owner within its client, as in `LockContext.owner`. */
+  readonly owner: number;
+  /** The mode in which the owner holds the lock: `s` (shared), `u` (update) or `x` (exclusive). */
+  readonly mode: LockMode;
+  /** The lock's current fencing token. */
+  readonly token: number;
+  /** The age of the hold: the time since its grant, in milliseconds. */
+  readonly held_ms: number;
+  /** The `note` with which the lock was acquired, or `''`. */
+  readonly note: string;
 }
 
 /**

@@ -64,6 +64,10 @@ export interface ClientService extends LinksWatcher, SessionWatcher {
   onClosing?(): void | Promise<void>;
   /** Called during `close`, after waiting calls were cancelled. The service must send its final commands now. */
   onDraining?(): void;
+  /** Called during `close`, after the commands in flight. If it returns true, the session is left to expire. */
+  leaveSessionOpen?(): boolean;
+  /** Called during `close`, after the session has ended. `close` awaits the promise. */
+  onSessionClosed?(): Promise<void> | undefined;
   /** Called last during `close`, after the session has ended. No events follow. */
   onClosed?(): void;
   /** Lists the service's waits that are neither commands nor subscriptions. */
@@ -363,12 +367,13 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     // An upload would otherwise start again in a new session.
     this.#uploads.abandon('all');
     // If the session cannot be closed, it expires after its TTL.
-    if (this.session.isOpen && this.links.leaderLink(COORDINATION_GROUP) !== undefined)
+    const isLeftOpen = this.#services.some((service) => service.leaveSessionOpen?.());
+    if (!isLeftOpen && this.session.isOpen && this.links.leaderLink(COORDINATION_GROUP) !== undefined)
       await new Promise<void>((resolve) => this.closeSession(this.session.info.id, SESSION_CLOSE_TIMEOUT_MS, resolve));
     this.#isClosed = true;
     this.session.close();
     this.abandonAll('the client was closed');
-    await Promise.all(serviceShutdowns);
+    await Promise.all([...serviceShutdowns, ...this.#services.map((service) => service.onSessionClosed?.())]);
     for (const service of this.#services) service.onClosed?.();
     this.queries.stop();
   }

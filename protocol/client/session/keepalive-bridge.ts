@@ -1,5 +1,6 @@
 /** Passes the session and its routes from the event loop to the keepalive thread, and reads back its renewals. */
 import type { Timer } from '../../platform/env.js';
+import { CallbackTimer } from '../../platform/timer-heap.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { FrameWriter } from '../../wire/frame.js';
 import { addMessage } from '../../wire/message-codec.js';
@@ -12,11 +13,16 @@ const CLOCK_RESOLUTION_MS = 10;
 /** A constant id is enough, because each connection of the keepalive thread carries only one request. */
 const CORRELATION_ID = 1;
 const SECRET_REFRESH_INTERVAL_MS = 10_000;
+/** With `max_blocked_ms`, how often per TTL the event loop shows the keepalive thread that it is running. */
+const HEARTBEATS_PER_TTL = 10;
 
 export class KeepaliveBridge {
   readonly #thread: KeepaliveThread | undefined;
   readonly #queries: Queries;
   readonly #ttl_ms: number;
+  readonly #max_blocked_ms: number;
+  readonly #renewUntil: KeepaliveSession['renewUntil'];
+  readonly #heartbeatTimer = new CallbackTimer(() => this.#recordHeartbeat());
   /** True once the application has requested a message, lock or permit, which it would lose with the session. */
   #isActive = false;
   #session = 0;
@@ -27,10 +33,13 @@ export class KeepaliveBridge {
   #secretRefresh: Timer | undefined;
 
   /** Without a `thread`, only the event loop renews the session. */
-  constructor(thread: KeepaliveThread | undefined, queries: Queries, ttl_ms: number) {
+  constructor(thread: KeepaliveThread | undefined, queries: Queries, ttl_ms: number, max_blocked_ms?: number) {
     this.#thread = thread;
     this.#queries = queries;
     this.#ttl_ms = ttl_ms;
+    this.#max_blocked_ms = max_blocked_ms ?? Number.POSITIVE_INFINITY;
+    if (thread !== undefined && max_blocked_ms !== undefined)
+      this.#renewUntil = new BigInt64Array(new SharedArrayBuffer(BigInt64Array.BYTES_PER_ELEMENT));
     queries.links.watch(this);
   }
 
@@ -93,17 +102,28 @@ export class KeepaliveBridge {
     if (this.#renewalTimes === undefined) return;
     this.#renewalTimes = undefined;
     this.#secretRefresh?.cancel();
+    this.#queries.timers.clear(this.#heartbeatTimer);
     if (this.#isActive) this.#thread?.keep(null);
+  }
+
+  /** The event loop counts as blocked from the time at which its next heartbeat is due. */
+  #recordHeartbeat(): void {
+    if (this.#renewUntil === undefined) return;
+    this.#queries.timers.set(this.#heartbeatTimer, this.#ttl_ms / HEARTBEATS_PER_TTL);
+    const until_ms = this.#heartbeatTimer.at_ms + this.#clockOffset_ms + this.#max_blocked_ms;
+    Atomics.store(this.#renewUntil, 0, BigInt(Math.floor(until_ms * 1000)));
   }
 
   #updateThread(): void {
     if (!this.#isActive || this.#renewalTimes === undefined) return;
+    this.#recordHeartbeat();
     const ways = this.#queries.links.routesFor(COORDINATION_GROUP).map(({ address, hello }): KeepaliveRoute => {
       return { address, hello: encodeFrame(hello) };
     });
     this.#thread?.keep({
       ttl_ms: this.#ttl_ms,
       renewed: this.#renewalTimes,
+      renewUntil: this.#renewUntil,
       ways,
       trust: this.#queries.links.identity?.trust ?? null,
       question: encodeFrame({ kind: 'keepalive', correlation: CORRELATION_ID, session: this.#session }),

@@ -82,7 +82,7 @@ export class OptionNames {
       if (this.#keys.has(key) || isAbsent(options[key])) continue;
       const intended = this.#findIntendedOption(key);
       // If the caller also sets the right option, the call does what was intended.
-      if (intended !== undefined && isAbsent(options[intended]) && !isLibraryObject(options))
+      if (intended !== undefined && !this.#hasOptionFor(options, key, intended) && !isLibraryObject(options))
         throwInvalid(`${this.#callName} has no option ${describeValue(key)}: use ${intended}`);
       if (this.#warnedKeys.has(key) || this.#warnedKeys.size >= WARNED_KEYS_MAX) continue;
       ignored ??= [];
@@ -153,6 +153,12 @@ export class OptionNames {
   #isOptionName(key: string): boolean {
     if (this.#keys.has(key) || BULLMQ_JOB_OPTIONS.has(key)) return true;
     return (knownOptionKeys.has(key) && DISTINCTIVE_OPTION.test(key)) || this.#findIntendedOption(key) !== undefined;
+  }
+
+  /** An alias can also be another option without its unit: `timeout` stands for `wait_ms` or for `timeout_ms`. */
+  #hasOptionFor(options: Readonly<Record<string, unknown>>, key: string, intended: string): boolean {
+    const spellings = [...this.#keys].filter((name) => normalizeKey(name) === normalizeKey(key));
+    return [intended, ...spellings].some((name) => !isAbsent(options[name]));
   }
 
   #findIntendedOption(key: string): string | undefined {

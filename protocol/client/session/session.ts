@@ -30,6 +30,8 @@ const EXPIRY_CHECK_TIMEOUT_MS = 500;
 export interface SessionSettings {
   readonly clientId: string;
   readonly ttl_ms: number;
+  /** How long the keepalive thread renews the session of a blocked event loop. Undefined means no limit. */
+  readonly max_blocked_ms?: number | undefined;
   readonly follow: boolean;
   /** The session's purpose, for special sessions that the cluster treats differently. */
   readonly purpose?: string;
@@ -76,7 +78,7 @@ export class Session {
   ) {
     this.queries = queries;
     this.followsRedirects = settings.follow;
-    this.keepaliveBridge = new KeepaliveBridge(keepaliveThread, queries, settings.ttl_ms);
+    this.keepaliveBridge = new KeepaliveBridge(keepaliveThread, queries, settings.ttl_ms, settings.max_blocked_ms);
     this.#settings = settings;
     this.#process = process;
     this.#timers = queries.timers;

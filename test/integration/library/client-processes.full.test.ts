@@ -84,6 +84,14 @@ describe('an application process that uses the library', function () {
     },
   );
 
+  itConcurrently('exits after close() while a function that never ends keeps its lock', async () => {
+    const options = `{ ...${connectOptions()}, ttl_ms: 3_600_000 }`;
+    const program = ChildProgram.fromSource(`const cluster = await connect(${options});
+      void cluster.withLock('kept', () => cluster.close().then(() => new Promise(() => {})));`);
+    expect(await program.ended, program.stderr).to.equal(0);
+    expect(await client.lock('kept').tryAcquire()).to.equal(undefined);
+  });
+
   it('shares one keepalive thread among short-lived clients, and then frees the thread and the library', async () => {
     const outfile = join(cluster.folder, 'reloaded.cjs');
     await build({ entryPoints: [LIBRARY_PATH], outfile, bundle: true, platform: 'node' });

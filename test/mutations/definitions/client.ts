@@ -197,7 +197,9 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
     description:
       'No keepalives are sent while an application blocks its event loop, so it loses its locks and its jobs are redelivered repeatedly.',
     source: 'Kafka KIP-62: heartbeats from a separate thread',
-    edits: [{ file: RENEWER_FILE, before: '    if (untilDue_ms <= 0) sendKeepalives(renewal);\n', after: '' }],
+    edits: [
+      { file: RENEWER_FILE, before: '    if (untilDue_ms <= 0 && !isHung) sendKeepalives(renewal);\n', after: '' },
+    ],
     caughtBy: {
       file: 'test/simulation/scenarios/sessions/sessions.ci.test.ts',
       title: "keeps the session and its locks while the client's event loop is blocked",

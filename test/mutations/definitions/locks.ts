@@ -616,12 +616,8 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: SESSION_HOLDS_FILE,
-        before: `return this.#connection.runAtCoordination(name, argument, options, toResult, {
-      mustRun: true,
-      onLateResult: toResult,
-    });`,
-        after:
-          "return this.#connection.runAtCoordination(name, argument, options, toResult, { mustRun: name === 'lock.convert', onLateResult: toResult });",
+        before: 'mustRun: true,',
+        after: "mustRun: name === 'lock.convert',",
       },
     ],
     caughtBy: {

@@ -220,6 +220,8 @@ const LOCK_CALLS: Record<string, PublicCall> = {
       () => c.client.lock(c.name).acquire({ hold_ms: 100 }),
     ),
   'NamedLock.acquire': async (c) => (await c.client.lock(c.name).acquire(c.options())).release(),
+  'NamedLock.tryAcquire': async (c) => (await c.client.lock(c.name).tryAcquire(c.options()))?.release(),
+  'NamedLock.holders': (c) => c.client.lock(c.name).holders(c.options()),
   'LockContext.acquire': async (c) =>
     (await c.client.lockContext().acquire(c.given([[c.name, 's'] as const]), c.options()))[0]?.release(),
   'Hold.release': async (c) => (await c.client.lock(c.name).acquire()).release(c.options()),

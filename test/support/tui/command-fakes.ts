@@ -139,13 +139,13 @@ export class FakeCluster implements Cluster {
   }
 
   lock(name: string): NamedLock {
-    return {
+    return stub<NamedLock>({
       acquire: async (options) => {
         const [lock] = await this.locks.acquire([[name, findLockMode(options?.mode) ?? 'x']], options);
         if (lock === undefined) throw new Error('no lock was granted');
         return lock;
       },
-    };
+    });
   }
 
   lockContext(): GrantedLocks {

@@ -28,6 +28,10 @@ export class GrantedLock implements Lock {
     this.#locks = locks;
   }
 
+  get context(): LockContext {
+    return this.#locks;
+  }
+
   get fence(): string {
     return `${this.name}:${this.token}`;
   }

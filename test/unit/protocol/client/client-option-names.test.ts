@@ -238,6 +238,11 @@ describe('unknown options in client calls', () => {
     expect(await put({ width: 1 })).to.equal('metadata "width" must be a string, got 1');
   });
 
+  it('only warns about `timeout` on a lock call that also sets `timeout_ms`', async () => {
+    const options = untyped({ timeout: 1, timeout_ms: 1000 });
+    expect(await captureWarnings(() => env.result(cluster.withLock('t', () => {}, options)))).to.have.length(1);
+  });
+
   it('keeps a lock if its release has a misspelt option', async () => {
     const lock = await env.result(cluster.lock('l').acquire());
     await expectRejection((options) => lock.release(options), { timeout: 1 }, 'timeout_ms');
