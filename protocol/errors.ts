@@ -294,7 +294,7 @@ export const CODES = {
   LOCK_LIMIT: defineCode(
     true,
     'The cluster, session or client has reached its limit on locks, holds or waiting requests.',
-    'Release locks that are no longer needed, then retry.',
+    'Release locks or permits that are no longer needed, then retry. For many semaphores, use acquire(permits, { limit }) instead of setLimit().',
   ),
   LOCK_LOST: defineCode(
     true,

@@ -22,6 +22,7 @@ export interface Semaphore {
         /**
          * Grants the request only if at most this many permits are then held in total. The semaphore needs no
          * `setLimit()`, and exists only while it is in use. A limit from `setLimit()` overrides this option.
+         * Default: the stored limit.
          */
         readonly limit?: number;
         /** How long to wait for free permits, in milliseconds, in addition to `timeout_ms`. Default: 30,000. */

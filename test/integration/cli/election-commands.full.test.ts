@@ -21,7 +21,7 @@ describe('the commands for leader elections', function () {
     const row = await runForResult(context, 'campaign first {port: 80}');
     const leader = await cluster.election('first').leader();
     expect(row).to.deep.equal({ election: 'first', value: { port: 80 }, token: leader?.token, client: 'shop' });
-    expect(await runForResult(context, 'election first')).to.deep.equal(row);
+    expect(await runForResult(context, 'election first')).to.deep.include({ ...(row as object), pid: process.pid });
     expect(await runForErrorCode(context, 'campaign first again')).to.equal('INVALID');
     expect(await runForErrorCode(createCommandContext(cluster), 'campaign first 2 --wait 0')).to.equal('WOULD_BLOCK');
     await runForResult(context, 'resign first');

@@ -46,6 +46,7 @@ const CLI_HINTS: Partial<Record<ErrorCode, Text | ((names: ReturnType<typeof fin
 
 /** These errors also occur for a semaphore, which has other commands than a lock. */
 const SEMAPHORE_HINTS: typeof CLI_HINTS = {
+  LOCK_LIMIT: advice`Run ${suggest('sems')} to find unused semaphores and permits. With --limit, acquire needs no stored limit.`,
   WOULD_BLOCK: ({ semaphore }) =>
     advice`Use --wait to wait for permits. To see their holders, run ${suggest(`sem ${semaphore}`)}.`,
   LOCK_TIMEOUT: ({ semaphore }) =>
@@ -61,7 +62,7 @@ const REMOTE_HINTS: typeof CLI_HINTS = {
 };
 
 export function cliHint(
-  error: Pick<ConcordError, 'code' | 'hint'>,
+  error: Pick<ConcordError, 'code' | 'hint'> & Partial<Pick<ConcordError, 'details'>>,
   place = DEFAULT_PLACE,
   command?: ParsedCommand,
 ): string {
@@ -70,7 +71,10 @@ export function cliHint(
   if (hint !== CODES[code].hint) return place.render((error instanceof AdviceError && error.hintText) || hint);
   const hints = { ...CLI_HINTS, ...(place.isRemote && REMOTE_HINTS), ...(command?.word === 'sem' && SEMAPHORE_HINTS) };
   const selected = hints[code] ?? hint;
-  return place.render(typeof selected === 'function' ? selected(findNames(command)) : selected);
+  // Of several requested locks, the error names the one that is unavailable.
+  const lock = error.details?.['lock'];
+  const names = { ...findNames(command), ...(typeof lock === 'string' && { lock: formatName(lock) }) };
+  return place.render(typeof selected === 'function' ? selected(names) : selected);
 }
 
 export function usageHint(line: string): Text {

@@ -104,10 +104,11 @@ describe('listings by a restricted user', () => {
       await cluster.result(operator.cache().set(name, 1, { durability: 'quorum' }));
       await cluster.result(operator.queue(name).enqueue(1));
       await cluster.result(operator.files.put(name, Buffer.from('1')));
+      await cluster.result(operator.semaphore(name).acquire(1, { limit: 1 }));
       fence = `${name}:${(await cluster.result(operator.lock(name).acquire())).token}`;
     }
     const forAllKinds = (pattern: string) =>
-      ['key', 'queue', 'file', 'lock'].map((kind) => `${kind}=${pattern}`).join(' ');
+      ['key', 'queue', 'file', 'lock', 'sem'].map((kind) => `${kind}=${pattern}`).join(' ');
     teamClient = await login('team', `read ${forAllKinds('a?')} write ${forAllKinds('z*')}`);
   });
 
@@ -127,6 +128,18 @@ describe('listings by a restricted user', () => {
     const waits = async (skip: number) =>
       ((await cluster.result(teamClient.read('lock.waits', [10, skip]))).value as unknown[][]).map((row) => row[5]);
     expect([await waits(0), await waits(1)]).to.deep.equal([['z1'], []]);
+  });
+
+  it('return only permitted semaphores, and show the processes that hold only permitted names', async () => {
+    const { value } = await cluster.result(teamClient.read('sem.list', ['*', 10, '']));
+    expect((value as [[string][]])[0].map(([name]) => name)).to.deep.equal(PERMITTED_NAMES);
+    for (const read of [
+      (name: string) => teamClient.read('lock.describe', [name]),
+      (name: string) => teamClient.read('sem.describe', [name, 0, 0, 0]),
+    ]) {
+      expect(JSON.stringify((await cluster.result(read('a1'))).value)).to.contain('host-operator');
+      expect(await resultCodeOf(read('m1'))).to.equal('FORBIDDEN');
+    }
   });
 
   it('are forbidden without a permission for the listed resource type', async () => {

@@ -1,4 +1,5 @@
 /** Tests that every command that a message suggests can be typed where the message is shown. */
+
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -11,6 +12,7 @@ import {
 import { needsConfirmation } from '../../../../tui/commands/parser/confirm.js';
 import { joinShellArguments, parseCommand } from '../../../../tui/commands/parser/parse.js';
 import { hasShellForm } from '../../../../tui/commands/parser/topics.js';
+import { cliHint } from '../../../../tui/commands/runtime/error-hints.js';
 import { errorReply, successReply } from '../../../../tui/commands/runtime/execute.js';
 import { summarizeReply } from '../../../../tui/commands/runtime/reply-presentation.js';
 import { adaptExample, createPlace } from '../../../../tui/commands/runtime/suggestions.js';
@@ -113,6 +115,11 @@ describe('suggested commands', () => {
     expect(hintFor('WOULD_BLOCK', 'acquire "a b"', PROMPT)).to.contain('`lock "a b"`');
     expect(hintFor('WOULD_BLOCK', 'acquire "a b"', SHELL)).to.contain(`\`concord lock '"a b"' --data '/my data'\``);
     expect(hintFor('WOULD_BLOCK', 'sem pool acquire', PROMPT)).to.contain('`sem pool`');
+  });
+
+  it('names the unavailable lock if the command requested several', () => {
+    const error = new ConcordError('WOULD_BLOCK', 'b is held', { details: { lock: 'b' } });
+    expect(cliHint(error, PROMPT, parseCommand('try a b'))).to.contain('`lock b`');
   });
 
   it('offers no control of local nodes for a cluster that is reached by its address', () => {

@@ -1,5 +1,6 @@
 /** CLI commands for leader elections. They use the CLI's lock owner, so a lost leadership is reported as a lost lock. */
 import { encodeCandidateValue } from '../../../../protocol/client/locks/election-value.js';
+import { readLockPage } from '../../../../protocol/client/locks/lock-details.js';
 import type { ElectionLeader } from '../../../../protocol/client/types.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
 import { type CommandOutcome, runAsOutcome } from '../../../connection/command-call.js';
@@ -24,16 +25,23 @@ export const ELECTION_COMMANDS = {
     arguments: [ELECTION_ARGUMENT],
     supportsFence: true,
     effect: 'reads',
-    returns: `{${LEADER_FIELDS}}`,
+    returns: `{${LEADER_FIELDS}, host, pid, age}`,
     help: "show the leader of an application's election",
-    details: `If the election has no leader, the result is null and the JSON reply has "found": false. An election is the lock with the same name: \`lock\` lists the waiting candidates, and \`revoke\` deposes the leader. For the leaders of Raft groups, use \`groups\`.\n${FIELDS_HELP}`,
+    details: `If the election has no leader, the result is null and the JSON reply has "found": false. An election is the lock with the same name: \`lock\` lists the waiting candidates, and \`revoke\` deposes the leader. For the leaders of Raft groups, use \`groups\`.\n${FIELDS_HELP}\n\`host\`, \`pid\`, \`age\`: the leader's host name and process ID, and how long it has led, in milliseconds.`,
     examples: ['election scheduler'],
     format: 'record',
-    async run({ arguments: { election } }, call): Promise<CommandOutcome<LeaderRow | null>> {
+    async run({ arguments: { election } }, call) {
       const cluster = await call.cluster();
       const outcome = await runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (options) => {
         const leader = await cluster.election(election).leader(options);
-        return leader === undefined ? null : toLeaderRow(election, leader);
+        if (leader === undefined) return null;
+        const { value: lock } = await readLockPage(
+          (name, argument) => cluster.read(name, argument, options),
+          [election],
+        );
+        // The leader can have changed between the two reads.
+        const { host = null, pid = null, age = null } = (lock?.token === leader.token && lock.holders[0]) || {};
+        return { ...toLeaderRow(election, leader), host, pid, age };
       });
       return outcome.result === null ? { ...outcome, found: false } : outcome;
     },

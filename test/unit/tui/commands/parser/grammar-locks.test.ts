@@ -127,7 +127,7 @@ describe('parsing of other lock and semaphore commands', () => {
       'acquire lock... [--wait duration] [--mode mode] [--hold duration] [--delay duration] [--note text]',
     );
     expect(usageForLine('convert(')).to.equal('convert(lock, shared|update|exclusive) [--wait duration]');
-    expect(usageForLine('sem')).to.equal('sem name [set|acquire|release] [n] [--wait duration]');
+    expect(usageForLine('sem')).to.equal('sem name [set|acquire|release] [n] [--wait duration] [--limit permits]');
     expect(usageForLine('fence')).to.equal('fence lock:token');
   });
 

@@ -325,6 +325,8 @@ describe('CLI cluster commands', () => {
       age: 5,
       locks: 0,
       inflight: 0,
+      host: null,
+      pid: null,
     };
     expect(await runForResult(context, 'sessions')).to.deep.equal([row]);
     expect(await runForResult(context, 'session 14')).to.deep.equal(row);
