@@ -10,9 +10,9 @@ import { makeLeader, STEP_TIMEOUT_MS } from '../scenario-helpers.js';
 describe("the processes of a lock's holders", () => {
   let cluster: SimulatedCluster;
 
-  async function start(...olderNodes: string[]): Promise<void> {
-    cluster = new SimulatedCluster(1, {});
-    for (const id of olderNodes) cluster.machine(id).entriesVersion = RULES_V8;
+  async function start(olderNode = '', nodeIds = ['n1', 'n2', 'n3']): Promise<void> {
+    cluster = new SimulatedCluster(1, { nodeIds });
+    if (olderNode !== '') cluster.machine(olderNode).entriesVersion = RULES_V8;
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c');
   }
@@ -57,7 +57,8 @@ describe("the processes of a lock's holders", () => {
   });
 
   it('sends no process to a leader of an earlier release', async () => {
-    await start('n1', 'n2', 'n3');
+    // The simulated node runs the current code, so without an older peer it would store a process.
+    await start('n1', ['n1']);
     const a = await hold('a');
     expect(await listHolders(a.read.bind(a))).to.deep.equal([['api', null, null]]);
   });
