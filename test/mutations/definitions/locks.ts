@@ -502,7 +502,7 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     description:
       'A late entry exempts a token whose successor has been pruned, so a former holder overwrites the work of a later one.',
     source: "Concord's checklist: an exemption must precede the low-water mark that passes its token",
-    edits: [{ file: 'node/engine/fences.ts', before: 'token >= oldFloor && token >', after: 'token >' }],
+    edits: [{ file: FENCES_FILE, before: 'token >= oldFloor && token >', after: 'token >' }],
     caughtBy: {
       file: 'test/unit/node/engine/fences.ci.test.ts',
       title: 'exempts no token that the low-water mark has already passed',
@@ -516,8 +516,8 @@ const FENCING_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: FENCES_FILE,
-        before: 'if (token < highest || token < floor)',
-        after: 'if (token <= highest || token < floor)',
+        before: 'if (token < highest) return',
+        after: 'if (token <= highest) return',
       },
     ],
     caughtBy: {
