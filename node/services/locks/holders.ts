@@ -3,7 +3,13 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { HOLDER_SERVICE } from '../../../protocol/schema/services/holders.js';
-import { type GroupResourceUsage, type GroupService, type Handlers, type Outcome, result } from '../../engine/service.js';
+import {
+  type GroupResourceUsage,
+  type GroupService,
+  type Handlers,
+  type Outcome,
+  result,
+} from '../../engine/service.js';
 import type { SessionService } from '../sessions/sessions.js';
 import type { LockQueries } from './queries.js';
 

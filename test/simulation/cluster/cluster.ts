@@ -11,7 +11,7 @@ import { Client } from '../../../protocol/client/cluster.js';
 import { connect } from '../../../protocol/client/index.js';
 import { createRenewer } from '../../../protocol/client/keepalive/renewer.js';
 import type { Cluster, ConnectOptions } from '../../../protocol/client/types.js';
-import type { ClientIdentity, ProcessIdentity, Network } from '../../../protocol/platform/env.js';
+import type { ClientIdentity, Network, ProcessIdentity } from '../../../protocol/platform/env.js';
 import { InvariantViolation } from '../checkers/invariant-violation.js';
 import type { SimulatedProcess } from '../environment/time.js';
 import { SimulatedNodes } from './nodes.js';

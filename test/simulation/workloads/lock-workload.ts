@@ -224,11 +224,16 @@ export class LockWorkload implements ClientWorkload {
     }
     const { timeout_ms, wait_ms, ...settings } = this.#drawSettings();
     const cancellation = settings.cancelAfter_ms === undefined ? {} : { cancelAfter_ms: settings.cancelAfter_ms };
-    const owner = await this.#locks.acquirePermits(client, 1 + dice.below(PERMIT_LIMIT), {
-      timeout_ms,
-      wait_ms,
-      ...cancellation,
-    }, this.#usesRequestLimit);
+    const owner = await this.#locks.acquirePermits(
+      client,
+      1 + dice.below(PERMIT_LIMIT),
+      {
+        timeout_ms,
+        wait_ms,
+        ...cancellation,
+      },
+      this.#usesRequestLimit,
+    );
     const [hold] = owner.holds;
     if (hold !== undefined && this.#usesRequestLimit) await this.#inspectSemaphore(client, hold);
     if (hold !== undefined) await this.#holdForAWhile(client);

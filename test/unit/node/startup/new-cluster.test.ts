@@ -58,7 +58,12 @@ describe('restoring a backup to a new cluster', () => {
       lastJumpIndex: 0,
     };
     map.applyInternalEntry(found, at);
-    sessions.handlers['session.open']({ client: 'worker', ttl_ms: 10_000, host: '', pid: 0 }, stub({ session: 0, principal: '' }), at, stub());
+    sessions.handlers['session.open'](
+      { client: 'worker', ttl_ms: 10_000, host: '', pid: 0 },
+      stub({ session: 0, principal: '' }),
+      at,
+      stub(),
+    );
 
     const after = new Tables();
     const { machine: next, cluster, sessions: restoredSessions } = createCoordinationMachine(after);
