@@ -33,6 +33,13 @@ describe('leases of the HTTP gateway', function () {
     expect(results.filter(({ code }) => code !== 'WOULD_BLOCK')).to.have.lengthOf(1);
   });
 
+  it('keeps a released lock unavailable for its minimum hold', async () => {
+    const { lease } = await acquire('report', { min_hold_ms: HOUR_MS });
+    expect(await http.json('POST /locks/report/release', { lease })).to.deep.equal({ released: true });
+    expect(await acquire('report')).to.include({ status: 409, code: 'WOULD_BLOCK' });
+    expect((await inspect('report')).delay_ms).to.be.above(0);
+  });
+
   it('keeps a shared lock until its last lease is released, even if another lease is released twice', async () => {
     const [first, second] = [await acquire('read', { mode: 'shared' }), await acquire('read', { mode: 'shared' })];
     await http.json('POST /locks/read/release', { lease: first.lease });

@@ -8,7 +8,12 @@ import { ConcordError } from '../../../protocol/errors.js';
 import { discountClockDrift } from '../../../protocol/platform/clock.js';
 import { formatFence } from '../../../protocol/schema/fence.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
-import { LEASE_ACQUIRE_PARAMS, LEASE_PARAMS, RELEASE_PARAMS } from '../../../protocol/schema/services/locks.js';
+import {
+  LEASE_ACQUIRE_PARAMS,
+  LEASE_PARAMS,
+  LEASE_RELEASE_PARAMS,
+  RELEASE_PARAMS,
+} from '../../../protocol/schema/services/locks.js';
 import { HttpError } from './problems.js';
 
 export interface LeaseRequest {
@@ -17,6 +22,8 @@ export interface LeaseRequest {
   readonly ttl_ms: number;
   readonly wait_ms: number;
   readonly note: string;
+  /** Default: 0. */
+  readonly min_hold_ms?: number | undefined;
   /** Requests with the same key get the same lease, while that lease lasts. */
   readonly key: string;
   /** True if the caller chose `key`, so that its retry may have received the lease through another gateway. */
@@ -34,20 +41,34 @@ export class Leases {
   }
 
   async acquire(request: LeaseRequest, options: OperationOptions & { readonly timeout_ms: number }) {
-    const { name: lock, mode, ttl_ms, note, isRetryable } = request;
+    const { name: lock, mode, ttl_ms, note, min_hold_ms = 0, isRetryable } = request;
     const [secret, owner, started_ms] = [hash(`${lock}\n${request.key}`), ++this.#lastOwner, this.#now()];
     const releaseGrant = () => {
       const argument = RELEASE_PARAMS.toTuple({ owner, lock, times: 0 });
       this.#client.request('lock.release', argument, {}, ACK_POLICY).catch(() => {});
     };
+    const releaseLease = ([number]: ResultOf<'lease.renew'>) => {
+      // Without a minimum hold, the flag stays at its default, which older nodes accept.
+      const argument = LEASE_RELEASE_PARAMS.toTuple({ lock, id: hash(secret), number, unused: min_hold_ms > 0 });
+      this.#client.request('lease.release', argument, {}, ACK_POLICY).catch(() => {});
+    };
     const onLateResult = ({ value }: CallResponse) => {
       const result = value as ResultOf<'lease.acquire'>;
       if (result === null) releaseGrant();
-      else if (!isRetryable) this.release(lock, describe(lock, secret, result).lease, {}).catch(() => {});
+      else if (!isRetryable) releaseLease(result);
     };
     for (let [isRepeat, elapsed_ms] = [false, 0]; ; [isRepeat, elapsed_ms] = [true, this.#now() - started_ms]) {
       const remainderOf = (total_ms: number) => total_ms && Math.max(1, Math.ceil(total_ms - elapsed_ms));
-      const fields = { lock, id: hash(secret), owner, mode, ttl_ms, wait_ms: remainderOf(request.wait_ms), note };
+      const fields = {
+        lock,
+        id: hash(secret),
+        owner,
+        mode,
+        ttl_ms,
+        wait_ms: remainderOf(request.wait_ms),
+        note,
+        min_hold_ms,
+      };
       let isWaiting = false;
       const onPending = () => {
         isWaiting = true;

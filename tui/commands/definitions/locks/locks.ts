@@ -45,6 +45,11 @@ const ACQUIRE_FLAGS = [
     kind: 'duration',
     help: 'if this session expires, keep the lock unavailable for this long (default: 0)',
   },
+  {
+    name: 'min-hold',
+    kind: 'duration',
+    help: 'keep the lock unavailable for this long after its grant, even after a release or exit (default: 0)',
+  },
   { name: 'note', kind: 'text', help: 'attach a note to the lock; the `lock` command shows it next to the holder' },
 ] as const;
 
@@ -85,7 +90,7 @@ export const LOCK_COMMANDS = {
     help: 'acquire one or more locks without waiting',
     details:
       'Equivalent to `acquire --wait 0`. Fails with WOULD_BLOCK if a lock cannot be granted immediately.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
-    examples: ['try build', 'try(a, b) --mode shared'],
+    examples: ['try build', 'try report --min-hold 1m', 'try(a, b) --mode shared'],
     format: 'record',
     run: ({ arguments: { locks }, flags }, call) => acquireLocks(locks, flags, 0, call),
     successText: describeAcquired,
@@ -215,7 +220,7 @@ export const LOCK_COMMANDS = {
     returns: '{lock, mode, holders, queue, lastToken, delay}',
     help: 'show the holders and waiters of a lock',
     details:
-      "This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: the holders of the lock, as {session, client, owner, mode, count, age, left, note, host, pid}, where `age` is the time since the grant and `left` is the remaining time of --hold or of a lease. A lease has the session 0.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion, host, pid}, where `left` is the remaining wait time.\n`host`, `pid`: the host name and process ID that the client reported, as in `sessions`; null for a lease.\n`delay`: how much longer the lock stays unavailable after a holder's session expired.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.",
+      'This command does not take the lock: use `acquire` or `concord with-lock` for that. All times are in milliseconds.\n`holders`: the holders of the lock, as {session, client, owner, mode, count, age, left, note, host, pid}, where `age` is the time since the grant and `left` is the remaining time of --hold or of a lease. A lease has the session 0.\n`queue`: the waiters in the order in which they are served, as {session, client, owner, mode, age, left, conversion, host, pid}, where `left` is the remaining wait time.\n`host`, `pid`: the host name and process ID that the client reported, as in `sessions`; null for a lease.\n`delay`: how much longer the lock stays unavailable because of the --delay or --min-hold of an earlier holder.\n`lastToken`: the newest fencing token, or null if the lock has no holders or waiters.',
     examples: ['lock build'],
     tooManyArgumentsMessage: advice`\`lock <name>\` only shows a lock. To take it, use ${suggest('acquire <name>')}; to run a program under it, use ${suggestInShell('with-lock <name> -- <program>')} in a shell`,
     format: { description: 'one line, a table of holders and a table of waiters', text: formatLock },
@@ -228,7 +233,9 @@ export const LOCK_COMMANDS = {
       const parties = { holders: holders.map(withModeLetter), queue: queue.map(withModeLetter) };
       return outcomeOf(receipt, { lock, mode, ...parties, lastToken, delay: delay_ms || null });
     },
-    successText({ lock, mode, queue, lastToken }) {
+    successText({ lock, mode, queue, lastToken, delay }) {
+      if (mode === null && delay !== null)
+        return advice`lock ${lock} is not held, but an earlier holder keeps it unavailable for ${formatDuration(delay)}: ${suggest(`revoke ${formatValue(lock)}`)} frees it`;
       if (mode === null) return advice`lock ${lock} is not held: ${suggest(`acquire ${formatValue(lock)}`)} takes it`;
       const wait = queue.length === 0 ? '' : `, and has ${pluralize(queue.length, 'waiter')}`;
       return `${lock} is held in ${LOCK_MODE_WORDS[mode]} mode with token ${lastToken}${wait}`;
@@ -282,7 +289,7 @@ export const LOCK_COMMANDS = {
     returns: '{lock, burnt, holders}',
     help: 'forcibly take a lock from its holders',
     details:
-      'The holders are notified immediately, and those of HTTP leases at their next renewal. With --after, a lock that is released within the grace period is not revoked. Leases and a lock delay end too.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
+      'The holders are notified immediately, and those of HTTP leases at their next renewal. With --after, a lock that is released within the grace period is not revoked. Leases, a lock delay and a minimum hold end too.\n`burnt`: the fencing token that is now invalid; null if the lock was not held, or if --after defers the revocation.\n`holders`: the number of holders of the lock.',
     examples: ['revoke build --yes', 'revoke build --after 10s --yes'],
     format: 'record',
     async run({ arguments: { lock }, flags: { after = 0 } }, call) {
@@ -342,6 +349,7 @@ interface HoldFlags {
   readonly mode?: readonly LockMode[];
   readonly hold?: number;
   readonly delay?: number;
+  readonly 'min-hold'?: number;
   readonly note?: string;
 }
 
@@ -351,7 +359,7 @@ async function acquireLocks(
   wait_ms: number,
   call: CommandCall,
 ): Promise<CommandOutcome<HeldLockRow | HeldLockRow[]>> {
-  const { mode: modes = ['x'], hold, delay, note } = flags;
+  const { mode: modes = ['x'], hold, delay, 'min-hold': minHold, note } = flags;
   const [first = 'x'] = modes;
   if (modes.length > 1 && modes.length !== locks.length)
     throw new ConcordError(
@@ -365,6 +373,7 @@ async function acquireLocks(
     onError: call.onError,
     ...(hold === undefined ? {} : { hold_ms: hold }),
     ...(delay === undefined ? {} : { delay_ms: delay }),
+    ...(minHold === undefined ? {} : { min_hold_ms: minHold }),
     ...(note === undefined ? {} : { note }),
   };
   return runAsOutcome(COORDINATION_GROUP, call.callOptions(call.node), async (callOptions) => {

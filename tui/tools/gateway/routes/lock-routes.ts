@@ -7,6 +7,7 @@ import {
   LOCK_MODE_WORDS,
   LOCK_MODES,
   lockModeWord,
+  MIN_HOLD,
   NOTE,
 } from '../../../../protocol/schema/services/locks.js';
 import { defineRoute, FENCE_HEADER, integer, runWait, schemaOf, WAIT_MS } from '../route.js';
@@ -37,7 +38,7 @@ export const LOCK_ROUTES = [
       mode: z.enum(['exclusive', 'shared']).default('exclusive'),
       ttl_ms: LEASE.ttl_ms.default(30_000),
       wait_ms: WAIT_MS.default(0),
-      ...schemaOf([NOTE]),
+      ...schemaOf([NOTE, MIN_HOLD]),
     },
     example: { ttl_ms: 30_000 },
     result: z.object({
@@ -80,7 +81,9 @@ export const LOCK_ROUTES = [
       waiters: z.array(z.object(PARTY)).describe('The first waiters, in the order in which they are served.'),
       holder_count: integer('The number of all holders.'),
       waiter_count: integer('The number of all waiters.'),
-      delay_ms: integer("How much longer the lock stays unavailable after a library client's session has ended."),
+      delay_ms: integer(
+        "How much longer the lock stays unavailable because of a minimum hold, or after a library client's session has ended.",
+      ),
     }),
     async run({ cluster, name, options }) {
       const response = await cluster.read('lock.find', [name], options);
