@@ -1,9 +1,9 @@
 /** A generated argument rarely names a lease that exists, so this test acquires and renews leases between steps. */
 import { expect } from 'chai';
-import { RULES_V7 } from '../../../node/engine/rules.js';
+import { RULES_V7, RULES_V9 } from '../../../node/engine/rules.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
-import { LOCK_MODES, LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
+import { LEASE_ACQUIRE_PARAMS, LOCK_MODES, LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { declarationOf } from '../clients.js';
 import { RandomChoices } from '../random-choices.js';
 import { ReplicaPair } from '../replica-pair.js';
@@ -11,7 +11,7 @@ import { ALL_OPERATIONS } from '../run.js';
 import { DifferentialWorkload } from '../workload.js';
 
 describe('a replica that is rebuilt while leases are held, awaited and revoked', () => {
-  it('has the same leases as a replica that only replays the log', () => {
+  function compareReplicas(rulesVersion: number, minHolds_ms: readonly [number, ...number[]]): void {
     const [pair, random] = [new ReplicaPair('c', {}), new RandomChoices(1)];
     const workload = new DifferentialWorkload(random, pair, {
       operations: ALL_OPERATIONS.filter(({ service }) => service === LOCK_SERVICE),
@@ -31,13 +31,15 @@ describe('a replica that is rebuilt while leases are held, awaited and revoked',
       if (outcome !== undefined) counts[outcome.form]++;
       return outcome?.form === 'result' ? (decode(outcome.bytes) as ResultOf<N>) : undefined;
     };
-    pair.rulesVersion = RULES_V7;
+    pair.rulesVersion = rulesVersion;
     workload.proposeHousekeeping('found');
     for (let round = 0; round < 200; round++) {
       const mode = random.chance(0.5) ? LOCK_MODES.x : LOCK_MODES.s;
       const id = `${mode}.${random.below(2)}`;
-      const [number = 0] =
-        send('lease.acquire', ['k', id, 100 + random.below(3), mode, 300, random.below(2) * 200, '']) ?? [];
+      const [owner, wait_ms, min_hold_ms] = [100 + random.below(3), random.below(2) * 200, random.pick(minHolds_ms)];
+      const lease = LEASE_ACQUIRE_PARAMS.toTuple({ lock: 'k', id, owner, mode, ttl_ms: 300, wait_ms, min_hold_ms });
+      const [number = 0] = send('lease.acquire', lease) ?? [];
+      if (min_hold_ms > 0) send('lock.acquire', [1, [['m', mode]], wait_ms, 100, 50, 0, '', min_hold_ms]);
       if (random.chance(0.3)) send('lock.revoke', ['k', random.below(3) * 300]);
       pair.restartRebuiltReplica(random.chance(0.7));
       workload.step();
@@ -46,5 +48,9 @@ describe('a replica that is rebuilt while leases are held, awaited and revoked',
       pair.compare();
     }
     expect(Math.min(counts.renewed, counts.pending, counts.rejection)).to.be.above(10, JSON.stringify(counts));
-  });
+  }
+
+  it('has the same leases as a replica that only replays the log', () => compareReplicas(RULES_V7, [0]));
+
+  it('has the same minimum holds as a replica that only replays the log', () => compareReplicas(RULES_V9, [0, 400]));
 });

@@ -30,6 +30,20 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     caughtBy: { workload: 'leases', seed: 154 },
   },
   {
+    name: 'minimum-hold-counted-from-the-request',
+    description: 'A minimum hold counts from the request, so the lock is free too early if the request has waited.',
+    source: "ShedLock's lockAtLeastFor: a short task runs on several hosts whose clocks differ",
+    edits: [
+      {
+        file: GRANT_RULES_FILE,
+        before: 'addHold(lock, request.owner, mode, request, time, index)',
+        after:
+          'addHold(lock, request.owner, mode, { ...request, min_hold_ms: request.min_hold_ms + request.requestedAt - time }, time, index)',
+      },
+    ],
+    caughtBy: { workload: 'locks', seed: 100067 },
+  },
+  {
     name: 'lock-granted-to-an-expired-waiter',
     description:
       'The requests of an ended session stay in the wait queue, so the lock is granted to a dead session and never released.',

@@ -9,12 +9,13 @@ import type { LogPosition, Outcome } from '../../../node/engine/service.js';
 import type { Table } from '../../../node/engine/tables/table.js';
 import type { Tables } from '../../../node/engine/tables/tables.js';
 import { openLockEvents } from '../../../node/services/locks/lock-events.js';
-import type {
-  HoldRecord,
-  LockOwner,
-  LockRecord,
-  LockRequest,
-  RequestItem,
+import {
+  type HoldRecord,
+  isDelayed,
+  type LockOwner,
+  type LockRecord,
+  type LockRequest,
+  type RequestItem,
 } from '../../../node/services/locks/model.js';
 import { LockTables } from '../../../node/services/locks/state.js';
 import type { SessionService } from '../../../node/services/sessions/sessions.js';
@@ -23,6 +24,7 @@ import { OPERATIONS } from '../../../protocol/schema/operations.js';
 import { LEASE_SESSION } from '../../../protocol/schema/services/locks.js';
 import { InvariantViolation } from './invariant-violation.js';
 import type { LaneCommand } from './lane-model.js';
+import { MinHoldChecker } from './min-hold-checker.js';
 
 /**
  * Added to the log index of a lock request that is not a conversion, so that it sorts after all conversions in the wait
@@ -64,6 +66,7 @@ export class LockChecker {
   readonly #machine: GroupMachine;
   readonly #sessions: SessionService;
   readonly #state: LockTables;
+  readonly #minHolds: MinHoldChecker;
   /** The table of events that notify sessions of changes to their holds. */
   readonly #lockEventTable: Table<readonly [number, number], { readonly owner: number; readonly lock: string }>;
   /** Requests to convert a held lock to a stronger mode. They take priority over all other waiters. */
@@ -83,15 +86,14 @@ export class LockChecker {
     this.#machine = machine;
     this.#sessions = sessions;
     this.#state = new LockTables(tables);
+    this.#minHolds = new MinHoldChecker(this.#state);
     this.#lockEventTable = openLockEvents(tables);
   }
 
   /** Checks all lock invariants after an entry has been applied. @throws InvariantViolation */
-  onApplied(
-    commands: readonly LaneCommand[],
-    at: LogPosition,
-    { session, lane, outcome, settled, ended }: ApplyResult,
-  ): void {
+  onApplied(commands: readonly LaneCommand[], at: LogPosition, applied: ApplyResult): void {
+    const { session, lane, outcome, settled, ended } = applied;
+    this.#minHolds.onApplied(commands, at, applied);
     for (const command of commands) this.#recordRevocation(command, at);
     const locks = [...this.#state.locks.scan()].map(([, lock]) => lock);
     const requests = [...this.#state.requests.scan()].map(([, request]) => request);
@@ -269,7 +271,7 @@ export class LockChecker {
 
   /** True if nothing blocks the request from this lock, not even an earlier request of the same owner. */
   #isGrantable(item: RequestItem, all: readonly LockRequest[]): boolean {
-    return item.lock.blockedUntil === 0 && this.#findBlockers(item, all).length === 0;
+    return !isDelayed(item.lock, item.mode) && this.#findBlockers(item, all).length === 0;
   }
 
   /** Returns the owners that block a request: conflicting holders, and conflicting requests ahead of it. */

@@ -131,7 +131,7 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly wrongClockError_ms?: number;
   /** Settings of the `overload` workload. */
   readonly overload?: OverloadConfig;
-  /** The nodes that begin the `web-cache` workload with release 0.7.0. */
+  /** The nodes that begin the `web-cache` or `locks` workload with an older release. */
   readonly olderNodes?: readonly string[];
 }
 
@@ -161,6 +161,8 @@ export interface LockWorkloadConfig {
   readonly hasRevocations: boolean;
   /** If true, clients sometimes use the fencing tokens of more locks than a shard can store. */
   readonly hasTokenFloods: boolean;
+  /** If true, some locks and leases are acquired with a minimum hold. */
+  readonly hasMinHolds?: boolean;
   /** Approximate duration of a hold, in ms. */
   readonly holdDuration_ms: number;
 }

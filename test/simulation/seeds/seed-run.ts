@@ -61,6 +61,7 @@ import { WebCacheWorkload } from '../workloads/web-cache/web-cache-workload.js';
 import { WorkerWorkload } from '../workloads/worker-workload.js';
 import { type ClientWorkload, WorkloadRunner } from '../workloads/workload-runner.js';
 import { drawMembershipConfig } from './membership-config.js';
+import { addMinHolds } from './min-hold-config.js';
 import {
   addCacheFaults,
   Dice,
@@ -119,6 +120,7 @@ const COMPARISONS_SALT = 0xd19e57;
 const ZONES_SALT = 0x20e5;
 const OVERLOAD_SALT = 0x10ad;
 const WEB_CACHE_SALT = 0x3eb;
+const MIN_HOLD_SALT = 0x401d;
 const FILE_SAFETY_SALT = 0x5afe;
 const FEATURE_SALT = 0xfea7;
 const FEATURE_CONFIG_SALT = 0xfea75;
@@ -206,6 +208,7 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
     ? drawFeatureConfig(seed, dice(FEATURE_CONFIG_SALT), withClocks)
     : withClocks;
   const withZones = drawZones(dice(ZONES_SALT), withFeatures);
+  if (workload === 'locks' || workload === 'leases') return addMinHolds(dice(MIN_HOLD_SALT), withZones);
   if (workload === 'overload') return addOverload(dice(OVERLOAD_SALT), withZones);
   if (workload === 'web-cache') return addWebCache(dice(WEB_CACHE_SALT), withZones);
   if (workload === 'file-safety') return addFileSafety(dice(FILE_SAFETY_SALT), withZones);

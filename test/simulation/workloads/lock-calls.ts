@@ -17,6 +17,7 @@ export interface LockRequestSettings {
   readonly wait_ms: number;
   readonly hold_ms?: number;
   readonly delay_ms?: number;
+  readonly min_hold_ms?: number;
   /** True if the timeout is longer than any fault lasts, so that the call must succeed. */
   readonly mustSucceed?: boolean;
   /** Time after which the client cancels the request, by its own clock. */
@@ -85,9 +86,9 @@ export class LockCalls {
     };
     let locks: readonly Lock[] = [];
     const send = async (): Promise<CallResult<number[]>> => {
-      const { timeout_ms, wait_ms, hold_ms = 0, delay_ms = 0, cancelAfter_ms } = settings;
+      const { timeout_ms, wait_ms, hold_ms = 0, delay_ms = 0, min_hold_ms = 0, cancelAfter_ms } = settings;
       const signal = cancelAfter_ms === undefined ? {} : { signal: this.#abortAfter(clientId, cancelAfter_ms) };
-      const options = { timeout_ms, wait_ms, hold_ms, delay_ms, note: id, ...signal };
+      const options = { timeout_ms, wait_ms, hold_ms, delay_ms, min_hold_ms, note: id, ...signal };
       const [[name, mode] = ['', 'x' as const]] = wanted;
       locks =
         context === null
@@ -383,9 +384,11 @@ export class LockCalls {
   #contentionErrors(
     { holds }: LockOwner,
     names: readonly string[],
-    { wait_ms }: LockRequestSettings,
+    { wait_ms, min_hold_ms = 0 }: LockRequestSettings,
   ): ReadonlySet<string> {
     const allowedErrors = new Set([...LOCK_LOST_CODES, wait_ms > 0 ? 'LOCK_TIMEOUT' : 'WOULD_BLOCK']);
+    // A leader rejects a minimum hold until it has learned that all members support it.
+    if (min_hold_ms > 0) allowedErrors.add('UNKNOWN_COMMAND');
     // DEADLOCK is impossible for a request that does not wait, from an owner that holds nothing.
     if (wait_ms > 0 || holds.length > 0) allowedErrors.add('DEADLOCK');
     // A nested request fails if the owner loses its existing hold on that lock.

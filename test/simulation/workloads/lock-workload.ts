@@ -1,4 +1,5 @@
 /** Workload that uses locks and semaphores in all the ways that the client library supports. */
+import { RULES_V8 } from '../../../node/engine/rules.js';
 import type { Cluster, LockMode } from '../../../protocol/client/types.js';
 import type { CallResult } from '../checkers/call-checker.js';
 import type { ClientHold } from '../checkers/client-holds.js';
@@ -55,6 +56,7 @@ export class LockWorkload implements ClientWorkload {
     this.#config = config;
     this.#dice = dice;
     this.#usesRequestLimit = !config.olderNodes?.length && cluster.streams.get('request limit').uint32() % 2 === 0;
+    for (const id of config.olderNodes ?? []) cluster.machine(id).entriesVersion = RULES_V8;
     this.#locks = new LockCalls(cluster);
     this.#fencedResources = new FencedResources(cluster, dice, this.#locks, 2 * config.ttl_ms, () =>
       this.#drawTimeout(),
@@ -342,6 +344,8 @@ export class LockWorkload implements ClientWorkload {
       wait_ms,
       ...(locks.hasRevocations && dice.happens(0.2) && { hold_ms: 1 + dice.below(4 * locks.holdDuration_ms) }),
       ...(dice.happens(0.15) && { delay_ms: dice.below(3000) }),
+      ...(locks.hasMinHolds &&
+        dice.happens(0.25) && { min_hold_ms: dice.below(dice.pick([300, 300, 2000, 2 * ttl_ms])) }),
       ...(dice.happens(0.08) && { cancelAfter_ms: dice.below(300) }),
     };
   }

@@ -14,7 +14,13 @@ import {
 import type { ApplyResult } from '../../../node/state-machine/group-machine.js';
 import type { ErrorDetails } from '../../../protocol/errors.js';
 import type { ArgumentOf, OperationName } from '../../../protocol/schema/operations.js';
-import { LOCK_MODES, type LockMode, lockModeName } from '../../../protocol/schema/services/locks.js';
+import {
+  ACQUIRE_PARAMS,
+  LOCK_MODES,
+  type LockMode,
+  lockModeName,
+  RELEASE_PARAMS,
+} from '../../../protocol/schema/services/locks.js';
 import { commandEnvelope, responseOf, TestReplica } from './test-replica.js';
 
 /** A lock to request: 'k' for exclusive mode, or 'k:s' with an explicit mode. */
@@ -25,6 +31,7 @@ export interface AcquireTestOptions {
   readonly wait?: number;
   readonly hold?: number;
   readonly delay?: number;
+  readonly minHold?: number;
   readonly birth?: number;
   readonly note?: string;
 }
@@ -161,15 +168,16 @@ export class LockSession {
   /** Usage: `acquire('a', 'b:s', {wait: 100})`. Defaults: owner 1, exclusive mode, no waiting. */
   acquire(...spec: (LockNameAndMode | AcquireTestOptions)[]): CommandHandle {
     const options = spec.find((argument): argument is AcquireTestOptions => typeof argument !== 'string') ?? {};
-    const { owner = 1, wait = 0, hold = 0, delay = 0, birth = 0, note = '' } = options;
+    const { owner = 1, wait = 0, hold = 0, delay = 0, minHold = 0, birth = 0, note = '' } = options;
     const locks = spec
       .filter((argument): argument is LockNameAndMode => typeof argument === 'string')
       .map(parseLockSpec);
-    return this.run('lock.acquire', [owner, locks, wait, hold, delay, birth, note]);
+    const times = { wait_ms: wait, hold_ms: hold, delay_ms: delay, min_hold_ms: minHold };
+    return this.run('lock.acquire', ACQUIRE_PARAMS.toTuple({ owner, locks, birth, note, ...times }));
   }
 
-  release(lock: string, { owner = 1, token = 0, count = 0 } = {}): CommandHandle {
-    return this.run('lock.release', [owner, lock, token, count]);
+  release(lock: string, { owner = 1, token = 0, count = 0, unused = false } = {}): CommandHandle {
+    return this.run('lock.release', RELEASE_PARAMS.toTuple({ owner, lock, token, times: count, unused }));
   }
 
   convert(spec: LockNameAndMode, { owner = 1, wait = 0, birth = 0 } = {}): CommandHandle {

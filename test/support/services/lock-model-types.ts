@@ -9,6 +9,10 @@ export interface ModelHold {
   end: number;
   revoked: boolean;
   delay: number;
+  minHoldEnd: number;
+  isUsed: boolean;
+  /** The end of a revocation's grace period, or Infinity. */
+  graceEnd: number;
 }
 
 export interface ModelRequestedLock {
@@ -29,6 +33,7 @@ export interface ModelRequest {
   readonly items: readonly ModelRequestedLock[];
   readonly hold: number;
   readonly delay: number;
+  readonly minHold: number;
 }
 
 export interface AcquireArguments {
@@ -39,6 +44,7 @@ export interface AcquireArguments {
   readonly wait: number;
   readonly hold: number;
   readonly delay: number;
+  readonly minHold: number;
   readonly birth: number;
   readonly convert: boolean;
 }

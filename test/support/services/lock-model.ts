@@ -20,6 +20,8 @@ export class LockModel {
   waiting: ModelRequest[] = [];
   readonly tokenByLock = new Map<string, number>();
   readonly delayEndByLock = new Map<string, number>();
+  /** The mode in which each lock of `delayEndByLock` counts as held. */
+  readonly #delayModeByLock = new Map<string, number>();
   readonly birthByOwner = new Map<string, number>();
   /** Lock events by session ID, each as [kind, owner, lock, token, ms]. */
   readonly eventsBySession = new Map<number, unknown[][]>();
@@ -80,10 +82,10 @@ export class LockModel {
       const held = this.#findHold(lock, ownerKey)?.mode ?? 0;
       return { lock, mode, isConversion: held > 0, isAlreadyHeld: held >= mode };
     });
-    const { session, hold, delay, convert } = args;
+    const { session, hold, delay, minHold, convert } = args;
     const request: ModelRequest = {
       ...{ key, session, ownerKey, logIndex: this.index, requestedAt: this.time, deadline: this.time + args.wait },
-      ...{ convert, items, hold, delay },
+      ...{ convert, items, hold, delay, minHold },
     };
     const requestedBirth = args.birth > 0 ? Math.min(args.birth, this.index) : this.index;
     const birth = this.birthByOwner.has(ownerKey) && args.birth === 0 ? Infinity : requestedBirth;
@@ -110,13 +112,15 @@ export class LockModel {
     return own?.[1] ?? 'PENDING';
   }
 
-  release(session: number, owner: number, lock: string, token: number, count: number): unknown {
+  release(session: number, owner: number, lock: string, token: number, count: number, unused: boolean): unknown {
     const hold = this.#findHold(lock, `${session}/${owner}`);
     const held = this.tokenByLock.get(lock);
     if (hold === undefined) return 'NOT_HOLDER';
     if (token > 0 && token !== held) return 'STALE_TOKEN';
     if (count > hold.count) return 'INVALID';
     hold.count -= count === 0 ? hold.count : count;
+    hold.isUsed ||= !unused && hold.minHoldEnd > 0;
+    if (hold.count === 0 && !hold.isUsed) hold.minHoldEnd = 0;
     if (hold.count === 0) this.#endHold(hold);
     this.#grantWaiters();
     return [hold.mode, hold.count, held];
@@ -125,7 +129,12 @@ export class LockModel {
   revoke(lock: string, after: number): unknown {
     const holds = this.holds.filter((hold) => hold.lock === lock).sort((a, b) => compareOwners(a.ownerKey, b.ownerKey));
     const token = this.tokenByLock.get(lock);
+    if ((this.delayEndByLock.get(lock) ?? 0) > this.time + after) {
+      if (after === 0 && token !== this.index) this.delayEndByLock.delete(lock);
+      else this.delayEndByLock.set(lock, this.time + Math.max(1, after));
+    }
     for (const hold of holds) {
+      hold.graceEnd = Math.min(hold.graceEnd, this.time + after);
       if (after === 0) this.#evictHolder(hold, 2);
       else {
         if (hold.end === 0 || hold.end > this.time + after)
@@ -148,7 +157,7 @@ export class LockModel {
       this.eventsBySession.delete(session);
       for (const hold of this.holds.filter(({ ownerKey }) => sessionOf(ownerKey) === session)) {
         this.#endHold(hold);
-        if (hold.delay > 0) this.#setLockDelay(hold.lock, this.time + hold.delay);
+        if (hold.delay > 0) this.#setLockDelay(hold.lock, Math.min(this.time + hold.delay, hold.graceEnd));
       }
     }
     this.#grantWaiters();
@@ -191,7 +200,8 @@ export class LockModel {
 
   #isBlocked(item: ModelRequestedLock, request: ModelRequest): boolean {
     if (item.isAlreadyHeld) return false;
-    return this.delayEndByLock.has(item.lock) || this.#blockersOf(item, request).length > 0;
+    const delayMode = this.delayEndByLock.has(item.lock) ? (this.#delayModeByLock.get(item.lock) ?? 0) : 0;
+    return modesConflict(delayMode, item.mode) || this.#blockersOf(item, request).length > 0;
   }
 
   /**
@@ -230,16 +240,19 @@ export class LockModel {
   }
 
   #grant(request: ModelRequest): unknown {
-    const { items, ownerKey, hold: hold_ms, delay } = request;
+    const { items, ownerKey, hold: hold_ms, delay, minHold } = request;
+    const minHoldEnd = minHold > 0 ? this.time + minHold : 0;
     for (const { lock, mode } of items) {
       const hold = this.#findHold(lock, ownerKey);
       if (hold === undefined) {
         const end = hold_ms > 0 ? this.time + hold_ms : 0;
         if (!this.holds.some((candidate) => candidate.lock === lock)) this.tokenByLock.set(lock, this.index);
-        this.holds.push({ lock, ownerKey, mode, count: 1, grantedAt: this.time, end, revoked: false, delay });
+        const limits = { end, revoked: false, delay, minHoldEnd, isUsed: false, graceEnd: Infinity };
+        this.holds.push({ lock, ownerKey, mode, count: 1, grantedAt: this.time, ...limits });
       } else {
         if (!request.convert) hold.count++;
         hold.delay = Math.max(hold.delay, delay);
+        hold.minHoldEnd = Math.max(hold.minHoldEnd, minHoldEnd);
         if (mode === 3 && hold.mode < 3) this.tokenByLock.set(lock, this.index);
         hold.mode = Math.max(hold.mode, mode);
       }
@@ -252,6 +265,8 @@ export class LockModel {
     this.holds = this.holds.filter((candidate) => candidate !== hold);
     if (this.tokenByLock.get(hold.lock) === this.index) this.#setLockDelay(hold.lock, this.time + 1);
     else if (hold.mode === 3) this.tokenByLock.set(hold.lock, this.index);
+    const minHoldEnd = Math.min(hold.minHoldEnd, hold.graceEnd);
+    if (minHoldEnd > this.time) this.#setLockDelay(hold.lock, minHoldEnd, hold.mode);
     for (const candidate of this.waiting.filter((r) => r.ownerKey === hold.ownerKey))
       if (candidate.items.some((i) => i.lock === hold.lock && i.isConversion))
         this.#failRequest(candidate, 'NOT_HOLDER');
@@ -270,7 +285,9 @@ export class LockModel {
     ]);
   }
 
-  #setLockDelay(lock: string, until: number): void {
+  #setLockDelay(lock: string, until: number, mode = 3): void {
+    const earlierMode = this.delayEndByLock.has(lock) ? (this.#delayModeByLock.get(lock) ?? 0) : 0;
+    this.#delayModeByLock.set(lock, Math.max(mode, earlierMode));
     this.delayEndByLock.set(lock, Math.max(until, this.delayEndByLock.get(lock) ?? 0));
   }
 

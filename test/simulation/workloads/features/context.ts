@@ -33,12 +33,14 @@ export class FeatureContext {
   readonly cluster: SimulatedCluster;
   readonly dice: Dice;
   readonly calls: CallChecker;
+  readonly hasMinHolds: boolean;
   readonly #limits: MachineLimits;
 
-  constructor(cluster: SimulatedCluster, { limits = {} }: SeedConfig, dice: Dice) {
+  constructor(cluster: SimulatedCluster, { limits = {}, locks }: SeedConfig, dice: Dice) {
     this.cluster = cluster;
     this.dice = dice;
     this.calls = new CallChecker(cluster);
+    this.hasMinHolds = locks.hasMinHolds ?? false;
     this.#limits = limits;
   }
 

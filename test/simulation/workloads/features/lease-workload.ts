@@ -125,6 +125,7 @@ export class LeaseWorkload implements ClientWorkload {
       ttl_ms: dice.pick([300, 1000, 3000]),
       wait_ms: dice.pick([0, 0, 500, 4000]),
       note: '',
+      min_hold_ms: this.#context.hasMinHolds ? dice.pick([0, 0, 500, 2000]) : 0,
       key: `key ${this.#keyCount++}`,
       isRetryable: dice.happens(0.5),
     };

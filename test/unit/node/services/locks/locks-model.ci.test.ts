@@ -3,6 +3,7 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
+import { RULES_V9 } from '../../../../../node/engine/rules.js';
 import { LOCK_EVENT_KINDS } from '../../../../../protocol/schema/services/locks.js';
 import {
   type CommandHandle,
@@ -21,6 +22,7 @@ type LockStep =
       readonly wait: number;
       readonly hold: number;
       readonly delay: number;
+      readonly minHold: number;
       readonly birth: number;
       readonly convert: boolean;
     }
@@ -31,6 +33,7 @@ type LockStep =
       readonly lock: string;
       readonly count: number;
       readonly stale: boolean;
+      readonly unused: boolean;
     }
   | { readonly do: 'revoke'; readonly lock: string; readonly after: number }
   | { readonly do: 'cancel'; readonly which: number }
@@ -55,6 +58,7 @@ const anyAcquireStep = fc.record({
   wait: fc.constantFrom(0, 5, 30, 30, 100),
   hold: fc.constantFrom(0, 0, 0, 8),
   delay: fc.constantFrom(0, 0, 6),
+  minHold: fc.constantFrom(0, 0, 4, 20),
   birth: fc.constantFrom(0, 0, 0, 5, 1000),
   convert: fc.constantFrom(false, false, false, true),
 });
@@ -68,6 +72,7 @@ const anyLockStep: fc.Arbitrary<LockStep> = fc.oneof(
       owner: anyOwner,
       lock: anyLockName,
       count: fc.constantFrom(0, 0, 1, 2),
+      unused: fc.constantFrom(false, false, true),
       stale: fc.constantFrom(false, false, false, true),
     }),
   },
@@ -99,6 +104,7 @@ const anyContendedSteps = fc.array(
     wait: fc.constant(1000),
     hold: fc.constant(0),
     delay: fc.constant(0),
+    minHold: fc.constant(0),
     birth: fc.constant(0),
     convert: fc.constantFrom(false, false, false, true),
   }),
@@ -120,6 +126,7 @@ class ServiceAndModel {
   readonly #highestTokenByLock = new Map<string, number>();
 
   constructor() {
+    this.group.replica.version = RULES_V9;
     for (let i = 0; i < 4; i++) this.sessions.push(this.group.openSession());
   }
 
@@ -134,8 +141,17 @@ class ServiceAndModel {
         const [first = ['a', 1]] = step.locks;
         const real = step.convert
           ? client.run('lock.convert', [step.owner, ...first, step.wait, step.birth])
-          : client.run('lock.acquire', [step.owner, step.locks, step.wait, step.hold, step.delay, step.birth, '']);
-        const overrides = step.convert ? { hold: 0, delay: 0, locks: [first] } : {};
+          : client.run('lock.acquire', [
+              step.owner,
+              step.locks,
+              step.wait,
+              step.hold,
+              step.delay,
+              step.birth,
+              '',
+              step.minHold,
+            ]);
+        const overrides = step.convert ? { hold: 0, delay: 0, minHold: 0, locks: [first] } : {};
         const reported = model.acquire({ ...step, session: client.session, lane: client.lane, ...overrides });
         expect(toModelOutcome(real)).to.deep.equal(reported);
         if (reported === 'PENDING') this.pendingCommands.set(real.key, real);
@@ -145,8 +161,10 @@ class ServiceAndModel {
         const client = this.#sessionAt(step.party);
         const found = group.findLock(step.lock);
         const token = step.stale ? (found?.token ?? 7) - 1 : 0;
-        const real = client.release(step.lock, { owner: step.owner, token, count: step.count });
-        expect(real.status).to.deep.equal(model.release(client.session, step.owner, step.lock, token, step.count));
+        const real = client.release(step.lock, { owner: step.owner, token, count: step.count, unused: step.unused });
+        expect(real.status).to.deep.equal(
+          model.release(client.session, step.owner, step.lock, token, step.count, step.unused),
+        );
         break;
       }
       case 'revoke':

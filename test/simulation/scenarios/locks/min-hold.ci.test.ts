@@ -1,0 +1,48 @@
+/** Tests minimum holds through the client library: paused holders, restarts, lost grants and older nodes. */
+import { expect } from 'chai';
+import { RULES_V8 } from '../../../../node/engine/rules.js';
+import { SimulatedCluster } from '../../cluster/cluster.js';
+import { expectFailure, makeLeader } from '../scenario-helpers.js';
+
+const min_hold_ms = 600_000;
+
+describe('a minimum hold in a cluster', () => {
+  async function start(entriesVersion?: number) {
+    const cluster = new SimulatedCluster(1);
+    if (entriesVersion !== undefined) cluster.machine('n3').entriesVersion = entriesVersion;
+    cluster.start(...cluster.ids);
+    await makeLeader(cluster, 'n1', 'c');
+    const [first, second] = [await cluster.result(cluster.client('a')), await cluster.result(cluster.client('b'))];
+    return { cluster, first: first.lock('k'), second: second.lock('k') };
+  }
+
+  it('outlasts the session of a paused holder and a restart of all nodes', async () => {
+    const { cluster, first, second } = await start();
+    await cluster.result(first.acquire({ min_hold_ms }));
+    cluster.processOf('a').pause();
+    await cluster.advance(30_000);
+    for (const id of cluster.ids) cluster.kill(id);
+    cluster.start(...cluster.ids);
+    const { message } = await expectFailure(cluster, second.acquire({ wait_ms: 0, timeout_ms: 30_000 }));
+    expect(message).to.contain('(minimum hold)');
+  });
+
+  it('is dropped if the caller cancels while the grant is in flight', async () => {
+    const { cluster, first, second } = await start();
+    await cluster.result(first.acquire().then((lock) => lock.release()));
+    const cancellation = new AbortController();
+    const acquiring = first.acquire({ min_hold_ms, signal: cancellation.signal });
+    const index = cluster.convergedIndex('c') ?? 0;
+    await cluster.until(() => (cluster.replica('n1', 'c')?.raft.log.last ?? 0) > index, 1000);
+    cancellation.abort();
+    await expectFailure(cluster, acquiring);
+    await cluster.result(second.acquire({ wait_ms: 5000 }));
+  });
+
+  it('is rejected while a node runs release 0.8.0, which grants other locks as before', async () => {
+    const { cluster, first, second } = await start(RULES_V8);
+    const error = await expectFailure(cluster, first.acquire({ min_hold_ms }));
+    expect([error.code, error.definite]).to.deep.equal(['UNKNOWN_COMMAND', true]);
+    await cluster.result(second.acquire({ wait_ms: 0, min_hold_ms: 0 }).then((lock) => lock.release()));
+  });
+});
