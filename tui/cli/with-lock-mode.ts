@@ -6,6 +6,7 @@ import { discountClockDrift } from '../../protocol/platform/clock.js';
 import { findStoredUnicodeForm } from '../commands/runtime/stored-names.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
+import { isLocalFallback, LOCAL_FALLBACK_WARNING } from '../connection/local-fallback.js';
 import { describeLockEvent } from '../connection/own-locks.js';
 import { formatRetryNotice } from '../format/retry-notice.js';
 import { EXIT } from '../line-mode/exit-code.js';
@@ -14,8 +15,9 @@ import type { OutputWriter } from '../line-mode/output-writer.js';
 import { standardError } from '../line-mode/standard-streams.js';
 import { shouldOutliveTerminal } from '../platform/nohup.js';
 import { escapeHidden } from '../syntax/format-value.js';
+import { withClusterVariables } from '../tools/with-lock/cluster-variables.js';
 import type { WithLockOptions } from '../tools/with-lock/options.js';
-import { runGuarded } from '../tools/with-lock/run-guarded.js';
+import { type GuardOptions, runGuarded } from '../tools/with-lock/run-guarded.js';
 import { ignoreSignals, onDirectSignals } from '../tools/with-lock/signals.js';
 import { reportFailure } from './run-and-report.js';
 
@@ -31,11 +33,20 @@ export async function runWithLock(
   // Signals must not kill this process while it holds the lock, so each cancellable step handles them itself.
   const stopIgnoring = ignoreSignals();
   try {
+    if (isLocalFallback(options)) void stderr.writeLine(LOCAL_FALLBACK_WARNING);
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'with-lock is not allowed with --readonly');
     handle = createClusterHandle(options);
     const held = await acquireLock(name, handle, options);
-    return held === null ? EXIT.interrupted : await runUnderLock(held, program, options, { stderr, reportError });
+    if (held === null) return EXIT.interrupted;
+    const addresses = handle.supervisor?.nodes.map(({ address }) => address) ?? options.connect;
+    const environment = withClusterVariables(process.env, options, addresses);
+    return await runUnderLock(held, program, { ...options, environment }, { stderr, reportError });
   } catch (error) {
+    if (error instanceof ConcordError && (error.code === 'WOULD_BLOCK' || error.code === 'LOCK_TIMEOUT')) {
+      // cron mails any output, so a conflict that counts as success prints nothing.
+      if (options.conflictExitCode !== EXIT.ok) await reportError(error);
+      return options.conflictExitCode;
+    }
     const code = await reportError(error);
     // Even if the outcome of the lock request is unknown, the program definitely did not start.
     return code === EXIT.unknown ? EXIT.failed : code;
@@ -56,13 +67,21 @@ async function acquireLock(
   handle: ClusterHandle,
   options: GlobalOptions & WithLockOptions,
 ): Promise<AcquiredLock | null> {
-  const { mode, wait, hold, delay, note, timeout } = options;
+  const { mode, wait, hold, delay, minHold, note, timeout } = options;
   const cancellation = new AbortController();
   const stopListening = onInterrupt(() => cancellation.abort());
   const cancelled = new Promise<null>((resolve) => cancellation.signal.addEventListener('abort', () => resolve(null)));
   const acquire = async (): Promise<AcquiredLock> => {
     const cluster = await handle.context.cluster();
-    const lockOptions = { mode, wait_ms: wait, hold_ms: hold, delay_ms: delay, note, timeout_ms: timeout };
+    const lockOptions = {
+      mode,
+      wait_ms: wait,
+      hold_ms: hold,
+      delay_ms: delay,
+      min_hold_ms: minHold,
+      note,
+      timeout_ms: timeout,
+    };
     const lockName = await findStoredUnicodeForm('lock', name, cluster, {
       timeout_ms: timeout,
       signal: cancellation.signal,
@@ -91,7 +110,7 @@ interface ErrorReporter {
 async function runUnderLock(
   { lock, cluster }: AcquiredLock,
   program: readonly string[],
-  { killAfter, timeout, hold, delay }: GlobalOptions & WithLockOptions,
+  { killAfter, timeout, hold, delay, environment }: GlobalOptions & WithLockOptions & Pick<GuardOptions, 'environment'>,
   { stderr, reportError }: ErrorReporter,
 ): Promise<number> {
   const stopLockEvents = cluster.onLockNews((event) => {
@@ -103,7 +122,7 @@ async function runUnderLock(
     return Math.min(session_ms + discountClockDrift(delay), holdEnd_ms - performance.now());
   };
   const { code, failure } = await runGuarded(lock, program, {
-    environment: process.env,
+    environment,
     killAfter_ms: killAfter,
     safeFor_ms,
     outlivesTerminal: shouldOutliveTerminal(),

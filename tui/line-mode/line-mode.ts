@@ -4,6 +4,7 @@ import { debounceSignal } from '../../protocol/platform/signal-debounce.js';
 import { faultModeOf, type GlobalOptions } from '../config/global-options.js';
 import { ClusterHandle } from '../connection/cluster-handle.js';
 import type { CommandContext } from '../connection/command-call.js';
+import { isLocalFallback, LOCAL_FALLBACK_WARNING } from '../connection/local-fallback.js';
 import { onSignals } from '../platform/control-flow.js';
 import { shouldOutliveTerminal } from '../platform/nohup.js';
 import type { FaultMode } from '../supervisor/types.js';
@@ -71,6 +72,7 @@ async function runAndDisconnect(
     stopOnError: options.stopOnError,
     interactive,
     showsMetadata: process.stderr.isTTY === true,
+    ...(process.stderr.isTTY !== true && isLocalFallback(options) && { lockWarning: LOCAL_FALLBACK_WARNING }),
     isTty: process.stdout.isTTY === true,
     context: { ...handle.context, ...createStreams(options, input) },
     onInterrupt,

@@ -18,6 +18,10 @@ export interface WithLockOptions {
   readonly hold: number;
   /** How long the lock stays unavailable to other sessions after this process has died. */
   readonly delay: number;
+  /** How long the lock stays unavailable after its grant, even if the program exits earlier. */
+  readonly minHold: number;
+  /** The exit code if the lock is unavailable. */
+  readonly conflictExitCode: number;
   readonly note: string;
   /** Time between SIGTERM and SIGKILL if the lock is lost. */
   readonly killAfter: number;
@@ -28,6 +32,8 @@ export const WITH_LOCK_DEFAULTS: WithLockOptions = {
   wait: WAIT_MS,
   hold: 0,
   delay: 0,
+  minHold: 0,
+  conflictExitCode: 1,
   note: '',
   killAfter: 10_000,
 };
@@ -56,6 +62,16 @@ export function createWithLockCommand(): Command {
       'how long the lock stays unavailable to others if with-lock dies (default: 0)',
       parseDurationOption,
     )
+    .option(
+      '--min-hold <time>',
+      'keep the lock unavailable for this long after its grant, even if the program exits earlier (default: 0)',
+      parseDurationOption,
+    )
+    .option(
+      '-E, --conflict-exit-code <code>',
+      'the exit code if the lock is still unavailable after --wait; 0 also suppresses the error (default: 1)',
+      parseExitCode,
+    )
     .option('--note <text>', 'text to show with the holder in `concord lock`', parseNote)
     .option('--kill-after <time>', 'time between SIGTERM and SIGKILL if the lock is lost (default: 10s)', parseWait)
     .addHelpText('after', `\n${WITH_LOCK_HELP}`);
@@ -66,6 +82,8 @@ const WITH_LOCK_HELP = [
   'The program receives CONCORD_FENCE (lock:token), CONCORD_LOCK and CONCORD_TOKEN',
   'in its environment. Pass CONCORD_FENCE to the resource that the lock protects:',
   'only fencing stops a holder that has lost the lock and not yet noticed.',
+  'The program also inherits the cluster, but no secret: see CONCORD_CONNECT and',
+  'CONCORD_NODES, which keep any value that they already have.',
   '',
   'Signals are forwarded to the program and its descendants. The lock is released',
   'when the program exits. If the lock is lost, these processes get SIGTERM, and',
@@ -86,6 +104,12 @@ function checkDuration(ms: number | undefined): number {
   if (ms === undefined || ms > DURATION_MS_MAX)
     throw new InvalidArgumentError('Expected a duration such as 200ms, 5s or 2m.');
   return ms;
+}
+
+function parseExitCode(text: string): number {
+  if (!/^\d{1,3}$/.test(text) || Number(text) > 255)
+    throw new InvalidArgumentError('Expected an exit code from 0 to 255.');
+  return Number(text);
 }
 
 function parseMode(text: string): LockMode {

@@ -1,0 +1,78 @@
+/** Tests locks in scripts that run without a terminal or shell profile, including the manual's crontab. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { expect } from 'chai';
+import { LOCAL_FALLBACK_WARNING } from '../../../tui/connection/local-fallback.js';
+import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
+import { projectRoot } from '../../mutations/project-files.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
+
+describe('locks in a cron job', function () {
+  this.timeout(120_000);
+  let home = '';
+  let nodes: TestCluster;
+  let addresses = '';
+
+  const writeScript = (name: string, line: string) =>
+    writeFileSync(join(home, name), `#!/bin/sh\n${line}\n`, { mode: 0o755 });
+
+  before(async () => {
+    home = mkdtempSync(join(tmpdir(), 'cron-test-'));
+    writeScript('concord', `exec node '${CLI_PROGRAM}' "$@"`);
+    nodes = await startTestCluster({ nodes: 1 });
+    addresses = nodes.addresses.join();
+  });
+
+  after(async () => {
+    await nodes?.close();
+    rmSync(home, { recursive: true });
+  });
+
+  async function run(line: string, variables: object = { CONCORD_CONNECT: addresses }) {
+    const env = { HOME: home, PATH: `${home}:${dirname(process.execPath)}:/usr/bin:/bin`, ...variables };
+    const child = spawn('sh', ['-c', line], { cwd: home, env, stdio: ['ignore', 'pipe', 'pipe'] });
+    const [out, err, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
+    return { code, out, err };
+  }
+
+  it("runs the job of the manual's crontab on only one host, until the lock is revoked", async () => {
+    const page = readFileSync(join(projectRoot(), 'tui/docs/cli.md'), 'utf8');
+    const [, variable = '', job = ''] = /```crontab\n(\w+)=.*\n(?:\S+ ){5}(.*)\n```/.exec(page) ?? [];
+    writeScript('billing.sh', 'echo billed');
+    const runJob = () => run(job, { [variable]: addresses });
+    expect(await runJob()).to.deep.equal({ code: 0, out: 'billed\n', err: '' });
+    expect(await runJob()).to.deep.equal({ code: 0, out: '', err: '' });
+    await run(/`(concord revoke billing.*?)`/.exec(page)?.[1] ?? '');
+    expect(await runJob()).to.include({ out: 'billed\n' });
+  });
+
+  it('exits with the conflict exit code only if the lock is unavailable', async () => {
+    expect(await run('concord try busy --min-hold 1h')).to.include({ code: 0, err: '' });
+    for (const wait of ['0', '50ms']) {
+      const { code, err } = await run(`concord with-lock busy --wait ${wait} -E 75 -- true`);
+      expect([code, err.includes('(minimum hold)')]).to.deep.equal([75, true]);
+    }
+    expect(await run('concord with-lock free -E 75 -- false')).to.include({ code: 1 });
+    expect(await run('concord with-lock free -E 75 --cluster other -- true')).to.not.include({ code: 75 });
+    expect(await run('concord with-lock free -E 256 -- true')).to.include({ code: 2 });
+  });
+
+  it('passes the selected cluster to a nested command', async () => {
+    const nested = `sh -c 'test "$CONCORD_CONNECT" = "$CONCORD_NODES" && concord fence "$CONCORD_FENCE"'`;
+    for (const selection of [`--connect ${addresses}`, '--temp'])
+      expect(await run(`concord with-lock k ${selection} -- ${nested}`, {})).to.include({ code: 0, err: '' });
+  });
+
+  // `--readonly` rejects each command before it starts the local cluster, whose ports are fixed.
+  it('warns once if a lock, permits or leadership would come from the local cluster', async () => {
+    const countWarnings = async (line: string) =>
+      (await run(`concord --readonly ${line}`, {})).err.split(LOCAL_FALLBACK_WARNING).length - 1;
+    const lines = ['with-lock k -- true', 'acquire k', "exec 'try k' 'try l'", 'campaign e 1', 'sem s acquire'];
+    for (const line of lines) expect(await countWarnings(line), line).to.equal(1);
+    for (const line of ['write k 1', 'try k --temp']) expect(await countWarnings(line), line).to.equal(0);
+  });
+});
