@@ -124,7 +124,7 @@ describe('parsing of other lock and semaphore commands', () => {
 
   it('shows the signatures of acquire, convert, sem and fence', () => {
     expect(usageForLine('acquire')).to.equal(
-      'acquire lock... [--wait duration] [--mode mode] [--hold duration] [--delay duration] [--note text]',
+      'acquire lock... [--wait duration] [--mode mode] [--hold duration] [--delay duration] [--min-hold duration] [--note text]',
     );
     expect(usageForLine('convert(')).to.equal('convert(lock, shared|update|exclusive) [--wait duration]');
     expect(usageForLine('sem')).to.equal('sem name [set|acquire|release] [n] [--wait duration] [--limit permits]');
