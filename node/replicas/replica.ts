@@ -379,7 +379,11 @@ export class Replica {
       this.#nextTickIndex = -1;
       if (!this.raft.isLeader) return false;
     } else if (isRoundOpen) return false;
-    if (this.holdsProposals || this.#isWaitingForClocks()) return false;
+    if (this.holdsProposals || this.#isWaitingForClocks()) {
+      // A deadline in the past would make the main loop spin until the proposals are released.
+      this.#batcher.waitUntil = Number.POSITIVE_INFINITY;
+      return false;
+    }
     const isTickDue = this.#isTickDue();
     if (this.#proposalQueue.length === 0 && !isTickDue) return false;
     if (!isTickDue && this.#batcher.shouldWait(this.#leaderLoad(), now)) return false;

@@ -3,7 +3,8 @@
  * syncs.
  */
 import { expect } from 'chai';
-import { startCluster } from '../scenario-helpers.js';
+import type { Replica } from '../../../../node/replicas/replica.js';
+import { EnqueueLoad, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
 
 const SYNC_MS = 10;
 const CLIENT_COUNT = 8;
@@ -41,5 +42,25 @@ describe('proposal batching on slow disks', () => {
 
   it('makes a command wait only for the sync in progress and its own sync if commands arrive at random times', async () => {
     expect(await measureSyncsPerCommand((fraction) => fraction * 60)).to.be.below(1.75);
+  });
+});
+
+describe('a leader that holds its proposals', () => {
+  it('sleeps, even if a batch was waiting for more commands', async () => {
+    const cluster = await startCluster();
+    for (const id of cluster.ids) cluster.disk(id).faults.slow({ operation: 'sync', ms: SYNC_MS });
+    for (let i = 0; i < CLIENT_COUNT; i++)
+      await new EnqueueLoad(cluster, await cluster.result(cluster.client(`client ${i}`)), { depth: 1 }).waitForAcks(2);
+    const replica = cluster.replica('n1', 's0') as Replica;
+    const isBatchWaiting = () => {
+      const { now } = cluster.machine('n1');
+      // No other deadline in the future is so near.
+      return replica.deadline() > now && replica.deadline() < now + 5;
+    };
+    await cluster.until(isBatchWaiting, STEP_TIMEOUT_MS);
+    Object.defineProperty(replica, 'holdsProposals', { get: () => true, set() {} });
+    const [heldAt, eventCount] = [cluster.time.now(), cluster.time.eventCount];
+    await cluster.until(() => cluster.time.now() > heldAt + 100 || cluster.time.eventCount > eventCount + 5000, 1000);
+    expect(cluster.time.eventCount - eventCount).to.be.below(5000);
   });
 });
