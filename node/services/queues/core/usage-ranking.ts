@@ -31,6 +31,12 @@ export class UsageRanking {
     this.#changedQueues.add(queue);
   };
 
+  /** Forgets a queue that uses nothing. With `isPaged`, only this bounds the memory of a ranking that is never read. */
+  remove(queue: string): void {
+    this.#changedQueues.delete(queue);
+    this.#setUsage(queue, 0);
+  }
+
   /** The usage of all queues. */
   total(): number {
     this.#rankChangedQueues();
@@ -51,18 +57,19 @@ export class UsageRanking {
   }
 
   #rankChangedQueues(): void {
-    for (const queue of this.#changedQueues) {
-      const previous = this.#usageByQueue.get(queue) ?? 0;
-      const usage = this.#usageOf(queue);
-      if (usage === previous) continue;
-      this.#total += usage - previous;
-      if (previous > 0) this.#queuesByUsage.delete([-previous, queue]);
-      if (usage === 0) this.#usageByQueue.delete(queue);
-      else {
-        this.#queuesByUsage.put([-usage, queue], null);
-        this.#usageByQueue.set(queue, usage);
-      }
-    }
+    for (const queue of this.#changedQueues) this.#setUsage(queue, this.#usageOf(queue));
     this.#changedQueues.clear();
+  }
+
+  #setUsage(queue: string, usage: number): void {
+    const previous = this.#usageByQueue.get(queue) ?? 0;
+    if (usage === previous) return;
+    this.#total += usage - previous;
+    if (previous > 0) this.#queuesByUsage.delete([-previous, queue]);
+    if (usage === 0) this.#usageByQueue.delete(queue);
+    else {
+      this.#queuesByUsage.put([-usage, queue], null);
+      this.#usageByQueue.set(queue, usage);
+    }
   }
 }

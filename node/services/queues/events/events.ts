@@ -125,9 +125,10 @@ export class JobEvents implements JobFeature {
       isUnused(row) ? queue : undefined,
     );
     // A queue's retention row changes whenever one of its events is added or removed.
-    this.#retentionByQueue.observe((queue) => {
+    this.#retentionByQueue.observe((queue, _, row) => {
       this.#queuesByEventCount.invalidate(queue);
-      this.#queuesByEventBytes.invalidate(queue);
+      if (row === undefined) this.#queuesByEventBytes.remove(queue);
+      else this.#queuesByEventBytes.invalidate(queue);
     });
     this.#eventNumberFloor = tables.open('queues.kept.floor', numberKey, { ...numberRow, since: 6 });
     this.#log = new JobEventLog(tables);
