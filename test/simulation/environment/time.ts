@@ -157,6 +157,11 @@ export class SimulatedTime {
     return this.#eventHeap[0]?.due ?? Number.POSITIVE_INFINITY;
   }
 
+  /** Returns the tasks of the timers that live processes have set. */
+  pendingTasks(): (() => void)[] {
+    return this.#eventHeap.flatMap(({ task, process, kind }) => (kind === 'timer' && process?.alive && task) || []);
+  }
+
   createProcess(name: string, usesPromises = false, clock = TRUE_CLOCK): SimulatedProcess {
     return new SimulatedProcess(this, name, usesPromises, clock);
   }

@@ -8,6 +8,8 @@ export const QUEUED_CALLS_MAX = 16_384;
 export const QUEUED_BYTES_MAX = 64 << 20;
 /** Each kind of call can use this fraction of the limits even if the other kinds have reached them. */
 export const KIND_FRACTION_MIN = 1 / 16;
+/** A shorter array is not worth compacting. */
+const COMPACTED_CALLS_MIN = 64;
 
 const createUsage = () => ({ count: 0, bytes: 0 });
 
@@ -107,7 +109,7 @@ export class SendQueue {
     own.bytes -= bytes;
     if (--this.#liveCount === 0) this.#shares = undefined;
     this.#bytes -= bytes;
-    if (this.#calls.length < 64 || this.#liveCount > this.#calls.length / 2) return;
+    if (this.#calls.length < COMPACTED_CALLS_MIN || this.#liveCount > this.#calls.length / 2) return;
     this.#calls = this.#calls.slice(this.#head).filter((call) => call.stage === 'waiting');
     this.#head = 0;
   }
