@@ -23,7 +23,7 @@ export class TokenTracker {
   add(lock: LockRecord, heldLockCount: number): void {
     this.#locks.push(lock);
     this.#tokens.push(lock.token);
-    if (this.#locks.length - this.#stalePrefixLength > 2 * heldLockCount + STALE_TOKENS_MAX) this.#compact();
+    if (this.#locks.length > 2 * heldLockCount + STALE_TOKENS_MAX) this.#compact();
   }
 
   lowestHeldToken(): number {
