@@ -27,6 +27,8 @@ export const FENCE_PRUNE_THRESHOLD = 1000;
 const PRUNE_INTERVAL_MS = 250;
 /** The exempt tokens that one plan examines. The next plan continues behind them. */
 const EXAMINED_EXEMPTIONS_MAX = 2000;
+/** The tokens that one plan exempts. With one entry per commit, new locks would fill a busy group's table first. */
+const ADDED_EXEMPTIONS_MAX = 10 * EXEMPTIONS_PER_ENTRY_MAX;
 
 /** The held tokens after the entry `index` of the coordination group. */
 export interface HeldTokenView {
@@ -69,13 +71,22 @@ export class PrunePlanner {
   }
 }
 
+/** Splits a plan into entries. Any entry can be lost, so a mark passes only the tokens that its own entry exempts. */
+function splitPlan({ floor, held, released }: PrunePlan): PrunePlan[] {
+  const size = EXEMPTIONS_PER_ENTRY_MAX;
+  const parts = [{ floor: held[size]?.token ?? floor, held: held.slice(0, size), released }];
+  for (let start = size; start < held.length; start += size)
+    parts.push({ floor: 0, held: held.slice(start, start + size), released: [] });
+  return parts;
+}
+
 export class FencePruner {
   readonly #replica: Replica;
   /** Returns undefined while this node's replica of the coordination group is suspended. */
   readonly #viewLocks: () => HeldTokenView | undefined;
   readonly #planner = new PrunePlanner();
   #nextPruneAt = Number.NEGATIVE_INFINITY;
-  /** If the last entry was full, the next one follows as soon as this log index is applied. */
+  /** If the last plan filled an entry, the next one follows as soon as this log index is applied. */
   #continueAfterIndex = Number.POSITIVE_INFINITY;
 
   constructor(replica: Replica, viewLocks: () => HeldTokenView | undefined) {
@@ -95,11 +106,11 @@ export class FencePruner {
     const plan = this.#planner.plan(fences, applied + 1, view, this.#exemptionCapacity(view));
     const listed = Math.max(plan.held.length, plan.released.length);
     if (listed === 0 && fences.lowestToken >= plan.floor) return;
-    if (listed === EXEMPTIONS_PER_ENTRY_MAX) this.#continueAfterIndex = raft.log.last + 1;
-    const proposal = this.#canExempt()
-      ? toProposal(encodeTokenFloorEntry(plan.floor, plan), RULES_V9)
-      : toProposal(encodeTokenFloorEntry(plan.floor));
-    this.#replica.propose(proposal, null);
+    const proposals = this.#canExempt()
+      ? splitPlan(plan).map((part) => toProposal(encodeTokenFloorEntry(part.floor, part), RULES_V9))
+      : [toProposal(encodeTokenFloorEntry(plan.floor))];
+    if (listed >= EXEMPTIONS_PER_ENTRY_MAX) this.#continueAfterIndex = raft.log.last + proposals.length;
+    for (const proposal of proposals) this.#replica.propose(proposal, null);
   }
 
   deadline(): number {
@@ -119,7 +130,7 @@ export class FencePruner {
     const { size, exemptTokens, locks_max } = this.#replica.machine.fences;
     const missingCount = Math.max(0, held.count - exemptTokens.size);
     if (!this.#canExempt() || size <= FENCE_PRUNE_THRESHOLD + Math.min(missingCount, locks_max / 2)) return 0;
-    return Math.min(EXEMPTIONS_PER_ENTRY_MAX, locks_max - exemptTokens.size);
+    return Math.min(ADDED_EXEMPTIONS_MAX, locks_max - exemptTokens.size);
   }
 
   #canExempt(): boolean {

@@ -2,7 +2,11 @@
 
 import { expect } from 'chai';
 import { PRUNED_TOKENS_MAX } from '../../../../node/engine/fences.js';
-import { encodeCommandEntry, encodeFirstCommandEntry } from '../../../../node/engine/log-entries.js';
+import {
+  EXEMPTIONS_PER_ENTRY_MAX,
+  encodeCommandEntry,
+  encodeFirstCommandEntry,
+} from '../../../../node/engine/log-entries.js';
 import { RULES_V8, RULES_V9 } from '../../../../node/engine/rules.js';
 import { FENCE_PRUNE_THRESHOLD, FencePruner } from '../../../../node/leader/fence-pruner.js';
 import { toProposal } from '../../../../node/replicas/replica.js';
@@ -130,6 +134,24 @@ describe('low-water mark of fencing tokens', () => {
     fixture.runUntil(() => tokenCount() <= FENCE_PRUNE_THRESHOLD + 10);
     expect(tokenCount()).to.equal(FENCE_PRUNE_THRESHOLD + 10);
     fixture.runUntil(() => tokenCount() === 0);
+  });
+
+  it('exempts several entries of held tokens per commit, and passes only those of the first entry', () => {
+    fixture.onIteration = () => {};
+    fixture.supportedVersion = RULES_V9;
+    const held = Array.from({ length: 2500 }, (_, i) => ({ lock: `held-${i}`, token: FIRST_TOKEN + i }));
+    const from = (lowest: number) => held.filter(({ token }) => token >= lowest);
+    const view = { index: 100_000, held: { count: held.length, from, has: () => true } };
+    const pruner = new FencePruner(shard(), () => view);
+    useTokens(FENCE_PRUNE_THRESHOLD + held.length + 1, 10_000);
+    const runRound = () => {
+      pruner.onIterationEnd(fixture.now);
+      fixture.advance(100);
+      return [shard().machine.fences.exemptTokens.size, floor()];
+    };
+    expect(runRound()).to.deep.equal([2000, FIRST_TOKEN + EXEMPTIONS_PER_ENTRY_MAX]);
+    expect(runRound()).to.deep.equal([2500, FIRST_TOKEN + 2000 + EXEMPTIONS_PER_ENTRY_MAX]);
+    expect(runRound()).to.deep.equal([2500, view.index + 1]);
   });
 
   it('is the lowest token held in the coordination group, or the next unissued token if no lock is held', () => {
