@@ -1,5 +1,5 @@
 /** Reads semaphores from the cluster, page by page, and decodes the results. */
-import { decodeProcesses, mayBeUnknownRead } from '../../../../protocol/client/locks/lock-details.js';
+import { decodeProcesses } from '../../../../protocol/client/locks/lock-details.js';
 import type { CallOptions, Cluster, Receipt } from '../../../../protocol/client/types.js';
 import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
@@ -18,7 +18,7 @@ export async function listSemaphores(cluster: Cluster, glob: string, options: Ca
   const rows = [];
   for (let after = ''; ; ) {
     const receipt = await cluster.read('sem.list', [glob, PAGE_ROWS_MAX, after], options).catch((error: unknown) => {
-      if (!isUnknownCommand(error)) throw error;
+      if (!isUnknownRead(error)) throw error;
       throw new ConcordError('UNKNOWN_COMMAND', 'cannot list semaphores until all nodes are upgraded to 0.9.0');
     });
     const [page, hasMore] = receipt.value as ResultOf<'sem.list'>;
@@ -37,7 +37,7 @@ export async function findSemaphore(cluster: Cluster, name: string, options: Cal
   try {
     receipt = await cluster.read('sem.describe', [name, 0, 0, 0], options);
   } catch (error) {
-    if (!mayBeUnknownRead(error)) throw error;
+    if (!isUnknownRead(error)) throw error;
     return await findOnOlderNode(cluster, name, options);
   }
   let page = decodePage(receipt) ?? throwMissing(name);
@@ -59,9 +59,14 @@ export async function findSemaphore(cluster: Cluster, name: string, options: Cal
 export async function checkLimitSupport(cluster: Cluster, name: string, { fence: _, ...options }: CallOptions) {
   const last = Number.MAX_SAFE_INTEGER;
   await cluster.read('sem.describe', [name, last, last, last], options).catch((error: unknown) => {
-    if (isUnknownCommand(error))
+    if (isUnknownRead(error))
       throw new ConcordError('UNKNOWN_COMMAND', 'cannot use --limit until all nodes are upgraded to 0.9.0');
   });
+}
+
+/** A node demands the permission `operate` for an operation that it does not know. No semaphore read needs it. */
+function isUnknownRead(error: unknown): boolean {
+  return isUnknownCommand(error) || (error instanceof ConcordError && error.details['needs'] === 'operate');
 }
 
 function decodePage({ value }: Receipt) {

@@ -406,6 +406,23 @@ describe('`sem` command', () => {
     expect(await runForErrorCode(context, 'sem pool acquire --limit 2')).to.equal('UNKNOWN_COMMAND');
   });
 
+  for (const line of ['sems', 'sem pool acquire --limit 2'])
+    it(`asks a restricted user of \`${line}\` for an upgrade if an earlier release demands \`operate\``, async () => {
+      const refuse = () => {
+        throw new ConcordError('FORBIDDEN', 'operation 71: no permission', { details: { needs: 'operate' } });
+      };
+      const cluster = new FakeCluster({ 'sem.list': refuse, 'sem.describe': refuse, 'sem.acquire': [2, 1, 1] });
+      expect(await runForErrorCode(createCommandContext(cluster), line)).to.equal('UNKNOWN_COMMAND');
+    });
+
+  it('reports the missing permission of a user who can read no semaphore', async () => {
+    const refuse = () => {
+      throw new ConcordError('FORBIDDEN', 'sem.list: no permission', { details: { needs: 'read all' } });
+    };
+    const context = createCommandContext(new FakeCluster({ 'sem.list': refuse }));
+    expect(await runForErrorCode(context, 'sems')).to.equal('FORBIDDEN');
+  });
+
   it('rejects an unknown semaphore and invalid arguments', async () => {
     const context = createCommandContext(new FakeCluster({ 'sem.find': null }));
     expect(await runForErrorCode(context, 'sem pool')).to.equal('NO_SUCH_SEMAPHORE');
