@@ -115,6 +115,8 @@ export class KeptLocks {
       owner,
       mode: LOCK_MODES[hold.mode],
       ttl_ms: Math.max(Math.floor(duration_ms), LOCK_SERVICE.limits.lease_ms_min.value),
+      // If a revocation has just ended the hold, the lease is a new one, and an election's observers read its note.
+      note: hold.note,
       min_hold_ms: Math.max(0, Math.ceil((hold.minHoldEnd_ms ?? now_ms) - now_ms)),
     });
     const toResult = responseValue<ResultOf<'lease.acquire'>>;

@@ -12,6 +12,7 @@ import type { Lock, LockContext } from './types.js';
 /** An owner's hold on one lock, as last reported by the cluster. All of the owner's handles to the lock share it. */
 export interface LockHold {
   readonly name: string;
+  readonly note: string;
   readonly handles: LockHandle[];
   mode: LockMode;
   token: number;

@@ -122,7 +122,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
       const handles = await this.#trackRequest(() =>
         this.#sessionHolds.acquire('lock.acquire', buildArgument(), options, wait_ms, {
           subject: `lock ${locks[0]?.[0]}`,
-          accept: (response) => this.#acceptGrants(decodeGrants(response), terms),
+          accept: (response) => this.#acceptGrants(decodeGrants(response), terms, note),
           discard: (response) => {
             for (const grant of decodeGrants(response)) this.#releaseUnused(grant, terms);
           },
@@ -306,9 +306,9 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     this.#isDeadlockRetry = true;
   }
 
-  #acceptGrants(grants: readonly LockGrant[], terms: HoldTerms | undefined): LockHandle[] {
+  #acceptGrants(grants: readonly LockGrant[], terms: HoldTerms | undefined, note: string): LockHandle[] {
     const revoked = grants.filter(({ name, token }) => token <= (this.#revokedTokenByLock?.get(name) ?? 0));
-    if (revoked.length === 0) return grants.map((grant) => this.#addHandle(grant, terms));
+    if (revoked.length === 0) return grants.map((grant) => this.#addHandle(grant, terms, note));
     for (const grant of grants) {
       if (revoked.includes(grant)) this.#releaseToken(grant.name, grant.token);
       else this.#releaseUnused(grant, terms);
@@ -319,7 +319,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     );
   }
 
-  #addHandle(grant: LockGrant, terms: HoldTerms | undefined): LockHandle {
+  #addHandle(grant: LockGrant, terms: HoldTerms | undefined, note: string): LockHandle {
     let hold = this.#holdByLock.get(grant.name);
     if (hold !== undefined && grant.token > hold.token && LOCK_MODES[grant.mode] <= LOCK_MODES[hold.mode]) {
       // The higher token is not from a conversion, so the earlier hold has ended and its event has not arrived yet.
@@ -329,7 +329,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
       );
       hold = undefined;
     }
-    if (hold === undefined) hold = createHold(grant);
+    if (hold === undefined) hold = createHold(grant, note);
     else updateHold(hold, grant);
     if (terms !== undefined) this.#applyTerms(hold, terms);
     const handle = new LockHandle(hold, this);
@@ -387,9 +387,10 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   }
 }
 
-function createHold({ name, mode, token }: LockGrant): LockHold {
+function createHold({ name, mode, token }: LockGrant, note: string): LockHold {
   return {
     name,
+    note,
     mode,
     token,
     handles: [],

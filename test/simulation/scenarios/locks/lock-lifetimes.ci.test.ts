@@ -198,6 +198,21 @@ describe('the lifetime of a lock', () => {
       await cluster.result(run);
       expect(await isFree()).to.equal(true);
     });
+
+    it('keeps the value of a leader that has not yet learned of its revocation', async () => {
+      const entered = new Latch();
+      void holder.election(name).run('first', () => {
+        entered.resolve();
+        return new Latch().promise;
+      });
+      await cluster.result(entered.promise);
+      await afterBlock(holder, 0, async () => {
+        await cluster.result(other.command('lock.revoke', [name, 0]));
+        void holder.close();
+      });
+      await cluster.result(holder.close());
+      expect(await cluster.result(other.election(name).leader())).to.include({ value: 'first' });
+    });
   });
 
   describe('a blocked event loop', () => {
