@@ -18,6 +18,19 @@ export const LOCK_LIFETIME_MUTATIONS: readonly Mutation[] = [
     caughtBy: { file: TEST_FILE, title: 'keeps the locks of a running function until it ends' },
   },
   {
+    name: 'close-keeps-no-lock',
+    description: 'A closing client turns no lock into a lease, so the end of its session frees them all.',
+    source: 'analysis: a graceful stop must not be less safe than a kill',
+    edits: [
+      {
+        file: 'protocol/client/locks/kept-locks.ts',
+        before: 'handle instanceof LockHandle && handle.isGuarding',
+        after: 'handle instanceof LockHandle && !handle.isGuarding && handle.isGuarding',
+      },
+    ],
+    caughtBy: { workload: 'guards', seed: 2400015 },
+  },
+  {
     name: 'hung-process-renews-session',
     description: 'The keepalive thread ignores `max_blocked_ms`, so a hung process keeps its locks forever.',
     source: 'analysis of Concord',

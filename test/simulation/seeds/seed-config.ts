@@ -53,6 +53,7 @@ export const FEATURE_NAMES = [
   'bullmq',
   'leases',
   'large-jobs',
+  'guards',
 ] as const;
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 
@@ -131,7 +132,7 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly wrongClockError_ms?: number;
   /** Settings of the `overload` workload. */
   readonly overload?: OverloadConfig;
-  /** The nodes that begin the `web-cache` or `locks` workload with an older release. */
+  /** The nodes that begin the workload with an older release. */
   readonly olderNodes?: readonly string[];
 }
 

@@ -34,6 +34,7 @@ import { FeatureContext } from '../workloads/features/context.js';
 import { ElectionWorkload } from '../workloads/features/election-workload.js';
 import { drawFeatureConfig, isFeatureWorkload, pickFeatureWorkload } from '../workloads/features/feature-config.js';
 import { FlowWorkload } from '../workloads/features/flow-workload.js';
+import { GuardWorkload } from '../workloads/features/guard-workload.js';
 import { JobFeatureWorkload } from '../workloads/features/job-workload.js';
 import { KeyedJobWorkload } from '../workloads/features/keyed-workload.js';
 import { LeaseWorkload } from '../workloads/features/lease-workload.js';
@@ -156,6 +157,7 @@ const FEATURE_WORKLOADS = {
   transactions: TransactionWorkload,
   steps: StepWorkload,
   keys: KeyedJobWorkload,
+  guards: GuardWorkload,
 };
 
 /** The result of a seed that violated no invariant. */

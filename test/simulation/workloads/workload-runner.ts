@@ -27,6 +27,8 @@ export interface ClientWorkload {
   runBeforeFaults?(): Promise<void>;
   /** True if an operator may have ended the client's session by removing its user. */
   isUserRemoved?(client: string): boolean;
+  /** True if the client has begun to close, which ends its session. */
+  isClosing?(client: string): boolean;
   /** Returns the user as whom a new client logs in. By default, a client uses a node's certificate. */
   identityOf?(client: string): ClientIdentity;
   /** Makes a client perform one random action. @throws InvariantViolation */
@@ -282,6 +284,7 @@ export class WorkloadRunner {
         state === 'open' &&
         id <= coordination.applied &&
         !sessions.isOpen(id) &&
+        !this.#workload.isClosing?.(name) &&
         !this.#workload.isUserRemoved?.(name)
       )
         throw new InvariantViolation(`session ${id} ended while ${name} still held a valid lease`);

@@ -1,6 +1,7 @@
 /** Tests the permissions and limits of leader elections against a simulated node. */
 import { expect } from 'chai';
 import { LOCK_LIMITS } from '../../../../node/services/locks/model.js';
+import { Latch } from '../../../../protocol/client/session/latch.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
@@ -62,6 +63,22 @@ describe('the permissions and limits of leader elections', () => {
     await grant('ann', ['read', 'lock', 'other']);
     expect(await cluster.result(Promise.all(codes))).to.deep.equal(['FORBIDDEN', 'FORBIDDEN']);
   });
+
+  for (const name of ['leased', 'revoking'])
+    it(`lets a user with only that permission keep the ${name} lock of a run across close(), and free it`, async () => {
+      const client = await login(name, ['write', 'lock', name]);
+      const mayEnd = new Latch();
+      const running = client.election(name).run(1, () => mayEnd.promise);
+      await cluster.advance(200);
+      if (name === 'revoking') await cluster.result(operator.command('lock.revoke', [name, 60_000]));
+      await cluster.advance(200);
+      await cluster.result(client.close());
+      const readValue = async () => (await cluster.result(operator.election(name).leader()))?.value;
+      expect(await readValue()).to.equal(1);
+      mayEnd.resolve();
+      await cluster.result(running);
+      expect(await readValue()).to.equal(undefined);
+    });
 
   it('ends a waiting run when its user is removed', async () => {
     await cluster.result(operator.election('removed').campaign(1));

@@ -29,6 +29,7 @@ const SEPARATE_DRAWS: { names: [FeatureName, ...FeatureName[]]; share: number }[
   { names: ['steps'], share: 0.03 },
   { names: ['keys'], share: 0.03 },
   { names: ['partitions'], share: 0.02 },
+  { names: ['guards'], share: 0.02 },
   // These run only with `--work` or `--each-work`, so that no other seed changes its workload.
   { names: ['bullmq', 'leases', 'large-jobs'], share: 0 },
 ];
@@ -46,6 +47,7 @@ const WORKLOADS_WITH_FITTED_TIMEOUTS: readonly WorkloadName[] = [
   'partitions',
   'unique',
   'large-jobs',
+  'guards',
 ];
 
 export function isFeatureWorkload(workload: WorkloadName): workload is FeatureName {
@@ -76,6 +78,7 @@ export function drawFeatureConfig(seed: number, dice: Dice, config: SeedConfig):
     ...(workload === 'bullmq' && { limits: { work_rows_max: dice.pick([20, 100]) } }),
     // A change of the backend then cannot affect what the odd seeds do.
     ...(workload === 'bullmq' && { usesBullMQBackend: seed % 2 === 0 }),
+    ...(workload === 'guards' && newcomers === 0 && dice.happens(0.3) && { olderNodes: config.nodeIds.slice(0, 1) }),
     ...(workload === 'watches' && dice.happens(0.5) && { limits: { cacheLines: LOW_WATCH_LIMITS } }),
     ...(astray !== '' &&
       dice.happens(SKEWED_SEED_SHARE) && { wrongClockError_ms: drawSkew(dice), faults: [...faults, ...skews] }),

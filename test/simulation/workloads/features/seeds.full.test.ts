@@ -171,6 +171,12 @@ const CHECKS_BY_WORKLOAD: Readonly<Record<FeatureName, readonly string[]>> = {
     'renewal after a revocation',
     'renewal without permission',
   ],
+  guards: [
+    'function that ends after close()',
+    'function that outlasts hold_ms',
+    'function after a minimum hold',
+    'leader whose client has closed',
+  ],
   'large-jobs': ['delivered body in chunks', 'read body in chunks', 'read result in chunks'],
   users: ['permitted request', 'request after a revocation', 'message for a waiting user'],
   backups: ['restored backup', 'fencing token from before a restore'],
