@@ -14,6 +14,7 @@ export class InputClock {
   readonly #timer = new CallbackTimer(() => this.#onTick());
   /** All input that had arrived by this time has been read. */
   #read_ms: number;
+  #isStopped = false;
 
   /** Runs until `stop`. `duration_ms` is the duration that counts from the response's arrival. */
   constructor(timers: TimerHeap, duration_ms: number) {
@@ -21,6 +22,12 @@ export class InputClock {
     this.#interval_ms = Math.max(duration_ms * INTERVAL_FRACTION, INTERVAL_MS_MIN);
     this.#read_ms = timers.now();
     timers.set(this.#timer, this.#interval_ms);
+    // The request is written at the end of this loop iteration, so no response can arrive during an earlier stall.
+    timers.defer(() => {
+      if (this.#isStopped) return;
+      this.#read_ms = timers.now();
+      timers.set(this.#timer, this.#interval_ms);
+    });
   }
 
   /** The arrival time of the input that is being read now. After a stall, it is the start of that stall. */
@@ -29,6 +36,7 @@ export class InputClock {
   }
 
   stop(): void {
+    this.#isStopped = true;
     this.#timers.clear(this.#timer);
   }
 
