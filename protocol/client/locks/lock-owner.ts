@@ -9,6 +9,7 @@ import {
   findLockMode,
   LOCK_MODE_RULE,
   LOCK_MODES,
+  LOCK_SERVICE,
   type LockMode,
   type LockModeWord,
   lockModeName,
@@ -35,6 +36,8 @@ import type { AcquireOptions, LockContext, LockList } from './types.js';
 const DURATION_MS_MAX = 2 ** 32 - 1;
 
 const OWNER_REQUESTS_MAX = LIMITS.window_max;
+const LOCKS_PER_CALL_MAX = LOCK_SERVICE.limits.locks_per_request_max.value;
+const NOTE_LENGTH_MAX = LOCK_SERVICE.limits.note_length_max.value;
 
 /** The reason for the loss of a hold, by the kind of lock event that reports it. */
 export const END_REASONS = {
@@ -104,7 +107,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const { timers, compatibility } = this.#sessionHolds.connection;
     if (min_hold_ms > 0) compatibility.checkOption(MIN_HOLD);
     const { owner } = this;
-    const note = options.note ?? '';
+    const note = checkNote(options.note ?? '');
     const buildArgument = () =>
       ACQUIRE_PARAMS.toTuple({
         owner,
@@ -410,10 +413,17 @@ function updateHold(hold: LockHold, { mode, token }: LockGrant): void {
 
 function parseLockList(locks: string | LockList, mode: LockMode | LockModeWord): [string, number][] {
   const list = Array.isArray(locks) ? (locks as readonly (string | readonly [string, LockMode])[]) : [locks as string];
+  if (list.length > LOCKS_PER_CALL_MAX)
+    throwInvalid(`one call can acquire at most ${LOCKS_PER_CALL_MAX} locks, got ${list.length}`);
   return list.map((item) => {
     const [name, itemMode] = Array.isArray(item) ? (item as [string, LockMode]) : [item as string, mode];
     return [checkName('the lock name', name), LOCK_MODES[checkMode(itemMode)]];
   });
+}
+
+function checkNote(note: unknown): string {
+  if (typeof note === 'string' && note.length <= NOTE_LENGTH_MAX) return note;
+  return throwInvalid(`\`note\` must be a string of at most ${NOTE_LENGTH_MAX} characters, got ${describeValue(note)}`);
 }
 
 function checkMode(name: unknown): LockMode {

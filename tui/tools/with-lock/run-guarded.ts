@@ -88,6 +88,8 @@ export async function runGuarded(
     const { code, failure, bySignal } = await exited;
     tree?.onRootExit();
     if (bySignal || isExitRequested || lock.signal.aborted || watchdogFailure !== null) await terminate();
+    if (code === EXIT_NOT_FOUND && failure !== null && program.includes('--'))
+      return { code, failure: `${failure} (with-lock takes one lock name: nest it to hold several locks)` };
     return { code, failure: failure ?? watchdogFailure };
   } catch (error) {
     return toSpawnFailure(file, error as NodeJS.ErrnoException);

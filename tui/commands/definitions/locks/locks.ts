@@ -195,7 +195,7 @@ export const LOCK_COMMANDS = {
     supportsFence: true,
     effect: 'reads',
     returns: `[{${LOCK_ROW_FIELDS}, clients}]`,
-    help: 'list the locks that have holders or waiters',
+    help: 'list the locks that are held, waited for or still blocked',
     details:
       '`holders`: the number of holders of the lock.\n`queue`: the number of waiters for the lock.\n`sessions`, `clients`: the session IDs and client names of the first few holders.\n`lastToken`: the newest fencing token of the lock.',
     examples: ['locks', 'locks build*'],

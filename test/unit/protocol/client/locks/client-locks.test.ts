@@ -39,6 +39,14 @@ describe('client locks', () => {
       expect((await env.result(next)).token).to.be.above(lock.token);
     });
 
+    it('names the limit if a list has too many locks, and the option if a note is invalid', async () => {
+      const { cluster, failure } = clients();
+      const names = Array.from({ length: 65 }, (_, i) => `k${i}`);
+      expect((await failure(cluster.withLock(names, () => {}))).message).to.include('at most 64 locks, got 65');
+      for (const note of [5 as never, 'x'.repeat(256)])
+        expect((await failure(cluster.lock('k').acquire({ note }))).message).to.include('`note` must be a string');
+    });
+
     it('rejects invalid options without sending a request', async () => {
       const { service, cluster, otherClient, failure } = clients();
       const invalidOptions = [{ mode: 'y' as 'x' }, { wait_ms: -1 }, { hold_ms: 2 ** 32 }, { note: 'x'.repeat(256) }];

@@ -70,6 +70,12 @@ describe('program run by `with-lock`', () => {
     expect((await runGuarded(lock, [directory], options)).code).to.equal(126);
   });
 
+  it('states that with-lock takes one lock if a second name was taken for the program', async () => {
+    const options = { environment: process.env, killAfter_ms: 1000, outlivesTerminal: false, onSignal: () => () => {} };
+    const { failure } = await runGuarded(lock, ['second-lock', '--', 'true'], options);
+    expect(failure).to.include('with-lock takes one lock name');
+  });
+
   it('receives forwarded signals until it exits', async () => {
     let forwardSignal = (_signal: NodeJS.Signals) => {};
     let listening = false;
