@@ -201,7 +201,10 @@ export class Replica {
    * the newer version, this returns '', because older nodes cannot follow anyway.
    */
   findOutdatedMember(version: number): string {
-    const member = version === 1 ? '' : this.#host.findOutdatedMember(this.raft, version);
+    // The switch of the rules implies the row version below, and is cheap enough to check for every command.
+    const rules = this.#machine.rules.version;
+    if (version === 1 || (rules >= RULES_V4 && rules >= version)) return '';
+    const member = this.#host.findOutdatedMember(this.raft, version);
     return member === '' || this.#machine.rowsVersion > version ? '' : member;
   }
 

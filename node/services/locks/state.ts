@@ -324,6 +324,7 @@ export class LockTables {
 
   /** Creates or deletes the rows of changed locks, once for all changes of a log entry. */
   flushRows(): void {
+    if (this.#dirtyLocks.length === 0) return;
     for (const lock of this.#dirtyLocks) {
       lock.isDirty = false;
       const needsRow = lock.holds.length > 0 || lock.queue !== undefined || lock.blockedUntil > 0;

@@ -225,9 +225,9 @@ function firstOf(locks: readonly LockHandle[]): LockHandle {
  * @throws ConcordError LOCK_LOST
  */
 async function releaseAfterRun(lock: Lock, options: LockRequestOptions | undefined, cause?: unknown): Promise<void> {
-  const { timeout_ms } = options ?? {};
+  const timeout_ms = options?.timeout_ms;
   try {
-    if (lock.state !== 'released') await lock.release(timeout_ms === undefined ? {} : { timeout_ms });
+    if (lock.state !== 'released') await lock.release(timeout_ms === undefined ? undefined : { timeout_ms });
   } catch (failure) {
     const isForbidden = failure instanceof ConcordError && failure.code === 'FORBIDDEN';
     const error: unknown = isForbidden ? lock.signal.reason : failure;

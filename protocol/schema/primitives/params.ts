@@ -59,8 +59,11 @@ export function params<const P extends readonly Param[]>(...items: P): ParamsOf<
   const forms = lengths.map((length): Field<unknown> => tuple(...items.slice(0, length)));
   const keys = items.map(({ key }) => key);
   const defaults = items.map((item) => item.default);
+  const [shortest = 0] = lengths;
+  const anyForm = forms.reduce(either);
   return {
-    ...forms.reduce(either),
+    ...anyForm,
+    ...(forms.length > 1 && { check: checkByLength(anyForm, forms, lengths) }),
     params: items,
     options: items.filter((item) => 'default' in item),
     toFields(value: readonly unknown[]) {
@@ -69,13 +72,31 @@ export function params<const P extends readonly Param[]>(...items: P): ParamsOf<
       return fields;
     },
     toTuple(input: Readonly<Record<string, unknown>>) {
-      const value = keys.map((key, i) => (input[key] === undefined ? defaults[i] : input[key]));
-      if (lengths.length === 1) return value;
-      const needed = value.findLastIndex((item, i) => item !== defaults[i]) + 1;
-      value.length = lengths.find((length) => length >= needed) as number;
+      // The length is determined first, because shortening an array is slow.
+      let length = shortest;
+      for (let i = shortest; i < keys.length; i++) {
+        const item = input[keys[i] as string];
+        if (item !== undefined && item !== defaults[i]) length = lengths.find((candidate) => candidate > i) as number;
+      }
+      const value: unknown[] = [];
+      for (let i = 0; i < length; i++) {
+        const item = input[keys[i] as string];
+        value.push(item === undefined ? defaults[i] : item);
+      }
       return value;
     },
   } as Field<unknown> as ParamsOf<P>;
+}
+
+/** Checks only the form that has the value's length, instead of searching all. `anyForm` provides the errors. */
+function checkByLength(anyForm: Field<unknown>, forms: readonly Field<unknown>[], lengths: readonly number[]) {
+  return (value: unknown): unknown => {
+    try {
+      return (forms[Array.isArray(value) ? lengths.indexOf(value.length) : -1] ?? anyForm).check(value);
+    } catch {
+      return anyForm.check(value);
+    }
+  };
 }
 
 export const hasParams = (field: Field<unknown>): field is Params => 'params' in field;

@@ -426,7 +426,8 @@ export class Lane implements BatchingLane {
     const { node } = link;
     const { term, index } = reply;
     const value = decodeReply(reply, node);
-    if (value instanceof ConcordError && isSequenceUnused(value.code)) {
+    const isRejected = value instanceof ConcordError;
+    if (isRejected && isSequenceUnused(value.code)) {
       this.#onFailure(call, value, link);
       return;
     }
@@ -437,7 +438,7 @@ export class Lane implements BatchingLane {
     // not put the call in doubt, because the Raft group deduplicates it.
     call.forgetAttempt();
     this.#pipeline.clearBarrier(call);
-    const hasMessages = call.reservesMessages && !(value instanceof ConcordError) && !isEmptyResult(value);
+    const hasMessages = call.reservesMessages && !isRejected && !isEmptyResult(value);
     if (hasMessages && call.isVoided) {
       // This response belongs to the original command. The `lane.void` after it must still requeue the message.
       this.#pipeline.scheduleRepeat(call);
@@ -453,7 +454,7 @@ export class Lane implements BatchingLane {
       call.stage === 'pending' && traitsOf(call.operation).isWorkLoop === true && isEmptyResult(value);
     this.#complete(call, isEmptyWait);
     if (isEmptyWait) this.#unsequenced.send(buildConfirmation([call.sequence]));
-    if (!(value instanceof ConcordError)) {
+    if (!isRejected) {
       call.resolve(response);
     } else if (value.code === 'VOID' && call.rejection !== undefined) {
       // The `lane.void` consumed the sequence number, so the original command did not run.
