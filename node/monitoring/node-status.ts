@@ -148,6 +148,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
       connected: id === options.id || network.peers.isUp(id),
       leaving: groups.clusterMap.member(id)?.state === 'leaving',
       ...linkFailureField(network, id),
+      ...avoidanceField(groups, id),
       ...(groups.clusterMap.zoneOf(id) !== '' && { zone: groups.clusterMap.zoneOf(id) }),
     })),
     responsive: leadsCoordination ? members.map(([id]) => id).filter(isResponsive) : [],
@@ -199,6 +200,11 @@ function snapshotFields(
 function linkFailureField({ peers }: NodeNetwork, id: string): Pick<MemberState, 'unreachable'> {
   const linkFailure = peers.failureOf(id);
   return linkFailure === undefined ? {} : { unreachable: linkFailure };
+}
+
+function avoidanceField({ clusterMap }: Groups, id: string): Pick<MemberState, 'avoided'> {
+  const avoided = clusterMap.avoidanceOf(id);
+  return avoided === undefined ? {} : { avoided };
 }
 
 function slowestCommands(groups: Groups): SlowState[] {

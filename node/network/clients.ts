@@ -51,6 +51,7 @@ export class ClientConnection implements Requester {
   /** True if the client has asked for `delayed` messages. */
   acceptsDelayReports = false;
   acceptsWakeups = false;
+  acceptsAvoidedMembers = false;
   acceptsChunkedValues = false;
   renewsChunks = false;
   #replyReplacers: Map<number, ReplaceReply> | undefined;

@@ -9,6 +9,7 @@ import { ownValue } from '../../protocol/util/records.js';
 import { findClaim } from '../../protocol/wire/client-claims.js';
 import { accept, type Connection } from '../../protocol/wire/connection.js';
 import {
+  FEATURE_AVOIDED,
   FEATURE_CHUNK_RENEWAL,
   FEATURE_CHUNKED_VALUES,
   FEATURE_FLOW,
@@ -263,6 +264,7 @@ export class NodeNetwork {
             });
             client.acceptsDelayReports = hello.features.includes(FEATURE_FLOW);
             client.acceptsWakeups = hello.features.includes(FEATURE_WAKEUP);
+            client.acceptsAvoidedMembers = hello.features.includes(FEATURE_AVOIDED);
             client.acceptsChunkedValues = hello.features.includes(FEATURE_CHUNKED_VALUES);
             client.renewsChunks = hello.features.includes(FEATURE_CHUNK_RENEWAL);
             if (hello.features.includes(FEATURE_RESERVE)) client.startCapacityReports();

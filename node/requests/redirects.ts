@@ -3,6 +3,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { Groups } from '../groups/groups.js';
 import type { Requester } from '../network/client.js';
+import type { ClientConnection } from '../network/clients.js';
 import type { NodeNetwork } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';
 
@@ -10,6 +11,8 @@ export class Redirects {
   readonly #self: string;
   readonly #groups: Groups;
   readonly #network: NodeNetwork;
+  /** The `avoided` message as of the last usable cluster map. */
+  #avoided: MessageOf<'avoided'> = { kind: 'avoided', members: [], map: 0 };
 
   constructor(self: string, groups: Groups, network: NodeNetwork) {
     this.#self = self;
@@ -43,6 +46,25 @@ export class Redirects {
       .map(({ raft: { id, term, leader } }): [string, number, string] => [id, term, leader]);
     const { shards } = this.#network;
     return { kind: 'leaders', members: this.members(), groups, shards, map: this.#mapVersion };
+  }
+
+  /** `avoided` comes first, because a client starts to route its requests as soon as it has `leaders`. */
+  greet(client: ClientConnection): void {
+    if (client.acceptsAvoidedMembers && this.#avoided.map > 0) client.push(this.#avoided);
+    client.push(this.leadersMessage());
+  }
+
+  /** Pushes the slow and drained members to the clients if they have changed. Returns true if the map has changed. */
+  announceAvoidedMembers(): boolean {
+    const previous = this.#avoided;
+    const map = this.#mapVersion;
+    if (map === 0 || map === previous.map) return false;
+    const { clusterMap } = this.#groups;
+    const members = [...clusterMap.members()].map(({ id }) => id).filter((id) => clusterMap.avoidanceOf(id));
+    this.#avoided = { kind: 'avoided', members, map };
+    if (previous.map === 0 || members.join() !== previous.members.join())
+      for (const client of this.#network.clients.all()) if (client.acceptsAvoidedMembers) client.push(this.#avoided);
+    return true;
   }
 
   announceLeaders(): void {

@@ -370,6 +370,7 @@ export class Node {
       this.files.poll();
       if (!this.groups.coordination.suspended) this.#subsystems.addressReporter.onIterationEnd(now);
     }
+    if (this.#subsystems.redirects.announceAvoidedMembers()) this.#subsystems.notifyStatusChanged();
     subscriptions.serve();
     commands.retry();
     if (isMaintenanceDue) this.#maintainAfterApplying(now);

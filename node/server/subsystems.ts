@@ -528,7 +528,7 @@ export class Subsystems {
         groups.markAllDue();
         this.notifyStatusChanged();
       },
-      onClientConnected: (client) => client.push(this.redirects.leadersMessage()),
+      onClientConnected: (client) => this.redirects.greet(client),
       authenticate: (secret, done) => {
         logIn(groups, this.now(), secret, done);
         this.wake();

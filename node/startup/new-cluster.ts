@@ -93,6 +93,7 @@ export function createRowTransform(
     })),
     'cluster.members': () => null,
     'cluster.keep_files': () => null,
+    'cluster.avoidances': () => null,
     // Each node of the new cluster reports its own zone. The replication factor is kept, in the `cluster` row.
     'cluster.zones': () => null,
     'cluster.shards': mapRowValue(stringKey, PLACEMENT_ROW, ({ group, epoch }) => {

@@ -403,6 +403,22 @@ export const METRICS = {
     'Total size of the unsent responses to clients of this node. At the limit, large responses wait.',
   ),
   member_up: gauge('', ['peer'], '1 if this node is connected to the peer, otherwise 0.'),
+  member_slow: gauge(
+    '',
+    ['peer'],
+    '1 if the cluster has found the peer to be slow and moves work off it, otherwise 0.',
+  ),
+  member_drained: gauge('', ['peer'], '1 if an operator has drained the peer, otherwise 0.'),
+  member_round_trip_seconds: gauge(
+    'seconds',
+    ['peer'],
+    'Median of the recent round-trip times from this node to the peer. 0 without a connection.',
+  ),
+  member_round_trip_tail_seconds: gauge(
+    'seconds',
+    ['peer'],
+    '90th percentile of the recent round-trip times from this node to the peer. 0 without a connection.',
+  ),
   member_links_lost_total: counter('links', ['peer'], 'Times that the connection to the peer was lost.'),
   member_received_bytes_total: counter('bytes', ['peer'], 'Bytes received from the peer.'),
   member_received_frames_total: counter('frames', ['peer'], 'Protocol frames received from the peer.'),

@@ -264,6 +264,32 @@ export interface MemberState {
   readonly zone?: string;
   /** Why the node has no link to the member. Absent if connected, before the first failure, and in release 0.2.0. */
   readonly unreachable?: LinkFailure;
+  /** Why work avoids the member, according to the cluster map. Absent if it is neither drained nor slow. */
+  readonly avoided?: Avoidance;
+  /** The recent round-trip time from the reporting node. Absent without a link or a measurement, and up to 0.8.0. */
+  readonly round_trip?: RoundTrip;
+}
+
+/** A summary of recent round-trip times. */
+export interface RoundTrip {
+  /** The median round-trip time, in milliseconds. */
+  readonly median_ms: number;
+  /** The 90th percentile of the round-trip time, in milliseconds. */
+  readonly tail_ms: number;
+}
+
+/** The round-trip time that a slow member needed to reach a majority, when it was found to be slow. */
+export interface Slowness extends RoundTrip {
+  /** The 90th percentile of the round-trip time among the fastest majority of members, in milliseconds. */
+  readonly others_ms: number;
+}
+
+/** Why leaderships, cached keys and file transfers avoid a member. The member keeps its replicas and its vote. */
+export interface Avoidance {
+  /** True if an operator has drained the member. */
+  readonly drained: boolean;
+  /** The measurements for which the member was found to be slow, or null if it is not slow. */
+  readonly slow: Slowness | null;
 }
 
 /** Why a node cannot connect to a member. */

@@ -227,6 +227,11 @@ export const MESSAGES = {
     shards: u32,
     map: u53,
   }),
+  /**
+   * The members that are slow or drained as of cluster map version `map`. Sent before the first `leaders` and on every
+   * change, only to clients with the feature `avoided:1`.
+   */
+  avoided: message(82, 'node', { members: list(id, LIMITS.members_max), map: u53 }),
   /** A command or read was executed. If not `ok`, `result` is the state machine's error: [code, message, details]. */
   reply: message(21, 'node', {
     correlation,
@@ -509,6 +514,8 @@ export const FEATURE_FLOW = 'flow:1';
 export const FEATURE_RESERVE = 'reserve:1';
 /** In a client's hello: the client understands `wakeup`. */
 export const FEATURE_WAKEUP = 'wakeup:1';
+/** In a client's hello: the client understands `avoided`. */
+export const FEATURE_AVOIDED = 'avoided:1';
 /** In a client's hello: the client downloads the job bodies and results that are stored in chunks. */
 export const FEATURE_CHUNKED_VALUES = 'chunked_values:1';
 /** In `hello`: the client polls for purges during an upload, and then uses the upload's chunks again. */

@@ -5,6 +5,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import { list, text, u32, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
+import type { Avoidance } from '../../../protocol/schema/node-state.js';
 import {
   REPLICAS_DEFAULT,
   REPLICAS_MAX,
@@ -29,6 +30,7 @@ import { numberRow, plainRow, type RowCodec, recordRow } from '../../engine/tabl
 import type { Table } from '../../engine/tables/table.js';
 import { stringKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
+import { AvoidanceTable } from './avoidances.js';
 import { type ClusterMember, type MemberLimits, MemberTable } from './members.js';
 import { type Placement, PlacementTable } from './placements.js';
 
@@ -59,6 +61,7 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
   readonly #infoTable: Table<string, ClusterInfo>;
   readonly #membership: MemberTable;
   readonly #placements: PlacementTable;
+  readonly #avoidances: AvoidanceTable;
   readonly #zoneByMember: Table<string, string>;
   /** Leaving member -> its `since`, if it must stay while it has the only copy of a file. A rejoin voids the row. */
   readonly #fileKeepers: Table<string, number>;
@@ -77,6 +80,12 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
       return result(encode([rows, hasMore]));
     },
     'member.zone': ([id, zone], _command, { index }) => this.#setZone(id, zone, index),
+    'member.drain': ({ id, drained }, _command, at) =>
+      this.#rejectNonMember(id, drained ? 'drain' : 'undo the drain of') ??
+      result(encode(this.#avoidances.setDrained(id, drained, at))),
+    'member.slow': ({ id, slow, median_ms, tail_ms, others_ms }, _command, at) =>
+      this.#rejectNonMember(id, 'change the slow verdict of') ??
+      result(encode(this.#avoidances.setSlow(id, slow ? { median_ms, tail_ms, others_ms } : null, at))),
     'shard.replicas': ([replicas], _command, { index }) => this.#setReplicas(replicas, index),
     'shard.map': () => result(encode([...this.placements()].map(toPlacementTuple))),
   };
@@ -88,6 +97,7 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     this.#fileKeepers = tables.open('cluster.keep_files', stringKey, { ...numberRow, since: 10 });
     this.#membership = new MemberTable(tables, onChange, limits);
     this.#placements = new PlacementTable(tables, onChange);
+    this.#avoidances = new AvoidanceTable(tables, onChange);
   }
 
   /** The cluster's name and basic settings. Undefined until the cluster is bootstrapped. */
@@ -122,6 +132,16 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
   /** True if a leaving member must stay while it has the only copy of a file, even if it is down. */
   mustKeepFiles(id: string): boolean {
     return this.#fileKeepers.get(id) === (this.member(id)?.since ?? -1);
+  }
+
+  /** Returns why work should avoid the member, or undefined if the member is neither drained nor slow. */
+  avoidanceOf(id: string): Avoidance | undefined {
+    return this.#avoidances.find(id);
+  }
+
+  /** Returns how many times in a row the member has become slow again soon after it had recovered. */
+  relapsesOf(id: string): number {
+    return this.#avoidances.relapsesOf(id);
   }
 
   allIds(): string[] {
@@ -184,12 +204,18 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     if (this.member(id)?.state !== 'removed') return;
     if (this.zoneOf(id) !== '') this.#zoneByMember.delete(id);
     this.#fileKeepers.delete(id);
+    this.#avoidances.delete(id);
+  }
+
+  #rejectNonMember(id: string, action: string): Outcome | undefined {
+    if ((this.member(id)?.state ?? 'removed') !== 'removed') return undefined;
+    return rejection('UNKNOWN_NODE', `cannot ${action} ${id}: it is not a member`, { id });
   }
 
   #setZone(id: string, zone: string, index: number): Outcome {
     if (zone !== '' && !ZONE_PATTERN.test(zone)) return rejection('INVALID', `a zone must be ${ZONE_RULE}`);
-    if ((this.member(id)?.state ?? 'removed') === 'removed')
-      return rejection('UNKNOWN_NODE', `cannot set the zone of ${id}: it is not a member`, { id });
+    const rejected = this.#rejectNonMember(id, 'set the zone of');
+    if (rejected !== undefined) return rejected;
     if (zone === this.zoneOf(id)) return result(encode(false));
     if (zone === '') this.#zoneByMember.delete(id);
     else this.#zoneByMember.put(id, zone);

@@ -63,6 +63,7 @@ export type NodeResponse = MessageOf<'reply'> | MessageOf<'failure'> | MessageOf
 /** Messages that a node sends without a request. */
 export type PushMessage =
   | MessageOf<'leaders'>
+  | MessageOf<'avoided'>
   | MessageOf<'outcome'>
   | MessageOf<'wakeup'>
   | MessageOf<'status'>
@@ -569,6 +570,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
         this.onDrain(connection);
         return;
       case 'leaders':
+      case 'avoided':
       case 'outcome':
       case 'wakeup':
       case 'status':

@@ -10,6 +10,7 @@ import { withClaim } from '../../wire/client-claims.js';
 import type { CloseReason } from '../../wire/connection.js';
 import { isForeignSecret } from '../../wire/failure-cause.js';
 import {
+  FEATURE_AVOIDED,
   FEATURE_CHUNK_RENEWAL,
   FEATURE_CHUNKED_VALUES,
   FEATURE_FLOW,
@@ -41,7 +42,7 @@ export interface LinksWatcher {
   onLinkUp?(link: Link): void;
   /** Called when a link is lost, or when a connection attempt fails, in which case `wasUp` is false. */
   onLinkDown?(link: Link, wasUp: boolean, reason: CloseReason): void;
-  /** Called for each pushed message. A `leaders` message has already been applied to the leader table. */
+  /** Called for each pushed message. A `leaders` or `avoided` message has already been applied. */
   onPush?(link: Link, push: PushMessage): void;
   /** Called when a link has come up or gone down, so that waiting requests can look for a route again. */
   onLinksChanged?(): void;
@@ -89,6 +90,8 @@ export class LinkPool implements LinkOwner {
   readonly #removedMembers = new Set<string>();
   /** The log index of the newest cluster map that a node has reported, or 0. The member list comes from that map. */
   #mapIndex = 0;
+  /** The report of slow and drained members that comes from the newest cluster map. */
+  #avoided: MessageOf<'avoided'> | undefined;
   #isClosed = false;
 
   constructor(env: Env, timers: TimerHeap, options: { cluster: string; clientId: string; idleChecks_max?: number }) {
@@ -143,6 +146,11 @@ export class LinkPool implements LinkOwner {
 
   isMember(node: string): boolean {
     return this.#addressByMember.has(node);
+  }
+
+  /** True if the cluster reports the node as slow or drained. The node still serves requests. */
+  isAvoided(node: string): boolean {
+    return this.#avoided?.members.includes(node) === true;
   }
 
   /** True if this client has seen the node leave the cluster. */
@@ -376,6 +384,7 @@ export class LinkPool implements LinkOwner {
           FEATURE_VERSIONS,
           FEATURE_CHUNKED_VALUES,
           FEATURE_CHUNK_RENEWAL,
+          FEATURE_AVOIDED,
         ],
         'os_user',
         this.#env.osUser,
@@ -445,6 +454,7 @@ export class LinkPool implements LinkOwner {
   onPush(link: Link, push: PushMessage): void {
     // The node was bootstrapped after this link's handshake. Only a new handshake provides the full cluster name.
     if (push.kind === 'leaders' && push.map > 0 && !isBootstrapped(link.cluster)) link.isHandshakeStale = true;
+    if (push.kind === 'avoided' && push.map > (this.#avoided?.map ?? 0)) this.#avoided = push;
     const changed = push.kind === 'leaders' ? this.#applyLeaders(link, push) : NO_GROUPS;
     for (const watcher of this.#watchers) watcher.onPush?.(link, push);
     for (const group of changed) this.#notifyLeaderChanged(group);

@@ -2,7 +2,7 @@
 
 import { flag, list, named, oneOf, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { clamped, ranged } from '../primitives/bounds.js';
+import { clamped, quantity, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
 import { OPERATE_ACCESS, READ_ALL_ACCESS } from '../primitives/permissions.js';
@@ -130,6 +130,33 @@ export const CLUSTER_SERVICE = {
       description:
         'Sets the zone (failure domain) of a member. A node sends it whenever the zone that the cluster has recorded differs from its own `zone` setting. Argument: `[node ID, zone or "" for none]`. Result: whether the zone changed. Fails with `UNKNOWN_NODE` if the node is not a member.',
       text: ([nodeId, zone]) => (zone === '' ? `${nodeId} has no zone` : `${nodeId} is in zone ${zone}`),
+    }),
+    'member.drain': command(172, {
+      since: 9,
+      needs: OPERATE_ACCESS,
+      argument: params(
+        param('id', id, 'the node ID'),
+        param('drained', flag, 'true to drain the member, false to undo the drain'),
+      ),
+      result: named('changed', flag),
+      description:
+        'Drains a member, or undoes the drain. Leaderships, cached keys and file transfers avoid a drained member, which keeps its replicas and its vote. Result: whether the state changed. Fails with `UNKNOWN_NODE` if the node is not a member.',
+      text: ({ id: nodeId, drained }) => (drained ? `drain ${nodeId}` : `undo the drain of ${nodeId}`),
+    }),
+    'member.slow': command(173, {
+      since: 9,
+      needs: OPERATE_ACCESS,
+      argument: params(
+        param('id', id, 'the node ID'),
+        param('slow', flag, 'true to set the verdict, false to clear it'),
+        param('median_ms', quantity('median_ms', u32), "the member's median round-trip time to a majority"),
+        param('tail_ms', quantity('tail_ms', u32), "the 90th percentile of the member's round-trip time to a majority"),
+        param('others_ms', quantity('others_ms', u32), 'the same percentile among the fastest majority'),
+      ),
+      result: named('changed', flag),
+      description:
+        'Sets or clears the verdict that a member is slow. The leader of `c` sends it. Work avoids a slow member as it avoids a drained one. Result: whether the verdict changed. Fails with `UNKNOWN_NODE` if the node is not a member.',
+      text: ({ id: nodeId, slow }) => `${nodeId} is ${slow ? 'slow' : 'no longer slow'}`,
     }),
     'shard.replicas': command(171, {
       since: 4,

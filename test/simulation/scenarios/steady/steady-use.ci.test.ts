@@ -11,6 +11,7 @@ import type { SteadyReport } from './steady-run.js';
 const UNUSED_TABLES_BY_REASON: Readonly<Record<string, readonly string[]>> = {
   'has at most one row per cluster or member': [
     'backups.last',
+    'cluster.avoidances',
     'cluster.keep_files',
     'cluster.zones',
     'dates.estimate',
