@@ -6,7 +6,9 @@ import type { CacheController } from '../../protocol/coherence/controller.js';
 import { decodeBackupRecord, encodeBackupRecord, type RecallNotice } from '../../protocol/coherence/wire.js';
 import { AMPLE_BUFFER_LIMITS } from '../../protocol/config/buffer-limits.js';
 import { CallbackTimer } from '../../protocol/platform/timer-heap.js';
+import type { Avoidance } from '../../protocol/schema/node-state.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
+import { canServe, type MemberVerdict, verdictOf } from '../placement/member-verdict.js';
 import { BackupRecords } from './backup-records.js';
 import { OrphanFlusher, type PeerLiveness } from './orphan-flusher.js';
 import { ShutdownCoordinator, type ShutdownHost, type ShutdownPeers } from './shutdown-coordinator.js';
@@ -36,6 +38,7 @@ export interface CachePeers extends PeerLiveness, ShutdownPeers {
   connected(): readonly string[];
   /** Returns the zone of a member, or '' if it has none. */
   zoneOf(node: string): string;
+  avoidanceOf(node: string): Avoidance | undefined;
   /** True if these nodes form a majority in every Raft group, according to this node's state. */
   isQuorum(nodes: ReadonlySet<string>): boolean;
   send(to: string, message: CachePeerMessage): void;
@@ -95,6 +98,7 @@ export class BackupReplication {
    * Chooses a backup replica: the next connected member whose cache has a session. The current one stays while usable,
    * because a change flushes all writes. But a member in another zone always wins, so that losing a zone loses no
    * write. If the connected members lack a quorum, none is chosen, and writes are acknowledged only from the Raft log.
+   * A slow or drained member is chosen only if a majority needs it, because the log is otherwise faster.
    */
   chooseBackup(): void {
     const { timers } = this.#host;
@@ -107,14 +111,21 @@ export class BackupReplication {
       this.#lastScannedSession = 0;
       this.#scanNewSessions();
     }
-    const available = this.#peers.connected().filter((id) => !this.#shutdown.isStopping(id));
+    const available = this.#peers.connected().filter((id) => canServe(this.#verdictOf(id)));
     const hasQuorum = this.#hasQuorumWith(available);
+    const isSpared = (id: string) =>
+      this.#verdictOf(id) !== 'usable' &&
+      this.#hasQuorumWith(this.#responsivePeers.filter((peer) => this.#verdictOf(peer) === 'usable'));
     const candidates = [
       ...available.filter((id) => id > this.#peers.self),
       ...available.filter((id) => id < this.#peers.self),
     ];
     const isEligible = (id: string) =>
-      hasQuorum && available.includes(id) && this.#cacheSessionByNode.has(id) && id !== this.#timedOutNode;
+      hasQuorum &&
+      available.includes(id) &&
+      this.#cacheSessionByNode.has(id) &&
+      id !== this.#timedOutNode &&
+      !isSpared(id);
     const next = this.#pickBestBackup([this.#backupNode, ...candidates].filter(isEligible));
     this.#timedOutNode = '';
     const backup = this.#cacheSessionByNode.get(next) ?? 0;
@@ -135,8 +146,15 @@ export class BackupReplication {
     for (const [id, until] of this.#avoidedUntil) if (until <= now) this.#avoidedUntil.delete(id);
     const zone = this.#peers.zoneOf(this.#peers.self);
     const rank = (id: string) =>
-      (this.#avoidedUntil.has(id) ? 2 : 0) + (zone !== '' && this.#peers.zoneOf(id) === zone ? 1 : 0);
+      (this.#avoidedUntil.has(id) ? 4 : 0) +
+      (this.#verdictOf(id) === 'usable' ? 0 : 2) +
+      (zone !== '' && this.#peers.zoneOf(id) === zone ? 1 : 0);
     return candidates.toSorted((a, b) => rank(a) - rank(b))[0] ?? '';
+  }
+
+  /** The verdict on a connected peer. A backup replica uses only memory, so the state of its disk does not matter. */
+  #verdictOf(id: string): MemberVerdict {
+    return verdictOf({ isStopping: this.#shutdown.isStopping(id), avoidance: this.#peers.avoidanceOf(id) });
   }
 
   get isCutOffFromQuorum(): boolean {

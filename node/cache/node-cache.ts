@@ -22,6 +22,7 @@ import { outdatedMemberError } from '../network/entry-versions.js';
 import { serveAgain } from '../network/serve-again.js';
 import { buildCacheState, parseCacheAdminRequest } from './admin-requests.js';
 import { BackupReplication, type CachePeerMessage, type CachePeers } from './backup-replication.js';
+import { LineShedder } from './line-shedder.js';
 import { type LocalShards, ShardLookups } from './shard-lookups.js';
 import { WriteBacklog } from './write-backlog.js';
 import { type CacheWriteOutcome, DEDUPLICATOR_LIMITS, WriteDeduplicator } from './write-deduplicator.js';
@@ -125,6 +126,7 @@ export const DEFAULT_CACHE_SETTINGS: CacheSettings = {
 
 export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
   readonly host: CacheHost<PendingCacheRequest>;
+  readonly shedder: LineShedder;
   readonly #peers: CachePeers;
   readonly #replication: BackupReplication;
   readonly #onStatusChanged: () => void;
@@ -167,6 +169,7 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     this.#findOutdatedMember = findOutdatedMember;
     const identity = { clientId: `cache:${id}`, cluster: '', nodes };
     this.host = new CacheHost({ ...settings, ...identity, canOwn: true, isWriteThrough }, env, this);
+    this.shedder = new LineShedder(this.host);
     this.#lookups = new ShardLookups(this.host, shards, this);
     this.#replication = new BackupReplication(this.host, peers, buffers.cache_backup_bytes_max);
     this.#deduplicator = new WriteDeduplicator({ ...DEDUPLICATOR_LIMITS, bytes_max: buffers.write_outcome_bytes_max });

@@ -1,5 +1,7 @@
 /** Fetches missing or corrupt chunks from other nodes, stores them locally, and passes them to the waiting callers. */
 import { ConcordError } from '../../protocol/errors.js';
+import type { Avoidance } from '../../protocol/schema/node-state.js';
+import { canServe, verdictOf } from '../placement/member-verdict.js';
 import { hashToBuffer, hashToString } from '../services/files/rows.js';
 import { type ChunkHash, formatChunkHash, matchesChunkHash } from './chunks.js';
 import type { IncrementalHashes } from './incremental-hashes.js';
@@ -9,21 +11,26 @@ import type { PeerChunks } from './peer-chunks.js';
 
 export type ChunkCallback = (error: ConcordError | null, data: Buffer | null) => void;
 
+export interface ChunkFetcherHost {
+  /** All members, including those that are leaving, because they may have chunks that the others lack. */
+  allMembers(): readonly string[];
+  avoidanceOf(node: string): Avoidance | undefined;
+}
+
 export class ChunkFetcher {
   fetchedChunks = 0;
   fetchedBytes = 0;
   readonly #local: LocalChunks;
   readonly #peers: PeerChunks;
-  /** Returns the nodes that may have chunks. */
-  readonly #members: () => readonly string[];
+  readonly #host: ChunkFetcherHost;
   readonly #callbacksByChunk = new Map<ChunkHash, ChunkCallback[]>();
   readonly #hashes: IncrementalHashes;
 
-  constructor(local: LocalChunks, peers: PeerChunks, hashes: IncrementalHashes, members: () => readonly string[]) {
+  constructor(local: LocalChunks, peers: PeerChunks, hashes: IncrementalHashes, host: ChunkFetcherHost) {
     this.#hashes = hashes;
     this.#local = local;
     this.#peers = peers;
-    this.#members = members;
+    this.#host = host;
   }
 
   /** Reads a chunk from the local store, or fetches it from another node. */
@@ -94,11 +101,14 @@ export class ChunkFetcher {
     });
   }
 
-  /** Returns the connected nodes to request a chunk from. The order depends on the chunk, to balance the load. */
+  /** Returns the nodes to request a chunk from, usable ones first. The order depends on the chunk, to balance the load. */
   #sourcesFor(chunk: ChunkHash): string[] {
-    const connected = this.#members().filter((node) => this.#peers.isUp(node));
-    const first = chunk.charCodeAt(0) % Math.max(1, connected.length);
-    return [...connected.slice(first), ...connected.slice(0, first)];
+    const judge = (node: string) =>
+      verdictOf({ isDown: !this.#peers.isUp(node), avoidance: this.#host.avoidanceOf(node) });
+    const connected = this.#host.allMembers().filter((node) => canServe(judge(node)));
+    const usable = connected.filter((node) => judge(node) === 'usable');
+    const first = chunk.charCodeAt(0) % Math.max(1, usable.length);
+    return [...usable.slice(first), ...usable.slice(0, first), ...connected.filter((node) => !usable.includes(node))];
   }
 
   #fetchFromAny(chunk: ChunkHash, nodes: readonly string[]): void {

@@ -156,12 +156,20 @@ export class ChunkReplicator {
     const queries: (readonly [node: string, batch: readonly ChunkHash[]])[] = [];
     for (let at = 0; at < chunks.length; at += HASHES_PER_MESSAGE_MAX)
       for (const node of nodes) queries.push([node, chunks.slice(at, at + HASHES_PER_MESSAGE_MAX)]);
+    let isFinished = false;
+    const finish = () => {
+      if (isFinished) return;
+      isFinished = true;
+      done(missing.size === 0);
+    };
     const query = ([node, batch]: (typeof queries)[number], next: (error: null) => void) =>
       this.#queryPresence(node, batch, (error, _, present) => {
         for (const [i, chunk] of batch.entries()) if (error !== null || present[i] === true) missing.delete(chunk);
+        // The slowest node need not respond once the others have all chunks.
+        if (missing.size === 0) finish();
         next(null);
       });
-    forEachLimited(queries, nodes.length, query, () => done(missing.size === 0));
+    forEachLimited(queries, nodes.length, query, finish);
   }
 
   /** Lists those of `nodes` that have a chunk, or that cannot confirm that they lack it. */

@@ -15,7 +15,7 @@ import { type Requester, sendFailure } from '../network/client.js';
 import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
 import { AppendQueue } from './append-queue.js';
 import { Appender } from './appender.js';
-import { type ChunkCallback, ChunkFetcher } from './chunk-fetcher.js';
+import { type ChunkCallback, ChunkFetcher, type ChunkFetcherHost } from './chunk-fetcher.js';
 import { ChunkHolders } from './chunk-holders.js';
 import { ChunkReclaimer, type ChunkReclaimerHost } from './chunk-reclaimer.js';
 import { ChunkReplicator, type ChunkReplicatorHost } from './chunk-replicator.js';
@@ -49,12 +49,11 @@ interface NodeFilesOptions extends FileSettings {
 
 export interface NodeFilesHost
   extends Omit<ChunkReplicatorHost, 'onUploadRefused'>,
+    ChunkFetcherHost,
     VersionSyncHost,
     Pick<ChunkReclaimerHost, 'purgeFiles' | 'catchUp' | 'event'>,
     Omit<LocalChunksHost, 'onChunkArrived'>,
     Pick<PeerChunksHost, 'nodes'> {
-  /** All members, including those that are leaving, because they may have chunks that the others lack. */
-  allMembers(): readonly string[];
   hasLeader(): boolean;
 }
 
@@ -116,7 +115,7 @@ export class NodeFiles {
       this.reclaimer.onChunkUsed(chunk);
     });
     this.#hashes = new IncrementalHashes((chunk, done) => this.#fetcher.read(chunk, (_, data) => done(data)));
-    this.#fetcher = new ChunkFetcher(this.#local, this.#peers, this.#hashes, () => host.allMembers());
+    this.#fetcher = new ChunkFetcher(this.#local, this.#peers, this.#hashes, host);
     const onUploadRefused = () => this.reclaimer.onUploadRefused();
     this.#replicator = new ChunkReplicator(
       { ...host, onUploadRefused },

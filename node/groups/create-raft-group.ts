@@ -51,7 +51,10 @@ export function createRaftGroup(
   id: GroupId,
   groupNumber: number,
   options: SharedRaftOptions,
-  host: Pick<RaftGroupOptions, 'bytesInFlightTo' | 'takeLinkTurn' | 'isPeerBehind' | 'thrift' | 'onDirty'>,
+  host: Pick<
+    RaftGroupOptions,
+    'bytesInFlightTo' | 'takeLinkTurn' | 'isPeerBehind' | 'isAvoided' | 'thrift' | 'onDirty'
+  >,
   now: number,
 ): RaftGroup {
   const { self, initialMembers, settings, random, recoveredLog, checkpointMetadata, groupsUnderRepair } = options;

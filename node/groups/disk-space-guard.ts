@@ -192,8 +192,8 @@ export class DiskSpaceGuard {
         now < lastTransfer.at + TRANSFER_BACKOFF_ELECTION_TIMEOUTS * this.#election_ms
       )
         continue;
-      if (peersWithSpace.some((id) => raft.transferLeadership(id, now)))
-        this.#lastTransfers.set(raft.id, { term: raft.term, at: now });
+      const target = raft.bestTransferTarget(now, (id) => peersWithSpace.includes(id));
+      if (raft.transferLeadership(target, now)) this.#lastTransfers.set(raft.id, { term: raft.term, at: now });
     }
   }
 

@@ -64,6 +64,8 @@ export interface GroupsHost
     LeaderTasksHost {
   /** True if the peer has reported that it could not serve clients as leader. Default: false. */
   isPeerBehind?(peer: NodeId): boolean;
+  /** True if the member is slow or drained. Default: false. */
+  isAvoided?(member: NodeId): boolean;
   /** True if the replica's next checkpoint must not grow, because it would not fit on the disk. */
   isAheadOfDisk?(replica: Replica): boolean;
 }
@@ -412,6 +414,7 @@ export class Groups {
         bytesInFlightTo: (to) => this.multiRaft.bytesInFlightTo(to, raft),
         takeLinkTurn: (to) => this.multiRaft.linkTurns.takeTurn(to, raft),
         isPeerBehind: (peer) => this.#host.isPeerBehind?.(peer) ?? false,
+        isAvoided: (member) => this.#host.isAvoided?.(member) ?? false,
       },
       this.#host.now(),
     );

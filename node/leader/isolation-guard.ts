@@ -34,8 +34,9 @@ export class IsolationGuard {
     if (now < isolatedSince || now < this.#nextAttemptAt) return;
     const inContact = raft.preVoteRefusersSince(isolatedSince);
     if (inContact.length === 0) return;
+    const isInContact = (id: string) => inContact.includes(id);
     for (const { raft: shard } of this.#shards())
-      if (shard.isLeader && inContact.some((id) => shard.transferLeadership(id, now)))
+      if (shard.isLeader && shard.transferLeadership(shard.bestTransferTarget(now, isInContact), now))
         this.#nextAttemptAt = now + BACKOFF_ELECTION_TIMEOUTS * this.#election_ms;
   }
 }

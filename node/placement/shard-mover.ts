@@ -1,12 +1,16 @@
 /**
  * Moves shards. Each shard's leader changes the shard's replicas to those on the cluster map, and reports when that is
  * done. A node that leads more than its share of shards transfers them, one at a time, to their preferred leaders.
+ * An avoided node transfers all its leaderships.
  */
 import { shardsPerLeaderMax } from '../../protocol/schema/shards.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Placement } from '../services/cluster/placements.js';
+import { LeadershipHandover } from './leadership-handover.js';
+import { canServe, type MemberFacts, type MemberVerdict, verdictOf } from './member-verdict.js';
+import { choosePreferredLeaders } from './preferred-leaders.js';
 
 /** Delay before a completed shard move is reported again, because the message or its log entry can be lost. */
 const REPORT_RETRY_MS = 1000;
@@ -23,13 +27,13 @@ const STABLE_MS = 30_000;
 
 export interface ShardMoverHost {
   readonly self: NodeId;
+  readonly coordination: Replica;
   now(): number;
   map(): ClusterMap;
   shards(): Iterable<Replica>;
   /** Returns how long this node has had its current role in a Raft group, in ms. */
   timeInRole(group: GroupId): number;
-  /** True if the member is connected, caught up, not stopping, has disk space and reaches the coordination leader. */
-  canLead(id: NodeId): boolean;
+  factsOf(id: NodeId): MemberFacts;
   /** Calls `done` with true once the local cluster map is confirmed to be current, or with false if that fails. */
   refreshMap(done: (isFresh: boolean) => void): void;
   /** Reports to the coordination group's leader that these shards have reached their placement for these epochs. */
@@ -38,6 +42,7 @@ export interface ShardMoverHost {
 
 export class ShardMover {
   readonly #host: ShardMoverHost;
+  readonly #handover = new LeadershipHandover();
   /** For each shard, the term in which this node, as its leader, has refreshed the cluster map. */
   readonly #mapRefreshTermByShard = new Map<GroupId, number>();
   /** Members that could not lead, and have not regained their share. Until then, they are the home of too few keys. */
@@ -84,7 +89,7 @@ export class ShardMover {
     }
     if (isMoving) this.#nextCheckAt = now + MOVE_POLL_MS;
     if (needRefresh.length > 0) this.#refreshMapFor(needRefresh);
-    this.#balanceLeaders(map, led, now);
+    this.#placeLeaders(map, led, now);
   }
 
   deadline(): number {
@@ -107,36 +112,58 @@ export class ShardMover {
     });
   }
 
-  #balanceLeaders(map: ClusterMap, led: readonly { replica: Replica; placement: Placement }[], now: number): void {
+  #placeLeaders(map: ClusterMap, led: readonly { replica: Replica; placement: Placement }[], now: number): void {
+    const { self } = this.#host;
+    const verdicts = new Map([...map.members()].map(({ id }) => [id, this.#judge(id, now)]));
+    const membersThatAre = (verdict: MemberVerdict) =>
+      [...verdicts.keys()].filter((id) => verdicts.get(id) === verdict);
+    const [usable, flapping] = [membersThatAre('usable'), membersThatAre('flapping')];
+    const eligibleCount = usable.length + flapping.length;
     const { shards = 0 } = map.info ?? {};
-    const members = [...map.members()];
-    const eligibleCount = members.filter(({ id }) => this.#host.canLead(id)).length;
-    // Poll, because no event signals that a member can lead again.
-    if (eligibleCount < members.length) this.#nextCheckAt = Math.min(this.#nextCheckAt, now + REPORT_RETRY_MS);
     const share = Math.floor(shards / Math.max(1, eligibleCount));
-    for (const { id } of members)
-      if (!this.#host.canLead(id)) this.#recordOutage(id, now);
+    for (const [id, verdict] of verdicts)
+      if (!canServe(verdict)) {
+        this.#recordOutage(id, now);
+        // Poll, because no event signals that a member can lead again.
+        this.#nextCheckAt = Math.min(this.#nextCheckAt, now + REPORT_RETRY_MS);
+      } else if (map.avoidanceOf(id) !== undefined) this.#returningMembers.add(id);
       else if (this.#returningMembers.has(id) && this.#leadsShare(map, id, share)) this.#returningMembers.delete(id);
+    const preferredLeaders = choosePreferredLeaders([...map.placements()], (id) => map.avoidanceOf(id) !== undefined);
+    if (map.avoidanceOf(self) !== undefined) {
+      const replicas = [...this.#host.shards(), this.#host.coordination];
+      const dueAt = this.#handover.poll(replicas, { tiers: [usable, flapping], preferredLeaders }, now);
+      this.#nextCheckAt = Math.min(this.#nextCheckAt, dueAt);
+      return;
+    }
+    this.#handover.reset();
     if (led.length <= share) return;
     const leadsTooMany = led.length > shardsPerLeaderMax(shards, eligibleCount);
-    const transferable = led.filter(
-      ({ placement: { leader, settled } }) =>
-        settled &&
-        leader !== '' &&
-        leader !== this.#host.self &&
-        this.#host.canLead(leader) &&
-        (leadsTooMany || this.#returningMembers.has(leader)),
-    );
+    const transferable = led
+      .filter(({ placement }) => placement.settled)
+      .map(({ replica: { raft } }) => ({ raft, leader: preferredLeaders.get(raft.id) ?? '' }))
+      .filter(
+        ({ leader }) =>
+          leader !== self &&
+          (usable.includes(leader) || flapping.includes(leader)) &&
+          (leadsTooMany || this.#returningMembers.has(leader)),
+      );
     if (transferable.length === 0) return;
     this.#nextCheckAt = Math.min(this.#nextCheckAt, now + TRANSFER_INTERVAL_MS);
-    if (now < this.#nextTransferAt) return;
-    const tryTransfer = ({ replica, placement }: (typeof transferable)[number]) =>
+    // A leadership from an avoided member can arrive before the cluster map that raises this node's share.
+    const hasNewShard = led.some(({ placement }) => this.#host.timeInRole(placement.group) < TRANSFER_INTERVAL_MS);
+    if (now < this.#nextTransferAt || hasNewShard) return;
+    const tryTransfer = ({ raft, leader }: (typeof transferable)[number]) =>
       // Each failure of a home blocks its cached keys for seconds.
-      (leadsTooMany || this.#countOutages(placement.leader, now) <= OUTAGES_MAX) &&
-      this.#host.timeInRole(placement.group) >= LEADER_TENURE_MS_MIN &&
-      replica.raft.canTransferQuickly(placement.leader, now) &&
-      replica.raft.transferLeadership(placement.leader, now);
+      (leadsTooMany || usable.includes(leader)) &&
+      this.#host.timeInRole(raft.id) >= LEADER_TENURE_MS_MIN &&
+      raft.canTransferQuickly(leader, now) &&
+      raft.transferLeadership(leader, now);
     if (transferable.some(tryTransfer)) this.#nextTransferAt = now + TRANSFER_INTERVAL_MS;
+  }
+
+  #judge(id: NodeId, now: number): MemberVerdict {
+    const isStable = this.#countOutages(id, now) <= OUTAGES_MAX;
+    return verdictOf({ ...this.#host.factsOf(id), isFlapping: !isStable, avoidance: this.#host.map().avoidanceOf(id) });
   }
 
   /** An outage lasts until the member has regained its share. */

@@ -18,6 +18,7 @@ import {
   canTransferQuickly,
   checkLeadership,
   leadershipDeadline,
+  mayHaveSlowDisk,
   sendTimeoutNowIfReady,
 } from './leadership.js';
 import { onLinkDown, onLinkUp } from './links.js';
@@ -160,6 +161,11 @@ export class RaftGroup {
   /** True if neither this node's disk nor that of `to` is slow, so a transfer would delay commands only briefly. */
   canTransferQuickly(to: NodeId, now: number): boolean {
     return canTransferQuickly(this.#stateAt(now), to);
+  }
+
+  /** True if `to`, as leader, might transfer the leadership back because its disk is slow. */
+  mayHaveSlowDisk(to: NodeId, now: number): boolean {
+    return mayHaveSlowDisk(this.#stateAt(now), to);
   }
 
   /** Returns false if a leadership transfer to `to` is not possible. */

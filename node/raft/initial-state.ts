@@ -49,6 +49,8 @@ export interface RaftGroupOptions {
   readonly takeLinkTurn?: (to: NodeId) => boolean;
   /** True if a peer could not serve clients as leader, although its log may be complete. Default: always false. */
   readonly isPeerBehind?: (peer: NodeId) => boolean;
+  /** True if a member is slow or drained, so that it should lead only as a last resort. Default: always false. */
+  readonly isAvoided?: (member: NodeId) => boolean;
   /** The schedule of thrifty replication that all groups of the node share. Default: one for this group alone. */
   readonly thrift?: ThriftSchedule;
   /** Called when the replica has had an event, so its outbox must be checked. */
@@ -85,6 +87,7 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     bytesInFlightTo,
     takeLinkTurn: options.takeLinkTurn ?? (() => true),
     isPeerBehind,
+    isAvoided: options.isAvoided ?? (() => false),
     congestion: { seenAt: Number.NEGATIVE_INFINITY, firstTerm: 0 },
     thrift: options.thrift ?? new ThriftSchedule(settings.thrift_ms),
     log,

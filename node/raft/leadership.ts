@@ -96,8 +96,15 @@ function transferStepTime(s: RaftState): number {
   return Math.min(COMMITS_PER_TRANSFER_STEP * commit_ms, TRANSFER_STEP_ELECTION_TIMEOUTS_MAX * s.settings.election_ms);
 }
 
-/** Returns the connected, responsive voter with the longest durable log, or ''. Skips voters that are leaving. */
+/**
+ * Returns the connected, responsive voter with the longest durable log, or ''. Skips voters that are leaving, and
+ * returns an avoided voter only if there is no other.
+ */
 export function bestTransferTarget(s: RaftState, isEligible: (id: NodeId) => boolean = () => true): NodeId {
+  return findLongestLog(s, (id) => isEligible(id) && !s.isAvoided(id)) || findLongestLog(s, isEligible);
+}
+
+function findLongestLog(s: RaftState, isEligible: (id: NodeId) => boolean): NodeId {
   let best = '';
   let bestMatch = -1;
   for (const [id, progress] of s.progress) {
@@ -115,10 +122,10 @@ export function bestTransferTarget(s: RaftState, isEligible: (id: NodeId) => boo
 }
 
 // Commands wait during a transfer, so exclude a voter that is hung, under repair or in need of a snapshot.
-function canTakeOver(
-  { now, settings }: RaftState,
-  { isConnected, contactAt, isRepairing, state }: FollowerProgress,
-): boolean {
+function canTakeOver(s: RaftState, { isConnected, contactAt, isRepairing, state }: FollowerProgress): boolean {
+  const { settings } = s;
+  // All replies reach a slow leader late, so it compares a voter with the voter that has responded last.
+  const now = s.isAvoided(s.self) ? Math.max(...[...s.progress.values()].map((other) => other.contactAt)) : s.now;
   const contactCutoff = now - Math.max(MISSED_HEARTBEATS_MAX * settings.heartbeat_ms, settings.election_ms / 4);
   return isConnected && contactAt >= contactCutoff && !isRepairing && state !== 'snapshot';
 }
@@ -160,7 +167,8 @@ function quorumContactAt(s: RaftState): number {
 
 /**
  * True if the leader's disk write is stalled and another voter has already persisted the same entries much faster. If
- * all disks are equally slow, the leader stays, because an election would have to wait for them too.
+ * all disks are equally slow, or a majority needs the leader's disk, the leader stays, because an election would have
+ * to wait for them too.
  */
 function hasSlowDisk(s: RaftState): boolean {
   const [write] = s.pendingWrites;
@@ -169,9 +177,17 @@ function hasSlowDisk(s: RaftState): boolean {
   const waited_ms = s.now - write.startedAt;
   return (
     waited_ms > s.settings.election_ms &&
-    target.match >= write.last &&
+    Math.min(target.match, s.commit) >= write.last &&
     target.ackLatency_ms * SLOW_DISK_FACTOR < waited_ms
   );
+}
+
+/** True if `to`, as leader, might transfer the leadership back because of its disk, to judge by its last write. */
+export function mayHaveSlowDisk(s: RaftState, to: NodeId): boolean {
+  const target = s.progress.get(to);
+  if (target === undefined || target.match < s.termStartIndex) return true;
+  const latency_ms = Math.max(target.ackLatency_ms, target.estimateLatency(s.now));
+  return latency_ms > s.settings.election_ms && s.lastWrite_ms * SLOW_DISK_FACTOR < latency_ms;
 }
 
 /** True if a transfer is faster than an election: no disk is slow, and `to` has all committed, undeferred entries. */

@@ -54,7 +54,7 @@ export function advanceMembership(s: RaftState): void {
 function chooseSuccessor(s: RaftState, caughtUpAt: number): NodeId {
   const isReady = (id: NodeId) => !s.isPeerBehind(id);
   // A new voter may still replay the log without having reported that.
-  const wasVoter = (id: NodeId) => configurationOf(s).outgoing.includes(id);
+  const wasVoter = (id: NodeId) => configurationOf(s).outgoing.includes(id) && !s.isAvoided(id);
   const ready = bestTransferTarget(s, (id) => isReady(id) && wasVoter(id)) || bestTransferTarget(s, isReady);
   if (ready !== '' || s.now < caughtUpAt + SUCCESSOR_WAIT_ELECTION_TIMEOUTS * s.settings.election_ms) return ready;
   return bestTransferTarget(s, wasVoter) || bestTransferTarget(s);

@@ -135,6 +135,8 @@ export interface RaftState {
   readonly takeLinkTurn: (to: NodeId) => boolean;
   /** True if a peer could not serve clients as leader, although its log may be complete. */
   readonly isPeerBehind: (peer: NodeId) => boolean;
+  /** True if a member, possibly this one, is slow or drained. Safety and elections never depend on it. */
+  readonly isAvoided: (member: NodeId) => boolean;
   /** When data last delayed this replica's heartbeats, and the term in which that congestion began. */
   readonly congestion: { seenAt: number; firstTerm: number };
   readonly thrift: ThriftSchedule;

@@ -54,7 +54,7 @@ function chooseThriftyQuorum(s: RaftState, first: number): NodeId[] | null {
   const candidates: Candidate[] = [];
   for (const id of voters) {
     const progress = s.progress.get(id);
-    if (progress === undefined || !isCaughtUp(progress, first)) continue;
+    if (progress === undefined || !isCaughtUp(progress, first) || s.isAvoided(id)) continue;
     const latency_ms = progress.estimateLatency(s.now);
     if (latency_ms < fast_ms) candidates.push({ id, next: progress.next, cost: s.thrift.rate(id, latency_ms) });
   }

@@ -32,6 +32,7 @@ export class PlacementManager {
   readonly #self: string;
   readonly #groups: Groups;
   readonly #network: NodeNetwork;
+  readonly #cache: NodeCache;
   readonly #controller: PlacementController;
   readonly #mover: ShardMover;
   readonly #zoneReporter: ZoneReporter;
@@ -43,6 +44,7 @@ export class PlacementManager {
     this.#self = self;
     this.#groups = groups;
     this.#network = network;
+    this.#cache = cache;
     const map = () => groups.clusterMap;
     const lastCopies = new LastCopyGuard(() => groups.files);
     this.#controller = new PlacementController(groups.coordination, options, {
@@ -59,12 +61,18 @@ export class PlacementManager {
       self,
       now,
       map,
-      canLead: (id) =>
-        id === self ||
-        (network.members.gossip.peersReadyToLead().includes(id) &&
-          !cache.isStopping(id) &&
-          !integrity.recovery.hasStoppedReplica(id) &&
-          !groups.coordination.raft.isCutOff(id, now())),
+      coordination: groups.coordination,
+      factsOf: (id) =>
+        id === self
+          ? {}
+          : {
+              isDown: !network.peers.isUp(id),
+              isStopping: cache.isStopping(id),
+              isLowOnSpace: !network.members.gossip.peersWithSpace().includes(id),
+              isBehind: network.members.gossip.isPeerBehind(id),
+              hasStoppedReplica: integrity.recovery.hasStoppedReplica(id),
+              isCutOff: groups.coordination.raft.isCutOff(id, now()),
+            },
       shards: () => groups.shards(),
       timeInRole: (group) => groups.roleDuration_ms(group),
       refreshMap: (done) =>
@@ -86,7 +94,9 @@ export class PlacementManager {
   }
 
   onRaftOutput({ changes }: GroupsOutput): void {
-    if (changes.length > 0) this.requestCheck();
+    if (changes.length === 0) return;
+    this.requestCheck();
+    this.#updateLineShedding();
   }
 
   /** Handles another node's report that shards which it leads have reached their target replicas. */
@@ -111,6 +121,8 @@ export class PlacementManager {
     const { clusterMap, coordination } = this.#groups;
     if (coordination.suspended || clusterMap.changedIndex === this.#lastMapIndex) return false;
     this.#lastMapIndex = clusterMap.changedIndex;
+    this.#cache.onPeersChanged();
+    this.#updateLineShedding();
     this.#zoneReporter.requestCheck();
     this.requestCheck();
     const others = [...clusterMap.members()].filter(({ id }) => id !== this.#self);
@@ -120,6 +132,12 @@ export class PlacementManager {
       clusterMap.changedIndex,
       ownAddress,
     );
+  }
+
+  /** An avoided node that has to lead a shard is still the home of that shard's keys. */
+  #updateLineShedding(): void {
+    const isHome = () => [...this.#groups.shards()].some(({ raft }) => raft.isLeader);
+    this.#cache.shedder.setActive(this.#groups.clusterMap.avoidanceOf(this.#self) !== undefined && !isHome());
   }
 
   #reportSettled(shards: readonly (readonly [GroupId, number])[]): void {

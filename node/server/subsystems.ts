@@ -275,6 +275,7 @@ export class Subsystems {
       majorityWallTime: ({ configuration }) => this.network.members.clocks.majorityWallTime(configuration),
       isDiskSlow: () => this.groupCommit.isDiskSlow,
       isPeerBehind: (peer) => this.#members.gossip.isPeerBehind(peer),
+      isAvoided: (member) => this.groups.clusterMap.avoidanceOf(member) !== undefined,
       uncertainty_ms: ({ configuration }) => this.network.members.clocks.uncertainty_ms(configuration),
       findOutdatedMember: (raft, version) =>
         this.network.members.features.findOutdatedMember(version, (id) => raft.hasVoter(id)),
@@ -443,6 +444,7 @@ export class Subsystems {
         isUp: (id) => this.network.peers.isUp(id),
         messagesReceivedFrom: (id) => this.#members.messageCountFrom(id),
         supportsShutdownQuery: (id) => this.#members.features.supports(id, CACHE_SHUTDOWN_SINCE),
+        avoidanceOf: (id) => groups.clusterMap.avoidanceOf(id),
         zoneOf: (id) => groups.clusterMap.zoneOf(id),
         isQuorum: (ids) => groups.isQuorum(ids),
         send: (to, message) => this.network.peers.send(to, message),
@@ -493,6 +495,7 @@ export class Subsystems {
       nodes: () => [this.network.localAddress],
       members: () => [...groups.clusterMap.members()].filter(({ state }) => state === 'member').map(({ id }) => id),
       quorumOf: (members) => groups.files.quorumOf(members),
+      avoidanceOf: (id) => groups.clusterMap.avoidanceOf(id),
       allMembers: () => [...groups.clusterMap.members()].map(({ id }) => id),
       metadata: () => (groups.coordination.suspended ? null : groups.files),
       clusterTime: () => groups.coordination.machine.time,

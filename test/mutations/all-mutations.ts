@@ -23,6 +23,7 @@
  * with simulated nodes covers it.
  */
 
+import { AVOIDED_MEMBER_MUTATIONS } from './definitions/avoided-members.js';
 import { CACHE_MUTATIONS } from './definitions/cache/cache.js';
 import { CACHE_HOME_MUTATIONS } from './definitions/cache/cache-homes.js';
 import { CACHE_LOOKUP_MUTATIONS } from './definitions/cache/cache-lookups.js';
@@ -96,6 +97,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...CACHE_MUTATIONS,
   ...EVICTION_MUTATIONS,
   ...CACHE_HOME_MUTATIONS,
+  ...AVOIDED_MEMBER_MUTATIONS,
   ...CACHE_LOOKUP_MUTATIONS,
   ...CACHE_SHARED_ENTRY_MUTATIONS,
   ...JOB_QUEUE_MUTATIONS,

@@ -417,6 +417,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
     const { entriesVersion } = this.machine(to);
     if (entriesVersion < NEWEST_ENTRY_VERSION && isRejectedByOlderRelease(message, entriesVersion))
       this.fail(new InvariantViolation(`${from} sent ${message.kind} to ${to}, whose older release rejects it`));
+    if (message.kind === 'timeout_now') this.count('leadership transfer');
     if (message.kind === 'digest') this.count('digest sent');
     if (message.kind !== 'snapshot_rows') return;
     this.count('rows of a snapshot sent');

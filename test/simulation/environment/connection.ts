@@ -354,10 +354,10 @@ class SimulatedSocket implements Socket {
     const network = this.#network;
     const now = network.time.now();
     const bytes = typeof payload === 'string' ? 0 : payload.length;
-    const { process, peer } = this;
+    const [from, to] = [this.process?.name ?? '', this.peer?.process?.name ?? ''];
     this.#lastArrivalAt =
-      Math.max(this.#lastArrivalAt, now + network.drawDelay()) +
-      network.transmissionDelay(process?.name ?? '', peer?.process?.name ?? '', bytes);
+      Math.max(this.#lastArrivalAt, now + network.drawDelay() + network.drawExtraDelay(from, to)) +
+      network.transmissionDelay(from, to, bytes);
     const packet: Packet = { payload, arrivesAt: this.#lastArrivalAt + late_ms };
     let position = this.#outbox.length;
     if (late_ms > 0 || (this.#outbox.at(-1)?.arrivesAt ?? 0) > packet.arrivesAt) {

@@ -56,6 +56,8 @@ export class SimulatedNetwork {
   readonly #blockedDirections = new Set<string>();
   /** Bandwidth limit of each throttled direction, in bytes per ms. */
   readonly #bandwidthLimits = new Map<string, number>();
+  /** For each process with slow links, a source of the extra delay of each packet from or to it, in ms. */
+  readonly #extraDelays = new Map<string, () => number>();
   /** For each process that accepts connections slowly: the time per connection, and when its accept queue is empty. */
   readonly #acceptQueues = new Map<string, { readonly interval_ms: number; emptyAt: number }>();
   /** Names of the processes whose machines have no power. */
@@ -86,17 +88,19 @@ export class SimulatedNetwork {
     for (const connection of this.#connections) if (connection.connects(from, to)) connection.deliverPending();
   }
 
-  /** Removes all blocks and bandwidth limits. */
+  /** Removes all blocks, bandwidth limits and extra delays. */
   heal(): void {
     this.#blockedDirections.clear();
     this.#bandwidthLimits.clear();
+    this.#extraDelays.clear();
     for (const connection of this.#connections) connection.deliverPending();
   }
 
-  /** True if no link is blocked or throttled. */
+  /** True if no link is blocked, throttled or delayed. */
   get isUnimpaired(): boolean {
     return (
       this.#blockedDirections.size === 0 &&
+      this.#extraDelays.size === 0 &&
       [...this.#bandwidthLimits.values()].every((rate) => rate === Number.POSITIVE_INFINITY)
     );
   }
@@ -108,6 +112,17 @@ export class SimulatedNetwork {
   /** Limits the bandwidth from `from` to `to`. Infinity removes the limit. */
   throttle(from: string, to: string, bytes_per_ms: number): void {
     this.#bandwidthLimits.set(directionKey(from, to), bytes_per_ms);
+  }
+
+  /** Delays each packet between a process and any other by `drawDelay()` ms. null removes the delay. */
+  delayPackets(name: string, drawDelay: (() => number) | null): void {
+    if (drawDelay === null) this.#extraDelays.delete(name);
+    else this.#extraDelays.set(name, drawDelay);
+  }
+
+  drawExtraDelay(from: string, to: string): number {
+    if (this.#extraDelays.size === 0 || from === to) return 0;
+    return (this.#extraDelays.get(from)?.() ?? 0) + (this.#extraDelays.get(to)?.() ?? 0);
   }
 
   /** Makes a process accept one connection per interval, as Node.js accepts one per iteration of a busy event loop. */

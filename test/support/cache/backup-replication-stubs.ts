@@ -25,4 +25,5 @@ export const STUB_PEERS: Omit<ReplicationPeersArgument, 'self' | 'sessions' | 'c
   supportsShutdownQuery: () => true,
   isQuorum: () => true,
   zoneOf: () => '',
+  avoidanceOf: () => undefined,
 };

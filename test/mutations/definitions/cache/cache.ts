@@ -65,7 +65,9 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
       'Two nodes without a majority acknowledge writes that the Raft log cannot accept, so the writes are lost when both nodes stop.',
     caughtBy: directedTest('keeps all writes if the nodes stop one by one while writes continue'),
     source: 'analysis of a shutdown of all nodes',
-    edits: [{ file: REPLICATION_FILE, before: 'hasQuorum && available.includes(id)', after: 'available.includes(id)' }],
+    edits: [
+      { file: REPLICATION_FILE, before: 'hasQuorum &&\n      available.includes(id)', after: 'available.includes(id)' },
+    ],
   },
   {
     name: 'backup-not-sealed',

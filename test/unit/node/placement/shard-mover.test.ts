@@ -33,7 +33,8 @@ describe("shard move on the shard's leader", () => {
       map: () => coordination.map,
       shards: () => [stub({ raft })],
       timeInRole: () => 0,
-      canLead: () => true,
+      coordination: stub({}),
+      factsOf: () => ({}),
       refreshMap: (done) => done(true),
       reportSettled: (shards) => reports.push(shards),
     });

@@ -30,7 +30,8 @@ describe('moving the replicas of a shard', () => {
         map: () => groups.clusterMap,
         shards: () => groups.shards(),
         timeInRole: (group) => groups.roleDuration_ms(group),
-        canLead: () => true,
+        coordination: groups.coordination,
+        factsOf: () => ({}),
         refreshMap: (done) => groups.coordination.confirmRead(fixture.now + 1000, (refused) => done(refused === null)),
         reportSettled: (shards) => {
           const unsettled = shards.filter(([group, epoch]) => {

@@ -74,6 +74,13 @@ describe('Raft leader and slow disks', () => {
     expect(core.take('timeout_now')).to.deep.equal([]);
   });
 
+  it('does not transfer leadership if a majority needs its slow disk', () => {
+    const core = settledLeader();
+    core.propose('a');
+    runHeartbeats(core.startWrite().receive('n2', ack(1, 2)), 2 * ELECTION_TIMEOUT_MS, 'n2');
+    expect(core.take('timeout_now')).to.deep.equal([]);
+  });
+
   it('does not transfer leadership if all disks are equally slow', () => {
     const core = settledLeader();
     core.propose('a');
