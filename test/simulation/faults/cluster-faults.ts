@@ -17,6 +17,7 @@ import {
 } from './fault-context.js';
 import { MEMBERSHIP_FAULTS } from './membership-faults.js';
 import { SHUTDOWN_FAULTS } from './shutdown-faults.js';
+import { SLOW_NODE_FAULTS } from './slow-node-faults.js';
 import { DISCARD_FAULTS, STORAGE_FAULTS } from './storage-faults.js';
 import { UPGRADE_FAULTS } from './upgrade-faults.js';
 import { ZONE_FAULTS } from './zone-faults.js';
@@ -289,6 +290,7 @@ export const CLUSTER_FAULTS = {
   ...ZONE_FAULTS,
   ...DISCARD_FAULTS,
   ...UPGRADE_FAULTS,
+  ...SLOW_NODE_FAULTS,
 };
 
 export type FaultName = keyof typeof CLUSTER_FAULTS;

@@ -7,7 +7,8 @@ import { runSeed } from './seed-run.js';
 import { isCheap, runUntilReached } from './seed-search.js';
 
 const BASIC_WORKLOADS = WORKLOAD_NAMES.filter(
-  (name) => !isFeatureWorkload(name) && !['small-disks', 'overload', 'web-cache', 'file-safety'].includes(name),
+  (name) =>
+    !isFeatureWorkload(name) && !['small-disks', 'overload', 'web-cache', 'file-safety', 'slow-nodes'].includes(name),
 );
 const DETERMINISM_WORKLOADS: readonly WorkloadName[] = ['queue', 'locks'];
 /** The conditions that cheap seeds lack: dense faults with colliding elections, and a slow network. */

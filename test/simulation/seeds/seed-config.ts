@@ -58,8 +58,8 @@ export const FEATURE_NAMES = [
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 
 /**
- * No seed draws `small-disks`, `overload`, `web-cache` or `file-safety`. They run only with `--work` or `--each-work`,
- * so that no seed changes its workload.
+ * No seed draws `small-disks`, `overload`, `web-cache`, `file-safety` or `slow-nodes`. They run only with `--work` or
+ * `--each-work`, so that no seed changes its workload.
  */
 export const WORKLOAD_NAMES = [
   'queue',
@@ -72,6 +72,7 @@ export const WORKLOAD_NAMES = [
   'overload',
   'web-cache',
   'file-safety',
+  'slow-nodes',
 ] as const;
 export type WorkloadName = (typeof WORKLOAD_NAMES)[number];
 
@@ -134,6 +135,10 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly overload?: OverloadConfig;
   /** The nodes that begin the workload with an older release. */
   readonly olderNodes?: readonly string[];
+  /** The minority that the faults of `slow-nodes` impair. */
+  readonly slowNodes?: readonly string[];
+  /** Minimum duration of the fault phase, in ms. Default: that of the run's length. */
+  readonly faultPhase_ms?: number;
 }
 
 /** The wall-clock settings of a seed. */

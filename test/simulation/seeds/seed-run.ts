@@ -6,6 +6,7 @@
  */
 
 import { decodeEntry, encodeTickEntry } from '../../../node/engine/log-entries.js';
+import { RULES_V8 } from '../../../node/engine/rules.js';
 import { FILE_SETTINGS, fileLimitsFor } from '../../../node/files/settings.js';
 import { toProposal } from '../../../node/replicas/replica.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
@@ -17,6 +18,7 @@ import { encodeEnvelope } from '../../../protocol/wire/envelope.js';
 import { CheckpointChecker } from '../checkers/checkpoint-checker.js';
 import { checkIdleTimers } from '../checkers/features/idle-check.js';
 import { InvariantViolation } from '../checkers/invariant-violation.js';
+import { checkTransferCount, findAvoidedLeader } from '../checkers/leadership-checks.js';
 import { replayLog } from '../checkers/log-replay.js';
 import { findPlacementProblem, hasQuorumInAllGroups } from '../checkers/placement-checks.js';
 import { SEEDED_VERIFY_WAITS_MS, SimulatedCluster } from '../cluster/cluster.js';
@@ -75,6 +77,7 @@ import {
   type SeedConfig,
   type WorkloadName,
 } from './seed-config.js';
+import { addSlowNodes, drawSlowNodeWorkload } from './slow-node-config.js';
 
 /**
  * The length of a run's fault phase. After `duration_ms_min`, the phase ends once the clients have attempted
@@ -123,6 +126,7 @@ const OVERLOAD_SALT = 0x10ad;
 const WEB_CACHE_SALT = 0x3eb;
 const MIN_HOLD_SALT = 0x401d;
 const FILE_SAFETY_SALT = 0x5afe;
+const SLOW_NODES_SALT = 0x5104;
 const FEATURE_SALT = 0xfea7;
 const FEATURE_CONFIG_SALT = 0xfea75;
 
@@ -194,6 +198,10 @@ export class SeedFailure extends Error {
 /** Generates the configuration of a seed. If `work` is given, it overrides the seed's own choice of workload. */
 export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfig {
   const dice = (salt: number) => new Dice(createStream(seed ^ salt));
+  if (work === 'slow-nodes') {
+    const slowDice = dice(SLOW_NODES_SALT);
+    return addSlowNodes(slowDice, generateSeedConfig(seed, drawSlowNodeWorkload(slowDice)));
+  }
   const drawn = drawBaseConfig(dice(CONFIG_SALT));
   const config = { ...drawn, queues: drawQueues(dice(QUEUES_SALT)), ...drawCacheConfig(dice(CACHES_SALT)) };
   const workload = work ?? pickFeatureWorkload(dice(FEATURE_SALT)) ?? drawWorkload(dice(WORKLOAD_SALT), drawn.workload);
@@ -288,6 +296,8 @@ class SeedRun {
     const dice = new Dice(cluster.streams.get('workload'));
     const { workload } = config;
     if (workload === 'file-safety') throw new TypeError('file-safety has its own phases: use `runFileSafety`');
+    if (workload === 'slow-nodes') throw new TypeError('slow-nodes runs a basic workload: use `generateSeedConfig`');
+    if (config.slowNodes) for (const id of config.olderNodes ?? []) cluster.machine(id).entriesVersion = RULES_V8;
     this.#workload = isFeatureWorkload(workload)
       ? new FEATURE_WORKLOADS[workload](new FeatureContext(cluster, config, dice), config)
       : new WORKLOADS[workload](cluster, config, dice);
@@ -311,6 +321,8 @@ class SeedRun {
     await this.#workload.runBeforeFaults?.();
     const isConclusive = await this.#runSafetyPhase(length);
     const { attempted: commands, succeeded } = this.#workload.calls;
+    const { slowNodes, faults, scheduledFaults } = this.#config;
+    if (slowNodes) checkTransferCount(cluster, [...faults, ...scheduledFaults]);
     await this.#runLivenessPhase();
     await this.#runRecoveryPhase(length);
     const { faultCounts, time, trace } = cluster;
@@ -345,7 +357,8 @@ class SeedRun {
     const isConclusive = () => calls.attempted >= attempted_min && calls.succeeded >= succeeded_min;
     runner.start();
     this.#nemesis.start();
-    const earliestEnd = startedAt + Math.max(duration_ms_min, this.#nemesis.schedule_ms);
+    const earliestEnd =
+      startedAt + Math.max(duration_ms_min, this.#nemesis.schedule_ms, this.#config.faultPhase_ms ?? 0);
     while (time.now() < earliestEnd || (!isConclusive() && time.now() < startedAt + duration_ms_max)) {
       if (catchUpConcurrency_max !== undefined && time.now() >= startedAt + CATCH_UP_FACTOR * duration_ms_min) {
         runner.setConcurrency(catchUpConcurrency_max);
@@ -420,6 +433,8 @@ class SeedRun {
     const survivingNodes = () => cluster.ids.filter((id) => !cluster.isRetired(id));
     await this.#checkConvergence(survivingNodes, 'converge');
     await this.#waitForPlacement();
+    const avoidedLeader = () => findAvoidedLeader(cluster);
+    await cluster.until(() => avoidedLeader() === '', RECOVERY_MS_MAX, avoidedLeader);
     await this.#sendToWrongShards();
     await this.#checkOvernightOutage(survivingNodes);
     await cluster.result(this.#runner.drain(RECOVERY_MS_MAX));

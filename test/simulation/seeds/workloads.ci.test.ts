@@ -6,8 +6,8 @@ import { isCheap, runUntilReached } from './seed-search.js';
 describe('a simulator seed that kills a node and cuts a link', () => {
   omitStackTraces();
 
-  // The workloads `web-cache` and `file-safety` have their own tests.
-  for (const workload of WORKLOAD_NAMES.filter((name) => name !== 'web-cache' && name !== 'file-safety'))
+  // The workloads `web-cache`, `file-safety` and `slow-nodes` have their own tests.
+  for (const workload of WORKLOAD_NAMES.filter((name) => !['web-cache', 'file-safety', 'slow-nodes'].includes(name)))
     it(`holds all invariants with the ${workload} workload`, async () => {
       await runUntilReached(workload, {
         accepts: (config) => isCheap(config) && config.shards === 1 && config.body_bytes < 3000,
