@@ -20,6 +20,7 @@ import { escapeHidden } from '../syntax/format-value.js';
 import { type AuthorityReport, buildAuthorityReport } from '../tools/doctor/authorities.js';
 import {
   type DoctorFinding,
+  describeDrainedNodes,
   diagnoseCluster,
   diagnoseMachine,
   errorFinding,
@@ -147,7 +148,7 @@ async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess |
         ...(ownProcess === null ? [] : checkMembership(status, ownProcess)),
         ...findings,
       ],
-      notes: [...reachabilityNotes(status), ...notes],
+      notes: [...reachabilityNotes(status), ...describeDrainedNodes(status, options.place), ...notes],
       runningPids: getRunningPids(status),
     };
   } catch (thrown) {

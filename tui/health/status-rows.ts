@@ -1,8 +1,9 @@
 /** Converts the cluster status into the rows of `nodes` and `groups`, and the numbers of `status`. */
 
-import type { GroupState } from '../../protocol/schema/node-state.js';
+import type { Avoidance, GroupState } from '../../protocol/schema/node-state.js';
 import { majorityOf } from '../../protocol/schema/primitives/replication.js';
 import { ownValue } from '../../protocol/util/records.js';
+import { avoidancesOf } from './avoided-members.js';
 import {
   type ClusterStatus,
   clusterMapOf,
@@ -28,12 +29,15 @@ export interface NodeRow {
   readonly missing: readonly string[] | null;
   readonly since: number | null;
   readonly zone: string | null;
+  /** Why work avoids the node; null if it is neither drained nor slow. */
+  readonly avoided: Avoidance | null;
 }
 
 export function nodeRows(status: ClusterStatus, group: string): NodeRow[] {
   const leader = findLeader(status, group);
   const { zoneOf } = clusterMapOf(status);
   const { network } = modelOf(status);
+  const avoidances = avoidancesOf(status);
   return status.members.map(({ id, address, condition, state }) => {
     const replica = state?.groups[group];
     const missing = state?.members.filter((peer) => peer.id !== id && (!peer.connected || network.isCut(id, peer.id)));
@@ -50,6 +54,7 @@ export function nodeRows(status: ClusterStatus, group: string): NodeRow[] {
       missing: missing?.map((peer) => peer.id) ?? null,
       since: replica?.since_ms ?? null,
       zone: zoneOf(id) || null,
+      avoided: avoidances.get(id) ?? null,
     };
   });
 }

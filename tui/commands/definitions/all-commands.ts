@@ -8,6 +8,7 @@ import { TRANSACTION_COMMANDS } from './cache/transactions.js';
 import { WATCH_COMMANDS } from './cache/watches.js';
 import { CLUSTER_COMMANDS } from './cluster/cluster.js';
 import { COMPACT_COMMANDS } from './cluster/compact.js';
+import { DRAIN_COMMANDS } from './cluster/drain.js';
 import { FAULT_COMMANDS } from './cluster/faults.js';
 import { INTEGRITY_COMMANDS } from './cluster/integrity.js';
 import { NODE_COMMANDS } from './cluster/nodes.js';
@@ -55,6 +56,7 @@ export const CLI_COMMANDS = {
   ...FILE_REPAIR_COMMANDS,
   ...LOST_FILE_COMMANDS,
   ...CLUSTER_COMMANDS,
+  ...DRAIN_COMMANDS,
   ...REPLICAS_COMMANDS,
   ...INTEGRITY_COMMANDS,
   ...TRACE_COMMANDS,

@@ -142,6 +142,8 @@ export const HELP_TOPICS: readonly HelpTopic[] = [
       'remove',
       'replicas',
       'transfer',
+      'drain',
+      'undrain',
       'users',
       'user',
       'session',

@@ -39,7 +39,9 @@ const CLI_HINTS: Partial<Record<ErrorCode, Text | ((names: ReturnType<typeof fin
   TOO_FEW_COPIES: advice`Run ${suggest('nodes')}: a majority of the nodes must be up and have free disk space.`,
   TRANSFER_FAILED: advice`Run ${suggest('nodes')}: the target node must be up and caught up.`,
   FAULTS_OFF: advice`In a shell, restart the local cluster with ${suggestInShell('down')} and then ${suggestInShell('up --faults')}, or use \`concord --temp\`.`,
-  UNKNOWN_NODE: advice`Run ${suggest('nodes')} to list the nodes.`,
+  // In BullMQ, `drain` empties a queue.
+  UNKNOWN_NODE: ({ command, node }) =>
+    advice`Run ${suggest('nodes')} to list the nodes.${command === 'drain' ? advice` To empty a queue, use ${suggest(`purge ${node}`)}.` : ''}`,
   REMOVAL_BLOCKED: advice`For details, run ${suggestInShell('doctor')} in a shell.`,
   NOT_RUNNING: ({ node }) => advice`Start the node with ${suggest(`start ${node}`)}.`,
 };

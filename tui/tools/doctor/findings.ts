@@ -2,6 +2,7 @@
 
 import { memoryNeededFor } from '../../../protocol/config/memory-settings.js';
 import { formatLatency, formatSize } from '../../format/format.js';
+import { avoidancesOf, describeAvoidance, describeSlowness, slownessRemedy } from '../../health/avoided-members.js';
 import type { ClusterStatus } from '../../health/cluster-status.js';
 import { CERT_RENEWAL_ADVICE, findProblems } from '../../health/problems.js';
 import { DEFAULT_PLACE } from '../../syntax/advice.js';
@@ -151,6 +152,9 @@ export function diagnoseCluster(
         remedy,
       ),
     ),
+    ...[...avoidancesOf(status)].flatMap(([id, { drained, slow }]) =>
+      drained || slow === null ? [] : [warningFinding(describeSlowness(id, slow), place.render(slownessRemedy(id)))],
+    ),
     ...checkVersions(status),
     ...[...p99SyncSeconds]
       .filter(([, seconds]) => seconds > P99_SYNC_SECONDS_MAX)
@@ -161,6 +165,13 @@ export function diagnoseCluster(
         ),
       ),
   ];
+}
+
+/** A drained node is no finding even if it is slow, because an operator has already dealt with it. */
+export function describeDrainedNodes(status: ClusterStatus, place = DEFAULT_PLACE): string[] {
+  return [...avoidancesOf(status)].flatMap(([id, avoidance]) =>
+    avoidance.drained ? [place.render(describeAvoidance(id, avoidance))] : [],
+  );
 }
 
 function checkVersions({ members }: ClusterStatus): DoctorFinding[] {

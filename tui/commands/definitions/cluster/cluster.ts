@@ -11,13 +11,14 @@ import {
 } from '../../../connection/command-call.js';
 import { pluralize } from '../../../format/format.js';
 import { formatRecord, formatTable, formatTableOrNone, type TableRow } from '../../../format/table.js';
+import { avoidanceNotes, avoidancesOf, nameAvoidance } from '../../../health/avoided-members.js';
 import { type ClusterStatus, fetchClusterStatus, findLeader, findLeaderId } from '../../../health/cluster-status.js';
 import { computeTolerance, type FailureTolerance } from '../../../health/failure-tolerance.js';
 import { reachabilityNotes } from '../../../health/link-problems.js';
 import { describeProblems } from '../../../health/problems.js';
 import { fetchSettledStatus } from '../../../health/settled-status.js';
 import { groupRows, memberQuorum, type NodeRow, nodeRows } from '../../../health/status-rows.js';
-import type { CommandPlace } from '../../../syntax/advice.js';
+import { advice, type CommandPlace, suggest, type Text } from '../../../syntax/advice.js';
 import { escapeHidden } from '../../../syntax/format-value.js';
 import { LISTED_ROWS_MAX } from '../../../syntax/limits.js';
 import { defineCommand } from '../define-command.js';
@@ -27,7 +28,7 @@ import { LOG_ROWS_FORMAT, type LogRow, toDisplayedLogRow } from './log-rows.js';
 import { addNode, describeForcedRemoval, removeNode } from './members.js';
 import { buildMetricTable, fetchMetrics } from './metric-table.js';
 import { describeLeaderlessCopy } from './quorum-hint.js';
-import { omitEmptyZones, type StatusSummaryInput, summarizeStatus } from './status-summary.js';
+import { formatAvoidedColumn, omitEmptyZones, type StatusSummaryInput, summarizeStatus } from './status-summary.js';
 import { formatToleranceLines } from './tolerance-text.js';
 
 const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID, or a word such as `leader`' } as const;
@@ -68,7 +69,7 @@ export const CLUSTER_COMMANDS = {
     showsResultRows: true,
     screenResult: (result) => ({
       ...summarizeStatus(result),
-      nodes: omitEmptyZones(result.nodes),
+      nodes: toDisplayedNodes(result.nodes),
       warnings: result.warnings.map((warning) => ({ warning })),
       // Recordings made by release 0.2.0 have no `tolerance` field.
       ...(result.tolerance && {
@@ -99,35 +100,37 @@ export const CLUSTER_COMMANDS = {
     synonyms: ['members', 'peers', 'ps'],
     flags: [GROUP_FLAG],
     effect: 'reads',
-    returns: '[{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}]',
+    returns: '[{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone, avoided}]',
     help: 'list the nodes with their state and Raft role',
     details:
-      "`role`: the node's role in the selected Raft group: leader, follower, learner (receives the log but does not vote), or none if the node has no replica of the group.\n`lag`: committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current role, in milliseconds.\n`commit`, `applied`: the highest committed and the highest applied index of the Raft log.",
+      "`role`: the node's role in the selected Raft group: leader, follower, learner (receives the log but does not vote), or none if the node has no replica of the group.\n`lag`: committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current role, in milliseconds.\n`commit`, `applied`: the highest committed and the highest applied index of the Raft log.\n`avoided`: why work avoids the node, as {drained, slow: {median_ms, tail_ms, others_ms}}, or null. `slow` is null, or has the round-trip times for which the node was found to be slow.",
     examples: ['nodes', 'nodes --group c'],
-    format: { description: 'a table', text: (rows: readonly NodeRow[]) => formatTableOrNone(omitEmptyZones(rows)) },
+    format: { description: 'a table', text: (rows: readonly NodeRow[]) => formatTableOrNone(toDisplayedNodes(rows)) },
     async run({ flags }, call) {
       const group = await resolveGroupOrFocus(flags.group, call);
-      return { result: nodeRows(await fetchClusterStatus(call), group), group };
+      const status = await fetchClusterStatus(call);
+      return { result: nodeRows(status, group), group, ...toNotesField(avoidanceNotes(status)) };
     },
-    screenResult: (rows: readonly NodeRow[]) => omitEmptyZones(rows),
+    screenResult: (rows: readonly NodeRow[]) => toDisplayedNodes(rows),
   }),
   node: defineCommand({
     section: 'cluster',
     arguments: [NODE_ARGUMENT],
     flags: [GROUP_FLAG],
     effect: 'reads',
-    returns: '{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone}',
+    returns: '{id, address, state, role, term, commit, applied, lag, leads, missing, since, zone, avoided}',
     help: 'show the state and Raft role of one node',
     details:
-      '`commit`, `applied`: the highest committed and the highest applied index of the Raft log.\n`lag`: the number of committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current Raft role, in milliseconds.',
+      '`commit`, `applied`: the highest committed and the highest applied index of the Raft log.\n`lag`: the number of committed entries that the node is not known to have.\n`leads`: the number of Raft groups that the node leads.\n`missing`: the members that the node has no connection to.\n`since`: time in the current Raft role, in milliseconds.\n`avoided`: whether the node is drained or slow, as described for `nodes`.',
     examples: ['node n2'],
-    format: 'record',
+    format: { description: 'one line', text: (row: NodeRow | null) => formatRecord(toDisplayedNode(row)) },
     async run({ arguments: { node }, flags }, call) {
       const group = await resolveGroupOrFocus(flags.group, call);
       const rows = nodeRows(await fetchClusterStatus(call), group);
       requireNode(node, rows);
       return { result: rows.find((row) => row.id === node) ?? null, group };
     },
+    screenResult: toDisplayedNode,
   }),
   groups: defineCommand({
     section: 'cluster',
@@ -255,7 +258,7 @@ export const CLUSTER_COMMANDS = {
     returns: '{group, from, to, term}',
     help: 'transfer the leadership of a Raft group to a node',
     details:
-      'The target node must be up and caught up. With --all, the result is an array.\n`from`, `to`: the previous and the new leader.',
+      'The target node must be up and caught up. With --all, the result is an array. The cluster can move the leadership again to balance the leaders: to keep all of them off a node, use `drain`.\n`from`, `to`: the previous and the new leader.',
     failsIf: 'a Raft group has no leader, so that --all passes over it',
     examples: ['transfer n2', 'transfer n1 --group c', 'transfer n3 --all'],
     format: 'record',
@@ -354,8 +357,19 @@ export const CLUSTER_COMMANDS = {
 } as const;
 
 function getStatusNotes(status: ClusterStatus): Pick<CommandOutcome, 'notes'> {
-  const notes = reachabilityNotes(status);
+  return toNotesField([...reachabilityNotes(status), ...avoidanceNotes(status)]);
+}
+
+function toNotesField(notes: readonly Text[]): Pick<CommandOutcome, 'notes'> {
   return notes.length === 0 ? {} : { notes };
+}
+
+function toDisplayedNodes(rows: readonly NodeRow[]): TableRow[] {
+  return formatAvoidedColumn(omitEmptyZones(rows));
+}
+
+function toDisplayedNode(row: NodeRow | null): TableRow {
+  return formatAvoidedColumn(row === null ? [] : [row])[0] ?? {};
 }
 
 interface LeaderTransferResult {
@@ -380,9 +394,10 @@ async function transferLeadership(
     const receipt = await cluster.admin('transfer', { group, to }, call.callOptions(leader));
     return outcomeOf(receipt, receipt.value as LeaderTransferResult);
   };
+  const notes = toNotesField(getTransferNotes(status, to, all === true));
   if (all !== true) {
     const group = await resolveGroupOrFocus(groupName, call);
-    return { ...(await transferGroup(group)), group };
+    return { ...(await transferGroup(group)), group, ...notes };
   }
   const results: LeaderTransferResult[] = [];
   for (const group of status.groups) {
@@ -391,7 +406,20 @@ async function transferLeadership(
       results.push((await transferGroup(group).catch((error) => rethrowWithTransferred(error, results))).result);
   }
   const leaderless = status.groups.filter((group) => findLeaderId(status, group) === null);
-  return markPartial({ result: results }, { groups: leaderless, nodes: [] });
+  return markPartial({ result: results, ...notes }, { groups: leaderless, nodes: [] });
+}
+
+/** Warns if the cluster will undo the transfer. */
+function getTransferNotes(status: ClusterStatus, to: string, isAll: boolean): Text[] {
+  const avoidance = avoidancesOf(status).get(to);
+  if (avoidance !== undefined) {
+    const nextStep = suggest(avoidance.drained ? `undrain ${to}` : 'status');
+    return [
+      advice`${to} is ${nameAvoidance(avoidance)}, so the leadership will move away again if another node can lead: run ${nextStep}`,
+    ];
+  }
+  if (!isAll || status.members.length === 1) return [];
+  return [advice`the cluster will balance the leaders again; to keep them off a node, use ${suggest('drain <node>')}`];
 }
 
 function rethrowWithTransferred(error: unknown, transfers: readonly LeaderTransferResult[]): never {
@@ -417,7 +445,7 @@ function formatStatus(result: StatusCommandResult, place: CommandPlace): string 
   const tolerance = formatToleranceLines(result.tolerance, nodes, place).map(escapeHidden);
   return [
     header,
-    formatTable(omitEmptyZones(nodes)),
+    formatTable(toDisplayedNodes(nodes)),
     ...machineLines,
     ...rows,
     ...tolerance,

@@ -1,5 +1,6 @@
 /** Condenses the result of `status` for display. If there are many Raft groups, only unusual ones are listed. */
 import { isAddress, parseAddress } from '../../../../protocol/platform/address.js';
+import { summarizeAvoidance } from '../../../health/avoided-members.js';
 import type { GroupRow, NodeRow } from '../../../health/status-rows.js';
 import { compareNames } from '../../../syntax/names.js';
 
@@ -56,4 +57,13 @@ export function omitEmptyZones<R extends { readonly zone: string | null }>(
   rows: readonly R[],
 ): readonly Omit<R, 'zone'>[] {
   return rows.some(({ zone }) => typeof zone === 'string') ? rows : rows.map(({ zone: _, ...rest }) => rest);
+}
+
+/** Words the column `avoided`, or omits it if it is empty. Recordings up to release 0.8.0 lack that field. */
+export function formatAvoidedColumn<R extends Partial<Pick<NodeRow, 'avoided'>>>(rows: readonly R[]) {
+  const isNeeded = rows.some(({ avoided }) => avoided);
+  return rows.map(({ avoided, ...rest }) => ({
+    ...rest,
+    ...(isNeeded && { avoided: avoided ? summarizeAvoidance(avoided) : null }),
+  }));
 }

@@ -108,8 +108,12 @@ describe('CLI cluster commands', () => {
       missing: null,
       since: null,
       zone: null,
+      avoided: null,
     };
-    const up = { state: 'up', term: 3, commit: 40, applied: 40, lag: 0, missing: [], since: 1500, zone: null };
+    const up = {
+      ...{ state: 'up', term: 3, commit: 40, applied: 40, lag: 0, missing: [], since: 1500 },
+      ...{ zone: null, avoided: null },
+    };
     expect(await runForResult(context, 'nodes')).to.deep.equal([
       { id: 'n1', address: '127.0.0.1:7101', ...up, role: 'leader', leads: 2 },
       { id: 'n2', address: '127.0.0.1:7102', ...up, role: 'follower', leads: 0 },
