@@ -2,6 +2,7 @@
 
 import { ownValue } from '../../../protocol/util/records.js';
 import { formatDuration, formatSize, pluralize } from '../../format/format.js';
+import { describeSlowness, nameAvoidance } from '../../health/avoided-members.js';
 import { describeFaults, describeRepair } from '../../health/fault-text.js';
 import { describeStopReason } from '../../health/integrity-problems.js';
 import { describeNetwork, isSingleIsolation } from '../../health/partition-text.js';
@@ -21,7 +22,7 @@ import {
   SCREEN_LIMITS,
   type ScreenState,
 } from './screen-state.js';
-import { activeFaults, isLeaving, isLive, sortedNodes } from './selectors.js';
+import { activeFaults, isLeaving, isLive, selectAvoidances, sortedNodes } from './selectors.js';
 import type { ActionTime } from './store.js';
 
 export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[] {
@@ -31,6 +32,7 @@ export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[
     ...joinEvents(before, after),
     ...conflictEvents(before, after),
     ...departureEvents(before, after),
+    ...avoidanceEvents(before, after),
     ...faultEvents(before, after),
     ...partitionEvents(before, after),
     ...outageEvents(before, after),
@@ -106,6 +108,26 @@ function departureEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   ];
 }
 
+function avoidanceEvents(before: ScreenState, after: ScreenState): NewEvent[] {
+  const [previous, current] = [selectAvoidances(before), selectAvoidances(after)];
+  // A removed member loses its verdict, which is no recovery.
+  const ids = [...new Set([...previous.keys(), ...current.keys()])].filter(
+    (id) => current.has(id) || !isLeaving(before, id),
+  );
+  return ids.flatMap((id) => {
+    const { drained: wasDrained = false, slow: oldSlow = null } = previous.get(id) ?? {};
+    const { drained = false, slow = null } = current.get(id) ?? {};
+    const outlook = current.has(id) ? '' : ': work can return to it';
+    const events: NewEvent[] = [];
+    if (slow && !oldSlow) events.push(createEvent('warn', `${describeSlowness(id, slow)}. Check its network and CPU`));
+    if (oldSlow && !slow) events.push(createEvent('good', `${id} is no longer slow${outlook}`));
+    if (drained && !wasDrained)
+      events.push(createEvent('process', `${id} is drained: work avoids it until \`undrain ${id}\``));
+    if (wasDrained && !drained) events.push(createEvent('good', `${id} is no longer drained${outlook}`));
+    return events;
+  });
+}
+
 /** Reports the initial election, and later leader changes that no outage event covers. */
 function leaderEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.leaders === after.leaders) return [];
@@ -114,8 +136,6 @@ function leaderEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (!hasAllLeaders(before.leaders)) {
     return hasAllLeaders(after.leaders) ? [createEvent('up', `all ${groups.length} groups have a leader`)] : [];
   }
-  // Ignore the rebalancing of leaders just after startup.
-  if (after.now - after.began < STARTUP_REBALANCE_MS) return [];
   // Leader changes to or from a node with an outage are reported in that outage's event.
   const hasOutage = (id: string) =>
     ownValue(before.outages, id) !== undefined || ownValue(after.outages, id) !== undefined;
@@ -123,9 +143,21 @@ function leaderEvents(before: ScreenState, after: ScreenState): NewEvent[] {
     const last = before.leaders[id] ?? '';
     return after.leaders[id] !== last && !hasOutage(last) && !hasOutage(leader);
   });
-  if (moved.length === 0) return [];
-  const leads = Object.fromEntries(moved.map(({ id, leader }) => [id, leader]));
-  return [{ ...createEvent('leader', describeLeaderChanges(leads)), cause: 'leaders', leads }];
+  const avoidances = selectAvoidances(after);
+  const leadsByReason = new Map<string, Record<string, string>>();
+  for (const { id, leader } of moved) {
+    const last = before.leaders[id] ?? '';
+    const avoidance = avoidances.get(last);
+    const reason = avoidance === undefined ? '' : `${last} is ${nameAvoidance(avoidance)}`;
+    leadsByReason.set(reason, { ...leadsByReason.get(reason), [id]: leader });
+  }
+  // Ignore the rebalancing of leaders just after startup.
+  if (after.now - after.began < STARTUP_REBALANCE_MS) leadsByReason.delete('');
+  return [...leadsByReason].map(([reason, leads]) => ({
+    ...createEvent('leader', describeLeaderChanges(leads, reason)),
+    ...(reason === '' ? { cause: 'leaders' } : { cause: `leaders ${reason}`, reason }),
+    leads,
+  }));
 }
 
 const STARTUP_REBALANCE_MS = 10_000;
@@ -278,7 +310,7 @@ export function appendEvent(
   const mergedLeads = leads && { ...existing.leads, ...leads };
   const next = {
     ...event,
-    ...(mergedLeads && { leads: mergedLeads, text: describeLeaderChanges(mergedLeads) }),
+    ...(mergedLeads && { leads: mergedLeads, text: describeLeaderChanges(mergedLeads, event.reason) }),
     id: existing.id,
     at: existing.at,
     wall: existing.wall,
@@ -309,13 +341,14 @@ function appendRecurringEvent(events: readonly LoggedEvent[], event: LoggedEvent
 }
 
 /** Describes leader changes: `n2 took over s31`, `n1 took over 11 groups, n2 took over 3 groups`. */
-function describeLeaderChanges(leads: Readonly<Record<string, string>>): string {
+function describeLeaderChanges(leads: Readonly<Record<string, string>>, reason = ''): string {
   const groups = Object.keys(leads);
   const leaders = [...new Set(Object.values(leads))].sort(compareNames);
-  return leaders
+  const changes = leaders
     .map((leader) => {
       const led = groups.filter((group) => leads[group] === leader);
       return `${leader} took over ${led.length === 1 ? led[0] : pluralize(led.length, 'group')}`;
     })
     .join(', ');
+  return reason === '' ? changes : `${changes}, because ${reason}`;
 }

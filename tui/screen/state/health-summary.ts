@@ -3,6 +3,7 @@
 import type { FileSafety } from '../../../protocol/schema/file-safety.js';
 import type { GroupState } from '../../../protocol/schema/node-state.js';
 import { ownValue } from '../../../protocol/util/records.js';
+import { summarizeAvoidance } from '../../health/avoided-members.js';
 import { assessFileReports, countFiles, describeLack, describeLostFiles } from '../../health/file-copies.js';
 import { areAllReplicasStopped } from '../../health/integrity-problems.js';
 import { collectLimitWarnings, summarizeLimit } from '../../health/limit-problems.js';
@@ -19,7 +20,7 @@ import {
 } from './cluster-safety.js';
 import { isIsolated, selectGroups, selectModel, unwritableNodes } from './group-summaries.js';
 import type { NodeView, ScreenState } from './screen-state.js';
-import { absenceOf, activeFaults, isLive, sortedNodes } from './selectors.js';
+import { absenceOf, activeFaults, isLive, selectAvoidances, sortedNodes } from './selectors.js';
 
 export interface HealthSummary {
   readonly level: 'unknown' | 'good' | 'warn' | 'bad';
@@ -168,11 +169,18 @@ function availableSummary(
   const low = nodes.filter((node) => isLive(state, node) && node.told.space === 'low');
   const spareNodes = Math.min(countSpareNodes(safety), files?.marginLeft.nodes ?? Number.POSITIVE_INFINITY);
   const fileWarnings = describeFileWarnings(state, spareNodes < countSpareNodes(safety));
+  const avoided = [...selectAvoidances(state)];
+  const describeAvoided = (isDrained: boolean) =>
+    avoided.flatMap(([id, avoidance]) =>
+      avoidance.drained === isDrained ? [`${id} is ${summarizeAvoidance(avoidance)}`] : [],
+    );
+  const slowWarnings = describeAvoided(false);
   const warnings = [
     ...(missing.length > 0 ? [`${formatNodeIds(missing)} ${missing.length === 1 ? 'is' : 'are'} missing`] : []),
     ...(disks === '' ? [] : [disks]),
     ...(low.length > 0 ? [`the disk of ${formatNodeIds(low)} is nearly full`] : []),
     ...fileWarnings.slice(0, 1),
+    ...slowWarnings,
     ...(faulty.length > 0 ? [`faults are injected on ${formatNodeIds(faulty)}`] : []),
     ...describeCertificateExpiry(nodes.filter((node) => isLive(state, node))),
   ].join(', ');
@@ -187,12 +195,15 @@ function availableSummary(
   }
   if (warnings !== '') {
     const brief = faulty.length > 0 ? [', with faults'] : fileWarnings.map((warning) => `, but ${warning}`);
-    return { ...base, texts: [`, but ${warnings}`, ...brief, ''] };
+    const texts = [`, but ${warnings}`, ...slowWarnings.map((warning) => `, but ${warning}`), ...brief, ''] as const;
+    return { ...base, texts, remedyCommand: remedyCommand || (slowWarnings.length > 0 ? 'status' : '') };
   }
+  const tolerance = `, ${describeTolerance(spareNodes)} can fail`;
+  const drained = describeAvoided(true).join(', ');
   return {
     level: 'good',
     label: 'AVAILABLE',
-    texts: [`, ${describeTolerance(spareNodes)} can fail`, ''],
+    texts: drained === '' ? [tolerance, ''] : [`${tolerance}; ${drained}`, tolerance, ''],
     remedyCommand: '',
   };
 }

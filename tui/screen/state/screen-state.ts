@@ -91,6 +91,8 @@ export interface NewEvent {
   readonly occurrences?: number;
   /** For a leader change, maps each affected Raft group to its new leader. */
   readonly leads?: Readonly<Record<string, string>>;
+  /** For a leader change, why the previous leader gave the groups up, as in `n1 is slow`. */
+  readonly reason?: string;
 }
 
 export function createEvent(kind: EventKind, text: string): NewEvent {

@@ -4,6 +4,7 @@ import type { Fault, GroupState } from '../../../protocol/schema/node-state.js';
 import { DEFAULT_QUEUE } from '../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP, routeQueue } from '../../../protocol/schema/routing.js';
 import { AUTO_SELECTION } from '../../connection/selection.js';
+import { type AvoidanceByMember, findAvoidances } from '../../health/avoided-members.js';
 import { compareNames } from '../../syntax/names.js';
 import type { NodeAbsence, NodeView, ScreenState } from './screen-state.js';
 
@@ -125,6 +126,10 @@ export function isLeaving(state: ScreenState, id: string): boolean {
   return Object.values(state.nodes).some(
     (node) => isLive(state, node) && node.told.members?.some((member) => member.id === id && member.leaving) === true,
   );
+}
+
+export function selectAvoidances({ nodes }: ScreenState): AvoidanceByMember {
+  return findAvoidances(Object.values(nodes).map(({ told, groups }) => ({ members: told.members, groups })));
 }
 
 export function isReachedByPeers(state: ScreenState, id: string): boolean {

@@ -5,6 +5,7 @@ import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import { formatAge, formatDuration, formatSize, pluralize } from '../../format/format.js';
 import type { Tone } from '../../format/tone.js';
+import { summarizeAvoidance } from '../../health/avoided-members.js';
 import { describeFaults, describeRepairWait } from '../../health/fault-text.js';
 import { describeSnapshotFailure } from '../../health/snapshot-problems.js';
 import { compareNames, formatList, formatNames } from '../../syntax/names.js';
@@ -24,6 +25,7 @@ import {
   isLive,
   isReachedByPeers,
   type NodeCondition,
+  selectAvoidances,
   staleDuration,
 } from '../state/selectors.js';
 import { cacheCountsRow } from './cache-states.js';
@@ -154,7 +156,7 @@ export function describeNode(state: ScreenState, node: NodeView, theme: Theme): 
     rates: ownValue(state.work, node.id)?.rates ?? [],
     cache: stale_ms === null ? describeCache(node.told.cache) : null,
     faults: describeFaults(activeFaults(state, node)).join(', '),
-    warning: stale_ms === null ? warningFor(state, node, condition) : '',
+    warning: stale_ms === null ? withAvoidance(state, node, warningFor(state, node, condition)) : '',
     failoverTexts: stale_ms === null ? [] : describeFailover(state, node),
     remedy: stale_ms === null ? '' : remedyFor(state, node),
     uptime: stale_ms === null && node.started !== null ? formatAge(state.now - node.started) : null,
@@ -178,6 +180,15 @@ function isCutFrom(state: ScreenState, { id, groups }: NodeView, group: string):
   const { network } = selectModel(state);
   const leader = selectGroup(state, group)?.leader;
   return leader ? network.isCut(id, leader) : !network.reachesMajority(id, voters);
+}
+
+/** The verdict comes first, because a card truncates its warning, and the fault that has caused it can be long. */
+function withAvoidance(state: ScreenState, { id }: NodeView, warning: string): string {
+  const avoidance = selectAvoidances(state).get(id);
+  if (avoidance === undefined) return warning;
+  const summary = summarizeAvoidance(avoidance);
+  if (warning !== '') return `${summary}, ${warning}`;
+  return `${summary}: ${avoidance.drained ? `undrain ${id}` : 'see status'}`;
 }
 
 function warningFor(state: ScreenState, node: NodeView, condition: NodeDisplay['condition']): string {
