@@ -17,7 +17,7 @@ type RequestFilter = () => boolean;
 
 /** The outages of a machine that runs tests say nothing about the drill. */
 const ALLOWED_OUTAGE_MS = 60_000;
-const FAULT_REQUESTS = ['partition', 'fill'];
+const FAULT_REQUESTS = ['partition', 'slow', 'fill'];
 
 export function describeIncludedDrill(name: string, nodes: number): void {
   describe(`drill ${name} on ${nodes} nodes`, function () {

@@ -19,6 +19,7 @@ import { InstantSleepClock } from './batch-harness.js';
 import { createCommandContext, FakeCluster, groupState, nodeState, type RecordedRequest } from './command-fakes.js';
 
 const FAULT_REQUESTS = ['partition', 'slow', 'lose', 'fill', 'throw', 'heal'] as const;
+const SLOW_VERDICT = { median_ms: 200, tail_ms: 200, others_ms: 1 };
 
 interface FakeNode {
   pid: number | null;
@@ -80,6 +81,7 @@ export class FakeDrillCluster implements DrillCluster {
     const success = { ...successReply(command.line, { result: {} }, 0), parsed: command };
     if (this.pretends === 'reply' && isFault(command)) return success;
     if ((FAULT_REQUESTS as readonly string[]).includes(command.word)) return executeCommand(command, context, signal);
+    if (command.word === 'node') return this.observe().then(() => executeCommand(command, context, signal));
     this.#controlNode(command);
     return success;
   };
@@ -164,7 +166,12 @@ export class FakeDrillCluster implements DrillCluster {
     const isIsolated =
       this.#hasFault(id, 'partition') &&
       node?.faults.links.peers().every((p) => node.faults.links.faultsOf(p).dropsOutgoing);
-    return node?.pid != null && !node.isPaused && !isIsolated && !this.#hasFault(id, 'fill');
+    return node?.pid != null && !node.isPaused && !isIsolated && !this.#hasFault(id, 'fill') && !this.#isSlow(id);
+  }
+
+  #isSlow(id: string): boolean {
+    const faults = this.#nodes.get(id)?.faults.activeFaults() ?? [];
+    return faults.some(({ ms }) => ms === SLOW_VERDICT.tail_ms);
   }
 
   #stateOf(id: string): NodeState | null {
@@ -179,7 +186,9 @@ export class FakeDrillCluster implements DrillCluster {
         address: '',
         connected: pid !== null,
         leaving: false,
+        ...(this.#isSlow(peer) && { avoided: { drained: false, slow: SLOW_VERDICT } }),
       })),
+      leads: Number(role === 'leader'),
       groups: { [this.group]: groupState({ role, leader, term: this.#term, voters: this.ids }) },
       space: this.#hasFault(id, 'fill') ? 'full' : 'ok',
       faults: node.faults.activeFaults(),

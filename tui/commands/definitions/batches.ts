@@ -10,6 +10,7 @@ export const INCLUDED_DRILLS = {
   'follower-killed': { help: 'kill and restart a follower', effect: 'changes' },
   'leader-cut-off': { help: 'partition the leader from the other nodes', effect: 'changes' },
   'leader-cut-one-way': { help: "drop the leader's outgoing messages", effect: 'changes' },
+  'leader-slow': { help: "delay the leader's messages until its work has moved", effect: 'changes' },
   'minority-paused': { help: "pause and resume the leader's process", effect: 'changes' },
   'rolling-restart': { help: 'restart every node, one at a time', effect: 'changes' },
   'member-replaced': { help: 'kill a node permanently, and replace it', effect: 'changes' },

@@ -3,6 +3,7 @@ import type { ParsedCommand } from '../../commands/parser/command-lookup.js';
 import type { Reply } from '../../commands/runtime/reply.js';
 import { summarizeReply } from '../../commands/runtime/reply-presentation.js';
 import { pluralize } from '../../format/format.js';
+import { summarizeAvoidance } from '../../health/avoided-members.js';
 import type { GroupRow, NodeRow } from '../../health/status-rows.js';
 import { formatList } from '../../syntax/names.js';
 import type { StepReply } from '../batch/step-result.js';
@@ -25,8 +26,9 @@ export function describeReply(reply: StepReply): string {
         )
         .join('; ');
     case 'node': {
-      const { id, state, role, term } = result as NodeRow;
-      return `${id} is ${state}${term === null ? '' : `, as ${role} of ${group} in term ${term}`}`;
+      const { id, state, role, term, avoided } = result as NodeRow;
+      const condition = avoided ? `${state} but ${summarizeAvoidance(avoided)}` : state;
+      return `${id} is ${condition}${term === null ? '' : `, as ${role} of ${group} in term ${term}`}`;
     }
     case 'nodes': {
       const rows = result as readonly NodeRow[];
