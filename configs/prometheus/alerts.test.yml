@@ -315,6 +315,40 @@ tests:
           - { labels: '{alertname="ConcordDiskNearReserve", cluster="a"}', value: 1 }
           - { labels: '{alertname="ConcordDiskFull", cluster="c"}', value: 1 }
 
+  - name: a slow node raises one alert, unless it is drained, down or only briefly slow, or the verdict is outdated
+    interval: 15s
+    input_series:
+      - { series: 'concord_leads{job="concord", cluster="slow", node="n1", instance="slow1", group="c"}', values: "1x40" }
+      - { series: 'concord_member_slow{job="concord", cluster="slow", node="n1", instance="slow1", peer="n3"}', values: "1x40" }
+      - { series: 'concord_member_up{job="concord", cluster="slow", node="n1", instance="slow1", peer="n3"}', values: "1x40" }
+      - { series: 'concord_member_round_trip_tail_seconds{job="concord", cluster="slow", node="n1", instance="slow1", peer="n3"}', values: "0.2x40" }
+      - { series: 'concord_leads{job="concord", cluster="slow", node="n2", instance="slow2", group="c"}', values: "0x40" }
+      - { series: 'concord_member_slow{job="concord", cluster="slow", node="n2", instance="slow2", peer="n3"}', values: "1x40" }
+      - { series: 'concord_member_up{job="concord", cluster="slow", node="n2", instance="slow2", peer="n3"}', values: "1x40" }
+      - { series: 'concord_member_round_trip_tail_seconds{job="concord", cluster="slow", node="n2", instance="slow2", peer="n3"}', values: "0.2x40" }
+      - { series: 'concord_leads{job="concord", cluster="drained", node="n1", instance="drained1", group="c"}', values: "1x40" }
+      - { series: 'concord_member_slow{job="concord", cluster="drained", node="n1", instance="drained1", peer="n3"}', values: "1x40" }
+      - { series: 'concord_member_up{job="concord", cluster="drained", node="n1", instance="drained1", peer="n3"}', values: "1x40" }
+      - { series: 'concord_member_round_trip_tail_seconds{job="concord", cluster="drained", node="n1", instance="drained1", peer="n3"}', values: "0.2x40" }
+      - { series: 'concord_member_drained{job="concord", cluster="drained", node="n1", instance="drained1", peer="n3"}', values: "1x40" }
+      - { series: 'concord_leads{job="concord", cluster="down", node="n1", instance="down1", group="c"}', values: "1x40" }
+      - { series: 'concord_member_slow{job="concord", cluster="down", node="n1", instance="down1", peer="n3"}', values: "1x40" }
+      - { series: 'concord_member_up{job="concord", cluster="down", node="n1", instance="down1", peer="n3"}', values: "0x40" }
+      - { series: 'concord_member_round_trip_tail_seconds{job="concord", cluster="down", node="n1", instance="down1", peer="n3"}', values: "0.2x40" }
+      - { series: 'concord_leads{job="concord", cluster="brief", node="n1", instance="brief1", group="c"}', values: "1x40" }
+      - { series: 'concord_member_slow{job="concord", cluster="brief", node="n1", instance="brief1", peer="n3"}', values: "0x30 1x10" }
+      - { series: 'concord_member_up{job="concord", cluster="brief", node="n1", instance="brief1", peer="n3"}', values: "1x40" }
+      - { series: 'concord_member_round_trip_tail_seconds{job="concord", cluster="brief", node="n1", instance="brief1", peer="n3"}', values: "0.2x40" }
+      - { series: 'concord_leads{job="concord", cluster="outdated", node="n1", instance="outdated1", group="c"}', values: "0x40" }
+      - { series: 'concord_member_slow{job="concord", cluster="outdated", node="n1", instance="outdated1", peer="n3"}', values: "1x40" }
+      - { series: 'concord_member_up{job="concord", cluster="outdated", node="n1", instance="outdated1", peer="n3"}', values: "1x40" }
+      - { series: 'concord_member_round_trip_tail_seconds{job="concord", cluster="outdated", node="n1", instance="outdated1", peer="n3"}', values: "0.2x40" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster, peer) (ALERTS{alertstate="firing"})'
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="ConcordNodeSlow", cluster="slow", peer="n3"}', value: 1 }
+
   - name: a stalled or full disk raises only its own alert, and a brief stall or a long checkpoint raises none
     interval: 15s
     input_series:

@@ -113,6 +113,15 @@ const FAULT_SCENARIOS: readonly FaultScenario[] = [
     expected: { firing: [], pending: ['ConcordNothingToSpare'] },
   },
   {
+    drillNames: 'leader-slow',
+    inject: async () => {
+      const leader = await cluster.leader('c');
+      await sendAdmin(leader, 'slow', { ms: 200, disk: false, peers: null });
+      return () => sendAdmin(leader, 'heal', {});
+    },
+    expected: { firing: [], pending: ['ConcordNodeSlow'] },
+  },
+  {
     drillNames: 'disk-full',
     inject: async () => {
       const leader = await cluster.leader('c');

@@ -72,6 +72,25 @@ groups:
             Prometheus and the node. Otherwise read the end of the node's log and start the node. If its machine is
             permanently lost, replace the node (see node/docs/maintenance.md) and remove it from nodes.yml.
 
+      # Only the leader of c is sure to have the current verdict. A node that is distant by design should be drained.
+      - alert: ConcordNodeSlow
+        expr: >-
+          max by (cluster, peer) (
+            concord_member_round_trip_tail_seconds{job="concord"}
+            and on (cluster, instance, peer) concord_member_slow{job="concord"} == 1
+            and on (cluster, instance, peer) concord_member_up{job="concord"} == 1
+            and on (cluster, instance) concord_leads{job="concord", group="c"} == 1
+            unless on (cluster, instance, peer) concord_member_drained{job="concord"} == 1
+          )
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.peer }} of {{ $labels.cluster }} is slow: its p90 round-trip time is {{ $value | humanizeDuration }}"
+          description: >-
+            Work avoids the node, but commands will wait for it if another node fails. Check the node's network and CPU
+            load. If the node is distant by design, run concord drain {{ $labels.peer }}. See
+            node/docs/troubleshooting.md.
+
       # A sync that never finishes is in no histogram, so ConcordDiskSlow cannot detect it.
       - alert: ConcordDiskStalled
         expr: concord_disk_oldest_sync_seconds{job="concord"} and on (cluster, instance) concord_disk_stalled{job="concord"} == 1
