@@ -12,6 +12,16 @@ async function setUp(operator: Operator, section: Section): Promise<void> {
   await operator.checkCluster(m1);
 }
 
+async function drainDistantNode(operator: Operator, section: Section): Promise<void> {
+  const { m1, m2 } = operator;
+  await section.run(m1);
+  await operator.run(m2, 'sudo systemctl stop concord-node');
+  await operator.readBack(m1);
+  await operator.run(m2, 'sudo systemctl start concord-node');
+  await operator.awaitOutput(m1, 'sudo concord node n3', 'leads 0');
+  await operator.checkCluster(m1);
+}
+
 async function reset(operator: Operator, section: Section): Promise<void> {
   await section.run(operator.m3);
   await operator.checkIsReset(operator.m3);
@@ -75,6 +85,7 @@ export const DEPLOYMENT: Runbook = {
   page: 'deployment',
   procedures: {
     Deployment: setUp,
+    'Two near nodes and a distant third': drainDistantNode,
     'Resetting a machine': reset,
     'Replication factor and zones': raiseReplicationFactor,
     'Starting nodes manually': startManually,

@@ -13,6 +13,16 @@ async function waitUntilSafe(operator: Operator, section: Section): Promise<void
   await section.run(operator.m1);
 }
 
+async function drain(operator: Operator, section: Section): Promise<void> {
+  const { m1, m2 } = operator;
+  await operator.run(m1, 'sudo concord transfer n1 --all');
+  await section.run(m1, 1);
+  await operator.run(m2, "sudo concord node n1 | grep 'leads 0 .*avoided drained'");
+  await operator.checkCluster(m1);
+  await section.run(m1);
+  await operator.awaitOutput(m2, "sudo concord node n1 | grep -c 'leads [1-9]'", '1');
+}
+
 /** The "new release" is this build. The release suite `upgrade` upgrades from earlier releases. */
 async function upgrade(operator: Operator, section: Section): Promise<void> {
   const { m1, m2, m3 } = operator;
@@ -114,6 +124,7 @@ export const MAINTENANCE: Runbook = {
   prepare: (operator) => operator.setUpCluster(),
   procedures: {
     [SAFETY_HEADING]: waitUntilSafe,
+    'Draining a node': drain,
     'Rolling upgrade': upgrade,
     'Disk full: reclaiming disk space': compact,
     'Reclaiming the space of removed files': compact,
