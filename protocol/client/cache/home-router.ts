@@ -53,12 +53,13 @@ export class HomeRouter {
     return links.firstAvailable(tried);
   }
 
-  /** The order of the substitutes depends only on the shard and the members, on which all clients agree. */
+  /** The order of the substitutes depends only on the shard and the cluster map, on which all clients agree. */
   *#candidates(shard: number, leader: string): Iterable<string> {
     yield leader;
-    const nodes = this.#connection.links.members.map(({ id }) => id).sort();
-    yield* nodes.splice(shard % nodes.length);
-    yield* nodes;
+    const { links } = this.#connection;
+    const nodes = links.members.map(({ id }) => id).sort();
+    nodes.unshift(...nodes.splice(shard % nodes.length));
+    yield* nodes.sort((a, b) => Number(links.isAvoided(a)) - Number(links.isAvoided(b)));
   }
 
   #canServe(link: Link): boolean {

@@ -90,6 +90,8 @@ export interface CacheHostSettings extends CacheControllerSettings {
   readonly cluster: string;
   /** Returns the seed addresses for the first connection. */
   readonly nodes: () => readonly string[];
+  /** For a near cache: the links of its client. */
+  readonly mainLinks?: LinkPool;
 }
 
 /** Determines how long a closing cache waits before it ends its session. */
@@ -138,10 +140,13 @@ export class CacheHost<R> implements ClientService {
   readonly #unsentForwards = new Set<R>();
 
   constructor(settings: CacheHostSettings, env: Env, handlers: CacheHostHandlers<R>) {
-    const { clientId, cluster } = settings;
+    const { clientId, cluster, mainLinks } = settings;
     // `timeout_ms` is unused: it applies only to application calls, and this connection makes none.
     const session = { clientId, ttl_ms: CACHE_SESSION_TTL_MS, follow: true, purpose: CACHE_SESSION_MARKER };
-    this.#connection = new ClusterConnection({ ...session, cluster, nodes: [], timeout_ms: CACHE_SESSION_TTL_MS }, env);
+    this.#connection = new ClusterConnection(
+      { ...session, cluster, mainLinks, nodes: [], timeout_ms: CACHE_SESSION_TTL_MS },
+      env,
+    );
     this.#connection.watch(this);
     this.timers = this.#connection.timers;
     this.links = this.#connection.links;

@@ -59,8 +59,9 @@ export class KeyExistenceProbe {
 
   #candidateNodes(): string[] {
     const resolvedBy = (node: string) => this.#resolvedCountByNode.get(node) ?? 0;
-    return this.#connection.links.members
-      .filter(({ id, connected }) => connected && !this.#failedNodes.has(id))
+    const { links } = this.#connection;
+    return links.members
+      .filter(({ id, connected }) => connected && !links.isAvoided(id) && !this.#failedNodes.has(id))
       .map(({ id }) => id)
       .sort((a, b) => resolvedBy(b) - resolvedBy(a));
   }

@@ -97,6 +97,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
         cluster: links.buildHello('').cluster,
         // Use both lists: the configured addresses may be the only route to the cluster, or may be obsolete by now.
         nodes: () => [...settings.nodes, ...links.members.map(({ address }) => address)],
+        mainLinks: links,
         lines_max: lines,
         bytes_max: bytes,
         policy: 'lru',

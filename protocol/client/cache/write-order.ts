@@ -57,7 +57,7 @@ export class WriteOrder {
   }
 
   #canOvertake({ link, routed_ms }: Write, target: Link | undefined): boolean {
-    if (link === undefined) return true;
+    if (link === undefined || link.isRerouting) return true;
     if (link === target || !link.isUp) return false;
     return this.#canServe(link) || this.#timers.now() - routed_ms < REJECTION_MS_MAX;
   }

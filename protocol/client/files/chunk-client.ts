@@ -76,16 +76,14 @@ export class ChunkClient {
     mainLinks: LinkPool,
   ) {
     this.#mainLinks = mainLinks;
-    this.#queries = new Queries(env, { ...settings, idleChecks_max: LINK_IDLE_CHECKS_MAX });
+    this.#queries = new Queries(env, { ...settings, mainLinks, idleChecks_max: LINK_IDLE_CHECKS_MAX });
+    this.#queries.links.watch({ onLeaderChanged: () => this.#queries.onLinksChanged() });
     this.#queries.links.start(nodes);
   }
 
   /** Returns a connected node that is not in `excluded`, preferably `preferred`. Undefined if there is none. */
   pickNode(preferred: string, excluded: Pick<ReadonlySet<string>, 'has'>): string | undefined {
-    const connected = this.#queries.links.all
-      .filter((link) => link.isUp && !excluded.has(link.node))
-      .sort((a, b) => Number(a.isCutOff) - Number(b.isCutOff))
-      .map(({ node }) => node);
+    const connected = this.#queries.links.ranked.map(({ node }) => node).filter((node) => !excluded.has(node));
     return connected.includes(preferred) ? preferred : connected[0];
   }
 
@@ -200,15 +198,20 @@ export class ChunkClient {
     return this.#requestAt(node, options, (correlation) => ({ kind: 'chunks_have', correlation, hashes: [...hashes] }));
   }
 
-  /** Stores a chunk on `node`, which copies it to other nodes. @throws ConcordError, UNREACHABLE on disconnect */
-  async write(node: string, hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
-    await this.#requestAt(node, withTransferTimeout(options), (correlation) => ({
-      kind: 'chunk_write',
-      correlation,
-      hash,
-      data,
-      spread: true,
-    }));
+  /**
+   * Stores a chunk on `node`, which copies it to other nodes.
+   * @throws ConcordError, UNREACHABLE on disconnect, or if the node falls silent and `hasOtherNode` returns true
+   */
+  async write(
+    node: string,
+    hash: Buffer,
+    data: Buffer,
+    options: ChunkOptions,
+    hasOtherNode: () => boolean,
+  ): Promise<void> {
+    const message: QuerySpec['buildMessage'] = (correlation) =>
+      ({ kind: 'chunk_write', correlation, hash, data, spread: true }) as const;
+    await this.#requestAt(node, withTransferTimeout(options), message, hasOtherNode);
   }
 
   /** Reads a chunk from `options.node`, or from any node if that is empty. @throws ConcordError NO_COPY */
@@ -244,10 +247,12 @@ export class ChunkClient {
     const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'file_append', correlation, deadline_ms, path, data, least, wanted }) as const;
     const kind = this.#createStoreKind(options);
+    const { links } = this.#queries;
+    const chooseNode = () => (links.connectedLink(options.node) ?? links.leaderLink(COORDINATION_GROUP))?.node ?? '';
     const send = () => {
-      const { node = '' } =
-        this.#queries.links.connectedLink(options.node) ?? this.#queries.links.leaderLink(COORDINATION_GROUP) ?? {};
-      return this.#request({ ...withTransferTimeout(options), node }, kind, message);
+      const node = chooseNode();
+      const hasOtherNode = () => node !== '' && chooseNode() !== node;
+      return this.#request({ ...withTransferTimeout(options), node }, { ...kind, hasOtherNode }, message);
     };
     try {
       return (await this.withRetry(options, send)).value as StagedAppend | null;
@@ -264,9 +269,14 @@ export class ChunkClient {
     return { ...IDEMPOTENT_QUERY, isFinalError: ({ code }) => code === 'NO_LEADER' && timers.now() >= deadline_ms };
   }
 
-  async #requestAt<T>(node: string, options: ChunkOptions, message: QuerySpec['buildMessage']): Promise<T> {
+  async #requestAt<T>(
+    node: string,
+    options: ChunkOptions,
+    message: QuerySpec['buildMessage'],
+    hasOtherNode?: () => boolean,
+  ): Promise<T> {
     // `hasEffect` prevents an automatic retry, so that after a disconnect the caller chooses the next node.
-    const kind = { hasEffect: true, responseKind: 'answer', group: '' } as const;
+    const kind = { hasEffect: true, responseKind: 'answer', group: '', hasOtherNode } as const;
     return (await this.#request({ ...options, node }, kind, message)).value as T;
   }
 

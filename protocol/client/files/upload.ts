@@ -148,6 +148,8 @@ export class FileUpload {
 
   async #storeOnNodes(hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
     const nodes = this.#chunkClient;
+    // Only the first attempt leaves a silent node, so that a chunk does not circle among overloaded nodes.
+    let isFirstAttempt = true;
     for (let skipProbe = data.length < PROBED_CHUNK_BYTES_MIN; ; skipProbe = false) {
       if (!skipProbe && (await nodes.isReplicated(hash, options.signal))) return;
       const node = nodes.pickNode(options.node, this.#rejectionsByNode);
@@ -159,10 +161,12 @@ export class FileUpload {
         await nodes.waitForAnyNode(options);
         continue;
       }
+      const hasOtherNode = () => isFirstAttempt && nodes.pickNode(options.node, this.#rejectionsByNode) !== node;
       try {
-        await nodes.write(node, hash, data, options);
+        await nodes.write(node, hash, data, options, hasOtherNode);
         return;
       } catch (error) {
+        isFirstAttempt = false;
         if (!(error instanceof ConcordError) || !FAILOVER_CODES.has(error.code)) throw error;
         // A lost connection can recover, but a node that rejected the chunk would reject it again.
         if (error.code !== 'UNREACHABLE') this.#rejectionsByNode.set(node, error);

@@ -9,6 +9,7 @@ import { type CloseReason, type Connection, type ConnectionHandlers, dial } from
 import { FEATURE_RESERVE, type MessageOf, type WireMessage } from '../../wire/messages.js';
 import { type FlowName, type GateHost, RequestGate } from './request-gate.js';
 import { RequestTable } from './request-table.js';
+import { SilenceDetector } from './silence-detector.js';
 
 /** Reconnect backoff, measured from the start of one connection attempt to the start of the next. */
 const REDIAL_MS_MIN = 50;
@@ -23,6 +24,8 @@ const HEDGE_INITIAL_INTERVAL_MS = 2000;
 const HEDGE_BACKOFF_MS_MAX = 10_000;
 /** Timeout for a direct TCP connect to a member, if another member could relay to it instead. */
 const DIRECT_CONNECT_TIMEOUT_MS = 2000;
+/** The minimum of that timeout if the direct path is known to have failed, and the interval at which it is checked. */
+const SUSPECT_CONNECT_TIMEOUT_MS = 250;
 /** A TCP connect that has had no response for this long may have been lost in the network. */
 const CONNECT_STALLED_MS = 100;
 /** A connection that lasted this long resets the reconnect backoff. */
@@ -39,6 +42,16 @@ const PAUSE_THRESHOLD_MS = 500;
 const PROBE_TIMEOUT_MS = 300;
 /** Differs from the id of the idle checks' pings, whose response can date from before the pause. */
 const PROBE_CORRELATION_ID = 1;
+/** The minimum time that a node gets to answer a ping before it counts as silent, or its path as broken. */
+const PONG_TIMEOUT_MS_MIN = 600;
+/**
+ * A path is tested with this many pings, which nodes of all releases answer. With an id that takes five bytes, both the
+ * pings and the pongs exceed a jumbo frame.
+ */
+const PATH_TEST_PINGS = 1000;
+const PATH_TEST_CORRELATION_ID = 2 ** 31;
+/** After a stall, a link to a living node is up again within this time, directly or through a relay. */
+const REROUTE_MS = 1000;
 
 /** Above this many unsent bytes, new requests wait, because a node disconnects a client that buffers too much. */
 const SEND_BUFFER_BYTES_MAX = LIMITS.outgoing_bytes_pause;
@@ -90,6 +103,12 @@ export interface LinkOwner {
   /** Returns the address of a node that can relay to the link's member, or ''. Each `attempt` picks the next one. */
   relayAddress(link: Link, attempt: number): string;
   connectedLink(node: string): Link | undefined;
+  /** True if another link of the same client reaches the node only through a relay. */
+  isRelayedElsewhere(node: string): boolean;
+  /** Called when the link pings its node because a query has had no response. */
+  onLinkQuiet(link: Link): void;
+  /** Called when `Link.isSilent` becomes true. */
+  onLinkSilent(link: Link): void;
   /** True if the links must be probed after this process has not run for `pause_ms`. */
   needsProbeAfter(pause_ms: number): boolean;
   /** Validates a node's handshake response. Returns the error with which to refuse the node, or undefined. */
@@ -134,9 +153,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   readonly #redialTimer = new CallbackTimer(() => this.connect());
   readonly #idleTimer = new CallbackTimer(() => this.#checkIdle());
   readonly #probeTimer = new CallbackTimer(() => this.#checkProbe(), false);
-  readonly #directTimeoutTimer = new CallbackTimer(() => {
-    if (!this.#isQueuedAtNode) this.drop(`no response within ${DIRECT_CONNECT_TIMEOUT_MS / 1000} s`);
-  }, false);
+  readonly #directTimeoutTimer = new CallbackTimer(() => this.#checkDirectAttempt(), false);
   readonly #hedgeTimer = new CallbackTimer(() => this.#startHedge());
   readonly #requests = new RequestTable<LinkRequest>();
   readonly #gateHost: GateHost = {
@@ -145,11 +162,21 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   };
   /** Each connection has its own gate. */
   #gate: RequestGate | undefined;
+  #silence: SilenceDetector | undefined;
   #connection: Connection | undefined;
   #hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
   #hedgeCount = 0;
   #hedgeBackoffEnd_ms = 0;
   #wasRelayed = false;
+  /** True from a stall until the direct path has carried large packets. A handshake proves nothing: it is small. */
+  #isPathSuspect = false;
+  #isTestingPath = false;
+  /** If true, the next connection attempt begins with a relay. */
+  #skipsDirectAttempt = false;
+  #reroutingEnd_ms = Number.NEGATIVE_INFINITY;
+  #openedAt_ms = 0;
+  /** How long the last handshake took. It scales the timeouts for a distant or busy node. */
+  #handshake_ms = 0;
   #dialedAt_ms = 0;
   /** Set while a connection attempt waits for the application's async function to return the secret. */
   #secretRefresh: Timer | undefined;
@@ -166,6 +193,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #lacksCoordinator: boolean | undefined;
   #electionGraceEnd_ms = Number.NEGATIVE_INFINITY;
   #hasNewMessage = false;
+  /** True if the node has shown since the last idle check that it receives, as a pushed message does not. */
+  #hasNewResponse = false;
   /** Bytes received as of the last idle check. Part of a long message also shows that the node is alive. */
   #receivedBytes = 0;
   #receivedBytesAtProbe = 0;
@@ -208,6 +237,25 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return this.#directFailure !== undefined;
   }
 
+  /** True if the node has sent nothing since a ping whose response is overdue. */
+  get isSilent(): boolean {
+    return this.#silence?.isSilent === true;
+  }
+
+  /** True while requests wait for the result of a test of the direct path. */
+  get isTestingPath(): boolean {
+    return this.#isTestingPath;
+  }
+
+  /** True if the link has just left a path, so that its requests may soon reach the same node on another. */
+  get isRerouting(): boolean {
+    return !this.#isUp && this.#timers.now() < this.#reroutingEnd_ms;
+  }
+
+  get #pongTimeout_ms(): number {
+    return Math.max(PONG_TIMEOUT_MS_MIN, 2 * this.#handshake_ms);
+  }
+
   get dialRoute(): DialRoute {
     return this.#dialRoute;
   }
@@ -244,8 +292,22 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#hedgeCount = 0;
     this.#hedgedRelays = 0;
     this.#hedgeBackoffEnd_ms = 0;
+    const failure = this.#skipsDirectAttempt ? this.lastFailure : undefined;
+    this.#skipsDirectAttempt = false;
+    if (failure !== undefined && this.#tryRelay(failure)) return;
     this.#openConnection(this.#address, '');
-    if (this.#owner.relayAddress(this, 0) !== '') this.#timers.set(this.#directTimeoutTimer, DIRECT_CONNECT_TIMEOUT_MS);
+    this.#timers.set(this.#directTimeoutTimer, SUSPECT_CONNECT_TIMEOUT_MS);
+  }
+
+  /** Runs repeatedly, because the node's id and a relay can become known at any time during the attempt. */
+  #checkDirectAttempt(): void {
+    if (this.#isQueuedAtNode || this.isRelayed) return;
+    const isSuspect = this.#dialedAt_ms < this.#reroutingEnd_ms || this.#owner.isRelayedElsewhere(this.node);
+    const timeout_ms = Math.min(DIRECT_CONNECT_TIMEOUT_MS, isSuspect ? 2 * this.#handshake_ms : Infinity);
+    const age_ms = this.#timers.now() - this.#dialedAt_ms;
+    if (age_ms >= timeout_ms && this.#owner.relayAddress(this, 0) !== '')
+      this.drop(`no response within ${Math.round(age_ms / 100) / 10} s`);
+    else this.#timers.set(this.#directTimeoutTimer, SUSPECT_CONNECT_TIMEOUT_MS);
   }
 
   /**
@@ -275,6 +337,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   #openConnection(address: string, to: string): void {
     this.#dialRoute = { address, to };
+    this.#openedAt_ms = this.#timers.now();
     this.#connection = dial(this.#env, address, this.#owner.buildHello(to), this);
     this.#timers.set(
       this.#hedgeTimer,
@@ -350,7 +413,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** Returns a correlation id whose response will be passed to `request`. The link must be up. */
   register(request: LinkRequest): number {
-    if (request.flow !== undefined) this.#gate?.countInFlight(request.flow, 1);
+    if (request.flow !== undefined) this.#countInFlight(request.flow, 1);
     return this.#requests.add(request);
   }
 
@@ -361,8 +424,51 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   #take(correlation: number): LinkRequest | undefined {
     const request = this.#requests.take(correlation);
-    if (request?.flow !== undefined) this.#gate?.countInFlight(request.flow, -1);
+    if (request?.flow !== undefined) this.#countInFlight(request.flow, -1);
     return request;
+  }
+
+  #countInFlight(flow: FlowName, change: 1 | -1): void {
+    this.#gate?.countInFlight(flow, change);
+    this.#silence?.countInFlight(change);
+  }
+
+  /** Finds out whether the node `isSilent`, although no query waits for it on this link. */
+  ping(): void {
+    this.#silence?.ping();
+  }
+
+  /**
+   * Holds back requests until the direct path has carried large packets in both directions, and otherwise changes to a
+   * relay. Without a relay there is no test, because it would stall a path that still carries small requests.
+   */
+  testSuspectPath(): void {
+    if (!this.#isUp || this.isRelayed || this.#isProbing || !this.#isPathSuspect) return;
+    if (this.#owner.relayAddress(this, 0) === '') return;
+    this.#isTestingPath = true;
+    for (let i = 0; i < PATH_TEST_PINGS; i++) this.send({ kind: 'ping', correlation: PATH_TEST_CORRELATION_ID });
+    this.send({ kind: 'ping', correlation: PROBE_CORRELATION_ID });
+    this.#awaitProbe();
+  }
+
+  suspectPath(): void {
+    this.#isPathSuspect = true;
+    this.testSuspectPath();
+  }
+
+  /** Closes the connection, and reconnects through the preferred relay. */
+  changeToRelay(reason: string): void {
+    this.#skipsDirectAttempt = true;
+    this.#relayAttempts = 0;
+    this.#leavePath(reason);
+  }
+
+  #leavePath(reason: string): void {
+    this.#reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
+    this.#isPathSuspect = true;
+    // The relay that was just in use has had its turn, and any other link begins with the preferred relay.
+    if (!this.isRelayed) this.#relayAttempts = 0;
+    this.drop(reason);
   }
 
   /**
@@ -397,12 +503,13 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   #awaitProbe(): void {
     this.#receivedBytesAtProbe = this.#connection?.receivedBytes ?? 0;
-    this.#timers.set(this.#probeTimer, PROBE_TIMEOUT_MS);
+    this.#timers.set(this.#probeTimer, this.#isTestingPath ? this.#pongTimeout_ms : PROBE_TIMEOUT_MS);
   }
 
   /** The response to the probe can be behind other data, in either direction. */
   #checkProbe(): void {
     if (this.isSlow || this.#connection?.receivedBytes !== this.#receivedBytesAtProbe) this.#awaitProbe();
+    else if (this.#isTestingPath) this.changeToRelay('the direct connection does not carry large packets');
     else this.drop('the node did not respond after this process was paused');
   }
 
@@ -518,6 +625,16 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#features = welcome.features;
     const share = welcome.features.includes(FEATURE_RESERVE) ? LIMITS.share_bytes_min : Number.POSITIVE_INFINITY;
     this.#gate = new RequestGate(this.#gateHost, share);
+    this.#handshake_ms = this.#timers.now() - this.#openedAt_ms;
+    this.#silence = new SilenceDetector(this.#timers, {
+      receivedBytes: () => connection.receivedBytes,
+      ping: () => {
+        this.send({ kind: 'ping', correlation: 0 });
+        this.#owner.onLinkQuiet(this);
+        return this.#pongTimeout_ms;
+      },
+      onSilent: () => this.#owner.onLinkSilent(this),
+    });
     this.instanceId = welcome.features.find((feature) => feature.startsWith('life:')) ?? '';
     this.lastFailure = undefined;
     this.isStopping = false;
@@ -527,7 +644,10 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#upSince_ms = this.#timers.now();
     this.#idleChecks = 0;
     this.#hasNewMessage = true;
+    this.#hasNewResponse = true;
     this.#timers.setAligned(this.#idleTimer, IDLE_CHECK_INTERVAL_MS);
+    this.#isPathSuspect ||= this.#owner.isRelayedElsewhere(this.node);
+    this.testSuspectPath();
     if (this.#owner.onLinkUp(this, welcome)) return;
     this.#isUp = false;
     this.stop();
@@ -548,6 +668,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       case 'failure':
       case 'pending':
       case 'answer': {
+        this.#hasNewResponse = true;
         if (message.kind === 'failure' && message.code === 'STOPPING') this.isStopping = true;
         this.#gate?.onResponse(message.correlation);
         this.#take(message.correlation)?.onResponse(message, this);
@@ -565,7 +686,10 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
         this.#gate?.onCapacity(message.share, message.reserved);
         return;
       case 'pong':
+        this.#hasNewResponse = true;
         if (message.correlation !== PROBE_CORRELATION_ID) return;
+        if (this.#isTestingPath) this.#isPathSuspect = false;
+        this.#isTestingPath = false;
         this.#timers.clear(this.#probeTimer);
         this.onDrain(connection);
         return;
@@ -588,6 +712,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   onClose(connection: Connection, reason: CloseReason): void {
     if (connection !== this.#connection) return;
     this.#gate = undefined;
+    this.#silence?.stop();
+    this.#silence = undefined;
+    this.#isTestingPath = false;
     const wasUp = this.#isUp;
     this.#connection = undefined;
     this.#timers.clear(this.#directTimeoutTimer);
@@ -615,16 +742,28 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#probeIfPaused();
     const wasPaused = this.#timers.now() - this.#idleTimer.at_ms > PAUSE_THRESHOLD_MS;
     const receivedBytes = this.#connection?.receivedBytes ?? 0;
-    if (this.#hasNewMessage || receivedBytes !== this.#receivedBytes) this.#idleChecks = 0;
+    const newBytes = receivedBytes - this.#receivedBytes;
+    if ((this.#hasNewMessage || newBytes !== 0) && !this.#hasOnlyPushes(newBytes)) this.#idleChecks = 0;
     else if (!wasPaused) this.#idleChecks++;
     this.#hasNewMessage = false;
+    this.#hasNewResponse = false;
     this.#receivedBytes = receivedBytes;
     if (this.#idleChecks >= this.#idleCheckLimit()) {
-      this.drop(`the node was unresponsive for ${(this.#idleChecks * IDLE_CHECK_INTERVAL_MS) / 1000} s`);
+      this.#leavePath(`the node was unresponsive for ${(this.#idleChecks * IDLE_CHECK_INTERVAL_MS) / 1000} s`);
       return;
     }
     if (this.#idleChecks === 1 || wasPaused) this.send({ kind: 'ping', correlation: 0 });
     this.#timers.setAligned(this.#idleTimer, IDLE_CHECK_INTERVAL_MS);
+  }
+
+  /**
+   * True if requests wait, and the node has only pushed messages, which it also does if nothing reaches it. A response
+   * can be queued behind a large message or behind many pushed bytes, so both count as progress.
+   */
+  #hasOnlyPushes(newBytes: number): boolean {
+    if (this.#hasNewResponse || !this.#hasNewMessage || this.isSlow || newBytes > LIMITS.light_bytes_max) return false;
+    if (!this.hasFeature('receipts')) return false;
+    return this.#isProbing || !this.#requests.every((request) => request.onPage !== undefined);
   }
 
   /** `idleChecks_max` applies only to older nodes, which do not acknowledge received bytes during a slow upload. */

@@ -44,7 +44,7 @@ export interface LinksWatcher {
   onLinkDown?(link: Link, wasUp: boolean, reason: CloseReason): void;
   /** Called for each pushed message. A `leaders` or `avoided` message has already been applied. */
   onPush?(link: Link, push: PushMessage): void;
-  /** Called when a link has come up or gone down, so that waiting requests can look for a route again. */
+  /** Called when a link has come up, gone down or changed its rank, so that requests can look for a route again. */
   onLinksChanged?(): void;
   onLeaderChanged?(group: string): void;
   /** Called when a node is no longer a member, after its link was retired. */
@@ -56,6 +56,14 @@ export interface SendBlocker {
   readonly code: ErrorCode;
   readonly message: string;
   readonly details: ErrorDetails;
+}
+
+export interface LinkPoolOptions {
+  readonly cluster: string;
+  readonly clientId: string;
+  readonly idleChecks_max?: number;
+  /** For the links of a near cache or of file transfers: the same client's main links, which take the same paths. */
+  readonly mainLinks?: LinkPool | undefined;
 }
 
 export class LinkPool implements LinkOwner {
@@ -70,6 +78,9 @@ export class LinkPool implements LinkOwner {
   #cluster: string;
   readonly #clientId: string;
   readonly #idleChecks_max: number | undefined;
+  readonly #mainLinks: LinkPool | undefined;
+  /** All pools of this client, which share this list and what they learn about paths. */
+  readonly #clientPools: LinkPool[];
   readonly #leaders = new LeaderTable();
   /** Each node's latest report of the leaders. A node sends another one only if the leaders change. */
   readonly #reportByLink = new WeakMap<Link, MessageOf<'leaders'>['groups']>();
@@ -94,12 +105,15 @@ export class LinkPool implements LinkOwner {
   #avoided: MessageOf<'avoided'> | undefined;
   #isClosed = false;
 
-  constructor(env: Env, timers: TimerHeap, options: { cluster: string; clientId: string; idleChecks_max?: number }) {
+  constructor(env: Env, timers: TimerHeap, options: LinkPoolOptions) {
     this.#env = env;
     this.#timers = timers;
     this.#cluster = options.cluster;
     this.#clientId = options.clientId;
     this.#idleChecks_max = options.idleChecks_max;
+    this.#mainLinks = options.mainLinks;
+    this.#clientPools = options.mainLinks === undefined ? [] : options.mainLinks.#clientPools;
+    this.#clientPools.push(this);
   }
 
   watch(watcher: LinksWatcher): void {
@@ -211,22 +225,54 @@ export class LinkPool implements LinkOwner {
     return this.#leaders.epoch(group);
   }
 
-  /** Returns the first link that is up and not in `tried`. Nodes that are cut off or stopping come last. */
-  firstAvailable(tried: ReadonlySet<Link> = NO_LINKS): Link | undefined {
-    const isUsable = (link: Link) => link.isUp && !tried.has(link);
+  /** The one order of preference among connected nodes: 0 is best. Each drawback outweighs all that follow it. */
+  #rankOf(link: Link): number {
+    const isDoubtful = link.isSilent || link.isTestingPath || this.#isSilentOnMainLink(link.node);
     return (
-      this.#links.find((link) => isUsable(link) && !link.isStopping && !link.isCutOff) ??
-      this.#links.find((link) => isUsable(link) && !link.isStopping) ??
-      this.#links.find(isUsable)
+      8 * Number(link.isStopping) +
+      4 * Number(link.isCutOff) +
+      2 * Number(isDoubtful) +
+      Number(this.isAvoided(link.node))
     );
+  }
+
+  /** The links that are up, best first. */
+  get ranked(): Link[] {
+    return this.#links.filter(({ isUp }) => isUp).sort((a, b) => this.#rankOf(a) - this.#rankOf(b));
+  }
+
+  /** Returns the first of the `ranked` links that is not in `tried`. */
+  firstAvailable(tried: ReadonlySet<Link> = NO_LINKS): Link | undefined {
+    // Most calls take this path, which needs no sorting.
+    const best = this.#links.find((link) => link.isUp && !tried.has(link) && this.#rankOf(link) === 0);
+    return best ?? this.ranked.find((link) => !tried.has(link));
+  }
+
+  /** True if queries should leave the link. A narrow path can silence a link with file data, but not the main link. */
+  hasFallenSilent(link: Link): boolean {
+    return link.isSilent && (this.#mainLinks === undefined || this.#isSilentOnMainLink(link.node));
+  }
+
+  #isSilentOnMainLink(node: string): boolean {
+    return this.#mainLinks?.connectedLink(node)?.isSilent ?? this.#mainLinks?.hasFailedToReach(node) ?? false;
+  }
+
+  isRelayedElsewhere(node: string): boolean {
+    return this.#clientPools.some((pool) => pool !== this && pool.connectedLink(node)?.isRelayed === true);
+  }
+
+  onLinkQuiet({ node }: Link): void {
+    this.#mainLinks?.connectedLink(node)?.ping();
+  }
+
+  onLinkSilent(): void {
+    for (const pool of this.#clientPools) pool.#notifyLinksChanged();
   }
 
   /** Returns an address and hello per route: the leader of `group` first, then connected members, then the rest. */
   routesFor(group: string): { readonly address: string; readonly hello: MessageOf<'hello'> }[] {
     const leader = this.leaderLink(group);
-    const connected = this.#links
-      .filter((link) => link.isUp)
-      .sort((a, b) => Number(b === leader) - Number(a === leader));
+    const connected = this.ranked.sort((a, b) => Number(b === leader) - Number(a === leader));
     const others = this.#links
       .filter((link) => !link.isUp)
       .flatMap((link) => [
@@ -354,11 +400,28 @@ export class LinkPool implements LinkOwner {
   relayAddress(link: Link, attempt: number): string {
     if (link.node === '') return '';
     const memberAddresses = new Set(this.#addressByMember.values());
-    const direct = this.#links
-      .filter((other) => other !== link && other.isUp && !other.isRelayed)
-      .map(({ dialRoute }) => dialRoute.address);
+    const direct = this.#relaysTo(link).map(({ dialRoute }) => dialRoute.address);
     const relays = [...new Set([...direct, ...this.#seeds.filter((address) => !memberAddresses.has(address))])];
     return relays[attempt % relays.length] ?? '';
+  }
+
+  /** The links whose nodes can relay to the node of `link`, best first. */
+  #relaysTo({ node }: Link): Link[] {
+    return [...this.ranked, ...(this.#mainLinks?.ranked ?? [])].filter(
+      (other) => other.node !== node && !other.isRelayed,
+    );
+  }
+
+  /** Also moves the relayed links off avoided nodes, if there is a better relay. */
+  #applyAvoided(report: MessageOf<'avoided'>): void {
+    this.#avoided = report;
+    for (const link of this.#links.filter(({ isUp, isRelayed }) => isUp && isRelayed)) {
+      const relays = this.#relaysTo(link);
+      const current = relays.find(({ dialRoute }) => dialRoute.address === link.dialRoute.address);
+      if (current !== undefined && this.isAvoided(current.node) && relays.some((other) => this.#rankOf(other) === 0))
+        link.changeToRelay(`the relay ${current.node} is slow or drained`);
+    }
+    this.#notifyLinksChanged();
   }
 
   /** A lease outlasts a blocked event loop, whose acks must not wait for a probe, but not a frozen process. */
@@ -437,6 +500,9 @@ export class LinkPool implements LinkOwner {
     if (!isBootstrapped(this.#cluster)) this.#cluster = welcome.cluster;
     if (!this.#addressByMember.has(welcome.id)) this.#addMember(welcome.id, welcome.address || link.address);
     this.#dialMissingMembers();
+    if (link.isRelayed) for (const pool of this.#clientPools) pool.connectedLink(link.node)?.suspectPath();
+    // The new link can be the first relay for the others.
+    else for (const other of this.#links) other.testSuspectPath();
     for (const watcher of this.#watchers) watcher.onLinkUp?.(link);
     this.#notifyLinksChanged();
     return true;
@@ -454,7 +520,7 @@ export class LinkPool implements LinkOwner {
   onPush(link: Link, push: PushMessage): void {
     // The node was bootstrapped after this link's handshake. Only a new handshake provides the full cluster name.
     if (push.kind === 'leaders' && push.map > 0 && !isBootstrapped(link.cluster)) link.isHandshakeStale = true;
-    if (push.kind === 'avoided' && push.map > (this.#avoided?.map ?? 0)) this.#avoided = push;
+    if (push.kind === 'avoided' && push.map > (this.#avoided?.map ?? 0)) this.#applyAvoided(push);
     const changed = push.kind === 'leaders' ? this.#applyLeaders(link, push) : NO_GROUPS;
     for (const watcher of this.#watchers) watcher.onPush?.(link, push);
     for (const group of changed) this.#notifyLeaderChanged(group);

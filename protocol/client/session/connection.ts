@@ -12,7 +12,7 @@ import { COORDINATION_DESTINATION, COORDINATION_GROUP, type RequestDestination }
 import type { CloseReason } from '../../wire/connection.js';
 import type { KeepaliveThread } from '../keepalive/renewer.js';
 import type { Link, PushMessage } from '../links/link.js';
-import type { LinkPool, LinksWatcher } from '../links/links.js';
+import type { LinkPool, LinkPoolOptions, LinksWatcher } from '../links/links.js';
 import { type ResolvedOptions, resolveOptions, tryAsync } from './arguments.js';
 import { createRejecter } from './calls/async-stack.js';
 import type { CommandPolicy, CommandSpec } from './calls/call.js';
@@ -48,7 +48,7 @@ const FATAL_CONNECT_CODES: ReadonlySet<ErrorCode> = new Set([
   'LOGIN_FAILED',
 ]);
 
-export interface ClientSettings extends SessionSettings {
+export interface ClientSettings extends SessionSettings, Pick<LinkPoolOptions, 'mainLinks'> {
   /** The seed addresses: the nodes that the client dials first. */
   readonly nodes: readonly string[];
   readonly cluster: string;

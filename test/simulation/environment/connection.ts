@@ -109,6 +109,7 @@ class SimulatedSocket implements Socket {
   #needsDrain = false;
   #ended = false;
   #shouldTruncateWrite = false;
+  #hasLostPacket = false;
   /** True if the machine has rebooted and forgotten the connection, so it responds to any packet with a reset. */
   #isLostInReboot = false;
   /** True once the socket has sent its first frame. Only later frames can be lost, reordered or duplicated. */
@@ -131,6 +132,9 @@ class SimulatedSocket implements Socket {
 
   write(data: Buffer): boolean {
     if (this.ended()) return false;
+    const to = this.peer?.process?.name ?? '';
+    this.#hasLostPacket ||= this.#network.isPacketTooLarge(this.process?.name ?? '', to, data.length);
+    if (this.#hasLostPacket) return true;
     const isFirst = !this.#hasSentFirstFrame && this === this.#connection.initiator;
     if (isFirst && this.#isBetweenMembers()) this.#connection.isClientConnection = isClientHello(data);
     const frames = this.#isBetweenMembers() ? this.#splitFrames(data) : null;

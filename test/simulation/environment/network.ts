@@ -58,6 +58,7 @@ export class SimulatedNetwork {
   readonly #bandwidthLimits = new Map<string, number>();
   /** For each process with slow links, a source of the extra delay of each packet from or to it, in ms. */
   readonly #extraDelays = new Map<string, () => number>();
+  readonly #packetSizeLimits = new Map<string, number>();
   /** For each process that accepts connections slowly: the time per connection, and when its accept queue is empty. */
   readonly #acceptQueues = new Map<string, { readonly interval_ms: number; emptyAt: number }>();
   /** Names of the processes whose machines have no power. */
@@ -93,6 +94,7 @@ export class SimulatedNetwork {
     this.#blockedDirections.clear();
     this.#bandwidthLimits.clear();
     this.#extraDelays.clear();
+    this.#packetSizeLimits.clear();
     for (const connection of this.#connections) connection.deliverPending();
   }
 
@@ -123,6 +125,15 @@ export class SimulatedNetwork {
   drawExtraDelay(from: string, to: string): number {
     if (this.#extraDelays.size === 0 || from === to) return 0;
     return (this.#extraDelays.get(from)?.() ?? 0) + (this.#extraDelays.get(to)?.() ?? 0);
+  }
+
+  /** Drops writes above `bytes` from `from` to `to`. As in TCP, nothing that follows on that connection arrives. */
+  limitPacketSize(from: string, to: string, bytes: number): void {
+    this.#packetSizeLimits.set(directionKey(from, to), bytes);
+  }
+
+  isPacketTooLarge(from: string, to: string, bytes: number): boolean {
+    return this.#packetSizeLimits.size > 0 && bytes > (this.#packetSizeLimits.get(directionKey(from, to)) ?? bytes);
   }
 
   /** Makes a process accept one connection per interval, as Node.js accepts one per iteration of a busy event loop. */

@@ -12,7 +12,7 @@ import type { TraceHop } from '../../../schema/trace-data.js';
 import { addCount } from '../../../util/maps.js';
 import { type MessageOf, payloadBytesOf, type WireMessage } from '../../../wire/messages.js';
 import type { Link, LinkRequest, NodeResponse } from '../../links/link.js';
-import { LinkPool } from '../../links/links.js';
+import { LinkPool, type LinkPoolOptions } from '../../links/links.js';
 import type { FlowName } from '../../links/request-gate.js';
 import { subjectOf } from './call.js';
 import {
@@ -68,6 +68,8 @@ export interface QuerySpec {
    * that its owner would repeat needs this, or a node that is always slower than the timeout could never complete it.
    */
   shouldKeepWaiting?(link: Link, elapsed_ms: number): boolean;
+  /** For a query to one `node`: if that node falls silent and this returns true, the query fails with UNREACHABLE. */
+  readonly hasOtherNode?: (() => boolean) | undefined;
   /** Returns true if the query must fail with a rejection that it would otherwise retry. */
   readonly isFinalError?: ((error: ConcordError) => boolean) | undefined;
   buildMessage(correlation: number, deadline_ms: number): WireMessage;
@@ -84,10 +86,7 @@ export class Queries {
   readonly inFlight = new Set<Query>();
   readonly countByFlow = new Map<FlowName, number>();
 
-  constructor(
-    env: Env,
-    settings: { readonly cluster: string; readonly clientId: string; readonly idleChecks_max?: number },
-  ) {
+  constructor(env: Env, settings: LinkPoolOptions) {
     this.timers = new TimerHeap(env.scheduler);
     this.random = env.random;
     this.links = new LinkPool(env, this.timers, settings);
@@ -150,6 +149,8 @@ export class Query implements HeapTimer, LinkRequest {
   #lastRejection: ConcordError | undefined;
   /** True if an earlier attempt may have run without returning a response. */
   #isInDoubt = false;
+  /** A query leaves only one silent node, so that it does not multiply the load of an overloaded cluster. */
+  #hasLeftSilentNode = false;
 
   constructor(queries: Queries, spec: QuerySpec, timeout_ms: number) {
     this.#queries = queries;
@@ -190,11 +191,27 @@ export class Query implements HeapTimer, LinkRequest {
       this.#trySend();
       return;
     }
-    if (!this.#hasBetterLink()) return;
+    if (!this.#hasBetterLink()) {
+      this.#leaveSilentNode();
+      return;
+    }
     // The node that received the query is no longer the leader or the key's home, and may never respond.
     this.#abandonAttempt();
     this.#triedLinks.clear();
     this.#leaderHint = '';
+    this.#trySend();
+  }
+
+  #leaveSilentNode(): void {
+    const { links } = this.#queries;
+    const { node, needsLeader, route, hasEffect, followsRedirects, hasOtherNode } = this.#spec;
+    if (this.#lastLink === undefined || this.#hasLeftSilentNode || !links.hasFallenSilent(this.#lastLink)) return;
+    if (hasOtherNode?.() === true) this.#fail(new ConcordError('UNREACHABLE', `node ${node} has stopped responding`));
+    if (node !== '' || needsLeader || route !== undefined || hasEffect || !followsRedirects) return;
+    // A read that keeps its order at the leader moves when the leader changes.
+    if (this.#spec.prefersLeader || this.#chooseLink()?.isSilent !== false) return;
+    this.#hasLeftSilentNode = true;
+    this.#abandonAttempt();
     this.#trySend();
   }
 

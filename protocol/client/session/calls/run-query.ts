@@ -14,7 +14,7 @@ import { decodeReply } from './retry-policy.js';
 /** A query's properties, and the kind of response message that it expects. */
 export type QueryKind = Pick<
   QuerySpec,
-  'hasEffect' | 'group' | 'atMostOnce' | 'prefersLeader' | 'route' | 'isFinalError'
+  'hasEffect' | 'group' | 'atMostOnce' | 'prefersLeader' | 'route' | 'isFinalError' | 'hasOtherNode'
 > & {
   readonly responseKind: 'reply' | 'answer';
 };
@@ -52,6 +52,7 @@ export function runQuery(
         hasEffect: kind.hasEffect,
         atMostOnce: kind.atMostOnce === true,
         isFinalError: kind.isFinalError,
+        hasOtherNode: kind.hasOtherNode,
         buildMessage,
         onResponse: (response, link) => {
           if (response.kind === kind.responseKind)

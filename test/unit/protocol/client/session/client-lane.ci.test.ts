@@ -161,9 +161,9 @@ describe('client command ordering and retries', () => {
     // Simulate a client pause just before the idle timeout. After the pause, the client's timers run before it reads
     // the node's data.
     leader.stop();
-    await env.pass(3500);
+    await env.pass(3800);
     paused_ms = 20_000;
-    await env.pass(600);
+    await env.pass(300);
     leader.resume();
     await env.pass(5000);
     expect(connections.every((connection) => leader.connections.has(connection))).to.equal(true);

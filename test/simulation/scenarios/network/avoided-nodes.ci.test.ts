@@ -1,0 +1,85 @@
+/** Tests that a client prefers the nodes that are neither slow nor drained. */
+import { expect } from 'chai';
+import { Link } from '../../../../protocol/client/links/link.js';
+import type { Cluster } from '../../../../protocol/client/types.js';
+import type { SimulatedCluster } from '../../cluster/cluster.js';
+import { makeLeader, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
+
+describe('a client whose first node is avoided', () => {
+  let cluster: SimulatedCluster;
+  let client: Cluster;
+  let links: Link[];
+  const { send } = Link.prototype;
+  const run = <T>(call: Promise<T>) => cluster.result(call);
+  const setDrained = async (node: string, isDrained: boolean) => {
+    await run(client.command('member.drain', [node, isDrained]));
+    await cluster.advance(1000);
+  };
+
+  /** Returns the links on which `call` sends its requests. */
+  async function linksUsedBy(call: () => Promise<unknown>): Promise<Link[]> {
+    links = [];
+    await run(call());
+    return [...new Set(links)];
+  }
+
+  async function nodesUsedForFiles(): Promise<string[]> {
+    const used = await linksUsedBy(async () => {
+      await client.files.put('logo', Buffer.from('image'));
+      await client.files.get('logo').toArray();
+    });
+    return [...new Set(used.map(({ node }) => node))].sort();
+  }
+
+  beforeEach(async () => {
+    cluster = await startCluster();
+    await cluster.advance(4000);
+    await makeLeader(cluster, 'n3', ...cluster.groups);
+    links = [];
+    Link.prototype.send = function (message, bytes) {
+      const isAtNode = cluster.time.recentlyRunProcesses.some(({ name }) => cluster.ids.includes(name));
+      if (!isAtNode && /^(read|cache_read|chunk_read|chunk_write|chunks_spread)$/.test(message.kind)) links.push(this);
+      send.call(this, message, bytes);
+    };
+    client = await run(cluster.client('client'));
+    await nodesUsedForFiles();
+    await setDrained('n1', true);
+  });
+
+  afterEach(() => {
+    Link.prototype.send = send;
+  });
+
+  it('reads and transfers files at another node, until the node is usable again', async () => {
+    expect(await nodesUsedForFiles()).to.deep.equal(['n2']);
+    await setDrained('n1', false);
+    expect(await nodesUsedForFiles()).to.deep.equal(['n1']);
+  });
+
+  it('uses the node if it can reach no other', async () => {
+    for (const id of ['n2', 'n3']) cluster.kill(id);
+    await cluster.advance(100);
+    const used = await linksUsedBy(() => client.files.stat('logo', { timeout_ms: 100 }).catch(() => {}));
+    expect(used.map(({ node }) => node)).to.deep.equal(['n1']);
+  });
+
+  it('chooses another substitute for a home that has stopped', async () => {
+    cluster.kill('n3');
+    await cluster.advance(10);
+    const [first] = await linksUsedBy(() => client.cache().get('key', { timeout_ms: STEP_TIMEOUT_MS }));
+    expect(first?.node).to.equal('n2');
+  });
+
+  it('relays through another node, and leaves a relay that becomes avoided', async () => {
+    const relayToLeader = async () => {
+      const [link] = await linksUsedBy(() => client.cache().get('key', { node: 'n3', timeout_ms: STEP_TIMEOUT_MS }));
+      return link?.dialRoute.address;
+    };
+    cluster.network.block('client', 'n3');
+    await cluster.advance(STEP_TIMEOUT_MS);
+    expect(await relayToLeader()).to.equal(cluster.address('n2'));
+    await setDrained('n1', false);
+    await setDrained('n2', true);
+    expect(await relayToLeader()).to.equal(cluster.address('n1'));
+  });
+});
