@@ -63,6 +63,8 @@ ca: /etc/concord/ca.pem
 #election_ms: 1s
 # Interval between Raft heartbeats; at most a third of election_ms. Range: 5ms to 10s.
 #heartbeat_ms: 100ms
+# Move work off a node whose round trips are much slower than those of the others; to turn this off, set it to false on all nodes.
+#avoid_slow_nodes: true
 # Interval at which the replicas of each Raft group compare their state; 0: only when you run `concord compare`. Range: 0 to 7d.
 #compare_ms: 15m
 

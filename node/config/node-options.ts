@@ -17,6 +17,8 @@ export interface NodeOptions extends NetworkOptions, PlacementSettings {
   readonly zone?: string;
   /** Interval between comparisons of each Raft group's replicas. Undefined or 0: compare only on demand. */
   readonly compare_ms?: number;
+  /** If false, this node finds no member slow while it leads `c`, and clears such verdicts. Default: true. */
+  readonly avoid_slow_nodes?: boolean;
   /** The address of the HTTP endpoints. Undefined or '' means none, and the node then runs no quorum probe. */
   readonly http?: string;
   readonly raft: RaftSettings;

@@ -273,6 +273,10 @@ export class NodeFiles {
     };
   }
 
+  get transferredBytes(): number {
+    return this.#peers.transferredBytes;
+  }
+
   get isOpen(): boolean {
     return this.store.isOpen;
   }

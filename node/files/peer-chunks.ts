@@ -45,6 +45,8 @@ export interface PeerChunksHost {
 export class PeerChunks implements LinksWatcher {
   readonly timers: TimerHeap;
   readonly links: LinkPool;
+  /** The size of all chunks that this node has sent to other nodes or fetched from them. */
+  transferredBytes = 0;
   readonly #queries: Queries;
   readonly #host: PeerChunksHost;
   readonly #sendQueues = new Map<string, PeerSendQueue>();
@@ -92,6 +94,7 @@ export class PeerChunks implements LinksWatcher {
       const [oldest] = progress.inFlight;
       if (error === null && oldest === finish) progress.advancedAt = this.timers.now();
       progress.inFlight.delete(finish);
+      if (Buffer.isBuffer(value)) this.transferredBytes += value.length;
       done(error, value);
     };
     progress.inFlight.add(finish);
@@ -130,6 +133,7 @@ export class PeerChunks implements LinksWatcher {
           };
     const send = () => {
       queue.in_flight_bytes += bytes;
+      this.transferredBytes += bytes;
       this.request(node, createRequest, (error, value) => {
         queue.in_flight_bytes -= bytes;
         this.#sendNext(queue);

@@ -41,6 +41,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'eviction budget overruled',
   'garbage collection failed',
   'http server failed',
+  'member slow',
   'obsolete state discarded',
   'peer down',
   'peer refused',

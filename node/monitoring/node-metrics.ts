@@ -356,13 +356,15 @@ function addClientMetrics(metrics: MetricsRegistry, network: NodeNetwork): void 
   metrics.addWithLimit('connections_silent', {}, network.handshakes_max, () => network.pendingHandshakes);
 }
 
-function addPeerMetrics(metrics: MetricsRegistry, { network: { peers }, groups }: MetricSources): void {
+function addPeerMetrics(metrics: MetricsRegistry, { network, groups }: MetricSources): void {
+  const { peers } = network;
+  const { gossip } = network.members;
   const members = metrics.perLabel('peer', () => peers.ids());
   members.add('member_up', (peer) => Number(peers.isUp(peer)));
   members.add('member_slow', (peer) => Number(groups.clusterMap.avoidanceOf(peer)?.slow != null));
   members.add('member_drained', (peer) => Number(groups.clusterMap.avoidanceOf(peer)?.drained === true));
-  members.add('member_round_trip_seconds', () => 0);
-  members.add('member_round_trip_tail_seconds', () => 0);
+  members.add('member_round_trip_seconds', (peer) => (gossip.roundTripTo(peer)?.median_ms ?? 0) / 1000);
+  members.add('member_round_trip_tail_seconds', (peer) => (gossip.roundTripTo(peer)?.tail_ms ?? 0) / 1000);
   members.add('member_links_lost_total', (peer) => peers.disconnectCountOf(peer));
   members.add('member_received_bytes_total', (peer) => peers.trafficOf(peer).receivedBytes);
   members.add('member_received_frames_total', (peer) => peers.trafficOf(peer).receivedFrames);

@@ -149,6 +149,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
       leaving: groups.clusterMap.member(id)?.state === 'leaving',
       ...linkFailureField(network, id),
       ...avoidanceField(groups, id),
+      ...roundTripField(network, id),
       ...(groups.clusterMap.zoneOf(id) !== '' && { zone: groups.clusterMap.zoneOf(id) }),
     })),
     responsive: leadsCoordination ? members.map(([id]) => id).filter(isResponsive) : [],
@@ -205,6 +206,11 @@ function linkFailureField({ peers }: NodeNetwork, id: string): Pick<MemberState,
 function avoidanceField({ clusterMap }: Groups, id: string): Pick<MemberState, 'avoided'> {
   const avoided = clusterMap.avoidanceOf(id);
   return avoided === undefined ? {} : { avoided };
+}
+
+function roundTripField({ members }: NodeNetwork, id: string): Pick<MemberState, 'round_trip'> {
+  const round_trip = members.gossip.roundTripTo(id);
+  return round_trip === undefined ? {} : { round_trip };
 }
 
 function slowestCommands(groups: Groups): SlowState[] {

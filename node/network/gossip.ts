@@ -1,8 +1,16 @@
-/** Exchanges status with the connected members: free disk space, durable progress, clocks and addresses. */
+/** Exchanges status with the connected members: free disk space, durable progress, latency, clocks and addresses. */
 import { isDeepStrictEqual } from 'node:util';
+import type { RoundTrip } from '../../protocol/schema/node-state.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import type { Environment } from '../environment/environment.js';
 import type { MemberFeatures } from './features.js';
+import {
+  decodeLatencyReport,
+  EMPTY_REPORT,
+  encodeLatencyReport,
+  hasChangedMaterially,
+  type LatencyReport,
+} from './latency-report.js';
 import type { MemberClocks } from './member-clocks.js';
 import type { PeerLinks } from './peer-links.js';
 
@@ -15,6 +23,7 @@ const MESSAGE_VERSIONS = {
   pressure: 6,
   key_pressure: 8,
   eviction_budget: 9,
+  latency: 9,
 } as const;
 
 /** Time that a link's idle timeout allows for a ping and its pong, in addition to the election timeout. */
@@ -39,6 +48,8 @@ export class Gossip {
   readonly #pressureByPeer = new Map<string, PressureReport>();
   readonly #keyPressureByPeer = new Map<string, number>();
   readonly #evictionBudgetByPeer = new Map<string, BudgetReport>();
+  readonly #latencyByPeer = new Map<string, LatencyReport>();
+  #sentLatency = EMPTY_REPORT;
   #evictionBudget: BudgetReport | undefined;
   #keyPressure = 0;
   #pressure = NO_PRESSURE;
@@ -124,6 +135,29 @@ export class Gossip {
     for (const peer of this.#peers.connected()) this.#send(peer, report);
   }
 
+  latencyOf(peer: string): LatencyReport | undefined {
+    return this.#latencyByPeer.get(peer);
+  }
+
+  /** Returns true if the report has changed enough to be sent. */
+  setLatency(report: LatencyReport): boolean {
+    if (!hasChangedMaterially(this.#sentLatency, report, (peer) => this.#peers.isUp(peer))) return false;
+    this.#sentLatency = report;
+    const message = encodeLatencyReport(report);
+    for (const peer of this.#peers.connected()) this.#send(peer, message);
+    return true;
+  }
+
+  /** A node that only answers a peer's heartbeats has no samples of its own, and uses those of the peer. */
+  roundTripTo(peer: string): RoundTrip | undefined {
+    if (!this.#peers.isUp(peer)) return undefined;
+    return (
+      this.#peers.roundTrips.summarize(peer, this.#env.scheduler.now()) ??
+      this.latencyOf(peer)?.roundTrips.get(this.#peers.self) ??
+      this.#sentLatency.roundTrips.get(peer)
+    );
+  }
+
   isPeerBehind(peer: string): boolean {
     return this.#peersBehind.has(peer);
   }
@@ -151,6 +185,7 @@ export class Gossip {
     if (this.#pressure.level > 0) this.#send(peer, this.#pressure);
     if (this.#keyPressure > 0) this.#send(peer, { kind: 'key_pressure', level: this.#keyPressure });
     if (this.#evictionBudget !== undefined) this.#send(peer, this.#evictionBudget);
+    if (this.#sentLatency !== EMPTY_REPORT) this.#send(peer, encodeLatencyReport(this.#sentLatency));
     if (this.#isBehind) this.#send(peer, { kind: 'behind', is: true });
     // The clock request precedes all Raft messages, so a member that votes for this node has reported its clock.
     if (this.#features.supports(peer, MESSAGE_VERSIONS.clock_ask)) this.#clocks.onLinkUp(peer);
@@ -165,6 +200,7 @@ export class Gossip {
     this.#pressureByPeer.delete(peer);
     this.#keyPressureByPeer.delete(peer);
     this.#evictionBudgetByPeer.delete(peer);
+    this.#latencyByPeer.delete(peer);
     this.#clocks.onLinkDown(peer);
   }
 
@@ -193,6 +229,9 @@ export class Gossip {
         return true;
       case 'eviction_budget':
         this.#evictionBudgetByPeer.set(peer, message);
+        return true;
+      case 'latency':
+        this.#latencyByPeer.set(peer, decodeLatencyReport(message));
         return true;
       case 'room':
         if (message.lacking) this.#peersLowOnSpace.add(peer);

@@ -11,6 +11,7 @@ const SLOW_LINK_TIMEOUT_FACTOR = 4;
 interface WatchedLink {
   readonly idle_ms_max: number;
   readonly onTimeout: (idle_ms: number) => void;
+  readonly ping: () => void;
   /** Bytes received as of the last check. Counting bytes makes a partly received frame count as activity. */
   receivedBytes: number;
   idle_ms: number;
@@ -26,8 +27,8 @@ export class LinkWatchdog {
   }
 
   /** Monitors a connection until it closes, and pings it whenever it is idle. */
-  watch(connection: Connection, idle_ms_max: number, onTimeout: (idle_ms: number) => void): void {
-    this.#links.set(connection, { idle_ms_max, onTimeout, receivedBytes: -1, idle_ms: 0 });
+  watch(connection: Connection, idle_ms_max: number, onTimeout: (idle_ms: number) => void, ping: () => void): void {
+    this.#links.set(connection, { idle_ms_max, onTimeout, ping, receivedBytes: -1, idle_ms: 0 });
     this.#scheduleCheck();
   }
 
@@ -55,5 +56,5 @@ function checkIdle(connection: Connection, link: WatchedLink): void {
   if (link.idle_ms === 0) return;
   if (link.idle_ms >= link.idle_ms_max * (connection.isSlow ? SLOW_LINK_TIMEOUT_FACTOR : 1))
     link.onTimeout(link.idle_ms);
-  else connection.send({ kind: 'ping', correlation: 0 });
+  else link.ping();
 }

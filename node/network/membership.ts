@@ -90,6 +90,7 @@ export class Membership {
         handlers.onLinkUp(peer);
       },
       onLinkDown: (peer, reason) => {
+        this.peers.roundTrips.onLinkDown(peer, env.scheduler.now());
         this.gossip.onLinkDown(peer);
         handlers.onLinkDown(peer, reason);
       },
@@ -172,6 +173,7 @@ export class Membership {
   }
 
   receive(peer: string, message: WireMessage): void {
+    this.peers.onReceived(peer, message);
     if (message.kind === 'pong') return;
     this.#messageCountByPeer.set(peer, this.messageCountFrom(peer) + 1);
     if (message.kind === 'introduction') {

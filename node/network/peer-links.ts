@@ -22,6 +22,7 @@ import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { type LinkFailureHandlers, LinkFailures } from './link-failures.js';
 import { LinkWatchdog } from './link-watchdog.js';
 import { PeerAddresses } from './peer-addresses.js';
+import { RoundTripMeter } from './round-trip-meter.js';
 
 const REDIAL_BACKOFF_MS_MIN = 20;
 const REDIAL_BACKOFF_MS_MAX = 200;
@@ -29,6 +30,8 @@ const REDIAL_BACKOFF_MS_MAX = 200;
 const PASSIVE_DIAL_DELAY_MS = 3000;
 /** Longer retry delay after a failed DNS lookup, because other processes share the resolver. */
 const DNS_RETRY_MS = 700;
+/** The correlation IDs of pings wrap at this number, below which they take one byte. */
+const PING_IDS = 128;
 
 export interface PeerLinkHandlers extends LinkFailureHandlers {
   createHello(peer: string): MessageOf<'hello'>;
@@ -67,6 +70,7 @@ interface PeerLink {
   readonly backoff: Backoff;
   redialTimer: Timer | null;
   disconnectCount: number;
+  pingCount: number;
   readonly traffic: TrafficCounters;
 }
 
@@ -76,6 +80,7 @@ export function hostOf(address: string): string {
 }
 
 export class PeerLinks {
+  readonly roundTrips = new RoundTripMeter();
   readonly #env: Env;
   readonly #self: string;
   readonly #handlers: PeerLinkHandlers;
@@ -135,6 +140,10 @@ export class PeerLinks {
     }
   }
 
+  get self(): string {
+    return this.#self;
+  }
+
   ids(): string[] {
     return [...this.#peers.keys()];
   }
@@ -187,7 +196,23 @@ export class PeerLinks {
 
   /** Queues a message for a member, or drops it if the link is down. */
   send(id: string, message: WireMessage): void {
-    this.#peers.get(id)?.connection?.send(message);
+    if (!this.#peers.get(id)?.connection?.send(message)) return;
+    if (message.kind === 'heartbeat') this.roundTrips.onSent(id, 'heartbeat', message.round, this.#env.scheduler.now());
+    else if (message.kind === 'ping')
+      this.roundTrips.onSent(id, 'ping', message.correlation, this.#env.scheduler.now());
+  }
+
+  ping(id: string): void {
+    const peer = this.#peers.get(id);
+    if (peer !== undefined) this.send(id, { kind: 'ping', correlation: peer.pingCount++ % PING_IDS });
+  }
+
+  /** Must be called for each message from a member, to measure the round-trip time. */
+  onReceived(id: string, message: WireMessage): void {
+    if (message.kind === 'heartbeat_reply')
+      this.roundTrips.onReply(id, 'heartbeat', message.round, this.#env.scheduler.now());
+    else if (message.kind === 'pong')
+      this.roundTrips.onReply(id, 'ping', message.correlation, this.#env.scheduler.now());
   }
 
   /** Dials a member now, even if it normally dials this node, because it may not notice that the old link is dead. */
@@ -236,8 +261,11 @@ export class PeerLinks {
     peer.hasEverConnected = true;
     peer.backoff.reset();
     this.#failures.clear(id);
-    this.#watchdog.watch(connection, this.#handlers.idleTimeoutOf(id), (ms) =>
-      this.#closeIdleLink(peer, connection, ms),
+    this.#watchdog.watch(
+      connection,
+      this.#handlers.idleTimeoutOf(id),
+      (ms) => this.#closeIdleLink(peer, connection, ms),
+      () => this.ping(id),
     );
     this.#handlers.onLinkUp(id);
     if (peer.addresses.advertised !== previous) this.#handlers.onAddressChanged();
@@ -270,6 +298,7 @@ export class PeerLinks {
       backoff: new Backoff(REDIAL_BACKOFF_MS_MIN, REDIAL_BACKOFF_MS_MAX),
       redialTimer: null,
       disconnectCount: 0,
+      pingCount: 0,
       traffic: createTrafficCounters(),
     };
     this.#peers.set(id, peer);
@@ -280,6 +309,7 @@ export class PeerLinks {
   #remove(peer: PeerLink, asOf: number): void {
     const { id, connection, dialling, redialTimer } = peer;
     this.#peers.delete(id);
+    this.roundTrips.forget(id);
     this.#failures.clear(id);
     this.#stopHedging(peer);
     redialTimer?.cancel();

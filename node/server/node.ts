@@ -398,6 +398,7 @@ export class Node {
     const { network, placement, recallLimit, evictor, renewalGate } = this.#subsystems;
     this.#maintainedAt = now;
     network.members.clocks.onIterationEnd(now);
+    this.#subsystems.slowMembers.onIterationEnd(now);
     const haveMembersChanged = placement.onIterationEnd(now);
     this.#maintenanceDueAt = Math.min(recallLimit.poll(now), evictor.poll(now), renewalGate.expireReports(now));
     return haveMembersChanged;

@@ -59,6 +59,7 @@ import { CompactedError } from '../storage/errors.js';
 import type { LogLocation, WriteAheadLog } from '../storage/write-ahead-log.js';
 import { MainLoop, type MainLoopHandlers } from './main-loop.js';
 import { PlacementManager } from './placement-manager.js';
+import { SlowMemberMonitor } from './slow-member-monitor.js';
 
 /** The first log entry format version whose nodes support the cache shutdown messages `stopping` and `needed`. */
 const CACHE_SHUTDOWN_SINCE = 3;
@@ -123,6 +124,7 @@ export class Subsystems {
   readonly network: NodeNetwork;
   readonly addressReporter: AddressReporter;
   readonly placement: PlacementManager;
+  readonly slowMembers = new SlowMemberMonitor(this);
   readonly redirects: Redirects;
   readonly quorumProbe: QuorumProbe;
   readonly metrics: MetricsRegistry;

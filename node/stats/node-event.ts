@@ -27,6 +27,8 @@ export type NodeEvent =
   | 'internal error'
   | 'listening'
   | 'member'
+  | 'member no longer slow'
+  | 'member slow'
   | 'obsolete state discarded'
   | 'peer down'
   | 'peer refused'

@@ -194,6 +194,13 @@ export const SETTINGS = {
     part: 'timing',
     meaning: 'interval between Raft heartbeats; at most a third of election_ms',
   },
+  avoid_slow_nodes: {
+    kind: 'yes',
+    default: true,
+    part: 'timing',
+    meaning:
+      'move work off a node whose round trips are much slower than those of the others; to turn this off, set it to false on all nodes',
+  },
   compare_ms: {
     kind: 'number',
     default: 900_000,

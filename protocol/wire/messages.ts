@@ -425,6 +425,15 @@ export const MESSAGES = {
    * Sent on change and on connect, once the sender has had such keys or no space for them. Needs entries of version 9.
    */
   eviction_budget: message(74, 'peer', { bytes_max: u53, shards: list(tuple(group, u53), LIMITS.shards_max) }),
+  /**
+   * The sender's round-trip time to each peer, as [peer, median, 90th percentile] in microseconds, and its load. Sent on
+   * a material change and on connect. Needs entries of version 9.
+   */
+  latency: message(75, 'peer', {
+    peers: list(tuple(id, u32, u32), LIMITS.members_max),
+    cpu_percent: u32,
+    bytes_per_s: u53,
+  }),
 } as const;
 
 /** A snapshot's state at its receiver. `declined`: it is useless or cannot continue, so the leader offers another. */

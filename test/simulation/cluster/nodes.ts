@@ -53,6 +53,8 @@ export interface SimulationOptions {
   readonly replace_ms?: number;
   /** Interval between comparisons of each Raft group's replicas, ms. Default: 0 (only on demand). */
   readonly compare_ms?: number;
+  /** The nodes' setting `avoid_slow_nodes`, which they read at each start. Default: true. */
+  readonly avoid_slow_nodes?: boolean;
   /** If true, the test injects bugs, so a stopped or diverged replica does not fail it. Default: false. */
   readonly injectsBugs?: boolean;
   /** If true, the nodes accept the admin requests that inject faults, as with `--faults`. Default: false. */
@@ -342,6 +344,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
       zone: this.zones.get(id) ?? '',
       replace_ms: this.options.replace_ms ?? 300_000,
       compare_ms: this.options.compare_ms ?? 0,
+      avoid_slow_nodes: this.options.avoid_slow_nodes ?? true,
       raft: { ...DEFAULT_RAFT_SETTINGS, ...this.options.raft, ...this.options.raftByNode?.[id] },
       segment_bytes: this.options.segment_bytes ?? 256 << 10,
       budgets: this.options.budgets ?? { memory_budget: 256 << 20, log_budget: 512 << 20 },
@@ -435,7 +438,10 @@ export class SimulatedNodes extends SimulatedEnvironment {
     else if (eventName === 'disk stalled' || eventName === 'disk resumed') this.note(`${id} ${eventName}`);
     else if (eventName === 'refusing new data' || eventName === 'accepting new data') this.note(`${id} ${eventName}`);
     else if (eventName === 'eviction budget overruled') this.count(`${id} ${eventName}`);
-    else if (eventName === 'member') {
+    else if (eventName === 'member slow' || eventName === 'member no longer slow') {
+      this.note(`${id} reports ${eventName}: ${Object.values(fields).join(' ')}`);
+      this.count(eventName);
+    } else if (eventName === 'member') {
       this.note(`${id} is a member of ${fields['cluster']}`);
       if (this.machine(id).isImpostor)
         throw new InvariantViolation(`${id} lost its data but was accepted as a member again`);

@@ -96,6 +96,7 @@ describe('node configuration', () => {
       rejoin: false,
       from: '',
       replace_ms: 300_000,
+      avoid_slow_nodes: true,
       compare_ms: 900_000,
       election_ms: 1000,
       heartbeat_ms: 100,
