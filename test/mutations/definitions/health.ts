@@ -3,8 +3,23 @@ import type { Mutation } from '../mutation.js';
 
 const STALLED_DISK_TEST = 'test/simulation/scenarios/storage/stalled-disk.ci.test.ts';
 const SCREEN_TEST = { file: 'test/simulation/screen/seeds.ci.test.ts', title: 'equal the truth in every kind' };
+const SLOW_VERDICT_TEST = 'test/simulation/scenarios/membership/slow-verdicts.ci.test.ts';
 
 export const HEALTH_MUTATIONS: readonly Mutation[] = [
+  {
+    name: 'slow-verdict-ignores-tail',
+    description: 'Only the median round trip is judged, so a node that loses packets keeps its work.',
+    source: 'Analysis of Concord',
+    edits: [{ file: 'node/placement/slow-judge.ts', before: "['median_ms', 'tail_ms']", after: "['median_ms']" }],
+    caughtBy: { file: SLOW_VERDICT_TEST, title: 'is given to a follower if it is lossy' },
+  },
+  {
+    name: 'slow-verdict-forgets-relapses',
+    description: 'A flapping node regains its work as quickly each time, so leaderships keep moving.',
+    source: 'Analysis of Concord',
+    edits: [{ file: 'node/services/cluster/avoidances.ts', before: 'row.relapses + 1', after: 'row.relapses' }],
+    caughtBy: { file: SLOW_VERDICT_TEST, title: 'lasts longer after a relapse' },
+  },
   {
     name: 'idle-disk-not-probed',
     description: 'An idle node writes nothing, so its hung disk is noticed only when a second node has failed.',

@@ -58,6 +58,8 @@ describe('restoring a backup to a new cluster', () => {
       lastJumpIndex: 0,
     };
     map.applyInternalEntry(found, at);
+    const [{ id: drained = '' } = {}] = map.members();
+    map.handlers['member.drain']({ id: drained, drained: true }, stub(), at, stub());
     sessions.handlers['session.open'](
       { client: 'worker', ttl_ms: 10_000, host: '', pid: 0 },
       stub({ session: 0, principal: '' }),
@@ -70,6 +72,7 @@ describe('restoring a backup to a new cluster', () => {
     restoreRows('c', before, after);
     next.onRestored(0);
     expect([...cluster.members()].map(({ id, address }) => [id, address])).to.deep.equal([['m1', '127.0.0.1:7101']]);
+    expect([map, cluster].map((each) => each.avoidanceOf(drained)?.drained)).to.deep.equal([true, undefined]);
     expect(cluster.info).to.include({ cluster: 'shop#2', shards: 2, changedIndex: RESTORED_LOG_INDEX });
     expect([...cluster.placements()].map(({ replicas }) => replicas)).to.deep.equal([['m1'], ['m1']]);
     expect([...restoredSessions.all()].map(({ client, ttl_ms }) => [client, ttl_ms])).to.deep.equal([['worker', 0]]);
