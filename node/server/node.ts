@@ -137,9 +137,8 @@ export class Node {
 
   /** Returns true if a transfer is in progress. */
   #transferLeaderships(): boolean {
-    const { network, now, loop } = this.#subsystems;
-    const isStaying = (id: string) => !this.cache.isStopping(id) && !network.members.gossip.isPeerBehind(id);
-    const isTransferring = this.groups.transferLeaderships(now(), isStaying);
+    const { placement, now, loop } = this.#subsystems;
+    const isTransferring = this.groups.transferLeaderships(now(), placement.canPeerLead);
     loop.wake();
     return isTransferring;
   }

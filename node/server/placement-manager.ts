@@ -10,6 +10,7 @@ import type { Groups, GroupsOutput } from '../groups/groups.js';
 import type { IntegrityManager } from '../integrity/integrity-manager.js';
 import type { NodeNetwork } from '../network/network.js';
 import { LastCopyGuard } from '../placement/last-copy-guard.js';
+import { canServe, type MemberFacts, verdictOf } from '../placement/member-verdict.js';
 import { PlacementController } from '../placement/placement-controller.js';
 import { ShardMover } from '../placement/shard-mover.js';
 import { ZoneReporter } from '../placement/zone-reporter.js';
@@ -34,6 +35,7 @@ export class PlacementManager {
   readonly #network: NodeNetwork;
   readonly #cache: NodeCache;
   readonly #controller: PlacementController;
+  readonly #factsOf: (id: string) => MemberFacts;
   readonly #mover: ShardMover;
   readonly #zoneReporter: ZoneReporter;
   #lastMapIndex = 0;
@@ -57,22 +59,23 @@ export class PlacementManager {
       remainingStay_ms: (leaving, staying) => lastCopies.remainingStay_ms(leaving, staying),
       hasOnlyCopies: (leaving, staying) => lastCopies.hasOnlyCopies(leaving, staying),
     });
+    this.#factsOf = (id) =>
+      id === self
+        ? {}
+        : {
+            isDown: !network.peers.isUp(id),
+            isStopping: cache.isStopping(id),
+            isLowOnSpace: !network.members.gossip.peersWithSpace().includes(id),
+            isBehind: network.members.gossip.isPeerBehind(id),
+            hasStoppedReplica: integrity.recovery.hasStoppedReplica(id),
+            isCutOff: groups.coordination.raft.isCutOff(id, now()),
+          };
     this.#mover = new ShardMover({
       self,
       now,
       map,
       coordination: groups.coordination,
-      factsOf: (id) =>
-        id === self
-          ? {}
-          : {
-              isDown: !network.peers.isUp(id),
-              isStopping: cache.isStopping(id),
-              isLowOnSpace: !network.members.gossip.peersWithSpace().includes(id),
-              isBehind: network.members.gossip.isPeerBehind(id),
-              hasStoppedReplica: integrity.recovery.hasStoppedReplica(id),
-              isCutOff: groups.coordination.raft.isCutOff(id, now()),
-            },
+      factsOf: this.#factsOf,
       shards: () => groups.shards(),
       timeInRole: (group) => groups.roleDuration_ms(group),
       refreshMap: (done) =>
@@ -87,6 +90,9 @@ export class PlacementManager {
       report: (done) => cache.host.runCommand(SET_ZONE_OPERATION, encode([self, zone]), done),
     });
   }
+
+  /** True if a peer could take over a leadership now. Among such peers, Raft prefers those that are not avoided. */
+  readonly canPeerLead = (id: string): boolean => id !== this.#self && canServe(verdictOf(this.#factsOf(id)));
 
   requestCheck(): void {
     this.#controller.requestCheck();

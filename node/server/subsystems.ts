@@ -244,8 +244,7 @@ export class Subsystems {
   #onStallChanged(): void {
     this.notifyStatusChanged();
     if (this.diskWatchdog.stall === null) return;
-    const ready = this.#members.gossip.peersReadyToLead();
-    const isReady = (id: string) => ready.includes(id);
+    const isReady = this.placement.canPeerLead;
     for (const { raft } of this.groups.replicas())
       if (raft.isLeader && raft.isQuorum(isReady))
         raft.transferLeadership(raft.bestTransferTarget(this.now(), isReady), this.now());

@@ -5,12 +5,12 @@ import { InvariantViolation } from './invariant-violation.js';
 /** Transfers per Raft group that the initial balancing and one slow episode, with a relapse, can cause. */
 const TRANSFERS_PER_GROUP_BASE = 3;
 
-/** Each fault can move a leadership away and back, but a fault rarely affects more than half of the groups. */
+/** Each fault can move a leadership away and back, but the average fault affects under a quarter of the groups. */
 export function checkTransferCount(cluster: SimulatedCluster, faultNames: readonly string[]): void {
   const countOf = (name: string) => cluster.faultCounts.get(name) ?? 0;
   const faults = [...new Set(faultNames)].reduce((sum, name) => sum + countOf(name), 0);
   const transfers = countOf('leadership transfer');
-  const transfers_max = cluster.groups.length * (TRANSFERS_PER_GROUP_BASE + faults);
+  const transfers_max = cluster.groups.length * (TRANSFERS_PER_GROUP_BASE + Math.ceil(faults / 2));
   cluster.note(`${transfers} of at most ${transfers_max} leadership transfers`);
   if (transfers > transfers_max)
     throw new InvariantViolation(
