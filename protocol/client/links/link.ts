@@ -175,8 +175,10 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #skipsDirectAttempt = false;
   #reroutingEnd_ms = Number.NEGATIVE_INFINITY;
   #openedAt_ms = 0;
-  /** How long the last handshake took. It scales the timeouts for a distant or busy node. */
+  /** How long the last handshake took, which grows with the node's load. */
   #handshake_ms = 0;
+  /** The shortest handshake, which is at least two round trips. Undefined before the first one. */
+  #bestHandshake_ms: number | undefined;
   #dialedAt_ms = 0;
   /** Set while a connection attempt waits for the application's async function to return the secret. */
   #secretRefresh: Timer | undefined;
@@ -239,7 +241,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** True if the node has sent nothing since a ping whose response is overdue. */
   get isSilent(): boolean {
-    return this.#silence?.isSilent === true;
+    if (this.#silence?.isSilent === true) return true;
+    // Without a query in flight, only the first idle check pings.
+    return this.#idleChecks > 1 && !this.isSlow && this.#connection?.receivedBytes === this.#receivedBytes;
   }
 
   /** True while requests wait for the result of a test of the direct path. */
@@ -250,10 +254,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** True if the link has just left a path, so that its requests may soon reach the same node on another. */
   get isRerouting(): boolean {
     return !this.#isUp && this.#timers.now() < this.#reroutingEnd_ms;
-  }
-
-  get #pongTimeout_ms(): number {
-    return Math.max(PONG_TIMEOUT_MS_MIN, 2 * this.#handshake_ms);
   }
 
   get dialRoute(): DialRoute {
@@ -303,7 +303,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #checkDirectAttempt(): void {
     if (this.#isQueuedAtNode || this.isRelayed) return;
     const isSuspect = this.#dialedAt_ms < this.#reroutingEnd_ms || this.#owner.isRelayedElsewhere(this.node);
-    const timeout_ms = Math.min(DIRECT_CONNECT_TIMEOUT_MS, isSuspect ? 2 * this.#handshake_ms : Infinity);
+    const timeout_ms = Math.min(DIRECT_CONNECT_TIMEOUT_MS, isSuspect ? (this.#bestHandshake_ms ?? 0) : Infinity);
     const age_ms = this.#timers.now() - this.#dialedAt_ms;
     if (age_ms >= timeout_ms && this.#owner.relayAddress(this, 0) !== '')
       this.drop(`no response within ${Math.round(age_ms / 100) / 10} s`);
@@ -503,7 +503,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   #awaitProbe(): void {
     this.#receivedBytesAtProbe = this.#connection?.receivedBytes ?? 0;
-    this.#timers.set(this.#probeTimer, this.#isTestingPath ? this.#pongTimeout_ms : PROBE_TIMEOUT_MS);
+    const pathTimeout_ms = Math.max(PONG_TIMEOUT_MS_MIN, 2 * this.#handshake_ms);
+    this.#timers.set(this.#probeTimer, this.#isTestingPath ? pathTimeout_ms : PROBE_TIMEOUT_MS);
   }
 
   /** The response to the probe can be behind other data, in either direction. */
@@ -626,12 +627,13 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     const share = welcome.features.includes(FEATURE_RESERVE) ? LIMITS.share_bytes_min : Number.POSITIVE_INFINITY;
     this.#gate = new RequestGate(this.#gateHost, share);
     this.#handshake_ms = this.#timers.now() - this.#openedAt_ms;
+    this.#bestHandshake_ms = Math.min(this.#bestHandshake_ms ?? Infinity, this.#handshake_ms);
     this.#silence = new SilenceDetector(this.#timers, {
       receivedBytes: () => connection.receivedBytes,
       ping: () => {
         this.send({ kind: 'ping', correlation: 0 });
         this.#owner.onLinkQuiet(this);
-        return this.#pongTimeout_ms;
+        return Math.max(PONG_TIMEOUT_MS_MIN, this.#bestHandshake_ms ?? 0);
       },
       onSilent: () => this.#owner.onLinkSilent(this),
     });

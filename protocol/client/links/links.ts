@@ -227,7 +227,7 @@ export class LinkPool implements LinkOwner {
 
   /** The one order of preference among connected nodes: 0 is best. Each drawback outweighs all that follow it. */
   #rankOf(link: Link): number {
-    const isDoubtful = link.isSilent || link.isTestingPath || this.#isSilentOnMainLink(link.node);
+    const isDoubtful = link.isTestingPath || this.#mayBeSilent(link);
     return (
       8 * Number(link.isStopping) +
       4 * Number(link.isCutOff) +
@@ -246,6 +246,15 @@ export class LinkPool implements LinkOwner {
     // Most calls take this path, which needs no sorting.
     const best = this.#links.find((link) => link.isUp && !tried.has(link) && this.#rankOf(link) === 0);
     return best ?? this.ranked.find((link) => !tried.has(link));
+  }
+
+  /** True if a query that any node can serve should rather wait for another node than be sent on `link`. */
+  shouldSkip(link: Link): boolean {
+    return this.#mayBeSilent(link) && this.#links.some((other) => other.isUp && !this.#mayBeSilent(other));
+  }
+
+  #mayBeSilent(link: Link): boolean {
+    return link.isSilent || this.#isSilentOnMainLink(link.node);
   }
 
   /** True if queries should leave the link. A narrow path can silence a link with file data, but not the main link. */

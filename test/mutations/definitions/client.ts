@@ -5,6 +5,7 @@ const LANE_FILE = 'protocol/client/session/lanes/lane.ts';
 const PIPELINE_FILE = 'protocol/client/session/lanes/pipeline.ts';
 const SESSION_FILE = 'protocol/client/session/session.ts';
 const RENEWER_FILE = 'protocol/client/keepalive/renewer.ts';
+const BROKEN_PATHS_TEST = 'test/simulation/scenarios/network/broken-paths.ci.test.ts';
 
 export const CLIENT_MUTATIONS: readonly Mutation[] = [
   {
@@ -260,6 +261,39 @@ export const CLIENT_MUTATIONS: readonly Mutation[] = [
       file: 'test/simulation/scenarios/membership/graceful-shutdown.ci.test.ts',
       title: 'sends a cache write to another node if it crosses the close of its connection',
     },
+  },
+  {
+    name: 'cache-write-resent-to-another-node',
+    description: 'A cache write that was sent on a broken path goes to a substitute, and so can run twice.',
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: 'protocol/client/session/calls/query.ts',
+        before: 'if (this.#isBoundToInstance()) return ifUntried(',
+        after: 'if (false) return ifUntried(',
+      },
+    ],
+    caughtBy: { file: BROKEN_PATHS_TEST, title: 'only to the node that has run it' },
+  },
+  {
+    name: 'cache-write-resent-to-new-process',
+    description: 'A relay takes a cache write to a restarted node, which cannot know that the write has run.',
+    source: 'analysis of Concord',
+    edits: [
+      {
+        file: 'protocol/client/session/calls/query.ts',
+        before: 'link.instanceId !== this.#instanceId',
+        after: 'false',
+      },
+    ],
+    caughtBy: { file: BROKEN_PATHS_TEST, title: 'does not resend a write to a new process of the node' },
+  },
+  {
+    name: 'write-overtakes-rerouted-write',
+    description: 'A cache write goes to a substitute, and an earlier write that a relay then delivers replaces it.',
+    source: 'analysis of Concord',
+    edits: [{ file: 'protocol/client/cache/write-order.ts', before: ' || link.isRerouting', after: '' }],
+    caughtBy: { file: BROKEN_PATHS_TEST, title: 'keeps the order of the writes' },
   },
   {
     name: 'unanswered-cache-write-resent',

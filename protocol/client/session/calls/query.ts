@@ -402,7 +402,10 @@ export class Query implements HeapTimer, LinkRequest {
     if (!this.#spec.needsLeader) {
       const first = this.#spec.prefersLeader ? links.leaderLink(group) : links.readLink(group);
       const preferred = ifUntried(links.connectedLink(this.#leaderHint)) ?? ifUntried(first);
-      return preferred ?? links.firstAvailable(this.#triedLinks);
+      if (preferred !== undefined && (this.#spec.prefersLeader || !links.shouldSkip(preferred))) return preferred;
+      const next = links.firstAvailable(this.#triedLinks);
+      // After the others have rejected a query, as they do during an election, a silent node would hold it for seconds.
+      return next !== undefined && this.#triedLinks.size > 0 && links.shouldSkip(next) ? undefined : next;
     }
     const leader = links.leaderLink(group);
     const canProbe = this.#canProbeForLeader && this.#spec.followsRedirects;

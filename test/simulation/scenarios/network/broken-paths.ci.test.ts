@@ -174,9 +174,38 @@ describe('a client with a broken path', () => {
         await run<unknown>(call());
         expect(isConnectedTo('n1')).to.equal(true);
       });
+
+    it('begins a read at another node if it has noticed the silence while it was idle', async () => {
+      await connect();
+      cluster.cutPower('n1');
+      sent = [];
+      await cluster.until(() => receiversOf('ping').includes('n1'), STEP_TIMEOUT_MS);
+      await cluster.advance(1100);
+      await run(client.files.stat('logo'));
+      expect(receiversOf('read')).to.not.include('n1');
+    });
+
+    it('sends it no further read, even if the other nodes reject the read', async () => {
+      await connect();
+      cluster.cutPower('n1');
+      await run(client.files.stat('logo'));
+      cluster.network.block('n2', 'n3');
+      cluster.network.block('n3', 'n2');
+      sent = [];
+      await expectFailure(cluster, client.files.stat('logo'));
+      expect(receiversOf('read')).to.include('n3').and.not.include('n1');
+    });
   });
 
   describe('that is only slow', () => {
+    it('moves a read only once while one node after another pauses', async () => {
+      await connect();
+      for (const id of cluster.ids) cluster.pause(id);
+      sent = [];
+      await expectFailure(cluster, client.files.stat('logo', { timeout_ms: 2800 }));
+      expect(receiversOf('read')).to.deep.equal(['n1', 'n2']);
+    });
+
     it('uploads each chunk once over a narrow link', async () => {
       await connect();
       await run(client.files.put('logo', LARGE));
