@@ -141,6 +141,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   isStopping = false;
   /** True from the start of a connection attempt until it succeeds, fails or is overdue. */
   isConnecting = false;
+  /** The address of the last path that the link has left. If it is a relay's, that relay is tried last. */
+  abandonedAddress = '';
   #features: readonly string[] = [];
   /** Why the last connection failed or closed, or undefined after a successful handshake. */
   lastFailure: CloseReason | undefined;
@@ -459,15 +461,13 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** Closes the connection, and reconnects through the preferred relay. */
   changeToRelay(reason: string): void {
     this.#skipsDirectAttempt = true;
-    this.#relayAttempts = 0;
     this.#leavePath(reason);
   }
 
   #leavePath(reason: string): void {
     this.#reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
     this.#isPathSuspect = true;
-    // The relay that was just in use has had its turn, and any other link begins with the preferred relay.
-    if (!this.isRelayed) this.#relayAttempts = 0;
+    this.abandonedAddress = this.#dialRoute.address;
     this.drop(reason);
   }
 
@@ -643,6 +643,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.isConnecting = false;
     this.#isUp = true;
     this.#wasRelayed = this.isRelayed;
+    this.#relayAttempts = 0;
     this.#upSince_ms = this.#timers.now();
     this.#idleChecks = 0;
     this.#hasNewMessage = true;

@@ -31,6 +31,11 @@ describe('a client whose first node is avoided', () => {
     return [...new Set(used.map(({ node }) => node))].sort();
   }
 
+  async function relayToLeader(): Promise<string | undefined> {
+    const [link] = await linksUsedBy(() => client.cache().get('key', { node: 'n3', timeout_ms: STEP_TIMEOUT_MS }));
+    return link?.dialRoute.address;
+  }
+
   beforeEach(async () => {
     cluster = await startCluster();
     await cluster.advance(4000);
@@ -70,11 +75,15 @@ describe('a client whose first node is avoided', () => {
     expect(first?.node).to.equal('n2');
   });
 
+  it('returns to the same relay after a reset', async () => {
+    cluster.network.block('client', 'n3');
+    await cluster.advance(STEP_TIMEOUT_MS);
+    cluster.network.reset('client', 'n2');
+    await cluster.advance(STEP_TIMEOUT_MS);
+    expect(await relayToLeader()).to.equal(cluster.address('n2'));
+  });
+
   it('relays through another node, and leaves a relay that becomes avoided', async () => {
-    const relayToLeader = async () => {
-      const [link] = await linksUsedBy(() => client.cache().get('key', { node: 'n3', timeout_ms: STEP_TIMEOUT_MS }));
-      return link?.dialRoute.address;
-    };
     cluster.network.block('client', 'n3');
     await cluster.advance(STEP_TIMEOUT_MS);
     expect(await relayToLeader()).to.equal(cluster.address('n2'));

@@ -113,6 +113,12 @@ describe('a client with a broken path', () => {
         expect(receiversOf('chunk_write'), 'the file links learn from the main links').to.have.length(1);
       });
 
+    it('leaves a relay that drops them too', async () => {
+      await connect();
+      for (const id of ['n1', 'n2']) cluster.network.limitPacketSize('client', id, PACKET_BYTES_MAX);
+      await run(client.queue().enqueue(LARGE, { timeout_ms: STEP_TIMEOUT_MS }));
+    });
+
     it('completes an upload that is the first to stall', async () => {
       await connect();
       cluster.network.limitPacketSize('client', 'n1', PACKET_BYTES_MAX);
