@@ -91,13 +91,19 @@ function applyStatus(node: NodeView, state: NodeStateDelta, isFullState: boolean
     heard: at,
     reportDue: null,
     ...(state.members && { disconnects: trackDisconnects(node.disconnects ?? [], state.members, at) }),
-    ...((state.members ?? state.faults) && { linksTold: at }),
+    ...((isFullState || changesLinks(node, state)) && { linksTold: at }),
     cacheTold: state.cache === undefined ? node.cacheTold : at,
     locksTold: state.locks === undefined ? node.locksTold : at,
     started: state.started_ms === undefined ? node.started : at - state.started_ms,
     told: isFullState ? state : { ...node.told, ...state },
     groups,
   };
+}
+
+/** A node also reports its members if only a round-trip time has changed, which happens constantly on a lossy link. */
+function changesLinks({ told }: NodeView, { members, faults }: NodeStateDelta): boolean {
+  const linksOf = (list: readonly MemberState[] = []) => JSON.stringify(list.map(({ round_trip: _, ...link }) => link));
+  return faults !== undefined || (members !== undefined && linksOf(members) !== linksOf(told.members));
 }
 
 function toReplicaView(group: GroupState, before: ReplicaView | undefined, at: number): ReplicaView {

@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import type { Observation } from '../../../../../protocol/client/types.js';
 import type { Avoidance } from '../../../../../protocol/schema/node-state.js';
+import { isIsolated } from '../../../../../tui/screen/state/group-summaries.js';
 import { summarizeHealth } from '../../../../../tui/screen/state/health-summary.js';
 import { addressOf, groupState, healthyEvents, leaderState } from '../../../../support/tui/fake-cluster.js';
 import { healthyScreen } from '../../../../support/tui/headless-screen.js';
@@ -46,6 +47,17 @@ describe('slow and drained nodes in the TUI', () => {
     };
     expect(summarize(SLOW)).to.deep.equal(['warn', ', but n1 is slow (204ms)']);
     expect(summarize(DRAINED)).to.deep.equal(['good', ', any one node can fail; n1 is drained']);
+  });
+
+  it('shows a node that has lost all leaders as isolated, although its round-trip times keep changing', () => {
+    const screen = healthyScreen();
+    const groups = { c: groupState({ leader: '', term: 3 }), s0: groupState({ leader: '' }) };
+    for (let second = 1; second <= 5; second++) {
+      const round_trip = { median_ms: 1000 * second, tail_ms: 1000 * second };
+      const members = screen.node('n3').told.members?.map((member) => ({ ...member, round_trip })) ?? [];
+      screen.observe({ kind: 'status', node: 'n3', whole: false, state: { members, groups } }).advance(1000);
+    }
+    expect(isIsolated(screen.state, screen.node('n3'))).to.equal(true);
   });
 
   it('logs the start and the end of each verdict once, and attributes the leader changes to it', () => {
