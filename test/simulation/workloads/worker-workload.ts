@@ -118,14 +118,15 @@ export class WorkerWorkload implements ClientWorkload {
     for (const queue of ALL_QUEUES)
       for (let end = time.now() + timeout_ms; ; ) {
         await worker.redrive(queue, timeout_ms);
+        const hasProgress = (await worker.consumeAndAck(queue, timeout_ms)) > 0;
         // Extend the deadline on progress, because a queue with a concurrency limit of 1 drains slowly.
-        if ((await worker.consumeAndAck(queue, timeout_ms)) > 0) end = time.now() + timeout_ms;
+        if (hasProgress) end = time.now() + timeout_ms;
         const { value } = await client.read('queue.look', ['', 9, 0, 1], { queue, timeout_ms });
         const [remaining] = value as unknown[][];
         if (remaining === undefined) break;
         if (time.now() > end)
           throw new InvariantViolation(`message ${remaining[0]} of ${queue} is stuck in state ${remaining[1]}`);
-        await this.#sleep(POLL_INTERVAL_MS);
+        if (!hasProgress) await this.#sleep(POLL_INTERVAL_MS);
       }
     this.#drainedAt = this.#nextTimestamp();
   }
