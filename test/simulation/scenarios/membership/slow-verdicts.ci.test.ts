@@ -1,9 +1,10 @@
 /** Tests which members the cluster finds slow, and when it ends a verdict. */
 import { expect } from 'chai';
 import { decodeMessage } from '../../../../protocol/wire/message-codec.js';
+import { FEATURE_AVOIDED } from '../../../../protocol/wire/messages.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import type { SimulationOptions } from '../../cluster/nodes.js';
-import { EnqueueLoad, leaderOf, makeLeader, startCluster } from '../scenario-helpers.js';
+import { EnqueueLoad, leaderOf, makeLeader, RawClient, startCluster } from '../scenario-helpers.js';
 
 const REACTION_MS = 15_000;
 const FIVE_NODES = ['n1', 'n2', 'n3', 'n4', 'n5'];
@@ -105,6 +106,21 @@ describe('slow verdict', () => {
     await waitForSlowMembers(cluster, []);
   });
 
+  it('is pushed once to each client that asks for it, before the leaders if the client connects later', async () => {
+    const cluster = await startQuietCluster();
+    const connect = (...features: string[]) => new RawClient(cluster, 'n2', { features }).waitUntilConnected();
+    const listsOf = ({ received }: RawClient) =>
+      received.flatMap((push) => (push.kind === 'avoided' ? [push.members] : []));
+    const [early, older] = [await connect(FEATURE_AVOIDED), await connect()];
+    makeDistant(cluster, 'n3');
+    await waitForSlowMembers(cluster, ['n3']);
+    await cluster.advance(1000);
+    const late = await connect(FEATURE_AVOIDED);
+    await cluster.advance(1000);
+    expect([early, older, late].map(listsOf)).to.deep.equal([[[], ['n3']], [], [['n3']]]);
+    expect(late.received[0]?.kind).to.equal('avoided');
+  });
+
   it('is cleared and not given again with `avoid_slow_nodes: false`', async () => {
     const cluster = await startQuietCluster({ avoid_slow_nodes: false });
     makeDistant(cluster, 'n3');
@@ -152,6 +168,8 @@ describe('slow verdict', () => {
     const kinds = new Set<string>();
     cluster.network.onFrameInFlight = (_from, _to, body) => kinds.add(decodeMessage(body).kind);
     await cluster.advance(60_000);
-    expect([...kinds]).to.include('heartbeat').and.not.include('latency');
+    expect([...kinds])
+      .to.include('heartbeat')
+      .and.not.include('latency');
   });
 });

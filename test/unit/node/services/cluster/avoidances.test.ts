@@ -32,7 +32,7 @@ describe('avoided members on the cluster map', () => {
   it('counts relapses until the member has stayed fast for a long time', () => {
     for (const slow of [true, true, false, true, false, true, false]) setSlow('n1', slow);
     expect(fixture.map.relapsesOf('n1')).to.equal(2);
-    fixture.group.advance(RELAPSE_WINDOW_MS);
+    fixture.group.wait(RELAPSE_WINDOW_MS);
     setSlow('n1', true);
     expect(fixture.map.relapsesOf('n1')).to.equal(0);
   });
