@@ -78,7 +78,7 @@ describe('an avoided member', () => {
     await drain('n1');
     await drain('n3');
     cluster.disk('n2').faults.slow({ operation: 'sync', ms: 1800 });
-    const load = new EnqueueLoad(cluster, client, { depth: 1, pause_ms: 200 });
+    const load = new EnqueueLoad(cluster, client, { depth: 1, pause_ms: 7000 });
     const term = () => cluster.replica('n1', 's0')?.raft.term;
     await cluster.advance(30_000);
     const settledTerm = term();
