@@ -141,8 +141,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   isStopping = false;
   /** True from the start of a connection attempt until it succeeds, fails or is overdue. */
   isConnecting = false;
-  /** The address of the last path that the link has left. If it is a relay's, that relay is tried last. */
-  abandonedAddress = '';
+  /** The address of the last relay that the link has left, which is tried after all others. */
+  abandonedRelay = '';
   #features: readonly string[] = [];
   /** Why the last connection failed or closed, or undefined after a successful handshake. */
   lastFailure: CloseReason | undefined;
@@ -467,7 +467,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #leavePath(reason: string): void {
     this.#reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
     this.#isPathSuspect = true;
-    this.abandonedAddress = this.#dialRoute.address;
+    if (this.isRelayed) this.abandonedRelay = this.#dialRoute.address;
     this.drop(reason);
   }
 

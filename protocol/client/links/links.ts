@@ -411,7 +411,7 @@ export class LinkPool implements LinkOwner {
     const memberAddresses = new Set(this.#addressByMember.values());
     const direct = this.#relaysTo(link).map(({ dialRoute }) => dialRoute.address);
     const relays = [...new Set([...direct, ...this.#seeds.filter((address) => !memberAddresses.has(address))])];
-    relays.sort((a, b) => Number(a === link.abandonedAddress) - Number(b === link.abandonedAddress));
+    relays.sort((a, b) => Number(a === link.abandonedRelay) - Number(b === link.abandonedRelay));
     return relays[attempt % relays.length] ?? '';
   }
 

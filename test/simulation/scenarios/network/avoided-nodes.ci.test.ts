@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { Link } from '../../../../protocol/client/links/link.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
-import { makeLeader, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
+import { leaderOf, makeLeader, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
 
 describe('a client whose first node is avoided', () => {
   let cluster: SimulatedCluster;
@@ -69,10 +69,12 @@ describe('a client whose first node is avoided', () => {
   });
 
   it('chooses another substitute for a home that has stopped', async () => {
-    cluster.kill('n3');
+    await cluster.advance(STEP_TIMEOUT_MS);
+    const home = leaderOf(cluster);
+    cluster.kill(home);
     await cluster.advance(10);
     const [first] = await linksUsedBy(() => client.cache().get('key', { timeout_ms: STEP_TIMEOUT_MS }));
-    expect(first?.node).to.equal('n2');
+    expect(first?.node).to.equal(home === 'n2' ? 'n3' : 'n2');
   });
 
   it('returns to the same relay after a reset', async () => {

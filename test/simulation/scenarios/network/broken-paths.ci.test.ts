@@ -116,7 +116,7 @@ describe('a client with a broken path', () => {
     it('leaves a relay that drops them too', async () => {
       await connect();
       for (const id of ['n1', 'n2']) cluster.network.limitPacketSize('client', id, PACKET_BYTES_MAX);
-      await run(client.queue().enqueue(LARGE, { timeout_ms: STEP_TIMEOUT_MS }));
+      await run(client.cache().set('key', LARGE, { node: 'n1', timeout_ms: STEP_TIMEOUT_MS }));
     });
 
     it('completes an upload that is the first to stall', async () => {
