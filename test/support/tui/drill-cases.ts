@@ -84,7 +84,7 @@ export function describeIncludedDrill(name: string, nodes: number): void {
         const result = await run(cancelIfDue, interrupt.signal, (line) => {
           started++;
           // The other steps are cancelled while their request is in flight.
-          if (/^(sleep|transfer)/.test(line)) cancelIfDue();
+          if (/^(sleep|transfer|node)/.test(line)) cancelIfDue();
         });
         expect(result, result === null ? '' : formatDrillText(result)).to.equal(null);
         await expectHealthy();
