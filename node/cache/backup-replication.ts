@@ -8,7 +8,7 @@ import { AMPLE_BUFFER_LIMITS } from '../../protocol/config/buffer-limits.js';
 import { CallbackTimer } from '../../protocol/platform/timer-heap.js';
 import type { Avoidance } from '../../protocol/schema/node-state.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
-import { canServe, type MemberVerdict, verdictOf } from '../placement/member-verdict.js';
+import { canServe, type MemberVerdict, verdictOf } from '../shards/member-verdict.js';
 import { BackupRecords } from './backup-records.js';
 import { OrphanFlusher, type PeerLiveness } from './orphan-flusher.js';
 import { ShutdownCoordinator, type ShutdownHost, type ShutdownPeers } from './shutdown-coordinator.js';

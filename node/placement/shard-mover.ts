@@ -8,8 +8,8 @@ import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Placement } from '../services/cluster/placements.js';
+import { canServe, type MemberFacts, type MemberVerdict, verdictOf } from '../shards/member-verdict.js';
 import { LeadershipHandover } from './leadership-handover.js';
-import { canServe, type MemberFacts, type MemberVerdict, verdictOf } from './member-verdict.js';
 import { choosePreferredLeaders } from './preferred-leaders.js';
 
 /** Delay before a completed shard move is reported again, because the message or its log entry can be lost. */

@@ -10,11 +10,11 @@ import type { Groups, GroupsOutput } from '../groups/groups.js';
 import type { IntegrityManager } from '../integrity/integrity-manager.js';
 import type { NodeNetwork } from '../network/network.js';
 import { LastCopyGuard } from '../placement/last-copy-guard.js';
-import { canServe, type MemberFacts, verdictOf } from '../placement/member-verdict.js';
 import { PlacementController } from '../placement/placement-controller.js';
 import { ShardMover } from '../placement/shard-mover.js';
 import { ZoneReporter } from '../placement/zone-reporter.js';
 import type { GroupId } from '../raft/types.js';
+import { canServe, type MemberFacts, verdictOf } from '../shards/member-verdict.js';
 
 const MAP_REFRESH_TIMEOUT_MS = 1000;
 
