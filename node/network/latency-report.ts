@@ -14,7 +14,7 @@ export const EMPTY_REPORT: LatencyReport = { roundTrips: new Map(), cpu_percent:
 
 /** A value has changed materially if it differs by this fraction, and by more than its noise. */
 const CHANGE_FRACTION_MIN = 0.15;
-const NOISE = { median_ms: 5, tail_ms: 25, cpu_percent: 5, bytes_per_s: 64 << 10 } as const;
+const NOISE = { median_ms: 5, tail_ms: 15, cpu_percent: 5, bytes_per_s: 64 << 10 } as const;
 
 /**
  * True if the peers need `next`, although they have `sent`. An idle link has gaps between its samples, so the lack of

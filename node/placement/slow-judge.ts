@@ -13,7 +13,7 @@ const SLOW_ROUNDS_MIN = 10;
 const RECENT_ROUNDS = 14;
 /** A slow score is at least this many times that of the fastest majority, and at least `SLOW_FLOOR`. */
 const SLOW_RATIO = 4;
-const SLOW_FLOOR: RoundTrip = { median_ms: 25, tail_ms: 100 };
+const SLOW_FLOOR: RoundTrip = { median_ms: 25, tail_ms: 50 };
 /** A fast score is below this fraction of a slow one, so that a score near the threshold does not flap. */
 const FAST_FRACTION = 0.75;
 /** A verdict ends after this many fast rounds. The number doubles with each relapse. */

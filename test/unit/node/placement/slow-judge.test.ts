@@ -84,7 +84,7 @@ describe('judge of slow members', () => {
   });
 
   it('ignores a member that is many times slower than the others, but below the floors', () => {
-    expect(new Trial().run(30, { median_ms: 15, tail_ms: 60 }, FAST, FAST)).to.deep.equal([]);
+    expect(new Trial().run(30, { median_ms: 15, tail_ms: 30 }, FAST, FAST)).to.deep.equal([]);
   });
 
   for (const [cause, load] of Object.entries({
