@@ -11,7 +11,7 @@ export const HEALTH_MUTATIONS: readonly Mutation[] = [
     description: 'Only the median round trip is judged, so a node that loses packets keeps its work.',
     source: 'Analysis of Concord',
     edits: [{ file: 'node/placement/slow-judge.ts', before: "['median_ms', 'tail_ms']", after: "['median_ms']" }],
-    caughtBy: { file: SLOW_VERDICT_TEST, title: 'is given to a follower if it is lossy' },
+    caughtBy: { file: 'test/unit/node/placement/slow-judge.test.ts', title: 'is slow only in the tail' },
   },
   {
     name: 'slow-verdict-forgets-relapses',
