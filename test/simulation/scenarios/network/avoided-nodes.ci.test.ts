@@ -68,13 +68,14 @@ describe('a client whose first node is avoided', () => {
     expect(used.map(({ node }) => node)).to.deep.equal(['n1']);
   });
 
-  it('chooses another substitute for a home that has stopped', async () => {
+  it('chooses another substitute for a home that it cannot reach', async () => {
     await cluster.advance(STEP_TIMEOUT_MS);
+    await run(client.cache().set('key', 1, { durability: 'quorum' }));
     const home = leaderOf(cluster);
-    cluster.kill(home);
+    cluster.network.block('client', home);
+    cluster.network.reset('client', home);
     await cluster.advance(10);
-    const [first] = await linksUsedBy(() => client.cache().get('key', { timeout_ms: STEP_TIMEOUT_MS }));
-    expect(first?.node).to.equal(home === 'n2' ? 'n3' : 'n2');
+    expect((await run(client.cache().entry('key')))?.node).to.equal(home === 'n2' ? 'n3' : 'n2');
   });
 
   it('returns to the same relay after a reset', async () => {
