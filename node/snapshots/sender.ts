@@ -79,7 +79,7 @@ interface OutgoingSnapshot {
   nextProbeAt: number;
   /** The delays after the first probe. */
   readonly probeBackoff: Backoff;
-  /** The number of chunks that were sent before the oldest unanswered probe; null if no probe is unanswered. */
+  /** The number of chunks that were sent before the first unanswered probe since the last progress, or null. */
   chunksBeforeProbe: number | null;
   lastAckAt: number;
   lastProgressAt: number;
@@ -247,6 +247,8 @@ export class SnapshotSender {
     transfer.lastAckAt = this.#host.now();
     if (newlyAcked > 0 || !transfer.isOfferAccepted) {
       transfer.lastProgressAt = transfer.lastAckAt;
+      // The response to an earlier probe can follow this ack, and must not count as the response to the latest one.
+      if (!again) transfer.chunksBeforeProbe = null;
       transfer.probeBackoff.reset();
       transfer.nextProbeAt = transfer.lastAckAt + PROBE_BACKOFF_MS_MIN;
     }

@@ -194,13 +194,14 @@ describe('snapshot transfer', () => {
     expect(sender.logNeededAfter('s0')).to.equal(Number.POSITIVE_INFINITY);
   });
 
-  it('completes on a link that takes minutes for each few chunks, and sends no chunk twice', () => {
+  /** Delivers the messages in order over a slow link. Returns the sequence numbers of the chunks that it has carried. */
+  function transferInOrder(chunk_s: number, offer_s: number): number[] {
     const sequences: number[] = [];
     sender.start('s0', 'n2');
-    // The link delivers in order, and a chunk takes so long that the sender probes several times meanwhile.
     while (events.length < 2 && now < 3_600_000) {
       const [message] = toReceiver.splice(0, 1);
-      for (let second = 0; second < (message?.kind === 'snapshot_rows' ? 25 : 1); second++) {
+      const seconds = message === undefined ? 1 : message.kind === 'snapshot_rows' ? chunk_s : offer_s;
+      for (let second = 0; second < seconds; second++) {
         now += 1000;
         sender.onIterationEnd();
       }
@@ -212,7 +213,18 @@ describe('snapshot transfer', () => {
       for (const ack of toSender.splice(0)) sender.onAck('n2', ack as MessageOf<'snapshot_ack'>);
     }
     expect(events).to.deep.equal(['installed 9 of a leader of term 1', 'n2 has 9']);
-    expect(sequences).to.deep.equal([1, 2, 3, 4, 5, 6]);
+    return sequences;
+  }
+
+  it('completes on a link that takes minutes for each few chunks, and sends no chunk twice', () => {
+    expect(transferInOrder(25, 1)).to.deep.equal([1, 2, 3, 4, 5, 6]);
+  });
+
+  it('sends no chunk twice if a slow link has a probe behind each chunk of several windows', () => {
+    senderStore.rowBytes = 1_000_000;
+    const sequences = transferInOrder(2, 0);
+    expect(sequences).to.have.length.above(30);
+    expect(sequences).to.deep.equal(sequences.map((_, i) => i + 1));
   });
 
   it('fails if the receiver responds to probes, but acknowledges no chunk for two minutes', () => {
