@@ -31,8 +31,10 @@ export async function runFileSafety(seed: number, cluster: SimulatedCluster, con
     for (let i = 0; i < EPISODES_PER_SEED; i++) {
       if (i === restoreAt) current = await restoreFromBackup(current);
       const names = Object.keys(EPISODES) as [EpisodeName];
+      // The last episode rotates, so that a few consecutive seeds reach all of them.
+      const chosen = i < EPISODES_PER_SEED - 1 ? dice.pick(names) : (names[seed % names.length] as EpisodeName);
       // The other episodes need a cluster that survives a failure.
-      const name = current.members.length < 3 ? 'nodes join' : dice.pick(names);
+      const name = current.members.length < 3 ? 'nodes join' : chosen;
       current.cluster.note(`episode: ${name}`);
       await current.runWithUploads(() => EPISODES[name](current));
       await current.settle();
