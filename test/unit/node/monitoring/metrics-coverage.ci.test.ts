@@ -471,6 +471,16 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
     },
     increasedMetrics: ['leaderships_lost_total', 'member_links_lost_total'],
   },
+  'a drained member becomes distant': {
+    run: async (cluster) => {
+      const client = await cluster.result(cluster.client('a'));
+      await cluster.result(client.command('member.drain', ['n3', true]));
+      cluster.network.delayPackets('n3', () => 100);
+      await cluster.until(() => cluster.map?.avoidanceOf('n3')?.slow != null, 2 * STEP_TIMEOUT_MS);
+      await cluster.advance(500);
+    },
+    increasedMetrics: ['member_drained', 'member_slow', 'member_round_trip_seconds', 'member_round_trip_tail_seconds'],
+  },
   'a command arrives during a leadership transfer': {
     run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
