@@ -401,7 +401,7 @@ export class Connection {
     const isSameFrame = this.#receivedAtPartialFrame === this.#traffic.receivedFrames;
     this.#receivedAtPartialFrame = this.#traffic.receivedFrames;
     if (!isSameFrame) this.#framePongAt_ms = now + PROGRESS_PONG_INTERVAL_MS;
-    else if (this.onProgress !== undefined && now >= this.#framePongAt_ms) this.#sendProgressPong();
+    else if (now >= this.#framePongAt_ms) this.#sendProgressPong();
     const isQuiet = this.#sentAtPartialFrame === this.#traffic.sentFrames;
     if (isQuiet && now - this.#quietSince_ms < PROGRESS_PONG_INTERVAL_MS) return;
     if (isQuiet) this.#sendProgressPong();

@@ -44,7 +44,9 @@ export class WriteOrder {
       chooseLink: (tried, wake) => {
         const link = route.chooseLink(tried, wake);
         // A node rejects writes in order, so their immediate retries need not wait.
-        const mustWait = tried.size === 0 && write.previous !== undefined && this.#canOvertake(write.previous, link);
+        // That does not apply to a write that has lost its path, because the previous write may be resent.
+        const isOrdered = tried.size === 0 || write.link === undefined || write.link.isRerouting;
+        const mustWait = isOrdered && write.previous !== undefined && this.#canOvertake(write.previous, link);
         write.link = mustWait ? undefined : link;
         write.wake = mustWait ? wake : undefined;
         write.routed_ms = this.#timers.now();

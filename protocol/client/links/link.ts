@@ -50,6 +50,8 @@ const PONG_TIMEOUT_MS_MIN = 600;
  */
 const PATH_TEST_PINGS = 1000;
 const PATH_TEST_CORRELATION_ID = 2 ** 31;
+/** From this log entry version on, a node reports that it receives a large frame even while it pushes messages. */
+const FRAME_PONGS_SINCE = 9;
 /** After a stall, a link to a living node is up again within this time, directly or through a relay. */
 const REROUTE_MS = 1000;
 
@@ -504,6 +506,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #awaitProbe(): void {
     this.#receivedBytesAtProbe = this.#connection?.receivedBytes ?? 0;
     const pathTimeout_ms = Math.max(PONG_TIMEOUT_MS_MIN, 2 * this.#handshake_ms);
+    this.#probeTimer.skipsGrace = false;
     this.#timers.set(this.#probeTimer, this.#isTestingPath ? pathTimeout_ms : PROBE_TIMEOUT_MS);
   }
 
@@ -765,7 +768,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
    */
   #hasOnlyPushes(newBytes: number): boolean {
     if (this.#hasNewResponse || !this.#hasNewMessage || this.isSlow || newBytes > LIMITS.light_bytes_max) return false;
-    if (!this.hasFeature('receipts')) return false;
+    if (this.entryVersion < FRAME_PONGS_SINCE) return false;
     return this.#isProbing || !this.#requests.every((request) => request.onPage !== undefined);
   }
 

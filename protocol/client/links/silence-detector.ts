@@ -53,6 +53,8 @@ export class SilenceDetector {
     this.#state = 'pinged';
     this.#receivedBytes = this.#host.receivedBytes();
     this.#hasQuerySincePing = false;
+    // A stall of this process delays the ping, and the timer has used up its grace if that has happened before.
+    this.#timer.skipsGrace = false;
     this.#timers.set(this.#timer, this.#host.ping());
   }
 
