@@ -98,22 +98,6 @@ describe('a client with a broken path', () => {
     });
   });
 
-  describe('that is only narrow', () => {
-    it('keeps its connection during a long upload, while the node pushes events', async () => {
-      await connect();
-      const writer = await run(cluster.client('writer'));
-      await run(client.cache().watch('tick').ready);
-      cluster.network.throttle('client', 'n1', 150);
-      const upload = client.cache().set('large', Buffer.alloc(890_000), { timeout_ms: 30_000 });
-      for (let tick = 0; tick < 40; tick++) {
-        await run(writer.cache().set('tick', tick));
-        await cluster.advance(200);
-      }
-      await run(upload);
-      expect(sent.filter(({ isRelayed }) => isRelayed)).to.deep.equal([]);
-    });
-  });
-
   describe('on which large packets vanish', () => {
     for (const [from, to] of [
       ['client', 'n1'],

@@ -69,6 +69,18 @@ describe('connection', () => {
       expect(fixture.server.messages).to.deep.equal([]);
       expect(client.messages).to.deep.equal([{ kind: 'pong', correlation: 9 }]);
     });
+
+    it("reports that a client's frame is still arriving, even while it sends other messages", () => {
+      const end = fixture.connectRaw('client');
+      end.socket.write(Buffer.from([0, 0, 1, 0]));
+      for (let i = 0; i < 10; i++) {
+        end.socket.write(Buffer.from([0]));
+        fixture.server.connection?.send(NODE_MESSAGE);
+        fixture.env.settle();
+        fixture.env.advance(200);
+      }
+      expect(end.received.filter(({ kind }) => kind === 'pong')).to.have.length.above(1);
+    });
   });
 
   describe('arbitrary input', () => {
