@@ -15,6 +15,7 @@ const SHARE_BYTES = DISK_BYTES / 8;
 const KEY_BYTES_MAX = DISK_BYTES - 3 * SHARE_BYTES;
 const VALUE_BYTES = 50_000;
 const WRITES_MAX = 140;
+const RETRY_MS = 10_000;
 const QUORUM = { durability: 'quorum' } as const;
 
 describe('the queue share', () => {
@@ -49,7 +50,13 @@ describe('the queue share', () => {
     const outcomes: string[] = [];
     let started = 0;
     const run = async () => {
-      while (started < WRITES_MAX) outcomes.push(await codeOf(write(started++)));
+      while (started < WRITES_MAX) {
+        const outcome = await codeOf(write(started++));
+        outcomes.push(outcome);
+        // The chunks of refused uploads take a few seconds to be freed, in which the writers would use up all attempts.
+        if (outcome !== 'ok' && writers > 1)
+          await new Promise<void>((resolve) => cluster.time.schedule(RETRY_MS, resolve, null));
+      }
     };
     await cluster.result(Promise.all(Array.from({ length: writers }, run)));
     await cluster.advance(3000);
