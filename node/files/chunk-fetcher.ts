@@ -101,7 +101,7 @@ export class ChunkFetcher {
     });
   }
 
-  /** Returns the nodes to request a chunk from, usable ones first. The order depends on the chunk, to balance the load. */
+  /** Returns the sources of a chunk, usable ones first. The order depends on the chunk, to balance the load. */
   #sourcesFor(chunk: ChunkHash): string[] {
     const judge = (node: string) =>
       verdictOf({ isDown: !this.#peers.isUp(node), avoidance: this.#host.avoidanceOf(node) });

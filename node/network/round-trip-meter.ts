@@ -4,7 +4,7 @@ import { getOrInsert } from '../../protocol/util/maps.js';
 
 /** A summary covers the samples of this period. */
 const WINDOW_MS = 2000;
-/** Reads trigger heartbeats at any rate. Without this limit, the periods with fast replies would outweigh the others. */
+/** Reads trigger heartbeats at any rate. Without this limit, periods with fast replies would outweigh the others. */
 const SAMPLE_INTERVAL_MS_MIN = 80;
 /** A peer that takes longer to reply is paused or dead, and not slow. */
 const ROUND_TRIP_MS_MAX = 3000;

@@ -1,4 +1,4 @@
-/** Transfers all leaderships of an avoided node to other members. The node keeps those that no other member can take. */
+/** Transfers all leaderships of an avoided node to other members, except those that no other member can take. */
 import { addCount, getOrInsert } from '../../protocol/util/maps.js';
 import { encodeTickEntry } from '../engine/log-entries.js';
 import type { GroupId, NodeId } from '../raft/types.js';
@@ -23,7 +23,7 @@ interface Handover {
 }
 
 export interface HandoverPlan {
-  /** The members that can take a leadership, in tiers. A tier is used only if no earlier one has a voter of the group. */
+  /** The members that can take a leadership, in tiers. The first tier that has a voter of the group is used. */
   readonly tiers: readonly (readonly NodeId[])[];
   readonly preferredLeaders: ReadonlyMap<GroupId, NodeId>;
 }

@@ -426,8 +426,8 @@ export const MESSAGES = {
    */
   eviction_budget: message(74, 'peer', { bytes_max: u53, shards: list(tuple(group, u53), LIMITS.shards_max) }),
   /**
-   * The sender's round-trip time to each peer, as [peer, median, 90th percentile] in microseconds, and its load. Sent on
-   * a material change and on connect. Needs entries of version 9.
+   * The sender's round-trip time to each peer, as [peer, median, 90th percentile] in microseconds, and its load. Sent
+   * on a material change and on connect. Needs entries of version 9.
    */
   latency: message(75, 'peer', {
     peers: list(tuple(id, u32, u32), LIMITS.members_max),

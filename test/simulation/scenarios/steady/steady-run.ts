@@ -1,4 +1,4 @@
-/** Runs all activities in rounds, beside things that never end, and reports the tables and objects that keep growing. */
+/** Runs all activities in rounds, beside things that never end, and reports the tables and objects that grow. */
 import { DEFAULT_CACHE_SETTINGS } from '../../../../node/cache/node-cache.js';
 import type { RowStore } from '../../../../node/engine/tables/row-store.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';

@@ -194,7 +194,7 @@ describe('snapshot transfer', () => {
     expect(sender.logNeededAfter('s0')).to.equal(Number.POSITIVE_INFINITY);
   });
 
-  /** Delivers the messages in order over a slow link. Returns the sequence numbers of the chunks that it has carried. */
+  /** Delivers the messages in order over a slow link. Returns the sequence numbers of the delivered chunks. */
   function transferInOrder(chunk_s: number, offer_s: number): number[] {
     const sequences: number[] = [];
     sender.start('s0', 'n2');
