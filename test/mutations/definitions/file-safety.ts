@@ -13,7 +13,7 @@ export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
         after: 'const files = fileSafetyOf({ ...status, members: [] });',
       },
     ],
-    caughtBy: { workload: 'file-safety', seed: 6 },
+    caughtBy: { workload: 'file-safety', seed: 10 },
   },
   {
     name: 'unchecked-node-counts-as-holder',
