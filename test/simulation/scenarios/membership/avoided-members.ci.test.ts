@@ -40,6 +40,17 @@ describe('an avoided member', () => {
       expect(shardCounts()[0]).to.be.at.least(nodeIds.length > 3 ? 2 : 3);
     });
 
+  for (const shards of [4, 8])
+    it(`leaves ${shards} shards balanced over three nodes after its recovery`, async () => {
+      await start(shards);
+      const before = shardCounts();
+      cluster.network.delayPackets('n1', () => 100);
+      await cluster.until(() => groupsOf('n1').length === 0, 20_000);
+      cluster.network.delayPackets('n1', null);
+      await cluster.advance(30_000);
+      expect(shardCounts()).to.have.members(before);
+    });
+
   it('hands over although all its links are slow', async () => {
     await start(3);
     cluster.network.delayPackets('n1', () => 200);
