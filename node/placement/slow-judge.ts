@@ -30,6 +30,18 @@ const SATURATED_CPU_PERCENT = 75;
 /** Traffic explains no delay unless it is this many times the traffic that the member has carried without delays. */
 const UNPROVEN_TRAFFIC_RATIO = 1.25;
 
+/**
+ * Distance delays all replies equally, and a member's own work rarely does. So a busy member with a steady delay gets a
+ * trial verdict, which shows whether the delay remains without the work.
+ */
+const STEADY_DELAY = { median_ms_min: 50, tailRatio_max: 1.25 };
+/** A saturated link can also have a steady delay, so a trial waits this long if traffic can explain the delay. */
+const TRAFFIC_TRIAL_ROUNDS = 30;
+/** A round without a steady delay cancels this many rounds with one. */
+const UNSTEADY_ROUND_PENALTY = 2;
+/** After a failed trial, no member gets another until this many rounds have had no busy member with a steady delay. */
+const TRIAL_BAN_ROUNDS = 600;
+
 export interface JudgedMember {
   readonly id: string;
   /** Undefined if the member is down, or has not reported yet. */
@@ -46,8 +58,14 @@ export interface VerdictChange {
   readonly slow: Slowness | null;
 }
 
-/** A member's result in one round. `unclear`: there is no evidence either way. */
-type Finding = { readonly kind: 'slow'; readonly slowness: Slowness } | { readonly kind: 'fast' | 'unclear' };
+/**
+ * A member's result in one round. `busy`: the member has a steady delay, which its own work may explain. `unclear`:
+ * there is no evidence either way.
+ */
+type Finding =
+  | { readonly kind: 'slow'; readonly slowness: Slowness }
+  | { readonly kind: 'busy'; readonly slowness: Slowness; readonly roundsBeforeTrial: number }
+  | { readonly kind: 'fast' | 'unclear' };
 
 interface MemberHistory {
   /** The recent rounds, oldest first. */
@@ -56,6 +74,10 @@ interface MemberHistory {
   quietRounds: number;
   /** The highest traffic that the member has sustained while it was fast, since its last verdict. */
   provenBytes_per_s: number;
+  /** The slow and busy rounds since the member's last verdict, less the penalties. */
+  delayedRounds: number;
+  /** Positive from the start of the member's trial verdict, until the trial succeeds or the ban expires. */
+  trialBanRounds: number;
 }
 
 export class SlowJudge {
@@ -66,10 +88,18 @@ export class SlowJudge {
     return this.#slowRoundsOf(id).length > 0;
   }
 
+  /** True if all recent rounds have found the member slow, so that few samples are enough to notice its recovery. */
+  isClearlySlow(id: string): boolean {
+    return this.#slowRoundsOf(id).length === RECENT_ROUNDS;
+  }
+
   /** Judges one round. Returns the next change of a verdict, and repeats it until `members` shows the change. */
   judge(members: readonly JudgedMember[]): VerdictChange | undefined {
     const scores = scoreMembers(members);
     this.#historyByMember = new Map(members.map((member) => [member.id, this.#advance(member, members, scores)]));
+    const histories = [...this.#historyByMember.values()];
+    if (histories.every(({ rounds }) => rounds.at(-1)?.finding.kind !== 'busy'))
+      for (const history of histories) history.trialBanRounds = Math.max(0, history.trialBanRounds - 1);
     const slow = members.filter((member) => member.slow !== null);
     const vacancies = members.length - majorityOf(members.length) - slow.length;
     const recovered = slow.find(
@@ -79,11 +109,21 @@ export class SlowJudge {
     const released = recovered ?? (vacancies < 0 ? slow[0] : undefined);
     if (released !== undefined) return { id: released.id, slow: null };
     const candidate = members.find(({ id, slow }) => slow === null && this.#isPersistentlySlow(id));
-    if (candidate === undefined) return undefined;
+    if (candidate === undefined) return vacancies > 0 ? this.#findTrial() : undefined;
     if (vacancies > 0) return { id: candidate.id, slow: typicalOf(this.#slowRoundsOf(candidate.id)) };
     // Only a minority can be slow, so a member that is dead or only serving its quiet period must make room.
     const replaced = slow.find(({ id }) => !this.isSuspect(id));
     return replaced && { id: replaced.id, slow: null };
+  }
+
+  #findTrial(): VerdictChange | undefined {
+    if ([...this.#historyByMember.values()].some(({ trialBanRounds }) => trialBanRounds > 0)) return undefined;
+    for (const [id, { rounds, delayedRounds }] of this.#historyByMember) {
+      const finding = rounds.at(-1)?.finding;
+      if (finding?.kind === 'busy' && delayedRounds >= finding.roundsBeforeTrial)
+        return { id, slow: typicalOf([finding.slowness]) };
+    }
+    return undefined;
   }
 
   #advance(member: JudgedMember, members: readonly JudgedMember[], scores: Scores): MemberHistory {
@@ -96,8 +136,13 @@ export class SlowJudge {
       const sustained = Math.min(...rounds.map((round) => (round.finding.kind === 'fast' ? round.bytes_per_s : 0)));
       if (rounds.length === RECENT_ROUNDS) history.provenBytes_per_s = Math.max(history.provenBytes_per_s, sustained);
       history.quietRounds = 0;
+      const step = finding.kind === 'slow' || finding.kind === 'busy' ? 1 : -UNSTEADY_ROUND_PENALTY;
+      history.delayedRounds = Math.min(Math.max(0, history.delayedRounds + step), TRAFFIC_TRIAL_ROUNDS);
       return history;
     }
+    history.delayedRounds = 0;
+    if (this.#isPersistentlySlow(member.id)) history.trialBanRounds = 0;
+    else if (rounds.some((round) => round.finding.kind === 'busy')) history.trialBanRounds = TRIAL_BAN_ROUNDS;
     // If the member's own traffic was the cause after all, its work must not move a second time.
     history.provenBytes_per_s = 0;
     if (finding.kind === 'fast') history.quietRounds++;
@@ -116,7 +161,8 @@ export class SlowJudge {
   }
 
   #historyOf(id: string): MemberHistory {
-    return this.#historyByMember.get(id) ?? { rounds: [], quietRounds: 0, provenBytes_per_s: 0 };
+    const history = this.#historyByMember.get(id);
+    return history ?? { rounds: [], quietRounds: 0, provenBytes_per_s: 0, delayedRounds: 0, trialBanRounds: 0 };
   }
 }
 
@@ -168,8 +214,16 @@ function examine(
     return { kind: isFast && member.report !== undefined ? 'fast' : 'unclear' };
   }
   if (!exceeds(score, majority, FAST_FRACTION)) return { kind: member.report === undefined ? 'unclear' : 'fast' };
-  if (!exceeds(score, majority, 1) || isBusy(member, others, provenBytes_per_s)) return { kind: 'unclear' };
-  return { kind: 'slow', slowness: { ...score, others_ms: majority.tail_ms } };
+  if (!exceeds(score, majority, 1)) return { kind: 'unclear' };
+  const slowness = { ...score, others_ms: majority.tail_ms };
+  const work = findOwnWork(member, others, provenBytes_per_s);
+  if (work === undefined) return { kind: 'slow', slowness };
+  if (work === 'overload' || !isSteady(score)) return { kind: 'unclear' };
+  return { kind: 'busy', slowness, roundsBeforeTrial: work === 'traffic' ? TRAFFIC_TRIAL_ROUNDS : SLOW_ROUNDS_MIN };
+}
+
+function isSteady({ median_ms, tail_ms }: RoundTrip): boolean {
+  return median_ms >= STEADY_DELAY.median_ms_min && tail_ms <= STEADY_DELAY.tailRatio_max * median_ms;
 }
 
 /** True if `score` reaches the given fraction of the threshold for a slow score. */
@@ -179,17 +233,19 @@ function exceeds(score: RoundTrip, majority: RoundTrip, fraction: number): boole
   );
 }
 
-/** True if the member's own work can explain its delays. That work would delay any member that took it over. */
-function isBusy(member: JudgedMember, others: readonly JudgedMember[], provenBytes_per_s: number): boolean {
+/** Returns the member's own work that can explain its delays. That work would delay any member that took it over. */
+function findOwnWork(
+  member: JudgedMember,
+  others: readonly JudgedMember[],
+  provenBytes_per_s: number,
+): 'overload' | 'traffic' | 'cpu' | undefined {
   const own = member.report ?? EMPTY_REPORT;
   const standsOut = (key: 'cpu_percent' | 'bytes_per_s', { min, ratio }: typeof OWN_CPU_PERCENT) =>
     own[key] >= min && others.some(({ report }) => report !== undefined && own[key] >= ratio * report[key]);
-  return (
-    member.isBehind ||
-    own.cpu_percent >= SATURATED_CPU_PERCENT ||
-    standsOut('cpu_percent', OWN_CPU_PERCENT) ||
-    (standsOut('bytes_per_s', OWN_BYTES_PER_S) && own.bytes_per_s >= UNPROVEN_TRAFFIC_RATIO * provenBytes_per_s)
-  );
+  if (member.isBehind || own.cpu_percent >= SATURATED_CPU_PERCENT) return 'overload';
+  if (standsOut('bytes_per_s', OWN_BYTES_PER_S) && own.bytes_per_s >= UNPROVEN_TRAFFIC_RATIO * provenBytes_per_s)
+    return 'traffic';
+  return standsOut('cpu_percent', OWN_CPU_PERCENT) ? 'cpu' : undefined;
 }
 
 /** Returns the round with the median tail, in whole milliseconds. */

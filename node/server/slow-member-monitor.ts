@@ -16,6 +16,8 @@ import { type JudgedMember, ROUND_MS, SlowJudge, type VerdictChange } from '../p
 
 /** The links of a slow or suspect member get a ping if they have had no probe for this long. */
 const SUSPECT_PROBE_INTERVAL_MS = 200;
+/** The probe interval for a member that is clearly slow, which can last forever. Each round still has a sample. */
+const SLOW_PROBE_INTERVAL_MS = 1000;
 
 const SET_SLOW = OPERATIONS['member.slow'];
 
@@ -42,6 +44,7 @@ export class SlowMemberMonitor {
   /** The totals at the last two rounds, oldest first, so that the load covers the same period as the round trips. */
   readonly #usages: Usage[] = [];
   #peersToProbe: readonly string[] = [];
+  #probeInterval_ms = SUSPECT_PROBE_INTERVAL_MS;
   #nextRoundAt = Number.NEGATIVE_INFINITY;
   #isRecording = false;
 
@@ -53,7 +56,7 @@ export class SlowMemberMonitor {
   onIterationEnd(now: number): void {
     const { peers, members } = this.#host.network;
     for (const peer of this.#peersToProbe)
-      if (now - peers.roundTrips.lastProbeAt(peer) >= SUSPECT_PROBE_INTERVAL_MS) peers.ping(peer);
+      if (now - peers.roundTrips.lastProbeAt(peer) >= this.#probeInterval_ms) peers.ping(peer);
     if (now < this.#nextRoundAt) return;
     // The rounds that a stall has skipped are not made up for, because they would all have the same evidence.
     this.#nextRoundAt = Math.max(this.#nextRoundAt + ROUND_MS, now + ROUND_MS / 2);
@@ -104,6 +107,8 @@ export class SlowMemberMonitor {
     const change = options.avoid_slow_nodes === false ? clearAnyVerdict(members) : this.#judge.judge(members);
     const suspects = members.filter(({ id, slow }) => slow !== null || this.#judge.isSuspect(id)).map(({ id }) => id);
     this.#peersToProbe = suspects.includes(options.id) ? network.peers.ids() : suspects;
+    const isClear = suspects.every((id) => this.#judge.isClearlySlow(id));
+    this.#probeInterval_ms = isClear ? SLOW_PROBE_INTERVAL_MS : SUSPECT_PROBE_INTERVAL_MS;
     if (change !== undefined && coordination.raft.isEstablishedLeader && !this.#isRecording) this.#record(change);
   }
 

@@ -1,5 +1,6 @@
 /** Tests which members the cluster finds slow, and when it ends a verdict. */
 import { expect } from 'chai';
+import { encode } from '../../../../protocol/encoding/codec.js';
 import { decodeMessage } from '../../../../protocol/wire/message-codec.js';
 import { FEATURE_AVOIDED } from '../../../../protocol/wire/messages.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
@@ -160,6 +161,50 @@ describe('slow verdict', () => {
       await cluster.result(client.files.put('large', Buffer.alloc(1 << 20, `${i} `), { node: 'n1' }));
     expect(verdictCount(cluster)).to.equal(0);
     await waitForSlowMembers(cluster, ['n1']);
+  });
+
+  describe('for the leader of the only busy queue', () => {
+    /** Adds about 500 kB of jobs per second for `ms`, and calls `beforeAdd` before each job. */
+    async function addLargeJobs(cluster: SimulatedCluster, ms: number, beforeAdd = () => {}): Promise<void> {
+      const client = await cluster.result(cluster.client('a'));
+      for (const until = cluster.time.now() + ms; cluster.time.now() < until; ) {
+        beforeAdd();
+        const added = client.command('queue.enqueue', [encode(Buffer.alloc(200_000))]);
+        await cluster.advance(400);
+        await cluster.result(added);
+      }
+    }
+
+    it('is given and lasts if the leader is distant', async () => {
+      const cluster = await startQuietCluster();
+      const leader = leaderOf(cluster);
+      makeDistant(cluster, leader);
+      await addLargeJobs(cluster, 70_000);
+      expect([slowMembers(cluster), verdictCount(cluster)]).to.deep.equal([[leader], 1]);
+      expect(leaderOf(cluster)).not.to.equal(leader);
+    });
+
+    it('is given only once if the queue delays each of its leaders', async () => {
+      const cluster = await startQuietCluster();
+      await addLargeJobs(cluster, 120_000, () => {
+        for (const id of cluster.ids)
+          cluster.network.delayPackets(id, cluster.leaders('s0').includes(id) ? () => 100 : null);
+      });
+      expect([slowMembers(cluster), verdictCount(cluster)]).to.deep.equal([[], 1]);
+    });
+  });
+
+  it('needs at most one ping per second and link while the member stays distant', async () => {
+    const cluster = await startQuietCluster();
+    makeDistant(cluster, 'n3');
+    await cluster.advance(20_000);
+    let pings = 0;
+    cluster.network.onFrameInFlight = (from, to, body) => {
+      if (from === 'n2' && to === 'n3' && decodeMessage(body).kind === 'ping') pings++;
+    };
+    await cluster.advance(30_000);
+    expect(pings).to.be.within(1, 30);
+    expect([slowMembers(cluster), verdictCount(cluster)]).to.deep.equal([['n3'], 1]);
   });
 
   it('needs no messages in an idle cluster', async () => {

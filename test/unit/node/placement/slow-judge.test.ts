@@ -88,13 +88,43 @@ describe('judge of slow members', () => {
   });
 
   for (const [cause, load] of Object.entries({
-    'CPU use': { cpu_percent: 40 },
-    traffic: { bytes_per_s: 5e6 },
+    'CPU use': { cpu_percent: 40, tail_ms: 100 },
+    'saturated CPU': { cpu_percent: 90 },
+    traffic: { bytes_per_s: 5e6, tail_ms: 100 },
     'catching up': { isBehind: true },
   }))
     it(`ignores delays that the member's own ${cause} can explain`, () => {
       expect(new Trial().run(30, { ...DISTANT, ...load }, FAST, FAST)).to.deep.equal([]);
     });
+
+  for (const [load, rounds] of [
+    [{ cpu_percent: 40 }, 10],
+    [{ bytes_per_s: 5e6 }, 30],
+  ] as const)
+    it(`gives a trial verdict after ${rounds} rounds of steady delay if ${Object.keys(load)} stands out`, () => {
+      const trial = new Trial();
+      expect(trial.run(rounds - 1, { ...DISTANT, ...load }, FAST, FAST)).to.deep.equal([]);
+      expect(trial.run(1, { ...DISTANT, ...load }, FAST, FAST)).to.deep.equal(['n1']);
+    });
+
+  it('gives a further trial verdict at once if the delay has remained without the work', () => {
+    const trial = new Trial();
+    const hot = { ...DISTANT, cpu_percent: 40 };
+    trial.run(10, hot, FAST, FAST);
+    trial.run(15, DISTANT, FAST, FAST);
+    trial.run(15, FAST, FAST, FAST);
+    expect(trial.run(10, FAST, hot, FAST)).to.deep.equal(['n2']);
+  });
+
+  it('gives no further trial verdict if the delay has followed the work, until the work has long ended', () => {
+    const trial = new Trial();
+    const hot = { ...DISTANT, cpu_percent: 40 };
+    trial.run(10, hot, FAST, FAST);
+    trial.run(1000, FAST, hot, FAST);
+    expect(trial.verdicts).to.deep.equal(['n1']);
+    trial.run(600, FAST, FAST, FAST);
+    expect(trial.run(10, FAST, hot, FAST)).to.deep.equal(['n2']);
+  });
 
   it('finds a distant member whose load is high, but no higher than that of the others', () => {
     const load = { cpu_percent: 40, bytes_per_s: 5e6 };
@@ -107,7 +137,7 @@ describe('judge of slow members', () => {
     trial.run(20, hot, FAST, FAST);
     expect(trial.run(15, { ...hot, ...DISTANT }, FAST, FAST)).to.deep.equal(['n1']);
     trial.run(15, FAST, hot, FAST);
-    expect(trial.run(30, { ...hot, ...DISTANT }, FAST, FAST)).to.deep.equal([]);
+    expect(trial.run(25, { ...hot, ...DISTANT }, FAST, FAST)).to.deep.equal([]);
   });
 
   it('doubles the quiet period with each relapse, up to a limit', () => {
