@@ -4,9 +4,11 @@ import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { Backoff } from '../../platform/backoff.js';
 import type { Env, Timer } from '../../platform/env.js';
-import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
+import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../wire/connection.js';
 import { FEATURE_RESERVE, type MessageOf, type WireMessage } from '../../wire/messages.js';
+import { type PathTest, PathTester, PONG_TIMEOUT_MS_MIN } from './path-tester.js';
+import { RelaySelector } from './relay-selector.js';
 import { type FlowName, type GateHost, RequestGate } from './request-gate.js';
 import { RequestTable } from './request-table.js';
 import { SilenceDetector } from './silence-detector.js';
@@ -38,18 +40,6 @@ const IDLE_CHECKS_MAX = 3;
 const SLOW_LINK_IDLE_FACTOR = 3;
 /** If an idle check runs this late, this process was paused, so the silence does not count against the node. */
 const PAUSE_THRESHOLD_MS = 500;
-/** After a long pause of this process, a connection is dropped if it receives nothing for this long. */
-const PROBE_TIMEOUT_MS = 300;
-/** Differs from the id of the idle checks' pings, whose response can date from before the pause. */
-const PROBE_CORRELATION_ID = 1;
-/** The minimum time that a node gets to answer a ping before it counts as silent, or its path as broken. */
-const PONG_TIMEOUT_MS_MIN = 600;
-/**
- * A path is tested with this many pings, which nodes of all releases answer. With an id that takes five bytes, both the
- * pings and the pongs exceed a jumbo frame.
- */
-const PATH_TEST_PINGS = 1000;
-const PATH_TEST_CORRELATION_ID = 2 ** 31;
 /** From this log entry version on, a node reports that it receives a large frame even while it pushes messages. */
 const FRAME_PONGS_SINCE = 9;
 /** After a stall, a link to a living node is up again within this time, directly or through a relay. */
@@ -102,8 +92,8 @@ export interface LinkRequest {
 export interface LinkOwner {
   /** Builds the hello for a new connection. `to` is the member to be relayed to, or '' for a direct connection. */
   buildHello(to: string): MessageOf<'hello'>;
-  /** Returns the address of a node that can relay to the link's member, or ''. Each `attempt` picks the next one. */
-  relayAddress(link: Link, attempt: number): string;
+  /** Returns the addresses of the nodes that can relay to the link's member, best first. */
+  listRelays(link: Link): readonly string[];
   connectedLink(node: string): Link | undefined;
   /** True if another link of the same client reaches the node only through a relay. */
   isRelayedElsewhere(node: string): boolean;
@@ -143,8 +133,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   isStopping = false;
   /** True from the start of a connection attempt until it succeeds, fails or is overdue. */
   isConnecting = false;
-  /** The address of the last relay that the link has left, which is tried after all others. */
-  abandonedRelay = '';
   #features: readonly string[] = [];
   /** Why the last connection failed or closed, or undefined after a successful handshake. */
   lastFailure: CloseReason | undefined;
@@ -156,9 +144,9 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   readonly #backoff: Backoff;
   readonly #redialTimer = new CallbackTimer(() => this.connect());
   readonly #idleTimer = new CallbackTimer(() => this.#checkIdle());
-  readonly #probeTimer = new CallbackTimer(() => this.#checkProbe(), false);
   readonly #directTimeoutTimer = new CallbackTimer(() => this.#checkDirectAttempt(), false);
   readonly #hedgeTimer = new CallbackTimer(() => this.#startHedge());
+  readonly #relays = new RelaySelector(() => this.#owner.listRelays(this));
   readonly #requests = new RequestTable<LinkRequest>();
   readonly #gateHost: GateHost = {
     isBlocked: () => this.#isBlocked(),
@@ -167,6 +155,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** Each connection has its own gate. */
   #gate: RequestGate | undefined;
   #silence: SilenceDetector | undefined;
+  #pathTester: PathTester | undefined;
   #connection: Connection | undefined;
   #hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
   #hedgeCount = 0;
@@ -174,13 +163,10 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #wasRelayed = false;
   /** True from a stall until the direct path has carried large packets. A handshake proves nothing: it is small. */
   #isPathSuspect = false;
-  #isTestingPath = false;
   /** If true, the next connection attempt begins with a relay. */
   #skipsDirectAttempt = false;
   #reroutingEnd_ms = Number.NEGATIVE_INFINITY;
   #openedAt_ms = 0;
-  /** How long the last handshake took, which grows with the node's load. */
-  #handshake_ms = 0;
   /** The shortest handshake, which is at least two round trips. Undefined before the first one. */
   #bestHandshake_ms: number | undefined;
   #dialedAt_ms = 0;
@@ -190,9 +176,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #isClosed = false;
   /** Why the direct connection failed. Set only while the link goes through a relay. */
   #directFailure: CloseReason | undefined;
-  #relayAttempts = 0;
-  /** A hedge can be dropped early, so it must not use up a relay's turn for a full attempt. */
-  #hedgedRelays = 0;
   /** The time after which `reconnectNow` restarts the current connection attempt. */
   #stalledAt_ms = 0;
   #upSince_ms = 0;
@@ -203,7 +186,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #hasNewResponse = false;
   /** Bytes received as of the last idle check. Part of a long message also shows that the node is alive. */
   #receivedBytes = 0;
-  #receivedBytesAtProbe = 0;
   #idleChecks = 0;
   readonly #idleChecks_max: number;
 
@@ -252,12 +234,17 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** True while requests wait for the result of a test of the direct path. */
   get isTestingPath(): boolean {
-    return this.#isTestingPath;
+    return this.#pathTester?.runningTest === 'large packets';
   }
 
   /** True if the link has just left a path, so that its requests may soon reach the same node on another. */
   get isRerouting(): boolean {
     return !this.#isUp && this.#timers.now() < this.#reroutingEnd_ms;
+  }
+
+  /** The address of the relay that the link would try first, or '' if there is none. */
+  get preferredRelay(): string {
+    return this.#relays.preferred;
   }
 
   get dialRoute(): DialRoute {
@@ -294,7 +281,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#dialedAt_ms = this.#timers.now();
     this.#stalledAt_ms = this.#dialedAt_ms + CONNECT_STALLED_MS;
     this.#hedgeCount = 0;
-    this.#hedgedRelays = 0;
+    this.#relays.onDialStarted();
     this.#hedgeBackoffEnd_ms = 0;
     const failure = this.#skipsDirectAttempt ? this.lastFailure : undefined;
     this.#skipsDirectAttempt = false;
@@ -309,7 +296,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     const isSuspect = this.#dialedAt_ms < this.#reroutingEnd_ms || this.#owner.isRelayedElsewhere(this.node);
     const timeout_ms = Math.min(DIRECT_CONNECT_TIMEOUT_MS, isSuspect ? (this.#bestHandshake_ms ?? 0) : Infinity);
     const age_ms = this.#timers.now() - this.#dialedAt_ms;
-    if (age_ms >= timeout_ms && this.#owner.relayAddress(this, 0) !== '')
+    if (age_ms >= timeout_ms && this.preferredRelay !== '')
       this.drop(`no response within ${Math.round(age_ms / 100) / 10} s`);
     else this.#timers.set(this.#directTimeoutTimer, SUSPECT_CONNECT_TIMEOUT_MS);
   }
@@ -331,9 +318,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** Dials a relay after the direct connection has failed. Returns false if there is no relay to try. */
   #tryRelay(reason: CloseReason): boolean {
-    const address = this.#isClosed || this.isRelayed ? '' : this.#owner.relayAddress(this, this.#relayAttempts);
+    const address = this.#isClosed || this.isRelayed ? '' : this.#relays.nextForAttempt();
     if (address === '') return false;
-    this.#relayAttempts++;
     this.#directFailure = reason;
     this.#openConnection(address, this.node);
     return true;
@@ -365,7 +351,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     if (isBackingOff && !this.isRelayed) return;
     const alternates = this.isRelayed || this.#wasRelayed || isWaiting;
     const useRelay = !isBackingOff && (alternates && this.#hedgeCount++ % 2 === 0 ? !this.isRelayed : this.isRelayed);
-    const relay = useRelay ? this.#owner.relayAddress(this, this.#relayAttempts + this.#hedgedRelays++) : '';
+    const relay = useRelay ? this.#relays.nextForHedge() : '';
     const route = relay === '' ? { address: this.#address, to: '' } : { address: relay, to: this.node };
     const age_ms = now_ms - this.#dialedAt_ms;
     if (isWaiting && (relay !== '' || !this.isRelayed))
@@ -448,11 +434,17 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
    */
   testSuspectPath(): void {
     if (!this.#isUp || this.isRelayed || this.#isProbing || !this.#isPathSuspect) return;
-    if (this.#owner.relayAddress(this, 0) === '') return;
-    this.#isTestingPath = true;
-    for (let i = 0; i < PATH_TEST_PINGS; i++) this.send({ kind: 'ping', correlation: PATH_TEST_CORRELATION_ID });
-    this.send({ kind: 'ping', correlation: PROBE_CORRELATION_ID });
-    this.#awaitProbe();
+    if (this.preferredRelay !== '') this.#pathTester?.start('large packets');
+  }
+
+  #onPathTestPassed(test: PathTest): void {
+    if (test === 'large packets') this.#isPathSuspect = false;
+    this.#gate?.serve();
+  }
+
+  #onPathTestFailed(test: PathTest): void {
+    if (test === 'large packets') this.changeToRelay('the direct connection does not carry large packets');
+    else this.drop('the node did not respond after this process was paused');
   }
 
   suspectPath(): void {
@@ -469,7 +461,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #leavePath(reason: string): void {
     this.#reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
     this.#isPathSuspect = true;
-    if (this.isRelayed) this.abandonedRelay = this.#dialRoute.address;
+    if (this.isRelayed) this.#relays.abandon(this.#dialRoute.address);
     this.drop(reason);
   }
 
@@ -488,7 +480,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   }
 
   get #isProbing(): boolean {
-    return this.#probeTimer.slot !== UNSET_SLOT;
+    return this.#pathTester?.runningTest !== undefined;
   }
 
   /**
@@ -498,23 +490,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #probeIfPaused(): void {
     const pause_ms = this.#timers.now() - this.#idleTimer.at_ms;
     if (pause_ms <= PAUSE_THRESHOLD_MS || !this.#isUp || this.#isProbing) return;
-    if (!this.#owner.needsProbeAfter(pause_ms)) return;
-    this.send({ kind: 'ping', correlation: PROBE_CORRELATION_ID });
-    this.#awaitProbe();
-  }
-
-  #awaitProbe(): void {
-    this.#receivedBytesAtProbe = this.#connection?.receivedBytes ?? 0;
-    const pathTimeout_ms = Math.max(PONG_TIMEOUT_MS_MIN, 2 * this.#handshake_ms);
-    this.#probeTimer.skipsGrace = false;
-    this.#timers.set(this.#probeTimer, this.#isTestingPath ? pathTimeout_ms : PROBE_TIMEOUT_MS);
-  }
-
-  /** The response to the probe can be behind other data, in either direction. */
-  #checkProbe(): void {
-    if (this.isSlow || this.#connection?.receivedBytes !== this.#receivedBytesAtProbe) this.#awaitProbe();
-    else if (this.#isTestingPath) this.changeToRelay('the direct connection does not carry large packets');
-    else this.drop('the node did not respond after this process was paused');
+    if (this.#owner.needsProbeAfter(pause_ms)) this.#pathTester?.start('reachability');
   }
 
   /** True if the node knows no leader of the coordination group, which its cache and its files need. */
@@ -629,8 +605,13 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#features = welcome.features;
     const share = welcome.features.includes(FEATURE_RESERVE) ? LIMITS.share_bytes_min : Number.POSITIVE_INFINITY;
     this.#gate = new RequestGate(this.#gateHost, share);
-    this.#handshake_ms = this.#timers.now() - this.#openedAt_ms;
-    this.#bestHandshake_ms = Math.min(this.#bestHandshake_ms ?? Infinity, this.#handshake_ms);
+    const handshake_ms = this.#timers.now() - this.#openedAt_ms;
+    this.#bestHandshake_ms = Math.min(this.#bestHandshake_ms ?? Infinity, handshake_ms);
+    this.#pathTester = new PathTester(this.#timers, connection, handshake_ms, {
+      send: (message) => this.send(message),
+      onPassed: (test) => this.#onPathTestPassed(test),
+      onFailed: (test) => this.#onPathTestFailed(test),
+    });
     this.#silence = new SilenceDetector(this.#timers, {
       receivedBytes: () => connection.receivedBytes,
       ping: () => {
@@ -646,7 +627,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.isConnecting = false;
     this.#isUp = true;
     this.#wasRelayed = this.isRelayed;
-    this.#relayAttempts = 0;
+    this.#relays.onConnected();
     this.#upSince_ms = this.#timers.now();
     this.#idleChecks = 0;
     this.#hasNewMessage = true;
@@ -693,11 +674,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
         return;
       case 'pong':
         this.#hasNewResponse = true;
-        if (message.correlation !== PROBE_CORRELATION_ID) return;
-        if (this.#isTestingPath) this.#isPathSuspect = false;
-        this.#isTestingPath = false;
-        this.#timers.clear(this.#probeTimer);
-        this.onDrain(connection);
+        this.#pathTester?.onPong(message.correlation);
         return;
       case 'leaders':
       case 'avoided':
@@ -720,7 +697,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#gate = undefined;
     this.#silence?.stop();
     this.#silence = undefined;
-    this.#isTestingPath = false;
+    this.#pathTester?.stop();
+    this.#pathTester = undefined;
     const wasUp = this.#isUp;
     this.#connection = undefined;
     this.#timers.clear(this.#directTimeoutTimer);
@@ -730,7 +708,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#isUp = false;
     this.lastFailure = wasUp ? reason : (this.#directFailure ?? reason);
     this.#timers.clear(this.#idleTimer);
-    this.#timers.clear(this.#probeTimer);
     if (wasUp && this.#timers.now() - this.#upSince_ms >= STABLE_CONNECTION_MS) this.#backoff.reset();
     const elapsed_ms = wasUp ? 0 : this.#timers.now() - this.#dialedAt_ms;
     if (!this.#isClosed) this.#timers.set(this.#redialTimer, this.#backoff.nextDelayMs() - elapsed_ms);

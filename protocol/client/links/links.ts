@@ -286,7 +286,7 @@ export class LinkPool implements LinkOwner {
       .filter((link) => !link.isUp)
       .flatMap((link) => [
         { address: link.address, to: '' },
-        { address: this.relayAddress(link, 0), to: link.node },
+        { address: link.preferredRelay, to: link.node },
       ]);
     return [...connected.map(({ dialRoute }) => dialRoute), ...others]
       .filter(({ address }) => address !== '')
@@ -406,13 +406,11 @@ export class LinkPool implements LinkOwner {
     for (const link of [...this.#links]) link.stop();
   }
 
-  relayAddress(link: Link, attempt: number): string {
-    if (link.node === '') return '';
+  listRelays(link: Link): string[] {
+    if (link.node === '') return [];
     const memberAddresses = new Set(this.#addressByMember.values());
     const direct = this.#relaysTo(link).map(({ dialRoute }) => dialRoute.address);
-    const relays = [...new Set([...direct, ...this.#seeds.filter((address) => !memberAddresses.has(address))])];
-    relays.sort((a, b) => Number(a === link.abandonedRelay) - Number(b === link.abandonedRelay));
-    return relays[attempt % relays.length] ?? '';
+    return [...new Set([...direct, ...this.#seeds.filter((address) => !memberAddresses.has(address))])];
   }
 
   /** The links whose nodes can relay to the node of `link`, best first. */
