@@ -7,6 +7,7 @@ import type { Env, Timer } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../wire/connection.js';
 import { FEATURE_RESERVE, type MessageOf, type WireMessage } from '../../wire/messages.js';
+import { DirectPathMonitor } from './direct-path-monitor.js';
 import { type PathTest, PathTester, PONG_TIMEOUT_MS_MIN } from './path-tester.js';
 import { RelaySelector } from './relay-selector.js';
 import { type FlowName, type GateHost, RequestGate } from './request-gate.js';
@@ -78,6 +79,8 @@ export type PushMessage =
 export interface LinkRequest {
   /** True if no other node could report the request's outcome, so that `Link.retire` waits for its response. */
   readonly isAtMostOnce?: boolean;
+  /** True if the request cannot be resent, so that the link does not leave a working path while it is in flight. */
+  readonly failsIfLost?: boolean;
   /** Defined for a query, whose flow can have only a limited number of requests in flight. */
   readonly flow?: FlowName;
   onResponse(response: NodeResponse, link: Link): void;
@@ -142,6 +145,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   readonly #timers: TimerHeap;
   readonly #owner: LinkOwner;
   readonly #backoff: Backoff;
+  readonly #directPath: DirectPathMonitor;
   readonly #redialTimer = new CallbackTimer(() => this.connect());
   readonly #idleTimer = new CallbackTimer(() => this.#checkIdle());
   readonly #directTimeoutTimer = new CallbackTimer(() => this.#checkDirectAttempt(), false);
@@ -165,6 +169,8 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #isPathSuspect = false;
   /** If true, the next connection attempt begins with a relay. */
   #skipsDirectAttempt = false;
+  /** If true, the link `isConnecting` as soon as its connection closes, so that requests wait instead of failing. */
+  #redialsAtOnce = false;
   #reroutingEnd_ms = Number.NEGATIVE_INFINITY;
   #openedAt_ms = 0;
   /** The shortest handshake, which is at least two round trips. Undefined before the first one. */
@@ -206,6 +212,11 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.isSeed = options.isSeed;
     this.#idleChecks_max = options.idleChecks_max ?? IDLE_CHECKS_MAX;
     this.#backoff = new Backoff(REDIAL_MS_MIN, REDIAL_MS_MAX, env.random);
+    this.#directPath = new DirectPathMonitor(env, timers, {
+      dial: (handlers) => dial(env, this.#address, owner.buildHello(''), handlers),
+      isSameNode: ({ id, incarnation }) => id === this.node && incarnation === this.incarnation,
+      tryReturn: () => this.#tryReturnToDirectPath(),
+    });
   }
 
   get address(): string {
@@ -458,6 +469,17 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#leavePath(reason);
   }
 
+  /** The requests in flight are resent as after any reconnect. A slow transfer would have to start again. */
+  #tryReturnToDirectPath(): boolean {
+    if (this.isSlow || !this.#requests.every(({ failsIfLost }) => failsIfLost !== true)) return false;
+    this.#reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
+    this.#isPathSuspect = false;
+    this.#redialsAtOnce = true;
+    this.drop('reconnecting because the direct path works again');
+    this.connect();
+    return true;
+  }
+
   #leavePath(reason: string): void {
     this.#reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
     this.#isPathSuspect = true;
@@ -564,6 +586,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   retire(): void {
     this.#isClosed = true;
     this.#isUp = false;
+    this.#directPath.stop();
     this.flush();
     const { flushCount } = this;
     for (const request of this.#requests.takeWhere(({ isAtMostOnce }) => isAtMostOnce !== true))
@@ -580,7 +603,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     if (connection === this.#hedge?.connection) this.#promoteHedge(connection, this.#hedge.route);
     if (connection !== this.#connection) return;
     this.#stopHedging();
-    // The node may have started just after it refused the direct connection. A relayed link would stay relayed.
+    // The node may have started just after it refused the direct connection. The link would stay relayed for a minute.
     if (this.#directFailure?.isPortClosed && !this.#wasRelayed) {
       this.#wasRelayed = true;
       this.#restartAttempt();
@@ -635,6 +658,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#timers.setAligned(this.#idleTimer, IDLE_CHECK_INTERVAL_MS);
     this.#isPathSuspect ||= this.#owner.isRelayedElsewhere(this.node);
     this.testSuspectPath();
+    if (this.isRelayed) this.#directPath.start();
     if (this.#owner.onLinkUp(this, welcome)) return;
     this.#isUp = false;
     this.stop();
@@ -699,12 +723,14 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#silence = undefined;
     this.#pathTester?.stop();
     this.#pathTester = undefined;
+    this.#directPath.stop();
     const wasUp = this.#isUp;
     this.#connection = undefined;
     this.#timers.clear(this.#directTimeoutTimer);
     this.#stopHedging();
     if (!wasUp && this.#tryRelay(reason)) return;
-    this.isConnecting = false;
+    this.isConnecting = this.#redialsAtOnce;
+    this.#redialsAtOnce = false;
     this.#isUp = false;
     this.lastFailure = wasUp ? reason : (this.#directFailure ?? reason);
     this.#timers.clear(this.#idleTimer);

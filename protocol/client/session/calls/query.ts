@@ -176,6 +176,10 @@ export class Query implements HeapTimer, LinkRequest {
     return this.#spec.atMostOnce === true;
   }
 
+  get failsIfLost(): boolean {
+    return this.#spec.hasEffect && this.#spec.node !== '' && !this.isAtMostOnce;
+  }
+
   get hasEffect(): boolean {
     return this.#spec.hasEffect;
   }
@@ -302,9 +306,7 @@ export class Query implements HeapTimer, LinkRequest {
     // The same holds for a cache write if the node has closed the connection after answering all that it received.
     const wasDiscarded = this.isAtMostOnce && link.lastFailure?.error?.details['cache_writes_answered'] === true;
     if (flushCount !== this.#flushCountAtSend && !wasDiscarded) this.#isInDoubt = true;
-    const { hasEffect, node } = this.#spec;
-    if (hasEffect && node !== '' && !this.isAtMostOnce)
-      this.#fail(new ConcordError('UNREACHABLE', `lost the connection to ${node}`));
+    if (this.failsIfLost) this.#fail(new ConcordError('UNREACHABLE', `lost the connection to ${this.#spec.node}`));
     else this.#trySend();
   }
 

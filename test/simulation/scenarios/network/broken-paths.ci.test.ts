@@ -1,6 +1,7 @@
 /** Tests that a client leaves a path or a node that has stopped responding without closing its connections. */
 import { expect } from 'chai';
 import { Link } from '../../../../protocol/client/links/link.js';
+import { LinkPool } from '../../../../protocol/client/links/links.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import type { WireMessage } from '../../../../protocol/wire/messages.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
@@ -8,6 +9,7 @@ import { pseudoRandomBytes } from '../files/file-client.js';
 import { expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
 
 const PACKET_BYTES_MAX = 1400;
+const QUORUM = { durability: 'quorum' } as const;
 const LARGE = pseudoRandomBytes(3000);
 
 describe('a client with a broken path', () => {
@@ -16,6 +18,7 @@ describe('a client with a broken path', () => {
   let sent: { readonly kind: WireMessage['kind']; readonly node: string; readonly isRelayed: boolean }[];
   const { send } = Link.prototype;
   const run = <T>(call: Promise<T>) => cluster.result(call);
+  const isClient = () => cluster.time.recentlyRunProcesses.every(({ name }) => !cluster.ids.includes(name));
   const connect = async (nodes = cluster.ids) => {
     client = await run(cluster.client('client', { nodes: nodes.map((id) => cluster.address(id)) }));
     await cluster.advance(100);
@@ -36,8 +39,7 @@ describe('a client with a broken path', () => {
     await makeLeader(cluster, 'n1', ...cluster.groups);
     sent = [];
     Link.prototype.send = function (message, bytes) {
-      if (cluster.time.recentlyRunProcesses.every(({ name }) => !cluster.ids.includes(name)))
-        sent.push({ kind: message.kind, node: this.node, isRelayed: this.isRelayed });
+      if (isClient()) sent.push({ kind: message.kind, node: this.node, isRelayed: this.isRelayed });
       send.call(this, message, bytes);
     };
   });
@@ -163,6 +165,97 @@ describe('a client with a broken path', () => {
       await cluster.advance(2000);
       cluster.network.reset('client', 'n2');
       expect(await routesAfterReconnect('n3')).to.deep.equal(['direct']);
+    });
+  });
+
+  describe('that has made it change to a relay', () => {
+    /** The first test of the direct path has ended by this time. */
+    const FIRST_TEST_MS = 90_000;
+    let lostNodes: string[];
+    let directHellos: number;
+    const { buildHello, onLinkDown } = LinkPool.prototype;
+    const isRelayed = async () => {
+      sent = [];
+      await run(client.cache().get('key', { node: 'n1' }));
+      return sent.find(({ kind }) => kind === 'cache_read')?.isRelayed;
+    };
+
+    beforeEach(async () => {
+      await connect();
+      cluster.network.limitPacketSize('client', 'n1', PACKET_BYTES_MAX);
+      await run(client.queue().enqueue(LARGE));
+      lostNodes = [];
+      directHellos = 0;
+      LinkPool.prototype.buildHello = function (to) {
+        if (isClient() && to === '') directHellos++;
+        return buildHello.call(this, to);
+      };
+      LinkPool.prototype.onLinkDown = function (link, wasUp, reason) {
+        if (isClient()) lostNodes.push(link.node);
+        onLinkDown.call(this, link, wasUp, reason);
+      };
+    });
+
+    afterEach(() => {
+      Object.assign(LinkPool.prototype, { buildHello, onLinkDown });
+    });
+
+    it('returns to the repaired direct path, and runs each call in flight once', async () => {
+      cluster.heal();
+      await cluster.advance(30_000);
+      expect(await isRelayed()).to.equal(true);
+      let count = 0;
+      const end_ms = cluster.time.now() + FIRST_TEST_MS - 30_000;
+      cluster.network.delayPackets('client', () => 100);
+      while (cluster.time.now() < end_ms) {
+        const increments = [client.cache().increment('memory'), client.cache().increment('log', 1, QUORUM)];
+        count++;
+        expect(await run(Promise.all(increments))).to.deep.equal([count, count]);
+      }
+      expect(await isRelayed()).to.equal(false);
+      expect(lostNodes).to.deep.equal(['n1']);
+    });
+
+    it('fails no read at that node while it returns, even with `follow: false`', async () => {
+      await run(client.close());
+      const nodes = cluster.ids.map((id) => cluster.address(id));
+      client = await run(cluster.client('client', { nodes, follow: false }));
+      await cluster.advance(100);
+      await expectFailure(cluster, client.cache().set('large', LARGE, { node: 'n1' }));
+      await cluster.advance(2000);
+      expect(await isRelayed()).to.equal(true);
+      cluster.heal();
+      cluster.network.delayPackets('client', () => 100);
+      const end_ms = cluster.time.now() + FIRST_TEST_MS;
+      while (cluster.time.now() < end_ms) await run(client.cache().get('key', { node: 'n1' }));
+      expect(await isRelayed()).to.equal(false);
+    });
+
+    for (const [fault, inject] of [
+      ['drops large packets', () => {}],
+      ['is blocked', () => blockClientFrom('n1')],
+    ] as const)
+      it(`keeps the relay, and tests with backoff, while the direct path ${fault}`, async () => {
+        inject();
+        // The third test begins after 280 s at the earliest, and the second after 240 s at the latest.
+        await cluster.advance(260_000);
+        expect({ lostNodes, directHellos }).to.deep.equal({ lostNodes: [], directHellos: 2 });
+        cluster.heal();
+        await cluster.advance(310_000);
+        expect(await isRelayed()).to.equal(false);
+      });
+
+    it('keeps the relay while a request is in flight that cannot be resent', async () => {
+      let relayed: Link | undefined;
+      Link.prototype.send = function (message, bytes) {
+        if (isClient() && this.isRelayed) relayed = this;
+        send.call(this, message, bytes);
+      };
+      await isRelayed();
+      cluster.heal();
+      relayed?.register({ failsIfLost: true, onResponse() {}, onLost() {} });
+      await cluster.advance(FIRST_TEST_MS);
+      expect(relayed?.isRelayed).to.equal(true);
     });
   });
 
