@@ -82,6 +82,8 @@ export interface CheckpointsHost {
   replica(group: GroupId): Replica | undefined;
   /** Returns the index after which other members still need the entries of the group's log. */
   entriesNeededAfter(group: GroupId): number;
+  /** Like `entriesNeededAfter`, but ignores slow and drained members, for which commands must not wait. */
+  entriesAwaitedAfter(group: GroupId): number;
   /** Called when a checkpoint begins. */
   observe?(group: GroupId): CheckpointObserver | undefined;
   /** True if the group's next checkpoint must wait, so that an outgoing snapshot can end. */
@@ -520,7 +522,7 @@ export class Checkpoints {
         pinnedBytes > this.#host.reserve.logLimits.budgetBytes * CATCH_UP_BUDGET_FACTOR ||
         this.entryBatchCount > ENTRY_BATCHES_MAX * CATCH_UP_BUDGET_FACTOR;
       const compactableIndex = isOverHardLimit ? index : this.#host.entriesNeededAfter(group);
-      if (compactableIndex < index) {
+      if (compactableIndex < index && this.#host.entriesAwaitedAfter(group) < index) {
         const isSamePin = previous?.group === group && previous.index === index;
         this.#followerPin = { ...pin, since: isSamePin ? previous.since : this.#host.now() };
       }

@@ -129,6 +129,11 @@ export class StateStorage {
     this.#loader = new StateLoader(groups.coordination);
     const now = () => env.scheduler.now();
     const raftOf = (group: GroupId) => groups.replica(group)?.raft;
+    const entriesNeededAfter = (group: GroupId, isIncluded: (member: string) => boolean) =>
+      Math.min(
+        this.snapshotSender.logNeededAfter(group, isIncluded),
+        raftOf(group)?.lowestActiveMatchIndex(LAGGING_MEMBER_TIMEOUT_MS, now(), isIncluded) ?? Number.POSITIVE_INFINITY,
+      );
     const { wake, onStatusChanged, send, event } = host;
     const fatal = (error: Error) => this.#fatal(error);
     this.#log = log;
@@ -140,11 +145,8 @@ export class StateStorage {
       replica: (group) => groups.replica(group),
       observe: (group) => this.snapshotSender.observeCheckpoint(group),
       isDelayed: (group) => this.reserve.isProbing || this.snapshotSender.isDelayingCheckpoint(group),
-      entriesNeededAfter: (group) =>
-        Math.min(
-          this.snapshotSender.logNeededAfter(group),
-          raftOf(group)?.lowestActiveMatchIndex(LAGGING_MEMBER_TIMEOUT_MS, now()) ?? Number.POSITIVE_INFINITY,
-        ),
+      entriesNeededAfter: (group) => entriesNeededAfter(group, () => true),
+      entriesAwaitedAfter: (group) => entriesNeededAfter(group, (id) => !groups.clusterMap.avoidanceOf(id)),
       now,
       onProgress: () => {
         this.#hasChanges = true;

@@ -397,10 +397,11 @@ export class RaftGroup {
   }
 
   /** On a leader, the lowest match index of replicating members that responded within `ms`, or Infinity if none. */
-  lowestActiveMatchIndex(ms: number, now: number): number {
+  lowestActiveMatchIndex(ms: number, now: number, isIncluded: (id: NodeId) => boolean): number {
     let index = Number.POSITIVE_INFINITY;
-    for (const { isConnected, state, contactAt, match } of this.#state.progress.values())
-      if (isConnected && state !== 'snapshot' && match > 0 && now - contactAt < ms) index = Math.min(index, match);
+    for (const [id, { isConnected, state, contactAt, match }] of this.#state.progress)
+      if (isConnected && state !== 'snapshot' && match > 0 && now - contactAt < ms && isIncluded(id))
+        index = Math.min(index, match);
     return index;
   }
 

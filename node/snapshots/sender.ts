@@ -122,10 +122,11 @@ export class SnapshotSender {
   }
 
   /** Returns the index after which active snapshot transfers still need the group's log, or Infinity if none do. */
-  logNeededAfter(group: GroupId): number {
+  logNeededAfter(group: GroupId, isIncluded = (_member: string) => true): number {
     let index = Number.POSITIVE_INFINITY;
     for (const transfer of this.#transfersByKey.values())
-      if (transfer.group === group) index = Math.min(index, transfer.reader.result?.index ?? index);
+      if (transfer.group === group && isIncluded(transfer.to))
+        index = Math.min(index, transfer.reader.result?.index ?? index);
     return index;
   }
 

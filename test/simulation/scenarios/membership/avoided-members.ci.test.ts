@@ -1,9 +1,12 @@
 /** Tests that leaderships, cache lines and file chunks avoid a drained or slow member. */
 import { expect } from 'chai';
 import type { Cluster } from '../../../../protocol/client/types.js';
-import type { SimulatedCluster } from '../../cluster/cluster.js';
+import { encode } from '../../../../protocol/encoding/codec.js';
+import { SimulatedCluster } from '../../cluster/cluster.js';
 import { FileClient, pseudoRandomBytes, sha256 } from '../files/file-client.js';
-import { EnqueueLoad, leaderOf, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
+import { EnqueueLoad, leaderOf, makeLeader, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
+
+const SMALL_DISK_BYTES = 8 << 20;
 
 describe('an avoided member', () => {
   let cluster: SimulatedCluster;
@@ -99,6 +102,31 @@ describe('an avoided member', () => {
     await load.stop();
     cluster.disk('n2').faults.clearDelays();
     await cluster.until(() => leaderOf(cluster) === 'n2', 60_000);
+  });
+
+  it('delays no commands if it lags and the disk limits the log, unlike a usable member', async () => {
+    async function countDelayedCommands(isDrained: boolean): Promise<number> {
+      cluster = new SimulatedCluster(1, { shards: 1, segment_bytes: 256 << 10 });
+      for (const id of cluster.ids) {
+        cluster.disk(id).faults.total_bytes = SMALL_DISK_BYTES;
+        cluster.disk(id).faults.setFreeSpace(SMALL_DISK_BYTES);
+      }
+      cluster.start(...cluster.ids);
+      await makeLeader(cluster, 'n1', 'c', 's0');
+      client = await run(cluster.client('a'));
+      await drain('n3', isDrained);
+      cluster.network.throttle('n1', 'n3', 200);
+      let delayed = 0;
+      for (let i = 0; i < 80; i++) {
+        const startedAt = cluster.time.now();
+        await run(client.command('queue.enqueue', [encode(pseudoRandomBytes(50_000, i))]));
+        if (cluster.time.now() - startedAt > 500) delayed++;
+        await run(client.queue().purge());
+      }
+      return delayed;
+    }
+    expect(await countDelayedCommands(false)).to.be.above(0);
+    expect(await countDelayedCommands(true)).to.equal(0);
   });
 
   it('is a backup replica only while a majority needs it', async () => {

@@ -27,6 +27,7 @@ function createCheckpoints(
     replicas: () => replicas,
     replica: (group) => replicas.find(({ raft }) => raft.id === group),
     entriesNeededAfter: () => 0,
+    entriesAwaitedAfter: () => 0,
     observe: () => undefined,
     isDelayed: () => false,
     onProgress() {},
