@@ -1,8 +1,8 @@
 /** Fetches missing or corrupt chunks from other nodes, stores them locally, and passes them to the waiting callers. */
 import { ConcordError } from '../../protocol/errors.js';
+import { canServe, verdictOf } from '../../protocol/schema/member-verdict.js';
 import type { Avoidance } from '../../protocol/schema/node-state.js';
 import { hashToBuffer, hashToString } from '../services/files/rows.js';
-import { canServe, verdictOf } from '../shards/member-verdict.js';
 import { type ChunkHash, formatChunkHash, matchesChunkHash } from './chunks.js';
 import type { IncrementalHashes } from './incremental-hashes.js';
 import type { LocalChunks } from './local-chunks.js';

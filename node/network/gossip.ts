@@ -87,11 +87,6 @@ export class Gossip {
     return this.#peers.connected().filter((id) => !this.#peersLowOnSpace.has(id));
   }
 
-  /** Returns the connected members that can lead immediately, because they have disk space and have caught up. */
-  peersReadyToLead(): string[] {
-    return this.peersWithSpace().filter((id) => !this.#peersBehind.has(id));
-  }
-
   setLowOnSpace(isLow: boolean): void {
     if (isLow === this.#isLowOnSpace) return;
     this.#isLowOnSpace = isLow;

@@ -3,12 +3,13 @@
  * done. A node that leads more than its share of shards transfers them, one at a time, to their preferred leaders.
  * An avoided node transfers all its leaderships.
  */
+
+import { canServe, type MemberFacts, type MemberVerdict, verdictOf } from '../../protocol/schema/member-verdict.js';
 import { shardsPerLeaderMax } from '../../protocol/schema/shards.js';
 import type { GroupId, NodeId } from '../raft/types.js';
 import type { Replica } from '../replicas/replica.js';
 import type { ClusterMap } from '../services/cluster/cluster-map.js';
 import type { Placement } from '../services/cluster/placements.js';
-import { canServe, type MemberFacts, type MemberVerdict, verdictOf } from '../shards/member-verdict.js';
 import { LeadershipHandover } from './leadership-handover.js';
 import { choosePreferredLeaders } from './preferred-leaders.js';
 

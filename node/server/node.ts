@@ -296,8 +296,8 @@ export class Node {
    * cluster time is current, because the grace period of a chunk starts at that time.
    */
   #leavesFilesToPeers(): boolean {
-    const { gossip } = this.#subsystems.network.members;
-    const peers = gossip.isBehind ? gossip.peersReadyToLead() : [];
+    const { network, placement } = this.#subsystems;
+    const peers = network.members.gossip.isBehind ? network.peers.connected().filter(placement.canPeerServe) : [];
     if (peers.length === 0) return false;
     const canServe = this.groups.coordination.hasCaughtUp && describeDiskProblem(this.#subsystems) === null;
     return !canServe || this.files.isQuorum(peers);

@@ -1,6 +1,7 @@
 /** Applies the cluster map on this node: updates peer links, moves shards and, on the leader of `c`, edits the map. */
 
 import { encode } from '../../protocol/encoding/codec.js';
+import { canServe, type MemberFacts, verdictOf } from '../../protocol/schema/member-verdict.js';
 import { CLUSTER_SERVICE } from '../../protocol/schema/services/cluster.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { StateStorage } from '../checkpoints/state-storage.js';
@@ -14,7 +15,6 @@ import { PlacementController } from '../placement/placement-controller.js';
 import { ShardMover } from '../placement/shard-mover.js';
 import { ZoneReporter } from '../placement/zone-reporter.js';
 import type { GroupId } from '../raft/types.js';
-import { canServe, type MemberFacts, verdictOf } from '../shards/member-verdict.js';
 
 const MAP_REFRESH_TIMEOUT_MS = 1000;
 
@@ -93,6 +93,10 @@ export class PlacementManager {
 
   /** True if a peer could take over a leadership now. Among such peers, Raft prefers those that are not avoided. */
   readonly canPeerLead = (id: string): boolean => id !== this.#self && canServe(verdictOf(this.#factsOf(id)));
+
+  /** Unlike `canPeerLead`, accepts a peer with a stopped replica, which still serves files and its other Raft groups. */
+  readonly canPeerServe = (id: string): boolean =>
+    id !== this.#self && canServe(verdictOf({ ...this.#factsOf(id), hasStoppedReplica: false }));
 
   requestCheck(): void {
     this.#controller.requestCheck();

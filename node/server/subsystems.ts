@@ -244,12 +244,10 @@ export class Subsystems {
   #onStallChanged(): void {
     this.notifyStatusChanged();
     if (this.diskWatchdog.stall === null) return;
-    // Unlike `canPeerLead`, this accepts a peer with a stopped replica, which can still lead the other Raft groups.
-    const ready = this.#members.gossip.peersReadyToLead();
-    const isReady = (id: string) => ready.includes(id);
+    const { canPeerServe } = this.placement;
     for (const { raft } of this.groups.replicas())
-      if (raft.isLeader && raft.isQuorum(isReady))
-        raft.transferLeadership(raft.bestTransferTarget(this.now(), isReady), this.now());
+      if (raft.isLeader && raft.isQuorum(canPeerServe))
+        raft.transferLeadership(raft.bestTransferTarget(this.now(), canPeerServe), this.now());
   }
 
   get #members(): Membership {

@@ -1,8 +1,10 @@
 /** Tests that a node whose disk hangs reports the stall, gives up its leaderships, and counts as no voter to spare. */
 import { expect } from 'chai';
+import { encode } from '../../../../protocol/encoding/codec.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import type { SimulationOptions } from '../../cluster/nodes.js';
 import { EnqueueLoad, leaderOf, SMALL_BUDGETS, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
+import { SoftwareFaults } from './software-faults.js';
 
 const HANG_MS = 30_000;
 const DETECTION_MS_MAX = 14_000;
@@ -34,6 +36,19 @@ describe('a stalled disk', () => {
     expect(metric('n1', 'disk_oldest_sync_seconds')).to.be.at.least(8);
     expect(spareVoters()).to.deep.equal([0, 0, 0]);
     for (const group of cluster.groups) expect(leaderOf(cluster, group), group).to.be.oneOf(['n2', 'n3']);
+  });
+
+  it('transfers its idle leaderships although its peers have stopped replicas of another Raft group', async () => {
+    const faults = await SoftwareFaults.start({ probesQuorum: true });
+    ({ cluster } = faults);
+    faults.makeOperationThrow('queue.enqueue', ...cluster.ids);
+    faults.client.command('queue.enqueue', [encode(1)]).catch(() => {});
+    await cluster.until(() => cluster.groups.some((group) => faults.stoppedNodes(group).length > 0), STEP_TIMEOUT_MS);
+    await cluster.advance(3000);
+    expect(leaderOf(cluster, 'c')).to.equal('n1');
+    hang('n1', 'disk-probe');
+    await cluster.advance(DETECTION_MS_MAX);
+    expect(leaderOf(cluster, 'c')).to.be.oneOf(['n2', 'n3']);
   });
 
   it('is logged once when it starts and once when it ends, and the node then counts again', async () => {

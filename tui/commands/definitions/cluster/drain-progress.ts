@@ -1,6 +1,7 @@
 /** Derives from the cluster status which leaderships a drained node still has, and why they cannot move. Pure. */
+import { verdictOf } from '../../../../protocol/schema/member-verdict.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
-import { avoidancesOf, nameAvoidance } from '../../../health/avoided-members.js';
+import { avoidancesOf } from '../../../health/avoided-members.js';
 import { type ClusterStatus, findLeaderId, isUp, modelOf } from '../../../health/cluster-status.js';
 import { diskFailureOf } from '../../../health/quorum-health.js';
 import { findNewestReplica } from '../../../health/status-rows.js';
@@ -39,11 +40,16 @@ export function isDrainKnown(status: ClusterStatus, node: string): boolean {
 /** Returns null also for a node that is only catching up, because the wait outlasts that. */
 function explainUnusable(status: ClusterStatus, id: string, group: string): string | null {
   const member = status.members.find((other) => other.id === id);
-  if (member === undefined || !isUp(member)) return `${id} is ${member?.condition ?? 'down'}`;
-  if (modelOf(status).isolated.has(id)) return `${id} is cut off`;
-  if (member.state?.groups[group]?.stopped !== undefined) return `the replica on ${id} is stopped`;
-  const diskFailure = diskFailureOf(member.state) ?? (member.state?.space === 'low' ? 'nearly full' : null);
-  if (diskFailure !== null) return `the disk of ${id} is ${diskFailure}`;
-  const avoidance = avoidancesOf(status).get(id);
-  return avoidance === undefined ? null : `${id} is ${nameAvoidance(avoidance)}`;
+  const diskFailure = diskFailureOf(member?.state) ?? (member?.state?.space === 'low' ? 'nearly full' : null);
+  const verdict = verdictOf({
+    isDown: member === undefined || !isUp(member),
+    isLowOnSpace: diskFailure !== null,
+    hasStoppedReplica: member?.state?.groups[group]?.stopped !== undefined,
+    isCutOff: modelOf(status).isolated.has(id),
+    avoidance: avoidancesOf(status).get(id),
+  });
+  if (verdict === 'down') return `${id} is ${member?.condition ?? 'down'}`;
+  if (verdict === 'no space') return `the disk of ${id} is ${diskFailure}`;
+  if (verdict === 'stopped replica') return `the replica on ${id} is stopped`;
+  return verdict === 'usable' ? null : `${id} is ${verdict}`;
 }

@@ -2,7 +2,7 @@
  * Decides whether a member should get work, and why not. The verdict is a preference: if no usable member can do the
  * work, another member does it. Raft's safety and its elections do not depend on the verdict.
  */
-import type { Avoidance } from '../../protocol/schema/node-state.js';
+import type { Avoidance } from './node-state.js';
 
 /** What one node knows about a member. An absent fact does not count against the member. */
 export interface MemberFacts {
