@@ -232,7 +232,7 @@ function readFlags(argv: readonly string[], version: string): ReadonlyMap<string
     .option('--config <file>', 'read settings from a YAML file with "version: 1" and the names that --check prints')
     .option('--check', 'validate the settings, print each value and its source, and exit');
   for (const [name, setting] of ALL_SETTINGS) {
-    const argument = setting.kind === 'yes' ? '' : ` <${placeholderOf(name, setting.kind)}>`;
+    const argument = setting.kind === 'yes' ? ' [true|false]' : ` <${placeholderOf(name, setting.kind)}>`;
     program.option(`${toFlagName(name)}${argument}`, describeSetting(name, setting));
   }
   program

@@ -47,6 +47,15 @@ describe('node configuration', () => {
     expect(shardsOf(9, '4')).to.equal(4);
   });
 
+  it('takes an optional value after the flag of a boolean setting', () => {
+    const required = Object.entries(REQUIRED_FLAGS).flatMap(([name, value]) => [`--${name}`, value]);
+    const read = (...flags: string[]) => readConfig([...flags, ...required], '1.2.3');
+    expect(read('--avoid-slow-nodes', 'false').avoid_slow_nodes).to.equal(false);
+    expect(read('--avoid-slow-nodes=false').avoid_slow_nodes).to.equal(false);
+    expect(read('--faults', '--insecure')).to.include({ faults: true, insecure: true });
+    expect(() => read('--faults', 'maybe')).to.throw('--faults: expected true or false');
+  });
+
   function configError(flags: Record<string, string | undefined>, file?: string | Buffer): string {
     try {
       readFromFlags(flags, file);
