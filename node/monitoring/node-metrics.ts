@@ -363,8 +363,10 @@ function addPeerMetrics(metrics: MetricsRegistry, { network, groups }: MetricSou
   members.add('member_up', (peer) => Number(peers.isUp(peer)));
   members.add('member_slow', (peer) => Number(groups.clusterMap.avoidanceOf(peer)?.slow != null));
   members.add('member_drained', (peer) => Number(groups.clusterMap.avoidanceOf(peer)?.drained === true));
-  members.add('member_round_trip_seconds', (peer) => (gossip.roundTripTo(peer)?.median_ms ?? 0) / 1000);
-  members.add('member_round_trip_tail_seconds', (peer) => (gossip.roundTripTo(peer)?.tail_ms ?? 0) / 1000);
+  // A time of 0 would show a dead peer as the fastest.
+  const measured = metrics.perLabel('peer', () => peers.ids().filter((id) => gossip.roundTripTo(id) !== undefined));
+  measured.add('member_round_trip_seconds', (peer) => (gossip.roundTripTo(peer)?.median_ms ?? 0) / 1000);
+  measured.add('member_round_trip_tail_seconds', (peer) => (gossip.roundTripTo(peer)?.tail_ms ?? 0) / 1000);
   members.add('member_links_lost_total', (peer) => peers.disconnectCountOf(peer));
   members.add('member_received_bytes_total', (peer) => peers.trafficOf(peer).receivedBytes);
   members.add('member_received_frames_total', (peer) => peers.trafficOf(peer).receivedFrames);

@@ -78,6 +78,15 @@ describe('slow verdict', () => {
     await waitForSlowMembers(cluster, []);
   });
 
+  it('exports no round-trip time for a member that is down', async () => {
+    const cluster = await startQuietCluster();
+    const peers = () => JSON.stringify(cluster.node('n2').metrics.rows('*member_round_trip*')).match(/n\d/g);
+    await cluster.until(() => peers()?.length === 4, 30_000);
+    cluster.kill('n1');
+    await cluster.advance(5000);
+    expect(peers()).to.deep.equal(['n3', 'n3']);
+  });
+
   it('lasts longer after a relapse, even under another leader', async () => {
     const cluster = await startQuietCluster();
     makeDistant(cluster, 'n3');
