@@ -1,9 +1,9 @@
 /** Finds and describes the members that work avoids, because they are slow or drained. Neither is a health problem. */
 import type { Avoidance, GroupState, MemberState, Slowness } from '../../protocol/schema/node-state.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
-import { formatLatency } from '../format/format.js';
+import { formatLatency, pluralize } from '../format/format.js';
 import { advice, suggest, type Text } from '../syntax/advice.js';
-import type { ClusterStatus } from './cluster-status.js';
+import { type ClusterStatus, findLeaderId } from './cluster-status.js';
 
 export type AvoidanceByMember = ReadonlyMap<string, Avoidance>;
 
@@ -44,14 +44,17 @@ export function slownessRemedy(id: string): Text {
 }
 
 /** Describes an avoided member, with the next step. */
-export function describeAvoidance(id: string, { drained, slow }: Avoidance): Text {
+export function describeAvoidance(status: ClusterStatus, id: string, { drained, slow }: Avoidance): Text {
   if (slow !== null && !drained) return advice`${describeSlowness(id, slow)}; ${slownessRemedy(id)}`;
   const subject = slow === null ? id : `${describeSlowness(id, slow)}; it`;
-  return advice`${subject} is drained, so work avoids it until you run ${suggest(`undrain ${id}`)}`;
+  const undrain = suggest(`undrain ${id}`);
+  const led = status.groups.filter((group) => findLeaderId(status, group) === id).length;
+  if (led === 0) return advice`${subject} is drained, so work avoids it until you run ${undrain}`;
+  return advice`${subject} is drained, but still leads ${pluralize(led, 'group')}: run ${suggest(`drain ${id}`)} for the reason, or ${undrain}`;
 }
 
 export function avoidanceNotes(status: ClusterStatus): Text[] {
-  return [...avoidancesOf(status)].map(([id, avoidance]) => describeAvoidance(id, avoidance));
+  return [...avoidancesOf(status)].map(([id, avoidance]) => describeAvoidance(status, id, avoidance));
 }
 
 /** A verdict stores whole milliseconds. */

@@ -40,8 +40,8 @@ const CLI_HINTS: Partial<Record<ErrorCode, Text | ((names: ReturnType<typeof fin
   TRANSFER_FAILED: advice`Run ${suggest('nodes')}: the target node must be up and caught up.`,
   FAULTS_OFF: advice`In a shell, restart the local cluster with ${suggestInShell('down')} and then ${suggestInShell('up --faults')}, or use \`concord --temp\`.`,
   // In BullMQ, `drain` empties a queue.
-  UNKNOWN_NODE: ({ command, node }) =>
-    advice`Run ${suggest('nodes')} to list the nodes.${command === 'drain' ? advice` To empty a queue, use ${suggest(`purge ${node}`)}.` : ''}`,
+  UNKNOWN_NODE: ({ command }) =>
+    advice`Run ${suggest('nodes')} to list the nodes.${command === 'drain' ? advice` To empty a queue instead, see ${suggest('help purge')}.` : ''}`,
   REMOVAL_BLOCKED: advice`For details, run ${suggestInShell('doctor')} in a shell.`,
   NOT_RUNNING: ({ node }) => advice`Start the node with ${suggest(`start ${node}`)}.`,
 };

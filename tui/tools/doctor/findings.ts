@@ -170,7 +170,7 @@ export function diagnoseCluster(
 /** A drained node is no finding even if it is slow, because an operator has already dealt with it. */
 export function describeDrainedNodes(status: ClusterStatus, place = DEFAULT_PLACE): string[] {
   return [...avoidancesOf(status)].flatMap(([id, avoidance]) =>
-    avoidance.drained ? [place.render(describeAvoidance(id, avoidance))] : [],
+    avoidance.drained ? [place.render(describeAvoidance(status, id, avoidance))] : [],
   );
 }
 

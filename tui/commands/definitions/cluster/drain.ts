@@ -51,10 +51,11 @@ export const DRAIN_COMMANDS = {
     printsSummary: true,
     async run({ arguments: { node } }, call) {
       const changed = await setDrained(node, false, call);
-      const notes = [...avoidancesOf(await fetchStatusOnce(call))].flatMap(([id, { drained, slow }]) => {
+      const status = await fetchStatusOnce(call);
+      const notes = [...avoidancesOf(status)].flatMap(([id, { drained, slow }]) => {
         // The nodes' reports can be older than this command.
         const avoidance = { drained: drained && id !== node, slow };
-        return avoidance.drained || slow !== null ? [describeAvoidance(id, avoidance)] : [];
+        return avoidance.drained || slow !== null ? [describeAvoidance(status, id, avoidance)] : [];
       });
       return { result: { node, drained: false, changed }, ...(notes.length > 0 && { notes }) };
     },
@@ -86,7 +87,9 @@ async function drainNode(node: string, call: CommandCall): Promise<CommandOutcom
   }));
   const moved = led.filter((group) => !remaining.some((other) => other.group === group)).length;
   const result = { node, drained: true, changed, moved, remaining } as const;
-  if (remaining.length === 0) return { result };
+  const isDown = status.members.some(({ id, condition }) => id === node && condition === 'down');
+  if (remaining.length === 0)
+    return { result, ...(isDown && { notes: [`${node} is down, and stays drained when it returns`] }) };
   const note = advice`the leaderships move as soon as another node can take them: see ${suggest('status')}, or run ${suggest(`undrain ${node}`)}`;
   return { result, unwell: true, notes: [note] };
 }
@@ -109,8 +112,9 @@ async function awaitDrain(node: string, call: CommandCall): Promise<ClusterStatu
 function rethrowAsStillDrained(error: unknown, node: string): never {
   if (!(error instanceof ConcordError)) throw error;
   const cause = error.code === 'CANCELLED' ? 'the wait was interrupted' : error.message;
-  const text = advice`${node} is drained, but may still have work: ${cause}. Run ${suggest(`drain ${node}`)} to wait again, or ${suggest(`undrain ${node}`)}`;
-  throw new AdviceError(error.code, text, { definite: false, details: { node } });
+  const text = `${node} is drained, but may still have work: ${cause}`;
+  const hint = advice`Run ${suggest(`drain ${node}`)} to wait again, or ${suggest(`undrain ${node}`)}.`;
+  throw new AdviceError(error.code, text, { definite: false, details: { node }, hint });
 }
 
 function describeDrain({ node, changed, moved, remaining }: DrainResult): Text {

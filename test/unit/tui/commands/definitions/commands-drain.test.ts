@@ -138,13 +138,21 @@ describe('drain command', () => {
     const { error } = await executeLine('drain n1', createCommandContext(nodes.cluster), interrupt.signal);
     expect(error).to.include({ code: 'CANCELLED', definite: false });
     expect(error?.message).to.include('n1 is drained, but may still have work');
+    expect(error?.hint).to.match(/^Run `drain n1` to wait again/);
+  });
+
+  it('notes that the drained node is down', async () => {
+    const nodes = new FakeNodes();
+    nodes.down = 'n2';
+    expect((await nodes.run('drain n2')).notes).to.deep.equal(['n2 is down, and stays drained when it returns']);
+    expect((await nodes.run('drain n3')).notes).to.equal(undefined);
   });
 
   it('rejects an unknown node, and names the command that empties a queue', async () => {
     const nodes = new FakeNodes();
     const { error } = await nodes.run('drain jobs');
     expect(error).to.include({ code: 'UNKNOWN_NODE', message: 'unknown node jobs; the nodes are n1, n2, n3' });
-    expect(error?.hint).to.include('`purge jobs`');
+    expect(error?.hint).to.include('`help purge`');
     expect(nodes.avoided).to.deep.equal({});
   });
 
@@ -197,6 +205,14 @@ describe('reports of slow and drained nodes', () => {
       expect(slow).to.include(SLOWNESS_TEXT).and.include('check its network');
       expect(drained).to.include('`undrain n2`');
     }
+  });
+
+  it('reports the leaderships that a drained node still has', async () => {
+    const nodes = new FakeNodes({ n1: DRAINED, n2: DRAINED, n3: DRAINED });
+    const [n1, n2] = (await nodes.run('status')).notes ?? [];
+    expect(n1).to.match(/^n1 is drained, but still leads 2 groups/);
+    expect(n2).to.match(/^n2 is drained, so work avoids it/);
+    expect(describeDrainedNodes(nodes.status)[0]).to.equal(n1);
   });
 
   it('makes `doctor` warn of a slow node, but only note a drained one', () => {
