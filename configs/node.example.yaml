@@ -43,8 +43,8 @@ ca: /etc/concord/ca.pem
 #tls_name:
 # Listen on a non-loopback address without a certificate: traffic is unencrypted, and every client has full access.
 #insecure: false
-# Maximum number of concurrent connections; reduced if the open file limit is too low. Range: 80 to 65536.
-#connections: 1024
+# Maximum number of concurrent connections, without the reserves; the default shrinks to fit the memory, and any value to fit the open file limit. Range: 80 to 65536.
+#connections: 32768
 
 # --- New clusters ---
 # Number of shards that queues and keys are divided into, fixed at bootstrap; more shards use more nodes, but each shard holds less; with over 4 initial members, the default is the next power of two, up to 32. Range: 1 to 64.

@@ -67,6 +67,6 @@ export const LIMITS = {
   recalls_max: 500,
   /** The maximum number of responses, per session and Raft group, whose receipt the client has not confirmed. */
   window_max: 1024,
-  /** The maximum number of connections of a node, including those to peers. */
+  /** The lowest default of the setting `connections`, which limits a node's connections, including those to peers. */
   connections_max: 1024,
 } as const;

@@ -1,12 +1,13 @@
 /** Resolves a node's settings and their origins. Precedence: flags, environment variables, YAML file, defaults. */
 import { existsSync, readFileSync } from 'node:fs';
 import { isIPv4 } from 'node:net';
-import { networkInterfaces } from 'node:os';
+import { networkInterfaces, totalmem } from 'node:os';
 import { Command } from 'commander';
 import * as yaml from 'yaml';
 import { type FileMistake, traceMistakes } from '../../protocol/config/file-mistakes.js';
 import {
   describeMemoryShortage,
+  fitConnections,
   fitMemorySettings,
   MEMORY_SETTING_NAMES,
 } from '../../protocol/config/memory-settings.js';
@@ -64,6 +65,8 @@ export interface HostEnvironment {
   readonly addresses: readonly string[];
   /** The memory limit of this process's cgroup, in bytes. Default: none. */
   readonly memoryLimit?: number;
+  /** The memory of this machine, in bytes. Default: unlimited. */
+  readonly machineMemory?: number;
 }
 
 export function readHostEnvironment(): HostEnvironment {
@@ -72,7 +75,7 @@ export function readHostEnvironment(): HostEnvironment {
   const addresses = interfaces
     .filter(({ internal, scopeid = 0 }) => !internal && scopeid === 0)
     .map(({ address }) => address);
-  return { variables: process.env, addresses, memoryLimit: readMemoryLimit() };
+  return { variables: process.env, addresses, memoryLimit: readMemoryLimit(), machineMemory: totalmem() };
 }
 
 const EMPTY_HOST_ENVIRONMENT: HostEnvironment = { variables: {}, addresses: [] };
@@ -103,7 +106,7 @@ function combineSources(
   flags: ReadonlyMap<string, string>,
   file: string | undefined,
   text: string,
-  { variables, addresses, memoryLimit = Number.POSITIVE_INFINITY }: HostEnvironment,
+  { variables, addresses, memoryLimit = Number.POSITIVE_INFINITY, machineMemory = memoryLimit }: HostEnvironment,
 ): ResolvedConfig | FileMistake[] {
   const parsed = new YamlFile(yaml, text);
   const contents = parsed.read();
@@ -180,6 +183,10 @@ function combineSources(
   for (const name of MEMORY_SETTING_NAMES)
     if (memory[name] !== config[name])
       origins[name] = `default for the memory limit of ${formatQuantity(memoryLimit, 'bytes')}`;
+  const usableMemory = Math.min(memoryLimit, machineMemory);
+  const connections = origins.connections === 'default' ? fitConnections(usableMemory) : config.connections;
+  if (connections !== config.connections)
+    origins.connections = `default for ${Math.floor(usableMemory / 2 ** 20)} MiB of memory`;
   const shortage = describeMemoryShortage(explicitMemory, memoryLimit);
   if (shortage !== null) warnings.push(shortage);
   const knownVariables = new Set([...ALL_SETTINGS.map(([name]) => toEnvVarName(name)), toEnvVarName('config')]);
@@ -187,6 +194,7 @@ function combineSources(
     config: {
       ...config,
       ...memory,
+      connections,
       advertise: advertise ?? '',
       faults: config.faults || config.faults_hold_writes,
       ...(origins.public_queue_metrics === 'default' && { public_queue_metrics: isOpenToScrapers(config) }),

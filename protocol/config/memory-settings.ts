@@ -1,4 +1,5 @@
 /** Relates a node's memory settings to the memory that it needs, and fits their defaults to a memory limit. */
+import { LIMITS } from '../limits.js';
 import { formatQuantity } from './quantity.js';
 import { SETTINGS } from './settings.js';
 
@@ -11,6 +12,8 @@ const BUDGET_PEAK_FACTOR = 2;
 const LOG_CACHE_FRACTION = 1 / 8;
 /** A default shrinks at most to this fraction, because a smaller budget causes constant checkpoints. */
 const DEFAULT_FRACTION_MIN = 1 / 16;
+/** The memory that the default of `connections` allows for each connection, with its part of the reserves. */
+const CONNECTION_BYTES = 160 << 10;
 
 export const MEMORY_SETTING_NAMES = ['memory_budget', 'cache_bytes'] as const;
 type MemorySettingName = (typeof MEMORY_SETTING_NAMES)[number];
@@ -37,6 +40,12 @@ export function fitMemorySettings(explicit: ExplicitMemorySettings, limit: numbe
   const [fixed, full] = [memoryNeededFor(withFraction(0)), memoryNeededFor(withFraction(1))];
   if (full <= limit || full === fixed) return withFraction(1);
   return withFraction(Math.max(DEFAULT_FRACTION_MIN, (limit - fixed) / (full - fixed)));
+}
+
+/** Returns the default of the setting `connections` for a node with `memory` bytes. */
+export function fitConnections(memory: number): number {
+  const fitting = Math.floor((memory - NODE_OVERHEAD_BYTES) / CONNECTION_BYTES);
+  return Math.max(LIMITS.connections_max, Math.min(SETTINGS.connections.default, fitting));
 }
 
 /** Fits the settings of a local cluster's nodes, which share `limit` with each other and with the CLI. */

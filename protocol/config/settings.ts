@@ -130,11 +130,12 @@ export const SETTINGS = {
   },
   connections: {
     kind: 'number',
-    default: LIMITS.connections_max,
+    default: 32_768,
     min: LIMITS.members_max + 16,
     max: 65_536,
     part: 'security and connections',
-    meaning: 'maximum number of concurrent connections; reduced if the open file limit is too low',
+    meaning:
+      'maximum number of concurrent connections, without the reserves; the default shrinks to fit the memory, and any value to fit the open file limit',
   },
   shards: {
     kind: 'number',

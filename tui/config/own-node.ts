@@ -17,6 +17,7 @@ import { splitPeers, unquote } from '../../protocol/config/setting-text.js';
 import { NODE_CONFIG_FILE, SETTINGS, toEnvVarName } from '../../protocol/config/settings.js';
 import { YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { LIMITS } from '../../protocol/limits.js';
 import { formatAddress, isAddress, parseAddress } from '../../protocol/platform/address.js';
 import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import type { CertificatePaths } from '../../protocol/tls/certificate-files.js';
@@ -96,7 +97,8 @@ export function readOwnNode(file: string, variables: NodeEnvVariables = process.
         readMemoryLimit(),
       ),
       log_budget: number('log_budget'),
-      connections: number('connections'),
+      // A node fits the default to its open file limit, so `doctor` requires only the lowest default.
+      connections: explicit('connections') ?? LIMITS.connections_max,
     },
   };
 }

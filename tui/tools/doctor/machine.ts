@@ -6,6 +6,7 @@ import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { fitLocalMemorySettings } from '../../../protocol/config/memory-settings.js';
 import { SETTINGS } from '../../../protocol/config/settings.js';
+import { LIMITS } from '../../../protocol/limits.js';
 import { isDirectoryLocked } from '../../../protocol/platform/directory-lock.js';
 import { toDiskSpace } from '../../../protocol/platform/disk-space.js';
 import { readMemoryLimit } from '../../../protocol/platform/memory-limit.js';
@@ -82,7 +83,7 @@ export async function inspectLocalClusterMachine(
     settings: {
       ...fitLocalMemorySettings(settings, readMemoryLimit(), nodes.length),
       log_budget: settings.log_budget ?? SETTINGS.log_budget.default,
-      connections: SETTINGS.connections.default,
+      connections: LIMITS.connections_max,
     },
     certificateExpiresAt: null,
   };

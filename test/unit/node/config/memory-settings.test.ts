@@ -104,6 +104,23 @@ describe('memory settings under a memory limit', () => {
   });
 });
 
+describe('the setting `connections`', () => {
+  it('has a default that follows the memory limit, between 1,024 and 32,768', () => {
+    const defaults = [300, 512, 1024, 2048, 65_536].map((limit) => resolveUnder(limit).config.connections);
+    expect(defaults).to.deep.equal([1024, 1843, 5120, 11_673, 32_768]);
+  });
+
+  it('has a default that follows the memory of a machine without a limit', () => {
+    const resolved = resolveConfig(ARGS, '1', { variables: {}, addresses: [], machineMemory: 1024 * MIB });
+    expect(formatConfig(resolved)).to.match(/^connections +5120 +default for 1024 MiB of memory$/m);
+  });
+
+  it('keeps a configured value under any memory limit', () => {
+    for (const value of [80, 1024, 32_768])
+      expect(resolveUnder(512, '--connections', String(value)).config.connections).to.equal(value);
+  });
+});
+
 describe('buffers under a memory limit', () => {
   it('have their ample sizes without a limit, whatever the settings', () => {
     for (const settings of [DEFAULTS, { memory_budget: MIB, cache_bytes: MIB }])

@@ -96,7 +96,7 @@ describe('node configuration', () => {
       ca: '',
       tls_name: '',
       insecure: false,
-      connections: 1024,
+      connections: 32_768,
       shards: 4,
       zone: '',
       replicas: 3,
