@@ -72,7 +72,7 @@ export const CODES = {
   TOO_MANY_CONNECTIONS: defineCode(
     true,
     'The node has reached its connection limit.',
-    'Close unused connections, or connect to another node.',
+    "Close unused clients, or raise the nodes' setting `connections`. Each client connects to every node, so more nodes do not help.",
   ),
   TLS_NEEDED: defineCode(
     true,
@@ -476,6 +476,7 @@ export class ConcordError extends Error {
   get hint(): string {
     if (this.details['quorum'] !== undefined)
       return this.definite ? QUORUM_HINT : `${QUORUM_HINT} ${CODES.TIMEOUT.hint}`;
+    if (this.definite && this.details['reason'] === 'TOO_MANY_CONNECTIONS') return CODES.TOO_MANY_CONNECTIONS.hint;
     if (this.details['load_timeout_ms'] !== undefined)
       return 'Check the data source that the load function queries, or raise `load_timeout_ms`.';
     if (this.details['other_lock'] !== undefined)

@@ -51,7 +51,7 @@ export const LIMITS = {
   user_request_bytes_max: 64 << 20,
   node_request_bytes_max: 256 << 20,
   light_bytes_max: 4096,
-  /** The bytes of requests that a connection can always have in flight, whatever other connections use. */
+  /** The bytes of requests that each of up to `connections_max` connections can always have in flight. */
   share_bytes_min: 32 << 10,
   /** The maximum number of subscriptions per connection, per user on one node, and per node. Error: `WAIT_LIMIT`. */
   subscriptions_max: 8192,

@@ -3,6 +3,7 @@ import type { LimitWarning } from '../../protocol/schema/node-state.js';
 import { EARLY_DROP_METRIC } from '../../protocol/schema/services/queues/queue-metrics.js';
 import type { GroupResourceUsage, ResourceName } from '../engine/service.js';
 import type { Groups } from '../groups/groups.js';
+import type { ConnectionSlots } from '../network/connection-slots.js';
 import type { Replica } from '../replicas/replica.js';
 import { stateNameAt } from '../services/queues/core/state-names.js';
 import { ShardQueueService } from '../services/queues/queues.js';
@@ -25,6 +26,20 @@ export function usageOf({ machine, applied, time, suspended, raft }: Replica): G
   // A suspended replica can be loading rows.
   if (!suspended) measurementByMachine.set(machine, { applied, time, usage });
   return usage;
+}
+
+export function findConnectionWarnings(node: string, slots: ConnectionSlots): LimitWarning[] {
+  const { used, clients_max, highestUserCount, userConnections_max } = slots;
+  const remedy = `close unused clients, or ${slots.remedy}`;
+  return [
+    { metric: 'client_connections', subject: 'client connections', held: used, limit: clients_max },
+    {
+      metric: 'user_connections',
+      subject: 'connections of one user',
+      held: highestUserCount,
+      limit: userConnections_max,
+    },
+  ].flatMap((level) => (level.held / level.limit >= WARNING_SHARE ? { ...level, group: '', node, remedy } : []));
 }
 
 /** Covers the Raft groups that the node leads, so that the cluster reports each limit once. */

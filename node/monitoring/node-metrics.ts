@@ -329,16 +329,21 @@ function addIntegrityMetrics(metrics: MetricsRegistry, { groups, integrity }: Me
 }
 
 function addClientMetrics(metrics: MetricsRegistry, network: NodeNetwork): void {
-  const { clients } = network;
+  const { clients, slots } = network;
   const { traffic, requests } = clients;
-  metrics.addWithLimit('client_connections', {}, network.clients_max, () => clients.size);
+  metrics.addWithLimit(
+    'client_connections',
+    {},
+    () => slots.clients_max,
+    () => slots.used,
+  );
   metrics.addWithLimit(
     'user_connections',
     {},
-    Math.floor(network.clients_max / 2),
-    () => clients.highestUserUsage.connections,
+    () => slots.userConnections_max,
+    () => slots.highestUserCount,
   );
-  metrics.addWithLimit('user_request_bytes', {}, requests.userBytes_max, () => clients.highestUserUsage.bytes);
+  metrics.addWithLimit('user_request_bytes', {}, requests.userBytes_max, () => clients.highestUserBytes);
   metrics.addWithLimit('client_request_bytes', {}, requests.connectionBytes_max, () => clients.highestRequestBytes);
   metrics.addWithLimit('request_bytes', {}, requests.total.max, () => requests.total.used);
   const { reading, paused } = requests.slow;

@@ -37,7 +37,7 @@ import { ShardQueueService } from '../services/queues/queues.js';
 import type { SessionService } from '../services/sessions/sessions.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';
 import type { DiskWatchdog } from './disk-watchdog.js';
-import { findLimitWarnings } from './limit-usage.js';
+import { findConnectionWarnings, findLimitWarnings } from './limit-usage.js';
 
 /** The node's status lists at most this many queues, and names at most `LISTED_WORKERS_MAX` workers for each. */
 const LISTED_QUEUES_MAX = 8;
@@ -177,7 +177,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
     clocks: network.members.clocks.findWrongClocks(network.members.allIds()),
     certificate_ends: expiresAt - env.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,
-    near_limits: findLimitWarnings(groups),
+    near_limits: [...findConnectionWarnings(options.id, network.slots), ...findLimitWarnings(groups)],
     slowest: slowestCommands(groups),
     ...(options.faults && { faults: options.faults.activeFaults() }),
   };

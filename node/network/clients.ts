@@ -383,7 +383,7 @@ export class ClientRegistry {
   add(connection: Connection, name: string, login: Login | null = null, origin?: ClientOrigin): ClientConnection {
     const user = login === null ? undefined : this.#getOrCreateUsage(login.user);
     if (user !== undefined) user.connections++;
-    const { requests, output } = login === null && this.#isNode(name) ? this.#nodeBudgets : this;
+    const { requests, output } = login === null && this.isNode(name) ? this.#nodeBudgets : this;
     const client = new ClientConnection(
       connection,
       name,
@@ -402,7 +402,7 @@ export class ClientRegistry {
   }
 
   /** Applications use the prefix of file transfers too. */
-  #isNode(name: string): boolean {
+  isNode(name: string): boolean {
     if (name.startsWith(CACHE_CLIENT_PREFIX.node)) return true;
     return name.startsWith(FILE_CLIENT_PREFIX) && this.#isPeer(name.slice(FILE_CLIENT_PREFIX.length));
   }
@@ -426,10 +426,6 @@ export class ClientRegistry {
     return false;
   }
 
-  connectionCountOf(user: string): number {
-    return this.#usageByUser.get(user)?.connections ?? 0;
-  }
-
   #getOrCreateUsage(name: string): UserUsage {
     const user = this.#usageByUser.get(name) ?? {
       connections: 0,
@@ -440,25 +436,26 @@ export class ClientRegistry {
     return user;
   }
 
-  /** The highest connection count and the highest in-flight request bytes of any user. */
-  get highestUserUsage(): { readonly connections: number; readonly bytes: number } {
-    const users = [...this.#usageByUser.values()];
-    return {
-      connections: Math.max(0, ...users.map(({ connections }) => connections)),
-      bytes: Math.max(0, ...users.map(({ budget }) => budget.used)),
-    };
+  /** The highest in-flight request bytes of any user. */
+  get highestUserBytes(): number {
+    return Math.max(0, ...[...this.#usageByUser.values()].map(({ budget }) => budget.used));
   }
 
   get highestRequestBytes(): number {
-    return Math.max(0, ...[...this.#clients].map(({ requestBytes }) => requestBytes));
+    return this.#highest(({ requestBytes }) => requestBytes);
   }
 
   get highestRequestCount(): number {
-    return Math.max(0, ...[...this.#clients].map((client) => client.inFlight));
+    return this.#highest((client) => client.inFlight);
   }
 
   get highestOutgoingBytes(): number {
-    return Math.max(0, ...[...this.#clients].map(({ connection }) => connection.pendingBytes));
+    return this.#highest(({ connection }) => connection.pendingBytes);
+  }
+
+  /** A node can have more connections than a function can have arguments. */
+  #highest(read: (client: ClientConnection) => number): number {
+    return [...this.#clients].reduce((highest, client) => Math.max(highest, read(client)), 0);
   }
 
   all(): IterableIterator<ClientConnection> {

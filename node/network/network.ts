@@ -25,15 +25,12 @@ import { clusterName } from './bootstrap.js';
 import type { Login } from './client.js';
 import { ClientProxy } from './client-proxy.js';
 import { type ClientConnection, ClientRegistry } from './clients.js';
+import { type Applicant, ConnectionSlots } from './connection-slots.js';
 import { IdleTimeout } from './idle-timeout.js';
 import { Membership, type MembershipHandlers, type MembershipOptions } from './membership.js';
 import type { PeerLinks } from './peer-links.js';
 import { PendingHandshakes } from './pending-handshakes.js';
 
-/** Connections that have not sent a `hello` are limited to this number, and to a fraction of the file descriptors. */
-const HANDSHAKES_MAX = 256;
-const HANDSHAKE_DESCRIPTOR_FRACTION = 1 / 4;
-const RESERVED_FILE_DESCRIPTORS = 128;
 /** Advertises to clients that this node supports the messages for appending to files. */
 const FEATURE_APPENDS = 'appends:1';
 /** Advertises to clients that every member supports `queue.batch`. */
@@ -48,8 +45,6 @@ const FEATURE_ORDER = 'order:1';
 const FEATURE_WAITS = 'waits:1';
 /** Advertises to clients that this node supports the admin request `quorum`. */
 const FEATURE_QUORUM = 'quorum:1';
-/** The lowest connection limit, however few file descriptors there are: enough for all members and some clients. */
-const CONNECTIONS_MIN = LIMITS.members_max + 16;
 /**
  * How long a node with an empty data directory withholds its default number of shards, while it contacts its peers.
  * Their cluster can have another number, and clients route by the first that they receive. The wait is limited, because
@@ -57,15 +52,8 @@ const CONNECTIONS_MIN = LIMITS.members_max + 16;
  */
 const SHARD_COUNT_WAIT_MS = 2000;
 
-/** Derives the limits on established connections and on pending handshakes from the file descriptor limit. */
-export function connectionLimits(
-  descriptors = Number.POSITIVE_INFINITY,
-  configured: number = LIMITS.connections_max,
-): { established: number; handshakes: number } {
-  const handshakes = Math.min(HANDSHAKES_MAX, Math.floor(descriptors * HANDSHAKE_DESCRIPTOR_FRACTION));
-  const available = descriptors - handshakes - RESERVED_FILE_DESCRIPTORS;
-  return { established: Math.min(configured, Math.max(CONNECTIONS_MIN, available)), handshakes };
-}
+/** Counts a client's connection until its socket closes, or returns the error with which to refuse the client. */
+type TakeSlot = () => ConcordError | null;
 
 const NOOP_HANDLERS: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
@@ -98,14 +86,14 @@ export class NodeNetwork {
   readonly members: Membership;
   readonly peers: PeerLinks;
   readonly proxy: ClientProxy;
+  readonly slots: ConnectionSlots;
   readonly #env: Environment;
-  readonly #limits: ReturnType<typeof connectionLimits>;
   readonly #options: NetworkOptions;
   readonly #handlers: NetworkHandlers;
   /** Identifies this process. A client that reconnects to the same process can query the outcome of a request. */
   readonly #instanceId: string;
   #listener: Listener | null = null;
-  readonly #handshakes = new PendingHandshakes();
+  readonly #handshakes: PendingHandshakes;
   readonly #idleTimeout: IdleTimeout;
   failedLogins = 0;
   rejectedConnections = 0;
@@ -115,12 +103,14 @@ export class NodeNetwork {
   constructor(env: Environment, options: NetworkOptions, handlers: NetworkHandlers) {
     this.#env = env;
     this.#instanceId = `life:${Math.round(1000 * env.scheduler.now()).toString(36)}`;
-    this.#limits = connectionLimits(env.process?.descriptors_max, options.connections);
     this.#options = options;
     this.#handlers = handlers;
     this.clients = new ClientRegistry(env.scheduler, options.buffers, (id) => this.peers.ids().includes(id));
     this.members = new Membership(env, options, () => this.address, handlers);
     this.peers = this.members.peers;
+    const countPeers = () => this.peers.ids().length;
+    this.slots = new ConnectionSlots(options.id, env.process?.descriptors_max, this.connections_max, countPeers);
+    this.#handshakes = new PendingHandshakes(this.handshakes_max, (remote) => this.peers.isMemberHost(remote));
     this.#idleTimeout = new IdleTimeout(env.scheduler, () => this.clients.all());
     this.proxy = new ClientProxy(env);
   }
@@ -141,12 +131,7 @@ export class NodeNetwork {
 
   /** At this number of pending handshakes, a new connection evicts the oldest. */
   get handshakes_max(): number {
-    return this.#limits.handshakes;
-  }
-
-  /** The limit on client connections, after reserving one connection for each peer. */
-  get clients_max(): number {
-    return this.#limits.established - this.peers.ids().length;
+    return this.slots.limits.handshakes;
   }
 
   get address(): string {
@@ -191,20 +176,35 @@ export class NodeNetwork {
   }
 
   #accept(socket: Socket): SocketHandlers {
-    if (!this.#reserveHandshakeSlot(socket)) {
+    if (!this.#handshakes.tryAdd(socket)) {
       this.rejectedConnections++;
       socket.destroy();
       return NOOP_HANDLERS;
     }
-    this.#handshakes.add(socket);
     let peer: string | null = null;
     let client: ClientConnection | undefined;
     let login: Login | null = null;
+    let releaseSlot: (() => void) | undefined;
+    const takeSlot = (hello: MessageOf<'hello'>, isProxied: boolean) => {
+      const { cluster, bootstrapped } = this.members.identity;
+      // A client learns the full name of its cluster from its first welcome.
+      const isAdmitted = bootstrapped && hello.cluster === cluster;
+      const slot = this.slots.take({
+        kind: this.#kindOf(hello, socket, login),
+        user: login?.user,
+        isAdmitted,
+        isProxied,
+      });
+      if (slot instanceof ConcordError) return slot;
+      releaseSlot = slot;
+      this.#handshakes.countClient(socket, 1);
+      return null;
+    };
     const admit = (hello: MessageOf<'hello'>, connection: Connection) => {
       this.#handshakes.delete(socket);
       const { id } = this.#options;
-      if (hello.to === '' || hello.to === id) return this.#respondToHello(hello);
-      if (hello.role === 'client') return this.#proxyToMember(hello, connection);
+      if (hello.to === '' || hello.to === id) return this.#respondToHello(hello, () => takeSlot(hello, false));
+      if (hello.role === 'client') return this.#proxyToMember(hello, connection, () => takeSlot(hello, true));
       // Ignore the rest of the `hello`, because it describes the intended member and not this node.
       return new ConcordError('WRONG_NODE', `expected node ${hello.to} at this address, but found ${id}`, {
         details: { id },
@@ -233,11 +233,6 @@ export class NodeNetwork {
         } else if (!connection.isHandshaking) {
           // The connection closed during the login, so there is nothing to accept or proxy.
           return;
-        } else if (this.clients.connectionCountOf(result.user) >= this.clients_max / 2) {
-          response = new ConcordError(
-            'TOO_MANY_CONNECTIONS',
-            `connection limit reached for user ${result.user}: one user can have at most half of a node's client connections`,
-          );
         } else {
           login = result;
           response = admit(hello, connection);
@@ -247,7 +242,7 @@ export class NodeNetwork {
       isAsync = true;
       return response;
     };
-    return accept(
+    const handlers = accept(
       socket,
       this.#env.scheduler,
       { authorize },
@@ -294,26 +289,26 @@ export class NodeNetwork {
         onFlushNeeded: (connection) => this.#handlers.onOutputQueued(connection),
       },
     );
+    // The `Connection` does not report the end of a socket that it has handed off to the proxy.
+    const close: SocketHandlers['close'] = (error) => {
+      if (releaseSlot !== undefined) this.#handshakes.countClient(socket, -1);
+      releaseSlot?.();
+      handlers.close(error);
+    };
+    return { ...handlers, close };
   }
 
-  /**
-   * Evicts a pending handshake if necessary, and returns false if the new connection must be rejected. With TLS, each
-   * host gets only a few pending handshakes, and a handshake that is waiting for this node is never evicted.
-   */
-  #reserveHandshakeSlot({ certified, remote }: Socket): boolean {
-    const isUnknownHost = certified !== undefined && !this.peers.isMemberHost(remote);
-    if (isUnknownHost && this.#handshakes.countFromHost(remote) >= LIMITS.address_silent_max) return false;
-    if (this.#handshakes.size < this.handshakes_max) return true;
-    const oldest = this.#handshakes.oldestIdle;
-    if (oldest === undefined) return false;
-    this.#handshakes.delete(oldest);
-    oldest.destroy();
-    return true;
+  #kindOf({ id, features }: MessageOf<'hello'>, socket: Socket, login: Login | null): Applicant['kind'] {
+    if (login === null && this.clients.isNode(id)) return 'node';
+    const purpose = findClaim(features, 'purpose');
+    if (purpose !== null) return purpose === 'operator' || purpose === 'keepalive' ? purpose : 'application';
+    // The CLI of release 0.8.0 states no purpose, but it is the only client that names its operating system user.
+    return socket.certified || findClaim(features, 'os_user') !== null ? 'operator' : 'application';
   }
 
-  #respondToHello(hello: MessageOf<'hello'>): MessageOf<'welcome'> | ConcordError {
+  #respondToHello(hello: MessageOf<'hello'>, takeSlot: TakeSlot): MessageOf<'welcome'> | ConcordError {
     if (this.#isClosing) return new ConcordError('STOPPING', `${this.#options.id} is stopping`);
-    const error = hello.role === 'peer' ? this.members.admit(hello) : this.#validateClientHello(hello);
+    const error = hello.role === 'peer' ? this.members.admit(hello) : (this.#validateClientHello(hello) ?? takeSlot());
     if (error !== null) return error;
     const { cluster, incarnation, bootstrapped, members } = this.members.identity;
     return {
@@ -352,33 +347,23 @@ export class NodeNetwork {
     return this.members.features.versionsForClients(this.peers.connected());
   }
 
-  #proxyToMember(hello: MessageOf<'hello'>, connection: Connection): ConcordError | null {
+  #proxyToMember(hello: MessageOf<'hello'>, connection: Connection, takeSlot: TakeSlot): ConcordError | null {
     const { id } = this.#options;
     if (this.#isClosing) return new ConcordError('STOPPING', `${id} is stopping`);
     const address = this.peers.addressOf(hello.to);
     if (address === '')
       return new ConcordError('UNKNOWN_NODE', `${id} cannot proxy the connection: ${hello.to} is not a known member`);
-    const error = this.#connectionLimitError();
+    const error = takeSlot();
     if (error !== null) return error;
     this.proxy.forward(connection, hello, address);
     return null;
   }
 
   #validateClientHello(hello: MessageOf<'hello'>): ConcordError | null {
-    const limitError = this.#connectionLimitError();
-    if (limitError !== null || this.#matchesCluster(hello.cluster)) return limitError;
+    if (this.#matchesCluster(hello.cluster)) return null;
     return new ConcordError(
       'WRONG_CLUSTER',
       `this node belongs to cluster ${this.members.identity.cluster}, not ${hello.cluster}`,
-    );
-  }
-
-  #connectionLimitError(): ConcordError | null {
-    const { clients_max } = this;
-    if (this.clients.size + this.proxy.size < clients_max) return null;
-    return new ConcordError(
-      'TOO_MANY_CONNECTIONS',
-      `connection limit reached on ${this.#options.id} (${clients_max} clients)`,
     );
   }
 

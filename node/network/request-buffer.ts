@@ -119,7 +119,9 @@ export class RequestBuffer {
 
   #shareFor(count: number): number {
     const bytes = GUARANTEED_FRACTION * Math.min(this.total.max / count, this.connectionBytes_max);
-    return Math.max(LIMITS.share_bytes_min, 2 ** Math.floor(Math.log2(bytes)));
+    // The shares of a large fleet must together be no larger than those of `connections_max` connections.
+    const floor = LIMITS.share_bytes_min * Math.min(1, LIMITS.connections_max / count);
+    return Math.max(LIMITS.light_bytes_max, 2 ** Math.floor(Math.log2(Math.max(floor, bytes))));
   }
 
   #setShare(bytes: number): void {

@@ -49,7 +49,7 @@ async function requestAdmission(env: Environment, options: JoinOptions, identity
     cluster: identity.cluster,
     clientId: `${options.id} joins`,
     timeout_ms: CONNECT_TIMEOUT_MS,
-    env,
+    env: { ...env, purpose: 'operator' },
   });
   const deadline = env.scheduler.now() + JOIN_TIMEOUT_MS;
   const request = (): Promise<{ readonly value: unknown }> =>

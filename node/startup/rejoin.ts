@@ -96,7 +96,7 @@ async function queryMembers(
       cluster: name,
       clientId: `${id} rejoins`,
       timeout_ms,
-      env,
+      env: { ...env, purpose: 'operator' },
     });
     return (await listMembers(cluster)).rows;
   } catch (error) {

@@ -133,6 +133,8 @@ export interface Env {
   readonly random: Random;
   /** The operating system user that a client reports to nodes for their audit logs. Default: none. */
   readonly osUser?: string | undefined;
+  /** With `operator`, a client can use the connections that a full node reserves for operators. Default: none. */
+  readonly purpose?: 'operator' | 'application';
   /** The process that a client reports for its session, so that operators can find a lock's holder. Default: none. */
   readonly processIdentity?: ProcessIdentity | undefined;
   /** How often a client verifies its waits, in ms. The simulator's runs need a shorter interval. Default: 60,000. */

@@ -358,7 +358,11 @@ export const METRICS = {
   ...USAGE_METRICS,
 
   // Network metrics.
-  client_connections: limitedGauge('connections', [], 'Open client connections on this node.'),
+  client_connections: limitedGauge(
+    'connections',
+    [],
+    'Open client connections on this node, including proxied ones. Admitted clients can exceed the limit.',
+  ),
   user_connections: limitedGauge(
     'connections',
     [],

@@ -523,15 +523,17 @@ export interface FileCopiesState {
   readonly unreadable: boolean;
 }
 
-/** A limit on stored data of which at least 80 % is used. */
+/** A limit on stored data or on connections, of which at least 80 % is used. */
 export interface LimitWarning {
   /**
    * The metric that reports the usage, without the prefix `concord_`. It ends in `bytes` if the limit is a size. With
    * `queue_completed_dropped_total`, `held` and `limit` are the jobs that the queue has lost before their retention ended.
    */
   readonly metric: string;
-  /** The Raft group that stores the data. */
+  /** The Raft group that stores the data, or '' for a limit of a node. */
   readonly group: string;
+  /** The node that has the limit. Absent for a limit on stored data. */
+  readonly node?: string;
   /** The queue that has the limit. Absent if the limit applies to the whole Raft group. */
   readonly queue?: string;
   /** What the limit counts, such as `unfinished jobs`. */
@@ -620,7 +622,7 @@ export interface NodeState {
   readonly clocks?: ClockSkew | null;
   /** When the node's certificate expires, in Unix ms, if within a week; otherwise null. Absent in older releases. */
   readonly certificate_ends?: number | null;
-  /** Up to 16 nearly reached limits of the Raft groups that the node leads, fullest first. Absent up to 0.4.0. */
+  /** The node's nearly reached connection limits, then up to 16 limits of the groups that it leads. Absent up to 0.4.0. */
   readonly near_limits?: readonly LimitWarning[];
   /** The 20 slowest commands served as leader in the last hour, slowest first. Absent in older releases. */
   readonly slowest?: readonly SlowCommand[];

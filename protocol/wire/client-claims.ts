@@ -1,14 +1,15 @@
 /**
- * What a client's `hello` claims about its origin, for the audit log. Claims are entries of `features`, which nodes of
- * earlier releases ignore in a client's `hello`. A node cannot verify a claim, and must not grant anything for one.
+ * What a client's `hello` claims about its origin and purpose. Claims are entries of `features`, which nodes of earlier
+ * releases ignore in a client's `hello`. A node cannot verify a claim, and must not grant a permission for one.
  */
 import { clipText } from '../encoding/fields.js';
 
 /**
  * `os_user`: the operating system user who runs the client. `proxied`: the client's address, as a proxy sees it.
- * `node`: the node that has opened the connection, so that injected faults apply to it.
+ * `node`: the node that has opened the connection, so that injected faults apply to it. `purpose`: the reserve that
+ * a full node can use for the connection once the client has authenticated: `operator`, `keepalive` or `application`.
  */
-export type ClaimName = 'os_user' | 'proxied' | 'node';
+export type ClaimName = 'os_user' | 'proxied' | 'node' | 'purpose';
 
 /** The limits of `features` in `hello`. */
 const FEATURE_LENGTH_MAX = 64;

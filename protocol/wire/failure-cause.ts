@@ -40,3 +40,8 @@ export function classifySocketError({ code = '', syscall }: NodeJS.ErrnoExceptio
   // Operating system error codes have no underscore. All other errors come from the TLS handshake.
   return /^E[A-Z]+$/.test(code) || code.startsWith('ERR_SOCKET') ? 'network' : 'certificate';
 }
+
+/** True if a node has refused the connection at its connection limit. */
+export function isNodeFull(reason: { readonly error: { readonly code: string } | null } | undefined): boolean {
+  return reason?.error?.code === 'TOO_MANY_CONNECTIONS';
+}

@@ -36,6 +36,7 @@ export async function runWithLock(
     if (isLocalFallback(options)) void stderr.writeLine(LOCAL_FALLBACK_WARNING);
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'with-lock is not allowed with --readonly');
     handle = createClusterHandle(options);
+    handle.isOperator = false;
     const held = await acquireLock(name, handle, options);
     if (held === null) return EXIT.interrupted;
     const addresses = handle.supervisor?.nodes.map(({ address }) => address) ?? options.connect;

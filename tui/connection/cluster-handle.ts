@@ -81,6 +81,8 @@ export class ClusterHandle {
   readonly loginEnv: ReturnType<typeof createLoginEnv>;
   /** Set before connecting, by a command that can block its event loop for seconds while it holds a lock. */
   needsKeepaliveThread = false;
+  /** Cleared before connecting by a command that many scripts keep running, which would fill the operators' reserve. */
+  isOperator = true;
   readonly #options: ClusterHandleOptions;
   readonly #supervisor = new Lazy(() => this.#attachSupervisor());
   readonly #cluster = new Lazy(() => this.#connect());
@@ -169,7 +171,8 @@ export class ClusterHandle {
 
   #connectOptions(nodes: readonly string[], timeout_ms: number): ConnectOptions {
     const { cluster, clientId, follow } = this.#options;
-    const env = { ...this.loginEnv.env, usesTextbookCache: true };
+    const purpose = this.isOperator ? 'operator' : 'application';
+    const env = { ...this.loginEnv.env, usesTextbookCache: true, purpose } as const;
     return {
       nodes,
       follow,

@@ -11,14 +11,15 @@ type Reports = readonly (Pick<NodeState, 'near_limits'> | null)[];
 /** Returns each warning once, fullest first and dropped jobs last. Two leaders can briefly report the same limit. */
 export function collectLimitWarnings(reports: Reports): LimitWarning[] {
   const warnings = reports.flatMap((state) => state?.near_limits ?? []);
-  const byLimit = new Map(warnings.map((warning) => [`${warning.group} ${warning.metric} ${warning.queue}`, warning]));
+  const keyOf = ({ node, group, metric, queue }: LimitWarning) => `${node} ${group} ${metric} ${queue}`;
+  const byLimit = new Map(warnings.map((warning) => [keyOf(warning), warning]));
   const urgencyOf = ({ metric, held, limit }: LimitWarning) => (metric === EARLY_DROP_METRIC ? 0 : held / limit);
   return [...byLimit.values()].sort((a, b) => urgencyOf(b) - urgencyOf(a));
 }
 
 /** Returns, for example, `queue mail is at 85% of its limit`. */
-export function summarizeLimit({ metric, queue, group, held, limit }: LimitWarning): string {
-  const owner = queue === undefined ? `Raft group ${group}` : `queue ${escapeHidden(queue)}`;
+export function summarizeLimit({ metric, node, queue, group, held, limit }: LimitWarning): string {
+  const owner = queue === undefined ? (node ?? `Raft group ${group}`) : `queue ${escapeHidden(queue)}`;
   if (metric === EARLY_DROP_METRIC) return `${owner} has lost part of its history`;
   // The total of this metric is limited only per shard.
   if (metric === 'queue_chunk_bytes' && queue !== undefined) return `${owner} is blocked by the limit`;

@@ -18,6 +18,9 @@ import { standardError, standardOutput } from './standard-streams.js';
 /** Nodes that an interactive session starts accept faults: they listen on loopback, and stop when it ends. */
 export const INTERACTIVE_FAULT_MODE: FaultMode = 'on';
 
+/** The commands with which an application's script can stay connected indefinitely. */
+const WAITING_COMMAND = /^\s*(acquire|campaign|consume|dequeue|events|observe|register|result|watch)\b/;
+
 export function runStdin(options: GlobalOptions): Promise<number> {
   const interactive = process.stdin.isTTY === true;
   const handle = createClusterHandle(options, interactive ? INTERACTIVE_FAULT_MODE : undefined);
@@ -29,7 +32,9 @@ export function runStdin(options: GlobalOptions): Promise<number> {
 
 /** Runs the given command lines. Connects to the cluster only if a command needs it. */
 export function runCommandLines(lines: readonly string[], options: GlobalOptions): Promise<number> {
-  return runAndDisconnect(createClusterHandle(options), lines, options, { interactive: false, input: process.stdin });
+  const handle = createClusterHandle(options);
+  handle.isOperator = !lines.some((line) => WAITING_COMMAND.test(line));
+  return runAndDisconnect(handle, lines, options, { interactive: false, input: process.stdin });
 }
 
 export function createClusterHandle(options: GlobalOptions, defaultFaults?: FaultMode, shards?: number): ClusterHandle {

@@ -2,7 +2,7 @@
  * The logic of the keepalive thread, which renews sessions while the application's event loop is blocked. The thread
  * receives `createRenewer` as source text, so that function must use nothing but its arguments.
  */
-import type { Network, Scheduler, SocketHandlers, Timer, TrustSettings } from '../../platform/env.js';
+import type { Network, Scheduler, Socket, SocketHandlers, Timer, TrustSettings } from '../../platform/env.js';
 
 /** An address through which a member can be reached, and the encoded `hello` frame to send there. */
 export interface KeepaliveRoute {
@@ -51,6 +51,7 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
   /** The thread takes over after this fraction of the TTL. An unblocked event loop renews after a third of the TTL. */
   const TAKEOVER_TTL_FRACTION = 1 / 2;
   const RETRY_TTL_FRACTION = 1 / 10;
+  const FAILURE_MESSAGE = 22;
 
   interface Renewal {
     session: KeepaliveSession;
@@ -58,6 +59,8 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
     /** The route of the last successful keepalive, or initially the first route. */
     bestRoute: KeepaliveRoute | undefined;
     timer: Timer | undefined;
+    /** The attempts that have not ended. Each can occupy a connection of a node's reserve. */
+    readonly attempts: Set<Socket>;
   }
   const renewals = new Map<number, Renewal>();
 
@@ -104,21 +107,25 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
             sent_ms = scheduler.now();
             socket.write(Buffer.from(question));
           }
+          // A node that is not the leader sends nothing more after its failure. The byte is the message's number.
+          if (received[5] === FAILURE_MESSAGE) socket.destroy();
           if (!received.subarray(0, end).equals(yes)) continue;
           const sent_us = BigInt(Math.floor(sent_ms * 1000));
           if (sent_us > Atomics.load(renewed, 1)) Atomics.store(renewed, 1, sent_us);
           renewal.consecutiveMisses = 0;
           renewal.bestRoute = route;
-          socket.destroy();
+          for (const attempt of [...renewal.attempts]) attempt.destroy();
           return;
         }
       },
       drain() {},
       close() {
         timeoutTimer.cancel();
+        renewal.attempts.delete(socket);
       },
     };
     const socket = network.connect(route.address, handlers, { trust });
+    renewal.attempts.add(socket);
     const timeoutTimer = scheduler.after(ttl_ms * TAKEOVER_TTL_FRACTION, () => socket.destroy());
   }
 
@@ -126,7 +133,13 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
     renewals.get(clientNumber)?.timer?.cancel();
     renewals.delete(clientNumber);
     if (session === null) return;
-    const renewal: Renewal = { session, consecutiveMisses: 0, bestRoute: session.ways[0], timer: undefined };
+    const renewal: Renewal = {
+      session,
+      consecutiveMisses: 0,
+      bestRoute: session.ways[0],
+      timer: undefined,
+      attempts: new Set(),
+    };
     renewals.set(clientNumber, renewal);
     checkRenewal(renewal);
   };

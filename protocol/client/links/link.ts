@@ -6,6 +6,7 @@ import { Backoff } from '../../platform/backoff.js';
 import type { Env, Timer } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../wire/connection.js';
+import { isNodeFull } from '../../wire/failure-cause.js';
 import { FEATURE_RESERVE, type MessageOf, type WireMessage } from '../../wire/messages.js';
 import { DirectPathMonitor } from './direct-path-monitor.js';
 import { type PathTest, PathTester, PONG_TIMEOUT_MS_MIN } from './path-tester.js';
@@ -732,7 +733,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.isConnecting = this.#redialsAtOnce;
     this.#redialsAtOnce = false;
     this.#isUp = false;
-    this.lastFailure = wasUp ? reason : (this.#directFailure ?? reason);
+    this.lastFailure = wasUp || isNodeFull(reason) ? reason : (this.#directFailure ?? reason);
     this.#timers.clear(this.#idleTimer);
     if (wasUp && this.#timers.now() - this.#upSince_ms >= STABLE_CONNECTION_MS) this.#backoff.reset();
     const elapsed_ms = wasUp ? 0 : this.#timers.now() - this.#dialedAt_ms;

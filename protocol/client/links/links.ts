@@ -8,7 +8,7 @@ import { describeQuorumLoss, type QuorumLoss } from '../../schema/quorum.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { withClaim } from '../../wire/client-claims.js';
 import type { CloseReason } from '../../wire/connection.js';
-import { isForeignSecret } from '../../wire/failure-cause.js';
+import { isForeignSecret, isNodeFull } from '../../wire/failure-cause.js';
 import {
   FEATURE_AVOIDED,
   FEATURE_CHUNK_RENEWAL,
@@ -300,7 +300,8 @@ export class LinkPool implements LinkOwner {
     const failures = this.#links.flatMap(({ address, lastFailure }) =>
       lastFailure === undefined ? [] : [{ address, ...lastFailure }],
     );
-    const rankOf = (reason: CloseReason) => (reason.by === 'them' ? 2 : Number(isForeignSecret(reason)));
+    const rankOf = (reason: CloseReason) =>
+      reason.by === 'them' ? 2 + Number(isNodeFull(reason)) : Number(isForeignSecret(reason));
     const [first, ...others] = failures.sort((a, b) => rankOf(b) - rankOf(a));
     if (first === undefined) return { text: '', details: {} };
     const { address, error, message, certificate } = first;
@@ -320,11 +321,24 @@ export class LinkPool implements LinkOwner {
     const leader = this.leaderOf(group);
     const details = { group, leader };
     if (leader !== '' && this.connectedLink(leader) !== undefined) return undefined;
+    const fullNode = this.fullNodeBlockerFor(leader);
+    if (fullNode !== undefined) return { ...fullNode, details: { ...details, ...fullNode.details } };
     const loss = this.explainQuorumLoss(group);
     return {
       code: leader === '' ? 'NO_LEADER' : 'UNREACHABLE',
       message: loss?.message ?? this.#describeMissingLeader(group, leader),
       details: { ...details, ...loss?.details },
+    };
+  }
+
+  /** Returns the node's refusal, if the last attempt to reach it ended at a connection limit. */
+  fullNodeBlockerFor(node: string): SendBlocker | undefined {
+    const error = this.#links.find((link) => link.node === node && isNodeFull(link.lastFailure))?.lastFailure?.error;
+    if (node === '' || !error) return undefined;
+    return {
+      code: 'UNREACHABLE',
+      message: `no connection to ${node}: ${error.message}`,
+      details: { reason: error.code },
     };
   }
 
@@ -448,17 +462,21 @@ export class LinkPool implements LinkOwner {
       bootstrapped: false,
       address: '',
       features: withClaim(
-        [
-          FEATURE_FLOW,
-          FEATURE_RESERVE,
-          FEATURE_WAKEUP,
-          FEATURE_VERSIONS,
-          FEATURE_CHUNKED_VALUES,
-          FEATURE_CHUNK_RENEWAL,
-          FEATURE_AVOIDED,
-        ],
-        'os_user',
-        this.#env.osUser,
+        withClaim(
+          [
+            FEATURE_FLOW,
+            FEATURE_RESERVE,
+            FEATURE_WAKEUP,
+            FEATURE_VERSIONS,
+            FEATURE_CHUNKED_VALUES,
+            FEATURE_CHUNK_RENEWAL,
+            FEATURE_AVOIDED,
+          ],
+          'os_user',
+          this.#env.osUser,
+        ),
+        'purpose',
+        this.#env.purpose,
       ),
       auth: this.#env.network.identity?.secret() ?? NO_SECRET,
       recorded: '',

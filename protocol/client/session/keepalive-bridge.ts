@@ -2,6 +2,7 @@
 import type { Timer } from '../../platform/env.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
+import { withClaim } from '../../wire/client-claims.js';
 import { FrameWriter } from '../../wire/frame.js';
 import { addMessage } from '../../wire/message-codec.js';
 import type { WireMessage } from '../../wire/messages.js';
@@ -118,7 +119,7 @@ export class KeepaliveBridge {
     if (!this.#isActive || this.#renewalTimes === undefined) return;
     this.#recordHeartbeat();
     const ways = this.#queries.links.routesFor(COORDINATION_GROUP).map(({ address, hello }): KeepaliveRoute => {
-      return { address, hello: encodeFrame(hello) };
+      return { address, hello: encodeFrame({ ...hello, features: withClaim(hello.features, 'purpose', 'keepalive') }) };
     });
     this.#thread?.keep({
       ttl_ms: this.#ttl_ms,

@@ -44,6 +44,8 @@ export interface SimulationOptions {
   readonly segment_bytes?: number;
   readonly budgets?: StorageBudgets;
   readonly buffers?: BufferLimits;
+  /** The nodes' setting `connections`. Default: `connections_max`. */
+  readonly connections?: number;
   /** Number of shards (default: 1). `copies` is the replication factor (default: 3). */
   readonly shards?: number;
   readonly copies?: number;
@@ -349,6 +351,7 @@ export class SimulatedNodes extends SimulatedEnvironment {
       segment_bytes: this.options.segment_bytes ?? 256 << 10,
       budgets: this.options.budgets ?? { memory_budget: 256 << 20, log_budget: 512 << 20 },
       ...(this.options.buffers && { buffers: this.options.buffers }),
+      ...(this.options.connections && { connections: this.options.connections }),
       ...(this.options.cache && { cache: this.options.cache }),
       ...(this.options.cacheByNode?.[id] && { cache: this.options.cacheByNode[id] }),
       ...(this.options.files && { files: this.options.files }),

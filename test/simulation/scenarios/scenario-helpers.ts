@@ -1,9 +1,11 @@
 /**
  * Helpers for scripted simulator tests: starting a cluster, placing leaders, generating load and sending raw messages.
  */
+
 import type { Cluster, Queue } from '../../../protocol/client/types.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import type { SocketHandlers, TlsConnectOptions } from '../../../protocol/platform/env.js';
 import { type Connection, dial } from '../../../protocol/wire/connection.js';
 import type { MessageOf, WireMessage } from '../../../protocol/wire/messages.js';
 import { hello } from '../../support/protocol/handshake-messages.js';
@@ -180,11 +182,20 @@ export class RawClient {
   readonly #cluster: SimulatedCluster;
   readonly #connection: Connection;
 
-  constructor(cluster: SimulatedCluster, node: string, helloFields: Partial<MessageOf<'hello'>> = {}) {
+  constructor(
+    cluster: SimulatedCluster,
+    node: string,
+    helloFields: Partial<MessageOf<'hello'>> = {},
+    tls: TlsConnectOptions = {},
+  ) {
     const process = cluster.time.createProcess(`raw client of ${node}`);
+    const network = cluster.network.forProcess(process);
     const env = {
       scheduler: process,
-      network: cluster.network.forProcess(process),
+      network: {
+        ...network,
+        connect: (address: string, handlers: SocketHandlers) => network.connect(address, handlers, tls),
+      },
       random: cluster.streams.get(`client ${process.name}`),
     };
     this.#cluster = cluster;

@@ -246,8 +246,9 @@ groups:
           description: >-
             At the limit, further requests are rejected or delayed. For stored data, concord health names the queue or
             Raft group, and the remedy. For a full queue, add workers, redrive or purge its dead letters, or raise its
-            max-messages or max-bytes. For other limits, run concord metrics {{ $labels.of }}, find the client that
-            causes the load, and reduce or spread that load.
+            max-messages or max-bytes. For client_connections and user_connections, raise the node setting connections.
+            For other limits, run concord metrics {{ $labels.of }}, find the client that causes the load, and reduce or
+            spread that load.
 
       - alert: ConcordLoginsFailed
         expr: max by (cluster) (increase(concord_logins_failed_total{job="concord"}[10m])) > 5

@@ -429,8 +429,10 @@ export class Query implements HeapTimer, LinkRequest {
       const blocker = links.sendBlockerFor(group);
       return blocker && new ConcordError(blocker.code, blocker.message, { details: blocker.details });
     }
-    if (node !== '' && links.connectedLink(node) === undefined)
-      return new ConcordError('UNREACHABLE', `no connection to ${node}`);
+    if (node !== '' && links.connectedLink(node) === undefined) {
+      const { message = `no connection to ${node}`, details = {} } = links.fullNodeBlockerFor(node) ?? {};
+      return new ConcordError('UNREACHABLE', message, { details });
+    }
     if (links.firstAvailable() !== undefined) return undefined;
     const { text, details } = links.unreachableReason;
     return new ConcordError('UNREACHABLE', `no node of the cluster could be reached${text}`, { details });

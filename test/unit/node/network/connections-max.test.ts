@@ -1,13 +1,101 @@
-/** Tests the connection limits that a node derives from its file descriptor limit. */
+/** Tests a node's limits on connections and on pending handshakes. */
 import { expect } from 'chai';
-import { connectionLimits } from '../../../../node/network/network.js';
+import { type Applicant, ConnectionSlots, connectionLimits } from '../../../../node/network/connection-slots.js';
+import { PendingHandshakes } from '../../../../node/network/pending-handshakes.js';
+import { fitConnections } from '../../../../protocol/config/memory-settings.js';
+import { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
+import type { Socket } from '../../../../protocol/platform/env.js';
+
+const APPLICATION: Applicant = { kind: 'application', user: undefined, isAdmitted: false, isProxied: false };
+
+function fill(slots: ConnectionSlots, applicant: Partial<Applicant>, count_max = 100_000) {
+  const releases: (() => void)[] = [];
+  while (releases.length < count_max) {
+    const slot = slots.take({ ...APPLICATION, ...applicant });
+    if (slot instanceof ConcordError) return { releases, count: releases.length, message: slot.message };
+    releases.push(slot);
+  }
+  return { releases, count: count_max, message: '' };
+}
 
 describe('connection limits of a node', () => {
-  it('reserves file descriptors for files, and always allows enough connections for all members', () => {
-    expect(connectionLimits()).to.deep.equal({ established: LIMITS.connections_max, handshakes: 256 });
-    expect(connectionLimits(1024)).to.deep.equal({ established: 640, handshakes: 256 });
-    expect(connectionLimits(256)).to.deep.equal({ established: LIMITS.members_max + 16, handshakes: 64 });
-    expect(connectionLimits(65_536, 5000)).to.deep.equal({ established: 5000, handshakes: 256 });
+  const createSlots = (connections: number, descriptors?: number) =>
+    new ConnectionSlots('n1', descriptors, connections, () => 2);
+
+  it('keep the setting and full reserves under the file limit of the systemd unit', () => {
+    expect(connectionLimits(65_536, 32_768)).to.include({ established: 32_768, admitted: 8192, keepalive: 16_384 });
+  });
+
+  it('leave file descriptors for files, with all reserves in use', () => {
+    for (const descriptors of [1024, 4096, 65_536])
+      for (const configured of [80, 1024, 65_536]) {
+        const { sockets, handshakes, admitted, keepalive } = connectionLimits(descriptors, configured);
+        expect(sockets + handshakes + admitted + keepalive).to.be.at.most(descriptors - 128);
+        expect(Math.min(admitted, keepalive)).to.be.above(0);
+      }
+  });
+
+  it('always allow enough connections for all members', () => {
+    expect(connectionLimits(256)).to.include({ established: LIMITS.members_max + 16, handshakes: 64 });
+  });
+
+  it('count both sockets of a proxied connection against the file limit, and name that limit', () => {
+    const direct = fill(createSlots(5000, 1024), {});
+    expect(fill(createSlots(5000, 1024), { isProxied: true }).count).to.be.within(
+      direct.count / 2,
+      direct.count / 2 + 2,
+    );
+    expect(direct.message).to.include('open file limit of 1024');
+  });
+
+  it('admit 2,000 clients of one user and all of their keepalive threads on a node with 1 GiB', () => {
+    const slots = createSlots(fitConnections(1 << 30));
+    expect(fill(slots, { user: 'app' }, 2000).count).to.equal(2000);
+    expect(fill(slots, { user: 'app', kind: 'keepalive', isAdmitted: true }, 2000).count).to.equal(2000);
+  });
+
+  it('give one user half of the setting and of each reserve', () => {
+    const slots = createSlots(80);
+    for (const user of ['ann', 'bob']) {
+      expect(fill(slots, { user }).count).to.equal(39);
+      expect(fill(slots, { user, kind: 'operator' }).count).to.equal(16);
+      expect(fill(slots, { user, kind: 'keepalive' }).count).to.equal(20);
+    }
+    for (const user of ['ann', 'bob']) expect(fill(slots, { user, isAdmitted: true }).count).to.equal(10);
+  });
+
+  it('refill the reserve of admitted clients before they accept a new client', () => {
+    const slots = createSlots(80);
+    const { releases } = fill(slots, {});
+    fill(slots, { isAdmitted: true }, 2);
+    for (const release of releases.slice(0, 3)) release();
+    expect(fill(slots, {}).count).to.equal(1);
+  });
+});
+
+describe('pending handshakes', () => {
+  const evicted: string[] = [];
+  const socketFrom = (host: string) =>
+    ({ remote: `${host}:1`, certified: false, destroy: () => void evicted.push(host) }) as Socket;
+  const addAll = (handshakes: PendingHandshakes, host: string, count: number) =>
+    Array.from({ length: count }, () => handshakes.tryAdd(socketFrom(host))).filter(Boolean).length;
+
+  it('allow an address one more for each of its clients, up to half of all', () => {
+    const counts = [0, 10, 1000].map((clients) => {
+      const handshakes = new PendingHandshakes(256, () => false);
+      for (let i = 0; i < clients; i++) handshakes.countClient(socketFrom('nat'), 1);
+      return addAll(handshakes, 'nat', 300);
+    });
+    expect(counts).to.deep.equal([32, 42, 128]);
+  });
+
+  it('of members and of hosts with clients survive a flood from many addresses', () => {
+    const handshakes = new PendingHandshakes(256, (remote) => remote.startsWith('member'));
+    handshakes.countClient(socketFrom('fleet'), 1);
+    for (const host of ['member', 'fleet']) addAll(handshakes, host, 20);
+    for (let i = 0; i < 100; i++) addAll(handshakes, `stranger${i}`, 32);
+    expect(evicted).to.have.length(40 + 3200 - 256);
+    expect(evicted).to.not.include('member').and.not.include('fleet');
   });
 });
