@@ -45,7 +45,7 @@ services:
     depends_on: [n1, n2, n3]
     entrypoint: [concord, gateway]
     # Plain HTTP, so publish the port only on loopback. Each request still needs a user's secret.
-    command: ["--connect=n1:7101,n2:7101,n3:7101", "--listen=0.0.0.0:7180", --insecure, --allow-host=gateway]
+    command: ["--connect=n1:7101,n2:7101,n3:7101", "--listen=[::]:7180", --insecure, --allow-host=gateway]
     ports: ["127.0.0.1:7180:7180"]
     stop_grace_period: 20s
     # The image's check uses a path that only nodes serve.

@@ -3,7 +3,7 @@
 # registry that Kubernetes can pull from. Before you apply it to an existing cluster, read node/docs/containers.md.
 #
 # `npm run chart` generates this file from the Helm chart in configs/helm/concord.
-# Digest of the chart and of this file: b4dd320a6dcd7c2f
+# Digest of the chart and of this file: 76e71986168b9ffb
 ---
 # Evict one node at a time, and only while all other nodes are ready.
 apiVersion: policy/v1

@@ -26,7 +26,7 @@ import {
 import { YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { formatAddress, isAddress, isLoopback, parseAddress } from '../../protocol/platform/address.js';
+import { formatAddress, isAddress, isDualStack, isLoopback, isWildcard, parseAddress } from '../../protocol/platform/address.js';
 import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import { defaultShardCount } from '../../protocol/schema/shards.js';
 import { decodeTextFile } from '../../protocol/util/text-decoding.js';
@@ -38,7 +38,6 @@ import { type ParsedSetting, parseSetting, validateSetting } from './setting-val
 const LOG_SEGMENTS_MIN = 4;
 
 const CONFIG_FILE_VERSION = 1;
-const WILDCARD_HOSTS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 
 /** A validated node configuration. `advertise` is '' if peers reach the node at its `listen` address. */
 export interface NodeConfig extends SettingValues {
@@ -189,6 +188,10 @@ function combineSources(
     origins.connections = `default for ${Math.floor(usableMemory / 2 ** 20)} MiB of memory`;
   const shortage = describeMemoryShortage(explicitMemory, memoryLimit);
   if (shortage !== null) warnings.push(shortage);
+  if (advertise && isWildcard(advertise))
+    warnings.push(
+      `advertise: ${advertise} is a wildcard, which other machines cannot connect to: use an address of this machine`,
+    );
   const knownVariables = new Set([...ALL_SETTINGS.map(([name]) => toEnvVarName(name)), toEnvVarName('config')]);
   return {
     config: {
@@ -413,7 +416,7 @@ function resolveAdvertise(
   addresses: readonly string[],
 ): string | null {
   if (advertise !== '') return advertise;
-  if (!WILDCARD_HOSTS.has(parseAddress(listen).host)) return '';
+  if (!isWildcard(listen)) return '';
   const [only = null, ...others] = reachableAddresses(listen, addresses);
   return peers.get(id) ?? (others.length > 0 ? null : only);
 }
@@ -423,9 +426,11 @@ function advertiseChoices(listen: string, addresses: readonly string[]): string[
   return reachableAddresses(listen, addresses).map((address) => quoteForPasting(address));
 }
 
-function reachableAddresses(listen: string, addresses: readonly string[]): string[] {
-  const { host, port } = parseAddress(listen);
-  return addresses.filter((address) => host === '::' || isIPv4(address)).map((address) => formatAddress(address, port));
+/** Prefers IPv4, so that a machine with one address of each IP version needs no `advertise`. */
+export function reachableAddresses(listen: string, addresses: readonly string[]): string[] {
+  const ipv4 = addresses.filter((address) => isIPv4(address));
+  const usable = ipv4.length === 0 && isDualStack(listen) ? addresses : ipv4;
+  return usable.map((address) => formatAddress(address, parseAddress(listen).port));
 }
 
 function parseSupervisorFd(text: string | undefined): number | null {

@@ -1,6 +1,6 @@
 /** Serves read-only metrics and health checks over HTTP, on a separate port because scrapers have no certificates. */
 import { createServer, type Server, type ServerResponse } from 'node:http';
-import { parseAddress } from '../../protocol/platform/address.js';
+import { listenOptionsFor } from '../../protocol/platform/address.js';
 import { METRICS_CONTENT_TYPE } from '../../protocol/schema/metric-text.js';
 import type { MetricSeries } from './metrics.js';
 import { formatPrometheus } from './prometheus-format.js';
@@ -33,7 +33,7 @@ export function serveHttp(address: string, getNode: () => MonitoredNode | null):
       );
   });
   server.maxConnections = CONNECTIONS_MAX;
-  return server.listen({ ...parseAddress(address), exclusive: true });
+  return server.listen(listenOptionsFor(address));
 }
 
 function handleRequest(url: string, node: MonitoredNode | null, response: ServerResponse): void {

@@ -3,6 +3,7 @@
 import type { BufferLimits } from '../../protocol/config/buffer-limits.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { toLocalAddress } from '../../protocol/platform/address.js';
 import type { Listener, Socket, SocketHandlers, Timer } from '../../protocol/platform/env.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { ownValue } from '../../protocol/util/records.js';
@@ -140,7 +141,7 @@ export class NodeNetwork {
 
   /** The address at which this node connects to itself, because the advertised address may not work locally. */
   get localAddress(): string {
-    return this.#listener?.address ?? this.#options.listen;
+    return toLocalAddress(this.#listener?.address ?? this.#options.listen);
   }
 
   /** Starts listening, then connects to the other members. */

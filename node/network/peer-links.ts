@@ -5,7 +5,7 @@
  */
 
 import { ConcordError } from '../../protocol/errors.js';
-import { isAddress, parseAddress } from '../../protocol/platform/address.js';
+import { isAddress, normalizeHost, parseAddress } from '../../protocol/platform/address.js';
 import { Backoff } from '../../protocol/platform/backoff.js';
 import { startDeadline } from '../../protocol/platform/deadline.js';
 import type { Env, Timer } from '../../protocol/platform/env.js';
@@ -76,7 +76,7 @@ interface PeerLink {
 
 /** Returns the host of an address, converting an IPv4-mapped IPv6 address to IPv4. */
 export function hostOf(address: string): string {
-  return isAddress(address) ? parseAddress(address).host.replace(/^::ffff:/, '') : '';
+  return isAddress(address) ? normalizeHost(parseAddress(address).host) : '';
 }
 
 export class PeerLinks {

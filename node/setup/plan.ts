@@ -6,13 +6,13 @@ import { parseInvitation } from '../../protocol/client/admin/invitation.js';
 import { connect } from '../../protocol/client/index.js';
 import { quoteForPasting } from '../../protocol/config/setting-text.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { formatAddress, isAddress, parseAddress } from '../../protocol/platform/address.js';
+import { formatAddress, isAddress, isWildcard, listenOptionsFor, parseAddress } from '../../protocol/platform/address.js';
 import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
 import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { checkCredentials } from '../../protocol/tls/self-check.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
-import { type NodeConfig, readConfig, readHostEnvironment } from '../config/config.js';
+import { type NodeConfig, readConfig, readHostEnvironment, reachableAddresses } from '../config/config.js';
 import type { JoinGrant } from '../requests/invitation.js';
 import { INVITED_COMMAND } from '../requests/required-permissions.js';
 import { usageError } from '../startup/load-identity.js';
@@ -23,7 +23,6 @@ const JOIN_TIMEOUT_MS = 20_000;
 const CONNECT_TIMEOUT_MS = 5000;
 /** A cluster's name is restricted because it is also the DNS name in its certificate, and part of every secret. */
 const CLUSTER_NAME_PATTERN = /^[\w-]+(\.[\w-]+)*$/;
-const WILDCARD_HOSTS: ReadonlySet<string> = new Set(['0.0.0.0', '::']);
 const INVITATION_EXPIRED_MESSAGE =
   'this invitation is no longer valid (invitations expire after an hour); this machine was not changed. Get a new one with `sudo concord invite` on a machine of the cluster';
 
@@ -99,7 +98,7 @@ export function validateOptions(options: SetupOptions): NodeConfig {
       throw usageError(`--${name} needs a fixed port`);
   }
   const { advertise } = options;
-  if (advertise && isAddress(advertise) && WILDCARD_HOSTS.has(parseAddress(advertise).host))
+  if (advertise && isAddress(advertise) && isWildcard(advertise))
     throw usageError(
       `--advertise ${advertise} is a wildcard, which other machines cannot connect to: use an address of this machine`,
     );
@@ -117,11 +116,8 @@ function settingsOf(config: NodeConfig, options: SetupOptions): NodeSettings {
 
 /** Chooses the address to advertise among the `hosts` of this machine. IPv4 is preferred. @throws ConcordError USAGE */
 export function chooseAddress(listen: string | undefined, hosts: readonly string[]): string {
-  const { host, port } = listen === undefined ? { host: '::', port: DEFAULT_PORT } : parseAddress(listen);
-  if (listen !== undefined && !WILDCARD_HOSTS.has(host)) return listen;
-  const ipv4 = hosts.filter((address) => net.isIPv4(address));
-  const usable = ipv4.length > 0 || host === '0.0.0.0' ? ipv4 : hosts;
-  const [only, ...others] = usable.map((address) => formatAddress(address, port));
+  if (listen !== undefined && !isWildcard(listen)) return listen;
+  const [only, ...others] = reachableAddresses(listen ?? formatAddress('::', DEFAULT_PORT), hosts);
   if (only !== undefined && others.length === 0) return only;
   const choices = only === undefined ? 'none' : [only, ...others].map((address) => quoteForPasting(address)).join(', ');
   throw usageError(
@@ -162,7 +158,7 @@ async function checkAdvertisedAddress({ listen, advertise }: NodeConfig): Promis
 
 async function openPort(address: string, flag: string): Promise<net.Server> {
   const server = net.createServer((socket) => socket.destroy());
-  await once(server.listen({ ...parseAddress(address), exclusive: true }), 'listening').catch((error: Error) => {
+  await once(server.listen(listenOptionsFor(address)), 'listening').catch((error: Error) => {
     throw portTakenError(address, flag, error);
   });
   return server;

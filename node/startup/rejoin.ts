@@ -7,6 +7,7 @@
 import { listMembers } from '../../protocol/client/admin/listings.js';
 import { connect } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { toLocalAddress } from '../../protocol/platform/address.js';
 import type { ResultOf } from '../../protocol/schema/operations.js';
 import type { NodeConfig } from '../config/config.js';
 import type { Environment } from '../environment/environment.js';
@@ -44,7 +45,7 @@ export async function resolveRejoin(env: Environment, config: NodeConfig): Promi
       await fromCallback<void>((done) => env.files.remove(identityPath(config.data), done));
   }
   if (id === config.id) return config;
-  return { ...config, id, peers: new Map(), from: '', join: addresses.length > 0 ? addresses : [config.listen] };
+  return { ...config, id, peers: new Map(), from: '', join: addresses.length > 0 ? addresses : [toLocalAddress(config.listen)] };
 }
 
 /** Returns the ID under which the node joins. @throws ConcordError BAD_CONFIG if its predecessor is still a member */

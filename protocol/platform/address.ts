@@ -1,5 +1,5 @@
 /** Parses and formats network addresses: "host:port", or "[::1]:port" for IPv6. */
-import { isIPv4 } from 'node:net';
+import { isIPv4, isIPv6, type Socket, SocketAddress } from 'node:net';
 
 /** @throws Error if `address` is not of the form "host:port" or "[::1]:port" */
 export function parseAddress(address: string): { host: string; port: number } {
@@ -24,7 +24,40 @@ export function isAddress(text: string): boolean {
   }
 }
 
+/** Gives each IP address one spelling. A dual-stack socket reports an IPv4 peer as `::ffff:a.b.c.d`. */
+export function normalizeHost(host: string): string {
+  // `SocketAddress` would drop the zone of a link-local address.
+  if (!host.includes(':') || !isIPv6(host) || host.includes('%')) return host;
+  return new SocketAddress({ address: host, family: 'ipv6' }).address.replace(/^::ffff:(?=\d+\.)/, '');
+}
+
+export function remoteAddressOf(socket: Pick<Socket, 'remoteAddress' | 'remotePort'>): string {
+  return formatAddress(normalizeHost(socket.remoteAddress ?? ''), socket.remotePort ?? 0);
+}
+
+export function isWildcard(address: string): boolean {
+  return ['0.0.0.0', '::'].includes(normalizeHost(parseAddress(address).host));
+}
+
+export function isDualStack(address: string): boolean {
+  return normalizeHost(parseAddress(address).host) === '::';
+}
+
+/**
+ * The options of `server.listen`. For an empty host, Node.js listens on both IP versions whatever `bindv6only` is, and
+ * on IPv4 alone if the kernel has no IPv6.
+ */
+export function listenOptionsFor(address: string): { host: string; port: number; exclusive: true } {
+  const { host, port } = parseAddress(address);
+  return { host: isDualStack(address) ? '' : host, port, exclusive: true };
+}
+
+/** The address at which a listener's own machine reaches it. A container can listen on `::` and yet lack `::1`. */
+export function toLocalAddress(listen: string): string {
+  return isAddress(listen) && isWildcard(listen) ? formatAddress('127.0.0.1', parseAddress(listen).port) : listen;
+}
+
 export function isLoopback(address: string): boolean {
-  const { host } = parseAddress(address);
+  const host = normalizeHost(parseAddress(address).host);
   return host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'));
 }

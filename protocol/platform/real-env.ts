@@ -4,7 +4,7 @@ import dns from 'node:dns';
 import net from 'node:net';
 import { hostname } from 'node:os';
 import timers from 'node:timers';
-import { formatAddress, parseAddress } from './address.js';
+import { formatAddress, listenOptionsFor, parseAddress, remoteAddressOf } from './address.js';
 import { createMachineClock } from './clock.js';
 import type { Env, Network, Random, Scheduler, Socket, SocketHandlers, Timer } from './env.js';
 import { createResolver, type ResolvingConnectOptions } from './resolver.js';
@@ -92,8 +92,7 @@ export function realNetwork(): Network {
           accepted,
           sharedReadOptions(() => handlers),
         );
-        const remote = formatAddress(socket.remoteAddress ?? '', socket.remotePort ?? 0);
-        handlers = accept(wrapSocket(socket, remote));
+        handlers = accept(wrapSocket(socket, remoteAddressOf(socket)));
         forwardSocketEvents(socket, handlers);
       };
       listenAt(address, onAccept, done);
@@ -110,7 +109,7 @@ export function listenAt(
   const server = net.createServer({ pauseOnConnect: true }, onAccept);
   server.once('error', (error) => done(error, null));
   try {
-    server.listen({ ...parseAddress(address), exclusive: true }, () => {
+    server.listen(listenOptionsFor(address), () => {
       // Later errors concern a single connection that could not be accepted. Its client sees the connection close.
       server.removeAllListeners('error').on('error', () => {});
       const bound = server.address() as net.AddressInfo;

@@ -5,7 +5,7 @@ import type net from 'node:net';
 import tls from 'node:tls';
 import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
-import { formatAddress, isAddress } from '../platform/address.js';
+import { remoteAddressOf, isAddress } from '../platform/address.js';
 import type { Network, Socket, SocketHandlers, TlsConnectOptions } from '../platform/env.js';
 import { connectOptionsFor, forwardSocketEvents, listenAt, realNetwork, wrapSocket } from '../platform/real-env.js';
 import { FrameWriter } from '../wire/frame.js';
@@ -79,7 +79,7 @@ export class TlsNetwork implements Network {
     const queue = new HandshakeQueue();
     const server = tls.createServer(tlsServerOptions(this.#credentials));
     server.on('secureConnection', (socket) => {
-      const remote = formatAddress(socket.remoteAddress ?? '', socket.remotePort ?? 0);
+      const remote = remoteAddressOf(socket);
       const peerChain = socket.authorized ? readPeerChain(socket) : [];
       const isNode = peerChain[0] !== undefined && isIssuedFor(peerChain[0], this.#credentials.name);
       if (isNode) {
@@ -95,7 +95,7 @@ export class TlsNetwork implements Network {
     this.#servers.add(server);
 
     const onAccept = (tcpSocket: net.Socket) => {
-      const remote = formatAddress(tcpSocket.remoteAddress ?? '', tcpSocket.remotePort ?? 0);
+      const remote = remoteAddressOf(tcpSocket);
       const socket = new AcceptedSocket(tcpSocket, remote);
       acceptedByRemote.set(remote, socket);
       tcpSocket.once('close', () => {

@@ -18,7 +18,7 @@ import { NODE_CONFIG_FILE, SETTINGS, toEnvVarName } from '../../protocol/config/
 import { YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { formatAddress, isAddress, parseAddress } from '../../protocol/platform/address.js';
+import { toLocalAddress } from '../../protocol/platform/address.js';
 import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import type { CertificatePaths } from '../../protocol/tls/certificate-files.js';
 import { splitList } from '../../protocol/util/comma-list.js';
@@ -131,12 +131,6 @@ function readStoredAddresses(data: string): unknown[] {
 function parsePeers(peers: unknown): string[] {
   if (typeof peers === 'object' && peers !== null) return Object.values(peers).map(String);
   return splitPeers(String(peers)).map((peer) => peer.slice(peer.indexOf('=') + 1));
-}
-
-function toLocalAddress(listen: string): string {
-  if (!isAddress(listen)) return listen;
-  const { host, port } = parseAddress(listen);
-  return formatAddress(host === '0.0.0.0' ? '127.0.0.1' : host === '::' ? '::1' : host, port);
 }
 
 function readSettings(file: string): Readonly<Record<string, unknown>> {

@@ -69,6 +69,9 @@ service:
   type: ClusterIP
   annotations: {}
 
+# The IP families of all Services. If empty, they have the cluster's primary family. PreferDualStack adds the other one.
+ipFamilyPolicy: ""
+
 # A PodMonitor of the Prometheus Operator. `labels` must match the podMonitorSelector of your Prometheus.
 podMonitor:
   enabled: false

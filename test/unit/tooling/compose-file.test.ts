@@ -21,6 +21,6 @@ describe('the gateway in the Compose file', () => {
 
   it('has a valid command line that accepts the name of its service', () => {
     const command = createGatewayCommand().exitOverride().parse(gateway.command, { from: 'user' });
-    expect(command.opts()).to.deep.include({ listen: '0.0.0.0:7180', allowHost: ['gateway'] });
+    expect(command.opts()).to.deep.include({ listen: '[::]:7180', allowHost: ['gateway'] });
   });
 });

@@ -1,5 +1,6 @@
 /** Follows each HTTP request until its response is complete or its connection closes, and reports it exactly once. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { normalizeHost } from '../../../protocol/platform/address.js';
 import type { Socket } from 'node:net';
 
 /** The route of the documentation, and of a request that matches no route. */
@@ -43,7 +44,8 @@ export class RequestTracker {
   /** Must be called before any handler sees the request. */
   add({ socket }: IncomingMessage, response: ServerResponse): void {
     const active = this.#requestsBySocket.get(socket) ?? this.#watch(socket);
-    active.set(response, { started_ms: performance.now(), remote: socket.remoteAddress ?? '', route: OTHER_ROUTE });
+    const remote = normalizeHost(socket.remoteAddress ?? '');
+    active.set(response, { started_ms: performance.now(), remote, route: OTHER_ROUTE });
     // Node.js also finishes a response whose last bytes it has discarded with the connection.
     response.on('finish', () => this.#end(active, response, socket.destroyed));
   }

@@ -4,7 +4,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { Server as TlsServer } from 'node:tls';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 import { ConcordError } from '../../../protocol/errors.js';
-import { formatAddress, parseAddress } from '../../../protocol/platform/address.js';
+import { formatAddress, listenOptionsFor, parseAddress } from '../../../protocol/platform/address.js';
 import { withTimeout } from '../../platform/control-flow.js';
 import { type AccessLog, redactPath } from './access-log.js';
 import { continueOnRead, discardBody, stringify } from './bodies.js';
@@ -53,7 +53,7 @@ export async function startGateway(settings: GatewaySettings): Promise<{ url: st
   const { host, port } = parseAddress(listen);
   await app.ready();
   // For `localhost`, Fastify would start a second server, without the limits of the first.
-  const address = { host: host === 'localhost' ? '127.0.0.1' : host, port };
+  const address = listenOptionsFor(host === 'localhost' ? formatAddress('127.0.0.1', port) : listen);
   // The system drops connections beyond the backlog, and their callers back off for longer than a lease lasts.
   await app.listen({ ...address, backlog: connections_max }).catch(({ code, message }) => {
     throw new ConcordError(

@@ -32,7 +32,7 @@ spec:
             - concord
             - gateway
             - --connect={{ .Release.Name }}-client.{{ include "concord.domain" . }}:7101
-            - --listen=0.0.0.0:7180
+            - "--listen=[::]:7180"
             {{- if $gateway.tlsSecret }}
             - --cert=/https/tls.crt
             - --key=/https/tls.key
@@ -99,6 +99,9 @@ metadata:
   labels:
     {{- include "concord.gatewayLabels" . | nindent 4 }}
 spec:
+  {{- with .Values.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
   selector:
     {{- include "concord.gatewayLabels" . | nindent 4 }}
   ports:

@@ -8,6 +8,9 @@ metadata:
     {{- include "concord.labels" . | nindent 4 }}
 spec:
   clusterIP: None
+  {{- with .Values.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
   # Nodes must be able to resolve each other before any of them is ready.
   publishNotReadyAddresses: true
   selector:
@@ -29,6 +32,9 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- with .Values.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
   selector:
     {{- include "concord.selector" . | nindent 4 }}
   ports:
