@@ -7,7 +7,8 @@ x-node: &node
   tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  restart: on-failure
+  # With on-failure, a node would stay down after a reboot, because its graceful shutdown is not a failure.
+  restart: unless-stopped
   stop_grace_period: 10s
   depends_on:
     certs: { condition: service_completed_successfully }
@@ -58,6 +59,7 @@ services:
 
   prometheus:
     image: prom/prometheus:v2.53.0
+    restart: unless-stopped
     volumes:
       - ./prometheus:/etc/prometheus:ro
       - ./prometheus/nodes-compose.yml:/etc/prometheus/nodes.yml:ro
@@ -68,6 +70,7 @@ services:
   # http://127.0.0.1:3000/d/concord
   grafana:
     image: grafana/grafana:11.1.0
+    restart: unless-stopped
     environment: { GF_AUTH_ANONYMOUS_ENABLED: "true", GF_ANALYTICS_REPORTING_ENABLED: "false" }
     volumes:
       - ./grafana/provisioning:/etc/grafana/provisioning:ro

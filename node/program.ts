@@ -11,9 +11,10 @@ import type { NodeState } from '../protocol/schema/node-state.js';
 import type { Credentials } from '../protocol/tls/credentials.js';
 import { DEFAULT_CACHE_SETTINGS } from './cache/node-cache.js';
 import { formatConfig, type ResolvedConfig, readHostEnvironment, resolveConfig } from './config/config.js';
+import { exitCodeOf, NODE_EXIT, TransientConfigError } from './config/exit-codes.js';
 import { createFaultyEnvironment } from './faults/injection.js';
 import { type NodeLog, openNodeLog } from './monitoring/log.js';
-import { validateLogDestination } from './monitoring/log-destination.js';
+import { isSystemdService, validateLogDestination } from './monitoring/log-destination.js';
 import { attachTerminal } from './monitoring/terminal-report.js';
 import { DEFAULT_RAFT_SETTINGS } from './raft/types.js';
 import { transferDummyBuffer } from './runtime/buffer-transfer.js';
@@ -33,10 +34,6 @@ import { type BootstrappedIdentity, checkSecondCluster, watchForFormerCluster } 
 
 /** Time limit of a graceful shutdown. The process then exits anyway, before the supervisor would kill it. */
 const SHUTDOWN_TIMEOUT_MS = 4500;
-/** Exit code for invalid settings or lost data, which a restart cannot fix. systemd does not restart the node. */
-const EXIT_BAD_CONFIG = 2;
-/** Exit code of a node that was removed from its cluster. systemd does not restart the node. */
-const EXIT_REMOVED = 3;
 
 const { version } = JSON.parse(readFileSync(new URL('../../package.json', import.meta.url), 'utf8')) as {
   version: string;
@@ -54,7 +51,8 @@ async function main(args: readonly string[]): Promise<void> {
     else checkSecondCluster(resolved.config);
   } catch (error) {
     process.stderr.write(`concord-node: ${(error as Error).message}\n`);
-    process.exitCode = EXIT_BAD_CONFIG;
+    const isStart = error instanceof ConcordError && !args.includes('--check');
+    process.exitCode = isStart ? exitCodeOf(error, isSystemdService()) : NODE_EXIT.badConfig;
     return;
   }
   const { unknownVariables, memoryLimit } = resolved;
@@ -95,7 +93,7 @@ async function main(args: readonly string[]): Promise<void> {
     supervisor?.send({
       error: { code: error instanceof ConcordError ? error.code : errorCodeOf(error), message: error.message },
     });
-    process.exit(exitCodeOf(error));
+    process.exit(exitCodeOf(error, isSystemdService()));
   };
   process.on('uncaughtException', fail);
   // Ignore write errors on stderr: it may be a file on a full disk, which must not stop the node.
@@ -106,7 +104,7 @@ async function main(args: readonly string[]): Promise<void> {
     const exit = () => {
       log.event('stopped', {});
       log.flush();
-      process.exit(0);
+      process.exit(NODE_EXIT.stopped);
     };
     setTimeout(exit, SHUTDOWN_TIMEOUT_MS).unref();
     if (node === null) exit();
@@ -177,9 +175,9 @@ async function main(args: readonly string[]): Promise<void> {
     // Start the HTTP server first, so it can report while the node loads its data. If it fails, the node still runs.
     if (config.http !== '') {
       const { serveHttp } = await import('./monitoring/http.js');
-      serveHttp(config.http, () => (isStopping ? null : (node?.node ?? null))).on('error', (error) => {
+      serveHttp(config.http, () => (isStopping ? null : (node?.node ?? null))).once('error', (error) => {
         log.event('http server failed', { address: config.http, error: error.message });
-        printError(`concord-node ${config.id}: cannot serve /metrics, /healthz and /readyz: ${error.message}`);
+        printError(`concord-node ${config.id}: cannot serve /metrics, /healthz and /readyz yet: ${error.message}`);
       });
     }
     const tls = credentials && (await setUpTls(credentials));
@@ -305,12 +303,6 @@ function portError(listen: string, error: Error): Error {
     : new ConcordError('START_FAILED', `cannot listen on ${listen}: ${error.message}`);
 }
 
-function exitCodeOf(error: Error): number {
-  const code = error instanceof ConcordError ? error.code : undefined;
-  if (code === 'REMOVED') return EXIT_REMOVED;
-  return code === 'BAD_CONFIG' ? EXIT_BAD_CONFIG : 1;
-}
-
 function errorCodeOf(error: Error): string {
   return (error as NodeJS.ErrnoException).code ?? 'INTERNAL';
 }
@@ -325,5 +317,5 @@ else void main(process.argv.slice(2));
 
 function exitWithError(error: Error): never {
   process.stderr.write(`concord-node ${command}: ${error.message}\n`);
-  process.exit(exitCodeOf(error));
+  process.exit(error instanceof TransientConfigError ? NODE_EXIT.badConfig : exitCodeOf(error));
 }

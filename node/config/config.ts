@@ -26,11 +26,19 @@ import {
 import { YamlFile } from '../../protocol/config/yaml-file.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
-import { formatAddress, isAddress, isDualStack, isLoopback, isWildcard, parseAddress } from '../../protocol/platform/address.js';
+import {
+  formatAddress,
+  isAddress,
+  isDualStack,
+  isLoopback,
+  isWildcard,
+  parseAddress,
+} from '../../protocol/platform/address.js';
 import { readMemoryLimit } from '../../protocol/platform/memory-limit.js';
 import { defaultShardCount } from '../../protocol/schema/shards.js';
 import { decodeTextFile } from '../../protocol/util/text-decoding.js';
 import { ConfigErrors, toConfigError } from './config-errors.js';
+import { TransientConfigError } from './exit-codes.js';
 import { resolvePath } from './setting-paths.js';
 import { type ParsedSetting, parseSetting, validateSetting } from './setting-values.js';
 
@@ -38,6 +46,8 @@ import { type ParsedSetting, parseSetting, validateSetting } from './setting-val
 const LOG_SEGMENTS_MIN = 4;
 
 const CONFIG_FILE_VERSION = 1;
+/** Stands for an address that DHCP has yet to assign. */
+const PLACEHOLDER_HOST = '192.0.2.1';
 
 /** A validated node configuration. `advertise` is '' if peers reach the node at its `listen` address. */
 export interface NodeConfig extends SettingValues {
@@ -92,6 +102,8 @@ export function resolveConfig(argv: readonly string[], version: string, host: Ho
   const text = file === undefined ? '{}' : readConfigText(file);
   const resolved = combineSources(flags, file, text, host);
   if (!Array.isArray(resolved)) return resolved;
+  const withAddress = combineSources(flags, file, text, { ...host, addresses: [...host.addresses, PLACEHOLDER_HOST] });
+  if (!Array.isArray(withAddress)) throw new TransientConfigError(toConfigError(file, resolved).message);
   const validate = (edited: string) => {
     const outcome = combineSources(flags, file, edited, host);
     return Array.isArray(outcome) ? outcome : [];
@@ -289,6 +301,7 @@ Example: run three nodes on this machine, each in its own terminal
   (repeat for n2 and n3, changing --id, --listen and --data)
 
 Exit codes: 0 graceful shutdown, 1 startup or runtime failure, 2 invalid settings or lost data, 3 removed from the cluster.
+Under systemd, lost data gives code 1, so that the node is restarted until its disk is mounted.
 
 Commands, each with its own --help:
   concord-node setup     set up this machine as a node of a cluster

@@ -8,6 +8,7 @@ import { formatPrometheus } from './prometheus-format.js';
 /** HTTP connections are limited because they use the same file descriptors as client connections. */
 const CONNECTIONS_MAX = 32;
 const TIMEOUT_MS = 5000;
+const LISTEN_RETRY_MS = 1000;
 /** The node yields to the event loop after formatting metrics for this long. */
 const FORMAT_SLICE_MS = 1;
 const NO_NODE = 'the node is starting or stopping';
@@ -19,7 +20,10 @@ export interface MonitoredNode {
   reportException(action: string, error: unknown): void;
 }
 
-/** `getNode` returns null while the node is starting or stopping. If the port is in use, the server emits `error`. */
+/**
+ * `getNode` returns null while the node is starting or stopping. While the port is in use or the address is not
+ * assigned, the server emits `error` and retries.
+ */
 export function serveHttp(address: string, getNode: () => MonitoredNode | null): Server {
   const limits = { requestTimeout: TIMEOUT_MS, headersTimeout: TIMEOUT_MS, connectionsCheckingInterval: 1000 };
   const server = createServer(limits, ({ method = '', url = '' }, response) => {
@@ -33,7 +37,11 @@ export function serveHttp(address: string, getNode: () => MonitoredNode | null):
       );
   });
   server.maxConnections = CONNECTIONS_MAX;
-  return server.listen(listenOptionsFor(address));
+  const listen = () => server.listen(listenOptionsFor(address));
+  server.on('error', () => {
+    if (!server.listening) setTimeout(listen, LISTEN_RETRY_MS).unref();
+  });
+  return listen();
 }
 
 function handleRequest(url: string, node: MonitoredNode | null, response: ServerResponse): void {

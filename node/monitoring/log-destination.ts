@@ -5,6 +5,7 @@ import { isatty } from 'node:tty';
 import { LOG_TO_STDOUT } from '../../protocol/config/settings.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
+import { canPassWithMount, TransientConfigError } from '../config/exit-codes.js';
 import { LOG_FILE_MODE, LOG_OPEN_FLAGS, LogFile } from './log-file.js';
 
 /** After these errors the node starts anyway, and opens its log once space has been freed. */
@@ -44,15 +45,21 @@ function openError(path: string, code: string | undefined, reason: string): Conc
   const alternative = `set log_file to another file or to ${LOG_TO_STDOUT}`;
   const remedy = code === 'ENOENT' ? `create the directory ${dirname(path)}` : 'make its directory writable';
   const advice = code === 'EISDIR' || code === 'ENOTDIR' ? alternative : `${remedy}, or ${alternative}`;
-  return new ConcordError('BAD_CONFIG', `cannot open the log ${path}: ${reason}; ${advice}`);
+  const message = `cannot open the log ${path}: ${reason}; ${advice}`;
+  return canPassWithMount({ code }) ? new TransientConfigError(message) : new ConcordError('BAD_CONFIG', message);
+}
+
+/** Returns true for the main process of a container or systemd service. */
+function isSupervised(): boolean {
+  return process.pid === 1 || isSystemdService();
 }
 
 /**
- * Returns true for the main process of a container or systemd service. All descendants of a service, such as a desktop
- * terminal, inherit systemd's variables, so the variables count only if they refer to this process.
+ * Returns true for the main process of a systemd service. All descendants of a service, such as a desktop terminal,
+ * inherit systemd's variables, so the variables count only if they refer to this process.
  */
-function isSupervised(): boolean {
-  if (process.pid === 1 || process.env['SYSTEMD_EXEC_PID'] === String(process.pid)) return true;
+export function isSystemdService(): boolean {
+  if (process.env['SYSTEMD_EXEC_PID'] === String(process.pid)) return true;
   const { dev, ino } = fstatSync(1, { bigint: true });
   return process.env['JOURNAL_STREAM'] === `${dev}:${ino}`;
 }

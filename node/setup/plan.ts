@@ -6,13 +6,19 @@ import { parseInvitation } from '../../protocol/client/admin/invitation.js';
 import { connect } from '../../protocol/client/index.js';
 import { quoteForPasting } from '../../protocol/config/setting-text.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { formatAddress, isAddress, isWildcard, listenOptionsFor, parseAddress } from '../../protocol/platform/address.js';
+import {
+  formatAddress,
+  isAddress,
+  isWildcard,
+  listenOptionsFor,
+  parseAddress,
+} from '../../protocol/platform/address.js';
 import { pemPathsIn } from '../../protocol/tls/certificate-files.js';
 import { type PemFiles, parseCredentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
 import { checkCredentials } from '../../protocol/tls/self-check.js';
 import { createSelfSigned } from '../../protocol/tls/self-signed.js';
-import { type NodeConfig, readConfig, readHostEnvironment, reachableAddresses } from '../config/config.js';
+import { type NodeConfig, reachableAddresses, readConfig, readHostEnvironment } from '../config/config.js';
 import type { JoinGrant } from '../requests/invitation.js';
 import { INVITED_COMMAND } from '../requests/required-permissions.js';
 import { usageError } from '../startup/load-identity.js';

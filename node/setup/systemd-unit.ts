@@ -1,5 +1,6 @@
 /** Generates the text of a node's systemd unit. */
 import { NODE_CONFIG_FILE } from '../../protocol/config/settings.js';
+import { NODE_EXIT } from '../config/exit-codes.js';
 import { usageError } from '../startup/load-identity.js';
 
 export interface UnitOptions {
@@ -47,8 +48,8 @@ ExecStart=${runtime} ${HEAP_FLAG} ${mainModule} --config ${NODE_CONFIG_FILE}
 ExecReload=/bin/kill -HUP $MAINPID
 Restart=always
 RestartSec=1
-# 2: a configuration error or lost data. 3: the node was removed from its cluster.
-RestartPreventExitStatus=2 3
+# A configuration error, and the node's removal from its cluster.
+RestartPreventExitStatus=${NODE_EXIT.badConfig} ${NODE_EXIT.removed}
 TimeoutStopSec=10
 LimitNOFILE=65536
 

@@ -6,6 +6,7 @@
 import { appendFileSync, existsSync, readFileSync, statSync } from 'node:fs';
 import { ConcordError } from '../../protocol/errors.js';
 import type { NodeConfig, ResolvedConfig } from '../config/config.js';
+import { MissingDataError } from '../config/exit-codes.js';
 import { identityPath } from '../storage/identity.js';
 
 /** The header of a settings file from `concord-node setup`. Release 0.2.0 wrote it without `bootstrap: false`. */
@@ -43,7 +44,7 @@ export function lostDataError({ id, data }: NodeIdAndDirectory, evidence: string
     '     a new --id, and --join instead of --peers or --from.',
     'If no majority is left, see `concord-node recover --help`, or restore a backup.',
   ];
-  return new ConcordError('BAD_CONFIG', [...lines, ...(advice === undefined ? [] : [advice])].join('\n'));
+  return new MissingDataError([...lines, ...(advice === undefined ? [] : [advice])].join('\n'));
 }
 
 /** Adds the replacement procedure to the cluster's rejection of a node that lost its data or was removed. */

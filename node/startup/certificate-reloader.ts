@@ -12,6 +12,7 @@ import { describeAuthorities, joinNames, type NodeAuthorities } from '../../prot
 import { type CertificatePaths, readCredentials } from '../../protocol/tls/certificate-files.js';
 import { validFromMs, validToMs } from '../../protocol/tls/chain.js';
 import {
+  CertificateTimeError,
   type Credentials,
   extractCertificates,
   type PemFiles,
@@ -19,6 +20,7 @@ import {
 } from '../../protocol/tls/credentials.js';
 import type { TlsNetwork } from '../../protocol/tls/network.js';
 import { decodePem } from '../../protocol/tls/pem.js';
+import { canPassWithMount, TransientConfigError } from '../config/exit-codes.js';
 import type { ActiveCertificate } from '../environment/environment.js';
 import { realFileSystem } from '../environment/real-file-system.js';
 import { isInvitation, type User } from '../services/users/users.js';
@@ -43,7 +45,9 @@ export async function readCertificates(paths: CertificatePaths): Promise<Credent
   try {
     return await validateCredentials(readCredentials(paths));
   } catch (error) {
-    throw new ConcordError('BAD_CONFIG', `certificates: ${(error as Error).message}`);
+    const message = `certificates: ${(error as Error).message}`;
+    const isTransient = error instanceof CertificateTimeError || canPassWithMount(error);
+    throw isTransient ? new TransientConfigError(message) : new ConcordError('BAD_CONFIG', message);
   }
 }
 

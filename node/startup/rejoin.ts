@@ -45,7 +45,13 @@ export async function resolveRejoin(env: Environment, config: NodeConfig): Promi
       await fromCallback<void>((done) => env.files.remove(identityPath(config.data), done));
   }
   if (id === config.id) return config;
-  return { ...config, id, peers: new Map(), from: '', join: addresses.length > 0 ? addresses : [toLocalAddress(config.listen)] };
+  return {
+    ...config,
+    id,
+    peers: new Map(),
+    from: '',
+    join: addresses.length > 0 ? addresses : [toLocalAddress(config.listen)],
+  };
 }
 
 /** Returns the ID under which the node joins. @throws ConcordError BAD_CONFIG if its predecessor is still a member */

@@ -4,7 +4,7 @@
  */
 
 import { existsSync, writeFileSync } from 'node:fs';
-import type { ConcordError } from '../../protocol/errors.js';
+import { ConcordError } from '../../protocol/errors.js';
 import { syncDirectory } from '../../protocol/platform/durable-directory.js';
 import type { Network, SocketHandlers } from '../../protocol/platform/env.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
@@ -94,9 +94,11 @@ function onFirstChunk(handlers: SocketHandlers, inspect: (chunk: Buffer) => void
 
 function secondClusterError(location: NodeDataLocation): ConcordError {
   const advice = `To keep the second cluster instead, stop the old members and delete ${location.data}/${SECOND_CLUSTER_FILE}.`;
-  return lostDataError(
+  const { message } = lostDataError(
     location,
     'it bootstrapped a second cluster there while members of its original cluster were running',
     advice,
   );
+  // No restart can help: the second cluster may have accepted writes, so an operator must choose.
+  return new ConcordError('BAD_CONFIG', message);
 }

@@ -28,6 +28,9 @@ export interface Credentials extends PemFiles {
   readonly expires_at: number;
 }
 
+/** The files fail a check whose result depends on this machine's clock or load. */
+export class CertificateTimeError extends Error {}
+
 const KEY_PEM = /-----BEGIN ([A-Z ]*PRIVATE KEY)-----[^-]+-----END \1-----/g;
 const SERVER_AUTH_OID = '1.3.6.1.5.5.7.3.1';
 const CLIENT_AUTH_OID = '1.3.6.1.5.5.7.3.2';

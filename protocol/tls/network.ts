@@ -5,7 +5,7 @@ import type net from 'node:net';
 import tls from 'node:tls';
 import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
-import { remoteAddressOf, isAddress } from '../platform/address.js';
+import { isAddress, remoteAddressOf } from '../platform/address.js';
 import type { Network, Socket, SocketHandlers, TlsConnectOptions } from '../platform/env.js';
 import { connectOptionsFor, forwardSocketEvents, listenAt, realNetwork, wrapSocket } from '../platform/real-env.js';
 import { FrameWriter } from '../wire/frame.js';

@@ -3,7 +3,7 @@ import type { X509Certificate } from 'node:crypto';
 import { Duplex } from 'node:stream';
 import tls from 'node:tls';
 import { subjectOf, validFromMs, validToMs } from './chain.js';
-import type { Credentials } from './credentials.js';
+import { CertificateTimeError, type Credentials } from './credentials.js';
 import { createTlsContext, tlsClientOptions, tlsServerOptions } from './network.js';
 import { extractCertificates } from './pem.js';
 
@@ -12,6 +12,9 @@ const HANDSHAKE_TIMEOUT_MS = 10_000;
 /** The DER encoding of the key usage extension, up to its first byte of bits. The first bit is digitalSignature. */
 const KEY_USAGE_PATTERN = /0603551d0f(?:0101..)?04..03..0.(..)/;
 const DIGITAL_SIGNATURE = 0x80;
+
+/** OpenSSL's clock can lag behind `Date.now`, and the clock can be set between the two checks. */
+const TIME_ERROR_PATTERN = /not.yet.valid|expired|timeout/i;
 
 const TLS_ERROR_REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/key too (small|weak)/i, 'a key in the chain is too weak; use ECDSA P-256, or RSA with at least 2048 bits'],
@@ -40,7 +43,8 @@ export async function checkCredentials(credentials: Credentials): Promise<void> 
   } catch (error) {
     const { message, reason = message } = error as Error & { reason?: string };
     const remedy = TLS_ERROR_REMEDIES.find(([pattern]) => pattern.test(reason))?.[1] ?? describeUsageProblem(chain);
-    throw new Error(`a TLS handshake with cert fails (${reason.trim()}): ${remedy}`);
+    const text = `a TLS handshake with cert fails (${reason.trim()}): ${remedy}`;
+    throw TIME_ERROR_PATTERN.test(reason) ? new CertificateTimeError(text) : new Error(text);
   }
 }
 
@@ -50,11 +54,11 @@ function checkValidityPeriods(chain: readonly X509Certificate[], now: number): v
     const label = index === 0 ? 'cert' : `the ${kind} certificate "${subjectOf(certificate)}"`;
     const formatTime = (ms: number) => new Date(ms).toISOString().replace('.000', '');
     if (now >= validToMs(certificate))
-      throw new Error(
+      throw new CertificateTimeError(
         `${label} expired at ${formatTime(validToMs(certificate))}: renew it, or correct this machine's clock`,
       );
     if (now < validFromMs(certificate))
-      throw new Error(
+      throw new CertificateTimeError(
         `${label} is not yet valid: wait until ${formatTime(validFromMs(certificate))}, or correct this machine's clock`,
       );
   }

@@ -90,6 +90,14 @@ export async function testValues(): Promise<void> {
     'the metrics port is closed by default',
   );
 
+  const familyPolicyOf = async (values: string) =>
+    (await renderSpec<{ ipFamilyPolicy?: string }>('Service', `concord ${values}`.trim()))?.ipFamilyPolicy;
+  verify(
+    (await familyPolicyOf('')) === undefined &&
+      (await familyPolicyOf('--set ipFamilyPolicy=PreferDualStack')) === 'PreferDualStack',
+    "a Service has the cluster's primary IP family, unless ipFamilyPolicy is set",
+  );
+
   const rulesOf = (file?: RuleGroups) => file?.groups.flatMap(({ rules }) => rules) ?? [];
   const monitoring = 'jobs --namespace shop --set podMonitor.enabled=true,alerts.enabled=true';
   const rules = rulesOf(await renderSpec('PrometheusRule', monitoring));

@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { parseAddress } from '../../protocol/platform/address.js';
+import { parseAddress, toLocalAddress } from '../../protocol/platform/address.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
 import { shellQuotePath } from '../../protocol/util/shell-quote.js';
 import { dial } from '../../protocol/wire/connection.js';
@@ -42,7 +42,7 @@ export interface PortOwner {
 }
 
 export async function findPortOwner(address: string): Promise<PortOwner> {
-  const cluster = await probeClusterName(address);
+  const cluster = await probeClusterName(toLocalAddress(address));
   const pid = tryOr(() => findListenerPid(parseAddress(address).port), null);
   // Replace control characters, which the terminal that shows the command would otherwise interpret.
   const command = pid === null ? null : (readCommandLine(pid) ?? []).join(' ').replace(/\p{Cc}/gu, ' ');

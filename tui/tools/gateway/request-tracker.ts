@@ -1,7 +1,7 @@
 /** Follows each HTTP request until its response is complete or its connection closes, and reports it exactly once. */
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { normalizeHost } from '../../../protocol/platform/address.js';
 import type { Socket } from 'node:net';
+import { normalizeHost } from '../../../protocol/platform/address.js';
 
 /** The route of the documentation, and of a request that matches no route. */
 const OTHER_ROUTE = 'other';

@@ -32,7 +32,7 @@ spec:
             - concord
             - gateway
             - --connect={{ .Release.Name }}-client.{{ include "concord.domain" . }}:7101
-            - "--listen=[::]:7180"
+            - --listen=[::]:7180
             {{- if $gateway.tlsSecret }}
             - --cert=/https/tls.crt
             - --key=/https/tls.key

@@ -255,6 +255,14 @@ describe('node configuration', () => {
     it("defaults to the machine's only IPv4 address", () => {
       expect(advertisedAddress(['10.0.0.11', 'fd00::11'])).to.equal('10.0.0.11:7101');
     });
+    it('prefers IPv4 to IPv6 if the node listens on both', () => {
+      expect(advertisedAddress(['fd00::11', '10.0.0.11'], '--listen', '[::]:7101')).to.equal('10.0.0.11:7101');
+      expect(advertisedAddress(['fd00::11'], '--listen', '[::0]:7101')).to.equal('[fd00::11]:7101');
+    });
+    it('causes a warning if it is a wildcard', () => {
+      const args = [...wildcardArgs, '--advertise', '[::]:7101'];
+      expect(resolveConfig(args, '1', { variables: {}, addresses: [] }).warnings.join()).to.contain('is a wildcard');
+    });
     it('requires --advertise if the machine has several addresses', () => {
       expect(advertisedAddress(['10.0.0.11', '10.1.0.11'], '--advertise', 'm1.example:7101')).to.equal(
         'm1.example:7101',
