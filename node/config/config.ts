@@ -436,7 +436,8 @@ function resolveAdvertise(
 
 /** Returns the possible `advertise` values, quoted for pasting, of a node that listens on all addresses. */
 function advertiseChoices(listen: string, addresses: readonly string[]): string[] {
-  return reachableAddresses(listen, addresses).map((address) => quoteForPasting(address));
+  const choices = addresses.flatMap((address) => reachableAddresses(listen, [address]));
+  return choices.map((address) => quoteForPasting(address));
 }
 
 /** Prefers IPv4, so that a machine with one address of each IP version needs no `advertise`. */

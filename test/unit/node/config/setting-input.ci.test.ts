@@ -205,10 +205,10 @@ describe('settings input', () => {
 
     it('accepts each address suggested for `advertise`', () => {
       const lines = { listen: '"[::]:7101"', peers: '', join: '127.0.0.1:7102', insecure: true };
-      const message = errorMessageOf(() => readSettings(lines, {}, [], ['10.0.0.1', 'fd00::1']));
+      const message = errorMessageOf(() => readSettings(lines, {}, [], ['10.0.0.1', '10.0.0.2', 'fd00::1']));
       const choices = message.split('reach this node: ')[1]?.split(', ') ?? [];
       const advertised = choices.map((advertise) => readSettings({ ...lines, advertise }).config.advertise);
-      expect(advertised).to.deep.equal(['10.0.0.1:7101', '[fd00::1]:7101']);
+      expect(advertised).to.deep.equal(['10.0.0.1:7101', '10.0.0.2:7101', '[fd00::1]:7101']);
     });
 
     it('accepts the output of --check as a settings file', () => {
