@@ -13,6 +13,8 @@ const FRESH_MS = 1000;
 /** A confirmation is valid for this many election timeouts, so that it outlasts an election with a split vote. */
 const VALID_ELECTION_TIMEOUTS = 7;
 const VALID_MS_MIN = 7000;
+/** A starting node waits this long for its links. It outlasts a DNS cache, and a broken link must not block for ever. */
+const LINK_WAIT_MS = 60_000;
 
 type QuorumSources = Pick<StatusSources, 'options' | 'groups' | 'network'>;
 
@@ -24,11 +26,14 @@ export class QuorumProbe {
   readonly #confirmedAt = new Map<Replica, number>();
   readonly #confirming = new Set<Replica>();
   #timer: Timer | null = null;
+  /** When this node stops waiting for missing links, in monotonic ms. */
+  #linkWaitEndsAt: number;
 
   constructor(scheduler: Scheduler, sources: QuorumSources) {
     this.#scheduler = scheduler;
     this.#sources = sources;
     this.#valid_ms = Math.max(VALID_MS_MIN, VALID_ELECTION_TIMEOUTS * sources.options.raft.election_ms);
+    this.#linkWaitEndsAt = scheduler.now() + LINK_WAIT_MS;
   }
 
   start(): void {
@@ -51,6 +56,31 @@ export class QuorumProbe {
       .filter((replica) => replica === groups.coordination || replica.raft.isQuorum(isConnected));
     if (unconfirmed.length === 0) return null;
     return `the node is not in sync with a quorum of ${describeGroups(unconfirmed.map(({ raft }) => raft.id))}`;
+  }
+
+  /**
+   * Describes the running members that this node would need for a quorum if one more node stopped, but has no link to.
+   * Call it only if the node is otherwise ready: after it has returned null once, it always does, so that a link that
+   * breaks later takes no serving node out of a load balancer.
+   */
+  describeMissingLinks(): string | null {
+    const missing = this.#scheduler.now() < this.#linkWaitEndsAt ? this.#findNeededMembers() : [];
+    if (missing.length > 0)
+      return `the node has no link to ${missing.join(', ')} yet, so stopping another node would lose the quorum`;
+    this.#linkWaitEndsAt = Number.NEGATIVE_INFINITY;
+    return null;
+  }
+
+  #findNeededMembers(): string[] {
+    const { options, network } = this.#sources;
+    const connected = network.peers.connected();
+    const missing = network.members.directAddresses.findMissingLinks();
+    const survives = ({ raft }: Replica, peers: readonly string[], stopped: string) =>
+      raft.isQuorum((id) => id === options.id || (id !== stopped && peers.includes(id)));
+    const atRisk = this.#requiredReplicas().filter((replica) =>
+      connected.some((id) => !survives(replica, connected, id) && survives(replica, [...connected, ...missing], id)),
+    );
+    return missing.filter((id) => atRisk.some(({ raft }) => raft.hasVoter(id)));
   }
 
   #confirmationAge_ms(replica: Replica): number {

@@ -111,6 +111,15 @@ export class Bootstrap {
     return this.#identity.bootstrapped;
   }
 
+  /** Records members' direct addresses. Returns false if they are already known or this node is not a member yet. */
+  recordDirectAddresses(addresses: readonly (readonly [id: string, address: string])[]): boolean {
+    const { members, bootstrapped, direct = {} } = this.#identity;
+    if (!bootstrapped || addresses.every(([id, address]) => ownValue(direct, id) === address)) return false;
+    const entries = [...Object.entries(direct), ...addresses].filter(([id]) => ownValue(members, id) !== undefined);
+    this.#identity = { ...this.#identity, direct: Object.fromEntries(entries) };
+    return true;
+  }
+
   /** Must be called once, before any other method. A node without peers is bootstrapped immediately. */
   start(): AdmissionResult {
     return this.#advancePhase(this.#identity);

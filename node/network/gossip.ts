@@ -15,7 +15,7 @@ import type { MemberClocks } from './member-clocks.js';
 import type { PeerLinks } from './peer-links.js';
 
 /** The log entry version that introduced each gossip message. From version 4, nodes also send pongs during a frame. */
-const MESSAGE_VERSIONS = {
+export const MESSAGE_VERSIONS = {
   room: 2,
   behind: 3,
   clock_ask: 3,
@@ -24,6 +24,7 @@ const MESSAGE_VERSIONS = {
   key_pressure: 8,
   eviction_budget: 9,
   latency: 9,
+  direct_addresses: 9,
 } as const;
 
 /** Time that a link's idle timeout allows for a ping and its pong, in addition to the election timeout. */
@@ -49,6 +50,8 @@ export class Gossip {
   readonly #keyPressureByPeer = new Map<string, number>();
   readonly #evictionBudgetByPeer = new Map<string, BudgetReport>();
   readonly #latencyByPeer = new Map<string, LatencyReport>();
+  /** The peers to which this node reports that it is behind even if it is not, so that they give it no leadership. */
+  readonly #declinedPeers = new Set<string>();
   #sentLatency = EMPTY_REPORT;
   #evictionBudget: BudgetReport | undefined;
   #keyPressure = 0;
@@ -161,7 +164,19 @@ export class Gossip {
     if (isBehind === this.#isBehind) return;
     this.#isBehind = isBehind;
     this.#isStarting &&= isBehind;
-    for (const peer of this.#peers.connected()) this.#send(peer, { kind: 'behind', is: isBehind });
+    for (const peer of this.#peers.connected()) this.#sendBehind(peer);
+  }
+
+  /** Asks a peer to transfer no leadership to this node, until the link closes or `isDeclined` is false. */
+  setLeadershipDeclined(peer: string, isDeclined: boolean): void {
+    if (isDeclined === this.#declinedPeers.has(peer)) return;
+    if (isDeclined) this.#declinedPeers.add(peer);
+    else this.#declinedPeers.delete(peer);
+    this.#sendBehind(peer);
+  }
+
+  #sendBehind(peer: string): void {
+    this.#send(peer, { kind: 'behind', is: this.#isBehind || this.#declinedPeers.has(peer) });
   }
 
   /** Returns how long a healthy link to the member can be idle, in ms. */
@@ -196,6 +211,7 @@ export class Gossip {
     this.#keyPressureByPeer.delete(peer);
     this.#evictionBudgetByPeer.delete(peer);
     this.#latencyByPeer.delete(peer);
+    this.#declinedPeers.delete(peer);
     this.#clocks.onLinkDown(peer);
   }
 

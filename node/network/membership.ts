@@ -18,6 +18,7 @@ import {
   type PeerIntroduction,
   ShardCountConflict,
 } from './bootstrap.js';
+import { DirectAddresses } from './direct-addresses.js';
 import { featureValue, MemberFeatures } from './features.js';
 import { ELECTION_MS_MIN, Gossip } from './gossip.js';
 import type { LinkFailureHandlers } from './link-failures.js';
@@ -62,6 +63,7 @@ export class Membership {
   readonly clocks: MemberClocks;
   readonly features: MemberFeatures;
   readonly gossip: Gossip;
+  readonly directAddresses: DirectAddresses;
   readonly #options: MembershipOptions;
   readonly #address: () => string;
   readonly #handlers: MembershipHandlers;
@@ -87,11 +89,13 @@ export class Membership {
         // The state that was sent in `hello` or `welcome` may be stale by now.
         this.#sendIntroduction(peer);
         this.gossip.onLinkUp(peer, this.identity.bootstrapped);
+        this.directAddresses.onLinkUp(peer);
         handlers.onLinkUp(peer);
       },
       onLinkDown: (peer, reason) => {
         this.peers.roundTrips.onLinkDown(peer, env.scheduler.now());
         this.gossip.onLinkDown(peer);
+        this.directAddresses.onLinkDown(peer);
         handlers.onLinkDown(peer, reason);
       },
       idleTimeoutOf: (peer) => this.gossip.idleTimeoutOf(peer),
@@ -104,7 +108,13 @@ export class Membership {
     };
     const { id: self, members: configured, join: seeds = [], raft } = options;
     const hedge_ms = Math.max(ELECTION_MS_MIN, raft.election_ms);
-    this.peers = new PeerLinks(env, { self, configured, seeds, hedge_ms }, this.#recordedAddresses(), peerHandlers);
+    const direct = new Map(Object.entries(options.identity.direct ?? {}));
+    this.peers = new PeerLinks(
+      env,
+      { self, configured, seeds, direct, hedge_ms },
+      this.#recordedAddresses(),
+      peerHandlers,
+    );
     this.#faultInjector?.update(this.peers.ids());
     if (this.#faultInjector !== null) this.#faultInjector.memberAt = (address) => this.peers.memberAt(address);
     this.clocks = new MemberClocks(options.id, {
@@ -114,13 +124,18 @@ export class Membership {
       onClockJump: () => handlers.onClockJump(),
     });
     this.gossip = new Gossip(env, this, raft.election_ms);
+    this.directAddresses = new DirectAddresses(env.scheduler, this, (addresses) => {
+      if (this.#bootstrap.recordDirectAddresses(addresses)) this.#persistIdentity(() => {});
+    });
   }
 
-  start(): void {
+  /** `listening` is the address to which this node's listener is bound. */
+  start(listening: string): void {
+    this.directAddresses.start(this.#address(), listening);
     if (this.#bootstrap.start().action === 'remember') this.#persistAndAnnounce();
     this.#reportIfBootstrapped();
     const recorded = ownValue(this.identity.addresses, this.#options.id) ?? '';
-    this.peers.start(recorded === this.#address() ? '' : recorded);
+    this.peers.start(this.#address(), recorded === this.#address() ? '' : recorded);
   }
 
   /** The last persisted identity of this node, which includes its list of members. */
@@ -182,6 +197,7 @@ export class Membership {
       else this.#recordBootId(peer);
       return;
     }
+    if (this.directAddresses.receive(peer, message)) return;
     if (!this.gossip.receive(peer, message)) this.#handlers.onPeerMessage(peer, message);
   }
 
@@ -334,6 +350,7 @@ export class Membership {
   #persistAndAnnounce(): void {
     this.#persistIdentity(() => {
       for (const peer of this.peers.ids()) this.#sendIntroduction(peer);
+      this.directAddresses.scheduleReport();
       this.#reportIfBootstrapped();
     });
     this.#reportIfBootstrapped();

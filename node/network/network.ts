@@ -156,7 +156,7 @@ export class NodeNetwork {
       (socket) => this.#accept(socket),
       (error, listener) => {
         this.#listener = listener;
-        if (error === null) this.members.start();
+        if (listener !== null) this.members.start(listener.address);
         done(error, listener);
       },
       (remote) => this.peers.isMemberHost(remote),
@@ -169,6 +169,7 @@ export class NodeNetwork {
     this.#isClosing = true;
     this.#shardCountTimer?.cancel();
     this.#idleTimeout.stop();
+    this.members.directAddresses.stop();
     this.peers.stop();
     for (const client of this.clients.all()) client.endForShutdown(this.#options.id);
     this.proxy.close();
@@ -351,12 +352,13 @@ export class NodeNetwork {
   #proxyToMember(hello: MessageOf<'hello'>, connection: Connection, takeSlot: TakeSlot): ConcordError | null {
     const { id } = this.#options;
     if (this.#isClosing) return new ConcordError('STOPPING', `${id} is stopping`);
-    const address = this.peers.addressOf(hello.to);
-    if (address === '')
+    const addresses = this.peers.addressesOf(hello.to);
+    if (addresses === undefined || addresses.advertised === '')
       return new ConcordError('UNKNOWN_NODE', `${id} cannot proxy the connection: ${hello.to} is not a known member`);
     const error = takeSlot();
     if (error !== null) return error;
-    this.proxy.forward(connection, hello, address);
+    const incarnation = ownValue(this.members.identity.members, hello.to) ?? '';
+    this.proxy.forward(connection, hello, { addresses, incarnation });
     return null;
   }
 

@@ -4,8 +4,9 @@
  * been removed without knowing. An unresponsive link is replaced, and every known address of a member is tried.
  */
 
+import { isIP } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
-import { isAddress, normalizeHost, parseAddress } from '../../protocol/platform/address.js';
+import { formatAddress, hasHostName, isAddress, isWildcard, normalizeHost, parseAddress } from '../../protocol/platform/address.js';
 import { Backoff } from '../../protocol/platform/backoff.js';
 import { startDeadline } from '../../protocol/platform/deadline.js';
 import type { Env, Timer } from '../../protocol/platform/env.js';
@@ -17,7 +18,7 @@ import {
   dial,
   type TrafficCounters,
 } from '../../protocol/wire/connection.js';
-import { classifyRejection } from '../../protocol/wire/failure-cause.js';
+import { classifyRejection, type FailureCause } from '../../protocol/wire/failure-cause.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 import { type LinkFailureHandlers, LinkFailures } from './link-failures.js';
 import { LinkWatchdog } from './link-watchdog.js';
@@ -28,6 +29,10 @@ const REDIAL_BACKOFF_MS_MIN = 20;
 const REDIAL_BACKOFF_MS_MAX = 200;
 /** Of two nodes, the one with the smaller ID dials. The other also dials if the link is missing for this long. */
 const PASSIVE_DIAL_DELAY_MS = 3000;
+/** Replaces that delay if the regular dialler may have a stale address. Simultaneous links would replace each other. */
+const DIALLER_HEAD_START_MS = 400;
+/** The failures which show that a member does not listen at an address. */
+const VACATED_CAUSES: ReadonlySet<FailureCause> = new Set(['refused', 'wrong_node', 'wrong_cluster', 'certificate']);
 /** Longer retry delay after a failed DNS lookup, because other processes share the resolver. */
 const DNS_RETRY_MS = 700;
 /** The correlation IDs of pings wrap at this number, below which they take one byte. */
@@ -53,6 +58,8 @@ export interface PeerLinksOptions {
   readonly configured: ReadonlyMap<string, string>;
   /** Addresses from the `join` setting, whose node IDs are unknown. */
   readonly seeds: readonly string[];
+  /** The members' direct addresses by node ID, as stored before this node started. */
+  readonly direct: ReadonlyMap<string, string>;
   /** While a connection attempt gets no response, a parallel (hedged) attempt starts at this interval. */
   readonly hedge_ms: number;
 }
@@ -67,6 +74,8 @@ interface PeerLink {
   hedge: Connection | null;
   hedgeTimer: Timer | null;
   hasEverConnected: boolean;
+  /** True if the member opened the current link. */
+  isInbound: boolean;
   readonly backoff: Backoff;
   redialTimer: Timer | null;
   disconnectCount: number;
@@ -77,6 +86,12 @@ interface PeerLink {
 /** Returns the host of an address, converting an IPv4-mapped IPv6 address to IPv4. */
 export function hostOf(address: string): string {
   return isAddress(address) ? normalizeHost(parseAddress(address).host) : '';
+}
+
+/** Returns the IP address `host` with the port of `address`, or '' if `host` is not the IP address of one interface. */
+export function directAddressOf(host: string, address: string): string {
+  const direct = formatAddress(normalizeHost(host), parseAddress(address).port);
+  return isIP(host) === 0 || isWildcard(direct) ? '' : direct;
 }
 
 export class PeerLinks {
@@ -119,12 +134,13 @@ export class PeerLinks {
   }
 
   /** Starts dialling the members. `formerAddress` is this node's previous address if it has moved, otherwise ''. */
-  start(formerAddress: string): void {
+  start(address: string, formerAddress: string): void {
     // After a move, peers do not know this node's new address, so it must not wait for them to dial.
     const hasMoved = formerAddress !== '';
     if (hasMoved) this.#seeds.add(formerAddress);
     for (const peer of this.#peers.values())
       if (hasMoved || this.#isDialler(peer)) this.#dial(peer);
+      else if (hasHostName(address)) this.#dialAfterHeadStart(peer);
       else this.#scheduleRedial(peer);
   }
 
@@ -172,6 +188,20 @@ export class PeerLinks {
     return this.#peers.get(id)?.addresses.advertised ?? '';
   }
 
+  /** Returns a member's candidate addresses, or undefined if the node is not a member. */
+  addressesOf(id: string): PeerAddresses | undefined {
+    return this.#peers.get(id)?.addresses;
+  }
+
+  /** Returns this node's IP address on its link to a member, or ''. */
+  localHostOf(id: string): string {
+    return this.#peers.get(id)?.connection?.localHost ?? '';
+  }
+
+  isInbound(id: string): boolean {
+    return this.#peers.get(id)?.isInbound === true;
+  }
+
   /** Returns the member that advertises `address`, or else one for which this node would try that address. */
   memberAt(address: string): string | undefined {
     const candidates = [...this.#peers.values()].filter(({ addresses }) => addresses.all.includes(address));
@@ -191,7 +221,7 @@ export class PeerLinks {
 
   isMemberHost(remote: string): boolean {
     const host = hostOf(remote);
-    return [...this.#peers.values()].some(({ addresses }) => addresses.all.map(hostOf).includes(host));
+    return [...this.#peers.values()].some(({ addresses }) => addresses.own.map(hostOf).includes(host));
   }
 
   /** Queues a message for a member, or drops it if the link is down. */
@@ -234,6 +264,14 @@ export class PeerLinks {
     this.#dial(peer, address);
   }
 
+  /** Adds the direct address at which another node has a link to the member, and dials it if it is new. */
+  addDirectHint(id: string, address: string): void {
+    const peer = this.#peers.get(id);
+    if (peer?.connection !== null || !peer.addresses.setDirect('indirect', address)) return;
+    if (this.#isDialler(peer)) this.#dial(peer, address);
+    else this.#dialAfterHeadStart(peer, address);
+  }
+
   /** Installs a new link, replacing the old one, which the peer knows is dead. `dialled` is '' for an inbound link. */
   adopt(id: string, advertised: string, connection: Connection, dialled = ''): void {
     const peer = this.#peers.get(id);
@@ -256,7 +294,10 @@ export class PeerLinks {
     peer.hedgeTimer?.cancel();
     for (const attempt of [peer.dialling, peer.hedge]) if (attempt?.isConnecting) attempt.destroy();
     const previous = peer.addresses.advertised;
-    peer.addresses.onConnected(advertised, dialled);
+    peer.isInbound = dialled === '';
+    const isObservable = peer.isInbound && hasHostName(advertised);
+    const observed = isObservable ? directAddressOf(hostOf(connection.remote), advertised) : '';
+    peer.addresses.onConnected(advertised, dialled, observed);
     if (!peer.hasEverConnected && previous !== '' && previous !== peer.addresses.advertised) this.#seeds.add(previous);
     peer.hasEverConnected = true;
     peer.backoff.reset();
@@ -278,6 +319,7 @@ export class PeerLinks {
     if (peer.connection === connection) {
       peer.connection = null;
       peer.disconnectCount++;
+      peer.addresses.proxied = '';
       this.#handlers.onLinkDown(id, reason);
     }
     if (peer.dialling === connection) peer.dialling = null;
@@ -295,12 +337,15 @@ export class PeerLinks {
       hedge: null,
       hedgeTimer: null,
       hasEverConnected: false,
+      isInbound: false,
       backoff: new Backoff(REDIAL_BACKOFF_MS_MIN, REDIAL_BACKOFF_MS_MAX),
       redialTimer: null,
       disconnectCount: 0,
       pingCount: 0,
       traffic: createTrafficCounters(),
     };
+    const direct = this.#options.direct.get(id);
+    if (direct !== undefined) peer.addresses.setDirect('indirect', direct);
     this.#peers.set(id, peer);
     return peer;
   }
@@ -333,6 +378,12 @@ export class PeerLinks {
       peer.redialTimer = null;
       this.#dial(peer);
     });
+  }
+
+  #dialAfterHeadStart(peer: PeerLink, address?: string): void {
+    if (this.#isStopped) return;
+    peer.redialTimer?.cancel();
+    peer.redialTimer = this.#env.scheduler.after(DIALLER_HEAD_START_MS, () => this.#dial(peer, address));
   }
 
   /** Starts a connection attempt. If one is already in progress, the new attempt is a hedged one. */
@@ -400,6 +451,7 @@ export class PeerLinks {
     // Record only failures at the most likely address. Otherwise the reported cause would change with every attempt.
     if (address === peer.addresses.all[0])
       this.#failures.record(peer.id, { cause, address, message: error?.message ?? message });
+    if (VACATED_CAUSES.has(cause)) peer.addresses.dropDirect(address);
     const actualId = error?.code === 'WRONG_NODE' ? error.details['id'] : undefined;
     if (typeof actualId !== 'string') return;
     this.#seeds.delete(address);

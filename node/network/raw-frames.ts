@@ -2,7 +2,7 @@
 import { decode } from '../../protocol/encoding/codec.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { FrameWriter } from '../../protocol/wire/frame.js';
-import { parseHello } from '../../protocol/wire/handshake.js';
+import { parseHello, parseWelcome } from '../../protocol/wire/handshake.js';
 import { addMessage } from '../../protocol/wire/message-codec.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
 
@@ -17,6 +17,16 @@ export function tryDecodeHello(body: Buffer): MessageOf<'hello'> | null {
   try {
     const hello = parseHello(decode(body));
     return hello instanceof ConcordError ? null : hello;
+  } catch {
+    return null;
+  }
+}
+
+/** Returns null unless the frame's body is a complete and valid response to a `hello`. */
+export function tryDecodeWelcome(body: Buffer): MessageOf<'welcome'> | MessageOf<'refused'> | null {
+  try {
+    const response = parseWelcome(decode(body));
+    return response instanceof ConcordError ? null : response;
   } catch {
     return null;
   }

@@ -463,7 +463,8 @@ export class Node {
       describeDiskProblem(this.#subsystems) ??
       describeLag(stateStorage.repair !== null, []) ??
       quorumProbe.describeProblem() ??
-      describeFileBacklog(this.#subsystems)
+      describeFileBacklog(this.#subsystems) ??
+      quorumProbe.describeMissingLinks()
     );
   }
 

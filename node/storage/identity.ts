@@ -34,6 +34,8 @@ export interface Identity {
   /** The newest boot ID that this node has seen from each other member. */
   readonly met: Readonly<Record<string, string>>;
   readonly skipped?: readonly SkippedEntry[];
+  /** The last known IP address and port of each other member that advertises a host name. */
+  readonly direct?: Readonly<Record<string, string>>;
 }
 
 export type SkippedEntry = readonly [group: string, index: number, term: number];
@@ -60,7 +62,8 @@ type StoredIdentity = Omit<Identity, 'bootstrapped' | 'firstMembers'> & {
 };
 
 /** An identity file before validation. Release b0681a1 reads only the fields that `crc` covers, not the boot IDs. */
-type RawIdentity = Partial<Record<keyof StoredIdentity | 'version' | 'crc' | 'starts_crc' | 'skipped_crc', unknown>>;
+type RawIdentity = Partial<Record<keyof StoredIdentity | 'version' | ChecksumName, unknown>>;
+type ChecksumName = 'crc' | 'starts_crc' | 'skipped_crc' | 'direct_crc';
 
 export function newIdentity(cluster: string, node: string, incarnation: string): Identity {
   const noMembers = { firstMembers: [], shards: 0, members: {}, addresses: {}, asOf: 0 };
@@ -96,6 +99,7 @@ export function writeIdentity(files: FileSystem, directory: string, identity: Id
     crc: identityCrcOf(identity),
     starts_crc: bootIdsCrcOf(identity),
     skipped_crc: skippedCrcOf(identity),
+    direct_crc: directCrcOf(identity),
   };
   const { bootstrapped: born, firstMembers: founders, ...rest } = identity;
   const stored: StoredIdentity = { ...rest, born, founders };
@@ -159,6 +163,9 @@ function parseIdentity(value: RawIdentity): Identity | FieldError {
       starts: checkField('starts', BOOT_IDS_FIELD, value.starts ?? []),
       met: Object.fromEntries(checkField('met', PEER_BOOT_IDS_FIELD, Object.entries(Object(value.met)))),
       ...(value.skipped !== undefined && { skipped: checkField('skipped', SKIPPED_ENTRIES_FIELD, value.skipped) }),
+      ...(value.direct !== undefined && {
+        direct: Object.fromEntries(checkField('direct', ADDRESSES_FIELD, Object.entries(Object(value.direct)))),
+      }),
     };
   } catch (error) {
     if (error instanceof FieldError) return error;
@@ -184,11 +191,21 @@ function skippedCrcOf({ skipped }: Identity): number | undefined {
   return skipped && crc32(JSON.stringify(skipped));
 }
 
+function directCrcOf({ direct }: Identity): number | undefined {
+  return direct && crc32(JSON.stringify(Object.entries(direct)));
+}
+
 // Fields that were added later have their own checksums, so that earlier releases can still verify `crc`.
-function hasValidChecksums({ crc, starts, met, starts_crc, skipped_crc }: RawIdentity, identity: Identity): boolean {
+function hasValidChecksums(value: RawIdentity, identity: Identity): boolean {
+  const { crc, starts, met, starts_crc, skipped_crc, direct_crc } = value;
   const hasNoBootIds = starts === undefined && met === undefined && starts_crc === undefined;
   const hasValidBootIds = hasNoBootIds || starts_crc === bootIdsCrcOf(identity);
-  return crc === identityCrcOf(identity) && hasValidBootIds && skipped_crc === skippedCrcOf(identity);
+  return (
+    crc === identityCrcOf(identity) &&
+    hasValidBootIds &&
+    skipped_crc === skippedCrcOf(identity) &&
+    direct_crc === directCrcOf(identity)
+  );
 }
 
 function checkField<T>(name: keyof StoredIdentity, field: Field<T>, value: unknown): T {

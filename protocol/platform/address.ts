@@ -1,5 +1,5 @@
 /** Parses and formats network addresses: "host:port", or "[::1]:port" for IPv6. */
-import { isIPv4, isIPv6, type Socket, SocketAddress } from 'node:net';
+import { isIP, isIPv4, isIPv6, type Socket, SocketAddress } from 'node:net';
 
 /** @throws Error if `address` is not of the form "host:port" or "[::1]:port" */
 export function parseAddress(address: string): { host: string; port: number } {
@@ -55,6 +55,11 @@ export function listenOptionsFor(address: string): { host: string; port: number;
 /** The address at which a listener's own machine reaches it. A container can listen on `::` and yet lack `::1`. */
 export function toLocalAddress(listen: string): string {
   return isAddress(listen) && isWildcard(listen) ? formatAddress('127.0.0.1', parseAddress(listen).port) : listen;
+}
+
+/** True if `address` is valid and needs a DNS lookup. */
+export function hasHostName(address: string): boolean {
+  return isAddress(address) && isIP(parseAddress(address).host) === 0;
 }
 
 export function isLoopback(address: string): boolean {

@@ -46,6 +46,8 @@ export interface Socket {
   readonly certified?: boolean;
   /** For an accepted socket: true while its TLS handshake is queued until this node has time for it. */
   readonly waits?: boolean;
+  /** The IP address of this end, or '' while the socket is not connected. Absent if the network cannot know it. */
+  localHost?(): string;
   /** The number of bytes that `write` has accepted but not yet passed to the operating system. */
   buffered(): number;
   /** True if writes are no longer sent and `close` is imminent. Absent if the socket cannot know that early. */

@@ -187,6 +187,7 @@ export function wrapSocket(socket: net.Socket, remote: string): Socket {
   socket.setKeepAlive(true, TCP_KEEPALIVE_IDLE_MS);
   return {
     remote,
+    localHost: () => socket.localAddress ?? '',
     buffered: () => socket.writableLength,
     ended: () => !socket.writable,
     write: (data) => socket.write(data),

@@ -25,6 +25,10 @@ export class AcceptedSocket extends DeferredSocket {
     });
   }
 
+  localHost(): string {
+    return this.#tcpSocket.localAddress ?? '';
+  }
+
   /** The server must set the handlers before any data can arrive. */
   setHandlers(handlers: SocketHandlers): void {
     this.#handlers = handlers;

@@ -197,6 +197,10 @@ export class Connection {
     return this.#socket?.remote ?? '';
   }
 
+  get localHost(): string {
+    return this.#socket?.localHost?.() ?? '';
+  }
+
   get isConnecting(): boolean {
     return this.#state === 'connecting';
   }

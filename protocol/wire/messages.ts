@@ -434,6 +434,11 @@ export const MESSAGES = {
     cpu_percent: u32,
     bytes_per_s: u53,
   }),
+  /**
+   * The sender and each member to which it has a link, as [member, IP address and port]. The address is '' if it is
+   * unknown, or if the member advertises no host name. Sent on change and on connect. Needs entries of version 9.
+   */
+  direct_addresses: message(76, 'peer', { members }),
 } as const;
 
 /** A snapshot's state at its receiver. `declined`: it is useless or cannot continue, so the leader offers another. */

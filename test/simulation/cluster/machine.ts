@@ -29,6 +29,8 @@ const CORRUPTION_CODES: ReadonlySet<string> = new Set(['ROT', 'OLDER_COPY']);
 export class SimulatedMachine {
   readonly id: string;
   address: string;
+  /** If set, the node listens on this address, and only advertises `address`. */
+  listen: string | undefined;
   /** True if the node joins an existing cluster instead of being an initial member. */
   isJoiner: boolean;
   /** True if the node runs on an empty disk under the name of a lost member. */

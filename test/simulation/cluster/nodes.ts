@@ -338,7 +338,8 @@ export class SimulatedNodes extends SimulatedEnvironment {
     const options = {
       id,
       cluster: CLUSTER_NAME,
-      listen: machine.address,
+      listen: machine.listen ?? machine.address,
+      ...(machine.listen !== undefined && { advertise: machine.address }),
       data: `/${id}`,
       members: new Map(members.map((member) => [member, this.address(member)])),
       shards: this.options.shards ?? 1,

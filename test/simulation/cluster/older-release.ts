@@ -22,6 +22,7 @@ const MIN_VERSION_BY_MESSAGE: Readonly<Record<string, number>> = {
   key_pressure: 8,
   eviction_budget: 9,
   latency: 9,
+  direct_addresses: 9,
   behind: 3,
   stopping: 3,
   replica_stopped: 4,

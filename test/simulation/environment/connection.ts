@@ -3,6 +3,7 @@
  */
 
 import { LIMITS } from '../../../protocol/limits.js';
+import { formatAddress } from '../../../protocol/platform/address.js';
 import type { Socket, SocketHandlers } from '../../../protocol/platform/env.js';
 import { decodeMessage } from '../../../protocol/wire/message-codec.js';
 import type { FrameFaults, SimulatedNetwork } from './network.js';
@@ -40,7 +41,9 @@ export class Connection {
   constructor(network: SimulatedNetwork, process: SimulatedProcess, address: string, port: number) {
     this.#network = network;
     this.initiator = new SimulatedSocket(network, this, process, address);
-    this.acceptor = new SimulatedSocket(network, this, null, `${process.name}:${port}`);
+    const host = network.hostByProcess.get(process.name);
+    const source = host === undefined ? `${process.name}:${port}` : formatAddress(network.translateSource(host), port);
+    this.acceptor = new SimulatedSocket(network, this, null, source);
     this.initiator.peer = this.acceptor;
     this.acceptor.peer = this.initiator;
   }
@@ -120,6 +123,10 @@ class SimulatedSocket implements Socket {
     this.#connection = connection;
     this.process = process;
     this.remote = remote;
+  }
+
+  localHost(): string {
+    return this.#network.hostByProcess.get(this.process?.name ?? '') ?? '';
   }
 
   buffered(): number {

@@ -1,4 +1,5 @@
 /** A simulated network: listening addresses, reachability between processes, delays and frame faults. */
+import { formatAddress, hasHostName, parseAddress } from '../../../protocol/platform/address.js';
 import type {
   Listener,
   Network,
@@ -47,6 +48,14 @@ export class SimulatedNetwork {
   onFrameInFlight: ((from: string, to: string, body: Buffer, ms: number | null) => void) | null = null;
   /** Called with the fault's name whenever a network fault occurs. */
   onFault: (fault: string) => void = () => {};
+  /** The IP address of each process that has its own. */
+  readonly hostByProcess = new Map<string, string>();
+  /** Returns the IP address that a listener sees for connections from `host`, which NAT or a proxy can change. */
+  translateSource: (host: string) => string = (host) => host;
+  /** If set, it resolves the host name of each connection attempt. `done` gets '' if the name does not exist. */
+  lookup: ((host: string, done: (resolved: string) => void) => void) | null = null;
+  /** Addresses that drop connection attempts without a response. */
+  readonly silentAddresses = new Set<string>();
   readonly time: SimulatedTime;
   readonly random: Random;
   readonly #listeners = new Map<string, ListeningProcess>();
@@ -211,7 +220,17 @@ export class SimulatedNetwork {
     if (this.hasCertificates) connection.acceptor.certified = meeting?.asNobody !== true;
     connection.initiator.handlers = handlers;
     this.#connections.add(connection);
-    this.time.schedule(this.drawDelay(), () => this.#attemptConnect(connection, address, SYN_RETRY_MS), null);
+    const connectTo = (to: string) =>
+      this.time.schedule(this.drawDelay(), () => this.#attemptConnect(connection, to, SYN_RETRY_MS), null);
+    if (this.lookup === null || !hasHostName(address)) connectTo(this.#resolveOwnHost(process, address));
+    else {
+      const { host, port } = parseAddress(address);
+      this.lookup(host, (resolved) => {
+        if (resolved !== '') return void connectTo(formatAddress(resolved, port));
+        connection.initiator.emitClose(Object.assign(new Error(`ENOTFOUND ${host}`), { code: 'ENOTFOUND' }));
+        connection.acceptor.onProcessExit(false);
+      });
+    }
     return connection.initiator;
   }
 
@@ -223,7 +242,8 @@ export class SimulatedNetwork {
     }
     const from = initiator.process?.name ?? '';
     const machine = this.#machineByAddress.get(address) ?? '';
-    if (this.#poweredOff.has(machine) || this.isBlocked(from, machine) || this.isBlocked(machine, from)) {
+    const isSilent = this.#poweredOff.has(machine) || this.silentAddresses.has(address);
+    if (isSilent || this.isBlocked(from, machine) || this.isBlocked(machine, from)) {
       this.time.schedule(retry_ms, () => this.#attemptConnect(connection, address, retry_ms * 2), null);
       return;
     }
@@ -259,7 +279,8 @@ export class SimulatedNetwork {
     accept: (socket: Socket) => SocketHandlers,
     done: (error: Error | null, listener: Listener | null) => void,
   ): void {
-    const address = wanted.replace(/:0$/, () => `:${this.#nextPort++}`);
+    const bound = wanted.replace(/:0$/, () => `:${this.#nextPort++}`);
+    const address = this.#resolveOwnHost(process, bound);
     const isInUse = this.#listeners.has(address);
     const host: ListeningProcess = { process, accept };
     if (!isInUse) this.#listeners.set(address, host);
@@ -270,8 +291,15 @@ export class SimulatedNetwork {
     };
     process.defer(() => {
       if (isInUse) done(Object.assign(new Error(`${address} is already in use`), { code: 'EADDRINUSE' }), null);
-      else done(null, { address, close });
+      else done(null, { address: bound, close });
     });
+  }
+
+  /** For a process with its own IP address, `[::]` and 127.0.0.1 stand for that address. */
+  #resolveOwnHost({ name }: SimulatedProcess, address: string): string {
+    const host = this.hostByProcess.get(name);
+    if (host === undefined || !/^(?:\[::\]|127\.0\.0\.1):/.test(address)) return address;
+    return formatAddress(host.replace(/^::ffff:/, ''), parseAddress(address).port);
   }
 }
 

@@ -131,6 +131,43 @@ describe('quorum readiness', () => {
     await waitUntilReady('n1', 'n2');
   });
 
+  describe('with a broken link between two running nodes', () => {
+    async function restartWithBrokenLink(): Promise<void> {
+      await start();
+      cluster.kill('n3');
+      cluster.network.block('n2', 'n3');
+      cluster.start('n3');
+      expect(await reasonsDuring(20_000, ['n1', 'n2'])).to.deep.equal([]);
+      expect(cluster.node('n3').notInQuorumReason()).to.contain('no link to n2');
+    }
+
+    it('fails only on a restarted node, until it has the link', async () => {
+      await restartWithBrokenLink();
+      cluster.heal();
+      await waitUntilReady('n3');
+    });
+
+    it('passes on the restarted node once the other node has died', async () => {
+      await restartWithBrokenLink();
+      cluster.kill('n2');
+      await waitUntilReady('n3');
+    });
+
+    it('passes on the restarted node after a minute', async () => {
+      await restartWithBrokenLink();
+      await cluster.advance(41_000);
+      expect(readyNodes()).to.deep.equal(cluster.ids);
+    });
+
+    it('passes on a restarted node whose Raft groups can lose another node', async () => {
+      await start({ nodeIds: FIVE_NODES, copies: 5 });
+      cluster.kill('n3');
+      cluster.network.block('n2', 'n3');
+      cluster.start('n3');
+      await waitUntilReady('n3');
+    });
+  });
+
   it('passes on joining nodes with or without a shard, and keeps passing while shards move', async () => {
     await start();
     cluster.join('n4');

@@ -151,6 +151,20 @@ describe('node identity file', () => {
     expect(read()).to.deep.equal({ ...updatedIdentity, starts: [], met: {} });
   });
 
+  it('stores direct addresses under their own checksum, which earlier releases ignore', () => {
+    const readFile = () => JSON.parse(disk.contents(IDENTITY_PATH).toString());
+    write(updatedIdentity);
+    const earlier = readFile();
+    const identity = { ...updatedIdentity, direct: { n2: '10.0.0.2:7101' } };
+    write(identity);
+    expect(read()).to.deep.equal(identity);
+    const stored = readFile();
+    expect(stored).to.deep.include(earlier);
+    files.remove(IDENTITY_PATH, () => {});
+    writeRaw(JSON.stringify({ ...stored, direct: { n2: '10.0.0.3:7101' } }));
+    expect(readError().code).to.equal('ROT');
+  });
+
   it('detects any flipped bit that changes the contents', () => {
     const text = JSON.stringify(updatedIdentity);
     for (let bit = 0; bit < 8 * text.length; bit++) {
