@@ -72,7 +72,7 @@ export const CODES = {
   TOO_MANY_CONNECTIONS: defineCode(
     true,
     'The node has reached its connection limit.',
-    "Close unused clients, or raise the nodes' setting `connections`. Each client connects to every node, so more nodes do not help.",
+    'Close unused clients, or raise the node setting "connections". More nodes do not help, because each client connects to every node.',
   ),
   TLS_NEEDED: defineCode(
     true,

@@ -63,7 +63,7 @@ describe('a node at its connection limit', () => {
     await fillAll();
     const error = await expectFailure(cluster, cluster.client('late'));
     expect(error.message).to.include('setting `connections`');
-    expect(error.hint).to.include('setting `connections`').and.not.include('addresses');
+    expect(error.hint).to.include('setting "connections"').and.not.include('addresses');
   });
 
   it('names the setting in the errors of later calls that need the node', async () => {
@@ -77,7 +77,7 @@ describe('a node at its connection limit', () => {
     for (const call of [client.lock('a').tryAcquire(), client.admin('status', null, { node: 'n1' })].map((promise) =>
       (promise as Promise<never>).catch((error: ConcordError) => error),
     ))
-      expect((await cluster.result(call)).hint).to.include('setting `connections`');
+      expect((await cluster.result(call)).hint).to.include('setting "connections"');
   });
 
   it('admits an operator, whatever the applications have used', async () => {
