@@ -144,6 +144,13 @@ export class NodeNetwork {
     return toLocalAddress(this.#listener?.address ?? this.#options.listen);
   }
 
+  /** True if the link to a member was lost or has failed. A member that rejects this node can still serve clients. */
+  isPeerDown(id: string): boolean {
+    const cause = this.peers.failureOf(id)?.cause;
+    if (cause === undefined) return !this.peers.isUp(id) && this.peers.disconnectCountOf(id) > 0;
+    return cause !== 'rejected' && cause !== 'certificate';
+  }
+
   /** Starts listening, then connects to the other members. */
   open(done: (error: Error | null, listener: Listener | null) => void): void {
     if (this.#options.isShardCountDefault && this.members.identity.shards === 0)
@@ -355,6 +362,8 @@ export class NodeNetwork {
     const addresses = this.peers.addressesOf(hello.to);
     if (addresses === undefined || addresses.advertised === '')
       return new ConcordError('UNKNOWN_NODE', `${id} cannot proxy the connection: ${hello.to} is not a known member`);
+    if (this.isPeerDown(hello.to))
+      return new ConcordError('UNREACHABLE', `${id} cannot proxy the connection: it cannot reach ${hello.to}`);
     const error = takeSlot();
     if (error !== null) return error;
     const incarnation = ownValue(this.members.identity.members, hello.to) ?? '';

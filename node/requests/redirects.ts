@@ -11,8 +11,8 @@ export class Redirects {
   readonly #self: string;
   readonly #groups: Groups;
   readonly #network: NodeNetwork;
-  /** The `avoided` message as of the last usable cluster map. */
-  #avoided: MessageOf<'avoided'> = { kind: 'avoided', members: [], map: 0 };
+  /** The `avoided` message as last sent, with the members of the last usable cluster map. */
+  #avoided: MessageOf<'avoided'> = { kind: 'avoided', members: [], map: 0, down: [] };
 
   constructor(self: string, groups: Groups, network: NodeNetwork) {
     this.#self = self;
@@ -50,7 +50,7 @@ export class Redirects {
 
   /** `avoided` comes first, because a client starts to route its requests as soon as it has `leaders`. */
   greet(client: ClientConnection): void {
-    if (client.acceptsAvoidedMembers && this.#avoided.map > 0) client.push(this.#avoided);
+    if (client.acceptsAvoidedMembers) client.push(this.#avoided);
     client.push(this.leadersMessage());
   }
 
@@ -61,10 +61,21 @@ export class Redirects {
     if (map === 0 || map === previous.map) return false;
     const { clusterMap } = this.#groups;
     const members = [...clusterMap.members()].map(({ id }) => id).filter((id) => clusterMap.avoidanceOf(id));
-    this.#avoided = { kind: 'avoided', members, map };
-    if (previous.map === 0 || members.join() !== previous.members.join())
-      for (const client of this.#network.clients.all()) if (client.acceptsAvoidedMembers) client.push(this.#avoided);
+    this.#avoided = { ...previous, members, map };
+    if (previous.map === 0 || members.join() !== previous.members.join()) this.#pushAvoided();
     return true;
+  }
+
+  /** Pushes the members that are down to the clients if they have changed, so that the clients need not poll them. */
+  announceDownMembers(): void {
+    const down = this.#network.peers.ids().filter((id) => this.#network.isPeerDown(id));
+    if (down.join() === this.#avoided.down.join()) return;
+    this.#avoided = { ...this.#avoided, down };
+    this.#pushAvoided();
+  }
+
+  #pushAvoided(): void {
+    for (const client of this.#network.clients.all()) if (client.acceptsAvoidedMembers) client.push(this.#avoided);
   }
 
   announceLeaders(): void {

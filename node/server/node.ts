@@ -207,6 +207,7 @@ export class Node {
   }
 
   #onPeersChanged(): void {
+    this.#subsystems.redirects.announceDownMembers();
     this.cache.onPeersChanged();
     this.#subsystems.placement.requestCheck();
     this.#subsystems.notifyStatusChanged();

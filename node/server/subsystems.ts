@@ -520,7 +520,10 @@ export class Subsystems {
     return new NodeNetwork(this.env, this.options, {
       ...input,
       audit: this.audit,
-      onLinkFailureChanged: this.notifyStatusChanged,
+      onLinkFailureChanged: () => {
+        this.redirects.announceDownMembers();
+        this.notifyStatusChanged();
+      },
       saveIdentity: (identity, onSaved) =>
         handlers.saveIdentity(identity, () => {
           onSaved();

@@ -228,10 +228,10 @@ export const MESSAGES = {
     map: u53,
   }),
   /**
-   * The members that are slow or drained as of cluster map version `map`. Sent before the first `leaders` and on every
-   * change, only to clients with the feature `avoided:1`.
+   * The members that are slow or drained as of cluster map version `map`, and those that the sender finds `down`. Sent
+   * before the first `leaders` and on every change, only to clients with the feature `avoided:1`.
    */
-  avoided: message(82, 'node', { members: list(id, LIMITS.members_max), map: u53 }),
+  avoided: message(82, 'node', { members: list(id, LIMITS.members_max), map: u53, down: list(id, LIMITS.members_max) }),
   /** A command or read was executed. If not `ok`, `result` is the state machine's error: [code, message, details]. */
   reply: message(21, 'node', {
     correlation,

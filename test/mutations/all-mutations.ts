@@ -37,6 +37,7 @@ import { CALL_MUTATIONS } from './definitions/calls.js';
 import { CHECKPOINT_MUTATIONS } from './definitions/checkpoints.js';
 import { CLIENT_MUTATIONS } from './definitions/client.js';
 import { DETERMINISM_MUTATIONS } from './definitions/determinism.js';
+import { DIALLING_MUTATIONS } from './definitions/dialling.js';
 import { ELECTION_MUTATIONS } from './definitions/election.js';
 import { FILE_SAFETY_MUTATIONS } from './definitions/file-safety.js';
 import { FILE_MUTATIONS } from './definitions/files.js';
@@ -98,6 +99,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...EVICTION_MUTATIONS,
   ...CACHE_HOME_MUTATIONS,
   ...AVOIDED_MEMBER_MUTATIONS,
+  ...DIALLING_MUTATIONS,
   ...CACHE_LOOKUP_MUTATIONS,
   ...CACHE_SHARED_ENTRY_MUTATIONS,
   ...JOB_QUEUE_MUTATIONS,

@@ -22,6 +22,11 @@ export interface KeepaliveSession {
    * loop keeps advancing that time while it runs. Undefined means no limit.
    */
   readonly renewUntil?: BigInt64Array<SharedArrayBuffer> | undefined;
+  /**
+   * Shared memory with the time before which the thread sends no keepalives, in microseconds by its clock. A running
+   * event loop advances that time during an election, which a whole fleet's connections would prolong.
+   */
+  readonly standByUntil?: BigInt64Array<SharedArrayBuffer> | undefined;
   /** The routes to the members, with the most likely leader first. */
   readonly ways: readonly KeepaliveRoute[];
   /** How to verify the nodes' TLS certificates, or null without TLS. */
@@ -78,6 +83,8 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
   /** Sends a keepalive to the most likely leader, or to all members if the previous keepalive got no response. */
   function sendKeepalives(renewal: Renewal): void {
     const { bestRoute, session } = renewal;
+    const { standByUntil } = session;
+    if (standByUntil !== undefined && scheduler.now() < Number(Atomics.load(standByUntil, 0)) / 1000) return;
     const routes = renewal.consecutiveMisses++ === 0 && bestRoute !== undefined ? [bestRoute] : session.ways;
     for (const route of routes) sendKeepalive(renewal, route);
   }

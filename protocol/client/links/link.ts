@@ -2,38 +2,17 @@
 
 import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
-import { Backoff } from '../../platform/backoff.js';
-import type { Env, Timer } from '../../platform/env.js';
+import type { Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../wire/connection.js';
-import { isNodeFull } from '../../wire/failure-cause.js';
 import { FEATURE_RESERVE, type MessageOf, type WireMessage } from '../../wire/messages.js';
+import { Dialer, type DialOwner, type DialRoute } from './dialer.js';
 import { DirectPathMonitor } from './direct-path-monitor.js';
 import { type PathTest, PathTester, PONG_TIMEOUT_MS_MIN } from './path-tester.js';
-import { RelaySelector } from './relay-selector.js';
 import { type FlowName, type GateHost, RequestGate } from './request-gate.js';
 import { RequestTable } from './request-table.js';
 import { SilenceDetector } from './silence-detector.js';
 
-/** Reconnect backoff, measured from the start of one connection attempt to the start of the next. */
-const REDIAL_MS_MIN = 50;
-const REDIAL_MS_MAX = 1500;
-/**
- * Interval of extra (hedged) connection attempts while the first is open but unanswered, because TCP's own retries back
- * off. It is longer until an attempt has timed out, so that reconnecting clients do not overload a busy node.
- */
-const HEDGE_INTERVAL_MS = 1000;
-const HEDGE_INITIAL_INTERVAL_MS = 2000;
-/** While a slow node has an attempt in its accept queue, the interval of hedged attempts grows up to this value. */
-const HEDGE_BACKOFF_MS_MAX = 10_000;
-/** Timeout for a direct TCP connect to a member, if another member could relay to it instead. */
-const DIRECT_CONNECT_TIMEOUT_MS = 2000;
-/** The minimum of that timeout if the direct path is known to have failed, and the interval at which it is checked. */
-const SUSPECT_CONNECT_TIMEOUT_MS = 250;
-/** A TCP connect that has had no response for this long may have been lost in the network. */
-const CONNECT_STALLED_MS = 100;
-/** A connection that lasted this long resets the reconnect backoff. */
-const STABLE_CONNECTION_MS = 1000;
 /** During an election, the only node that still reports a leader can be the leader that has failed. */
 const ELECTION_GRACE_MS = 1000;
 const IDLE_CHECK_INTERVAL_MS = 1000;
@@ -93,14 +72,8 @@ export interface LinkRequest {
   onLost(link: Link, flushCount: number): void;
 }
 
-export interface LinkOwner {
-  /** Builds the hello for a new connection. `to` is the member to be relayed to, or '' for a direct connection. */
-  buildHello(to: string): MessageOf<'hello'>;
-  /** Returns the addresses of the nodes that can relay to the link's member, best first. */
-  listRelays(link: Link): readonly string[];
+export interface LinkOwner extends DialOwner {
   connectedLink(node: string): Link | undefined;
-  /** True if another link of the same client reaches the node only through a relay. */
-  isRelayedElsewhere(node: string): boolean;
   /** Called when the link pings its node because a query has had no response. */
   onLinkQuiet(link: Link): void;
   /** Called when `Link.isSilent` becomes true. */
@@ -116,12 +89,6 @@ export interface LinkOwner {
   onPush(link: Link, push: PushMessage): void;
 }
 
-/** An address to dial, and the member to be relayed to ('' for a direct connection). */
-interface DialRoute {
-  readonly address: string;
-  readonly to: string;
-}
-
 export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** The node id, or '' until the node's welcome or a member list provides it. */
   node: string;
@@ -135,23 +102,12 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   instanceId = '';
   /** True if the node has reported that it is shutting down, so new requests may be lost with the connection. */
   isStopping = false;
-  /** True from the start of a connection attempt until it succeeds, fails or is overdue. */
-  isConnecting = false;
   #features: readonly string[] = [];
-  /** Why the last connection failed or closed, or undefined after a successful handshake. */
-  lastFailure: CloseReason | undefined;
-  #address: string;
-  #dialRoute: DialRoute;
-  readonly #env: Env;
   readonly #timers: TimerHeap;
   readonly #owner: LinkOwner;
-  readonly #backoff: Backoff;
+  readonly #dialer: Dialer;
   readonly #directPath: DirectPathMonitor;
-  readonly #redialTimer = new CallbackTimer(() => this.connect());
   readonly #idleTimer = new CallbackTimer(() => this.#checkIdle());
-  readonly #directTimeoutTimer = new CallbackTimer(() => this.#checkDirectAttempt(), false);
-  readonly #hedgeTimer = new CallbackTimer(() => this.#startHedge());
-  readonly #relays = new RelaySelector(() => this.#owner.listRelays(this));
   readonly #requests = new RequestTable<LinkRequest>();
   readonly #gateHost: GateHost = {
     isBlocked: () => this.#isBlocked(),
@@ -161,31 +117,10 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   #gate: RequestGate | undefined;
   #silence: SilenceDetector | undefined;
   #pathTester: PathTester | undefined;
-  #connection: Connection | undefined;
-  #hedge: { readonly connection: Connection; readonly route: DialRoute } | undefined;
-  #hedgeCount = 0;
-  #hedgeBackoffEnd_ms = 0;
-  #wasRelayed = false;
   /** True from a stall until the direct path has carried large packets. A handshake proves nothing: it is small. */
   #isPathSuspect = false;
-  /** If true, the next connection attempt begins with a relay. */
-  #skipsDirectAttempt = false;
-  /** If true, the link `isConnecting` as soon as its connection closes, so that requests wait instead of failing. */
-  #redialsAtOnce = false;
-  #reroutingEnd_ms = Number.NEGATIVE_INFINITY;
-  #openedAt_ms = 0;
-  /** The shortest handshake, which is at least two round trips. Undefined before the first one. */
-  #bestHandshake_ms: number | undefined;
-  #dialedAt_ms = 0;
-  /** Set while a connection attempt waits for the application's async function to return the secret. */
-  #secretRefresh: Timer | undefined;
   #isUp = false;
   #isClosed = false;
-  /** Why the direct connection failed. Set only while the link goes through a relay. */
-  #directFailure: CloseReason | undefined;
-  /** The time after which `reconnectNow` restarts the current connection attempt. */
-  #stalledAt_ms = 0;
-  #upSince_ms = 0;
   #lacksCoordinator: boolean | undefined;
   #electionGraceEnd_ms = Number.NEGATIVE_INFINITY;
   #hasNewMessage = false;
@@ -204,24 +139,35 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     address: string,
     options: { node: string; isSeed: boolean; idleChecks_max?: number | undefined },
   ) {
-    this.#env = env;
     this.#timers = timers;
     this.#owner = owner;
-    this.#address = address;
-    this.#dialRoute = { address, to: '' };
     this.node = options.node;
     this.isSeed = options.isSeed;
     this.#idleChecks_max = options.idleChecks_max ?? IDLE_CHECKS_MAX;
-    this.#backoff = new Backoff(REDIAL_MS_MIN, REDIAL_MS_MAX, env.random);
+    this.#dialer = new Dialer(env, timers, owner, this, address);
     this.#directPath = new DirectPathMonitor(env, timers, {
-      dial: (handlers) => dial(env, this.#address, owner.buildHello(''), handlers),
+      dial: (handlers) => dial(env, this.address, owner.buildHello(''), handlers),
       isSameNode: ({ id, incarnation }) => id === this.node && incarnation === this.incarnation,
       tryReturn: () => this.#tryReturnToDirectPath(),
     });
   }
 
   get address(): string {
-    return this.#address;
+    return this.#dialer.address;
+  }
+
+  /** True from the start of a connection attempt until it succeeds, fails or is overdue. */
+  get isConnecting(): boolean {
+    return this.#dialer.isConnecting;
+  }
+
+  /** Why the last connection failed or closed, or undefined after a successful handshake. */
+  get lastFailure(): CloseReason | undefined {
+    return this.#dialer.lastFailure;
+  }
+
+  get #connection(): Connection | undefined {
+    return this.#dialer.connection;
   }
 
   get isUp(): boolean {
@@ -234,7 +180,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   }
 
   get isRelayed(): boolean {
-    return this.#directFailure !== undefined;
+    return this.#dialer.isRelayed;
   }
 
   /** True if the node has sent nothing since a ping whose response is overdue. */
@@ -251,161 +197,42 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** True if the link has just left a path, so that its requests may soon reach the same node on another. */
   get isRerouting(): boolean {
-    return !this.#isUp && this.#timers.now() < this.#reroutingEnd_ms;
+    return !this.#isUp && this.#timers.now() < this.#dialer.reroutingEnd_ms;
   }
 
   /** The address of the relay that the link would try first, or '' if there is none. */
   get preferredRelay(): string {
-    return this.#relays.preferred;
+    return this.#dialer.preferredRelay;
   }
 
   get dialRoute(): DialRoute {
-    return this.#dialRoute;
-  }
-
-  /** True if the direct connection attempt waits in the node's accept queue, where it must keep its place. */
-  get #isQueuedAtNode(): boolean {
-    return !this.isRelayed && this.#connection?.isAwaitingWelcome === true;
+    return this.#dialer.route;
   }
 
   connect(): void {
-    if (this.#isClosed || this.#connection !== undefined || this.#secretRefresh !== undefined) return;
-    this.#timers.clear(this.#redialTimer);
-    this.isConnecting = true;
-    const source = this.#env.network.identity?.source;
-    if (source === undefined) {
-      this.#dial();
-      return;
-    }
-    let isDone = false;
-    const wait = source.refresh((error) => {
-      isDone = true;
-      this.#secretRefresh = undefined;
-      this.isConnecting = error === null;
-      if (error === null) this.#dial();
-      else this.#timers.set(this.#redialTimer, this.#backoff.nextDelayMs());
-    });
-    if (!isDone) this.#secretRefresh = wait;
+    this.#dialer.connect();
   }
 
-  #dial(): void {
-    this.#directFailure = undefined;
-    this.#dialedAt_ms = this.#timers.now();
-    this.#stalledAt_ms = this.#dialedAt_ms + CONNECT_STALLED_MS;
-    this.#hedgeCount = 0;
-    this.#relays.onDialStarted();
-    this.#hedgeBackoffEnd_ms = 0;
-    const failure = this.#skipsDirectAttempt ? this.lastFailure : undefined;
-    this.#skipsDirectAttempt = false;
-    if (failure !== undefined && this.#tryRelay(failure)) return;
-    this.#openConnection(this.#address, '');
-    this.#timers.set(this.#directTimeoutTimer, SUSPECT_CONNECT_TIMEOUT_MS);
-  }
-
-  /** Runs repeatedly, because the node's id and a relay can become known at any time during the attempt. */
-  #checkDirectAttempt(): void {
-    if (this.#isQueuedAtNode || this.isRelayed) return;
-    const isSuspect = this.#dialedAt_ms < this.#reroutingEnd_ms || this.#owner.isRelayedElsewhere(this.node);
-    const timeout_ms = Math.min(DIRECT_CONNECT_TIMEOUT_MS, isSuspect ? (this.#bestHandshake_ms ?? 0) : Infinity);
-    const age_ms = this.#timers.now() - this.#dialedAt_ms;
-    if (age_ms >= timeout_ms && this.preferredRelay !== '')
-      this.drop(`no response within ${Math.round(age_ms / 100) / 10} s`);
-    else this.#timers.set(this.#directTimeoutTimer, SUSPECT_CONNECT_TIMEOUT_MS);
-  }
-
-  /**
-   * Skips the backoff, because other nodes report that the member is up. Restarts an attempt that may have been lost,
-   * because TCP would retry only after a second or more. Restarts only once, to give a distant member enough time.
-   */
+  /** Skips the backoff, because other nodes report that the member leads a Raft group. */
   reconnectNow(): void {
-    const connection = this.#connection;
-    const isLost = connection?.isConnecting === true && !connection.isAwaitingWelcome;
-    if (!isLost || this.isRelayed || this.#timers.now() < this.#stalledAt_ms) {
-      this.connect();
-      return;
-    }
-    this.#restartAttempt();
-    this.#stalledAt_ms = Number.POSITIVE_INFINITY;
+    this.#dialer.reconnectNow();
   }
 
-  /** Dials a relay after the direct connection has failed. Returns false if there is no relay to try. */
-  #tryRelay(reason: CloseReason): boolean {
-    const address = this.#isClosed || this.isRelayed ? '' : this.#relays.nextForAttempt();
-    if (address === '') return false;
-    this.#directFailure = reason;
-    this.#openConnection(address, this.node);
-    return true;
+  /** Called when a node that has reported the member as down has contact with it again. */
+  onMemberReturned(): void {
+    this.#dialer.onMemberReturned();
   }
 
-  #openConnection(address: string, to: string): void {
-    this.#dialRoute = { address, to };
-    this.#openedAt_ms = this.#timers.now();
-    this.#connection = dial(this.#env, address, this.#owner.buildHello(to), this);
-    this.#timers.set(
-      this.#hedgeTimer,
-      this.lastFailure?.error?.code === 'UNREACHABLE' ? HEDGE_INTERVAL_MS : HEDGE_INITIAL_INTERVAL_MS,
-    );
-  }
-
-  /**
-   * If relays are in use, hedged attempts alternate between the member and a relay, as either can recover first. They
-   * also alternate while the direct attempt is queued, in case the address leads to something other than the node.
-   */
-  #startHedge(): void {
-    const hedge = this.#hedge;
-    if (!this.#isQueuedAtNode && hedge?.route.to === '' && hedge.connection.isAwaitingWelcome)
-      this.#promoteHedge(hedge.connection, hedge.route);
-    this.#timers.set(this.#hedgeTimer, HEDGE_INTERVAL_MS);
-    // Each attempt that reaches a slow node costs it a loop iteration, and delays the clients behind it in its queue.
-    const now_ms = this.#timers.now();
-    const isWaiting = this.#connection?.isAwaitingWelcome === true;
-    const isBackingOff = isWaiting && now_ms < this.#hedgeBackoffEnd_ms;
-    if (isBackingOff && !this.isRelayed) return;
-    const alternates = this.isRelayed || this.#wasRelayed || isWaiting;
-    const useRelay = !isBackingOff && (alternates && this.#hedgeCount++ % 2 === 0 ? !this.isRelayed : this.isRelayed);
-    const relay = useRelay ? this.#relays.nextForHedge() : '';
-    const route = relay === '' ? { address: this.#address, to: '' } : { address: relay, to: this.node };
-    const age_ms = now_ms - this.#dialedAt_ms;
-    if (isWaiting && (relay !== '' || !this.isRelayed))
-      this.#hedgeBackoffEnd_ms = now_ms + Math.min(2 * age_ms, HEDGE_BACKOFF_MS_MAX);
-    // A client's first TLS connection passes through that queue twice, because it first reads the node's certificates.
-    const isFirstConnection = this.incarnation === '';
-    if (this.#isQueuedAtNode && relay === '' && isFirstConnection && age_ms < HEDGE_BACKOFF_MS_MAX) return;
-    this.#hedge?.connection.destroy();
-    this.#hedge = { connection: dial(this.#env, route.address, this.#owner.buildHello(route.to), this), route };
-  }
-
-  #stopHedging(): void {
-    this.#timers.clear(this.#hedgeTimer);
-    this.#hedge?.connection.destroy();
-    this.#hedge = undefined;
-  }
-
-  /** Replaces the original connection attempt with the hedged attempt, which has got further. */
-  #promoteHedge(connection: Connection, route: DialRoute): void {
-    this.#hedge = undefined;
-    this.#connection?.destroy();
-    this.#connection = connection;
-    this.#dialRoute = route;
-    if (route.to === '') this.#directFailure = undefined;
-    else this.#directFailure ??= { by: 'us', error: null, message: 'no response' };
+  /** Called when a request can be served only by this link's member. */
+  demand(): void {
+    this.#dialer.demand();
   }
 
   /** Updates the member's address. A direct connection stays open, and a relayed one closes once it is idle. */
   setAddress(address: string): void {
-    if (address === this.#address) return;
-    this.#address = address;
+    if (address === this.address) return;
     if (this.#isUp && this.isRelayed) this.isHandshakeStale = true;
-    else if (!this.#isUp && this.#connection !== undefined) this.#restartAttempt();
-  }
-
-  #restartAttempt(): void {
-    const attempt = this.#connection;
-    this.#connection = undefined;
-    this.#stopHedging();
-    this.#timers.clear(this.#directTimeoutTimer);
-    attempt?.destroy();
-    this.connect();
+    this.#dialer.setAddress(address);
   }
 
   /** How often the current connection has flushed messages to the operating system. */
@@ -466,25 +293,25 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** Closes the connection, and reconnects through the preferred relay. */
   changeToRelay(reason: string): void {
-    this.#skipsDirectAttempt = true;
+    this.#dialer.skipsDirectAttempt = true;
     this.#leavePath(reason);
   }
 
   /** The requests in flight are resent as after any reconnect. A slow transfer would have to start again. */
   #tryReturnToDirectPath(): boolean {
     if (this.isSlow || !this.#requests.every(({ failsIfLost }) => failsIfLost !== true)) return false;
-    this.#reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
+    this.#dialer.reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
     this.#isPathSuspect = false;
-    this.#redialsAtOnce = true;
+    this.#dialer.redialsAtOnce = true;
     this.drop('reconnecting because the direct path works again');
     this.connect();
     return true;
   }
 
   #leavePath(reason: string): void {
-    this.#reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
+    this.#dialer.reroutingEnd_ms = this.#timers.now() + REROUTE_MS;
     this.#isPathSuspect = true;
-    if (this.isRelayed) this.#relays.abandon(this.#dialRoute.address);
+    this.#dialer.abandonRelay();
     this.drop(reason);
   }
 
@@ -574,12 +401,11 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   /** Flushes queued messages and closes the link permanently. Requests in flight are reported as lost. */
   stop(): void {
     this.#isClosed = true;
-    this.#secretRefresh?.cancel();
+    this.#dialer.stop();
     const connection = this.#connection;
     // Flush first, so that queued requests count as sent and are not also retried on another node.
     connection?.flush();
     if (connection !== undefined) this.onClose(connection, { by: 'us', error: null, message: 'closed by the client' });
-    this.#timers.clear(this.#redialTimer);
     connection?.end();
   }
 
@@ -587,6 +413,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
   retire(): void {
     this.#isClosed = true;
     this.#isUp = false;
+    this.#dialer.stop();
     this.#directPath.stop();
     this.flush();
     const { flushCount } = this;
@@ -601,15 +428,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   /** From here on, the public methods are callbacks that only the link's `Connection` calls. */
   onReady(connection: Connection, welcome: MessageOf<'welcome'>): void {
-    if (connection === this.#hedge?.connection) this.#promoteHedge(connection, this.#hedge.route);
-    if (connection !== this.#connection) return;
-    this.#stopHedging();
-    // The node may have started just after it refused the direct connection. The link would stay relayed for a minute.
-    if (this.#directFailure?.isPortClosed && !this.#wasRelayed) {
-      this.#wasRelayed = true;
-      this.#restartAttempt();
-      return;
-    }
+    if (!this.#dialer.acceptAttempt(connection)) return;
     // A seed address can lead to any node. A member's address leads to another member after the address was reused.
     const mustMatch = this.isRelayed || (!this.isSeed && this.#owner.connectedLink(welcome.id) !== undefined);
     if (mustMatch && welcome.id !== this.node) {
@@ -621,7 +440,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       connection.refuse(rejection.code, rejection.message);
       return;
     }
-    this.#timers.clear(this.#directTimeoutTimer);
+    const handshake_ms = this.#dialer.onConnected();
     this.cluster = welcome.cluster;
     this.incarnation = welcome.incarnation;
     this.isHandshakeStale = false;
@@ -629,8 +448,6 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#features = welcome.features;
     const share = welcome.features.includes(FEATURE_RESERVE) ? LIMITS.share_bytes_min : Number.POSITIVE_INFINITY;
     this.#gate = new RequestGate(this.#gateHost, share);
-    const handshake_ms = this.#timers.now() - this.#openedAt_ms;
-    this.#bestHandshake_ms = Math.min(this.#bestHandshake_ms ?? Infinity, handshake_ms);
     this.#pathTester = new PathTester(this.#timers, connection, handshake_ms, {
       send: (message) => this.send(message),
       onPassed: (test) => this.#onPathTestPassed(test),
@@ -641,18 +458,13 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       ping: () => {
         this.send({ kind: 'ping', correlation: 0 });
         this.#owner.onLinkQuiet(this);
-        return Math.max(PONG_TIMEOUT_MS_MIN, this.#bestHandshake_ms ?? 0);
+        return Math.max(PONG_TIMEOUT_MS_MIN, this.#dialer.bestHandshake_ms ?? 0);
       },
       onSilent: () => this.#owner.onLinkSilent(this),
     });
     this.instanceId = welcome.features.find((feature) => feature.startsWith('life:')) ?? '';
-    this.lastFailure = undefined;
     this.isStopping = false;
-    this.isConnecting = false;
     this.#isUp = true;
-    this.#wasRelayed = this.isRelayed;
-    this.#relays.onConnected();
-    this.#upSince_ms = this.#timers.now();
     this.#idleChecks = 0;
     this.#hasNewMessage = true;
     this.#hasNewResponse = true;
@@ -667,9 +479,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
 
   onWelcomeLate(connection: Connection, reason: CloseReason): void {
     if (connection !== this.#connection) return;
-    this.isConnecting = false;
-    this.lastFailure = this.#directFailure ?? reason;
-    this.#owner.onLinkDown(this, false, this.lastFailure);
+    this.#owner.onLinkDown(this, false, this.#dialer.onWelcomeLate(reason));
   }
 
   onMessage(connection: Connection, message: WireMessage): void {
@@ -726,20 +536,12 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     this.#pathTester = undefined;
     this.#directPath.stop();
     const wasUp = this.#isUp;
-    this.#connection = undefined;
-    this.#timers.clear(this.#directTimeoutTimer);
-    this.#stopHedging();
-    if (!wasUp && this.#tryRelay(reason)) return;
-    this.isConnecting = this.#redialsAtOnce;
-    this.#redialsAtOnce = false;
+    const failure = this.#dialer.onClose(reason, wasUp);
+    if (failure === undefined) return;
     this.#isUp = false;
-    this.lastFailure = wasUp || isNodeFull(reason) ? reason : (this.#directFailure ?? reason);
     this.#timers.clear(this.#idleTimer);
-    if (wasUp && this.#timers.now() - this.#upSince_ms >= STABLE_CONNECTION_MS) this.#backoff.reset();
-    const elapsed_ms = wasUp ? 0 : this.#timers.now() - this.#dialedAt_ms;
-    if (!this.#isClosed) this.#timers.set(this.#redialTimer, this.#backoff.nextDelayMs() - elapsed_ms);
     for (const request of this.#requests.clear()) request.onLost(this, connection.writeCount);
-    this.#owner.onLinkDown(this, wasUp, this.lastFailure);
+    this.#owner.onLinkDown(this, wasUp, failure);
   }
 
   /** Detects an unresponsive node. A paused node keeps its connections open but sends nothing. */

@@ -5,7 +5,7 @@ import { LIMITS } from '../../limits.js';
 import type { ClientIdentity, Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { describeQuorumLoss, type QuorumLoss } from '../../schema/quorum.js';
-import { COORDINATION_GROUP } from '../../schema/routing.js';
+import { allGroupNames, COORDINATION_GROUP } from '../../schema/routing.js';
 import { withClaim } from '../../wire/client-claims.js';
 import type { CloseReason } from '../../wire/connection.js';
 import { isForeignSecret, isNodeFull } from '../../wire/failure-cause.js';
@@ -20,6 +20,7 @@ import {
   type MessageOf,
   PROTOCOL_VERSION,
 } from '../../wire/messages.js';
+import type { MemberNeed } from './dialer.js';
 import { LeaderTable } from './leaders.js';
 import { Link, type LinkOwner, type PushMessage } from './link.js';
 import type { Member } from './member.js';
@@ -71,6 +72,8 @@ export class LinkPool implements LinkOwner {
   session: { readonly isOpen: boolean; readonly leaseRemaining_ms: number } | undefined;
   /** Set only for the main links of an application's client, so that each client collects its evidence once. */
   quorum: { findLoss(group: string): QuorumLoss | undefined } | undefined;
+  /** True while the application watches the state of every node, including one that the others cannot reach. */
+  needsAllMembers = false;
   readonly #env: Env;
   readonly #timers: TimerHeap;
   readonly #watchers: LinksWatcher[] = [];
@@ -84,6 +87,8 @@ export class LinkPool implements LinkOwner {
   readonly #leaders = new LeaderTable();
   /** Each node's latest report of the leaders. A node sends another one only if the leaders change. */
   readonly #reportByLink = new WeakMap<Link, MessageOf<'leaders'>['groups']>();
+  /** The members that each connected node reports as down. A node up to release 0.8.0 has no entry. */
+  readonly #downMembersByLink = new Map<Link, readonly string[]>();
   /** Why the node that claims to lead a Raft group last refused to serve it, as a stopped replica does. */
   readonly #refusalByGroup = new Map<
     string,
@@ -193,6 +198,35 @@ export class LinkPool implements LinkOwner {
     return node !== '' && this.#links.some((link) => link.isConnecting && link.node === node);
   }
 
+  /** Called for a request that only `node` can serve. The client then dials it even if the others report it as down. */
+  demand(node: string): void {
+    if (node !== '') for (const link of this.#links) if (link.node === node && !link.isUp) link.demand();
+  }
+
+  needFor(node: string): MemberNeed {
+    const connected = this.#links.filter(({ isUp }) => isUp);
+    if (this.needsAllMembers || connected.length === 0) return 'certain';
+    const ledGroups = new Set<string>();
+    for (const link of connected)
+      for (const [group, _term, leader] of this.#reportByLink.get(link) ?? []) {
+        if (leader === node) return 'certain';
+        if (leader === link.node) ledGroups.add(group);
+      }
+    return allGroupNames(this.#shards).every((group) => ledGroups.has(group)) ? 'none' : 'possible';
+  }
+
+  reportedStateOf(node: string): 'up' | 'down' | undefined {
+    const reports = [...this.#downMembersByLink.values()];
+    if (reports.length === 0 || node === '') return undefined;
+    return reports.every((down) => down.includes(node)) ? 'down' : 'up';
+  }
+
+  /** The number of members that this client or a connected node cannot reach. */
+  get missingCount(): number {
+    const reports = [...this.#downMembersByLink.values()];
+    return this.members.filter(({ id, connected }) => !connected || reports.some((down) => down.includes(id))).length;
+  }
+
   leaderLink(group: string): Link | undefined {
     const node = this.#leaders.leaderOf(group);
     return node === '' ? undefined : this.connectedLink(node);
@@ -218,6 +252,12 @@ export class LinkPool implements LinkOwner {
   /** True if a connected node reports that it leads `group`. Another node's report can be out of date. */
   hasClaimant(group: string): boolean {
     return this.#links.some((link) => this.leaderReportedBy(link, group) === link.node);
+  }
+
+  /** True if connected nodes have a replica of `group`, and each reports no leader or one that is down. */
+  awaitsElection(group: string): boolean {
+    const leaders = this.#links.flatMap((link) => this.leaderReportedBy(link, group) ?? []);
+    return leaders.length > 0 && leaders.every((leader) => leader === '' || this.reportedStateOf(leader) === 'down');
   }
 
   /** Counts the leader changes of `group`. After a change, the commands in flight to the group must be resent. */
@@ -286,7 +326,8 @@ export class LinkPool implements LinkOwner {
       .filter((link) => !link.isUp)
       .flatMap((link) => [
         { address: link.address, to: '' },
-        { address: link.preferredRelay, to: link.node },
+        // A member that is down can return and lead while the event loop is blocked, and cannot update the routes.
+        { address: link.preferredRelay || (this.#listAllRelays(link.node)[0] ?? ''), to: link.node },
       ]);
     return [...connected.map(({ dialRoute }) => dialRoute), ...others]
       .filter(({ address }) => address !== '')
@@ -420,15 +461,22 @@ export class LinkPool implements LinkOwner {
     for (const link of [...this.#links]) link.stop();
   }
 
-  listRelays(link: Link): string[] {
-    if (link.node === '') return [];
+  listRelays(node: string): string[] {
+    const futile = [this, this.#mainLinks]
+      .flatMap((pool) => (pool === undefined ? [] : [...pool.#downMembersByLink]))
+      .flatMap(([link, down]) => (down.includes(node) && !link.isRelayed ? [link.dialRoute.address] : []));
+    return this.#listAllRelays(node).filter((address) => !futile.includes(address));
+  }
+
+  #listAllRelays(node: string): string[] {
+    if (node === '') return [];
     const memberAddresses = new Set(this.#addressByMember.values());
-    const direct = this.#relaysTo(link).map(({ dialRoute }) => dialRoute.address);
+    const direct = this.#relaysTo(node).map(({ dialRoute }) => dialRoute.address);
     return [...new Set([...direct, ...this.#seeds.filter((address) => !memberAddresses.has(address))])];
   }
 
-  /** The links whose nodes can relay to the node of `link`, best first. */
-  #relaysTo({ node }: Link): Link[] {
+  /** The links whose nodes can relay to `node`, best first. */
+  #relaysTo(node: string): Link[] {
     return [...this.ranked, ...(this.#mainLinks?.ranked ?? [])].filter(
       (other) => other.node !== node && !other.isRelayed,
     );
@@ -438,12 +486,18 @@ export class LinkPool implements LinkOwner {
   #applyAvoided(report: MessageOf<'avoided'>): void {
     this.#avoided = report;
     for (const link of this.#links.filter(({ isUp, isRelayed }) => isUp && isRelayed)) {
-      const relays = this.#relaysTo(link);
+      const relays = this.#relaysTo(link.node);
       const current = relays.find(({ dialRoute }) => dialRoute.address === link.dialRoute.address);
       if (current !== undefined && this.isAvoided(current.node) && relays.some((other) => this.#rankOf(other) === 0))
         link.changeToRelay(`the relay ${current.node} is slow or drained`);
     }
     this.#notifyLinksChanged();
+  }
+
+  #applyDownMembers(reporter: Link, down: readonly string[]): void {
+    const missing = this.#links.filter(({ isUp, node }) => !isUp && this.reportedStateOf(node) === 'down');
+    this.#downMembersByLink.set(reporter, down);
+    for (const link of missing) if (!down.includes(link.node)) link.onMemberReturned();
   }
 
   /** A lease outlasts a blocked event loop, whose acks must not wait for a probe, but not a frozen process. */
@@ -535,6 +589,7 @@ export class LinkPool implements LinkOwner {
   }
 
   onLinkDown(link: Link, wasUp: boolean, reason: CloseReason): void {
+    this.#downMembersByLink.delete(link);
     if (this.#isClosed || !this.#links.includes(link)) return;
     // An outdated link was closed only to repeat its handshake. Watchers are notified if the reconnect fails.
     if (link.isHandshakeStale) link.isHandshakeStale = false;
@@ -546,6 +601,7 @@ export class LinkPool implements LinkOwner {
   onPush(link: Link, push: PushMessage): void {
     // The node was bootstrapped after this link's handshake. Only a new handshake provides the full cluster name.
     if (push.kind === 'leaders' && push.map > 0 && !isBootstrapped(link.cluster)) link.isHandshakeStale = true;
+    if (push.kind === 'avoided') this.#applyDownMembers(link, push.down);
     if (push.kind === 'avoided' && push.map > (this.#avoided?.map ?? 0)) this.#applyAvoided(push);
     const changed = push.kind === 'leaders' ? this.#applyLeaders(link, push) : NO_GROUPS;
     for (const watcher of this.#watchers) watcher.onPush?.(link, push);
@@ -591,6 +647,7 @@ export class LinkPool implements LinkOwner {
     this.#removedMembers.add(id);
     for (const link of this.#links.filter(({ node }) => node === id)) {
       this.#links.splice(this.#links.indexOf(link), 1);
+      this.#downMembersByLink.delete(link);
       link.retire();
     }
     this.#dialMissingMembers();

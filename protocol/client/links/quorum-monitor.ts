@@ -30,6 +30,8 @@ export class QuorumMonitor implements LinksWatcher {
   readonly #awaitedLinks = new Set<Link>();
   #interval_ms = ROUND_INTERVAL_MS_MIN;
   #roundCount = 0;
+  /** When the last round was sent, or else when a leader was first missed. Undefined while no leader is missing. */
+  #lastRound_ms: number | undefined;
   /** A node writes each forbidden request to its audit log, so the client does not repeat one. */
   #isStatusForbidden = false;
 
@@ -88,8 +90,17 @@ export class QuorumMonitor implements LinksWatcher {
     if (groups.length === 0) {
       this.#reportByNode.clear();
       this.#roundCount = 0;
+      this.#lastRound_ms = undefined;
       return;
     }
+    const now_ms = this.#timers.now();
+    this.#lastRound_ms ??= now_ms;
+    // Frequent rounds of a large fleet would delay the election that ends them.
+    if (now_ms - this.#lastRound_ms < ROUND_INTERVAL_MS_MAX && groups.every((group) => this.#canElect(group))) {
+      this.#timers.set(this.#timer, ROUND_INTERVAL_MS_MIN);
+      return;
+    }
+    this.#lastRound_ms = now_ms;
     const isStatusDue = ++this.#roundCount % ROUNDS_PER_STATUS === 0 && !this.#isStatusForbidden;
     for (const link of links.all) {
       if (!link.isUp || this.#awaitedLinks.has(link)) continue;
@@ -98,6 +109,13 @@ export class QuorumMonitor implements LinksWatcher {
     }
     this.#timers.set(this.#timer, this.#interval_ms);
     this.#interval_ms = Math.min(this.#interval_ms * ROUND_INTERVAL_GROWTH, ROUND_INTERVAL_MS_MAX);
+  }
+
+  /** True if the group probably has a quorum: at most one member is missing, and two others have a replica. */
+  #canElect(group: string): boolean {
+    const links = this.#links;
+    const replicas = links.all.filter((link) => links.leaderReportedBy(link, group) !== undefined);
+    return links.missingCount <= 1 && replicas.length >= 2 && this.findLoss(group) === undefined;
   }
 
   #request(link: Link, word: string, argument: object, decode: (value: unknown) => QuorumReport): void {

@@ -7,6 +7,7 @@ import { FrameWriter } from '../../wire/frame.js';
 import { addMessage } from '../../wire/message-codec.js';
 import type { WireMessage } from '../../wire/messages.js';
 import type { KeepaliveRoute, KeepaliveSession, KeepaliveThread } from '../keepalive/renewer.js';
+import type { Link, PushMessage } from '../links/link.js';
 import type { Queries } from './calls/query.js';
 
 /** The uptime clock's resolution. To be safe, the keepalive thread's renewals count as sent this much earlier. */
@@ -16,6 +17,8 @@ const CORRELATION_ID = 1;
 const SECRET_REFRESH_INTERVAL_MS = 10_000;
 /** With `max_blocked_ms`, how often per TTL the event loop shows the keepalive thread that it is running. */
 const HEARTBEATS_PER_TTL = 10;
+/** If the event loop blocks during an election, the keepalive thread stands by for at most this part of the TTL. */
+const STANDBY_TTL_FRACTION = 1 / 10;
 
 export class KeepaliveBridge {
   readonly #thread: KeepaliveThread | undefined;
@@ -24,6 +27,8 @@ export class KeepaliveBridge {
   readonly #max_blocked_ms: number;
   readonly #renewUntil: KeepaliveSession['renewUntil'];
   readonly #heartbeatTimer = new CallbackTimer(() => this.#recordHeartbeat());
+  #standByUntil: KeepaliveSession['standByUntil'];
+  readonly #standbyTimer = new CallbackTimer(() => this.#extendStandby());
   /** True once the application has requested a message, lock or permit, which it would lose with the session. */
   #isActive = false;
   #session = 0;
@@ -65,6 +70,7 @@ export class KeepaliveBridge {
     if (this.#thread === undefined) return;
     this.#session = session;
     this.#renewalTimes = new BigInt64Array(new SharedArrayBuffer(2 * BigInt64Array.BYTES_PER_ELEMENT));
+    this.#standByUntil = new BigInt64Array(new SharedArrayBuffer(BigInt64Array.BYTES_PER_ELEMENT));
     this.#clockOffset_ms = this.#thread.now() - this.#queries.timers.now();
     this.#secretRefreshed_ms = sent_ms;
     this.recordRenewal(sent_ms);
@@ -95,6 +101,10 @@ export class KeepaliveBridge {
     this.#updateThread();
   }
 
+  onPush(_link: Link, { kind }: PushMessage): void {
+    if (kind === 'leaders' || kind === 'avoided') this.#extendStandby();
+  }
+
   onLeaderChanged(group: string): void {
     if (group === COORDINATION_GROUP) this.#updateThread();
   }
@@ -115,9 +125,19 @@ export class KeepaliveBridge {
     Atomics.store(this.#renewUntil, 0, BigInt(Math.floor(until_ms * 1000)));
   }
 
+  #extendStandby(): void {
+    const { links, timers } = this.#queries;
+    if (!this.#isActive || this.#renewalTimes === undefined || this.#standByUntil === undefined) return;
+    if (!links.awaitsElection(COORDINATION_GROUP)) return;
+    const standby_ms = this.#ttl_ms * STANDBY_TTL_FRACTION;
+    Atomics.store(this.#standByUntil, 0, BigInt(Math.floor((timers.now() + this.#clockOffset_ms + standby_ms) * 1000)));
+    timers.set(this.#standbyTimer, standby_ms / 2);
+  }
+
   #updateThread(): void {
     if (!this.#isActive || this.#renewalTimes === undefined) return;
     this.#recordHeartbeat();
+    this.#extendStandby();
     const ways = this.#queries.links.routesFor(COORDINATION_GROUP).map(({ address, hello }): KeepaliveRoute => {
       return { address, hello: encodeFrame({ ...hello, features: withClaim(hello.features, 'purpose', 'keepalive') }) };
     });
@@ -125,6 +145,7 @@ export class KeepaliveBridge {
       ttl_ms: this.#ttl_ms,
       renewed: this.#renewalTimes,
       renewUntil: this.#renewUntil,
+      standByUntil: this.#standByUntil,
       ways,
       trust: this.#queries.links.identity?.trust ?? null,
       question: encodeFrame({ kind: 'keepalive', correlation: CORRELATION_ID, session: this.#session }),

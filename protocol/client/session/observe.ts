@@ -107,6 +107,7 @@ export class NodeObservers implements ClientService {
     if (shortest_ms === Number.POSITIVE_INFINITY) shortest_ms = 0;
     if (shortest_ms === this.#updateInterval_ms) return;
     this.#updateInterval_ms = shortest_ms;
+    this.#connection.links.needsAllMembers = shortest_ms > 0;
     for (const link of this.#connection.links.all) if (link.isUp) this.#subscribe(link, shortest_ms);
   }
 

@@ -351,6 +351,7 @@ export class Query implements HeapTimer, LinkRequest {
     }
     if (link === undefined) {
       this.#triedLinks.clear();
+      links.demand(this.#isBoundToInstance() ? this.#lastNode : this.#spec.node);
       const blocker = this.#spec.followsRedirects || this.#awaitsConnection() ? undefined : this.#routingError();
       if (blocker !== undefined) {
         this.#fail(blocker);

@@ -72,6 +72,7 @@ export class LeaderRoute {
           : this.#follow
             ? undefined
             : this.#links.firstAvailable();
+      if (chosen === undefined) this.#links.demand(call.node);
       if (chosen !== undefined || !this.#follow) return chosen;
     }
     if (this.#leader !== undefined || !this.#canProbeForLeader) return this.#leader;

@@ -1,6 +1,7 @@
 /** Tests that one reachable node is enough for a client, because that node proxies connections to all others. */
 import { expect } from 'chai';
 import { ClientProxy } from '../../../../node/network/client-proxy.js';
+import { NodeNetwork } from '../../../../node/network/network.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import type { Socket, SocketHandlers } from '../../../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
@@ -48,6 +49,9 @@ describe('a client that cannot reach the leader', () => {
   });
 
   it('connects directly to a node that has started between the refused connection and the proxied one', async () => {
+    const { isPeerDown } = NodeNetwork.prototype;
+    // Like release 0.8.0, the nodes proxy to a member that is down.
+    NodeNetwork.prototype.isPeerDown = () => false;
     cluster.kill('n3');
     client = await cluster.result(cluster.client('client'));
     const { forward } = ClientProxy.prototype;
@@ -62,6 +66,7 @@ describe('a client that cannot reach the leader', () => {
       while (!cluster.network.isListening(cluster.address('n3'))) await cluster.advance(1);
     } finally {
       ClientProxy.prototype.forward = forward;
+      NodeNetwork.prototype.isPeerDown = isPeerDown;
     }
     for (const [proxy, args] of held) proxy.forward(...args);
     await cluster.advance(STEP_TIMEOUT_MS);
