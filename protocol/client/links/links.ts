@@ -206,6 +206,9 @@ export class LinkPool implements LinkOwner {
   needFor(node: string): MemberNeed {
     const connected = this.#links.filter(({ isUp }) => isUp);
     if (this.needsAllMembers || connected.length === 0) return 'certain';
+    // The only connected node may be isolated, while the members that it reports as down have a quorum.
+    if (connected.length === 1 && this.#addressByMember.size > 2 && this.reportedStateOf(node) === 'down')
+      return 'certain';
     const ledGroups = new Set<string>();
     for (const link of connected)
       for (const [group, _term, leader] of this.#reportByLink.get(link) ?? []) {
@@ -464,7 +467,8 @@ export class LinkPool implements LinkOwner {
   listRelays(node: string): string[] {
     const futile = [this, this.#mainLinks]
       .flatMap((pool) => (pool === undefined ? [] : [...pool.#downMembersByLink]))
-      .flatMap(([link, down]) => (down.includes(node) && !link.isRelayed ? [link.dialRoute.address] : []));
+      // Only a member's own address always leads to that member. A load balancer can choose another node next time.
+      .flatMap(([link, down]) => (down.includes(node) ? [this.#addressByMember.get(link.node)] : []));
     return this.#listAllRelays(node).filter((address) => !futile.includes(address));
   }
 

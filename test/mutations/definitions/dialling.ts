@@ -18,7 +18,10 @@ export const DIALLING_MUTATIONS: readonly Mutation[] = [
     name: 'client-trusts-minority-on-down-nodes',
     description: 'A client waits for a node without a quorum to report the return of the majority.',
     source: SOURCE,
-    edits: [{ file: LINKS, before: "? 'none' : 'possible'", after: "? 'none' : 'none'" }],
+    edits: [
+      { file: LINKS, before: "? 'none' : 'possible'", after: "? 'none' : 'none'" },
+      { file: LINKS, before: 'connected.length === 1 &&', after: 'connected.length === -1 &&' },
+    ],
     caughtBy: { file: TEST_FILE, title: 'a node without a quorum reports as down' },
   },
   {

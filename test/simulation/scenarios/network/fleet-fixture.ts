@@ -28,11 +28,11 @@ export class Fleet {
     });
   }
 
-  async grow(count: number): Promise<this> {
+  async grow(count: number, options: Parameters<SimulatedCluster['client']>[1] = {}): Promise<this> {
     const join = async () => {
       const name = `app${this.names.length}`;
       this.names.push(name);
-      const client = await this.#cluster.client(name);
+      const client = await this.#cluster.client(name, options);
       this.clients.push(client);
       (await client.lock(name).acquire()).signal.addEventListener('abort', () => this.lostLocks++);
     };
