@@ -126,6 +126,7 @@ async function main(args: readonly string[]): Promise<void> {
   const buffers = fitBufferLimits(config, memoryLimit - FAST_GROWTH_GARBAGE_BYTES);
   const options = {
     ...rest,
+    isConnectionsDefault: resolved.origins.connections.startsWith('default'),
     isShardCountDefault: resolved.origins.shards === 'default',
     raft: {
       ...DEFAULT_RAFT_SETTINGS,

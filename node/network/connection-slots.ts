@@ -12,8 +12,11 @@ const HANDSHAKE_DESCRIPTOR_FRACTION = 1 / 4;
 const RESERVED_FILE_DESCRIPTORS = 128;
 /** The lowest connection limit, however few file descriptors there are: enough for all members and some clients. */
 const CONNECTIONS_MIN = LIMITS.members_max + 16;
-/** If file descriptors are scarce, the reserves shrink first, but only to this fraction of the descriptors. */
-const RESERVE_DESCRIPTOR_FRACTION = 1 / 8;
+/** If file descriptors are scarce, the default of the setting takes this fraction, and leaves the rest to reserves. */
+const DEFAULT_DESCRIPTOR_FRACTION = 3 / 4;
+const RESERVE_MIN = 16;
+/** If no file descriptors are spare, the smallest reserves take up to this fraction of those for handshakes. */
+const BORROWED_FRACTION_MAX = 1 / 4;
 const ADMITTED_FRACTION = 1 / 4;
 const KEEPALIVE_FRACTION = 1 / 2;
 const OPERATOR_CONNECTIONS = 32;
@@ -21,6 +24,8 @@ const OPERATOR_CONNECTIONS = 32;
 const CONNECTIONS_PER_MEMBER = 4;
 
 export interface ConnectionLimits {
+  /** The part of `established` that is admitted even if the connections are proxied, as up to release 0.8.0. */
+  readonly guaranteed: number;
   /** The connections of peers and new clients. */
   readonly established: number;
   /** The sockets that the `established` connections can have. A proxied connection has two. */
@@ -32,25 +37,41 @@ export interface ConnectionLimits {
   readonly keepalive: number;
 }
 
-/** Fits the setting `connections` and the reserves into the file descriptor limit. */
+/**
+ * Fits the setting `connections` and the reserves into the file descriptor limit. A configured value has priority over
+ * the reserves and the handshakes beyond `HANDSHAKES_MIN`. The default has priority only up to its lowest value.
+ */
 export function connectionLimits(
   descriptors = Number.POSITIVE_INFINITY,
-  configured: number = LIMITS.connections_max,
+  setting: number = LIMITS.connections_max,
+  isDefault = false,
 ): ConnectionLimits {
-  const handshakes = Math.floor(
-    Math.min(
-      Math.max(HANDSHAKES_MIN, Math.min(configured, descriptors) * HANDSHAKE_FRACTION),
-      descriptors * HANDSHAKE_DESCRIPTOR_FRACTION,
-    ),
+  const baseHandshakes = Math.min(HANDSHAKES_MIN, Math.floor(descriptors * HANDSHAKE_DESCRIPTOR_FRACTION));
+  const available = descriptors - baseHandshakes - RESERVED_FILE_DESCRIPTORS;
+  const guaranteed = Math.min(
+    setting,
+    isDefault ? LIMITS.connections_max : setting,
+    Math.max(CONNECTIONS_MIN, available),
   );
-  const available = descriptors - handshakes - RESERVED_FILE_DESCRIPTORS - OPERATOR_CONNECTIONS;
-  const unreserved = Math.max(CONNECTIONS_MIN, Math.floor(available * (1 - RESERVE_DESCRIPTOR_FRACTION)));
-  const established = Math.min(configured, unreserved);
-  const spare = Math.max(available - established, established * RESERVE_DESCRIPTOR_FRACTION);
-  const base = Math.min(established, spare / (ADMITTED_FRACTION + KEEPALIVE_FRACTION));
-  const [admitted, keepalive] = [Math.floor(base * ADMITTED_FRACTION), Math.floor(base * KEEPALIVE_FRACTION)];
-  const sockets = Math.max(established, available - admitted - keepalive);
-  return { established, sockets, handshakes, admitted, keepalive };
+  const established = Math.max(guaranteed, Math.min(setting, Math.floor(available * DEFAULT_DESCRIPTOR_FRACTION)));
+  const wantedHandshakes = Math.max(0, established * HANDSHAKE_FRACTION - HANDSHAKES_MIN);
+  const wanted = wantedHandshakes + established * (ADMITTED_FRACTION + KEEPALIVE_FRACTION);
+  const scale = Math.min(1, Math.max(0, available - established - OPERATOR_CONNECTIONS) / wanted);
+  const extraHandshakes = Math.floor(wantedHandshakes * scale);
+  const admitted = Math.max(RESERVE_MIN, Math.floor(established * ADMITTED_FRACTION * scale));
+  const keepalive = Math.max(RESERVE_MIN, Math.floor(established * KEEPALIVE_FRACTION * scale));
+  const unreserved = available - OPERATOR_CONNECTIONS - admitted - keepalive - extraHandshakes;
+  const borrowed = Math.min(Math.max(0, established - unreserved), Math.floor(baseHandshakes * BORROWED_FRACTION_MAX));
+  const handshakes = baseHandshakes + extraHandshakes - borrowed;
+  return { guaranteed, established, sockets: Math.max(established, unreserved), handshakes, admitted, keepalive };
+}
+
+export interface ConnectionOptions {
+  readonly id: string;
+  /** Maximum number of connections, if there are enough file descriptors. Default: `connections_max`. */
+  readonly connections?: number;
+  /** True if the operator has not configured `connections`. Default: false. */
+  readonly isConnectionsDefault?: boolean;
 }
 
 /** A client that has passed authentication, if the node requires any. */
@@ -97,19 +118,21 @@ export class ConnectionSlots {
   readonly #reserves = { keepalive: new SlotPool(), operator: new SlotPool(), node: new SlotPool() };
   readonly remedy: string;
 
-  constructor(node: string, descriptors: number | undefined, configured: number, countPeers: () => number) {
-    this.limits = connectionLimits(descriptors, configured);
-    this.#node = node;
+  constructor(options: ConnectionOptions, descriptors: number | undefined, countPeers: () => number) {
+    const { connections = LIMITS.connections_max } = options;
+    this.limits = connectionLimits(descriptors, connections, options.isConnectionsDefault);
+    this.#node = options.id;
     this.#countPeers = countPeers;
     this.remedy =
-      this.limits.established < configured
+      this.limits.established < connections
         ? `raise the node's open file limit of ${descriptors}, which reduces its setting \`connections\``
         : "raise the node's setting `connections`, whose default grows with the node's memory";
   }
 
   /** The number of connections at which the node refuses new clients, after reserving one for each peer. */
   get clients_max(): number {
-    return Math.min(this.limits.established, this.limits.sockets - this.#proxiedCount) - this.#countPeers();
+    const { guaranteed, established, sockets } = this.limits;
+    return Math.max(guaranteed, Math.min(established, sockets - this.#proxiedCount)) - this.#countPeers();
   }
 
   get userConnections_max(): number {

@@ -26,7 +26,7 @@ import { clusterName } from './bootstrap.js';
 import type { Login } from './client.js';
 import { ClientProxy } from './client-proxy.js';
 import { type ClientConnection, ClientRegistry } from './clients.js';
-import { type Applicant, ConnectionSlots } from './connection-slots.js';
+import { type Applicant, type ConnectionOptions, ConnectionSlots } from './connection-slots.js';
 import { IdleTimeout } from './idle-timeout.js';
 import { Membership, type MembershipHandlers, type MembershipOptions } from './membership.js';
 import type { PeerLinks } from './peer-links.js';
@@ -58,12 +58,10 @@ type TakeSlot = () => ConcordError | null;
 
 const NOOP_HANDLERS: SocketHandlers = { open() {}, data() {}, drain() {}, close() {} };
 
-export interface NetworkOptions extends MembershipOptions {
+export interface NetworkOptions extends MembershipOptions, ConnectionOptions {
   readonly listen: string;
   /** The address at which peers and clients reach this node. If absent or '', it is the `listen` address. */
   readonly advertise?: string;
-  /** Maximum number of connections, if there are enough file descriptors. Default: `connections_max`. */
-  readonly connections?: number;
   /** If true, `shards` gives way to the number with which a peer has begun to bootstrap the cluster. */
   readonly isShardCountDefault?: boolean;
   /** The sizes of the buffers that clients can fill. Default: `AMPLE_BUFFER_LIMITS`. */
@@ -110,7 +108,7 @@ export class NodeNetwork {
     this.members = new Membership(env, options, () => this.address, handlers);
     this.peers = this.members.peers;
     const countPeers = () => this.peers.ids().length;
-    this.slots = new ConnectionSlots(options.id, env.process?.descriptors_max, this.connections_max, countPeers);
+    this.slots = new ConnectionSlots(options, env.process?.descriptors_max, countPeers);
     this.#handshakes = new PendingHandshakes(this.handshakes_max, (remote) => this.peers.isMemberHost(remote));
     this.#idleTimeout = new IdleTimeout(env.scheduler, () => this.clients.all());
     this.proxy = new ClientProxy(env);

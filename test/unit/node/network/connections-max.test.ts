@@ -20,33 +20,53 @@ function fill(slots: ConnectionSlots, applicant: Partial<Applicant>, count_max =
 }
 
 describe('connection limits of a node', () => {
-  const createSlots = (connections: number, descriptors?: number) =>
-    new ConnectionSlots('n1', descriptors, connections, () => 2);
+  const createSlots = (connections: number, descriptors?: number, isConnectionsDefault = false) =>
+    new ConnectionSlots({ id: 'n1', connections, isConnectionsDefault }, descriptors, () => 2);
 
   it('keep the setting and full reserves under the file limit of the systemd unit', () => {
     expect(connectionLimits(65_536, 32_768)).to.include({ established: 32_768, admitted: 8192, keepalive: 16_384 });
   });
 
+  for (const [descriptors, configured, released] of [
+    [1024, 1024, 640],
+    [4096, 3500, 3500],
+    [65_536, 60_000, 60_000],
+    [65_536, 65_536, 65_152],
+  ] as const)
+    it(`admit as many clients as release 0.8.0 for the setting ${configured} and ${descriptors} open files`, () => {
+      for (const isProxied of [false, true]) {
+        const slots = createSlots(configured, descriptors);
+        expect(fill(slots, { isProxied }).count).to.equal(released - 2);
+        expect(fill(slots, { kind: 'operator' }).count).to.equal(32);
+      }
+    });
+
+  it('let the default make room for the reserves, but not below the default of release 0.8.0', () => {
+    expect(connectionLimits(4096, 32_768, true).keepalive).to.be.above(400);
+    expect(connectionLimits(1024, 32_768, true).established).to.equal(640);
+    expect(connectionLimits(1500, 32_768, true).established).to.equal(1024);
+  });
+
   it('leave file descriptors for files, with all reserves in use', () => {
     for (const descriptors of [1024, 4096, 65_536])
-      for (const configured of [80, 1024, 65_536]) {
+      for (const configured of [80, 1024, 3500, 60_000, 65_536]) {
         const { sockets, handshakes, admitted, keepalive } = connectionLimits(descriptors, configured);
-        expect(sockets + handshakes + admitted + keepalive).to.be.at.most(descriptors - 128);
+        expect(sockets + handshakes + admitted + keepalive + 32).to.be.at.most(descriptors - 128);
         expect(Math.min(admitted, keepalive)).to.be.above(0);
       }
   });
 
   it('always allow enough connections for all members', () => {
-    expect(connectionLimits(256)).to.include({ established: LIMITS.members_max + 16, handshakes: 64 });
+    expect(connectionLimits(256)).to.include({ established: LIMITS.members_max + 16, handshakes: 48 });
   });
 
-  it('count both sockets of a proxied connection against the file limit, and name that limit', () => {
-    const direct = fill(createSlots(5000, 1024), {});
-    expect(fill(createSlots(5000, 1024), { isProxied: true }).count).to.be.within(
+  it('count both sockets of a proxied connection against the file limit by default, and name that limit', () => {
+    const direct = fill(createSlots(5000, 4096, true), {});
+    expect(fill(createSlots(5000, 4096, true), { isProxied: true }).count).to.be.within(
       direct.count / 2,
       direct.count / 2 + 2,
     );
-    expect(direct.message).to.include('open file limit of 1024');
+    expect(direct.message).to.include('open file limit of 4096');
   });
 
   it('admit 2,000 clients of one user and all of their keepalive threads on a node with 1 GiB', () => {
