@@ -177,7 +177,8 @@ export function buildNodeState(sources: StatusSources): NodeState {
     served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
     clocks: network.members.clocks.findWrongClocks(network.members.allIds()),
     certificate_ends: expiresAt - env.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,
-    near_limits: [...findConnectionWarnings(options.id, network.slots), ...findLimitWarnings(groups)],
+    near_limits: findLimitWarnings(groups),
+    connection_warnings: findConnectionWarnings(options.id, network.slots),
     slowest: slowestCommands(groups),
     ...(options.faults && { faults: options.faults.activeFaults() }),
   };

@@ -622,8 +622,10 @@ export interface NodeState {
   readonly clocks?: ClockSkew | null;
   /** When the node's certificate expires, in Unix ms, if within a week; otherwise null. Absent in older releases. */
   readonly certificate_ends?: number | null;
-  /** The node's nearly reached connection limits, then up to 16 limits of the groups that it leads. Absent up to 0.4.0. */
+  /** Up to 16 nearly reached limits of the Raft groups that the node leads, fullest first. Absent up to 0.4.0. */
   readonly near_limits?: readonly LimitWarning[];
+  /** The node's nearly reached connection limits, which do not fail `health`. Absent up to 0.8.0. */
+  readonly connection_warnings?: readonly LimitWarning[];
   /** The 20 slowest commands served as leader in the last hour, slowest first. Absent in older releases. */
   readonly slowest?: readonly SlowCommand[];
   /** The terms of each replica's log and its part in recent elections, by Raft group. Absent up to 0.5.0. */

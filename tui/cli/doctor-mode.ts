@@ -9,6 +9,7 @@ import { clusterAddresses, findOwnNode, isReadable } from '../config/own-node.js
 import { CommandCall } from '../connection/command-call.js';
 import { fetchAuthorityStatus } from '../health/certificate-authorities.js';
 import type { ClusterStatus } from '../health/cluster-status.js';
+import { connectionNotes } from '../health/limit-problems.js';
 import { reachabilityNotes } from '../health/link-problems.js';
 import { fetchSettledStatus } from '../health/settled-status.js';
 import { EXIT } from '../line-mode/exit-code.js';
@@ -148,7 +149,12 @@ async function checkCluster(options: GlobalOptions, ownProcess: OwnNodeProcess |
         ...(ownProcess === null ? [] : checkMembership(status, ownProcess)),
         ...findings,
       ],
-      notes: [...reachabilityNotes(status), ...describeDrainedNodes(status, options.place), ...notes],
+      notes: [
+        ...reachabilityNotes(status),
+        ...describeDrainedNodes(status, options.place),
+        ...connectionNotes(status).map((note) => options.place.render(note)),
+        ...notes,
+      ],
       runningPids: getRunningPids(status),
     };
   } catch (thrown) {

@@ -7,6 +7,7 @@ import { SecretNetwork } from '../../../protocol/tls/secret-network.js';
 import { dial } from '../../../protocol/wire/connection.js';
 import { ANONYMOUS_HELLO } from '../../../tui/supervisor/port-owner.js';
 import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
+import { GatewayProcess } from '../../support/processes/gateway.js';
 import { CLI_PROGRAM } from '../../support/processes/programs.js';
 
 const TTL_MS = 3000;
@@ -52,8 +53,27 @@ describe('a real node at its connection limit', () => {
   after(() => tlsCluster[Symbol.asyncDispose]());
 
   it('serves `status` and `health` after a stranger has asked for every reserved connection', async () => {
-    expect((await runCli('status')).code).to.equal(0);
-    expect((await runCli('health')).output).to.include('of its limit of client connections');
+    for (const command of ['status', 'health']) {
+      const { code, output } = await runCli(command);
+      expect(output, command).to.include('of its limit of client connections');
+      expect(code, command).to.equal(0);
+    }
+  });
+
+  it('is reported by `doctor`', async () => {
+    expect((await runCli('doctor')).output).to.match(/note: n1 is at \d+% of its limit of client connections/);
+  });
+
+  it('makes the gateway respond with status 503 and name the setting', async () => {
+    const gateway = await new GatewayProcess([address]).ready();
+    try {
+      const { status, json } = await gateway.call('GET /files', undefined, { authorization: `Bearer ${secret}` });
+      expect([status, json.definite]).to.deep.equal([503, true]);
+      expect(json.detail).to.include('setting `connections`');
+      expect(json.hint).to.include('setting "connections"');
+    } finally {
+      await gateway.stop();
+    }
   });
 
   it('refuses `with-lock`, and names the setting', async () => {

@@ -6,7 +6,7 @@ import { ownValue } from '../../../protocol/util/records.js';
 import { summarizeAvoidance } from '../../health/avoided-members.js';
 import { assessFileReports, countFiles, describeLack, describeLostFiles } from '../../health/file-copies.js';
 import { areAllReplicasStopped } from '../../health/integrity-problems.js';
-import { collectLimitWarnings, summarizeLimit } from '../../health/limit-problems.js';
+import { collectConnectionWarnings, collectLimitWarnings, summarizeLimit } from '../../health/limit-problems.js';
 import { describeNetwork, formatSides, isSingleIsolation } from '../../health/partition-text.js';
 import { confirmsPeerUp, diskFailureOf } from '../../health/quorum-health.js';
 import { formatList, formatNames } from '../../syntax/names.js';
@@ -160,7 +160,8 @@ function availableSummary(
       network.sides.length > 1 ? [`, but split into ${formatSides(network)}`, ', but split'] : [', with cut links'];
     return { ...base, texts: [`, but ${describeNetwork(network)}`, ...brief, ''] };
   }
-  const [limit] = collectLimitWarnings(nodes.filter((node) => isLive(state, node)).map(({ told }) => told));
+  const reports = nodes.filter((node) => isLive(state, node)).map(({ told }) => told);
+  const [limit] = [...collectLimitWarnings(reports), ...collectConnectionWarnings(reports)];
   // A cluster of one or two nodes is always at risk, which must not hide a limit.
   const isSmallAndComplete = nodes.length < 3 && missing.length === 0;
   if (safety.level === 'edge' && !(isSmallAndComplete && limit !== undefined))

@@ -5,7 +5,7 @@ import type { ConcordError } from '../../../../protocol/errors.js';
 import type { NodeState } from '../../../../protocol/schema/node-state.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
 import type { MessageOf } from '../../../../protocol/wire/messages.js';
-import { limitProblems } from '../../../../tui/health/limit-problems.js';
+import { connectionNotes } from '../../../../tui/health/limit-problems.js';
 import { DEFAULT_PLACE } from '../../../../tui/syntax/advice.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { expectFailure, makeLeader, RawClient } from '../scenario-helpers.js';
@@ -122,13 +122,14 @@ describe('a node at its connection limit', () => {
     expect(usedSlots()).to.be.at.most(before + 1);
   });
 
-  it('was reported by `health` for each node before it became full', async () => {
+  it('is reported before it is full, but not in the field that fails `health` of release 0.8.0', async () => {
     await start();
     const describeLimits = async () => {
       const reports = cluster.ids.map((node) => client.admin('status', null, { node }));
       const states = (await cluster.result(Promise.all(reports))).map(({ value }) => value as NodeState);
-      return limitProblems(states)
-        .map(({ description }) => DEFAULT_PLACE.render(description))
+      expect(states.flatMap(({ near_limits }) => near_limits)).to.deep.equal([]);
+      return connectionNotes({ members: states.map((state) => ({ state })) })
+        .map((note) => DEFAULT_PLACE.render(note))
         .join();
     };
     expect(await describeLimits()).to.equal('');
@@ -153,7 +154,7 @@ describe('a node at its connection limit', () => {
       await start(true);
       expect(await fillUser()).to.have.length(39);
       const { value } = await cluster.result(client.admin('status', null, { node: 'n1' }));
-      expect((value as NodeState).near_limits?.map(({ metric }) => metric)).to.deep.equal(['user_connections']);
+      expect((value as NodeState).connection_warnings?.map(({ metric }) => metric)).to.deep.equal(['user_connections']);
     });
 
     it('gives no reserved connection to a stranger without a secret, whatever they claim', async () => {

@@ -14,6 +14,7 @@ import { formatRecord, formatTable, formatTableOrNone, type TableRow } from '../
 import { avoidanceNotes, avoidancesOf, nameAvoidance } from '../../../health/avoided-members.js';
 import { type ClusterStatus, fetchClusterStatus, findLeader, findLeaderId } from '../../../health/cluster-status.js';
 import { computeTolerance, type FailureTolerance } from '../../../health/failure-tolerance.js';
+import { connectionNotes } from '../../../health/limit-problems.js';
 import { reachabilityNotes } from '../../../health/link-problems.js';
 import { describeProblems } from '../../../health/problems.js';
 import { fetchSettledStatus } from '../../../health/settled-status.js';
@@ -357,7 +358,7 @@ export const CLUSTER_COMMANDS = {
 } as const;
 
 function getStatusNotes(status: ClusterStatus): Pick<CommandOutcome, 'notes'> {
-  return toNotesField([...reachabilityNotes(status), ...avoidanceNotes(status)]);
+  return toNotesField([...reachabilityNotes(status), ...avoidanceNotes(status), ...connectionNotes(status)]);
 }
 
 function toNotesField(notes: readonly Text[]): Pick<CommandOutcome, 'notes'> {

@@ -92,6 +92,13 @@ describe('cluster health summary', () => {
     expect(formatSummary(screen)).to.equal('AVAILABLE, but Raft group c is at 80% of its limit of files: health');
   });
 
+  it('reports a node that is near its connection limit', () => {
+    const level = { metric: 'client_connections', subject: 'client connections', held: 9, limit: 10 };
+    const state = { connection_warnings: [{ ...level, group: '', node: 'n1', remedy: '' }] };
+    const screen = localClusterScreen().observe({ kind: 'status', node: 'n1', whole: false, state });
+    expect(formatSummary(screen)).to.equal('AVAILABLE, but n1 is at 90% of its limit of client connections: health');
+  });
+
   it('reports the certificate that expires first', () => {
     const certificateExpiry = (node: string, day: number) =>
       ({ kind: 'status', node, whole: false, state: { certificate_ends: Date.UTC(2027, 0, day) } }) as const;
