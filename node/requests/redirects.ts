@@ -1,5 +1,6 @@
 /** Routes clients to the right node: lists the members and leaders, and builds redirect errors. */
 import { ConcordError } from '../../protocol/errors.js';
+import type { Scheduler } from '../../protocol/platform/env.js';
 import type { MessageOf } from '../../protocol/wire/messages.js';
 import type { Groups } from '../groups/groups.js';
 import type { Requester } from '../network/client.js';
@@ -7,14 +8,26 @@ import type { ClientConnection } from '../network/clients.js';
 import type { NodeNetwork } from '../network/network.js';
 import type { Replica } from '../replicas/replica.js';
 
+/**
+ * An announcement costs the node a socket write for each client, and an election or a restart has many changes in quick
+ * succession. After an announcement to a large fleet, changes therefore wait and share the next one.
+ */
+const ANNOUNCEMENT_CLIENTS_MIN = 100;
+const ANNOUNCEMENT_PAUSE_MS_PER_CLIENT = 0.4;
+const ANNOUNCEMENT_PAUSE_MS_MAX = 1000;
+
 export class Redirects {
   readonly #self: string;
   readonly #groups: Groups;
   readonly #network: NodeNetwork;
-  /** The `avoided` message as last sent, with the members of the last usable cluster map. */
+  /** The `avoided` message, with the members of the last usable cluster map. */
   #avoided: MessageOf<'avoided'> = { kind: 'avoided', members: [], map: 0, down: [] };
+  readonly #scheduler: Scheduler;
+  readonly #unannounced = new Set<'avoided' | 'leaders'>();
+  #isPaused = false;
 
-  constructor(self: string, groups: Groups, network: NodeNetwork) {
+  constructor(self: string, groups: Groups, network: NodeNetwork, scheduler: Scheduler) {
+    this.#scheduler = scheduler;
     this.#self = self;
     this.#groups = groups;
     this.#network = network;
@@ -62,7 +75,7 @@ export class Redirects {
     const { clusterMap } = this.#groups;
     const members = [...clusterMap.members()].map(({ id }) => id).filter((id) => clusterMap.avoidanceOf(id));
     this.#avoided = { ...previous, members, map };
-    if (previous.map === 0 || members.join() !== previous.members.join()) this.#pushAvoided();
+    if (previous.map === 0 || members.join() !== previous.members.join()) this.#announce('avoided');
     return true;
   }
 
@@ -71,16 +84,32 @@ export class Redirects {
     const down = this.#network.peers.ids().filter((id) => this.#network.isPeerDown(id));
     if (down.join() === this.#avoided.down.join()) return;
     this.#avoided = { ...this.#avoided, down };
-    this.#pushAvoided();
-  }
-
-  #pushAvoided(): void {
-    for (const client of this.#network.clients.all()) if (client.acceptsAvoidedMembers) client.push(this.#avoided);
+    this.#announce('avoided');
   }
 
   announceLeaders(): void {
-    const leaders = this.leadersMessage();
-    for (const client of this.#network.clients.all()) client.push(leaders);
+    this.#announce('leaders');
+  }
+
+  #announce(kind: 'avoided' | 'leaders'): void {
+    this.#unannounced.add(kind);
+    if (!this.#isPaused) this.#pushUnannounced();
+  }
+
+  #pushUnannounced(): void {
+    const { clients } = this.#network;
+    const avoided = this.#unannounced.delete('avoided') ? this.#avoided : undefined;
+    const leaders = this.#unannounced.delete('leaders') ? this.leadersMessage() : undefined;
+    for (const client of clients.all()) {
+      if (avoided !== undefined && client.acceptsAvoidedMembers) client.push(avoided);
+      if (leaders !== undefined) client.push(leaders);
+    }
+    if (clients.size < ANNOUNCEMENT_CLIENTS_MIN) return;
+    this.#isPaused = true;
+    this.#scheduler.after(Math.min(clients.size * ANNOUNCEMENT_PAUSE_MS_PER_CLIENT, ANNOUNCEMENT_PAUSE_MS_MAX), () => {
+      this.#isPaused = false;
+      if (this.#unannounced.size > 0) this.#pushUnannounced();
+    });
   }
 
   /**

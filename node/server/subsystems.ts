@@ -203,7 +203,7 @@ export class Subsystems {
     this.network = this.#createNetwork(input);
     this.addressReporter = new AddressReporter(options, this.network, this.groups, this.cache.host);
     this.placement = new PlacementManager(options, this);
-    this.redirects = new Redirects(id, this.groups, this.network);
+    this.redirects = new Redirects(id, this.groups, this.network, env.scheduler);
     this.quorumProbe = new QuorumProbe(env.scheduler, this);
     this.metrics = createNodeMetrics(this);
   }

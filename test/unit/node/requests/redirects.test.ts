@@ -27,7 +27,7 @@ describe('member list that a node reports to clients', () => {
       members: stub({ identity: stub({ asOf: 30 }), allIds: () => ['n2', 'n3'], addressOf: (id) => `${id}:1` }),
       shards: 1,
     });
-    const redirects = new Redirects('n2', groups, network);
+    const redirects = new Redirects('n2', groups, network, stub({}));
     return {
       ids: redirects.members().map(([id]) => id),
       map: (redirects.leadersMessage() as MessageOf<'leaders'>).map,
