@@ -16,6 +16,11 @@ const { setTimeout, clearTimeout, setImmediate } = timers;
 const TIMER_REARM_INTERVAL_MS = 1000;
 /** The idle time before TCP keepalive probes start, which eventually detect a remote end that lost power. */
 const TCP_KEEPALIVE_IDLE_MS = 60_000;
+/**
+ * A whole fleet connects at once to a node that has returned. Beyond Node.js's default of 511, the kernel would drop
+ * the attempts, and the clients would take the node for unreachable. The kernel lowers this to `net.core.somaxconn`.
+ */
+const LISTEN_BACKLOG = 65_535;
 /** All sockets read into this buffer, because allocating memory for each read costs more than a small request. */
 const READ_BUFFER = Buffer.allocUnsafeSlow(64 << 10);
 /** Cached views of the read buffer by length: small requests have few distinct lengths, and views are costly. */
@@ -109,7 +114,7 @@ export function listenAt(
   const server = net.createServer({ pauseOnConnect: true }, onAccept);
   server.once('error', (error) => done(error, null));
   try {
-    server.listen(listenOptionsFor(address), () => {
+    server.listen({ ...listenOptionsFor(address), backlog: LISTEN_BACKLOG }, () => {
       // Later errors concern a single connection that could not be accepted. Its client sees the connection close.
       server.removeAllListeners('error').on('error', () => {});
       const bound = server.address() as net.AddressInfo;

@@ -1,9 +1,11 @@
 /** Tests that both the real environment and the simulated loopback environment meet the `Env` contract. */
+import { readFileSync } from 'node:fs';
+import { connect } from 'node:net';
 import { mock } from 'node:test';
 import { expect } from 'chai';
 import { formatAddress, parseAddress } from '../../../../protocol/platform/address.js';
 import type { Listener, Socket } from '../../../../protocol/platform/env.js';
-import { realEnv } from '../../../../protocol/platform/real-env.js';
+import { listenAt, realEnv } from '../../../../protocol/platform/real-env.js';
 import { Loopback } from '../../../support/loopback.js';
 import { describeEnvCompliance } from '../../../support/protocol/env-compliance.js';
 
@@ -27,6 +29,30 @@ describeEnvCompliance('simulated', () => {
       }
     },
   };
+});
+
+describe('real listener', () => {
+  it('lets the kernel queue more than 511 connections', async function () {
+    if (process.platform !== 'linux' || Number(readFileSync('/proc/sys/net/core/somaxconn')) < 1024) this.skip();
+    const listener = await new Promise<Listener | null>((resolve) =>
+      listenAt(
+        '127.0.0.1:0',
+        (accepted) => accepted.destroy(),
+        (_, listening) => resolve(listening),
+      ),
+    );
+    const { host, port } = parseAddress(listener?.address ?? '');
+    const sockets = Array.from({ length: 600 }, () => connect(port, host).on('error', () => {}));
+    // The sockets connect in this tick, and the listener accepts none before the event loop continues.
+    await new Promise((resolve) => process.nextTick(resolve));
+    const suffix = port.toString(16).toUpperCase().padStart(4, '0');
+    const established = readFileSync('/proc/net/tcp', 'latin1').match(
+      new RegExp(`^ *\\d+: \\S+ \\S+:${suffix} 01`, 'gm'),
+    );
+    for (const socket of sockets) socket.destroy();
+    await new Promise<void>((resolve) => listener?.close(resolve));
+    expect(established?.length).to.be.above(550);
+  });
 });
 
 describe('address parsing', () => {
