@@ -24,7 +24,7 @@ export interface KeepaliveSession {
   readonly renewUntil?: BigInt64Array<SharedArrayBuffer> | undefined;
   /**
    * Shared memory with the time before which the thread sends no keepalives, in microseconds by its clock. A running
-   * event loop advances that time during an election, which a whole fleet's connections would prolong.
+   * event loop advances that time while its own keepalive is late.
    */
   readonly standByUntil?: BigInt64Array<SharedArrayBuffer> | undefined;
   /** The routes to the members, with the most likely leader first. */
@@ -137,7 +137,17 @@ export function createRenewer({ scheduler, network }: RenewerEnvironment): Sessi
   }
 
   return (clientNumber, session) => {
-    renewals.get(clientNumber)?.timer?.cancel();
+    const previous = renewals.get(clientNumber);
+    // Routes change many times in a failover. If each change began a new round, a fleet would flood the nodes.
+    if (
+      previous !== undefined &&
+      session !== null &&
+      Buffer.compare(previous.session.question, session.question) === 0
+    ) {
+      Object.assign(previous, { session, consecutiveMisses: 0, bestRoute: session.ways[0] });
+      return;
+    }
+    previous?.timer?.cancel();
     renewals.delete(clientNumber);
     if (session === null) return;
     const renewal: Renewal = {

@@ -207,6 +207,12 @@ export class Dialer {
     this.skipsDirectAttempt = false;
     if (failure !== undefined && this.#tryRelay(failure)) return;
     this.#openConnection(this.address, '');
+    this.#scheduleDirectCheck();
+  }
+
+  /** A stall of this process delays the attempt too, and the timer has used up its grace if that has happened before. */
+  #scheduleDirectCheck(): void {
+    this.#directTimeoutTimer.skipsGrace = false;
     this.#timers.set(this.#directTimeoutTimer, SUSPECT_CONNECT_TIMEOUT_MS);
   }
 
@@ -216,7 +222,7 @@ export class Dialer {
     const age_ms = this.#timers.now() - this.#dialedAt_ms;
     if (this.preferredRelay !== '' && age_ms >= this.#directTimeoutMs() && this.#canTryRelay)
       this.#link.drop(`no response within ${Math.round(age_ms / 100) / 10} s`);
-    else this.#timers.set(this.#directTimeoutTimer, SUSPECT_CONNECT_TIMEOUT_MS);
+    else this.#scheduleDirectCheck();
   }
 
   #directTimeoutMs(): number {

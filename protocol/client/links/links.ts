@@ -584,9 +584,13 @@ export class LinkPool implements LinkOwner {
     if (!isBootstrapped(this.#cluster)) this.#cluster = welcome.cluster;
     if (!this.#addressByMember.has(welcome.id)) this.#addMember(welcome.id, welcome.address || link.address);
     this.#dialMissingMembers();
-    if (link.isRelayed) for (const pool of this.#clientPools) pool.connectedLink(link.node)?.suspectPath();
-    // The new link can be the first relay for the others.
-    else for (const other of this.#links) other.testSuspectPath();
+    if (link.isRelayed) {
+      // A path test is too expensive to follow each failed connect of a fleet, so the link does not suspect itself.
+      for (const pool of this.#clientPools) if (pool !== this) pool.connectedLink(link.node)?.suspectPath();
+    } else {
+      // The new link can be the first relay for the others.
+      for (const other of this.#links) other.testSuspectPath();
+    }
     for (const watcher of this.#watchers) watcher.onLinkUp?.(link);
     this.#notifyLinksChanged();
     return true;

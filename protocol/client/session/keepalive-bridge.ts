@@ -17,8 +17,11 @@ const CORRELATION_ID = 1;
 const SECRET_REFRESH_INTERVAL_MS = 10_000;
 /** With `max_blocked_ms`, how often per TTL the event loop shows the keepalive thread that it is running. */
 const HEARTBEATS_PER_TTL = 10;
-/** If the event loop blocks during an election, the keepalive thread stands by for at most this part of the TTL. */
+/** If the event loop blocks, the keepalive thread stands by for at most this part of the TTL. */
 const STANDBY_TTL_FRACTION = 1 / 10;
+/** The standby begins just before the thread would take over, and ends here unless an election is in progress. */
+const STANDBY_START_TTL_FRACTION = 0.45;
+const STANDBY_END_TTL_FRACTION = 0.65;
 
 export class KeepaliveBridge {
   readonly #thread: KeepaliveThread | undefined;
@@ -32,9 +35,13 @@ export class KeepaliveBridge {
   /** True once the application has requested a message, lock or permit, which it would lose with the session. */
   #isActive = false;
   #session = 0;
+  /** The routes and the trust settings that the keepalive thread has for this session, as JSON. */
+  #sentSettings = '';
   #renewalTimes: KeepaliveSession['renewed'] | undefined;
   /** How far the keepalive thread's clock is ahead of the event loop's clock. */
   #clockOffset_ms = 0;
+  /** When the event loop sent its last acknowledged keepalive. */
+  #renewed_ms = 0;
   #secretRefreshed_ms = 0;
   #secretRefresh: Timer | undefined;
 
@@ -69,6 +76,7 @@ export class KeepaliveBridge {
   beginSession(session: number, sent_ms: number): void {
     if (this.#thread === undefined) return;
     this.#session = session;
+    this.#sentSettings = '';
     this.#renewalTimes = new BigInt64Array(new SharedArrayBuffer(2 * BigInt64Array.BYTES_PER_ELEMENT));
     this.#standByUntil = new BigInt64Array(new SharedArrayBuffer(BigInt64Array.BYTES_PER_ELEMENT));
     this.#clockOffset_ms = this.#thread.now() - this.#queries.timers.now();
@@ -81,6 +89,10 @@ export class KeepaliveBridge {
   recordRenewal(sent_ms: number): void {
     if (this.#renewalTimes !== undefined)
       Atomics.store(this.#renewalTimes, 0, BigInt(Math.floor((sent_ms + this.#clockOffset_ms) * 1000)));
+    this.#renewed_ms = sent_ms;
+    const { timers } = this.#queries;
+    if (this.#isActive)
+      timers.set(this.#standbyTimer, sent_ms + this.#ttl_ms * STANDBY_START_TTL_FRACTION - timers.now());
     this.#refreshSecret(sent_ms);
   }
 
@@ -125,20 +137,40 @@ export class KeepaliveBridge {
     Atomics.store(this.#renewUntil, 0, BigInt(Math.floor(until_ms * 1000)));
   }
 
+  /**
+   * While the event loop runs, a late keepalive usually waits for an election or for an overloaded leader, which the
+   * connections of a whole fleet's threads would delay further. The thread still gets the end of the lease.
+   */
   #extendStandby(): void {
     const { links, timers } = this.#queries;
     if (!this.#isActive || this.#renewalTimes === undefined || this.#standByUntil === undefined) return;
-    if (!links.awaitsElection(COORDINATION_GROUP)) return;
+    const now_ms = timers.now();
     const standby_ms = this.#ttl_ms * STANDBY_TTL_FRACTION;
-    Atomics.store(this.#standByUntil, 0, BigInt(Math.floor((timers.now() + this.#clockOffset_ms + standby_ms) * 1000)));
-    timers.set(this.#standbyTimer, standby_ms / 2);
+    const renewed_ms = Math.max(this.#renewed_ms, this.threadRenewed_ms);
+    let until_ms = now_ms + standby_ms;
+    if (!links.awaitsElection(COORDINATION_GROUP)) {
+      if (links.leaderLink(COORDINATION_GROUP)?.isSlow) return;
+      until_ms = Math.min(until_ms, renewed_ms + this.#ttl_ms * STANDBY_END_TTL_FRACTION);
+    }
+    if (until_ms <= now_ms) return;
+    Atomics.store(this.#standByUntil, 0, BigInt(Math.floor((until_ms + this.#clockOffset_ms) * 1000)));
+    timers.set(
+      this.#standbyTimer,
+      Math.max(standby_ms / 2, renewed_ms + this.#ttl_ms * STANDBY_START_TTL_FRACTION - now_ms),
+    );
   }
 
   #updateThread(): void {
     if (!this.#isActive || this.#renewalTimes === undefined) return;
     this.#recordHeartbeat();
     this.#extendStandby();
-    const ways = this.#queries.links.routesFor(COORDINATION_GROUP).map(({ address, hello }): KeepaliveRoute => {
+    const routes = this.#queries.links.routesFor(COORDINATION_GROUP);
+    const trust = this.#queries.links.identity?.trust ?? null;
+    // Most changes of the links leave these equal, and a message to the thread costs more than the comparison.
+    const settings = JSON.stringify([routes, trust]);
+    if (settings === this.#sentSettings) return;
+    this.#sentSettings = settings;
+    const ways = routes.map(({ address, hello }): KeepaliveRoute => {
       return { address, hello: encodeFrame({ ...hello, features: withClaim(hello.features, 'purpose', 'keepalive') }) };
     });
     this.#thread?.keep({
@@ -147,7 +179,7 @@ export class KeepaliveBridge {
       renewUntil: this.#renewUntil,
       standByUntil: this.#standByUntil,
       ways,
-      trust: this.#queries.links.identity?.trust ?? null,
+      trust,
       question: encodeFrame({ kind: 'keepalive', correlation: CORRELATION_ID, session: this.#session }),
       yes: encodeFrame({ kind: 'answer', correlation: CORRELATION_ID, value: true }),
     });

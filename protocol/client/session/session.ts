@@ -22,6 +22,8 @@ import { reportableProcess } from './process-report.js';
 import type { SessionInfo } from './types.js';
 
 const KEEPALIVES_PER_TTL = 3;
+/** A keepalive's first backoff, as a fraction of its timeout. */
+const KEEPALIVE_BACKOFF_FRACTION = 1 / 4;
 /** How long the client looks for a leader to open a session. The search repeats for as long as a session is needed. */
 const OPEN_TIMEOUT_MS = 5000;
 /** How long commands are held back while the client asks the cluster whether a suspended session has ended. */
@@ -275,6 +277,8 @@ export class Session {
         needsLeader: true,
         followsRedirects: true,
         hasEffect: false,
+        // Rapid retries of a whole fleet would delay the election that they wait for.
+        backoff_ms: timeout_ms * KEEPALIVE_BACKOFF_FRACTION,
         // A response that arrives after the next keepalive was sent still extends the lease.
         shouldKeepWaiting: (_link, elapsed_ms) => elapsed_ms < patience_ms,
         buildMessage: (correlation) => ({ kind: 'keepalive', correlation, session }),

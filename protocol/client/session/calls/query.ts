@@ -72,6 +72,8 @@ export interface QuerySpec {
   readonly hasOtherNode?: (() => boolean) | undefined;
   /** Returns true if the query must fail with a rejection that it would otherwise retry. */
   readonly isFinalError?: ((error: ConcordError) => boolean) | undefined;
+  /** The first backoff. A new leader or link ends any backoff. Default: `BACKOFF_MS_MIN`. */
+  readonly backoff_ms?: number;
   buildMessage(correlation: number, deadline_ms: number): WireMessage;
   readonly tracer?: HopTracer | undefined;
   /** `sent_ms` is the send time of the attempt that got the response. */
@@ -159,7 +161,11 @@ export class Query implements HeapTimer, LinkRequest {
     this.#flowOfKind = flowOf(message);
     this.#bytes = payloadBytesOf(message);
     this.flow = spec.route?.onStart?.(this.#bytes) ?? this.#flowOfKind;
-    this.#backoff = new Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX, queries.random);
+    this.#backoff = new Backoff(
+      Math.min(spec.backoff_ms ?? BACKOFF_MS_MIN, BACKOFF_MS_MAX),
+      BACKOFF_MS_MAX,
+      queries.random,
+    );
     this.#started_ms = queries.timers.now();
     this.#timeout_ms = timeout_ms;
     queries.inFlight.add(this);

@@ -1,10 +1,40 @@
 /** Tests the client's keepalive thread, which sends only keepalives, and only while the event loop is blocked. */
+
 import { expect } from 'chai';
 import { type Cluster, connect } from '../../../../../protocol/client/index.js';
+import { createRenewer } from '../../../../../protocol/client/keepalive/renewer.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
+import { stub } from '../../../../support/stub.js';
 
 const TTL_MS = 10_000;
+
+describe('session renewer', () => {
+  it('starts no further round of keepalives when only the routes change', () => {
+    let connections = 0;
+    const renew = createRenewer({
+      scheduler: { now: () => TTL_MS, after: () => ({ cancel() {} }) },
+      network: {
+        connect() {
+          connections++;
+          return stub({});
+        },
+      },
+    });
+    const session = (id: number, address: string) => ({
+      ttl_ms: TTL_MS,
+      renewed: new BigInt64Array(new SharedArrayBuffer(16)),
+      ways: [{ address, hello: Uint8Array.of() }],
+      trust: null,
+      question: Uint8Array.of(id),
+      yes: Uint8Array.of(),
+    });
+    for (const address of ['a:1', 'b:1', 'c:1']) renew(1, session(7, address));
+    expect(connections).to.equal(1);
+    renew(1, session(8, 'a:1'));
+    expect(connections, 'a new session').to.equal(2);
+  });
+});
 
 describe('client keepalive thread', () => {
   let env: FakeEnv;
