@@ -6,7 +6,14 @@
 
 import { isIP } from 'node:net';
 import { ConcordError } from '../../protocol/errors.js';
-import { formatAddress, hasHostName, isAddress, isWildcard, normalizeHost, parseAddress } from '../../protocol/platform/address.js';
+import {
+  formatAddress,
+  hasHostName,
+  isAddress,
+  isWildcard,
+  normalizeHost,
+  parseAddress,
+} from '../../protocol/platform/address.js';
 import { Backoff } from '../../protocol/platform/backoff.js';
 import { startDeadline } from '../../protocol/platform/deadline.js';
 import type { Env, Timer } from '../../protocol/platform/env.js';
