@@ -38,9 +38,16 @@ export class BudgetQuorum {
   update(own: BudgetReport, now: number): void {
     const { self } = this.#host;
     const peers = this.#host.connectedPeers();
-    const replicas = own.shards.flatMap(([group]) => this.#host.replicasOf(group));
-    const absent = replicas.filter((id) => id !== self && !peers.includes(id));
-    this.#graceEndByPeer = new Map(absent.map((id) => [id, this.#graceEndByPeer.get(id) ?? now + ABSENCE_GRACE_MS]));
+    const graceEndByPeer = new Map<string, number>();
+    for (const [group] of own.shards) {
+      const replicas = this.#host.replicasOf(group);
+      const absent = replicas.filter((id) => id !== self && !peers.includes(id));
+      // After an outage, the first replica to return must not decide alone what the next one would have overruled.
+      if (absent.length >= replicas.length / 2) for (const id of absent) graceEndByPeer.set(id, now + ABSENCE_GRACE_MS);
+      for (const id of absent)
+        if (!graceEndByPeer.has(id)) graceEndByPeer.set(id, this.#graceEndByPeer.get(id) ?? now + ABSENCE_GRACE_MS);
+    }
+    this.#graceEndByPeer = graceEndByPeer;
     this.#own = own;
     this.#now = now;
     // A node without space reports even if it has no evictable keys, because it may have stopped following its shards.

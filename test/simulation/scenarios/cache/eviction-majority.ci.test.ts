@@ -79,7 +79,9 @@ describe('the eviction budget of a shard', () => {
     await start(['n1']);
     for (const id of ['n2', 'n3']) cluster.kill(id);
     await cluster.advance(8000);
-    cluster.start('n2', 'n3');
+    cluster.start('n2');
+    await cluster.advance(1000);
+    cluster.start('n3');
     expect(await countPages(8000)).to.equal(PAGES);
   });
 
