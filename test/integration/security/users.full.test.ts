@@ -1,5 +1,6 @@
 /** Tests user authentication and permissions on real nodes: each client may do only what an operator has allowed. */
 
+import { spawnSync } from 'node:child_process';
 import net from 'node:net';
 import { expect } from 'chai';
 import type { Cluster, ConcordError } from '../../../protocol/client/index.js';
@@ -15,6 +16,7 @@ import { LOGIN_METRICS } from '../../support/node/process-metrics.js';
 import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
 import type { TestCluster } from '../../support/processes/cluster.js';
 import { expectRejection } from '../../support/processes/local-cluster.js';
+import { CLI_PROGRAM } from '../../support/processes/programs.js';
 import { createTrustingNetwork } from '../../support/protocol/trusting-network.js';
 import { createCommandContext, runLine } from '../../support/tui/command-fakes.js';
 import { until } from '../../support/until.js';
@@ -105,6 +107,11 @@ describe('user authentication and permissions', () => {
     const [first, other] = await Promise.all(errors);
     expect(first?.message).to.equal(other?.message);
     await expectRejection(cluster.client(), 'TLS_NEEDED');
+  });
+
+  it('asks for a secret if the CLI manages users without one', () => {
+    const args = [CLI_PROGRAM, '--connect', cluster.addresses.join(), 'user', 'ann', 'operate'];
+    expect(spawnSync(process.execPath, args, { encoding: 'utf8' }).stderr).to.include('TLS_NEEDED');
   });
 
   it("never accepts a user's secret as a node's credential", async () => {

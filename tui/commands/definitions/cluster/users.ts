@@ -152,11 +152,14 @@ async function changeUser(
 ): Promise<CommandOutcome<UserResult>> {
   const { secretTemplate } = call;
   const options = call.callOptions(call.node);
-  if (secretTemplate === null)
+  if (secretTemplate === null) {
+    // If only this CLI lacks credentials, the connection fails with the error that says so.
+    if (call.place.isRemote) await call.cluster();
     throw new ConcordError(
       'INVALID',
       'cannot manage users: authentication is disabled because this cluster has no TLS certificate',
     );
+  }
   if (resources.length > 0 && !['read', 'write', 'operate', 'backup'].includes(action))
     throw new ConcordError('USAGE', `too many arguments: \`user ${name} ${action}\` takes no further arguments`);
   if (authority !== undefined && action !== 'secret')
