@@ -9,7 +9,8 @@ const TRANSFERS_PER_GROUP_BASE = 3;
 export function checkTransferCount(cluster: SimulatedCluster, faultNames: readonly string[]): void {
   const countOf = (name: string) => cluster.faultCounts.get(name) ?? 0;
   const faults = [...new Set(faultNames)].reduce((sum, name) => sum + countOf(name), 0);
-  const transfers = countOf('leadership transfer');
+  // The workload's own requests are not the cluster's decisions, but the transfers that undo them are.
+  const transfers = countOf('leadership transfer') - countOf('requested leadership transfer completed');
   const transfers_max = cluster.groups.length * (TRANSFERS_PER_GROUP_BASE + Math.ceil(faults / 2));
   cluster.note(`${transfers} of at most ${transfers_max} leadership transfers`);
   if (transfers > transfers_max)

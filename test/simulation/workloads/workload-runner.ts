@@ -242,8 +242,10 @@ export class WorkloadRunner {
     const [group, to] = [dice.pick(this.#cluster.groups), dice.pick(['', ...this.#cluster.ids])];
     this.#cluster.note(`${client.clientId} requests a leadership transfer of ${group} to ${to || 'any node'}`);
     this.#cluster.count('hand-over asked for');
-    // Ignore the outcome: the trace shows whether the transfer had an effect.
-    const request = client.admin('transfer', { group, to }, { timeout_ms: TRANSFER_TIMEOUT_MS });
+    const request = client.admin('transfer', { group, to }, { timeout_ms: TRANSFER_TIMEOUT_MS }).then(({ value }) => {
+      const moved = value as { readonly from: string; readonly to: string };
+      if (moved.from !== moved.to) this.#cluster.count('requested leadership transfer completed');
+    });
     this.#trackAction(
       client.clientId,
       request.catch(() => {}),
