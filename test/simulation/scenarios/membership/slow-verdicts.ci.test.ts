@@ -212,7 +212,8 @@ describe('slow verdict', () => {
       if (from === 'n2' && to === 'n3' && decodeMessage(body).kind === 'ping') pings++;
     };
     await cluster.advance(30_000);
-    expect(pings).to.be.within(1, 30);
+    // Both ends of the period can have a ping.
+    expect(pings).to.be.within(1, 31);
     expect([slowMembers(cluster), verdictCount(cluster)]).to.deep.equal([['n3'], 1]);
   });
 

@@ -345,6 +345,11 @@ export const SLOW_ACTIVITIES: Record<string, Activity> = {
     const job = { name, queueName: bullQueue.name, opts: { removeOnComplete: true } };
     await bullFlows.add({ ...job, children: [1, 2].map(() => ({ ...job, data: 'x'.repeat(CHUNKED_BYTES / 2) })) });
   },
+  async crowdedPauses({ client, name }) {
+    const queue = client.queue('paused groups');
+    await Promise.all(CROWD.map((i) => queue.pause({ group: `${name}:${i}`, for_ms: 60_000 })));
+    await queue.resume();
+  },
   async crowdedLock({ client, peer, name, sleep }) {
     const holder = await peer.lock(name).acquire();
     const readers = CROWD.map(() => client.lock(name).acquire({ mode: 's' }));
