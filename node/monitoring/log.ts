@@ -30,6 +30,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'backup aborted',
   'certificate locks users out',
   'certificate not taken',
+  'connection limit reached',
   'damaged',
   'deliveries stopped',
   'disk full',

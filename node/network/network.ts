@@ -52,6 +52,7 @@ const FEATURE_QUORUM = 'quorum:1';
  * a client cannot connect without a number, even to diagnose a bootstrap.
  */
 const SHARD_COUNT_WAIT_MS = 2000;
+const REFUSAL_REPORT_INTERVAL_MS = 60_000;
 
 /** Counts a client's connection until its socket closes, or returns the error with which to refuse the client. */
 type TakeSlot = () => ConcordError | null;
@@ -74,6 +75,8 @@ export interface NetworkHandlers extends MembershipHandlers {
   };
   onClientConnected(client: ClientConnection): void;
   onShardCountKnown?(): void;
+  /** Called at most once per `REFUSAL_REPORT_INTERVAL_MS` while a connection limit refuses clients. */
+  onClientsRefused?(reason: string): void;
   onClientClosed(client: ClientConnection): void;
   onClientMessage(client: ClientConnection, message: WireMessage): void;
   /** Authenticates a secret, synchronously if it is known locally. Fails if no user has it or the lookup fails. */
@@ -96,6 +99,7 @@ export class NodeNetwork {
   readonly #idleTimeout: IdleTimeout;
   failedLogins = 0;
   rejectedConnections = 0;
+  #nextRefusalReportAt = Number.NEGATIVE_INFINITY;
   #isClosing = false;
   #shardCountTimer: Timer | null = null;
 
@@ -202,7 +206,7 @@ export class NodeNetwork {
         isAdmitted,
         isProxied,
       });
-      if (slot instanceof ConcordError) return slot;
+      if (slot instanceof ConcordError) return this.#reportRefusal(slot);
       releaseSlot = slot;
       this.#handshakes.countClient(socket, 1);
       return null;
@@ -303,6 +307,15 @@ export class NodeNetwork {
       handlers.close(error);
     };
     return { ...handlers, close };
+  }
+
+  #reportRefusal(error: ConcordError): ConcordError {
+    const now = this.#env.scheduler.now();
+    if (now >= this.#nextRefusalReportAt) {
+      this.#nextRefusalReportAt = now + REFUSAL_REPORT_INTERVAL_MS;
+      this.#handlers.onClientsRefused?.(error.message);
+    }
+    return error;
   }
 
   #kindOf({ id, features }: MessageOf<'hello'>, socket: Socket, login: Login | null): Applicant['kind'] {

@@ -520,6 +520,7 @@ export class Subsystems {
     return new NodeNetwork(this.env, this.options, {
       ...input,
       audit: this.audit,
+      onClientsRefused: (reason) => handlers.event('connection limit reached', { reason }),
       onLinkFailureChanged: () => {
         this.redirects.announceDownMembers();
         this.notifyStatusChanged();

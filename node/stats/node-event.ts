@@ -11,6 +11,7 @@ export type NodeEvent =
   | 'certificate renewed'
   | 'compacted'
   | 'compaction failed'
+  | 'connection limit reached'
   | 'damaged'
   | 'deliveries resumed'
   | 'deliveries stopped'

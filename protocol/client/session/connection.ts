@@ -403,6 +403,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     const { nodes, timeout_ms } = this.settings;
     const { text, details } = this.links.unreachableReason;
     const target = text === '' ? nodes.join(', ') : 'any node';
-    return new ConcordError('UNREACHABLE', `no response from ${target} within ${timeout_ms} ms${text}`, { details });
+    const problem = details['reason'] === 'TOO_MANY_CONNECTIONS' ? 'no node had room' : `no response from ${target}`;
+    return new ConcordError('UNREACHABLE', `${problem} within ${timeout_ms} ms${text}`, { details });
   }
 }

@@ -441,7 +441,8 @@ export class SimulatedNodes extends SimulatedEnvironment {
     else if (eventName === 'peer down') this.note(`${id} lost its link to ${fields['peer']}: ${fields['reason']}`);
     else if (eventName === 'disk stalled' || eventName === 'disk resumed') this.note(`${id} ${eventName}`);
     else if (eventName === 'refusing new data' || eventName === 'accepting new data') this.note(`${id} ${eventName}`);
-    else if (eventName === 'eviction budget overruled') this.count(`${id} ${eventName}`);
+    else if (eventName === 'eviction budget overruled' || eventName === 'connection limit reached')
+      this.count(`${id} ${eventName}`);
     else if (eventName === 'member slow' || eventName === 'member no longer slow') {
       this.note(`${id} reports ${eventName}: ${Object.values(fields).join(' ')}`);
       this.count(eventName);

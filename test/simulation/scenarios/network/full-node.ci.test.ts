@@ -1,4 +1,5 @@
 /** Tests a cluster whose nodes are at their connection limit. */
+
 import { expect } from 'chai';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
@@ -62,8 +63,18 @@ describe('a node at its connection limit', () => {
     await start();
     await fillAll();
     const error = await expectFailure(cluster, cluster.client('late'));
-    expect(error.message).to.include('setting `connections`');
+    expect(error.message).to.include('setting `connections`').and.not.include('no response');
     expect(error.hint).to.include('setting "connections"').and.not.include('addresses');
+  });
+
+  it('logs one warning per minute while it refuses clients', async () => {
+    await start();
+    const countWarnings = () => cluster.faultCounts.get('n1 connection limit reached');
+    await open('n1');
+    expect(countWarnings()).to.equal(1);
+    await cluster.advance(60_000);
+    await open('n1');
+    expect(countWarnings()).to.equal(2);
   });
 
   it('names the setting in the errors of later calls that need the node', async () => {
