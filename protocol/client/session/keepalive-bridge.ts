@@ -19,9 +19,10 @@ const SECRET_REFRESH_INTERVAL_MS = 10_000;
 const HEARTBEATS_PER_TTL = 10;
 /** If the event loop blocks, the keepalive thread stands by for at most this part of the TTL. */
 const STANDBY_TTL_FRACTION = 1 / 10;
-/** The standby begins just before the thread would take over, and ends here unless an election is in progress. */
+/** The standby begins just before the thread would take over. */
 const STANDBY_START_TTL_FRACTION = 0.45;
-const STANDBY_END_TTL_FRACTION = 0.65;
+/** The part of the TTL in which the thread can try its own connection anyway. It retries every tenth of the TTL. */
+const THREAD_TURN = { start: 0.65, end: 0.76 };
 
 export class KeepaliveBridge {
   readonly #thread: KeepaliveThread | undefined;
@@ -126,6 +127,7 @@ export class KeepaliveBridge {
     this.#renewalTimes = undefined;
     this.#secretRefresh?.cancel();
     this.#queries.timers.clear(this.#heartbeatTimer);
+    this.#queries.timers.clear(this.#standbyTimer);
     if (this.#isActive) this.#thread?.keep(null);
   }
 
@@ -139,7 +141,7 @@ export class KeepaliveBridge {
 
   /**
    * While the event loop runs, a late keepalive usually waits for an election or for an overloaded leader, which the
-   * connections of a whole fleet's threads would delay further. The thread still gets the end of the lease.
+   * connections of a whole fleet's threads would delay further. The thread still gets one turn before the lease ends.
    */
   #extendStandby(): void {
     const { links, timers } = this.#queries;
@@ -147,17 +149,15 @@ export class KeepaliveBridge {
     const now_ms = timers.now();
     const standby_ms = this.#ttl_ms * STANDBY_TTL_FRACTION;
     const renewed_ms = Math.max(this.#renewed_ms, this.threadRenewed_ms);
+    const next_ms = Math.max(standby_ms / 2, renewed_ms + this.#ttl_ms * STANDBY_START_TTL_FRACTION - now_ms);
+    timers.set(this.#standbyTimer, next_ms);
     let until_ms = now_ms + standby_ms;
     if (!links.awaitsElection(COORDINATION_GROUP)) {
       if (links.leaderLink(COORDINATION_GROUP)?.isSlow) return;
-      until_ms = Math.min(until_ms, renewed_ms + this.#ttl_ms * STANDBY_END_TTL_FRACTION);
+      if (now_ms < renewed_ms + this.#ttl_ms * THREAD_TURN.end)
+        until_ms = Math.min(until_ms, renewed_ms + this.#ttl_ms * THREAD_TURN.start);
     }
-    if (until_ms <= now_ms) return;
     Atomics.store(this.#standByUntil, 0, BigInt(Math.floor((until_ms + this.#clockOffset_ms) * 1000)));
-    timers.set(
-      this.#standbyTimer,
-      Math.max(standby_ms / 2, renewed_ms + this.#ttl_ms * STANDBY_START_TTL_FRACTION - now_ms),
-    );
   }
 
   #updateThread(): void {

@@ -82,6 +82,13 @@ describe('a fleet of clients', () => {
     expect(fleet.lostLocks).to.equal(0);
   });
 
+  it('lets the keepalive threads try only briefly if the leader stops responding to keepalives', async () => {
+    const fleet = await new Fleet(cluster).grow(10);
+    delayKeepalives(600_000);
+    const { atNode, atOthers } = await fleet.countAttempts('n1', 9000);
+    expect(atNode + atOthers).to.be.within(10, 40);
+  });
+
   it('does not test the direct path only because it was relayed before', async () => {
     cluster.network.block('app0', 'n3');
     const fleet = await new Fleet(cluster).grow(1);
