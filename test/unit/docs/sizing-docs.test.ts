@@ -1,13 +1,15 @@
 /** Tests that the limits and memory settings which the manual prints are those of the code. */
+
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { RULES_V6 } from '../../../node/engine/rules.js';
+import { ConnectionSlots } from '../../../node/network/connection-slots.js';
 import { FAST_GROWTH_GARBAGE_BYTES } from '../../../node/runtime/heap.js';
 import { shardCapacityOf } from '../../../node/services/queues/core/limits.js';
 import { ScaledLimits } from '../../../node/state-machine/scaled-limits.js';
 import { type BufferLimits, fitBufferLimits } from '../../../protocol/config/buffer-limits.js';
-import { fitMemorySettings, memoryNeededFor } from '../../../protocol/config/memory-settings.js';
+import { fitConnections, fitMemorySettings, memoryNeededFor } from '../../../protocol/config/memory-settings.js';
 import { formatQuantity } from '../../../protocol/config/quantity.js';
 import { SHARDS_DEFAULT } from '../../../protocol/schema/shards.js';
 import { projectRoot } from '../../mutations/project-files.js';
@@ -67,6 +69,15 @@ describe('sizing figures in the manual', () => {
     };
     for (const [name, title] of Object.entries(rows))
       expect(page).to.include(row(title, ...columns.map((limits) => size(limits[name as keyof BufferLimits]))));
+  });
+
+  it('give the number of clients for each size of memory', () => {
+    for (const memory of [512 * MIB, 1024 * MIB, 2048 * MIB, 4096 * MIB]) {
+      const slots = new ConnectionSlots({ id: 'n1', connections: fitConnections(memory) }, undefined, () => 2);
+      const { clients_max, userConnections_max } = slots;
+      const cells = [clients_max, userConnections_max, Math.floor(userConnections_max / 3)].map(count);
+      expect(page).to.include(row(size(memory), ...cells));
+    }
   });
 
   it('give the default settings under each memory limit', () => {
