@@ -23,10 +23,10 @@ const PERIODS = { expired: { notBefore_days: -9, notAfter_days: -1 }, 'not yet v
 
 describe("a node's exit code", () => {
   const programs: ChildProgram[] = [];
-  let [directory, listen, otherAddress] = ['', '', ''];
+  let [directory, listen, otherAddress, thirdAddress] = ['', '', '', ''];
   beforeEach(async () => {
     directory = mkdtempSync(join(tmpdir(), 'concord-exit-'));
-    [listen = '', otherAddress = ''] = await findFreeAddresses(2);
+    [listen = '', otherAddress = '', thirdAddress = ''] = await findFreeAddresses(3);
   });
   afterEach(async () => {
     for (const program of programs.splice(0)) {
@@ -109,7 +109,10 @@ describe("a node's exit code", () => {
     const [data, disk] = [join(directory, 'n2'), join(directory, 'disk')];
     const startService = () =>
       run(AS_SYSTEMD_SERVICE, ...nodeArgs('n2'), `--listen=${otherAddress}`, `--join=${listen}`);
-    const first = startNode();
+    // The other members need a quorum without n2 to answer its request to join.
+    const peers = `--peers=n1=${listen},n3=${thirdAddress}`;
+    const first = startNode(peers);
+    await whenStarted(run(...nodeArgs('n3'), `--listen=${thirdAddress}`, peers));
     await stop(await whenStarted(startService()));
     await first.waitForOutput('"peer":"n2"');
     renameSync(data, disk);
