@@ -61,6 +61,17 @@ export type StagedAppend = readonly [
 /** The result of `chunks_have`. Nodes before 0.9.0 omit `purged_at`, and keep an upload's chunks during a purge. */
 type ChunkPresence = readonly [time: number, flags: readonly boolean[], purged_at?: number];
 
+/** A request that carries file data, or whose response does. */
+export interface DataRequest {
+  /** `up` if the request carries the data, `down` if the response does. */
+  readonly direction: 'up' | 'down';
+  /** The size of the data, or an estimate if it is unknown. */
+  readonly bytes: number;
+  /** Default: an idempotent query with a response of kind `answer`. */
+  readonly kind?: QueryKind;
+  readonly buildMessage: QuerySpec['buildMessage'];
+}
+
 export class ChunkClient {
   readonly #queries: Queries;
   /** The client's main links, which have the evidence of a lost quorum. */
@@ -101,6 +112,16 @@ export class ChunkClient {
       }
       await abortableSleep(this.#queries.timers, backoff.nextDelayMs(), signal);
     }
+  }
+
+  /** The links for file data. They are separate from the client's main links. */
+  get links(): LinkPool {
+    return this.#queries.links;
+  }
+
+  /** Sends a request to `options.node`, or to any node if that is empty. @throws ConcordError */
+  send({ kind = IDEMPOTENT_QUERY, buildMessage }: DataRequest, options: ChunkOptions): Promise<CallResponse> {
+    return this.#request(options, kind, buildMessage);
   }
 
   /** @throws ConcordError UNREACHABLE, CANCELLED */
