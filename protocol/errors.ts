@@ -335,8 +335,8 @@ export const CODES = {
   ),
   FILE_LIMIT: defineCode(
     true,
-    'The cluster has reached its limit on the number of files, or of file versions with metadata.',
-    'Remove files that are no longer needed. A removed file counts towards the limit for another 24 hours.',
+    'The cluster has reached its limit on the number of files, or on the size of their metadata.',
+    'Delete files with `rm PATH --purge` or the option `purge`, or all removed files with `compact --purge`.',
   ),
   RESTAGE: defineCode(
     true,

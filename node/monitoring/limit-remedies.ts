@@ -73,8 +73,10 @@ export const LIMIT_REMEDIES: { readonly [N in ResourceName]?: readonly [subject:
   sessions: ['sessions', 'find the clients with `sessions`, and share one connection per process'],
   lanes: ['sessions that have run a command', 'find the clients with `sessions`, and share one connection per process'],
   lane_bytes: ['unconfirmed responses', 'find the clients with `sessions`, and restart those that hang'],
-  files: ['files', 'remove files, which count for another 24 hours'],
-  file_descriptions: ['file versions with a content type or metadata', 'remove such files'],
+  files: ['files', 'remove files, and store temporary files with an expiry'],
+  file_paths: ['existing and removed files', 'delete removed files with `rm PATH --purge` or `compact --purge`'],
+  file_descriptions: ['file versions with a content type or metadata', 'upgrade all nodes, which lifts this limit'],
+  file_description_bytes: ['content types and metadata of files', 'delete files with `rm PATH --purge`'],
   users: ['users', 'remove unused users'],
   member_names: ['node IDs', 'give new nodes the IDs of removed nodes'],
 };

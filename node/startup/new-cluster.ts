@@ -110,12 +110,13 @@ export function createRowTransform(
     ),
     'fences.numbers': mapRowValue(stringKey, numberRow, () => lowestToken),
     'fences.exempt': () => null,
-    files: mapRowValue(stringKey, FILE_ROW, ({ versions, deletionNumber, removedAt }) => ({
+    files: mapRowValue(stringKey, FILE_ROW, ({ versions, deletionNumber, ...dates }) => ({
       versions: versions.map((row) => ({ ...row, number: row.number + RESTORE_COUNTER_OFFSET, nodes: node })),
       deletionNumber: deletionNumber === 0 ? 0 : deletionNumber + RESTORE_COUNTER_OFFSET,
-      removedAt,
+      ...dates,
     })),
-    'files.changes': jumpByName,
+    // The table's other rows are times, which continue in the new cluster.
+    'files.changes': (key, value) => (stringKey.decode(key) === 'last' ? jumpByName(key, value) : [key, value]),
     'files.descriptions': (key, value) => [numberKey.encode(numberKey.decode(key) + RESTORE_COUNTER_OFFSET), value],
     'files.holders': () => null,
     floor: jumpByName,

@@ -89,4 +89,14 @@ export const USAGE_METRICS = {
   ),
   lock_session_holds: limitedGauge('holds', ['group'], 'Lock holds and lock waits of the session that has the most.'),
   file_descriptions: limitedGauge('versions', ['group'], 'File versions that have a content type or metadata.'),
+  file_description_bytes: limitedGauge(
+    'bytes',
+    ['group'],
+    'Total size of the content types and metadata of all retained file versions.',
+  ),
+  file_paths: limitedGauge(
+    'files',
+    ['group'],
+    'Files in the cluster plus the removed files that can still be restored.',
+  ),
 } as const;

@@ -1,8 +1,10 @@
 /** Makes generated arguments satisfy the rules that the shape of their fields cannot express. */
 
+import { ClusterMap } from '../../node/services/cluster/cluster-map.js';
 import { BullMQService } from '../../node/services/queues/bullmq/bullmq-service.js';
 import type { GroupMachine } from '../../node/state-machine/group-machine.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
+import { PUT_PARAMS } from '../../protocol/schema/services/files.js';
 import { VALUE_ID_LENGTH } from '../../protocol/schema/services/queues/job-chunks.js';
 import { hashedPart } from '../../protocol/schema/shards.js';
 import { listIds } from '../support/services/queue-invariants.js';
@@ -36,6 +38,20 @@ export function repairArgument(
   if (operation === 'queue.upload' && random.chance(REPAIR_CHANCE)) {
     const { chunk, job } = OPERATIONS[operation].argument.toFields(argument as ArgumentOf<'queue.upload'>);
     return [String(random.below(1000)).padStart(VALUE_ID_LENGTH, '0'), chunk.length, 0, chunk, job];
+  }
+  // A generated upload is rarely recent and on a quorum, and rarely has an expiry that a run reaches.
+  if (operation === 'file.put' && random.chance(REPAIR_CHANCE)) {
+    const put = PUT_PARAMS.toFields(argument as ArgumentOf<'file.put'>);
+    const nodes = [...(machine.service(ClusterMap)?.members() ?? [])].map(({ id }) => id);
+    const expire_ms = put.expire_ms && random.pick([1, 500, 20_000]);
+    return PUT_PARAMS.toTuple({
+      ...put,
+      size: put.size % 1000,
+      staged_at: machine.time,
+      nodes,
+      condition: null,
+      expire_ms,
+    });
   }
   const isRepaired = operation === 'transaction.commit' && random.chance(REPAIR_CHANCE);
   return isRepaired ? repairTransaction(name, argument as Transaction, random) : argument;

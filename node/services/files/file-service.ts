@@ -6,7 +6,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import { findPathProblem } from '../../../protocol/schema/file-path.js';
 import type { RecentFile } from '../../../protocol/schema/node-state.js';
-import type { ArgumentOf, FieldsOf, ResultOf } from '../../../protocol/schema/operations.js';
+import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
 import {
   fileQuorumOf,
   isFileQuorum,
@@ -22,15 +22,11 @@ import {
 } from '../../../protocol/schema/services/files.js';
 import { hasBudget } from '../../engine/entry-budget.js';
 import { FALSE_VALUE, TRUE_VALUE } from '../../engine/fast-codec.js';
-import { PermittedNames } from '../../engine/listing-scope.js';
-import { listInSteps } from '../../engine/listing-steps.js';
-import { NameScan } from '../../engine/name-scan.js';
-import { ResponsePage } from '../../engine/paging.js';
+import { RULES_V9, StateMachineRules } from '../../engine/rules.js';
 import {
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
-  type Instant,
   type Outcome,
   type Position,
   rejection,
@@ -49,23 +45,26 @@ import { compareNumbers, numberKey, stringKey, tupleKey } from '../../engine/tab
 import type { Tables } from '../../engine/tables/tables.js';
 import type { ClusterMember } from '../cluster/members.js';
 import { CopyCensus } from './copy-census.js';
+import { createFileReads } from './file-reads.js';
 import {
   CONTENTS_REPORT_ROW,
   type ContentsReport,
   DESCRIPTION_ROW,
+  decodeDescription,
+  encodeDescription,
   FILE_ROW,
   type FileVersionsRow,
-  hashToBuffer,
   hashToString,
   isHeldBy,
-  type StoredDescription,
   type VersionRow,
 } from './rows.js';
 
 export interface FileLimits {
   readonly files_max: number;
+  readonly paths_max: number;
   readonly versions_max: number;
-  /** Maximum number of file versions that have a content type or metadata. */
+  readonly description_bytes_max: number;
+  /** Before `RULES_V9`: maximum number of file versions that have a content type or metadata. */
   readonly described_max: number;
   /** How long a deleted file can be restored, including cluster downtime. */
   readonly deletedRetention_ms: number;
@@ -75,18 +74,17 @@ export interface FileLimits {
 
 export const FILE_LIMITS: FileLimits = {
   files_max: FILE_SERVICE.limits.files_max.value,
+  paths_max: FILE_SERVICE.limits.paths_max.value,
   versions_max: FILE_SERVICE.limits.versions_max.value,
+  description_bytes_max: FILE_SERVICE.limits.description_bytes_max.value,
   described_max: FILE_SERVICE.limits.described_max.value,
   deletedRetention_ms: 86_400_000,
   uploadAge_ms_max: FILE_SERVICE.limits.staged_ms_max.value,
 };
 
-/** Bytes of paths and node IDs at which a `file.list` page ends. Replay of logged reads depends on this value. */
-const LIST_BYTES_MAX = 700_000;
-const LISTED_FILES_PER_STEP = 25_000;
 /** The longest time without a log entry, as a fraction of the time limit for committing an upload. */
 const LOG_IDLE_FRACTION = 1 / 4;
-/** Maximum number of deleted files that are purged per log entry. The rest are purged with the next entry. */
+/** Maximum number of deleted files, and of expired files, that are purged per log entry. The next entry continues. */
 const PURGES_PER_ENTRY_MAX = 1000;
 
 /** The dashboard shows up to this many files, which are taken from the last `SCANNED_CHANGES_MAX` changes. */
@@ -94,9 +92,14 @@ const RECENT_FILES_MAX = 8;
 const SCANNED_CHANGES_MAX = 64;
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
-const NO_DESCRIPTION: StoredDescription = ['', []];
 const LAST_CHANGE_KEY = 'last';
 const PURGED_AT_KEY = 'purged';
+const ERASED_AT_KEY = 'erased';
+const EXPIRED_UP_TO_KEY = 'expired';
+const PURGE_ADVICE = 'with `rm PATH --purge` or `remove(path, { purge: true })`';
+
+/** Files by (wall-clock time at which the file is purged, path). */
+type FileQueue = ReadonlyIndex<readonly [number, string], FileVersionsRow>;
 
 /** Called for each file version that is permanently deleted, so that its contents can be freed. */
 export type OnVersionDeleted = (version: VersionRow) => void;
@@ -116,16 +119,20 @@ export interface CopyQuorum {
 export class FileService implements GroupService<typeof FILE_SERVICE> {
   readonly declaration = FILE_SERVICE;
   readonly #fileByPath: Table<string, FileVersionsRow>;
-  /** The row `last` is the number of the last change to any file, and `purged` the time of the last `file.purge`. */
+  /** The row `last` is the number of the last change to any file. The other rows are times. */
   readonly #changeCounter: Table<string, number>;
   /** Node ID -> the node's last report of which file versions it has on disk. */
   readonly #reportByNode: Table<string, ContentsReport>;
   /** Version number -> content type and metadata, for the versions that have any. */
-  readonly #descriptionByVersion: Table<number, StoredDescription>;
-  // `#pathByVersion`, `#purgeQueue` and `#chunkCount` are derived from the rows.
+  readonly #descriptionByVersion: Table<number, string>;
+  // `#pathByVersion`, the queues and the totals are derived from the rows.
   readonly #pathByVersion: SortedIndex<number, string> = createIndex(compareNumbers);
-  /** (wall-clock time at which it is purged, path) of each deleted file. */
-  readonly #purgeQueue: ReadonlyIndex<readonly [number, string], FileVersionsRow>;
+  /** The deleted files. */
+  readonly #purgeQueue: FileQueue;
+  readonly #expiryQueue: FileQueue;
+  readonly #existingCount: { readonly value: number };
+  readonly #descriptionBytes: { readonly value: number };
+  readonly #rules: StateMachineRules;
   readonly #chunkCount: { readonly value: number };
   readonly census: CopyCensus;
   readonly #members: () => Iterable<ClusterMember>;
@@ -134,23 +141,22 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   readonly #replication: ReplicationPolicy;
   readonly handlers: Handlers<typeof FILE_SERVICE> = {
     'file.put': (put, _command, at) => this.#put(put, at, this.#descriptionOf(expectedVersion(put.condition) ?? 0)),
-    'file.describe': ({ put, description }, _command, at) => this.#put(PUT_PARAMS.toFields(put), at, description),
+    'file.describe': ({ put, description }, _command, at) =>
+      this.#put(PUT_PARAMS.toFields(put), at, encodeDescription(description)),
     'file.remove': (argument, _command, at) => this.#remove(argument, at),
     'file.move': (argument, _command, at) => this.#move(argument, at),
     'file.revert': (argument, _command, at) => this.#revert(argument, at),
     'file.holds': (argument) => this.#recordContentsReport(argument),
     'file.copies': (argument) => this.#correctCopies(argument),
     'file.purge': ([upTo], _command, at) => this.#purge(upTo, at),
-    'file.find': (argument, _request, { date }) => result(encode(this.#find(argument, date) ?? null)),
-    'file.look': (argument, _request, { date }) => {
-      const found = this.#find(argument, date);
-      const [number] = found ?? [];
-      return result(encode(number === undefined ? null : [found, this.#descriptionOf(number)]));
-    },
-    'file.list': (argument, _request, now) => this.#list(argument, now),
-    'file.list_scoped': ([patterns, argument], _request, now) =>
-      this.#list(argument, now, new PermittedNames(patterns)),
-    'file.versions': (argument, _request, { date }) => this.#listVersions(argument, date),
+    ...createFileReads({
+      fileAt: (path) => this.#fileAt(path),
+      scan: (from) => this.#fileByPath.scan(from),
+      hasExpired: (file) => this.#hasExpired(file),
+      descriptionOf: (number) => decodeDescription(this.#descriptionOf(number)),
+      nodesWith: (version) => this.nodesWith(version),
+      membersExcept: (nodes) => this.#membersExcept(nodes),
+    }),
   };
 
   /** `members` returns the cluster's current members, including those that are leaving. */
@@ -171,12 +177,18 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     this.#purgeQueue = indexBy(this.#fileByPath, tupleKey('number', 'string'), (path, { deletionNumber, removedAt }) =>
       deletionNumber > 0 ? [removedAt + limits.deletedRetention_ms, path] : undefined,
     );
+    this.#expiryQueue = indexBy(this.#fileByPath, tupleKey('number', 'string'), (path, { expiresAt }) =>
+      expiresAt > 0 ? [expiresAt, path] : undefined,
+    );
+    this.#existingCount = totalOf(this.#fileByPath, ({ deletionNumber }) => Number(deletionNumber === 0));
     this.#chunkCount = totalOf(this.#fileByPath, ({ versions }) =>
       versions.reduce((count, { size }) => count + countChunks(size), 0),
     );
     this.#changeCounter = tables.open('files.changes', stringKey, { ...numberRow, since });
     this.#reportByNode = tables.open('files.holders', stringKey, CONTENTS_REPORT_ROW);
     this.#descriptionByVersion = tables.open('files.descriptions', numberKey, DESCRIPTION_ROW);
+    this.#descriptionBytes = totalOf(this.#descriptionByVersion, ({ length }) => length);
+    this.#rules = new StateMachineRules(tables);
     this.#members = members;
     this.#limits = limits;
     this.#onVersionDeleted = onVersionDeleted;
@@ -205,6 +217,11 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return this.#changeCounter.get(PURGED_AT_KEY) ?? 0;
   }
 
+  /** The cluster time at which a `file.remove` last purged a path, or 0. */
+  get erasedAt(): number {
+    return this.#changeCounter.get(ERASED_AT_KEY) ?? 0;
+  }
+
   /** Yields the retained file versions whose numbers are greater than `number`, oldest first. */
   *versionsAfter(number: number): IterableIterator<VersionRow> {
     for (const [next] of this.#pathByVersion.scan(number + 1)) {
@@ -230,14 +247,15 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return this.#findExisting(path)?.versions[0];
   }
 
-  /** True if the version is the newest one of a file that exists. */
+  /** True if the version is the newest one of a file that is neither deleted nor purged. */
   isNewest(number: number): boolean {
-    return this.newest(this.#pathByVersion.get(number) ?? '')?.number === number;
+    const file = this.#fileByPath.get(this.#pathByVersion.get(number) ?? '');
+    return file?.deletionNumber === 0 && file.versions[0]?.number === number;
   }
 
   /** Returns the retained versions of a file, even of a deleted file that can still be restored. */
   versionsOf(path: string): readonly VersionRow[] | undefined {
-    return this.#fileByPath.get(path)?.versions;
+    return this.#fileAt(path)?.versions;
   }
 
   reportOf(node: string): ContentsReport | undefined {
@@ -282,9 +300,10 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 
   // ---- commands
 
-  #put(argument: FieldsOf<'file.put'>, at: Position, description: StoredDescription): Outcome {
-    const { path, root, size, sha256, hash_state, staged_at, nodes, condition } = argument;
-    const rejected = this.#checkWritable(path, condition);
+  #put(argument: FieldsOf<'file.put'>, at: Position, description: string): Outcome {
+    const { path, root, size, sha256, hash_state, staged_at, nodes, condition, expire_ms } = argument;
+    const rejected =
+      this.#checkWritable(path, condition) ?? this.#checkFileRoom(path, at) ?? this.#checkPathRoom(path, at);
     if (rejected !== undefined) return rejected;
     if (size > FILE_SERVICE.limits.file_bytes_max.value)
       return rejection(
@@ -303,15 +322,18 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
         'RESTAGE',
         `the contents of ${path} are on only ${staged.length} of ${memberIds.length} members: upload the file again`,
       );
-    const { described_max } = this.#limits;
-    if (hasDescription(description) && this.#descriptionByVersion.size >= described_max)
-      return rejection('FILE_LIMIT', `limit reached: at most ${described_max} file versions can have a description`);
+    const full = this.#checkDescriptionRoom(path, description, at);
+    if (full !== undefined) return full;
+    const keptExpiry = condition === null ? 0 : (this.#findExisting(path)?.expiresAt ?? 0);
+    const expiresAt =
+      expire_ms === null ? keptExpiry : expire_ms && Math.min(at.date + expire_ms, Number.MAX_SAFE_INTEGER);
     const number = this.#nextChangeNumber();
     this.#setDescription(number, description);
-    return this.#addVersion(path, {
+    return this.#addVersion(path, expiresAt, {
       number,
       size,
       createdAt: at.date,
+      modifiedAt: unixTimeOf(at),
       nodes: staged.join(' '),
       root: hashToString(root),
       sha256: isMultiChunk && sha256 !== null ? hashToString(sha256) : '',
@@ -319,10 +341,15 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     });
   }
 
-  #remove({ path, condition }: FieldsOf<'file.remove'>, at: Position): Outcome {
-    const row = this.#findExisting(path);
+  #remove({ path, condition, purge }: FieldsOf<'file.remove'>, at: Position): Outcome {
+    const row = purge ? this.#fileAt(path) : this.#findExisting(path);
     if (row === undefined) return rejectMissingFile(path);
-    return this.#checkCondition(path, condition) ?? versionResult(this.#markDeleted(path, row, at));
+    const conflict = this.#checkCondition(path, condition);
+    if (conflict !== undefined) return conflict;
+    if (!purge) return versionResult(this.#markDeleted(path, row, at));
+    this.#deleteFile(path, row);
+    this.#changeCounter.put(ERASED_AT_KEY, at.time);
+    return versionResult(this.#nextChangeNumber());
   }
 
   #move({ from, to, condition }: FieldsOf<'file.move'>, at: Position): Outcome {
@@ -330,21 +357,23 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     const [newest] = row?.versions ?? [];
     if (row === undefined || newest === undefined) return rejectMissingFile(from);
     if (from === to) return rejectInvalid(`cannot move ${from} to the same path`);
-    const rejected = this.#checkWritable(to, condition);
+    const rejected =
+      this.#checkWritable(to, condition) ?? this.#checkPathRoom(to, at) ?? this.#checkCopyRoom(to, newest, at);
     if (rejected !== undefined) return rejected;
     this.#markDeleted(from, row, at);
-    return this.#addVersion(to, this.#copyVersion(newest, at));
+    return this.#addVersion(to, row.expiresAt, this.#copyVersion(newest, at));
   }
 
   #revert({ path, version: number }: FieldsOf<'file.revert'>, at: Position): Outcome {
-    const row = this.#fileByPath.get(path);
+    const row = this.#fileAt(path);
     const target = row?.versions.find((version) => version.number === number);
-    if (target === undefined)
+    if (row === undefined || target === undefined)
       return rejection('NO_SUCH_FILE', `version ${number} of ${path} does not exist or is no longer retained`, {
         path,
         number,
       });
-    return this.#addVersion(path, this.#copyVersion(target, at));
+    const rejected = this.#checkFileRoom(path, at) ?? this.#checkCopyRoom(path, target, at);
+    return rejected ?? this.#addVersion(path, row.expiresAt, this.#copyVersion(target, at));
   }
 
   #recordContentsReport([node, upToVersion, missing]: ArgumentOf<'file.holds'>): Outcome {
@@ -376,22 +405,52 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 
   #purge(upTo: number, at: Position): Outcome {
     this.#changeCounter.put(PURGED_AT_KEY, at.time);
-    return result(
-      encode(this.#purgeOldest(at, (_, path) => (this.#fileByPath.get(path)?.deletionNumber ?? 0) <= upTo)),
-    );
+    return result(encode(this.#purgeFirst(this.#purgeQueue, at, (_, { deletionNumber }) => deletionNumber <= upTo)));
   }
 
   #checkWritable(path: string, condition: VersionCondition): Outcome | undefined {
     const problem = findPathProblem(path);
     if (problem !== undefined) return rejection('BAD_PATH', `${path} ${problem}`, { path });
-    const conflict = this.#checkCondition(path, condition);
-    if (conflict !== undefined) return conflict;
+    return this.#checkCondition(path, condition);
+  }
+
+  #checkFileRoom(path: string, { rulesVersion }: Position): Outcome | undefined {
     const { files_max } = this.#limits;
-    if (this.#fileByPath.size < files_max || this.#fileByPath.get(path) !== undefined) return undefined;
-    return rejection(
-      'FILE_LIMIT',
-      `file limit reached (${files_max} per cluster): delete files that are no longer needed`,
+    if (rulesVersion < RULES_V9 || this.#existingCount.value < files_max) return undefined;
+    if (this.#fileByPath.get(path)?.deletionNumber === 0) return undefined;
+    return rejectAtLimit(`${files_max} files per cluster`, 'remove files that are no longer needed');
+  }
+
+  #checkPathRoom(path: string, { rulesVersion }: Position): Outcome | undefined {
+    const paths_max = rulesVersion >= RULES_V9 ? this.#limits.paths_max : this.#limits.files_max;
+    if (this.#fileByPath.size < paths_max || this.#fileByPath.get(path) !== undefined) return undefined;
+    return rejectAtLimit(
+      `${paths_max} files per cluster, including those removed within 24 hours`,
+      `delete all removed files with \`compact --purge\`${rulesVersion >= RULES_V9 ? `, or single files ${PURGE_ADVICE}` : ''}`,
     );
+  }
+
+  /** A version that takes no more room than the versions which it displaces is always accepted. */
+  #checkDescriptionRoom(path: string, description: string, { rulesVersion }: Position): Outcome | undefined {
+    if (description === '') return undefined;
+    const { described_max, description_bytes_max, versions_max } = this.#limits;
+    if (rulesVersion < RULES_V9)
+      return this.#descriptionByVersion.size < described_max
+        ? undefined
+        : rejectAtLimit(`${described_max} file versions with a content type or metadata`, 'upgrade all nodes');
+    const displaced = this.#fileByPath.get(path)?.versions.slice(versions_max - 1) ?? [];
+    const growth = displaced.reduce((sum, { number }) => sum - this.#descriptionOf(number).length, description.length);
+    if (growth <= 0 || this.#descriptionBytes.value + growth <= description_bytes_max) return undefined;
+    return rejectAtLimit(
+      `${description_bytes_max} bytes of content types and metadata in all file versions`,
+      `delete files ${PURGE_ADVICE}`,
+    );
+  }
+
+  /** Before `RULES_V9`, the description of a copied version is accepted even at the limit. */
+  #checkCopyRoom(path: string, version: VersionRow, at: Position): Outcome | undefined {
+    if (at.rulesVersion < RULES_V9) return undefined;
+    return this.#checkDescriptionRoom(path, this.#descriptionOf(version.number), at);
   }
 
   #checkCondition(path: string, condition: VersionCondition): Outcome | undefined {
@@ -404,11 +463,11 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return rejection('CONFLICT', message, { version: current });
   }
 
-  #addVersion(path: string, newest: VersionRow): Outcome {
+  #addVersion(path: string, expiresAt: number, newest: VersionRow): Outcome {
     const previous = this.#fileByPath.get(path);
     const versions = [newest, ...(previous?.versions ?? [])];
-    const dropped = versions.splice(this.#limits.versions_max);
-    this.#fileByPath.put(path, { versions, deletionNumber: 0, removedAt: 0 });
+    const dropped = versions.splice(previous && this.#hasExpired(previous) ? 1 : this.#limits.versions_max);
+    this.#fileByPath.put(path, { versions, deletionNumber: 0, removedAt: 0, expiresAt });
     this.#deleteVersions(dropped);
     return versionResult(newest.number);
   }
@@ -421,20 +480,25 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   /** Creates a new file version with the same contents and description. */
-  #copyVersion(version: VersionRow, { date: createdAt }: Position): VersionRow {
+  #copyVersion(version: VersionRow, at: Position): VersionRow {
     const number = this.#nextChangeNumber();
     this.#setDescription(number, this.#descriptionOf(version.number));
-    return { ...version, number, createdAt, nodes: this.nodesWith(version).join(' ') };
+    const nodes = this.nodesWith(version).join(' ');
+    return { ...version, number, createdAt: at.date, modifiedAt: unixTimeOf(at), nodes };
   }
 
-  #descriptionOf(number: number): StoredDescription {
-    return this.#descriptionByVersion.size === 0
-      ? NO_DESCRIPTION
-      : (this.#descriptionByVersion.get(number) ?? NO_DESCRIPTION);
+  /** Returns a version's encoded description, or '' if it has none. */
+  #descriptionOf(number: number): string {
+    return this.#descriptionByVersion.get(number) ?? '';
   }
 
-  #setDescription(number: number, description: StoredDescription): void {
-    if (hasDescription(description)) this.#descriptionByVersion.put(number, description);
+  #setDescription(number: number, description: string): void {
+    if (description !== '') this.#descriptionByVersion.put(number, description);
+  }
+
+  #deleteFile(path: string, { versions }: FileVersionsRow): void {
+    this.#fileByPath.delete(path);
+    this.#deleteVersions(versions);
   }
 
   #deleteVersions(versions: readonly VersionRow[]): void {
@@ -450,77 +514,42 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return number;
   }
 
-  #findExisting(path: string): FileVersionsRow | undefined {
-    const row = this.#fileByPath.get(path);
-    return row === undefined || row.deletionNumber > 0 ? undefined : row;
+  /** Files that expire together disappear in one log entry, although it can take many entries to delete their rows. */
+  #hasExpired({ expiresAt }: FileVersionsRow): boolean {
+    return expiresAt > 0 && expiresAt <= (this.#changeCounter.get(EXPIRED_UP_TO_KEY) ?? 0);
   }
 
-  // ---- reads
+  /** Returns a file, or a deleted file that can still be restored. */
+  #fileAt(path: string): FileVersionsRow | undefined {
+    const row = this.#fileByPath.get(path);
+    return row === undefined || this.#hasExpired(row) ? undefined : row;
+  }
 
-  #find({ path, version: number }: FieldsOf<'file.find'>, now: number): NonNullable<ResultOf<'file.find'>> | undefined {
-    const row = number === 0 ? this.#findExisting(path) : this.#fileByPath.get(path);
-    const found = number === 0 ? row?.versions[0] : row?.versions.find((version) => version.number === number);
-    if (found === undefined) return undefined;
-    const { size, root, hashState } = found;
-    const nodes = this.nodesWith(found);
-    const state = hashState === '' ? null : hashToBuffer(hashState);
-    const age_ms = ageOf(found.createdAt, now);
-    return [found.number, hashToBuffer(root), size, sha256Of(found), state, age_ms, nodes, this.#membersExcept(nodes)];
+  #findExisting(path: string): FileVersionsRow | undefined {
+    const row = this.#fileAt(path);
+    return row === undefined || row.deletionNumber > 0 ? undefined : row;
   }
 
   #membersExcept(nodes: readonly string[]): string[] {
     return [...this.#members()].map(({ id }) => id).filter((id) => !nodes.includes(id));
   }
 
-  #list({ prefix, after, limit }: FieldsOf<'file.list'>, start: Instant, scope = PermittedNames.ALL): Outcome {
-    const page = new ResponsePage(Math.min(limit, FILE_SERVICE.limits.files_per_list_max.value));
-    let bytes = 0;
-    const scan = new NameScan((from) => this.#fileByPath.scan(from), scope, prefix, after);
-    return listInSteps(start, LISTED_FILES_PER_STEP, (files_max, { date }) => {
-      for (const [path, { versions, deletionNumber }] of scan.next(files_max)) {
-        if (page.isFull || bytes > LIST_BYTES_MAX) break;
-        const [newest] = versions;
-        if (deletionNumber > 0 || newest === undefined) continue;
-        const nodes = this.nodesWith(newest);
-        page.add([path, newest.number, newest.size, sha256Of(newest), ageOf(newest.createdAt, date), nodes]);
-        bytes += Buffer.byteLength(path) + nodes.join(' ').length;
-      }
-      return scan.isPaused ? undefined : result(encode(page.rows));
-    });
-  }
-
-  #listVersions({ path }: FieldsOf<'file.versions'>, now: number): Outcome {
-    const { versions, deletionNumber, removedAt } = this.#fileByPath.get(path) ?? {
-      versions: [],
-      deletionNumber: 0,
-      removedAt: 0,
-    };
-    const rows: unknown[] = versions.map((version) => [
-      version.number,
-      version.size,
-      sha256Of(version),
-      ageOf(version.createdAt, now),
-    ]);
-    if (deletionNumber > 0) rows.unshift([deletionNumber, 0, null, ageOf(removedAt, now)]);
-    return result(encode(rows));
-  }
-
   // ---- timed work
 
   advance(at: Position): void {
-    this.#purgeOldest(at, (due) => due <= at.date);
+    if (lowestKeyElement(this.#expiryQueue) <= at.date) this.#changeCounter.put(EXPIRED_UP_TO_KEY, at.date);
+    for (const queue of [this.#purgeQueue, this.#expiryQueue]) this.#purgeFirst(queue, at, (due) => due <= at.date);
   }
 
-  /** Permanently deletes the oldest deleted files while `isDue` is true. Returns their number. */
-  #purgeOldest(at: Position, isDue: (due: number, path: string) => boolean): number {
+  /** Permanently deletes the first files of `queue` while `isDue` is true. Returns their number. */
+  #purgeFirst(queue: FileQueue, at: Position, isDue: (due: number, file: FileVersionsRow) => boolean): number {
     for (let i = 0; i < PURGES_PER_ENTRY_MAX; i++) {
-      const [next] = this.#purgeQueue.first() ?? [];
-      if (next === undefined || !isDue(...next) || !hasBudget(at, i)) return i;
-      const [, path] = next;
-      const versions = this.#fileByPath.get(path)?.versions ?? [];
-      this.#fileByPath.delete(path);
-      this.#deleteVersions(versions);
-      at.work?.spend(versions.length);
+      const next = queue.first();
+      if (next === undefined) return i;
+      const [[due, path], file] = next;
+      if (!isDue(due, file) || !hasBudget(at, i)) return i;
+      this.#deleteFile(path, file);
+      at.work?.spend(file.versions.length);
     }
     return PURGES_PER_ENTRY_MAX;
   }
@@ -531,13 +560,20 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   dateDeadline(): number {
-    return lowestKeyElement(this.#purgeQueue);
+    return Math.min(lowestKeyElement(this.#purgeQueue), lowestKeyElement(this.#expiryQueue));
   }
 
   resourceUsage(): GroupResourceUsage {
+    const { files_max, paths_max, versions_max, described_max, description_bytes_max } = this.#limits;
+    const isCurrent = this.#rules.version >= RULES_V9;
     return {
-      files: { held: this.#fileByPath.size, limit: this.#limits.files_max },
-      file_descriptions: { held: this.#descriptionByVersion.size, limit: this.#limits.described_max },
+      files: { held: isCurrent ? this.#existingCount.value : this.#fileByPath.size, limit: files_max },
+      file_paths: { held: this.#fileByPath.size, limit: paths_max },
+      file_descriptions: {
+        held: this.#descriptionByVersion.size,
+        limit: isCurrent ? paths_max * versions_max : described_max,
+      },
+      file_description_bytes: { held: this.#descriptionBytes.value, limit: description_bytes_max },
     };
   }
 }
@@ -548,16 +584,12 @@ function countChunks(size: number): number {
   return chunks > 1 ? chunks + 1 : chunks;
 }
 
-function sha256Of({ sha256, root }: VersionRow): Buffer {
-  return hashToBuffer(sha256 === '' ? root : sha256);
+function unixTimeOf({ rulesVersion, wall = 0 }: Position): number {
+  return rulesVersion >= RULES_V9 ? Math.min(wall, Number.MAX_SAFE_INTEGER) : 0;
 }
 
-function hasDescription([type, metadata]: StoredDescription): boolean {
-  return type !== '' || metadata.length > 0;
-}
-
-function ageOf(time: number, now: number): number {
-  return Math.max(0, now - time);
+function rejectAtLimit(limit: string, remedy: string): Outcome {
+  return rejection('FILE_LIMIT', `file limit reached (${limit}): ${remedy}`);
 }
 
 function versionResult(number: number): Outcome {

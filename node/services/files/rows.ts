@@ -1,8 +1,9 @@
 /** The rows of the file service. Hashes are Latin-1 strings, because Buffers would take three times the memory. */
-import { bytes, type FieldValue, list, orNull, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
+import { decode, encode } from '../../../protocol/encoding/codec.js';
+import { bytes, either, type FieldValue, list, orNull, text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { FILE_DESCRIPTION, FILE_SERVICE, HASH_FIELD } from '../../../protocol/schema/services/files.js';
-import { plainRow, type RowCodec } from '../../engine/tables/stored-table.js';
+import type { RowCodec } from '../../engine/tables/stored-table.js';
 
 /** A version of a file. Never changed in place. */
 export interface VersionRow {
@@ -11,6 +12,8 @@ export interface VersionRow {
   readonly size: number;
   /** The Raft group's wall-clock time at which the version was created, in ms. */
   readonly createdAt: number;
+  /** The Unix time of its creation in ms, or 0 if that was unknown, as it always is before `RULES_V9`. */
+  readonly modifiedAt: number;
   /** Space-separated IDs of the members that had all its contents at its creation, or as `file.copies` reported. */
   readonly nodes: string;
   readonly root: string;
@@ -28,6 +31,8 @@ export interface FileVersionsRow {
   readonly deletionNumber: number;
   /** The Raft group's wall-clock time at which the file was deleted, in ms. */
   readonly removedAt: number;
+  /** The Raft group's wall-clock time at which the file and its versions expire, in ms, or 0 for never. */
+  readonly expiresAt: number;
 }
 
 /**
@@ -49,7 +54,7 @@ export const hashToString = (hash: Buffer): string => hash.toString('latin1');
 export const hashToBuffer = (hash: string): Buffer => Buffer.from(hash, 'latin1');
 
 const NODE_IDS_FIELD = text(LIMITS.members_max * (LIMITS.id_length_max + 1));
-const VERSION_FIELDS = tuple(
+const RELEASED_VERSION_FIELDS = [
   u53,
   u53,
   u53,
@@ -57,14 +62,19 @@ const VERSION_FIELDS = tuple(
   HASH_FIELD,
   orNull(HASH_FIELD),
   orNull(bytes(LIMITS.body_bytes_max)),
+] as const;
+// `modifiedAt` and `expiresAt` are appended only under `RULES_V9`, whose row keeps earlier releases from opening the state.
+const VERSIONS_FIELD = list(
+  either(tuple(...RELEASED_VERSION_FIELDS, u53), tuple(...RELEASED_VERSION_FIELDS)),
+  LIMITS.items_max,
 );
-const FILE_FIELDS = tuple(list(VERSION_FIELDS, LIMITS.items_max), u53, u53);
+const FILE_FIELDS = either(tuple(VERSIONS_FIELD, u53, u53), tuple(VERSIONS_FIELD, u53, u53, u53));
 const CONTENTS_REPORT_FIELDS = tuple(u53, list(u53, FILE_SERVICE.limits.missing_max.value));
 
 export const FILE_ROW: RowCodec<string, FileVersionsRow> = {
   since: 3,
-  pack: ({ versions, deletionNumber, removedAt }) => [
-    versions.map(({ number, size, createdAt, nodes, root, sha256, hashState }) => [
+  pack: ({ versions, deletionNumber, removedAt, expiresAt }) => [
+    versions.map(({ number, size, createdAt, modifiedAt, nodes, root, sha256, hashState }) => [
       number,
       size,
       createdAt,
@@ -72,17 +82,20 @@ export const FILE_ROW: RowCodec<string, FileVersionsRow> = {
       hashToBuffer(root),
       sha256 === '' ? null : hashToBuffer(sha256),
       hashState === '' ? null : hashToBuffer(hashState),
+      ...(modifiedAt === 0 ? [] : [modifiedAt]),
     ]),
     deletionNumber,
     removedAt,
+    ...(expiresAt === 0 ? [] : [expiresAt]),
   ],
   unpack(packed) {
-    const [versions, deletionNumber, removedAt] = FILE_FIELDS.check(packed);
+    const [versions, deletionNumber, removedAt, expiresAt = 0] = FILE_FIELDS.check(packed);
     return {
-      versions: versions.map(([number, size, createdAt, nodes, root, sha256, hashState]) => ({
+      versions: versions.map(([number, size, createdAt, nodes, root, sha256, hashState, modifiedAt = 0]) => ({
         number,
         size,
         createdAt,
+        modifiedAt,
         nodes,
         root: hashToString(root),
         sha256: sha256 === null ? '' : hashToString(sha256),
@@ -90,6 +103,7 @@ export const FILE_ROW: RowCodec<string, FileVersionsRow> = {
       })),
       deletionNumber,
       removedAt,
+      expiresAt,
     };
   },
 };
@@ -103,6 +117,20 @@ export const CONTENTS_REPORT_ROW: RowCodec<string, ContentsReport> = {
   },
 };
 
-export type StoredDescription = FieldValue<typeof FILE_DESCRIPTION>;
+export type FileDescription = FieldValue<typeof FILE_DESCRIPTION>;
 
-export const DESCRIPTION_ROW: RowCodec<unknown, StoredDescription> = { ...plainRow(FILE_DESCRIPTION), since: 4 };
+/** Returns the MessagePack of a description as a Latin-1 string, which is far smaller than its arrays; '' for none. */
+export function encodeDescription(description: FileDescription): string {
+  const [type, metadata] = description;
+  return type === '' && metadata.length === 0 ? '' : encode(description).toString('latin1');
+}
+
+export function decodeDescription(encoded: string): FileDescription {
+  return encoded === '' ? ['', []] : (decode(Buffer.from(encoded, 'latin1')) as FileDescription);
+}
+
+export const DESCRIPTION_ROW: RowCodec<unknown, string> = {
+  since: 4,
+  pack: decodeDescription,
+  unpack: (packed) => encodeDescription(FILE_DESCRIPTION.check(packed)),
+};

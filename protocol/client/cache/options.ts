@@ -22,7 +22,7 @@ const LIST_KEYS: KeysOf<KeysOptions> = { after: true, includeLoading: true, onUn
 const NEAR_KEYS: KeysOf<NearCacheOptions> = { lines: true, bytes: true };
 
 const EXPIRY_NAMES = ['EX', 'PX', 'EXAT', 'PXAT', 'ttl', 'expiry', 'expiration', 'expiresIn', 'expireAt', 'maxAge'];
-const EXPIRY_ALIASES = Object.fromEntries(EXPIRY_NAMES.map((name) => [name, 'expire_ms']));
+export const EXPIRY_ALIASES = Object.fromEntries(EXPIRY_NAMES.map((name) => [name, 'expire_ms']));
 const CONDITION_ALIASES = { version: 'ifVersion', condition: 'ifVersion', ifMatch: 'ifVersion' };
 /** `cas` and `update` set their own write condition, so they do not accept `ifVersion`. */
 const UPDATE_SUGGESTIONS = { ...EXPIRY_ALIASES, ifVersion: 'set() with ifVersion', ephemeral: 'set() with ephemeral' };

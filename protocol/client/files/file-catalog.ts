@@ -1,9 +1,10 @@
 /** Looks up files in the coordination group, and commits uploaded content there as a new file version. */
 
 import type { FieldValue } from '../../encoding/fields.js';
-import { ConcordError, isUnknownCommand } from '../../errors.js';
+import { ConcordError } from '../../errors.js';
+import type { Decoded } from '../../schema/primitives/params.js';
 import { COORDINATION_DESTINATION } from '../../schema/routing.js';
-import { type FILE_DESCRIPTION, FILE_SERVICE, PUT_PARAMS } from '../../schema/services/files.js';
+import { type FILE_DESCRIPTION, FILE_SERVICE, PUT_PARAMS, STAT_RESULT } from '../../schema/services/files.js';
 import { type ResolvedOptions, toVersionCondition } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
@@ -17,6 +18,7 @@ const { operations } = FILE_SERVICE;
 export const REPLICATE_ATTEMPTS_MAX = 5;
 
 export type CatalogFileRow = NonNullable<FieldValue<(typeof operations)['file.find']['result']>>;
+export type DescribedFileRow = Decoded<typeof STAT_RESULT>;
 export type FileTypeAndMetadata = FieldValue<typeof FILE_DESCRIPTION>;
 
 export interface FileWrite {
@@ -28,6 +30,8 @@ export interface FileWrite {
   readonly totalBytes: number | null;
   /** The content type and metadata, or undefined if the caller set neither. */
   readonly description?: FileTypeAndMetadata | undefined;
+  /** The time until the file expires, 0 for never, or null if the caller did not set it. */
+  readonly expire_ms: number | null;
 }
 
 export class FileCatalog {
@@ -53,28 +57,17 @@ export class FileCatalog {
     return row ?? undefined;
   }
 
-  /** Finds a file version with its content type and metadata. Both are empty if the nodes run an earlier release. */
-  async findWithDescription(
-    path: string,
-    version: number,
-    options: CallOptions,
-  ): Promise<readonly [CatalogFileRow, FileTypeAndMetadata] | undefined> {
-    const { result } = operations['file.look'];
-    try {
-      const found = await this.#connection.readAt(
-        COORDINATION_DESTINATION,
-        'file.look',
-        [path, version],
-        options,
-        ({ value }) => result.check(value),
-      );
-      this.isKnownSupported = true;
-      return found ?? undefined;
-    } catch (error) {
-      if (!isUnknownCommand(error)) throw error;
-      const row = await this.find(path, version, options);
-      return row && [row, ['', []]];
-    }
+  /** Finds a file version with its content type, metadata and dates, as far as the nodes' release has them. */
+  async stat(path: string, version: number, options: CallOptions): Promise<DescribedFileRow | undefined> {
+    const found = await this.#connection.compatibility.call(
+      COORDINATION_DESTINATION,
+      'file.stat',
+      [path, version],
+      options,
+      ({ value }) => operations['file.stat'].result.check(value),
+    );
+    this.isKnownSupported = true;
+    return found === null ? undefined : STAT_RESULT.toFields(found);
   }
 
   /** Replicates the chunks to enough nodes, and then creates the file version. @throws ConcordError CONFLICT */
@@ -101,14 +94,14 @@ export class FileCatalog {
 
   /** Creates a file version from replicated chunks. @throws ConcordError CONFLICT, or RESTAGE to replicate again */
   async put(
-    { path, options, description }: FileWrite,
+    { path, options, description, expire_ms }: FileWrite,
     { root, size, sha256, hashState }: Omit<UploadedFile, 'hashes'>,
     [nodes, staged_at]: FileCopies,
     ifVersion: number | undefined,
   ): Promise<StoredFile> {
     const condition = toVersionCondition(ifVersion);
     const contents = { root, size, sha256, hash_state: hashState };
-    const file = PUT_PARAMS.toTuple({ path, ...contents, staged_at, nodes: [...nodes], condition });
+    const file = PUT_PARAMS.toTuple({ path, ...contents, staged_at, nodes: [...nodes], condition, expire_ms });
     const decode = ({ value }: CallResponse) => decodeFileVersion(value);
     const version = await (description === undefined
       ? this.#connection.runAtCoordination('file.put', file, options, decode)

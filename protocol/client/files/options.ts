@@ -1,4 +1,5 @@
 /** The option names of file calls. */
+import { EXPIRY_ALIASES } from '../cache/options.js';
 import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
 import type { PutOptions, TransferOptions } from './types.js';
 
@@ -8,6 +9,7 @@ const APPEND_KEYS: KeysOf<Omit<PutOptions, 'ifVersion'>> = {
   copies: true,
   contentType: true,
   metadata: true,
+  expire_ms: true,
   ...TRANSFER_KEYS,
 };
 const PUT_KEYS: KeysOf<PutOptions> = { ifVersion: true, ...APPEND_KEYS };
@@ -22,12 +24,17 @@ const CREATE_ALIASES = {
 };
 
 export const FILE_OPTIONS = {
-  put: new OptionNames('files.put', PUT_KEYS, { ...CREATE_ALIASES, mimeType: 'contentType', meta: 'metadata' }),
-  append: new OptionNames('files.append', APPEND_KEYS, { ifVersion: 'put()' }),
+  put: new OptionNames('files.put', PUT_KEYS, {
+    ...CREATE_ALIASES,
+    ...EXPIRY_ALIASES,
+    mimeType: 'contentType',
+    meta: 'metadata',
+  }),
+  append: new OptionNames('files.append', APPEND_KEYS, { ...EXPIRY_ALIASES, ifVersion: 'put()' }),
   get: new OptionNames('files.get', { version: true, start: true, end: true, ...TRANSFER_KEYS }),
   stat: new OptionNames('files.stat', { version: true, ...CALL_KEYS }),
-  list: new OptionNames('files.list', { after: true, ...CALL_KEYS }),
-  remove: new OptionNames('files.remove', CONDITIONAL_KEYS, CONDITION_ALIASES).refusing(
+  list: new OptionNames('files.list', { after: true, removed: true, ...CALL_KEYS }),
+  remove: new OptionNames('files.remove', { purge: true, ...CONDITIONAL_KEYS }, CONDITION_ALIASES).refusing(
     [],
     'list() to select the files',
   ),

@@ -5,15 +5,19 @@ import { ConcordError } from '../../errors.js';
 import { findPathProblem } from '../../schema/file-path.js';
 import { COORDINATION_DESTINATION } from '../../schema/routing.js';
 import {
-  DESCRIBED_FILE,
   FILE_CLIENT_PREFIX,
+  FILE_DATES,
   FILE_DESCRIPTION,
   FILE_DURABILITY_LEVELS,
+  FILE_EXPIRY,
   FILE_SERVICE,
   FIND_RESULT,
+  PURGE,
 } from '../../schema/services/files.js';
 import { onAbort } from '../session/abort.js';
 import {
+  checkDuration,
+  checkFlag,
   checkOptions,
   checkVersion,
   deriveClientId,
@@ -31,7 +35,7 @@ import { ChunkClient } from './chunk-client.js';
 import { CHUNK_BYTES, openSource } from './chunks.js';
 import { ChunkStream, checkRange, fetchChunkHashes, fetchChunks, trimChunks } from './download.js';
 import {
-  type CatalogFileRow,
+  type DescribedFileRow,
   decodeFileVersion,
   FileCatalog,
   type FileTypeAndMetadata,
@@ -53,6 +57,9 @@ import type {
 import { createFileHasher, FileUpload, fileTooBigError } from './upload.js';
 
 const { operations, limits } = FILE_SERVICE;
+
+/** The latest time that a `Date` can represent. */
+const DATE_MS_MAX = 8.64e15;
 
 type ListOptions = Parameters<Files['list']>[1];
 
@@ -81,7 +88,7 @@ export class RemoteFiles implements Files, ClientService {
       // Check that the cluster supports files and that `ifVersion` matches before uploading any bytes.
       let { description } = write;
       if (!this.#catalog.isKnownSupported || ifVersion !== undefined) {
-        const [row, previous] = (await this.#catalog.findWithDescription(path, 0, options)) ?? [];
+        const { row, description: previous } = (await this.#catalog.stat(path, 0, options)) ?? {};
         const [version = 0] = row ?? [];
         if (ifVersion !== undefined && version !== ifVersion) throw conflictError(path, version, ifVersion);
         // The write succeeds only if the file still has this version, so the merged description cannot be stale.
@@ -108,8 +115,8 @@ export class RemoteFiles implements Files, ClientService {
       const options = readOptions();
       const write = this.#prepareWrite(path, options, totalBytes);
       // A JavaScript caller can pass `contentType` or `metadata` despite the type. Preserve the omitted one.
-      const found = write.description && (await this.#catalog.findWithDescription(path, 0, options));
-      const previous = found ? DESCRIBED_FILE.toFields(found).description : undefined;
+      const found = write.description && (await this.#catalog.stat(path, 0, options));
+      const previous = found?.description;
       return await this.#appender.append({ ...write, description: mergeDescription(options, previous) }, pieces);
     } finally {
       close();
@@ -123,11 +130,11 @@ export class RemoteFiles implements Files, ClientService {
     const { onProgress } = options;
     const [start, end] = checkRange(options.start ?? 0, options.end ?? Number.POSITIVE_INFINITY);
     return new ChunkStream(async (signal) => {
-      const found = await this.#catalog.findWithDescription(path, version, { ...options, signal });
+      const found = await this.#catalog.stat(path, version, { ...options, signal });
       if (found === undefined) throw noSuchFileError(path, version);
-      const [row, description] = found;
+      const { row } = found;
       const nodes = this.#chunkClient;
-      const file = toFileInfo(path, row, description);
+      const file = toFileInfo(path, found);
       const length = Math.max(0, Math.min(end + 1, file.size) - start);
       const allHashes = length === 0 ? [] : await fetchChunkHashes(nodes, row, { ...resolved, signal });
       const hashes = allHashes.slice(Math.floor(start / CHUNK_BYTES), Math.ceil((start + length) / CHUNK_BYTES));
@@ -143,8 +150,8 @@ export class RemoteFiles implements Files, ClientService {
   async stat(path: string, rawOptions?: CallOptions & { readonly version?: number }): Promise<FileInfo | undefined> {
     const options = checkOptions(FILE_OPTIONS.stat.check(rawOptions));
     this.#checkPathAndOptions(path, options);
-    const found = await this.#catalog.findWithDescription(path, checkVersion(options.version ?? 0), options);
-    return found && toFileInfo(path, ...found);
+    const found = await this.#catalog.stat(path, checkVersion(options.version ?? 0), options);
+    return found && toFileInfo(path, found);
   }
 
   list(prefix = '', options?: ListOptions): AsyncGenerator<FileState, void, undefined> {
@@ -156,36 +163,36 @@ export class RemoteFiles implements Files, ClientService {
 
   async *#list(prefix: string, readOptions: () => ListOptions): AsyncGenerator<FileState, void, undefined> {
     if (typeof prefix !== 'string') throwInvalid(`the path prefix must be a string, got ${describeValue(prefix)}`);
-    const options = readOptions();
+    const { removed, ...options } = checkOptions(readOptions());
     const pageSize = limits.files_per_list_max.value;
-    for (let after = options?.after ?? ''; ; ) {
-      const argument = [prefix, after, pageSize] as const;
-      const rows = await this.#connection.readAt(
+    for (let after = options.after ?? ''; ; ) {
+      const rows = await this.#connection.compatibility.call(
         COORDINATION_DESTINATION,
-        'file.list',
-        [...argument],
+        'file.scan',
+        [prefix, after, pageSize, checkFlag('removed', removed)],
         options,
-        ({ value }) => operations['file.list'].result.check(value),
+        ({ value }) => operations['file.scan'].result.check(value),
       );
-      for (const [path, version, size, sha256, age_ms, on] of rows)
-        yield {
-          path,
-          version,
-          size,
-          sha256: sha256.toString('hex'),
-          on,
-          missing: this.#catalog.membersExcept(on),
-          age_ms,
-        };
+      for (const [[path, version, size, sha256, age_ms, on], dates] of rows) {
+        after = path;
+        const missing = this.#catalog.membersExcept(on);
+        yield { path, version, size, sha256: sha256.toString('hex'), on, missing, ...toTimes(age_ms, dates) };
+      }
       if (rows.length === 0) return;
-      [after = ''] = rows.at(-1) ?? [];
     }
   }
 
-  async remove(path: string, rawOptions?: CallOptions & { readonly ifVersion?: number }): Promise<number> {
+  async remove(path: string, rawOptions?: Parameters<Files['remove']>[1]): Promise<number> {
     const options = checkOptions(FILE_OPTIONS.remove.check(rawOptions));
     this.#checkPathAndOptions(path, options);
-    return this.#runCommand('file.remove', [path, toVersionCondition(options.ifVersion)], options);
+    const purge = checkFlag('purge', options.purge);
+    if (purge) this.#connection.compatibility.checkOption(PURGE);
+    const argument = operations['file.remove'].argument.toTuple({
+      path,
+      condition: toVersionCondition(options.ifVersion),
+      purge,
+    });
+    return this.#runCommand('file.remove', argument, options);
   }
 
   async move(from: string, to: string, rawOptions?: CallOptions & { readonly ifVersion?: number }): Promise<number> {
@@ -209,9 +216,9 @@ export class RemoteFiles implements Files, ClientService {
     const options = FILE_OPTIONS.revert.check(rawOptions);
     this.#checkPathAndOptions(path, options);
     const newVersion = await this.#runCommand('file.revert', [path, checkVersion(version)], options);
-    const row = await this.#catalog.find(path, newVersion, options);
-    if (row === undefined) throw noSuchFileError(path, newVersion);
-    return toFileState(path, row);
+    const found = await this.#catalog.stat(path, newVersion, options);
+    if (found === undefined) throw noSuchFileError(path, newVersion);
+    return toFileState(path, found);
   }
 
   onClosing(): void {
@@ -248,7 +255,10 @@ export class RemoteFiles implements Files, ClientService {
       throwInvalid(`\`copies\` must be "quorum" or "all", got ${describeValue(copies)}`);
     toVersionCondition(options.ifVersion);
     const description = mergeDescription(options);
-    return { path, copies, options, callOptions: this.#checkPathAndOptions(path, options), totalBytes, description };
+    const expire_ms = (options.expire_ms ?? null) === null ? null : checkDuration('expire_ms', options.expire_ms);
+    if (expire_ms !== null) this.#connection.compatibility.checkOption(FILE_EXPIRY);
+    const callOptions = this.#checkPathAndOptions(path, options);
+    return { path, copies, options, callOptions, totalBytes, description, expire_ms };
   }
 
   #runCommand<N extends 'file.remove' | 'file.move' | 'file.revert'>(
@@ -275,13 +285,24 @@ async function* withProgress<T extends { readonly bytes: Buffer }>(
   }
 }
 
-function toFileState(path: string, row: CatalogFileRow): FileState {
-  const { version, size, sha256, age_ms, nodes: on, missingNodes } = FIND_RESULT.toFields(row);
-  return { path, version, size, sha256: sha256.toString('hex'), on, missing: missingNodes, age_ms };
+function toFileState(path: string, { row, dates }: DescribedFileRow): FileState {
+  const { version, size, sha256, age_ms, nodes: on, missingNodes: missing } = FIND_RESULT.toFields(row);
+  return { path, version, size, sha256: sha256.toString('hex'), on, missing, ...toTimes(age_ms, dates) };
 }
 
-function toFileInfo(path: string, row: CatalogFileRow, [contentType, metadata]: FileTypeAndMetadata): FileInfo {
-  return { ...toFileState(path, row), contentType, metadata: Object.fromEntries(metadata) };
+function toFileInfo(path: string, found: DescribedFileRow): FileInfo {
+  const [contentType, metadata] = found.description;
+  return { ...toFileState(path, found), contentType, metadata: Object.fromEntries(metadata) };
+}
+
+function toTimes(
+  age_ms: number,
+  dates: DescribedFileRow['dates'],
+): Pick<FileState, 'age_ms' | 'modified_at' | 'expires_at'> {
+  const { modified_at: known, lifetime_ms } = FILE_DATES.toFields(dates);
+  const modified_at = known || Date.now() - age_ms;
+  const expires_at = lifetime_ms === null ? null : Math.min(modified_at + lifetime_ms, DATE_MS_MAX);
+  return { age_ms, modified_at, expires_at };
 }
 
 /**

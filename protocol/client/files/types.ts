@@ -47,6 +47,12 @@ export interface PutOptions extends TransferOptions {
    */
   readonly metadata?: Readonly<Record<string, string>>;
   /**
+   * The time until the file and all its versions are deleted, in milliseconds; 0 for no expiry. The time also passes
+   * while the cluster is stopped. Default: `append()`, and `put()` with `ifVersion`, keep the file's expiry; any other
+   * `put()` removes it.
+   */
+  readonly expire_ms?: number;
+  /**
    * Which nodes must have stored the whole file before the call resolves: a majority (`quorum`) or `all`. Any other
    * nodes copy it in the background. Default: `quorum`.
    */
@@ -62,10 +68,14 @@ export interface StoredFile extends RecentFile {
   readonly sha256: string;
 }
 
-/** A file version with its age, as `files.list()` and `files.revert()` return it. */
+/** A file version with its dates, as `files.list()` and `files.revert()` return it. */
 export interface FileState extends StoredFile {
   /** The age of this version in milliseconds, by the nodes' clocks, including time while the cluster was stopped. */
   readonly age_ms: number;
+  /** The time at which this version was created, in milliseconds since 1970, by the nodes' clocks. */
+  readonly modified_at: number;
+  /** The time at which the file and all its versions expire, in milliseconds since 1970, or null for never. */
+  readonly expires_at: number | null;
 }
 
 /** A file version with its content type and metadata, as `files.stat()` returns it. */
@@ -141,6 +151,8 @@ export interface Files {
     options?: CallOptions & {
       /** Lists only paths that sort after this path, such as the last path of a page. Default: all paths. */
       readonly after?: string;
+      /** If true, lists only the removed files that can still be restored, with their last version. Default: false. */
+      readonly removed?: boolean;
     },
   ): AsyncIterable<FileState>;
   /**
@@ -153,6 +165,11 @@ export interface Files {
     options?: CallOptions & {
       /** Removes the file only if it has this version. Default: no condition. */
       readonly ifVersion?: number;
+      /**
+       * If true, also deletes all versions of the file, even if it is already removed, so that `revert()` cannot
+       * restore it. Default: false.
+       */
+      readonly purge?: boolean;
     },
   ): Promise<number>;
   /**

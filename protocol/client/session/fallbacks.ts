@@ -45,6 +45,15 @@ const EMPTYING_ROUNDS_MAX = 20;
 export const FALLBACKS: { readonly [N in OperationName]?: Fallback<N> } = {
   // For release 0.8.0, which keeps a command waiting until it gets the lease or the key has a value.
   'line.load': async ([ttl_ms, waits], { send }) => (waits ? await send('line.lease', [ttl_ms]) : ['bypass', 0]),
+  // For release 0.8.0, whose files have no dates.
+  async 'file.stat'(lookup, { send }) {
+    const found = await send('file.look', lookup);
+    return found && [...found, [0, null]];
+  },
+  async 'file.scan'([prefix, after, limit, removed], { send }) {
+    if (removed) throw upgradeError('list removed files', '0.9.0');
+    return (await send('file.list', [prefix, after, limit])).map((row) => [row, [0, null]]);
+  },
 
   // For release 0.3.0 and earlier.
   async 'queue.return'([receipts], { send }) {
@@ -182,6 +191,12 @@ export const FALLBACKS: { readonly [N in OperationName]?: Fallback<N> } = {
     if (row === undefined) return [0, 0, 0, 0, 0, 0, toPositional(QUEUE_DEFAULTS) as ResultOf<'queue.set'>, 0, 0];
     const { ready, delayed, taken, dead, oldest_ms, workers, settings } = LISTED_QUEUE.toFields(row);
     return [ready, delayed, taken, dead, oldest_ms, workers, settings, 0, 0];
+  },
+
+  // For release 0.1.0, whose files have no content type or metadata.
+  async 'file.look'(lookup, { send }) {
+    const row = await send('file.find', lookup);
+    return row && [row, ['', []]];
   },
 
   // For the first release, which removes a message without waiting for the client's confirmation.

@@ -23,10 +23,11 @@ import {
   withMaxLength,
 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { clamped, identifier, ranged } from '../primitives/bounds.js';
+import { clamped, identifier, quantity, ranged } from '../primitives/bounds.js';
 import { counter, gauge, limitedGauge } from '../primitives/metric.js';
 import { type Decoded, param, params } from '../primitives/params.js';
 import { OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
+import { formatMsFlag } from './command-format.js';
 import { scopedListing } from './scoped.js';
 import { command, limit, read } from './service.js';
 
@@ -41,7 +42,11 @@ const limits = {
     1024,
     'Size of a file path. Segments are separated by `/`, and must not be empty, `.` or `..`, or contain control characters.',
   ),
-  files_max: limit(100_000, 'Files in the cluster, including those removed within the last 24 hours.'),
+  files_max: limit(100_000, 'Files in the cluster. At the limit: `FILE_LIMIT`.'),
+  paths_max: limit(
+    200_000,
+    'Files in the cluster plus the removed files that can still be restored. At the limit: `FILE_LIMIT`.',
+  ),
   versions_max: limit(6, 'Retained versions of a file, including the newest.'),
   files_per_list_max: limit(1000, 'Files in one `file.list` response.'),
   hashes_per_message_max: limit(1000, 'Hashes in one `chunks_have`.'),
@@ -50,7 +55,14 @@ const limits = {
   content_type_length_max: limit(255, 'Length of the content type of a file.'),
   metadata_max: limit(16, 'Metadata entries of a file version.'),
   metadata_length_max: limit(1000, 'Total length of the metadata names and values of a file version.'),
-  described_max: limit(50_000, 'File versions that have a content type or metadata. At the limit: `FILE_LIMIT`.'),
+  description_bytes_max: limit(
+    128 << 20,
+    'Total MessagePack size of the content types and metadata of all retained file versions. At the limit: `FILE_LIMIT`.',
+  ),
+  described_max: limit(
+    50_000,
+    'File versions that have a content type or metadata, while any node runs a release before 0.9.0. At the limit: `FILE_LIMIT`.',
+  ),
   staged_ms_max: limit(1_800_000, 'Cluster time from staging the chunks of a file to committing it with `file.put`.'),
 };
 
@@ -112,6 +124,16 @@ const description = named('description', FILE_DESCRIPTION);
 const PATH = param('path', path, 'the path of the file');
 const CONDITION = param('condition', ifVersion, "a condition on the file's version, or nil");
 const LOOKUP_PARAMS = params(PATH, param('version', version, 'the version, or 0 for the newest'));
+export const FILE_EXPIRY = param(
+  'expire_ms',
+  orNull(quantity('expire_ms', u53)),
+  'the time until the file and its versions are deleted, 0 for never, or nil to keep the expiry of the version in the condition',
+  { since: 9, default: null },
+);
+export const PURGE = param('purge', flag, 'delete the versions too, even if the file is already removed', {
+  since: 9,
+  default: false,
+});
 export const PUT_PARAMS = params(
   PATH,
   param('root', hash, 'the root hash'),
@@ -121,6 +143,7 @@ export const PUT_PARAMS = params(
   param('staged_at', identifier('staged_at', u53), 'the time that the `chunks_spread` request returned'),
   param('nodes', nodes, 'the nodes that the `chunks_spread` request returned'),
   CONDITION,
+  FILE_EXPIRY,
 );
 export const FIND_RESULT = params(
   param('version', version, 'the version of the file'),
@@ -141,8 +164,8 @@ export const expectedVersion = (condition: VersionCondition): number | undefined
 const formatCondition = (condition: VersionCondition): string =>
   condition === null ? '' : ` --if-version ${expectedVersion(condition)}`;
 
-const formatPut = ({ path, size, condition }: Decoded<typeof PUT_PARAMS>, type = ''): string =>
-  `put ${path}, ${size} bytes${type === '' ? '' : ` of ${type}`}${formatCondition(condition)}`;
+const formatPut = ({ path, size, condition, expire_ms }: Decoded<typeof PUT_PARAMS>, type = ''): string =>
+  `put ${path}, ${size} bytes${type === '' ? '' : ` of ${type}`}${formatCondition(condition)}${formatMsFlag('expire', expire_ms ?? 0)}`;
 
 const formatLookup = ({ path, version }: Decoded<typeof LOOKUP_PARAMS>): string =>
   `stat ${path}${version === 0 ? '' : ` --version ${version}`}`;
@@ -156,19 +179,39 @@ export const LISTED_FILE = params(
   param('nodes', nodes, 'the nodes that have the file'),
 );
 
-export const DESCRIBED_FILE = params(
-  param('row', FIND_RESULT, 'the result of `file.find`'),
-  param('description', description, 'the content type and the metadata'),
+const FOUND_ROW = param('row', FIND_RESULT, 'the result of `file.find`');
+const DESCRIPTION = param('description', description, 'the content type and the metadata');
+export const DESCRIBED_FILE = params(FOUND_ROW, DESCRIPTION);
+
+export const FILE_DATES = params(
+  param('modified_at', u53, 'the Unix time of the write in ms, or 0 if the node does not know it'),
+  param('lifetime_ms', orNull(u53), 'the time from the write until the file expires, or nil for never'),
 );
+const DATES = param('dates', FILE_DATES, '`[modified_at, lifetime_ms]`');
+export const STAT_RESULT = params(FOUND_ROW, DESCRIPTION, DATES);
+export const SCANNED_FILE = params(param('row', LISTED_FILE, 'a row of `file.list`'), DATES);
+
+const PAGE = [
+  param('prefix', text(limits.path_bytes_max.value), 'the prefix of the paths'),
+  param('after', text(limits.path_bytes_max.value), 'the path after which to start'),
+  param('limit', clamped('limit', u32, limits.files_per_list_max.value), 'the maximum number of rows'),
+] as const;
+
+const SCAN_FILES = read(125, {
+  since: 9,
+  keepsFallback: true,
+  needs: READ_ALL_ACCESS,
+  argument: params(...PAGE, param('removed', flag, 'list the removed files that can still be restored instead')),
+  result: list(SCANNED_FILE, limits.files_per_list_max.value),
+  description:
+    'Lists files as `file.list` does, with their dates. Result: `[row of file.list, dates as in file.stat]` per file.',
+  text: ({ prefix, removed }) => `ls ${prefix}${removed ? ' --removed' : ''}`,
+});
 
 const LIST_FILES = read(118, {
   since: 2,
   needs: READ_ALL_ACCESS,
-  argument: params(
-    param('prefix', text(limits.path_bytes_max.value), 'the prefix of the paths'),
-    param('after', text(limits.path_bytes_max.value), 'the path after which to start'),
-    param('limit', clamped('limit', u32, limits.files_per_list_max.value), 'the maximum number of rows'),
-  ),
+  argument: params(...PAGE),
   malformedMessage: 'invalid argument for file.list: expected [prefix, after, limit]',
   result: list(LISTED_FILE, limits.files_per_list_max.value),
   description:
@@ -180,7 +223,7 @@ export const FILE_SERVICE = {
   home: 'c',
   limits,
   metrics: {
-    files: limitedGauge('files', ['group'], 'Files in the cluster, including those removed within the last 24 hours.'),
+    files: limitedGauge('files', ['group'], 'Files in the cluster.'),
     file_chunks: gauge('chunks', [], "File chunks on this node's disk."),
     file_chunk_bytes: gauge('bytes', [], "Total size of the file chunks on this node's disk."),
     file_versions_missing: gauge('versions', [], 'File versions for which this node does not yet have all chunks.'),
@@ -221,12 +264,12 @@ export const FILE_SERVICE = {
     'file.remove': command(113, {
       since: 2,
       needs: ({ path }) => [writeAccess('file', path)],
-      argument: params(PATH, CONDITION),
+      argument: params(PATH, CONDITION, PURGE),
       malformedMessage: 'invalid argument for file.remove: expected [path, condition]',
       result: tuple(version),
       description:
-        'Removes a file. Its versions can still be read and restored for 24 hours. Result: `[version that records the removal]`.',
-      text: ({ path, condition }) => `rm ${path}${formatCondition(condition)}`,
+        'Removes a file. Its versions can still be read and restored for 24 hours, unless the command purges them. Result: `[version that records the removal]`.',
+      text: ({ path, condition, purge }) => `rm ${path}${formatCondition(condition)}${purge ? ' --purge' : ''}`,
     }),
     'file.move': command(114, {
       since: 2,
@@ -296,6 +339,8 @@ export const FILE_SERVICE = {
     }),
     'file.list': LIST_FILES,
     'file.list_scoped': scopedListing(160, 'file', 'file.list', LIST_FILES),
+    'file.scan': SCAN_FILES,
+    'file.scan_scoped': scopedListing(126, 'file', 'file.scan', SCAN_FILES),
     'file.versions': read(119, {
       since: 2,
       needs: ({ path }) => [readAccess('file', path)],
@@ -327,6 +372,16 @@ export const FILE_SERVICE = {
       result: orNull(DESCRIBED_FILE),
       description:
         'Looks up one version of a file, including its content type and metadata. Result: nil, or `[result of file.find, [content type, [[metadata name, value]...]]]`.',
+      text: formatLookup,
+    }),
+    'file.stat': read(124, {
+      since: 9,
+      keepsFallback: true,
+      needs: ({ path }) => [readAccess('file', path)],
+      argument: LOOKUP_PARAMS,
+      result: orNull(STAT_RESULT),
+      description:
+        'Looks up one version of a file as `file.look` does, and appends `[modified_at, lifetime_ms]`: the Unix time of the write in ms (0 if unknown), and the time from the write until the file expires (nil for never).',
       text: formatLookup,
     }),
   },

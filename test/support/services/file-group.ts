@@ -11,9 +11,10 @@ export interface TestPutOptions {
   readonly holders?: readonly string[];
   /** How long ago the chunks were staged, in ms. */
   readonly stagedAgo_ms?: number;
-  readonly ifVersion?: number;
+  readonly ifVersion?: number | undefined;
   /** The file's content type. */
   readonly type?: string;
+  readonly expire_ms?: number | undefined;
 }
 
 type FileFindResult = [
@@ -33,8 +34,10 @@ export class FileGroup {
   readonly map: ClusterMapFixture;
   readonly #client;
 
-  constructor(limits: MachineLimits = {}) {
+  /** `version` is the format version of the log entries. By default the oldest rules apply. */
+  constructor(limits: MachineLimits = {}, version?: number) {
     this.map = new ClusterMapFixture(limits).bootstrap();
+    this.map.group.replica.version = version;
     this.#client = this.map.group.openSession();
   }
 
@@ -50,7 +53,14 @@ export class FileGroup {
   put(
     path: string,
     text: string,
-    { size = text.length, holders = INITIAL_MEMBERS, stagedAgo_ms = 0, ifVersion, type }: TestPutOptions = {},
+    {
+      size = text.length,
+      holders = INITIAL_MEMBERS,
+      stagedAgo_ms = 0,
+      ifVersion,
+      type,
+      expire_ms,
+    }: TestPutOptions = {},
   ): unknown {
     const condition = ifVersion === undefined ? null : (['version', ifVersion] as ['version', number]);
     const argument: ArgumentOf<'file.put'> = [
@@ -62,6 +72,7 @@ export class FileGroup {
       this.time - stagedAgo_ms,
       [...holders],
       condition,
+      ...((expire_ms === undefined ? [] : [expire_ms]) as []),
     ];
     if (type === undefined) return this.#client.run('file.put', argument).status;
     return this.#client.run('file.describe', [argument, [type, [['by', 'ada']]]]).status;
@@ -78,6 +89,14 @@ export class FileGroup {
 
   remove(path: string, ifVersion?: number): unknown {
     return this.#client.run('file.remove', [path, ifVersion === undefined ? null : ['version', ifVersion]]).status;
+  }
+
+  purge(path: string): unknown {
+    return this.#client.run('file.remove', [path, null, true]).status;
+  }
+
+  purgeRemovedFiles(): unknown {
+    return this.#client.run('file.purge', [this.files.lastChangeNumber]).status;
   }
 
   move(from: string, to: string, ifVersion?: number): unknown {

@@ -46,7 +46,14 @@ function versionRowOf(data: Buffer, hasState: boolean): VersionRow {
   const state = new ResumableSha256();
   state.add(data.subarray(0, data.length - (data.length % CHUNK_BYTES)));
   return {
-    ...{ number: 1, createdAt: 0, nodes: '', size: data.length, root: hashToString(splitIntoChunks(data).root) },
+    ...{
+      number: 1,
+      createdAt: 0,
+      modifiedAt: 0,
+      nodes: '',
+      size: data.length,
+      root: hashToString(splitIntoChunks(data).root),
+    },
     sha256: isLong ? hashToString(sha256(data)) : '',
     hashState: isLong && hasState ? hashToString(state.state) : '',
   };

@@ -29,6 +29,8 @@ const FIGURE_BY_LIMIT: Readonly<Record<string, string>> = {
   session_holds_max: 'lock_session_holds',
   user_leases_max: 'lock_user_leases',
   described_max: 'file_descriptions',
+  description_bytes_max: 'file_description_bytes',
+  paths_max: 'file_paths',
 };
 
 /** The declared limits that need no figure, without `_max`, by reason. */

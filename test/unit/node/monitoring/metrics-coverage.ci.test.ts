@@ -250,6 +250,8 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'cache_watch_changes',
       'cache_watch_prefix_lengths',
       'file_descriptions',
+      'file_description_bytes',
+      'file_paths',
       'queue_usage_ratio',
       'queue_log_lines_dropped_total',
       'queue_completed_dropped_total',

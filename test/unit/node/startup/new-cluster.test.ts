@@ -1,6 +1,7 @@
 /** Tests how the rows of a backup are transformed when a new cluster is restored from it. */
 import { expect } from 'chai';
 import { FencingTokens } from '../../../../node/engine/fences.js';
+import { RULES_V9 } from '../../../../node/engine/rules.js';
 import type { Position } from '../../../../node/engine/service.js';
 import { ROWS_VERSION } from '../../../../node/engine/tables/row-store.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
@@ -43,6 +44,44 @@ function restoreRows(group: string, from: Tables, into: Tables): void {
 }
 
 describe('restoring a backup to a new cluster', () => {
+  it('accepts uploads and keeps the expiry of files, even if the old cluster had purged and expired files', () => {
+    const [before, after] = [new Tables(), new Tables()];
+    const run = (replica: TestReplica) => {
+      replica.version = RULES_V9;
+      const session = replica.execute(0, 0, 'session.open', ['cli', 10_000]) as number;
+      let lane = 0;
+      const put = (path: string, expire_ms: number) =>
+        replica.execute(session, ++lane, 'file.put', [
+          path,
+          Buffer.alloc(32),
+          1,
+          null,
+          null,
+          replica.time,
+          ['m1'],
+          null,
+          expire_ms,
+        ]);
+      return { put, purge: () => replica.execute(session, ++lane, 'file.purge', [0]) };
+    };
+    const old = new TestReplica(createCoordinationMachine(before).machine);
+    const oldClient = run(old);
+    oldClient.put('short', 5);
+    oldClient.put('long', 100);
+    old.advance(5);
+    oldClient.purge();
+
+    const restored = new TestReplica(createCoordinationMachine(after).machine);
+    restoreRows('c', before, after);
+    restored.machine.onRestored(old.time);
+    Object.assign(restored, { time: old.time, index: RESTORED_LOG_INDEX });
+    const paths = () => (restored.query('file.list', ['', '', 9]) as [string][]).map(([path]) => path);
+    expect(run(restored).put('new', 0)).to.deep.equal([RESTORE_COUNTER_OFFSET + 3]);
+    expect(paths()).to.deep.equal(['long', 'new']);
+    restored.advance(95);
+    expect(paths()).to.deep.equal(['new']);
+  });
+
   it('leaves one member that hosts all shards, and expires the old sessions', () => {
     const before = new Tables();
     const { cluster: map, sessions } = createCoordinationMachine(before);

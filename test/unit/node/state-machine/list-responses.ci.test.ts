@@ -63,6 +63,8 @@ const HANDLER_LIMITED_OPERATIONS: readonly OperationName[] = [
   'watch.changes',
   'file.list',
   'file.list_scoped',
+  'file.scan',
+  'file.scan_scoped',
   'user.list',
   'user.page',
 ];

@@ -40,6 +40,8 @@ const FILE_STATE: Omit<FileState, 'path' | 'size'> = {
   on: ['n1', 'n2'],
   missing: ['n3'],
   age_ms: 0,
+  modified_at: 1_800_000_000_000,
+  expires_at: null,
 };
 
 describe('CLI file commands', () => {

@@ -1,0 +1,177 @@
+/** Tests the expiry, the purges and the limits of files. */
+import { expect } from 'chai';
+import { encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
+import { RULES_V9 } from '../../../../../node/engine/rules.js';
+import { FILE_LIMITS, type FileLimits } from '../../../../../node/services/files/file-service.js';
+import { encodeDescription } from '../../../../../node/services/files/rows.js';
+import { OPERATIONS, type ResultOf } from '../../../../../protocol/schema/operations.js';
+import { RandomChoices } from '../../../../differential/random-choices.js';
+import { FileGroup } from '../../../../support/services/file-group.js';
+import { encodeArgument, responseOf } from '../../../../support/services/test-replica.js';
+
+const createGroup = (limits: Partial<FileLimits> = {}) =>
+  new FileGroup({ files: { ...FILE_LIMITS, ...limits } }, RULES_V9);
+
+const MODEL_LIMITS = { files_max: 3, paths_max: 4, versions_max: 3, deletedRetention_ms: 40 };
+
+interface ModelFile {
+  sizes: number[];
+  removedAt: number | null;
+  expiresAt: number;
+}
+
+/** The behaviour that the guide describes. A version is known by its size. */
+class FileModel {
+  readonly files = new Map<string, ModelFile>();
+  now = 0;
+
+  wait(ms: number): void {
+    this.now += ms;
+    for (const [path, { removedAt, expiresAt }] of this.files)
+      if (Math.min(expiresAt, (removedAt ?? Infinity) + MODEL_LIMITS.deletedRetention_ms) <= this.now)
+        this.files.delete(path);
+  }
+
+  existing(path: string): ModelFile | undefined {
+    const file = this.files.get(path);
+    return file?.removedAt === null ? file : undefined;
+  }
+
+  write(path: string, size: number, expiresAt: number, isMove = false): string {
+    const count = [...this.files.keys()].filter((other) => this.existing(other)).length;
+    if (!isMove && !this.existing(path) && count >= MODEL_LIMITS.files_max) return 'FILE_LIMIT';
+    if (!this.files.has(path) && this.files.size >= MODEL_LIMITS.paths_max) return 'FILE_LIMIT';
+    const sizes = [size, ...(this.files.get(path)?.sizes ?? [])].slice(0, MODEL_LIMITS.versions_max);
+    this.files.set(path, { sizes, removedAt: null, expiresAt });
+    return 'ok';
+  }
+
+  remove(path: string): string {
+    const file = this.existing(path);
+    if (file === undefined) return 'NO_SUCH_FILE';
+    file.removedAt = this.now;
+    return 'ok';
+  }
+}
+
+describe('the lifetime of files', () => {
+  it('follows a model through random puts, moves, reverts, removals, purges and expiries', () => {
+    const paths = ['a', 'b', 'c', 'd', 'e'];
+    const outcomes = new Set<string>();
+    for (let seed = 1; seed <= 30; seed++) {
+      const random = new RandomChoices(seed);
+      const [c, model] = [createGroup(MODEL_LIMITS), new FileModel()];
+      const { replica } = c.map.group;
+      const versionsOf = (path: string) => replica.query('file.versions', [path]) as ResultOf<'file.versions'>;
+      for (let size = 1; size <= 100; size++) {
+        const [path = '', other = ''] = [random.pick(paths), random.pick(paths)];
+        const file = model.existing(path);
+        const put = (isConditional: boolean) => () => {
+          const expire_ms = random.pick([undefined, undefined, 0, 10, 60]);
+          const kept = (isConditional && file?.expiresAt) || Infinity;
+          const expiresAt = expire_ms === undefined ? kept : model.now + (expire_ms || Infinity);
+          const ifVersion = isConditional ? (c.files.newest(path)?.number ?? 0) : undefined;
+          return [c.put(path, '', { size, expire_ms, ifVersion }), model.write(path, size, expiresAt)];
+        };
+        const steps = {
+          put: put(false),
+          append: put(true),
+          remove: () => [c.remove(path), model.remove(path)],
+          purge: () => [c.purge(path), model.files.delete(path) ? 'ok' : 'NO_SUCH_FILE'],
+          move() {
+            if (file === undefined || path === other) return [c.move(path, other), file ? 'INVALID' : 'NO_SUCH_FILE'];
+            const written = model.write(other, file.sizes[0] ?? 0, file.expiresAt, true);
+            return [c.move(path, other), written === 'ok' ? model.remove(path) : written];
+          },
+          revert() {
+            const { sizes, expiresAt } = model.files.get(path) ?? {};
+            const [oldest = 1] = versionsOf(path).at(-1) ?? [];
+            return [
+              c.revert(path, oldest),
+              sizes ? model.write(path, sizes.at(-1) ?? 0, expiresAt ?? 0) : 'NO_SUCH_FILE',
+            ];
+          },
+        };
+        const name = random.pick(['put', 'put', 'append', 'remove', 'purge', 'move', 'revert'] as const);
+        const [actual, expected] = steps[name]();
+        const context = `seed ${seed}, step ${size}: ${name} ${path}`;
+        expect(Array.isArray(actual) ? 'ok' : actual, context).to.equal(expected);
+        outcomes.add(`${name} ${expected}`);
+        const ms = random.pick([0, 0, 1, 9]);
+        c.map.group.wait(ms);
+        model.wait(ms);
+        const listed = (removed: boolean) =>
+          (replica.query('file.scan', ['', '', 9, removed]) as ResultOf<'file.scan'>).map(([[found]]) => found);
+        const sizesOf = (found: string) => versionsOf(found).flatMap(([, bytes, sha256]) => (sha256 ? [bytes] : []));
+        expect([listed(false), listed(true), paths.map(sizesOf)], context).to.deep.equal([
+          paths.filter((found) => model.existing(found)),
+          paths.filter((found) => model.files.has(found) && !model.existing(found)),
+          paths.map((found) => model.files.get(found)?.sizes ?? []),
+        ]);
+      }
+    }
+    expect([...outcomes]).to.include.members(['put FILE_LIMIT', 'move FILE_LIMIT', 'revert FILE_LIMIT', 'purge ok']);
+  });
+
+  it('hides all files that expire together at once, and deletes their rows over several log entries', () => {
+    const c = createGroup();
+    const rowCount = () => c.files.resourceUsage().file_paths?.held;
+    for (let i = 0; i < 2500; i++) c.put(`f${String(i).padStart(4, '0')}`, 'old', { expire_ms: 5, type: 'a/b' });
+    c.map.group.replica.advance(5);
+    expect(rowCount()).to.be.at.least(1500);
+    expect([c.list(), c.versions('f2499'), c.describeFile('f2499', 'old', 2500)]).to.deep.equal([[], [], undefined]);
+    expect(c.put('f2499', 'newer', { ifVersion: 0 })).to.deep.equal([2501]);
+    expect(c.versions('f2499')).to.deep.equal(['2501 of 5 bytes']);
+    for (let i = 0; i < 20; i++) c.map.group.replica.advance(0);
+    expect([rowCount(), c.files.resourceUsage().file_description_bytes?.held]).to.deep.equal([1, 0]);
+  });
+
+  it('holds a read of a file whose expiry is due until the log has expired it, for at most a second', () => {
+    const c = createGroup();
+    c.put('x', 'one', { expire_ms: 5 });
+    const { machine } = c.map.group.replica;
+    const body = encodeArgument('file.find', ['x', 0]);
+    const held = machine.read(OPERATIONS['file.find'].number, body, '', c.time + 5);
+    const resume = held.form === 'rejection' ? held.resume : undefined;
+    const resumeAt = (time: number) => responseOf(machine.read(0, body, '', time, 0, 0, resume));
+    expect(resumeAt(c.time + 1004)).to.equal('RETRY');
+    expect(resumeAt(c.time + 1005)).to.be.an('array');
+    c.map.group.replica.advance(5);
+    expect(resumeAt(c.time)).to.equal(null);
+  });
+
+  it('counts cluster downtime towards the expiry, and reports dates that never change', () => {
+    const c = createGroup();
+    const datesOf = () => (c.map.group.replica.query('file.stat', ['x', 0]) as ResultOf<'file.stat'>)?.[2];
+    c.map.applyEntry(encodeTimestampEntry(1e12, false));
+    c.put('x', 'one', { expire_ms: 60_000 });
+    c.map.applyEntry(encodeTimestampEntry(1e12 + 59_999, false));
+    expect(datesOf()).to.deep.equal([1e12, 60_000]);
+    c.map.applyEntry(encodeTimestampEntry(1e12 + 60_000, false));
+    expect(datesOf()).to.equal(undefined);
+  });
+
+  it('accepts an upload that was staged before another path was purged or expired', () => {
+    const c = createGroup();
+    c.put('x', 'one');
+    c.put('y', 'one', { expire_ms: 5 });
+    c.map.group.wait(10);
+    c.purge('x');
+    expect([c.files.erasedAt, c.put('z', 'one', { stagedAgo_ms: 10 })]).to.deep.equal([c.time, [4]]);
+  });
+
+  it('keeps a file with an expiry when all removed files are purged', () => {
+    const c = createGroup();
+    c.put('x', 'one', { expire_ms: 5 });
+    expect([c.purgeRemovedFiles(), c.list()]).to.deep.equal([0, ['x']]);
+  });
+
+  it('accepts an overwrite at the limit of descriptions if it needs no more room, and a new file after a purge', () => {
+    const bytes = encodeDescription(['a/b', [['by', 'ada']]]).length;
+    const c = createGroup({ versions_max: 2, description_bytes_max: 3 * bytes, described_max: 1 });
+    const put = (path: string, type = 'a/b') => c.put(path, '', { type });
+    expect([put('x'), put('x'), put('y')]).to.deep.equal([[1], [2], [3]]);
+    expect([put('z'), put('x', 'a/bc'), c.move('y', 'z'), c.revert('y', 3)]).to.deep.equal(Array(4).fill('FILE_LIMIT'));
+    expect([put('x'), c.purge('y'), put('z')]).to.deep.equal([[4], [5], [6]]);
+  });
+});
