@@ -5,15 +5,14 @@
  * notices the purge and uses its chunks again, which distinguishes them from those of a failed upload.
  */
 import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';
-import { type FileError, isOutOfSpace } from '../environment/callbacks.js';
-import { BloomFilter } from './bloom-filter.js';
+import { type ChunkEraser, type ChunkEraserHost, NO_LEADER_PROBLEM } from './chunk-eraser.js';
 import type { ChunkHash } from './chunks.js';
 import type { GarbageCollector } from './garbage-collector.js';
 import { GracePeriods } from './grace-periods.js';
-import type { MaintenanceHost } from './maintenance-scheduler.js';
+import type { PackRewriter, ProblemCallback } from './pack-rewriter.js';
 
-/** 1 MiB, enough for a million chunks. */
-const USED_FILTER_BITS = 1 << 23;
+/** If more chunks are used during a purge, the purge deletes no further chunk, and fails. */
+const USED_CHUNKS_MAX = 500_000;
 /** The time after a purge in which running uploads must use their chunks again. Clients check once per second. */
 const RENEWAL_WAIT_MS = 4000;
 /** The time after a refusal in which the upload's other chunks in flight arrive. */
@@ -24,38 +23,40 @@ const PAUSE_FACTOR = 10;
 /** As the argument of `file.purge`, this version selects no file. */
 const NO_FILES = 0;
 
-export interface ChunkReclaimerHost extends MaintenanceHost {
+export interface ChunkReclaimerHost extends ChunkEraserHost {
   /** Runs `file.purge`. `done` receives the number of purged files, or null if the command failed. */
   purgeFiles(upTo: number, done: (count: number | null) => void): void;
-  /** Waits until this node has applied all committed changes to files. `isCurrent` is false if there is no leader. */
-  catchUp(done: (isCurrent: boolean) => void): void;
-  /** Waits until `onVersionRemoved` has been called for all versions that this node has removed. */
-  whenRemovalsRecorded(done: () => void): void;
 }
-
-/** Receives null, or the reason for a failure. */
-type ReclaimCallback = (problem: string | null) => void;
 
 export class ChunkReclaimer {
   readonly #host: ChunkReclaimerHost;
   readonly #timers: TimerHeap;
   readonly #collector: GarbageCollector;
+  readonly #rewriter: PackRewriter;
+  readonly #eraser: ChunkEraser;
   /** The chunks of recently removed versions, which clients may be reading. */
   readonly #removed: GracePeriods;
   /** The chunks that were recently used by clients that do not notice a purge, as in releases up to 0.8.0. */
   #unrenewed: GracePeriods;
   readonly #keep_ms: number;
   /** The chunks that were used since the running purge began; null if none is running. */
-  #used: BloomFilter | null = null;
+  #used: Set<ChunkHash> | null = null;
   readonly #waitingPurges: (() => void)[] = [];
   #hasRefusedUpload = false;
   /** True from a refusal until the end of the pause after its collection. */
   #isHandlingRefusal = false;
 
-  constructor(host: ChunkReclaimerHost, timers: TimerHeap, collector: GarbageCollector, keep_ms: number) {
+  constructor(
+    host: ChunkReclaimerHost,
+    timers: TimerHeap,
+    parts: { readonly collector: GarbageCollector; readonly rewriter: PackRewriter; readonly eraser: ChunkEraser },
+    keep_ms: number,
+  ) {
     this.#host = host;
     this.#timers = timers;
-    this.#collector = collector;
+    this.#collector = parts.collector;
+    this.#rewriter = parts.rewriter;
+    this.#eraser = parts.eraser;
     this.#keep_ms = keep_ms;
     this.#removed = new GracePeriods(keep_ms);
     this.#unrenewed = new GracePeriods(keep_ms);
@@ -67,7 +68,7 @@ export class ChunkReclaimer {
   }
 
   onChunkUsed(chunk: ChunkHash): void {
-    this.#used?.add(chunk);
+    if (this.#used !== null && this.#used.size < USED_CHUNKS_MAX) this.#used.add(chunk);
   }
 
   onVersionRemoved(chunks: readonly ChunkHash[]): void {
@@ -75,10 +76,11 @@ export class ChunkReclaimer {
   }
 
   /** Purges the files that were removed before this call, and deletes their chunks and those of failed uploads. */
-  reclaim(done: ReclaimCallback): void {
+  reclaim(done: ProblemCallback): void {
     this.#purge('removed files', (problem) => {
       if (problem !== null) done(problem);
-      else this.#collector.rewritePacks((error) => done(error && describeRewriteFailure(error)));
+      // The eraser then finds its work done, and reports that without delay.
+      else this.#rewriter.rewrite((failure) => (failure === null ? this.#eraser.erase(done) : done(failure)));
     });
   }
 
@@ -102,26 +104,29 @@ export class ChunkReclaimer {
     });
   }
 
-  #purge(scope: 'removed files' | 'no files', done: ReclaimCallback): void {
+  #purge(scope: 'removed files' | 'no files', done: ProblemCallback): void {
     if (this.#used !== null) {
       this.#waitingPurges.push(() => this.#purge(scope, done));
       return;
     }
-    const used = new BloomFilter(USED_FILTER_BITS);
+    const used = new Set<ChunkHash>();
     const startedAt = this.#host.clusterTime();
     this.#used = used;
-    const finish: ReclaimCallback = (problem) => {
+    const finish: ProblemCallback = (problem) => {
       this.#used = null;
       this.#waitingPurges.shift()?.();
       done(problem);
     };
     const mustKeep = (chunk: ChunkHash, time: number) =>
       used.has(chunk) ||
+      used.size === USED_CHUNKS_MAX ||
       (this.#removed.isInGracePeriod(chunk, time)
         ? scope === 'no files'
         : this.#unrenewed.isInGracePeriod(chunk, time));
     const collect = () =>
-      this.#host.whenRemovalsRecorded(() => this.#collector.collect(({ problem }) => finish(problem), mustKeep));
+      this.#collector.collectExactly(mustKeep, ({ problem }) =>
+        finish(used.size === USED_CHUNKS_MAX ? 'too many chunks were in use: retry under less load' : problem),
+      );
     const purge = (upTo: number) =>
       this.#host.purgeFiles(upTo, (count) => {
         if (count === null) return finish('the cluster rejected the purge: check that all nodes are upgraded');
@@ -138,16 +143,11 @@ export class ChunkReclaimer {
     this.#timers.set(new CallbackTimer(task), delay_ms);
   }
 
-  #whenCurrent(fail: ReclaimCallback, task: (files: { purgedAt: number; lastChangeNumber: number }) => void): void {
+  #whenCurrent(fail: ProblemCallback, task: (files: { purgedAt: number; lastChangeNumber: number }) => void): void {
     this.#host.catchUp((isCurrent) => {
       const files = isCurrent ? this.#host.metadata() : null;
-      if (files === null) fail('the node has no contact with the leader of the coordination group');
+      if (files === null) fail(NO_LEADER_PROBLEM);
       else task(files);
     });
   }
-}
-
-function describeRewriteFailure(error: FileError): string {
-  const advice = isOutOfSpace(error) ? 'delete more data or add disk space, then retry' : 'check the disk';
-  return `the files that share their packs could not be copied (${error.message}): ${advice}`;
 }

@@ -27,8 +27,8 @@ interface ChunkWrite extends ChunkData {
 export interface CompactionOptions {
   /** Removes the chunks that are not needed. */
   sweep?(done: () => void): void;
-  /** Also rewrites the packs that have little garbage. */
-  readonly isThorough?: boolean;
+  /** The packs to rewrite. Default: those that are mostly garbage, and small ones that can be merged. */
+  readonly packs?: readonly Pack[];
   /** Called once the chunks have moved, or with the error of the write that has failed. */
   readonly done?: Callback;
 }
@@ -87,6 +87,15 @@ export class ChunkStore {
 
   get hasUnreadablePacks(): boolean {
     return this.#files.hasUnreadablePacks;
+  }
+
+  get packFiles(): Pick<PackFiles, 'afterRemovals' | 'deleteLeftovers'> {
+    return this.#files;
+  }
+
+  /** The packs that hold the bytes of a removed chunk, or a superseded copy of a chunk. */
+  get packsWithGarbage(): Pack[] {
+    return this.#index.packs.withGarbage;
   }
 
   get chunkCount(): number {
@@ -295,7 +304,7 @@ export class ChunkStore {
    * chunk is being moved, because a move would restore a chunk that is removed meanwhile.
    */
   compact(options: CompactionOptions = {}): void {
-    const { sweep = (onSwept) => onSwept(), isThorough = false, done } = options;
+    const { sweep = (onSwept) => onSwept(), done } = options;
     if (this.#isCompacting) {
       this.#waitingCompactions.push(() => this.compact(options));
       return;
@@ -303,22 +312,8 @@ export class ChunkStore {
     this.#isCompacting = true;
     sweep(() => {
       const { packs } = this.#index;
-      this.#compactPacks([...new Set([...(isThorough ? packs.withGarbage : packs.sparse), ...packs.mergeable])], done);
+      this.#compactPacks(options.packs ?? [...new Set([...packs.sparse, ...packs.mergeable])], done);
     });
-  }
-
-  /** Rewrites one pack at a time, the emptiest first, so that each can use the space that the previous ones freed. */
-  compactGradually(done: Callback): void {
-    const sweep = (onSwept: () => void) => {
-      const packs = this.#index.packs.withGarbage.sort((a, b) => a.live_bytes - b.live_bytes);
-      const rewrite = (pack: Pack, next: Callback) =>
-        this.#files.afterRemovals(() => this.#moveChunksOutOf([pack], next));
-      forEachLimited(packs, 1, rewrite, (error: FileError | null) => {
-        onSwept();
-        done(error);
-      });
-    };
-    this.compact({ sweep });
   }
 
   #mergeSmallPacks(): void {

@@ -4,13 +4,14 @@
  * only marked or recently uploaded chunks, and the grace period protects the latter if the collection ends in time.
  */
 
-import { type Callback, forEachLimited, isOutOfSpace } from '../environment/callbacks.js';
+import { forEachLimited } from '../environment/callbacks.js';
 import type { FileService } from '../services/files/file-service.js';
 import type { VersionRow } from '../services/files/rows.js';
 import { BloomFilter } from './bloom-filter.js';
 import type { ChunkStore } from './chunk-store.js';
 import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import type { GracePeriods } from './grace-periods.js';
+import type { ProblemCallback } from './pack-rewriter.js';
 import { DOWNTIME_FRACTION_MAX } from './settings.js';
 
 /** Maximum versions marked per loop iteration. `SWEEP_BATCH_MAX` limits the chunks swept per iteration. */
@@ -31,6 +32,8 @@ export interface GarbageCollectorHost {
   readChunk(chunk: ChunkHash, done: (error: unknown, data: Buffer | null) => void): void;
   /** Lists the members that have a chunk, or cannot confirm that they lack it. */
   findPossibleHolders(chunk: ChunkHash, done: (nodes: readonly string[]) => void): void;
+  /** Waits until the chunks of all versions that this node has removed are in a grace period. */
+  whenRemovalsRecorded(done: () => void): void;
 }
 
 export interface CollectionResult {
@@ -42,11 +45,9 @@ export interface CollectionResult {
 
 /** The chunks of all file versions up to `lastVersion`. */
 interface Marks {
-  readonly chunks: BloomFilter;
+  readonly chunks: BloomFilter | Set<ChunkHash>;
   lastVersion: number;
 }
-
-type ProblemCallback = (problem: string | null) => void;
 
 type ChunkFilter = (chunk: ChunkHash, clusterTime: number) => boolean;
 
@@ -67,15 +68,23 @@ export class GarbageCollector {
     this.#collection_ms_max = keep_ms * (1 / 2 - DOWNTIME_FRACTION_MAX);
   }
 
-  /** Runs a collection. `mustKeep` selects the unreferenced chunks that stay. Default: those in their grace period. */
-  collect(
-    done: (result: CollectionResult) => void,
-    mustKeep: ChunkFilter = (chunk, time) => this.#gracePeriods.isInGracePeriod(chunk, time),
-  ): void {
-    const deadline = this.#host.clusterTime() + this.#collection_ms_max;
+  /** Deletes nearly all unreferenced chunks whose grace period has ended. */
+  collect(done: (result: CollectionResult) => void): void {
     const chunkCount = this.#host.metadata()?.totalChunks ?? 0;
     const bits = 2 ** Math.ceil(Math.log2(Math.max(FILTER_BITS_MIN, chunkCount * FILTER_BITS_PER_CHUNK)));
-    const marks = { chunks: new BloomFilter(Math.min(FILTER_BITS_MAX, bits), this.#runCount++ % 8), lastVersion: 0 };
+    const marked = new BloomFilter(Math.min(FILTER_BITS_MAX, bits), this.#runCount++ % 8);
+    this.#collect(marked, (chunk, time) => this.#gracePeriods.isInGracePeriod(chunk, time), done);
+  }
+
+  /** Deletes every unreferenced chunk that `mustKeep` does not select. Needs memory for each referenced chunk. */
+  collectExactly(mustKeep: ChunkFilter, done: (result: CollectionResult) => void): void {
+    if (this.#store.isOpen) this.#collect(new Set(), mustKeep, done);
+    else done({ garbageCount: 0, problem: 'the node has not loaded its packs: check the disk, or retry' });
+  }
+
+  #collect(chunks: Marks['chunks'], mustKeep: ChunkFilter, done: (result: CollectionResult) => void): void {
+    const deadline = this.#host.clusterTime() + this.#collection_ms_max;
+    const marks = { chunks, lastVersion: 0 };
     this.#mark(marks, (problem) => {
       if (problem !== null) return done({ garbageCount: 0, problem });
       const sweep = (startMoves: () => void) =>
@@ -83,14 +92,9 @@ export class GarbageCollector {
           startMoves();
           done(result);
         });
-      this.#store.compact({ sweep });
+      // A version that was removed before it could be marked has only its grace period.
+      this.#host.whenRemovalsRecorded(() => this.#store.compact({ sweep }));
     });
-  }
-
-  /** Frees the space of collected chunks that share a pack with chunks in use, by copying the latter. */
-  rewritePacks(done: Callback): void {
-    const onRewritten: Callback = (error) => (isOutOfSpace(error) ? this.#store.compactGradually(done) : done(error));
-    this.#store.compact({ isThorough: true, done: onRewritten });
   }
 
   /** Marks the chunks of the remaining file versions. During a successful call of `done`, no version is unmarked. */
@@ -122,7 +126,7 @@ export class GarbageCollector {
    * Without a version's index chunk, any local chunk may be the last copy of a part of that version. If no member has
    * the index chunk, the version is lost, and its other chunks are garbage.
    */
-  #markChunks({ root, size, number }: VersionRow, marked: BloomFilter, done: ProblemCallback): void {
+  #markChunks({ root, size, number }: VersionRow, marked: Marks['chunks'], done: ProblemCallback): void {
     this.#host.readChunk(root, (_, index) => {
       if (index !== null) {
         for (const chunk of parseChunkIndex(index, size) ?? []) marked.add(chunk);

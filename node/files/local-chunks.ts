@@ -12,7 +12,7 @@ export interface LocalChunksHost {
   /** Returns a function to call when the chunk's write has ended, or null if the disk has no space for the chunk. */
   admitChunk(bytes: number, isAccepted: boolean): ((hasFit: boolean) => void) | null;
   /** Called when a chunk arrives, whether or not a file references it. */
-  onChunkArrived(): void;
+  onChunkArrived(chunk: ChunkHash, isAccepted: boolean): void;
 }
 
 export class LocalChunks {
@@ -45,7 +45,7 @@ export class LocalChunks {
     }
     // Start the grace period before writing, so that the chunk cannot be garbage collected.
     this.touch(chunk);
-    this.#host.onChunkArrived();
+    this.#host.onChunkArrived(chunk, isAccepted);
     const time = this.#host.clusterTime();
     const onWritten = (error: FileError | null) => {
       onWriteEnded(!isOutOfSpace(error));

@@ -36,6 +36,8 @@ export class MaintenanceScheduler {
   #savedUsesRange: { readonly since: number; readonly until: number } | null = null;
   /** True if the last garbage collection found no garbage, and no chunk can have become garbage since. */
   #hasNoGarbage = false;
+  /** The number of referenced chunks at the last check. A snapshot removes versions without a notification. */
+  #referencedCount = 0;
   #isStarted = false;
   readonly #collectTimer = new CallbackTimer(() => this.#collectIfDue());
 
@@ -88,6 +90,9 @@ export class MaintenanceScheduler {
     const reschedule = () => this.#timers.set(this.#collectTimer, keep_ms / GC_CHECKS_PER_GRACE_PERIOD);
     const time = this.#host.clusterTime();
     const due = Math.max(this.usesRecordedSince + keep_ms, this.#lastCollectedAt + keep_ms * GC_INTERVAL_FRACTION);
+    const referencedCount = this.#host.metadata()?.totalChunks ?? this.#referencedCount;
+    if (referencedCount < this.#referencedCount) this.markGarbagePossible();
+    this.#referencedCount = referencedCount;
     if (this.#host.metadata() === null || this.#hasNoGarbage || time < due) {
       reschedule();
       return;

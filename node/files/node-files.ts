@@ -15,12 +15,14 @@ import { type Requester, sendFailure } from '../network/client.js';
 import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
 import { AppendQueue } from './append-queue.js';
 import { Appender } from './appender.js';
+import { ChunkEraser } from './chunk-eraser.js';
 import { type ChunkCallback, ChunkFetcher, type ChunkFetcherHost } from './chunk-fetcher.js';
 import { ChunkHolders } from './chunk-holders.js';
 import { ChunkReclaimer, type ChunkReclaimerHost } from './chunk-reclaimer.js';
 import { ChunkReplicator, type ChunkReplicatorHost } from './chunk-replicator.js';
 import { ChunkStore } from './chunk-store.js';
 import { type ChunkHash, formatChunkHash, hasIndex, matchesChunkHash, parseChunkIndex } from './chunks.js';
+import { ErasureFile } from './erasure-file.js';
 import { FileAdmin } from './file-admin.js';
 import { GarbageCollector, type GarbageCollectorHost } from './garbage-collector.js';
 import { GracePeriods } from './grace-periods.js';
@@ -28,13 +30,12 @@ import { loadGracePeriods, saveGracePeriods } from './grace-periods-file.js';
 import { IncrementalHashes } from './incremental-hashes.js';
 import { LocalChunks, type LocalChunksHost } from './local-chunks.js';
 import { MaintenanceScheduler } from './maintenance-scheduler.js';
+import { PackRewriter } from './pack-rewriter.js';
 import { PeerChunks, type PeerChunksHost } from './peer-chunks.js';
+import { RemovedVersions } from './removed-versions.js';
 import { Scrubber } from './scrubber.js';
 import type { FileSettings } from './settings.js';
 import { VersionSync, type VersionSyncHost } from './version-sync.js';
-
-/** Maximum removed versions queued for a new grace period. The chunks of further versions are deleted sooner. */
-const QUEUED_REMOVED_VERSIONS_MAX = 10_000;
 
 /** Maximum number of file versions that the census recounts in one loop iteration. */
 const COUNTED_VERSIONS_MAX = 1000;
@@ -74,20 +75,17 @@ export class NodeFiles {
   readonly #scrubber: Scrubber;
   readonly #collector: GarbageCollector;
   readonly #maintenance: MaintenanceScheduler;
-  /** Removed file versions whose chunks still need a new grace period, because clients may be reading them. */
-  readonly #removedVersions: VersionRow[] = [];
+  readonly #removedVersions: RemovedVersions;
   /** Bytes being written locally (`here`) and to peers (`spread`). One shared limit could deadlock two nodes. */
   readonly #incomingBytes = { here: 0, spread: 0 };
   readonly #saveGracePeriods: (done: () => void) => void;
-  readonly #gracePeriods: GracePeriods;
-  /** Called once when `#removedVersions` is next empty. */
-  #onRemovalsRecorded: (() => void) | null = null;
   #isCounting = false;
   #knownPeers = '';
   /** The store's count of corrupt copies when the last check of all versions began. */
   #checkedCorruptCount = 0;
   readonly admin: FileAdmin;
   readonly reclaimer: ChunkReclaimer;
+  readonly eraser: ChunkEraser;
 
   constructor(
     env: Env & { readonly files: FileSystem },
@@ -107,11 +105,21 @@ export class NodeFiles {
     const { timers } = this.#peers;
     const defer = (task: () => void) => timers.defer(task);
     const periods = new GracePeriods(keep_ms);
-    this.#gracePeriods = periods;
     this.store = new ChunkStore(env.files, directory, env.scheduler);
-    const onChunkArrived = () => this.#maintenance.markGarbagePossible();
-    this.#local = new LocalChunks(this.store, { ...host, onChunkArrived }, (chunk) => {
+    const onChunkArrived = (chunk: ChunkHash, isFetched: boolean) => {
+      this.#maintenance.markGarbagePossible();
+      this.eraser.onChunkArrived(chunk, isFetched);
+    };
+    const startGracePeriod = (chunk: ChunkHash) => {
       periods.touch(chunk, host.clusterTime());
+      this.eraser.onChunkUsed(chunk);
+    };
+    this.#removedVersions = new RemovedVersions(this.store, defer, (chunks) => {
+      for (const chunk of chunks) startGracePeriod(chunk);
+      this.reclaimer.onVersionRemoved(chunks);
+    });
+    this.#local = new LocalChunks(this.store, { ...host, onChunkArrived }, (chunk) => {
+      startGracePeriod(chunk);
       this.reclaimer.onChunkUsed(chunk);
     });
     this.#hashes = new IncrementalHashes((chunk, done) => this.#fetcher.read(chunk, (_, data) => done(data)));
@@ -137,16 +145,24 @@ export class NodeFiles {
     const collectorHost: GarbageCollectorHost = {
       ...host,
       defer,
-      readChunk: (chunk, done) => this.#fetcher.read(chunk, done),
+      // Marking is not a use, and must not prolong the grace period of a version that is removed meanwhile.
+      readChunk: (chunk, done) =>
+        this.store.read(chunk, (_, data) => (data === null ? this.#fetcher.fetch(chunk, done) : done(null, data))),
+      whenRemovalsRecorded: (done) => this.#removedVersions.whenRecorded(done),
       findPossibleHolders: (chunk, done) => this.#replicator.findPossibleHolders(chunk, host.allMembers(), done),
     };
     this.#collector = new GarbageCollector(collectorHost, this.store, periods, keep_ms);
     this.#maintenance = new MaintenanceScheduler(host, timers, this.#collector, this.#scrubber, keep_ms);
-    const whenRemovalsRecorded = (done: () => void) => {
-      if (this.#removedVersions.length === 0) done();
-      else this.#onRemovalsRecorded = done;
-    };
-    this.reclaimer = new ChunkReclaimer({ ...host, whenRemovalsRecorded }, timers, this.#collector, keep_ms);
+    const rewriter = new PackRewriter(
+      {
+        repairChunk: (chunk, done) => this.#fetcher.read(chunk, done),
+        hasAllVersions: () => this.sync.isConfirmed && this.sync.missingCount === 0,
+      },
+      this.store,
+    );
+    const parts = { collector: this.#collector, rewriter };
+    this.eraser = new ChunkEraser(host, timers, { ...parts, file: new ErasureFile(env.files, directory) }, keep_ms);
+    this.reclaimer = new ChunkReclaimer(host, timers, { ...parts, eraser: this.eraser }, keep_ms);
     loadGracePeriods(env.files, directory, previousBootId, (saved) => {
       if (saved === null) return;
       periods.restore(saved.buckets);
@@ -155,7 +171,7 @@ export class NodeFiles {
     this.#saveGracePeriods = (done) => {
       const saved = { since: this.#maintenance.usesRecordedSince, until: host.clusterTime(), buckets: periods.buckets };
       // Grace periods cannot be saved before maintenance has started, or while removed versions are still queued.
-      if (bootId === '' || !this.#maintenance.isStarted || this.#removedVersions.length > 0) done();
+      if (bootId === '' || !this.#maintenance.isStarted || !this.#removedVersions.isEmpty) done();
       else saveGracePeriods(env.files, directory, bootId, saved, done);
     };
   }
@@ -232,27 +248,7 @@ export class NodeFiles {
   onVersionRemoved(version: VersionRow): void {
     this.sync.onVersionRemoved(version.number);
     this.#maintenance.markGarbagePossible();
-    if (this.#removedVersions.length === QUEUED_REMOVED_VERSIONS_MAX) return;
-    this.#removedVersions.push(version);
-    if (this.#removedVersions.length === 1) this.#touchRemovedVersions();
-  }
-
-  #touchRemovedVersions(): void {
-    const [version] = this.#removedVersions;
-    if (version === undefined) {
-      const onRecorded = this.#onRemovalsRecorded;
-      this.#onRemovalsRecorded = null;
-      onRecorded?.();
-      return;
-    }
-    this.#listLocalChunks(version, (chunks) => {
-      for (const chunk of chunks) this.#gracePeriods.touch(chunk, this.#host.clusterTime());
-      this.reclaimer.onVersionRemoved(chunks);
-      this.#peers.timers.defer(() => {
-        this.#removedVersions.shift();
-        this.#touchRemovedVersions();
-      });
-    });
+    this.#removedVersions.add(version);
   }
 
   /** Closes immediately, except that writes in progress are completed. */
@@ -510,12 +506,6 @@ export class NodeFiles {
     );
     this.#peers.timers.set(deadlineTimer, deadline_ms);
     task({ finish, isFinished: () => isFinished });
-  }
-
-  /** Lists the chunks of a file version from the locally stored index chunk, without recording a use of that chunk. */
-  #listLocalChunks({ root, size }: VersionRow, done: (chunks: readonly ChunkHash[]) => void): void {
-    if (!hasIndex(size)) done(size === 0 ? [] : [root]);
-    else this.store.read(root, (_, index) => done([root, ...((index && parseChunkIndex(index, size)) ?? [])]));
   }
 
   /** Lists all chunks of a file, including its index chunk, which is fetched if necessary. */

@@ -20,6 +20,8 @@ export class PackFiles {
   readonly #readers: SegmentFiles;
   #isDirectoryDurable = false;
   #removalCount = 0;
+  /** The packs whose removal has failed. */
+  readonly #undeletedPaths = new Set<string>();
   readonly #awaitingRemovals: (() => void)[] = [];
 
   constructor(files: FileSystem, directory: string) {
@@ -33,7 +35,7 @@ export class PackFiles {
     this.#files.list(this.#directory, (error, names) => {
       if (error) return done(error.code === 'ENOENT' ? null : error, []);
       for (const name of names)
-        if (name.endsWith(REPLACEMENT_SUFFIX)) this.#files.remove(`${this.#directory}/${name}`, () => {});
+        if (name.endsWith(REPLACEMENT_SUFFIX)) this.#delete(`${this.#directory}/${name}`, () => {});
       const numbers = names.filter((name) => /^\d+$/.test(name)).map(Number);
       done(
         null,
@@ -52,7 +54,7 @@ export class PackFiles {
     const fail = (error: FileError) => {
       // Another process may have removed the directory.
       this.#isDirectoryDurable = false;
-      this.#files.remove(path, () => this.syncDirectory(() => done(error, [])));
+      this.#delete(path, () => this.syncDirectory(() => done(error, [])));
     };
     this.#ensureDirectory((prepareError) => {
       if (prepareError) done(prepareError, []);
@@ -69,7 +71,7 @@ export class PackFiles {
     const path = this.#pathOf(number);
     this.#write(path + REPLACEMENT_SUFFIX, { create: true }, chunks, (error, entries) =>
       this.#readers.retire(number, () => {
-        if (error) this.#files.remove(path + REPLACEMENT_SUFFIX, () => this.#files.remove(path, () => done(null)));
+        if (error) this.#delete(path + REPLACEMENT_SUFFIX, () => this.#delete(path, () => done(null)));
         else this.#files.rename(path + REPLACEMENT_SUFFIX, path, () => done(entries));
       }),
     );
@@ -81,13 +83,30 @@ export class PackFiles {
       if (--this.#removalCount === 0) for (const task of this.#awaitingRemovals.splice(0)) task();
       done();
     };
-    this.#readers.retire(number, () => this.#files.remove(this.#pathOf(number), onRemoved));
+    this.#readers.retire(number, () => this.#delete(this.#pathOf(number), onRemoved));
   }
 
   /** Runs a task once the packs that are being removed have freed their space. */
   afterRemovals(task: () => void): void {
     if (this.#removalCount === 0) task();
     else this.#awaitingRemovals.push(task);
+  }
+
+  /** Retries failed removals, and makes all removals durable. `done` receives the quarantined packs that remain. */
+  deleteLeftovers(includesQuarantined: boolean, done: Callback<readonly string[]>): void {
+    this.afterRemovals(() =>
+      this.#files.list(this.#directory, (listError, names) => {
+        if (listError) return done(listError.code === 'ENOENT' ? null : listError, []);
+        const quarantined = names.filter((name) => name.endsWith(CORRUPT_SUFFIX));
+        const deleted = includesQuarantined ? quarantined.splice(0) : [];
+        const paths = [...this.#undeletedPaths, ...deleted.map((name) => `${this.#directory}/${name}`)];
+        const deleteOne = (path: string, next: Callback) => this.#delete(path, next);
+        forEachLimited(paths, 1, deleteOne, (error: FileError | null) => {
+          if (error) done(error, []);
+          else this.syncDirectory((syncError) => done(syncError, quarantined));
+        });
+      }),
+    );
   }
 
   /** Renames a corrupt pack instead of deleting it, so that an operator can investigate. */
@@ -110,6 +129,15 @@ export class PackFiles {
 
   close(done: () => void): void {
     this.#readers.close(done);
+  }
+
+  #delete(path: string, done: Callback): void {
+    this.#files.remove(path, (error) => {
+      const isGone = error === null || error.code === 'ENOENT';
+      if (isGone) this.#undeletedPaths.delete(path);
+      else this.#undeletedPaths.add(path);
+      done(isGone ? null : error);
+    });
   }
 
   #ensureDirectory(done: Callback): void {

@@ -9,8 +9,6 @@ const PACKS_PER_MERGE_MIN = 32;
 const CHUNK_MOVE_COST = 4096;
 /** For each size class, the exclusive upper bound on a pack's move cost. Costlier packs are not merged. */
 const SIZE_CLASS_LIMITS = [PACKS_PER_MERGE_MIN * CHUNK_MOVE_COST, 1 << 20];
-/** Even a thorough compaction leaves this fraction of a pack unused, instead of copying much to free little. */
-const GARBAGE_FRACTION_MAX = 0.1;
 
 export interface Pack {
   readonly number: number;
@@ -61,7 +59,7 @@ export class PackSet {
   }
 
   get withGarbage(): Pack[] {
-    return [...this.#all].filter(({ bytes, live_bytes }) => bytes - live_bytes > GARBAGE_FRACTION_MAX * bytes);
+    return [...this.#all].filter(({ chunks, liveChunks }) => liveChunks < chunks.length);
   }
 
   #sizeClassOf({ chunks, bytes }: Pack): Set<Pack> | undefined {
@@ -69,6 +67,6 @@ export class PackSet {
   }
 }
 
-function moveCost(chunks: number, bytes: number): number {
+export function moveCost(chunks: number, bytes: number): number {
   return CHUNK_MOVE_COST * chunks + bytes;
 }

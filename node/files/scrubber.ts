@@ -6,6 +6,7 @@ import type { VersionRow } from '../services/files/rows.js';
 import type { ChunkFetcher } from './chunk-fetcher.js';
 import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import type { LocalChunks } from './local-chunks.js';
+import { isRetained } from './removed-versions.js';
 
 const CONCURRENT_CHECKS_MAX = 2;
 /** Interval between polls for the file metadata while a snapshot is replacing it. */
@@ -59,18 +60,23 @@ export class Scrubber {
       }
       const [path, row] = files.fileAfter(after) ?? [];
       if (path === undefined || row === undefined) done();
-      else this.scrubFile(row.versions, options, findings, throttle, () => this.#timers.defer(() => next(path)));
+      else
+        this.scrubFile(row.versions, options, findings, throttle, () => this.#timers.defer(() => next(path)), metadata);
     };
     next('');
   }
 
-  /** Checks the versions of one file. A chunk that several versions share is checked once. */
+  /**
+   * Checks the versions of one file. A chunk that several versions share is checked once. Stops checking
+   * a version that `metadata` no longer has.
+   */
   scrubFile(
     versions: readonly VersionRow[],
     options: ScrubOptions,
     findings: ScrubFindings,
     throttle: Throttle,
     done: () => void,
+    metadata: () => FileService | null = () => null,
   ): void {
     const checkedChunks = new Map<ChunkHash, boolean>();
     const checkVersion = (version: VersionRow, onChecked: () => void) => {
@@ -83,14 +89,14 @@ export class Scrubber {
       const checkOnce = (name: ChunkHash, next: () => void) => {
         const wasPresent = checkedChunks.get(name);
         if (wasPresent === false) isIntact = false;
-        if (wasPresent !== undefined) return next();
+        if (wasPresent !== undefined || !isRetained(metadata(), version.number)) return next();
         this.#checkChunk(name, options, findings, (isPresent) => {
           checkedChunks.set(name, isPresent);
           if (!isPresent) isIntact = false;
           throttle(next);
         });
       };
-      if (size === 0) return finish();
+      if (size === 0 || !isRetained(metadata(), version.number)) return finish();
       checkOnce(root, () => {
         if (!hasIndex(size) || !isIntact) finish();
         else

@@ -13,6 +13,7 @@ import type { ChunkStore } from './chunk-store.js';
 import { CHUNK_BYTES, type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import { type MissingVersion, MissingVersions } from './missing-versions.js';
 import type { PeerChunks } from './peer-chunks.js';
+import { isRetained } from './removed-versions.js';
 import { VersionReporter, type VersionReporterHost } from './version-reporter.js';
 import { VersionScanner } from './version-scanner.js';
 
@@ -361,7 +362,7 @@ export class VersionSync {
 
   #fetchChunk(version: number, chunk: ChunkHash, done: (error: ConcordError | null) => void): void {
     this.#store.has(chunk, (isPresent) => {
-      if (isPresent) done(null);
+      if (isPresent || !isRetained(this.#host.metadata(), version)) done(null);
       else
         this.#fetcher.fetchIncrementally(chunk, (error) => {
           // New uploads must not hide that the node cannot get the files for which its readiness waits.

@@ -33,6 +33,7 @@ function addChunkMetrics(metrics: MetricsRegistry, files: NodeFiles): void {
   metrics.add('file_chunks_fetched_total', {}, () => files.counts.fetched);
   metrics.add('file_fetched_bytes_total', {}, () => files.counts.fetched_bytes);
   metrics.add('file_chunks_damaged_total', {}, () => files.counts.damaged);
+  metrics.add('file_erasure_pending_seconds', {}, () => files.eraser.pending_ms / 1000);
   metrics.add('file_chunks_removed_total', {}, () => files.counts.removed);
 }
 

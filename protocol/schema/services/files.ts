@@ -241,6 +241,11 @@ export const FILE_SERVICE = {
     ),
     file_fetched_bytes_total: counter('bytes', [], 'Total size of the file chunks fetched from other nodes.'),
     file_chunks_damaged_total: counter('chunks', [], 'Corrupt file chunks detected on this node, by any read.'),
+    file_erasure_pending_seconds: gauge(
+      'seconds',
+      [],
+      "Age of the oldest purge of a path whose contents may still be on this node's disk, or 0 if there is none.",
+    ),
     file_chunks_removed_total: counter(
       'chunks',
       [],

@@ -3,6 +3,7 @@ import { type ChunkHash, hasIndex, splitChunkHashes } from '../../../node/files/
 import { decodePackHeader, isEntryIntact, packHeaderLength } from '../../../node/files/pack.js';
 import type { VersionRow } from '../../../node/services/files/rows.js';
 import type { SimulatedMachine } from '../cluster/machine.js';
+import type { SimulatedDisk } from '../environment/disk.js';
 
 /** The bytes that a pack stores for a chunk. If `prefix` is set, they follow the first bytes of another chunk. */
 interface ChunkPiece {
@@ -57,6 +58,13 @@ export class DiskChunks {
     const { data, prefix } = this.#pieceByChunk.get(chunk) as ChunkPiece;
     return prefix === null ? data : Buffer.concat([this.#read(prefix.parent).subarray(0, prefix.parentBytes), data]);
   }
+}
+
+/** Lists the files that hold any of these texts, and those in `directory` that would after a power failure. */
+export function findOnDisk(disk: SimulatedDisk, directory: string, ...texts: readonly string[]): string[] {
+  const current = disk.paths().map((path) => [path, disk.contents(path)] as const);
+  const durable = [...disk.durableFiles(directory)].map(([name, bytes]) => [`${directory}/${name}`, bytes] as const);
+  return [...current, ...durable].flatMap(([path, bytes]) => (texts.some((text) => bytes.includes(text)) ? path : []));
 }
 
 /** Returns the intact chunks of a pack. */

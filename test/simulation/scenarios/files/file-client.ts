@@ -5,6 +5,7 @@
 import { createHash } from 'node:crypto';
 import type { Cluster } from '../../../../protocol/client/index.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
+import type { CompactionState } from '../../../../protocol/schema/compaction.js';
 import { type ArgumentOf, OPERATIONS } from '../../../../protocol/schema/operations.js';
 import { FILE_SERVICE, HASH_BYTES } from '../../../../protocol/schema/services/files.js';
 import { FEATURE_CHUNK_RENEWAL, type MessageOf, type WireMessage } from '../../../../protocol/wire/messages.js';
@@ -33,6 +34,19 @@ export function splitIntoChunks(data: Buffer): { chunks: Buffer[]; root: Buffer 
   for (let at = 0; at < data.length; at += CHUNK_BYTES) chunks.push(data.subarray(at, at + CHUNK_BYTES));
   if (chunks.length > 1) chunks.push(Buffer.concat(chunks.map(sha256)));
   return { chunks, root: sha256(chunks.at(-1) ?? data) };
+}
+
+/** Runs `compact --purge` on a node. Returns the error of the compaction, or null. */
+export async function compactWithPurge(
+  cluster: SimulatedCluster,
+  client: Cluster,
+  node: string,
+): Promise<string | null> {
+  const request = async (command: string) =>
+    (await cluster.result(client.admin(command, { purge: true }, { node }))).value as CompactionState;
+  let state = await request('compact');
+  for (; state.step !== 'done'; state = await request('compaction')) await cluster.advance(100);
+  return state.error;
 }
 
 /** The decoded response of `file.find`. */

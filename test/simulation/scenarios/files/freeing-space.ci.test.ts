@@ -2,11 +2,10 @@
 import { expect } from 'chai';
 import { hashToString } from '../../../../node/services/files/rows.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
-import type { CompactionState } from '../../../../protocol/schema/compaction.js';
 import { FILE_SERVICE } from '../../../../protocol/schema/services/files.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { makeLeader, startCluster } from '../scenario-helpers.js';
-import { FileClient, pseudoRandomBytes, sha256, splitIntoChunks } from './file-client.js';
+import { compactWithPurge, FileClient, pseudoRandomBytes, sha256, splitIntoChunks } from './file-client.js';
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 /** Each has two data chunks and an index chunk. */
@@ -24,14 +23,7 @@ describe('freeing the space of chunks', () => {
     files = await FileClient.connect(cluster);
   }
 
-  /** Returns the error of the compaction, or null. */
-  async function purge(node: string): Promise<string | null> {
-    const request = async (command: string) =>
-      (await cluster.result(client.admin(command, { purge: true }, { node }))).value as CompactionState;
-    let state = await request('compact');
-    for (; state.step !== 'done'; state = await request('compaction')) await cluster.advance(100);
-    return state.error;
-  }
+  const purge = (node: string) => compactWithPurge(cluster, client, node);
 
   async function purgeAll(): Promise<void> {
     for (const node of cluster.ids) expect(await purge(node), node).to.equal(null);

@@ -31,6 +31,7 @@ describe('chunk garbage collection', () => {
       metadata: () => names,
       clusterTime: () => time,
       defer: (task: () => void) => tasks.push(task),
+      whenRemovalsRecorded: (done) => done(),
     });
     const collector = new GarbageCollector(host, store, new GracePeriods(GRACE_PERIOD_MS), GRACE_PERIOD_MS);
     const run = () => collector.collect(({ garbageCount, problem }) => results.push(problem ?? garbageCount));
@@ -64,6 +65,7 @@ describe('chunk garbage collection', () => {
       metadata: () => names,
       clusterTime: () => 0,
       defer: (task) => tasks.push(task),
+      whenRemovalsRecorded: (done) => done(),
     });
     new GarbageCollector(host, store, new GracePeriods(GRACE_PERIOD_MS), GRACE_PERIOD_MS).collect(() => {});
     versions.push(stub({ number: 1, size: 4, root: hashes.at(-1) ?? '' }));
@@ -80,7 +82,7 @@ describe('chunk garbage collection', () => {
       collect: (done) => done({ garbageCount: 0, problem: problems[runCount++] ?? null }),
     });
     const host = stub<MaintenanceHost>({
-      metadata: () => stub(),
+      metadata: () => stub({ totalChunks: 0 }),
       clusterTime: () => clock.now(),
       event: (...event) => events.push(event),
     });
@@ -101,7 +103,7 @@ describe('chunk garbage collection', () => {
       },
     });
     const host = {
-      metadata: () => stub<FileService>({ fileAfter: () => undefined }),
+      metadata: () => stub<FileService>({ totalChunks: 0, fileAfter: () => undefined }),
       clusterTime: () => time,
       event() {},
     };

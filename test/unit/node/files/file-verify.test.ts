@@ -6,7 +6,7 @@ import { Scrubber } from '../../../../node/files/scrubber.js';
 import type { FileService } from '../../../../node/services/files/file-service.js';
 import type { VersionRow } from '../../../../node/services/files/rows.js';
 import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
-import { stub } from '../../../support/stub.js';
+import { patch, stub } from '../../../support/stub.js';
 import { VirtualTime } from '../../../support/virtual-time.js';
 
 /**
@@ -22,6 +22,7 @@ function createNode() {
       const path = paths.find((candidate) => candidate > after);
       return path === undefined ? undefined : [path, stub({ versions: versionsOf(path) })];
     },
+    findVersion: () => stub(),
     versionsOf: (path: string) => (paths.includes(path) ? versionsOf(path) : undefined),
   });
   const fixture = { names: all as FileService | null, all, clock };
@@ -54,6 +55,14 @@ describe('file verification during a snapshot install', () => {
     files.names = files.all;
     files.clock.advance(5000);
     expect(second).to.deep.equal([{ checked: 2, bad: 0, repaired: 0, bytes: 10, done: true }]);
+  });
+
+  it('skips a version that is removed during a full scan, so that its chunks can be erased', () => {
+    const files = createNode();
+    const results = files.ask('verify');
+    patch(files.all, { findVersion: () => undefined });
+    files.clock.advance(5000);
+    expect(results).to.deep.equal([{ checked: 1, bad: 0, repaired: 0, bytes: 5, done: true }]);
   });
 
   it('rejects a request for one path with RETRY instead of NO_SUCH_FILE', () => {

@@ -1,10 +1,12 @@
 /** Tests that a garbage collection frees the disk space of the chunks that it removes. */
 import { expect } from 'chai';
+import type { ChunkEraser } from '../../../../node/files/chunk-eraser.js';
 import { ChunkReclaimer, type ChunkReclaimerHost } from '../../../../node/files/chunk-reclaimer.js';
 import { ChunkStore } from '../../../../node/files/chunk-store.js';
 import { type ChunkHash, hashChunk } from '../../../../node/files/chunks.js';
 import { GarbageCollector } from '../../../../node/files/garbage-collector.js';
 import type { GracePeriods } from '../../../../node/files/grace-periods.js';
+import { PackRewriter } from '../../../../node/files/pack-rewriter.js';
 import type { FileService } from '../../../../node/services/files/file-service.js';
 import { TimerHeap } from '../../../../protocol/platform/timer-heap.js';
 import { SimulatedDisk } from '../../../simulation/environment/disk.js';
@@ -28,6 +30,7 @@ class Fixture {
     defer: (task: () => void) => this.time.defer(task),
     readChunk() {},
     findPossibleHolders() {},
+    whenRemovalsRecorded: (done: () => void) => done(),
   };
   readonly #collector = new GarbageCollector(this.#host, this.store, this.#gracePeriods, KEEP_MS);
   #chunkCount = 0;
@@ -49,9 +52,10 @@ class Fixture {
       event() {},
       purgeFiles: (_, done) => done(0),
       catchUp: (done) => done(true),
-      whenRemovalsRecorded: (done) => done(),
     };
-    const reclaimer = new ChunkReclaimer(host, new TimerHeap(this.time), this.#collector, KEEP_MS);
+    const rewriter = new PackRewriter(stub({ hasAllVersions: () => true }), this.store);
+    const parts = { collector: this.#collector, rewriter, eraser: stub<ChunkEraser>({ erase() {} }) };
+    const reclaimer = new ChunkReclaimer(host, new TimerHeap(this.time), parts, KEEP_MS);
     reclaimer.reclaim(() => {});
     for (const chunk of this.kept) reclaimer.onChunkUsed(chunk);
     this.time.advance(5000);

@@ -415,7 +415,9 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       };
       cluster.disk('n1').flipBit(`/n1/files/${file}`, 8 * offset);
       await client.admin('n1', 'verify', {});
-      await client.stageChunks(Buffer.from('of no file'), 'n1');
+      await client.put('purged', Buffer.from('of no file'), 'n1');
+      const { files } = await cluster.result(cluster.client('purger'));
+      await cluster.result(files.remove('purged', { purge: true }));
       await cluster.until(
         () => cluster.increasedMetrics.has(`${METRIC_PREFIX}file_chunks_removed_total`),
         STEP_TIMEOUT_MS,
@@ -438,6 +440,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'file_fetched_bytes_total',
       'file_chunks_damaged_total',
       'file_chunks_removed_total',
+      'file_erasure_pending_seconds',
     ],
   },
   "a session's first command reaches a shard leader that does not know the session yet": {
