@@ -220,6 +220,11 @@ export class Connection {
     return this.#scheduler.now() < this.#slowUntil_ms;
   }
 
+  /** When either side last sent a progress pong. */
+  get lastSlowProgress_ms(): number {
+    return this.#slowUntil_ms - SLOW_AFTER_PONG_MS;
+  }
+
   /** True from the end of the handshake until the connection starts to close. */
   get isOpen(): boolean {
     return this.#state === 'open';

@@ -9,10 +9,11 @@ import { FIND_RESULT } from '../../schema/services/files.js';
 import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { abortableSleep, type ChunkClient, type ChunkOptions } from './chunk-client.js';
-import { CHUNK_BYTES, readFirstChunk } from './chunks.js';
+import { BufferPieces, CHUNK_BYTES, readFirstChunk } from './chunks.js';
 import { fetchChunk, fetchChunkHashes, fetchChunks } from './download.js';
 import { type CatalogFileRow, type FileCatalog, type FileWrite, REPLICATE_ATTEMPTS_MAX } from './file-catalog.js';
 import { ResumableSha256 } from './resumable-sha256.js';
+import { type ChunkSlot, FREE_SLOT } from './source-budget.js';
 import type { StoredFile } from './types.js';
 import { createResumableHasher, type FileHasher, FileUpload } from './upload.js';
 
@@ -48,10 +49,34 @@ export class FileAppender {
   }
 
   async append(write: FileWrite, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
-    const { first, remaining } = await readFirstChunk(pieces, write.callOptions.signal);
+    // Buffers take this path without a delay, which keeps their appends in call order.
+    if (pieces instanceof BufferPieces) return await this.#appendFrom(write, pieces.bytes, pieces, undefined);
+    const { callOptions, totalBytes } = write;
+    const { sources } = this.#chunkClient();
+    const { pieces: source } = await sources.peek(pieces, totalBytes, callOptions.signal);
+    let slot = FREE_SLOT;
+    try {
+      slot = await sources.acquire(source.totalBytes, 0, callOptions);
+      const { first, remaining } = await slot.fill(readFirstChunk(source, callOptions.signal));
+      return await this.#appendFrom(write, first, prepend(first, remaining), slot);
+    } finally {
+      slot.release();
+      source.close();
+    }
+  }
+
+  /** `first` is the whole source, or at least one chunk of it. `pieces` includes it. */
+  async #appendFrom(
+    write: FileWrite,
+    first: Buffer,
+    pieces: AsyncIterable<unknown>,
+    slot: ChunkSlot | undefined,
+  ): Promise<StoredFile> {
     const isShort = first.length > 0 && first.length < CHUNK_BYTES;
+    // The running append to this file may need a slot.
+    if (isShort && this.#limiterByPath.has(write.path)) slot?.release();
     const stored = isShort ? await this.#runExclusive(write, () => this.#appendOnNodes(write, first)) : null;
-    return stored ?? (await this.#appendByUpload(write, prepend(first, remaining)));
+    return stored ?? (await this.#appendByUpload(write, pieces, slot));
   }
 
   async #runExclusive<T>({ path, callOptions }: FileWrite, work: () => Promise<T>): Promise<T> {
@@ -88,14 +113,18 @@ export class FileAppender {
   }
 
   /** Uploads the file's last chunk again, followed by the new bytes. */
-  async #appendByUpload(write: FileWrite, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
+  async #appendByUpload(
+    write: FileWrite,
+    pieces: AsyncIterable<unknown>,
+    slot: ChunkSlot | undefined,
+  ): Promise<StoredFile> {
     const { options, totalBytes } = write;
-    const first = await this.#uploadAndCommit(write, pieces, (bytes) =>
-      options.onProgress?.({ bytes, total: totalBytes }),
-    );
+    const onProgress = (bytes: number) => options.onProgress?.({ bytes, total: totalBytes });
+    const first = await this.#uploadAndCommit(write, pieces, onProgress, slot);
     if ('path' in first) return first;
     // All new bytes are on the nodes by now, so the retry does not block other appends for long.
-    return this.#runExclusive(write, () => this.#retryAfterConflict(write, first));
+    const release = this.#chunkClient().retain(first.hashes);
+    return this.#runExclusive(write, () => this.#retryAfterConflict(write, first)).finally(release);
   }
 
   /** Reads the uploaded bytes back from the nodes, and appends them to the current end of the file. */
@@ -105,7 +134,10 @@ export class FileAppender {
     const backOff = this.#createBackoff(callOptions);
     const deadline_ms = timers.now() + callOptions.timeout_ms;
     for (let last = conflict; ; await backOff()) {
-      const next = await this.#uploadAndCommit(write, this.#readUploadedBytes(last, callOptions), () => {});
+      const pieces = this.#readUploadedBytes(last, callOptions);
+      const next = await this.#uploadAndCommit(write, pieces, () => {}).finally(
+        this.#chunkClient().retain(last.hashes),
+      );
       if ('path' in next) return next;
       if (timers.now() > deadline_ms) throw next.error;
       last = next;
@@ -116,6 +148,7 @@ export class FileAppender {
     write: FileWrite,
     pieces: AsyncIterable<unknown>,
     onProgress: (bytes: number) => void,
+    slot?: ChunkSlot,
   ): Promise<StoredFile | ConflictedAppend> {
     const { path, callOptions, options } = write;
     const row = await this.#catalog.find(path, 0, options);
@@ -125,6 +158,8 @@ export class FileAppender {
     const onSent = (bytes: number) => onProgress(Math.max(0, bytes - tail.length));
     const staged = await new FileUpload(this.#chunkClient(), callOptions, hasher, hashes, onSent).send(
       prepend(tail, pieces),
+      null,
+      slot,
     );
     try {
       return await this.#catalog.commit(write, staged, version);
@@ -146,12 +181,18 @@ export class FileAppender {
     const { size = 0, hashState: state = null } = row === undefined ? {} : FIND_RESULT.toFields(row);
     const hashes = all.slice(0, Math.floor(size / CHUNK_BYTES));
     const [last] = all.slice(hashes.length);
-    const tail = last === undefined ? Buffer.alloc(0) : (await fetchChunk(nodes, last, resolved)).bytes;
+    const tail =
+      last === undefined ? Buffer.alloc(0) : (await fetchChunk(nodes, last, size % CHUNK_BYTES, resolved)).bytes;
 
     if (state !== null)
       return { hashes, tail, hasher: createResumableHasher(new ResumableSha256(state, hashes.length * CHUNK_BYTES)) };
     const hasher = createResumableHasher();
-    for await (const { bytes } of fetchChunks(nodes, hashes, resolved)) hasher.add(bytes);
+    const release = nodes.retain(all);
+    try {
+      for await (const { bytes } of fetchChunks(nodes, hashes, resolved)) hasher.add(bytes);
+    } finally {
+      release();
+    }
     return { hashes, tail, hasher };
   }
 

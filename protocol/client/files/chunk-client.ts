@@ -1,26 +1,28 @@
-/** Reads and writes file chunks over separate connections, so that session keepalives never wait behind file data. */
+/**
+ * Reads and writes file chunks over separate connections, so that session keepalives never wait behind file data. TCP
+ * delivers in order, so large chunks in turn have their own connections, which open at the first such chunk.
+ */
 
 import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
 import { Backoff } from '../../platform/backoff.js';
-import type { Env } from '../../platform/env.js';
-import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
-import { majorityOf } from '../../schema/primitives/replication.js';
+import type { Env, Random } from '../../platform/env.js';
+import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
-import { FILE_SERVICE } from '../../schema/services/files.js';
 import type { LinkPool } from '../links/links.js';
 import { onAbort } from '../session/abort.js';
-import type { ResolvedOptions } from '../session/arguments.js';
-import { abandonedQueryError, explainOutage } from '../session/calls/call-errors.js';
-import { Queries, type QuerySpec } from '../session/calls/query.js';
-import { type QueryKind, runQuery } from '../session/calls/run-query.js';
-import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
+import { callError, explainOutage } from '../session/calls/call-errors.js';
+import type { QuerySpec } from '../session/calls/query.js';
+import type { QueryKind } from '../session/calls/run-query.js';
+import { Latch } from '../session/latch.js';
 import type { CallResponse } from '../session/types.js';
+import { ChunkPresence } from './chunk-presence.js';
+import { SMALL_BYTES_MAX } from './chunks.js';
+import { type ChunkOptions, DataChannel, type DataRequest, IDEMPOTENT_QUERY } from './data-channel.js';
+import { ReadAheadBudget } from './read-ahead.js';
+import { SourceBudget } from './source-budget.js';
+import { TransferWaits } from './transfer-waits.js';
 
-/** Minimum timeout of a chunk transfer, and idle seconds before a link is dropped. Both allow for slow networks. */
-const TRANSFER_TIMEOUT_MS_MIN = 60_000;
-const LINK_IDLE_CHECKS_MAX = 10;
-/** Timeout for each node when all nodes are queried for whether they have a chunk. */
-const HAS_CHUNK_TIMEOUT_MS = 1000;
+export type { ChunkOptions, DataRequest };
 
 /** Errors that can resolve once other nodes are available again. */
 const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
@@ -30,20 +32,11 @@ const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'UNREACHABLE',
   'NO_LEADER',
 ]);
-/** How often the nodes are notified that a chunk is still needed. They keep an unreferenced chunk for an hour. */
-const RETENTION_RENEWAL_MS = 20 * 60_000;
-/** How often a running upload checks for a `file.purge`. Nodes wait 4 s before they delete the chunks of uploads. */
-const PURGE_POLL_MS = 1000;
-const PURGE_POLL_TIMEOUT_MS = 10_000;
-/** Maximum chunk reads in flight across all files, so that each response arrives in time on a slow network. */
-const READS_IN_FLIGHT_MAX = 32;
-/** Maximum number of chunks to read ahead, for one file and across all files. */
-const FILE_READ_AHEAD_CHUNKS_MAX = 4;
-const TOTAL_READ_AHEAD_CHUNKS_MAX = 64;
+/** How long the first large chunks wait for the connection to their node, before they take any connected node. */
+const OPENING_MS_MAX = 1000;
 const BACKOFF_MIN_MS = 25;
 const BACKOFF_MAX_MS = 1000;
-
-export type ChunkOptions = Pick<ResolvedOptions, 'timeout_ms' | 'signal' | 'node' | 'tracer'>;
+const NO_NODES: ReadonlySet<string> = new Set();
 
 /** The nodes that have all chunks of a file, and the cluster time from which they guarantee to retain them. */
 export type FileCopies = readonly [nodes: readonly string[], staged_at: number];
@@ -58,26 +51,21 @@ export type StagedAppend = readonly [
   ...FileCopies,
 ];
 
-/** The result of `chunks_have`. Nodes before 0.9.0 omit `purged_at`, and keep an upload's chunks during a purge. */
-type ChunkPresence = readonly [time: number, flags: readonly boolean[], purged_at?: number];
-
-/** A request that carries file data, or whose response does. */
-export interface DataRequest {
-  /** `up` if the request carries the data, `down` if the response does. */
-  readonly direction: 'up' | 'down';
-  /** The size of the data, or an estimate if it is unknown. */
-  readonly bytes: number;
-  /** Default: an idempotent query with a response of kind `answer`. */
-  readonly kind?: QueryKind;
-  readonly buildMessage: QuerySpec['buildMessage'];
-}
-
 export class ChunkClient {
-  readonly #queries: Queries;
+  readonly sources: SourceBudget;
+  readonly readAhead: ReadAheadBudget;
+  readonly #random: Random;
+  readonly #timers: TimerHeap;
   /** The client's main links, which have the evidence of a lost quorum. */
   readonly #mainLinks: LinkPool;
-  readonly #readLimiter = new ConcurrencyLimiter(READS_IN_FLIGHT_MAX);
-  #activeTransfers = 0;
+  readonly #openChannel: () => DataChannel;
+  /** Carries small data, and the requests without data. */
+  readonly #light: DataChannel;
+  #bulk: DataChannel | undefined;
+  readonly #openingTimer = new CallbackTimer(() => this.#onBulkChanged());
+  #bulkChange = new Latch();
+  readonly #presence: ChunkPresence;
+  readonly #waits: TransferWaits;
   #isClosed = false;
 
   constructor(
@@ -86,169 +74,119 @@ export class ChunkClient {
     nodes: readonly string[],
     mainLinks: LinkPool,
   ) {
+    this.#random = env.random;
     this.#mainLinks = mainLinks;
-    this.#queries = new Queries(env, { ...settings, mainLinks, idleChecks_max: LINK_IDLE_CHECKS_MAX });
-    this.#queries.links.watch({ onLeaderChanged: () => this.#queries.onLinksChanged() });
-    this.#queries.links.start(nodes);
+    this.#openChannel = () => new DataChannel(env, { ...settings, mainLinks }, nodes);
+    this.#light = this.#openChannel();
+    const { timers } = this.#light;
+    this.#timers = timers;
+    this.#presence = new ChunkPresence(this.#light);
+    this.#waits = new TransferWaits(timers, (timeout_ms) => this.#createStallError(timeout_ms));
+    this.readAhead = new ReadAheadBudget(timers);
+    this.sources = new SourceBudget({
+      timers,
+      wait: ({ timeout_ms, signal }, enqueue) => {
+        const extraTime_ms = (started_ms: number) =>
+          this.#light.extraTimeAfter(Math.max(started_ms, this.#lastProgress_ms), timeout_ms, true);
+        return this.#waits.wait({ timeout_ms, signal, extraTime_ms }, enqueue);
+      },
+    });
   }
 
-  /** Returns a connected node that is not in `excluded`, preferably `preferred`. Undefined if there is none. */
-  pickNode(preferred: string, excluded: Pick<ReadonlySet<string>, 'has'>): string | undefined {
-    const connected = this.#queries.links.ranked.map(({ node }) => node).filter((node) => !excluded.has(node));
+  /** The links for small file data. They are separate from the client's main links. */
+  get links(): LinkPool {
+    return this.#light.links;
+  }
+
+  /**
+   * Returns a node that is connected for data of `bytes` and is not in `excluded`, preferably `preferred`. Undefined if
+   * there is none.
+   */
+  pickNode(preferred: string, excluded: Pick<ReadonlySet<string>, 'has'>, bytes = 0): string | undefined {
+    const { ranked } = this.#channelFor(bytes).links;
+    const connected = ranked.map(({ node }) => node).filter((node) => !excluded.has(node));
     return connected.includes(preferred) ? preferred : connected[0];
   }
 
-  /** Retries `run` with backoff while too few nodes are available, for up to `timeout_ms`. */
+  /** Retries `run` with backoff while too few nodes are available, for `timeout_ms` plus its waits for the window. */
   async withRetry<T>({ timeout_ms, signal }: ChunkOptions, run: () => Promise<T>): Promise<T> {
-    const deadline_ms = this.#queries.timers.now() + timeout_ms;
-    const backoff = new Backoff(BACKOFF_MIN_MS, BACKOFF_MAX_MS, this.#queries.random);
+    let deadline_ms = this.#timers.now() + timeout_ms;
+    const backoff = new Backoff(BACKOFF_MIN_MS, BACKOFF_MAX_MS, this.#random);
     for (;;) {
+      const started_ms = this.#timers.now();
       try {
         return await run();
       } catch (error) {
         if (!(error instanceof ConcordError)) throw error;
-        if (!RETRYABLE_CODES.has(error.code) || this.#queries.timers.now() >= deadline_ms)
+        deadline_ms += Math.max(0, this.#lastProgress_ms - started_ms);
+        if (!RETRYABLE_CODES.has(error.code) || this.#timers.now() >= deadline_ms)
           throw explainOutage(this.#mainLinks, error, [COORDINATION_GROUP]);
       }
-      await abortableSleep(this.#queries.timers, backoff.nextDelayMs(), signal);
+      await abortableSleep(this.#timers, backoff.nextDelayMs(), signal);
     }
   }
 
-  /** The links for file data. They are separate from the client's main links. */
-  get links(): LinkPool {
-    return this.#queries.links;
+  /** Sends a request in its turn to `options.node`, or to any node if that is empty. @throws ConcordError */
+  send(request: DataRequest, options: ChunkOptions): Promise<CallResponse> {
+    return this.#channelFor(request.bytes).send(request, options, this.#waits);
   }
 
-  /** Sends a request to `options.node`, or to any node if that is empty. @throws ConcordError */
-  send({ kind = IDEMPOTENT_QUERY, buildMessage }: DataRequest, options: ChunkOptions): Promise<CallResponse> {
-    return this.#request(options, kind, buildMessage);
-  }
-
-  /** @throws ConcordError UNREACHABLE, CANCELLED */
-  async waitForAnyNode(options: ChunkOptions): Promise<void> {
-    await this.#request({ ...options, node: '' }, IDEMPOTENT_QUERY, (correlation) => ({
-      kind: 'chunks_have',
-      correlation,
-      hashes: [],
-    }));
-  }
-
-  /** True if a majority of the nodes has the chunk, so that it survives a node failure or a partition. */
-  isReplicated(hash: Buffer, signal: AbortSignal | undefined): Promise<boolean> {
-    const connected = this.#queries.links.all.filter(({ isUp }) => isUp);
-    let needed = majorityOf(this.#queries.links.members.length);
-    let pending = connected.length;
-    if (pending < needed) return Promise.resolve(false);
-    return new Promise((resolve) => {
-      const onResponse = (has: boolean) => {
-        pending--;
-        if (has) needed--;
-        if (needed === 0 || pending < needed) resolve(needed === 0);
-      };
-      for (const { node } of connected)
-        this.#queryHasChunks(node, [hash], { timeout_ms: HAS_CHUNK_TIMEOUT_MS, signal, node }).then(
-          ([_time, [has = false]]) => onResponse(has),
-          () => onResponse(false),
-        );
-    });
-  }
-
-  /** Has the nodes retain the chunks in `hashes`, including any added later, until the returned function is called. */
-  retain(hashes: readonly Buffer[], signal: AbortSignal): () => void {
-    const touchTimer = new CallbackTimer(() => {
-      void this.#renewRetention(hashes, signal);
-      this.#queries.timers.set(touchTimer, RETENTION_RENEWAL_MS);
-    });
-    this.#queries.timers.set(touchTimer, RETENTION_RENEWAL_MS);
-    this.#activeTransfers++;
-    let isReleased = false;
-    return () => {
-      if (!isReleased) this.#activeTransfers--;
-      isReleased = true;
-      this.#queries.timers.clear(touchTimer);
-    };
-  }
-
-  /** Renews an upload's chunks after each purge, which would delete them, until the returned function is called. */
-  retainThroughPurges(hashes: readonly Buffer[], signal: AbortSignal | undefined): () => void {
-    const { timers } = this.#queries;
-    let lastPurgedAt = 0;
-    let isReleased = false;
-    const onPolled = ([_time, _flags, purgedAt = 0]: ChunkPresence) => {
-      if (isReleased || purgedAt <= lastPurgedAt) return;
-      lastPurgedAt = purgedAt;
-      void this.#renewRetention(hashes, signal);
-    };
-    const pollTimer = new CallbackTimer(() => {
-      for (const { node } of this.#queries.links.all.filter(({ isUp }) => isUp))
-        this.#queryHasChunks(node, [], { timeout_ms: PURGE_POLL_TIMEOUT_MS, signal, node }).then(onPolled, () => {});
-      timers.set(pollTimer, PURGE_POLL_MS);
-    });
-    timers.set(pollTimer, PURGE_POLL_MS);
-    return () => {
-      isReleased = true;
-      timers.clear(pollTimer);
-    };
-  }
-
-  /** The number of chunks that one download can currently read ahead. */
-  get readAheadChunks(): number {
-    return Math.max(
-      1,
-      Math.min(
-        FILE_READ_AHEAD_CHUNKS_MAX,
-        Math.floor(TOTAL_READ_AHEAD_CHUNKS_MAX / Math.max(1, this.#activeTransfers)),
-      ),
+  /** Waits until a node is connected for data of `bytes`. @throws ConcordError UNREACHABLE, CANCELLED */
+  async waitForAnyNode(options: ChunkOptions, bytes: number): Promise<void> {
+    await this.#channelFor(bytes).ask(
+      { buildMessage: (correlation) => ({ kind: 'chunks_have', correlation, hashes: [] }) },
+      { ...options, node: '' },
     );
   }
 
-  async #renewRetention(hashes: readonly Buffer[], signal: AbortSignal | undefined): Promise<void> {
-    const { value: batchSize } = FILE_SERVICE.limits.hashes_per_message_max;
-    const renewAt = async (node: string) => {
-      for (let i = 0; i < hashes.length; i += batchSize)
-        await this.#queryHasChunks(node, hashes.slice(i, i + batchSize), {
-          timeout_ms: TRANSFER_TIMEOUT_MS_MIN,
-          signal,
-          node,
-        }).catch(() => {});
-    };
-    await Promise.all(this.#queries.links.all.filter(({ isUp }) => isUp).map(({ node }) => renewAt(node)));
+  /** True if a majority of the nodes has the chunk, so that it survives a node failure or a partition. */
+  isReplicated(hash: Buffer): Promise<boolean> {
+    return this.#presence.isReplicated(hash);
   }
 
-  #queryHasChunks(node: string, hashes: readonly Buffer[], options: ChunkOptions): Promise<ChunkPresence> {
-    return this.#requestAt(node, options, (correlation) => ({ kind: 'chunks_have', correlation, hashes: [...hashes] }));
+  /** Has the nodes retain the chunks in `hashes`, including any added later, until the returned function is called. */
+  retain(hashes: readonly Buffer[], _signal?: AbortSignal): () => void {
+    return this.#presence.retain(hashes);
+  }
+
+  retainThroughPurges(hashes: readonly Buffer[], _signal?: AbortSignal): () => void {
+    return this.retain(hashes);
   }
 
   /**
-   * Stores a chunk on `node`, which copies it to other nodes.
+   * Stores a chunk on the node that `chooseNode` returns in the chunk's turn. That node copies it to other nodes.
    * @throws ConcordError, UNREACHABLE on disconnect, or if the node falls silent and `hasOtherNode` returns true
    */
   async write(
-    node: string,
     hash: Buffer,
     data: Buffer,
     options: ChunkOptions,
+    chooseNode: () => string,
     hasOtherNode: () => boolean,
   ): Promise<void> {
-    const message: QuerySpec['buildMessage'] = (correlation) =>
+    const buildMessage: QuerySpec['buildMessage'] = (correlation) =>
       ({ kind: 'chunk_write', correlation, hash, data, spread: true }) as const;
-    await this.#requestAt(node, withTransferTimeout(options), message, hasOtherNode);
+    // `hasEffect` prevents an automatic retry, so that after a disconnect the caller chooses the next node.
+    const kind = { ...IDEMPOTENT_QUERY, hasEffect: true, hasOtherNode };
+    await this.#waitUntilOpen(data.length, () => this.pickNode(options.node, NO_NODES));
+    await this.send({ direction: 'up', bytes: data.length, isPatient: true, kind, buildMessage, chooseNode }, options);
   }
 
-  /** Reads a chunk from `options.node`, or from any node if that is empty. @throws ConcordError NO_COPY */
-  read(hash: Buffer, options: ChunkOptions): Promise<CallResponse> {
-    const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
+  /** Reads a chunk of `bytes` from `options.node`, or from any node if that is empty. @throws ConcordError NO_COPY */
+  async read(hash: Buffer, bytes: number, options: ChunkOptions): Promise<CallResponse> {
+    const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'chunk_read', correlation, deadline_ms, hash, fetch: true }) as const;
-    const send = () => this.#request(withTransferTimeout(options), IDEMPOTENT_QUERY, message);
-    return this.withRetry(options, () => this.#readLimiter.run(send, options.signal));
+    if (options.node !== '') await this.#waitUntilOpen(bytes, () => options.node);
+    const request = { direction: 'down', bytes, isPatient: true, buildMessage } as const;
+    return await this.withRetry(options, () => this.send(request, options));
   }
 
   /** Copies all chunks of a file to a majority or to all nodes. @throws ConcordError TOO_FEW_COPIES, NO_COPY */
   async replicate(root: Buffer, size: number, wanted: 'quorum' | 'all', options: ChunkOptions): Promise<FileCopies> {
-    const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
+    const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'chunks_spread', correlation, deadline_ms, root, size, wanted }) as const;
-    const kind = this.#createStoreKind(options);
-    const { value } = await this.withRetry(options, () => this.#request(withTransferTimeout(options), kind, message));
+    const request = { kind: this.#createStoreKind(options), isPatient: true, buildMessage };
+    const { value } = await this.withRetry(options, () => this.#light.ask(request, options));
     return value as FileCopies;
   }
 
@@ -265,58 +203,77 @@ export class ChunkClient {
     wanted: 'quorum' | 'all',
     options: ChunkOptions,
   ): Promise<StagedAppend | null> {
-    const message: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
+    const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'file_append', correlation, deadline_ms, path, data, least, wanted }) as const;
-    const kind = this.#createStoreKind(options);
-    const { links } = this.#queries;
-    const chooseNode = () => (links.connectedLink(options.node) ?? links.leaderLink(COORDINATION_GROUP))?.node ?? '';
-    const send = () => {
-      const node = chooseNode();
-      const hasOtherNode = () => node !== '' && chooseNode() !== node;
-      return this.#request({ ...withTransferTimeout(options), node }, { ...kind, hasOtherNode }, message);
-    };
+    const bytes = data.length;
+    const findNode = ({ links }: DataChannel) =>
+      (links.connectedLink(options.node) ?? links.leaderLink(COORDINATION_GROUP))?.node;
+    let node = '';
+    const chooseNode = () => (node = findNode(this.#channelFor(bytes)) ?? '');
+    const hasOtherNode = () => node !== '' && findNode(this.#channelFor(bytes)) !== node;
+    const kind = { ...this.#createStoreKind(options), hasOtherNode };
+    const request = { direction: 'up', bytes, isPatient: true, kind, buildMessage, chooseNode } as const;
     try {
-      return (await this.withRetry(options, send)).value as StagedAppend | null;
+      await this.#waitUntilOpen(bytes, () => findNode(this.#light));
+      return (await this.withRetry(options, () => this.send(request, options))).value as StagedAppend | null;
     } catch (error) {
       if (isUnknownCommand(error)) return null;
       throw error;
     }
   }
 
-  /** The long timeout of a transfer is for slow networks. The caller's own timeout limits the wait for a leader. */
+  /** The long timeout of a transfer is for slow disks. The caller's own timeout limits the wait for a leader. */
   #createStoreKind({ timeout_ms }: ChunkOptions): QueryKind {
-    const { timers } = this.#queries;
-    const deadline_ms = timers.now() + timeout_ms;
-    return { ...IDEMPOTENT_QUERY, isFinalError: ({ code }) => code === 'NO_LEADER' && timers.now() >= deadline_ms };
+    const deadline_ms = this.#timers.now() + timeout_ms;
+    return {
+      ...IDEMPOTENT_QUERY,
+      isFinalError: ({ code }) => code === 'NO_LEADER' && this.#timers.now() >= deadline_ms,
+    };
   }
 
-  async #requestAt<T>(
-    node: string,
-    options: ChunkOptions,
-    message: QuerySpec['buildMessage'],
-    hasOtherNode?: () => boolean,
-  ): Promise<T> {
-    // `hasEffect` prevents an automatic retry, so that after a disconnect the caller chooses the next node.
-    const kind = { hasEffect: true, responseKind: 'answer', group: '', hasOtherNode } as const;
-    return (await this.#request({ ...options, node }, kind, message)).value as T;
+  #channelFor(bytes: number): DataChannel {
+    // Connections that are opened after the client has closed would never be closed.
+    if (bytes <= SMALL_BYTES_MAX || this.#isClosed) return this.#light;
+    if (this.#bulk === undefined) {
+      this.#bulk = this.#openChannel();
+      this.#bulk.links.watch({ onLinkUp: () => this.#onBulkChanged() });
+      this.#timers.set(this.#openingTimer, OPENING_MS_MAX);
+    }
+    return this.#bulk;
   }
 
-  /** Sends a request to `node`, and fails if it is not connected. If `node` is empty, any node can respond. */
-  #request(
-    { timeout_ms, signal, node, tracer }: ChunkOptions,
-    kind: QueryKind,
-    message: QuerySpec['buildMessage'],
-  ): Promise<CallResponse> {
-    // The client may have closed during the backoff before this retry, in which case no response would ever arrive.
-    if (this.#isClosed) return Promise.reject(abandonedQueryError('CLOSED', true));
-    const options = { timeout_ms, signal, node, fence: '', onReceipt: undefined, tracer };
-    return runQuery(this.#queries, options, kind, node === '', message);
+  /** Keeps the first large chunks from going to the node that happens to connect first. */
+  async #waitUntilOpen(bytes: number, findNode: () => string | undefined): Promise<void> {
+    const { links } = this.#channelFor(bytes);
+    while (links !== this.links && this.#openingTimer.slot !== UNSET_SLOT) {
+      const node = findNode();
+      if (node === undefined || links.connectedLink(node) !== undefined) return;
+      await this.#bulkChange.promise;
+    }
+  }
+
+  #onBulkChanged(): void {
+    this.#bulkChange.resolve();
+    this.#bulkChange = new Latch();
+  }
+
+  get #lastProgress_ms(): number {
+    return Math.max(this.#light.lastProgress_ms, this.#bulk?.lastProgress_ms ?? Number.NEGATIVE_INFINITY);
+  }
+
+  #createStallError(timeout_ms: number): ConcordError {
+    const blocker = this.#mainLinks.sendBlockerFor(COORDINATION_GROUP);
+    const cause = blocker?.message ?? 'check the network and the nodes, or raise `timeout_ms`';
+    const problem = `no file transfer of this client has made progress for ${Math.round(timeout_ms)} ms: ${cause}`;
+    return callError(blocker?.code ?? 'DEADLINE', { isDefinite: true }, problem, blocker?.details);
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#queries.abandonAll();
-    this.#queries.stop();
+    this.#waits.close();
+    this.#light.close();
+    this.#bulk?.close();
+    this.#onBulkChanged();
   }
 }
 
@@ -331,11 +288,4 @@ export function abortableSleep(timers: TimerHeap, ms: number, signal: AbortSigna
     const timer = timers.setStrict(ms, end);
     const unlisten = onAbort(signal, end);
   });
-}
-
-/** The kind of a request that is safe to retry on one node after another. */
-const IDEMPOTENT_QUERY = { hasEffect: false, responseKind: 'answer', group: '' } as const;
-
-function withTransferTimeout(options: ChunkOptions): ChunkOptions {
-  return { ...options, timeout_ms: Math.max(options.timeout_ms, TRANSFER_TIMEOUT_MS_MIN) };
 }

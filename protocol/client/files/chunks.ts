@@ -1,21 +1,19 @@
 /** Opens the source of an upload, splits it into chunks, and computes the root hash that identifies the file. */
 import { createHash } from 'node:crypto';
-import { type BigIntStats, constants, open as openCallback } from 'node:fs';
-import { type FileHandle, open as openHandle, stat } from 'node:fs/promises';
-import { Socket } from 'node:net';
-import type { Readable } from 'node:stream';
-import { promisify, types } from 'node:util';
+import { types } from 'node:util';
 import { ConcordError } from '../../errors.js';
-import { describeSystemError } from '../../platform/system-error.js';
 import { FILE_SERVICE, HASH_BYTES } from '../../schema/services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { describeValue, throwInvalid } from '../session/arguments.js';
-import { openStream, suppressErrorEvent, type UploadSource } from './stream-source.js';
+import { openLocalFile } from './local-file.js';
+import { openStream, ownPieces, type UploadSource } from './stream-source.js';
 import type { FileSource } from './types.js';
 
-const openFd = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
-
 export const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
+/** File data of up to this size never waits behind larger chunks. */
+export const SMALL_BYTES_MAX = 64 << 10;
+
+const NO_BYTES: Buffer = Buffer.alloc(0);
 
 export function hashChunk(bytes: Buffer): Buffer {
   return createHash('sha256').update(bytes).digest();
@@ -41,20 +39,28 @@ export function parseIndex(index: Buffer, size: number): Buffer[] {
   );
 }
 
-/** The pieces that no application can change, whose chunks therefore need no copy. */
-const ownPieces = new WeakSet<object>();
+/** A source that is already in memory. */
+export class BufferPieces implements AsyncIterable<Buffer> {
+  readonly bytes: Buffer;
+
+  /** Copies the bytes, because the application may modify its buffer during the upload. */
+  constructor(source: Uint8Array) {
+    this.bytes = Buffer.allocUnsafe(source.length);
+    this.bytes.set(source);
+    ownPieces.add(this.bytes);
+  }
+
+  [Symbol.asyncIterator](): AsyncIterator<Buffer> {
+    return yieldOnce(this.bytes);
+  }
+}
 
 /** Opens a buffer, stream or local file for upload. @throws ConcordError INVALID, LOCAL_FILE */
 export async function openSource(source: FileSource): Promise<UploadSource> {
-  // Copy the bytes now, because the application may modify its buffer during the upload.
-  if (types.isUint8Array(source)) {
-    const copy = Buffer.from(source);
-    ownPieces.add(copy);
-    return { pieces: yieldOnce(copy), totalBytes: source.length, close() {} };
-  }
+  if (types.isUint8Array(source)) return { pieces: new BufferPieces(source), totalBytes: source.length, close() {} };
   if (typeof source === 'object' && source !== null) {
     if (Symbol.asyncIterator in source) return openStream(source);
-    if (typeof source.file === 'string') return openFile(source.file);
+    if (typeof source.file === 'string') return openLocalFile(source.file);
   }
   const hint =
     typeof source === 'string' ? '; pass { file: path } for a local file, or Buffer.from(text) for a string' : '';
@@ -63,79 +69,8 @@ export async function openSource(source: FileSource): Promise<UploadSource> {
   );
 }
 
-async function* yieldOnce(piece: unknown): AsyncGenerator<unknown, void, undefined> {
+export async function* yieldOnce<T>(piece: T): AsyncGenerator<T, void, undefined> {
   yield piece;
-}
-
-async function openFile(file: string): Promise<UploadSource> {
-  try {
-    const stats = await stat(file);
-    if (stats.isDirectory()) throw new Error('it is a directory');
-    if (!stats.isFIFO()) return await openNonPipe(file);
-    const stream = await openPipe(file);
-    suppressErrorEvent(stream);
-    return { pieces: wrapReadErrors(file, stream), totalBytes: null, close: () => stream.destroy() };
-  } catch (error) {
-    throw unreadableError(file, error);
-  }
-}
-
-async function openNonPipe(file: string): Promise<UploadSource> {
-  const handle = await openHandle(file);
-  const release = () => void handle.close().catch(() => {});
-  try {
-    const stats = await handle.stat({ bigint: true });
-    const stream = handle.createReadStream({ highWaterMark: CHUNK_BYTES, autoClose: false });
-    suppressErrorEvent(stream);
-    const close = () => {
-      stream.destroy();
-      release();
-    };
-    const pieces = wrapReadErrors(file, stream);
-    return stats.isFile()
-      ? { pieces: verifyUnchanged(file, handle, stats, pieces), totalBytes: Number(stats.size), close }
-      : { pieces, totalBytes: null, close };
-  } catch (error) {
-    release();
-    throw error;
-  }
-}
-
-/** Passes `pieces` through. @throws ConcordError LOCAL_FILE if the file changed while it was being read */
-async function* verifyUnchanged(
-  file: string,
-  handle: FileHandle,
-  { size, mtimeNs }: BigIntStats,
-  pieces: AsyncIterable<Buffer>,
-): AsyncGenerator<Buffer, void, undefined> {
-  let bytesRead = 0n;
-  for await (const piece of pieces) {
-    bytesRead += BigInt(piece.length);
-    yield piece;
-  }
-  const after = await handle.stat({ bigint: true });
-  // Virtual files, such as those in /proc, report a size of 0.
-  const isComplete = bytesRead === size || size === 0n;
-  if (isComplete && after.size === size && after.mtimeNs === mtimeNs) return;
-  throw new ConcordError('LOCAL_FILE', `local file ${file} changed during the upload, so nothing was stored`);
-}
-
-/** Opens a named pipe as a socket. As a file, it would block an I/O thread and process exit until it has a writer. */
-async function openPipe(file: string): Promise<Readable> {
-  const fd = await openFd(file, constants.O_RDONLY | constants.O_NONBLOCK);
-  return new Socket({ fd, readable: true, writable: false });
-}
-
-async function* wrapReadErrors(file: string, stream: Readable): AsyncGenerator<Buffer, void, undefined> {
-  try {
-    yield* stream;
-  } catch (error) {
-    throw unreadableError(file, error);
-  }
-}
-
-function unreadableError(file: string, error: unknown): ConcordError {
-  return new ConcordError('LOCAL_FILE', `cannot read local file ${file}: ${describeSystemError(error)}`);
 }
 
 /** Passes `pieces` through until `signal` is aborted, and then fails without waiting for the next piece. */
@@ -164,24 +99,30 @@ export async function* untilAborted(
 
 /** Splits a stream into non-empty chunks; only the last can be short. Copies, as a source can reuse its buffer. */
 export async function* splitIntoChunks(pieces: AsyncIterable<unknown>): AsyncGenerator<Buffer, void, undefined> {
-  let parts: Buffer[] = [];
+  let buffer = NO_BYTES;
   let length = 0;
-  const takeChunk = () => {
-    const joined = parts.length === 1 ? (parts[0] as Buffer) : Buffer.concat(parts, length);
-    parts = [];
-    length = 0;
-    return joined;
-  };
   for await (const piece of pieces) {
     for (let rest = toBuffer(piece); rest.length > 0; ) {
       const part = rest.subarray(0, CHUNK_BYTES - length);
       rest = rest.subarray(part.length);
-      length += part.length;
-      parts.push(ownPieces.has(piece as object) ? part : Buffer.from(part));
-      if (length === CHUNK_BYTES) yield takeChunk();
+      const end = length + part.length;
+      if (length === 0 && ownPieces.has(piece as object)) buffer = part;
+      else {
+        if (end > buffer.length) {
+          const larger = Buffer.allocUnsafe(end > SMALL_BYTES_MAX ? CHUNK_BYTES : Math.max(end, 2 * length));
+          buffer.copy(larger, 0, 0, length);
+          buffer = larger;
+        }
+        part.copy(buffer, length);
+      }
+      length = end;
+      if (length < CHUNK_BYTES) continue;
+      yield buffer;
+      buffer = NO_BYTES;
+      length = 0;
     }
   }
-  if (length > 0) yield takeChunk();
+  if (length > 0) yield buffer.subarray(0, length);
 }
 
 /** Returns the first chunk (empty if there is none) and the remaining chunks. @throws ConcordError CANCELLED */
@@ -193,11 +134,15 @@ export async function readFirstChunk(
   const next = await chunks.next().catch((error: unknown) => {
     if (!signal.aborted) throw error;
   });
-  if (signal.aborted) throw cancelledError('the upload was cancelled before the file was stored');
+  if (signal.aborted) throw cancelledUploadError();
   return { first: next?.value ?? Buffer.alloc(0), remaining: chunks };
 }
 
-function toBuffer(piece: unknown): Buffer {
+export function cancelledUploadError(): ConcordError {
+  return cancelledError('the upload was cancelled before the file was stored');
+}
+
+export function toBuffer(piece: unknown): Buffer {
   if (Buffer.isBuffer(piece)) return piece;
   if (typeof piece === 'string') return Buffer.from(piece);
   if (types.isUint8Array(piece)) return Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength);

@@ -2,7 +2,7 @@
 
 import { Readable } from 'node:stream';
 import { ConcordError } from '../../errors.js';
-import { FIND_RESULT } from '../../schema/services/files.js';
+import { FIND_RESULT, HASH_BYTES } from '../../schema/services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { describeValue, throwInvalid } from '../session/arguments.js';
 import type { ChunkClient, ChunkOptions } from './chunk-client.js';
@@ -15,8 +15,13 @@ export interface FetchedChunk {
   readonly node: string;
 }
 
-export async function fetchChunk(nodes: ChunkClient, hash: Buffer, options: ChunkOptions): Promise<FetchedChunk> {
-  const { value, node } = await nodes.read(hash, options);
+export async function fetchChunk(
+  nodes: ChunkClient,
+  hash: Buffer,
+  bytes: number,
+  options: ChunkOptions,
+): Promise<FetchedChunk> {
+  const { value, node } = await nodes.read(hash, bytes, options);
   if (Buffer.isBuffer(value) && hashChunk(value).equals(hash)) return { bytes: value, node };
   throw new ConcordError('NO_COPY', `node ${node} returned a corrupt file chunk: its checksum does not match`);
 }
@@ -29,23 +34,39 @@ export async function fetchChunkHashes(
   const { root, size } = FIND_RESULT.toFields(row);
   if (size === 0) return [];
   if (size <= CHUNK_BYTES) return [root];
-  return parseIndex((await fetchChunk(nodes, root, options)).bytes, size);
+  const index = await fetchChunk(nodes, root, Math.ceil(size / CHUNK_BYTES) * HASH_BYTES, options);
+  return parseIndex(index.bytes, size);
 }
 
+/** `remainingBytes` is the size of the file from the start of the first chunk, if the last chunk can be short. */
 export async function* fetchChunks(
   nodes: ChunkClient,
   hashes: readonly Buffer[],
   options: ChunkOptions,
+  remainingBytes = Number.POSITIVE_INFINITY,
 ): AsyncGenerator<FetchedChunk, void, undefined> {
-  const inFlight: Promise<FetchedChunk>[] = [];
-  for (let next = 0; next < hashes.length || inFlight.length > 0; ) {
-    for (; inFlight.length < nodes.readAheadChunks && next < hashes.length; next++) {
-      const chunk = fetchChunk(nodes, hashes[next] as Buffer, options);
+  const requested: Promise<FetchedChunk>[] = [];
+  const share = nodes.readAhead.open(() => requested.splice(0));
+  // A destroyed stream does not end this generator.
+  const unlisten = onAbort(options.signal, share.close);
+  const takeChunk = async (first: number) => {
+    const end = Math.min(hashes.length, first + 1 + share.onDemand());
+    for (let i = first + requested.length; i < end; i++) {
+      const bytes = Math.min(CHUNK_BYTES, remainingBytes - i * CHUNK_BYTES);
+      const chunk = fetchChunk(nodes, hashes[i] as Buffer, bytes, options);
       // Prevent an unhandled rejection. The `await` below throws the first error, and later chunks are never awaited.
       chunk.catch(() => {});
-      inFlight.push(chunk);
+      requested.push(chunk);
     }
-    yield (await inFlight.shift()) as FetchedChunk;
+    const chunk = (await requested.shift()) as FetchedChunk;
+    share.onDelivered(options.signal?.aborted === true ? 0 : requested.length);
+    return chunk;
+  };
+  try {
+    for (let i = 0; i < hashes.length; i++) yield await takeChunk(i);
+  } finally {
+    unlisten();
+    share.close();
   }
 }
 
@@ -85,7 +106,8 @@ export class ChunkStream extends Readable implements FileStream {
 
   /** `start` receives a signal that is aborted when the stream ends. */
   constructor(start: (signal: AbortSignal) => Promise<Download>, signal: AbortSignal | undefined) {
-    super();
+    // With a buffer of its own, each stream of a slow application would hold a second chunk.
+    super({ highWaterMark: 0 });
     const cancel = () => this.destroy(cancelledError('the download was cancelled before the end of the file'));
     this.#removeAbortListener = onAbort(signal, cancel);
     this.#download = start(this.#abortController.signal);

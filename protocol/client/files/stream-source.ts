@@ -13,6 +13,9 @@ export interface UploadSource {
   close(): void;
 }
 
+/** The pieces that no application can change, whose chunks therefore need no copy. */
+export const ownPieces = new WeakSet<object>();
+
 type Stream = AsyncIterable<unknown>;
 
 /** The streams and iterators that an upload has open. */

@@ -2,11 +2,19 @@
 import { createHash } from 'node:crypto';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import { FILE_SERVICE } from '../../schema/services/files.js';
-import { cancelledError, onAbort } from '../session/abort.js';
+import { onAbort } from '../session/abort.js';
 import { toDefiniteError } from '../session/calls/call-errors.js';
 import type { ChunkClient, ChunkOptions } from './chunk-client.js';
-import { CHUNK_BYTES, computeRootHash, hashChunk, splitIntoChunks, untilAborted } from './chunks.js';
+import {
+  CHUNK_BYTES,
+  cancelledUploadError,
+  computeRootHash,
+  hashChunk,
+  splitIntoChunks,
+  untilAborted,
+} from './chunks.js';
 import { ResumableSha256 } from './resumable-sha256.js';
+import { type ChunkSlot, FREE_SLOT, PeekedPieces } from './source-budget.js';
 
 const CHUNKS_IN_FLIGHT_MAX = 8;
 /** A chunk below this size is sent without first checking whether the nodes have it, which would take longer. */
@@ -22,6 +30,9 @@ const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set([
   'DEADLINE',
   'TIMEOUT',
 ]);
+
+/** Ends an attempt whose turn has come while no node is available. */
+const NO_NODE = new ConcordError('UNREACHABLE', 'no node is available');
 
 export interface FileHasher {
   add(chunk: Buffer): void;
@@ -58,12 +69,17 @@ export interface UploadedFile {
 
 export class FileUpload {
   readonly #chunkClient: ChunkClient;
+  readonly #callerSignal: AbortSignal | undefined;
+  /** Has a signal that is also aborted if the upload fails. */
   readonly #options: ChunkOptions;
   readonly #hasher: FileHasher;
   readonly #hashes: Buffer[];
   readonly #onProgress: (bytes: number) => void;
   readonly #abortController = new AbortController();
   readonly #rejectionsByNode = new Map<string, ConcordError>();
+  readonly #failures: unknown[] = [];
+  #inFlight = 0;
+  #onChange = () => {};
   #bytesSent = 0;
 
   /** `existingHashes` are the file's first chunks, which the nodes already have and `hasher` already includes. */
@@ -75,99 +91,148 @@ export class FileUpload {
     onProgress: (bytes: number) => void,
   ) {
     this.#chunkClient = nodes;
-    this.#options = options;
+    this.#callerSignal = options.signal;
+    this.#options = { ...options, signal: this.#abortController.signal };
     this.#hasher = hasher;
     this.#hashes = [...existingHashes];
     this.#onProgress = onProgress;
   }
 
-  /** Uploads the source as chunks, without committing the file. @throws ConcordError, or the error of the source */
-  async send(pieces: AsyncIterable<unknown>): Promise<UploadedFile> {
-    const { signal } = this.#options;
-    const inFlight = new Set<Promise<void>>();
-    const failures: unknown[] = [];
-    const fail = (error: unknown) => {
-      failures.push(error);
-      this.#abortController.abort();
-    };
-    const send = async (hash: Buffer, chunk: Buffer, onSent: () => void) => {
-      while (inFlight.size >= CHUNKS_IN_FLIGHT_MAX) await Promise.race(inFlight);
-      const promise: Promise<void> = this.#storeWithRetry(hash, chunk)
-        .then(onSent)
-        .catch(fail)
-        .finally(() => inFlight.delete(promise));
-      inFlight.add(promise);
-    };
-    const cancel = () => fail(cancelledError('the upload was cancelled before the file was stored'));
-    const unlisten = onAbort(signal, cancel);
-    if (signal?.aborted === true) cancel();
-    const release = this.#chunkClient.retain(this.#hashes, this.#abortController.signal);
-    const stopPolling = this.#chunkClient.retainThroughPurges(this.#hashes, this.#abortController.signal);
-    let size = this.#hashes.length * CHUNK_BYTES;
+  /**
+   * Uploads the source as chunks, without committing the file. `firstSlot` is for a first chunk that the caller has
+   * already read.
+   * @throws ConcordError, or the error of the source
+   */
+  async send(
+    pieces: AsyncIterable<unknown>,
+    totalBytes: number | null = null,
+    firstSlot?: ChunkSlot,
+  ): Promise<UploadedFile> {
+    const cancel = () => this.#fail(cancelledUploadError());
+    const unlisten = onAbort(this.#callerSignal, cancel);
+    if (this.#callerSignal?.aborted === true) cancel();
+    const release = this.#chunkClient.retain(this.#hashes);
+    let source = pieces instanceof PeekedPieces ? pieces : undefined;
     try {
-      for await (const chunk of splitIntoChunks(untilAborted(this.#abortController.signal, pieces))) {
-        size += chunk.length;
-        if (size > FILE_BYTES_MAX) throw fileTooBigError('more than that');
-        const hash = hashChunk(chunk);
-        this.#hashes.push(hash);
-        this.#hasher.add(chunk);
-        await send(hash, chunk, () => {
-          this.#bytesSent += chunk.length;
-          this.#onProgress(this.#bytesSent);
-        });
-      }
+      if (firstSlot === undefined)
+        source ??= (await this.#chunkClient.sources.peek(pieces, totalBytes, this.#options.signal)).pieces;
+      const existingBytes = this.#hashes.length * CHUNK_BYTES;
+      const size =
+        existingBytes + (await this.#sendChunks(source ?? pieces, source?.totalBytes ?? totalBytes, firstSlot));
       const { root, index } = computeRootHash(this.#hashes);
       // The chunk index is not file content, so it does not count as progress.
-      if (index !== null) await send(root, index, () => {});
-      await Promise.all(inFlight);
-      const isSingleChunk = index === null;
-      const { sha256, state } = this.#hasher.end();
-      if (failures.length === 0)
-        return {
-          root,
-          hashes: this.#hashes,
-          size,
-          sha256: isSingleChunk ? null : sha256,
-          hashState: isSingleChunk ? null : state,
-        };
+      if (index !== null) this.#startStoring(root, index, FREE_SLOT, () => {});
+      await this.#waitUntilInFlight(0);
+      const { sha256 = null, state = null } = index === null ? {} : this.#hasher.end();
+      return { root, hashes: this.#hashes, size, sha256, hashState: state };
     } catch (error) {
-      fail(error);
+      this.#fail(error);
     } finally {
+      source?.close();
       unlisten();
       release();
-      stopPolling();
     }
     // Report only the first failure, which caused any others.
-    throw toUploadError(failures[0]);
+    throw toUploadError(this.#failures[0]);
   }
 
-  async #storeWithRetry(hash: Buffer, data: Buffer): Promise<void> {
-    const options = { ...this.#options, signal: this.#abortController.signal };
-    await this.#chunkClient.withRetry(options, () => this.#storeOnNodes(hash, data, options));
+  /** Reads each chunk when the client has room for it. Returns the size of the source. */
+  async #sendChunks(
+    pieces: AsyncIterable<unknown>,
+    totalBytes: number | null,
+    firstSlot: ChunkSlot | undefined,
+  ): Promise<number> {
+    const chunks = splitIntoChunks(untilAborted(this.#abortController.signal, pieces));
+    let readBytes = 0;
+    try {
+      while (readBytes % CHUNK_BYTES === 0) {
+        const slot =
+          (readBytes === 0 ? firstSlot : undefined) ??
+          (await this.#chunkClient.sources.acquire(totalBytes, readBytes, this.#options));
+        const bytes = this.#sendChunk(await slot.fill(chunks.next()), slot);
+        if (bytes === 0) break;
+        readBytes += bytes;
+        await this.#waitUntilInFlight(CHUNKS_IN_FLIGHT_MAX - 1);
+      }
+      return readBytes;
+    } finally {
+      void chunks.return();
+    }
   }
 
-  async #storeOnNodes(hash: Buffer, data: Buffer, options: ChunkOptions): Promise<void> {
+  /** Returns the size of the chunk, or 0 at the end of the source. */
+  #sendChunk({ value: chunk }: IteratorResult<Buffer, void>, slot: ChunkSlot): number {
+    if (chunk === undefined || this.#hashes.length * CHUNK_BYTES + chunk.length > FILE_BYTES_MAX) {
+      slot.release();
+      if (chunk === undefined) return 0;
+      throw fileTooBigError('more than that');
+    }
+    const { length } = chunk;
+    const hash = hashChunk(chunk);
+    // The hash of a file of one chunk is that of the chunk.
+    if (length === CHUNK_BYTES || this.#hashes.length > 0) this.#hasher.add(chunk);
+    this.#hashes.push(hash);
+    this.#startStoring(hash, chunk, slot, () => {
+      this.#bytesSent += length;
+      this.#onProgress(this.#bytesSent);
+    });
+    return length;
+  }
+
+  #startStoring(hash: Buffer, data: Buffer, slot: ChunkSlot, onStored: () => void): void {
+    this.#inFlight++;
+    void this.#chunkClient
+      .withRetry(this.#options, () => this.#storeOnNodes(hash, data))
+      .then(onStored)
+      .catch((error) => this.#fail(error))
+      .finally(() => {
+        slot.release();
+        this.#inFlight--;
+        this.#onChange();
+      });
+  }
+
+  #fail(error: unknown): void {
+    this.#failures.push(error);
+    this.#abortController.abort();
+    this.#onChange();
+  }
+
+  /** Waits until at most `count` chunks are in flight. @throws the upload's first failure */
+  async #waitUntilInFlight(count: number): Promise<void> {
+    while (this.#inFlight > count && this.#failures.length === 0)
+      await new Promise<void>((resolve) => (this.#onChange = resolve));
+    if (this.#failures.length > 0) throw this.#failures[0];
+  }
+
+  async #storeOnNodes(hash: Buffer, data: Buffer): Promise<void> {
     const nodes = this.#chunkClient;
+    const options = this.#options;
+    const pickNode = () => nodes.pickNode(options.node, this.#rejectionsByNode, data.length);
     // Only the first attempt leaves a silent node, so that a chunk does not circle among overloaded nodes.
     let isFirstAttempt = true;
     for (let skipProbe = data.length < PROBED_CHUNK_BYTES_MIN; ; skipProbe = false) {
-      if (!skipProbe && (await nodes.isReplicated(hash, options.signal))) return;
-      const node = nodes.pickNode(options.node, this.#rejectionsByNode);
-      if (node === undefined) {
-        const [rejection] = this.#rejectionsByNode.values();
-        // Forget the rejections, so that the next attempt can try every node again.
-        this.#rejectionsByNode.clear();
-        if (rejection !== undefined) throw rejection;
-        await nodes.waitForAnyNode(options);
-        continue;
-      }
-      const hasOtherNode = () => isFirstAttempt && nodes.pickNode(options.node, this.#rejectionsByNode) !== node;
+      if (!skipProbe && (await nodes.isReplicated(hash))) return;
+      let node: string | undefined;
+      const chooseNode = () => {
+        node = pickNode();
+        if (node === undefined) throw NO_NODE;
+        return node;
+      };
       try {
-        await nodes.write(node, hash, data, options, hasOtherNode);
+        await nodes.write(hash, data, options, chooseNode, () => isFirstAttempt && pickNode() !== node);
         return;
       } catch (error) {
+        if (error === NO_NODE) {
+          const [rejection] = this.#rejectionsByNode.values();
+          // Forget the rejections, so that the next attempt can try every node again.
+          this.#rejectionsByNode.clear();
+          if (rejection !== undefined) throw rejection;
+          await nodes.waitForAnyNode(options, data.length);
+          continue;
+        }
         isFirstAttempt = false;
-        if (!(error instanceof ConcordError) || !FAILOVER_CODES.has(error.code)) throw error;
+        if (node === undefined || !(error instanceof ConcordError) || !FAILOVER_CODES.has(error.code)) throw error;
         // A lost connection can recover, but a node that rejected the chunk would reject it again.
         if (error.code !== 'UNREACHABLE') this.#rejectionsByNode.set(node, error);
       }
@@ -176,7 +241,7 @@ export class FileUpload {
 }
 
 /** Marks an upload error as definite, because chunks without a commit do not change any file. */
-function toUploadError(error: unknown): unknown {
+export function toUploadError(error: unknown): unknown {
   if (error instanceof ConcordError && !error.definite && error.code === 'CLOSED')
     return new ConcordError('CLOSED', 'the client was closed before the file was stored', { definite: true });
   return toDefiniteError(error);

@@ -179,6 +179,16 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return this.#connection?.isSlow === true;
   }
 
+  /** When a large message was last seen moving slowly, in either direction. */
+  get lastSlowProgress_ms(): number {
+    return this.#connection?.lastSlowProgress_ms ?? Number.NEGATIVE_INFINITY;
+  }
+
+  /** The duration of the fastest handshake, or 0 before the first. */
+  get handshake_ms(): number {
+    return this.#dialer.bestHandshake_ms ?? 0;
+  }
+
   get isRelayed(): boolean {
     return this.#dialer.isRelayed;
   }
@@ -458,7 +468,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
       ping: () => {
         this.send({ kind: 'ping', correlation: 0 });
         this.#owner.onLinkQuiet(this);
-        return Math.max(PONG_TIMEOUT_MS_MIN, this.#dialer.bestHandshake_ms ?? 0);
+        return Math.max(PONG_TIMEOUT_MS_MIN, this.handshake_ms);
       },
       onSilent: () => this.#owner.onLinkSilent(this),
     });

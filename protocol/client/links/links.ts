@@ -284,6 +284,11 @@ export class LinkPool implements LinkOwner {
     return this.#links.filter(({ isUp }) => isUp).sort((a, b) => this.#rankOf(a) - this.#rankOf(b));
   }
 
+  /** The links that are up and have no drawback. */
+  get preferred(): Link[] {
+    return this.#links.filter((link) => link.isUp && this.#rankOf(link) === 0);
+  }
+
   /** Returns the first of the `ranked` links that is not in `tried`. */
   firstAvailable(tried: ReadonlySet<Link> = NO_LINKS): Link | undefined {
     // Most calls take this path, which needs no sorting.

@@ -21,9 +21,17 @@ export class FakeFiles {
   disk_ms = 2;
   /** The highest number of concurrent chunk writes from clients. */
   writesInFlight_max = 0;
-  /** The highest number of concurrent chunk reads from clients. */
-  readsInFlight_max = 0;
-  #readsInFlight = 0;
+  /** The highest total size of concurrent chunk reads from clients. */
+  readBytesInFlight_max = 0;
+  #readBytesInFlight = 0;
+  /** One [node, hash] pair for every chunk read that a node has served. */
+  readonly chunkReads: [string, string][] = [];
+  /** The number of `chunks_have` requests from clients. */
+  checkCount = 0;
+  /** The cluster time of the last purge, as the nodes report it. */
+  purgedAt = 0;
+  /** For a node with a slow disk, the duration of a read, in ms. */
+  readonly readDelayByNode = new Map<string, number>();
   readonly chunkWriteErrorByNode = new Map<string, ErrorCode>();
   rejectedCount = 0;
   /** Nodes that store chunks but cannot reach any peer to replicate them. */
@@ -40,12 +48,13 @@ export class FakeFiles {
       node.intercept = (message, connection) => {
         switch (message.kind) {
           case 'chunks_have': {
+            this.checkCount++;
             for (const hash of message.hashes) this.checkedHashes.add(hash.toString('hex'));
             const flags = message.hashes.map((hash) => this.disk(node.id).has(hash.toString('hex')));
             connection.send({
               kind: 'answer',
               correlation: message.correlation,
-              value: [cluster.groups.c.time, flags],
+              value: [cluster.groups.c.time, flags, this.purgedAt],
             });
             return true;
           }
@@ -114,9 +123,11 @@ export class FakeFiles {
       node.fail(connection, correlation, 'NO_COPY');
       return;
     }
-    this.readsInFlight_max = Math.max(this.readsInFlight_max, ++this.#readsInFlight);
-    this.#afterDiskDelay(() => {
-      this.#readsInFlight--;
+    this.chunkReads.push([node.id, name]);
+    this.#readBytesInFlight += bytes.length;
+    this.readBytesInFlight_max = Math.max(this.readBytesInFlight_max, this.#readBytesInFlight);
+    this.#cluster.env.scheduler.after(this.readDelayByNode.get(node.id) ?? this.disk_ms, () => {
+      this.#readBytesInFlight -= bytes.length;
       connection.send({ kind: 'answer', correlation, value: bytes });
     });
   }

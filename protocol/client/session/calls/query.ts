@@ -48,6 +48,17 @@ export interface QueryRoute {
   onEnd?(): void;
 }
 
+/** Lets the owner of a query extend its timeout and choose its node. */
+export interface QuerySupervisor {
+  /** Called when the timeout ends. Returns the next timeout, or 0 to fail. `link` has the attempt in flight, if any. */
+  extraTime_ms(link: Link | undefined): number;
+  /** Called with each extension. If it returns true, the query abandons its attempt and tries another node. */
+  shouldLeave?(link: Link, sent_ms: number): boolean;
+  /** Returns the link to try next, if any node can serve the query. */
+  chooseLink?(tried: ReadonlySet<Link>): Link | undefined;
+  onResponse?(link: Link, sent_ms: number): void;
+}
+
 export interface QuerySpec {
   /** The node that must respond, or '' for any node. */
   readonly node: string;
@@ -57,6 +68,7 @@ export interface QuerySpec {
   /** If true, the query tries the leader first, although any node can serve it. */
   readonly prefersLeader?: boolean | undefined;
   readonly route?: QueryRoute | undefined;
+  readonly supervisor?: QuerySupervisor | undefined;
   /** If false, the query fails on a redirect or a missing route instead of retrying on another node. */
   readonly followsRedirects: boolean;
   /** True if the query changes state, so that its outcome is unknown if the response is lost. */
@@ -274,6 +286,7 @@ export class Query implements HeapTimer, LinkRequest {
       this.#queries.timers.set(this, this.#timeout_ms);
       return;
     }
+    if (this.#extendTimeout(link)) return;
     const problem = `no response${node === '' ? '' : ` from ${node}`} within ${elapsed_ms} ms`;
     const subject = subjectOfQuery(this.#spec.buildMessage(0, 0));
     if (!this.#isDefinite) this.#fail(callError('TIMEOUT', { subject, isDefinite: false }, problem));
@@ -283,6 +296,18 @@ export class Query implements HeapTimer, LinkRequest {
       );
   }
 
+  #extendTimeout(link: Link | undefined): boolean {
+    const { supervisor } = this.#spec;
+    const extra_ms = supervisor?.extraTime_ms(link) ?? 0;
+    if (extra_ms <= 0) return false;
+    this.#queries.timers.set(this, extra_ms);
+    if (link !== undefined && supervisor?.shouldLeave?.(link, this.#sent_ms) === true) {
+      this.#abandonAttempt();
+      this.#trySend();
+    }
+    return true;
+  }
+
   onResponse(response: NodeResponse, link: Link): void {
     this.#correlation = 0;
     this.#spec.tracer?.recordResponse(this.#hop, response);
@@ -290,6 +315,7 @@ export class Query implements HeapTimer, LinkRequest {
       case 'reply':
       case 'answer':
         this.#end();
+        this.#spec.supervisor?.onResponse?.(link, this.#sent_ms);
         this.#spec.onResponse(response, link, this.#sent_ms);
         return;
       case 'failure':
@@ -409,7 +435,9 @@ export class Query implements HeapTimer, LinkRequest {
     if (node !== '') return ifUntried(links.connectedLink(node));
     if (this.#spec.route !== undefined) return this.#spec.route.chooseLink(this.#triedLinks, this.#onDrain);
     if (!this.#spec.needsLeader) {
-      const first = this.#spec.prefersLeader ? links.leaderLink(group) : links.readLink(group);
+      const first = this.#spec.prefersLeader
+        ? links.leaderLink(group)
+        : (links.readLink(group) ?? this.#spec.supervisor?.chooseLink?.(this.#triedLinks));
       const preferred = ifUntried(links.connectedLink(this.#leaderHint)) ?? ifUntried(first);
       if (preferred !== undefined && (this.#spec.prefersLeader || !links.shouldSkip(preferred))) return preferred;
       const next = links.firstAvailable(this.#triedLinks);

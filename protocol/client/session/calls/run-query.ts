@@ -14,7 +14,7 @@ import { decodeReply } from './retry-policy.js';
 /** A query's properties, and the kind of response message that it expects. */
 export type QueryKind = Pick<
   QuerySpec,
-  'hasEffect' | 'group' | 'atMostOnce' | 'prefersLeader' | 'route' | 'isFinalError' | 'hasOtherNode'
+  'hasEffect' | 'group' | 'atMostOnce' | 'prefersLeader' | 'route' | 'isFinalError' | 'hasOtherNode' | 'supervisor'
 > & {
   readonly responseKind: 'reply' | 'answer';
 };
@@ -48,6 +48,7 @@ export function runQuery(
         needsLeader: false,
         prefersLeader: kind.prefersLeader,
         route: kind.route,
+        supervisor: kind.supervisor,
         followsRedirects,
         hasEffect: kind.hasEffect,
         atMostOnce: kind.atMostOnce === true,

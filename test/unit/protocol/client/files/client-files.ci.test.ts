@@ -80,8 +80,12 @@ describe('client file storage', () => {
 
   it('keeps at most eight chunks in flight, and reports progress', async () => {
     const updates: FileProgress[] = [];
-    const data = pseudoRandomBytes(12 * CHUNK_BYTES);
-    await put('long', data, { onProgress: (progress: FileProgress) => updates.push(progress) });
+    const data = pseudoRandomBytes(24 * CHUNK_BYTES);
+    const onProgress = (progress: FileProgress) => {
+      // Once the window has opened, a slower disk lets the chunks pile up.
+      if (updates.push(progress) === 12) files.disk_ms = 50;
+    };
+    await put('long', data, { onProgress });
     expect(files.writesInFlight_max).to.equal(8);
     expect(updates.at(-1)?.bytes).to.equal(data.length);
     expect(new Set(updates.map(({ total }) => total))).to.deep.equal(new Set([data.length]));
@@ -468,7 +472,7 @@ describe('client file storage', () => {
       expect(await env.result(stream.file)).to.include({ version: 1, size: old.length });
       await put('a', pseudoRandomBytes(3));
       expect((await env.result(buffer(stream))).equals(old)).to.equal(true);
-      expect(stream.node).to.equal('n1');
+      expect(stream.node).to.equal(files.chunkReads.at(-1)?.[0]);
       expect((await read('a', { version: 1 })).equals(old)).to.equal(true);
       expect(await read('a')).to.have.length(3);
     });
@@ -487,12 +491,12 @@ describe('client file storage', () => {
       expect(files.checkedHashes.size).to.equal(0);
     });
 
-    it('limits concurrent chunk requests to 32, regardless of the number of downloads', async () => {
+    it('limits concurrent chunk requests to 8 MiB, regardless of the number of downloads', async () => {
       const data = pseudoRandomBytes(6 * CHUNK_BYTES);
       await put('a', data);
       const all = Array.from({ length: 40 }, () => buffer(cluster.files.get('a')));
       for (const item of await env.result(Promise.all(all))) expect(item.equals(data)).to.equal(true);
-      expect(files.readsInFlight_max).to.equal(32);
+      expect(files.readBytesInFlight_max).to.equal(8 << 20);
     });
 
     it('reads from the node named in the options', async () => {

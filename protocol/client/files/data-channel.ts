@@ -1,0 +1,182 @@
+/** One connection to each node for file data, with a window in each direction and timeouts that follow progress. */
+import type { Env } from '../../platform/env.js';
+import type { TimerHeap } from '../../platform/timer-heap.js';
+import type { Link } from '../links/link.js';
+import type { LinkPool, LinkPoolOptions } from '../links/links.js';
+import type { ResolvedOptions } from '../session/arguments.js';
+import { abandonedQueryError } from '../session/calls/call-errors.js';
+import { Queries, type QuerySpec, type QuerySupervisor } from '../session/calls/query.js';
+import { type QueryKind, runQuery } from '../session/calls/run-query.js';
+import type { Attempt } from '../session/lanes/flow-window.js';
+import type { CallResponse } from '../session/types.js';
+import { SMALL_BYTES_MAX } from './chunks.js';
+import { ReadBalancer } from './read-balancer.js';
+import type { TransferWaits } from './transfer-waits.js';
+import { TransferWindow } from './transfer-window.js';
+
+/** The minimum timeout of a patient request while its node responds to pings, which allows for a slow disk. */
+export const PATIENT_TIMEOUT_MS_MIN = 60_000;
+/** Ends a request in any case, because a node that has stopped reading also reports progress. */
+const REQUEST_MS_MAX = 30 * 60_000;
+/** How often a request whose own timeout has passed checks that it can still succeed. */
+const RECHECK_MS = 500;
+/** Idle seconds before a link is dropped. Allows for slow networks. */
+const LINK_IDLE_CHECKS_MAX = 10;
+
+export type ChunkOptions = Pick<ResolvedOptions, 'timeout_ms' | 'signal' | 'node' | 'tracer'>;
+
+/** The kind of a request that is safe to retry on one node after another. */
+export const IDEMPOTENT_QUERY: QueryKind = { hasEffect: false, responseKind: 'answer', group: '' };
+
+export interface ChannelRequest {
+  /** Default: an idempotent query with a response of kind `answer`. */
+  readonly kind?: QueryKind;
+  readonly buildMessage: QuerySpec['buildMessage'];
+  /** If true, the timeout is at least `PATIENT_TIMEOUT_MS_MIN` while the node responds to pings. */
+  readonly isPatient?: boolean;
+}
+
+/** A request that carries file data, or whose response does. */
+export interface DataRequest extends ChannelRequest {
+  /** `up` if the request carries the data, `down` if the response does. */
+  readonly direction: 'up' | 'down';
+  /** The size of the data, or an estimate if it is unknown. */
+  readonly bytes: number;
+  /** Replaces `options.node`. Called when the request's turn has come, because the best node can change until then. */
+  readonly chooseNode?: () => string;
+}
+
+export class DataChannel {
+  readonly #queries: Queries;
+  readonly #windows: Readonly<Record<DataRequest['direction'], TransferWindow>>;
+  readonly #balancer = new ReadBalancer<Link>();
+  #isClosed = false;
+
+  constructor(env: Env, settings: LinkPoolOptions, nodes: readonly string[]) {
+    this.#queries = new Queries(env, { ...settings, idleChecks_max: LINK_IDLE_CHECKS_MAX });
+    this.#windows = { up: new TransferWindow(this.timers), down: new TransferWindow(this.timers) };
+    this.links.watch({ onLeaderChanged: () => this.#queries.onLinksChanged() });
+    this.links.start(nodes);
+  }
+
+  get links(): LinkPool {
+    return this.#queries.links;
+  }
+
+  get timers(): TimerHeap {
+    return this.#queries.timers;
+  }
+
+  /** When a request with file data last succeeded, or a part of a slow message last arrived at either end. */
+  get lastProgress_ms(): number {
+    const { up, down } = this.#windows;
+    return Math.max(up.lastResponse_ms, down.lastResponse_ms, lastProgressOf(this.links.all));
+  }
+
+  /** Sends a request when the window has room for its data. @throws ConcordError */
+  async send(request: DataRequest, options: ChunkOptions, waits: TransferWaits): Promise<CallResponse> {
+    const { direction, bytes, isPatient = false } = request;
+    const { timeout_ms, signal } = options;
+    const window = this.#windows[direction];
+    const started_ms = this.timers.now();
+    const progress_ms = () => Math.max(started_ms, window.lastResponse_ms, lastProgressOf(this.links.all));
+    const extraTime_ms = () => this.extraTimeAfter(progress_ms(), timeout_ms, isPatient);
+    const attempt =
+      window.tryBegin(bytes) ??
+      (await waits.wait<Attempt>({ timeout_ms, signal, extraTime_ms }, (start) =>
+        // Each transfer has one options object for all its requests.
+        window.enqueue(options, bytes, start),
+      ));
+    let hasSucceeded = false;
+    try {
+      const node = request.chooseNode?.() ?? options.node;
+      // If the turn came only because other requests failed, the wait counts towards the timeout.
+      const since_ms = progress_ms();
+      const ownProgress_ms = () => Math.max(since_ms, window.lastAdvance_ms);
+      const response = await this.#run(request, { ...options, node }, ownProgress_ms, request);
+      hasSucceeded = true;
+      return response;
+    } finally {
+      window.end(attempt, hasSucceeded);
+    }
+  }
+
+  /** Sends a request without file data, which needs no room in a window. @throws ConcordError */
+  ask(request: ChannelRequest, options: ChunkOptions): Promise<CallResponse> {
+    const started_ms = this.timers.now();
+    return this.#run(request, options, () => started_ms);
+  }
+
+  /** Returns how long to wait before asking again, or 0 if the timeout that began at `progress_ms` has passed. */
+  extraTimeAfter(progress_ms: number, timeout_ms: number, isPatient: boolean, links = this.links.all): number {
+    const idle_ms = this.timers.now() - progress_ms;
+    if (idle_ms < timeout_ms) return timeout_ms - idle_ms;
+    const isAlive = isPatient && links.some(({ isUp, isSilent }) => isUp && !isSilent);
+    return isAlive ? Math.max(0, Math.min(RECHECK_MS, PATIENT_TIMEOUT_MS_MIN - idle_ms)) : 0;
+  }
+
+  /** Sends a request to `node`, and fails if it is not connected. If `node` is empty, any node can respond. */
+  #run(
+    { kind = IDEMPOTENT_QUERY, buildMessage, isPatient = false }: ChannelRequest,
+    { timeout_ms, signal, node, tracer }: ChunkOptions,
+    progress_ms: () => number,
+    data?: DataRequest,
+  ): Promise<CallResponse> {
+    // The client may have closed during the backoff before this retry, in which case no response would ever arrive.
+    if (this.#isClosed) return Promise.reject(abandonedQueryError('CLOSED', true));
+    const { timers } = this;
+    const started_ms = timers.now();
+    const extraTime_ms = (link: Link | undefined) => {
+      if (timers.now() - started_ms > Math.max(timeout_ms, REQUEST_MS_MAX)) return 0;
+      const links = link ? [link] : this.links.all.filter((other) => node === '' || other.node === node);
+      return this.extraTimeAfter(Math.max(progress_ms(), lastProgressOf(links)), timeout_ms, isPatient, links);
+    };
+    const isBalanced = data?.direction === 'down' && node === '' && !kind.hasEffect && !kind.prefersLeader;
+    const supervisor = isBalanced ? this.#balance(data.bytes, extraTime_ms) : { extraTime_ms };
+    const left_ms = Math.max(1, progress_ms() + timeout_ms - started_ms);
+    const firstCheck_ms = isBalanced ? Math.min(left_ms, this.#balancer.overdue_ms) : left_ms;
+    const deadline_ms = Math.ceil(Math.max(timeout_ms, isPatient ? PATIENT_TIMEOUT_MS_MIN : 0));
+    const options = { timeout_ms: firstCheck_ms, signal, node, fence: '', onReceipt: undefined, tracer };
+    return runQuery(this.#queries, options, { ...kind, supervisor }, node === '', (correlation) =>
+      buildMessage(correlation, deadline_ms),
+    );
+  }
+
+  /** A read leaves only one slow node, so that it does not multiply the load of an overloaded cluster. */
+  #balance(bytes: number, extraTime_ms: QuerySupervisor['extraTime_ms']): QuerySupervisor {
+    const { timers } = this;
+    const balancer = this.#balancer;
+    let hasMoved = false;
+    return {
+      chooseLink: (tried) =>
+        balancer.choose(
+          this.links.preferred.filter((link) => !tried.has(link)),
+          timers.now(),
+        ),
+      extraTime_ms: (link) => Math.min(extraTime_ms(link), hasMoved ? Infinity : balancer.overdue_ms),
+      shouldLeave: (link, sent_ms) => {
+        const now_ms = timers.now();
+        if (hasMoved || !balancer.isOverdue(link, sent_ms, now_ms)) return false;
+        if (this.links.preferred.every((other) => other === link)) return false;
+        // The first node still sends the data, so a read that the client's own link delays must not be repeated.
+        const isCheap = bytes <= SMALL_BYTES_MAX && this.#windows.down.requestsInFlight === 1 && !link.isSlow;
+        hasMoved = isCheap || balancer.isOvertaken(link, sent_ms);
+        if (hasMoved) balancer.onOverdue(link, sent_ms, now_ms);
+        return hasMoved;
+      },
+      onResponse: (link, sent_ms) => balancer.onResponse(link, sent_ms, timers.now()),
+    };
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#queries.abandonAll();
+    this.#queries.stop();
+  }
+}
+
+function lastProgressOf(links: readonly Link[]): number {
+  let last_ms = Number.NEGATIVE_INFINITY;
+  for (const link of links) last_ms = Math.max(last_ms, link.lastSlowProgress_ms);
+  return last_ms;
+}

@@ -1,0 +1,87 @@
+/**
+ * Limits the file data that a client has in flight in one direction. The limit is that of a lane, but nodes do not
+ * report delays of file data, so a response counts as delayed if it takes much longer than on an idle link.
+ */
+import { type Attempt, FlowWindow } from '../session/lanes/flow-window.js';
+import { sizeClassOf, TurnQueue } from './turn-queue.js';
+
+/** On a slow link, a second chunk in flight doubles the latency. Just below that, one chunk fills the link alone. */
+const QUEUEING_FRACTION_MAX = 0.9;
+/** A shorter queue is harmless, and cannot be told from the variation of the nodes' disks. */
+const QUEUEING_MS_MIN = 200;
+/** Even an empty request has headers and costs the node work. */
+const REQUEST_BYTES_MIN = 1024;
+
+export class TransferWindow {
+  readonly #clock: { now(): number };
+  readonly #flow = new FlowWindow();
+  readonly #queue = new TurnQueue();
+  /** For each attempt in flight, oldest first: true if it was sent while no other was in flight. */
+  readonly #inFlight = new Map<Attempt, boolean>();
+  /** For each size class, the fastest response since the last one that had the link to itself. */
+  readonly #fastest = new Map<number, { readonly bytes: number; readonly latency_ms: number }>();
+  #lastAdvance_ms = Number.NEGATIVE_INFINITY;
+
+  constructor(clock: { now(): number }) {
+    this.#clock = clock;
+  }
+
+  get requestsInFlight(): number {
+    return this.#inFlight.size;
+  }
+
+  /** When a request last succeeded. */
+  get lastResponse_ms(): number {
+    return this.#flow.lastResponse_ms;
+  }
+
+  /** When the oldest request in flight last succeeded, which is progress for all requests behind it. */
+  get lastAdvance_ms(): number {
+    return this.#lastAdvance_ms;
+  }
+
+  /** Begins an attempt, unless the request has to wait for its turn. */
+  tryBegin(bytes: number): Attempt | undefined {
+    return this.#flow.isOpen && this.#queue.isEmpty ? this.#begin(bytes) : undefined;
+  }
+
+  /** Calls `start` in the request's turn. Returns a function that withdraws the request. */
+  enqueue(owner: object, bytes: number, start: (attempt: Attempt) => void): () => void {
+    return this.#queue.add(owner, Math.max(bytes, REQUEST_BYTES_MIN), () => start(this.#begin(bytes)));
+  }
+
+  end(attempt: Attempt, hasSucceeded: boolean): void {
+    if (hasSucceeded) this.#adapt(attempt);
+    this.#inFlight.delete(attempt);
+    this.#flow.endAttempt(attempt);
+    while (this.#flow.isOpen && this.#queue.startNext());
+  }
+
+  #begin(bytes: number): Attempt {
+    const attempt = this.#flow.beginAttempt(Math.max(bytes, REQUEST_BYTES_MIN), this.#clock.now());
+    this.#inFlight.set(attempt, this.#inFlight.size === 0);
+    return attempt;
+  }
+
+  #adapt(attempt: Attempt): void {
+    const { bytes, sent_ms } = attempt;
+    const now_ms = this.#clock.now();
+    const latency_ms = now_ms - sent_ms;
+    if (this.#inFlight.keys().next().value === attempt) this.#lastAdvance_ms = now_ms;
+    // If the link has become slower, the window shrinks until an attempt is alone, and then grows from its latency.
+    if (this.#inFlight.get(attempt) === true) this.#fastest.clear();
+    const idle_ms = this.#estimateIdleLatency(bytes);
+    if (latency_ms < idle_ms) this.#fastest.set(sizeClassOf(bytes), { bytes, latency_ms });
+    if (latency_ms - idle_ms > Math.max(QUEUEING_MS_MIN, QUEUEING_FRACTION_MAX * idle_ms))
+      this.#flow.onDelayed(attempt);
+    this.#flow.onExecuted(attempt, now_ms, !this.#queue.isEmpty);
+  }
+
+  /** An upper bound, because latency grows at most in proportion to size. */
+  #estimateIdleLatency(bytes: number): number {
+    let idle_ms = Number.POSITIVE_INFINITY;
+    for (const sample of this.#fastest.values())
+      idle_ms = Math.min(idle_ms, sample.latency_ms * Math.max(1, bytes / sample.bytes));
+    return idle_ms;
+  }
+}
