@@ -51,9 +51,13 @@ function toFixedCondition({ 'if-match': tags, 'if-none-match': excluded }: Incom
   return Number.isSafeInteger(ifVersion) && others.length === 0 && excluded === undefined ? { ifVersion } : undefined;
 }
 
-/** @throws ConcordError CONFLICT */
-export async function toWriteCondition(headers: IncomingHttpHeaders, readCurrent: ReadCurrent): Promise<Condition> {
-  const fixed = toFixedCondition(headers);
+/** `mustRead` is true if `readCurrent` checks a condition of its own. @throws ConcordError CONFLICT */
+export async function toWriteCondition(
+  headers: IncomingHttpHeaders,
+  readCurrent: ReadCurrent,
+  mustRead = false,
+): Promise<Condition> {
+  const fixed = mustRead ? undefined : toFixedCondition(headers);
   if (fixed !== undefined) return fixed;
   const { version = 0 } = (await readCurrent()) ?? {};
   if (checkReadConditions(headers, version) === undefined) return { ifVersion: version };
@@ -66,12 +70,13 @@ export async function writeConditionally<T>(
   { request: { headers }, options }: RouteCall<unknown, unknown>,
   readCurrent: ReadCurrent,
   write: (condition: Condition) => Promise<T>,
+  mustRead = false,
 ): Promise<T> {
-  const fixed = toFixedCondition(headers);
+  const fixed = mustRead ? undefined : toFixedCondition(headers);
   if (fixed !== undefined) return await write(fixed);
   const end_ms = performance.now() + options.timeout_ms;
   for (;;) {
-    const condition = await toWriteCondition(headers, readCurrent);
+    const condition = await toWriteCondition(headers, readCurrent, mustRead);
     try {
       return await write(condition);
     } catch (error) {
@@ -84,9 +89,9 @@ export async function writeConditionally<T>(
  * Returns the inclusive range to send, which is unsatisfiable if `start > end`. A server may ignore other forms.
  * `range-parser` 1.3 rejects a suffix that is longer than the file, and version 2 requires Node.js 22.
  */
-export function selectRange(headers: IncomingHttpHeaders, size: number, version: number) {
-  const [, first = '', last = ''] = /^bytes=(\d*)-(\d*)$/i.exec(headers.range ?? '') ?? [];
-  if (first + last === '' || (headers['if-range'] ?? toEtag(version)) !== toEtag(version)) return undefined;
+export function selectRange(header: string | undefined, size: number) {
+  const [, first = '', last = ''] = /^bytes=(\d*)-(\d*)$/i.exec(header ?? '') ?? [];
+  if (first + last === '') return undefined;
   if (first === '' && size === 0) return undefined;
   if (first === '') return { start: Math.max(0, size - Number(last)), end: size - 1 };
   return { start: Number(first), end: Math.min(Number(last || size), size - 1) };

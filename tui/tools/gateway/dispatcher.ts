@@ -16,6 +16,7 @@ import { badRequest, HttpError, overloaded, stopping } from './problems.js';
 import { ResponseBuffers } from './response-buffers.js';
 import { COMMON_QUERY, parametersOf, RawResponse, type Route, type RouteCall, type WriteChunk } from './route.js';
 import { SharedLimit } from './shared-limit.js';
+import { TransferLimits } from './transfer-limits.js';
 import { checkHeaders, createParser, createQueryParser, parseFenceHeader } from './validation.js';
 import { WaitSlots } from './wait-slots.js';
 
@@ -53,8 +54,8 @@ export class Dispatcher {
 
   createHandler(route: Route): (request: FastifyRequest, reply: FastifyReply) => Promise<void> {
     const parse = this.#createParser(route);
-    const isTransfer = route.takes === 'file' || route.result === 'file';
-    const slots = new SharedLimit(isTransfer ? GATEWAY_LIMITS.transfers_max : GATEWAY_LIMITS.requests_max);
+    const slots = new SharedLimit(GATEWAY_LIMITS.requests_max);
+    const transfers = new TransferLimits();
     return async (request, reply) => {
       const client = await this.#settings.pool.authenticate(request.headers.authorization);
       // A fenced read records its token, which can fence off other callers.
@@ -67,8 +68,14 @@ export class Dispatcher {
       client.requestCount++;
       const body = new RequestBody(request.raw, caller, route.body_bytes_max);
       let freeWaitSlot: (() => void) | undefined;
+      let endTransfer: (() => void) | undefined;
+      const admitTransfer = (length: number) => {
+        endTransfer = transfers.admit(caller, length);
+      };
       try {
-        const call = await parse(request, client, body);
+        if (route.takes === 'file')
+          admitTransfer(Number(request.headers['content-length'] ?? Number.POSITIVE_INFINITY));
+        const call = await parse(request, client, body, admitTransfer);
         const awaitedName = awaitedNameOf(route, call);
         if (awaitedName !== undefined) {
           freeWaitSlot = this.#waitSlots.take(`${route.id} ${awaitedName}`);
@@ -83,6 +90,7 @@ export class Dispatcher {
       } finally {
         if (freeWaitSlot) freeWaitSlot();
         else slots.add(caller, -1);
+        endTransfer?.();
         body.release();
         client.requestCount--;
       }
@@ -99,6 +107,7 @@ export class Dispatcher {
       { raw: request, headers, params, query: queryText }: FastifyRequest,
       client: PooledClient,
       requestBody: RequestBody,
+      admitTransfer: Call['admitTransfer'],
     ): Promise<Call> => {
       const { '*': rest = '', [parameter ?? '']: name = rest, id = '1' } = params as Record<string, string>;
       if (parameter === 'name') checkName('the name in the path', name);
@@ -125,6 +134,7 @@ export class Dispatcher {
         downloadOptions: { ...fenceOption, signal, ...(timeout_ms && { timeout_ms }) },
         signal,
         buffers: this.#buffers,
+        admitTransfer,
       };
     };
   }

@@ -10,8 +10,14 @@ export const GATEWAY_LIMITS = {
   /** Beyond this number of waits, only a name with fewer than `name_waits_min` gets another. */
   shared_waits_max: 2048,
   name_waits_min: 16,
-  /** Uploads, and separately downloads. Each can buffer about 10 MB. */
+  /** The slots for uploads, and separately for downloads, of files that are not small. Each can buffer about 10 MB. */
   transfers_max: 64,
+  /** A shorter transfer needs only its fraction of a slot. */
+  slot_bytes: 2 << 20,
+  /** A transfer of this size needs no slot. As a download, it counts towards `unsent_bytes_max`. */
+  small_file_bytes_max: 512 << 10,
+  /** The declared lengths of the small uploads in flight. */
+  small_upload_bytes_max: 64 << 20,
   /** Leaves room for the escapes and base64 of a value of 1 MB. */
   body_bytes_max: 4 << 20,
   /** Of a request with jobs or a result. Escaping all non-ASCII characters can triple a value of 16 MiB. */
@@ -20,7 +26,7 @@ export const GATEWAY_LIMITS = {
   job_downloads_max: 4,
   /** The bodies of all requests in flight, except those of files. */
   buffered_bytes_max: 128 << 20,
-  /** The responses and watch events that callers have not read yet, except files. */
+  /** The responses and watch events that callers have not read yet, except large files. */
   unsent_bytes_max: 128 << 20,
   /** A body or response of this size is exempt from the limits on all of them, so renewals and acks always fit. */
   light_bytes_max: 16 << 10,

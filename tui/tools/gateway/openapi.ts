@@ -28,6 +28,19 @@ const CONTENTS = {
 const FAILURE = { description: 'The request failed.', content: { [PROBLEM_TYPE]: { schema: { $ref: 'Problem#' } } } };
 const ETAG = { ETag: { type: 'string', description: 'The version, for `If-Match` and `If-None-Match`.' } };
 
+const FILE_HEADERS = {
+  ...ETAG,
+  'Last-Modified': { type: 'string', description: 'When this version was written.' },
+  'Concord-Expires-At': {
+    type: 'string',
+    description: 'When the file expires, in ISO 8601 format. Absent if it never does.',
+  },
+  'Concord-Metadata': {
+    type: 'string',
+    description: 'The metadata, as a JSON object in ASCII. Absent if there is none.',
+  },
+};
+
 function toJsonSchema(schema: z.ZodType): z.core.JSONSchema.JSONSchema {
   return z.toJSONSchema(schema, {
     target: 'openapi-3.0',
@@ -48,7 +61,11 @@ export function describeRoute(route: Route, tag: string): FastifySchema {
   const { id, method, summary, headers = [], query, body, example, takes, result } = route;
   const content = typeof result === 'string' ? CONTENTS[result] : { [JSON_TYPE]: { schema: toJsonSchema(result) } };
   const hasEtag = headers.includes('if-match') && method !== 'DELETE';
-  const success = { description: 'The request succeeded.', content, ...(hasEtag && { headers: ETAG }) };
+  const success = {
+    description: 'The request succeeded.',
+    content,
+    ...(hasEtag && { headers: result === 'file' ? FILE_HEADERS : ETAG }),
+  };
   return {
     operationId: id,
     summary,

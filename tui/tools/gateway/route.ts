@@ -23,8 +23,14 @@ export const HEADERS = {
   'if-match': 'The `ETag` that the key or file must have, a list of alternatives, or `*` if it must exist.',
   'if-none-match':
     'Each `ETag` that the key or file must not have, or `*` if it must not exist. Otherwise a read gets 304, and a write 412.',
+  'if-modified-since':
+    'The `Last-Modified` date that the caller has. If the file is unchanged, the response is 304. Ignored with `If-None-Match`.',
+  'if-unmodified-since':
+    'The request fails with 412 if the file has changed since this `Last-Modified` date. Ignored with `If-Match`.',
+  'concord-metadata':
+    'The metadata of the file: a JSON object of strings, such as `{"owner": "ada"}`, with `\\u` escapes beyond ASCII. Default: unchanged in a conditional request, otherwise none.',
   range: 'One range of bytes, such as `bytes=0-1023` or `bytes=-100`.',
-  'if-range': 'The `ETag` that the file must have for `Range` to apply.',
+  'if-range': 'The `ETag` or `Last-Modified` date that the file must have for `Range` to apply.',
 };
 
 export interface RouteCall<Query, Body> {
@@ -45,6 +51,8 @@ export interface RouteCall<Query, Body> {
   /** Aborted if the caller disconnects or the gateway shuts down. */
   readonly signal: AbortSignal;
   readonly buffers: ResponseBuffers;
+  /** Reserves the memory for streaming `length` bytes until the response ends. Call it once. @throws HttpError 429 */
+  admitTransfer(length: number): void;
 }
 
 /** Resolves when the connection can take more, or has closed. */

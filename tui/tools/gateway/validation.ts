@@ -10,7 +10,14 @@ import { badRequest } from './problems.js';
 import type { Route } from './route.js';
 
 const READ_HEADERS = ['concord-fence'];
-const WRITE_HEADERS = [...READ_HEADERS, 'idempotency-key', 'if-match', 'if-none-match', 'content-range'];
+const WRITE_HEADERS = [
+  ...READ_HEADERS,
+  'idempotency-key',
+  'if-match',
+  'if-none-match',
+  'content-range',
+  'concord-metadata',
+];
 const MESSAGE_LENGTH_MAX = 200;
 /** An error for each of a million items would block the event loop for seconds. Zod's types lack this option. */
 const FIRST_ERROR_ONLY: object = { abortEarly: true };

@@ -89,12 +89,12 @@ describe("the gateway's headers", () => {
   });
 
   it('selects the whole file for a suffix range that is longer than the file', () => {
-    expect(selectRange({ range: 'bytes=-500' }, 100, 1)).to.deep.equal({ start: 0, end: 99 });
+    expect(selectRange('bytes=-500', 100)).to.deep.equal({ start: 0, end: 99 });
   });
 
   it('ignores several ranges, an unknown unit, and a suffix range of an empty file', () => {
     for (const range of ['bytes=0-1,5-6', 'items=5-', 'bytes=-1'])
-      expect(selectRange({ range }, 0, 1), range).to.equal(undefined);
+      expect(selectRange(range, 0), range).to.equal(undefined);
   });
 
   it('finds a weak tag in a list, but not a version inside another tag', () => {

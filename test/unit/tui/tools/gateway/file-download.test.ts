@@ -1,0 +1,79 @@
+import type { IncomingHttpHeaders } from 'node:http';
+import { expect } from 'chai';
+import { isFirstInItsSecond, parseHttpDate } from '../../../../../tui/tools/gateway/file-dates.js';
+import { respondWithFile } from '../../../../../tui/tools/gateway/file-download.js';
+import { GATEWAY_LIMITS } from '../../../../../tui/tools/gateway/limits.js';
+import { TransferLimits } from '../../../../../tui/tools/gateway/transfer-limits.js';
+import { MemoryFiles } from '../../../../support/tui/memory-files.js';
+
+describe('a download from the gateway', () => {
+  let memory: MemoryFiles;
+  beforeEach(() => {
+    memory = new MemoryFiles();
+    memory.set('f', 'old');
+  });
+
+  async function get(headers: IncomingHttpHeaders): Promise<string> {
+    const call = { cluster: memory, name: 'f', request: { method: 'GET', headers }, query: {}, options: {} };
+    const { status, content } = await respondWithFile(call as never);
+    return `${status} ${content}`;
+  }
+
+  for (const [headers, response, call] of [
+    [{}, '200 old', 'get f'],
+    [{ range: 'bytes=1-' }, '206 ld', 'get f'],
+    [{ 'if-none-match': '"1"' }, '304 ', 'stat f'],
+  ] as const)
+    it(`needs one library call for a small file with the headers ${JSON.stringify(headers)}`, async () => {
+      expect([await get(headers), memory.calls]).to.deep.equal([response, [call]]);
+    });
+
+  for (const [headers, replacements, response] of [
+    [{ 'if-none-match': '"9"' }, 9, '200 newer'],
+    [{ range: 'bytes=3-9' }, 9, '206 er'],
+    [{ range: 'bytes=-2' }, 1, '206 er'],
+    [{ range: 'bytes=-2' }, Number.POSITIVE_INFINITY, '200 newer'],
+    [{ range: 'bytes=0-1', 'if-range': '"1"' }, 1, '200 newer'],
+  ] as const)
+    it(`succeeds with ${JSON.stringify(headers)} if the file is replaced before ${replacements} reads`, async () => {
+      let count = 0;
+      memory.onCall = (method) => {
+        if (method === 'get' && count++ < replacements) memory.set('f', 'newer');
+      };
+      expect(await get(headers)).to.equal(response);
+    });
+});
+
+describe('the dates of conditional requests', () => {
+  it('parses the three formats of HTTP, and nothing else', () => {
+    const dates = ['Sun, 06 Nov 1994 08:49:37 GMT', 'Sunday, 06-Nov-94 08:49:37 GMT', 'Sun Nov  6 08:49:37 1994'];
+    for (const text of dates) expect(parseHttpDate(text), text).to.equal(784_111_777);
+    for (const text of ['5', '"5"', dates.join(', '), 'Sun, 99 Nov 1994 08:49:37 GMT'])
+      expect(parseHttpDate(text), text).to.equal(undefined);
+  });
+
+  it('identifies a version by its date only if the previous one is from an earlier second', () => {
+    const isFirst = (...ages_ms: number[]) =>
+      isFirstInItsSecond(
+        { version: 9, modified_at: 5300 },
+        ages_ms.map((age_ms, i) => ({ version: 9 - i, size: 0, sha256: '', age_ms })),
+      );
+    expect([isFirst(50), isFirst(50, 351), isFirst(50, 350), isFirst()]).to.deep.equal([true, true, false, false]);
+  });
+});
+
+describe("the gateway's limits on transfers", () => {
+  it('admits each size of transfer up to its limit, although larger ones are at theirs', () => {
+    const { transfers_max, slot_bytes, small_file_bytes_max, small_upload_bytes_max, light_bytes_max } = GATEWAY_LIMITS;
+    const limits = new TransferLimits();
+    const fill = (length: number, count: number) => {
+      const ends = Array.from({ length: count }, () => limits.admit('caller', length));
+      expect(() => limits.admit('caller', length)).to.throw('at its limit');
+      return ends;
+    };
+    for (const end of fill(slot_bytes / 2, 2 * transfers_max)) end();
+    fill(Number.POSITIVE_INFINITY, transfers_max);
+    fill(small_file_bytes_max, small_upload_bytes_max / small_file_bytes_max);
+    limits.admit('caller', light_bytes_max);
+  });
+});
