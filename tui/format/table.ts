@@ -31,7 +31,7 @@ export function formatTable(rows: readonly TableRow[], cell_max = Number.POSITIV
     columns,
     ...values.map((row) => columns.map((column) => truncate(formatCell(column, row.get(column)), cell_max, ELLIPSIS))),
   ];
-  const widths = columns.map((_, i) => Math.max(...lines.map((line) => widthForAlignment(line[i] ?? ''))));
+  const widths = columns.map((_, i) => lines.reduce((max, line) => Math.max(max, widthForAlignment(line[i] ?? '')), 0));
   const alignsRight = columns.map((column) => values.every((row) => isRightAligned(column, row.get(column))));
   return lines
     .map((line) =>

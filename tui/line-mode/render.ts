@@ -30,8 +30,9 @@ export function renderText(reply: Reply, command: CommandName | null, cell_max?:
   if (summary !== '') return escapeHidden(summary);
   if (reply.found === false) return '(empty)';
   if (command === null) return formatValue(result);
-  const { format } = getCommandDefinition(command);
-  return typeof format === 'string' ? RENDERERS[format](result, cell_max) : format.text(result, place);
+  const { format, plainResult } = getCommandDefinition(command);
+  const shown = result == null ? result : (plainResult?.(result) ?? result);
+  return typeof format === 'string' ? RENDERERS[format](shown, cell_max) : format.text(shown, place);
 }
 
 /** Renders values for `--raw`: bytes unchanged, strings unquoted, and other values as JSON, one per line. */

@@ -62,6 +62,8 @@ interface SaveOptions {
   readonly mode?: number;
   /** Runs when the data is complete, and returns the path to save it as. If it rejects, nothing is replaced. */
   choosePath?(): Promise<string>;
+  /** If false, the caller must sync the directory to make the file's name durable. Default: true. */
+  readonly syncsDirectory?: boolean;
 }
 
 /** Saves and returns the stream; replaces a file atomically and durably. @throws ConcordError LOCAL_FILE, CANCELLED */
@@ -69,7 +71,7 @@ export async function saveToDestination<S extends Readable>(
   read: () => S,
   destination: LocalDestination,
   signal: AbortSignal | undefined,
-  { mode, choosePath }: SaveOptions = {},
+  { mode, choosePath, syncsDirectory = true }: SaveOptions = {},
 ): Promise<S> {
   const { file, existing, isStream } = destination;
   if (isStream) {
@@ -97,7 +99,7 @@ export async function saveToDestination<S extends Readable>(
       existing === undefined ? '; no partial file was left' : '; the existing file is unchanged',
     );
   }
-  syncSavedFile(path);
+  if (syncsDirectory) syncSavedFile(path);
   return stream;
 }
 

@@ -73,7 +73,7 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
       const effect =
         (await describeDeletion(command, () => context.cluster()).catch(() => null)) ??
         (await describeLoss(command, context, new AbortController().signal));
-      return effect && `${line.trim()}: ${effect}; this cannot be undone`;
+      return effect && `${line.trim()}: ${effect}; ${describeFinality(command)}`;
     },
     isQuitCommand: (line) => tryParseCommand(line)?.word === 'exit',
     execute(line, signal, onProgress, selection = {}) {
@@ -121,8 +121,13 @@ function observeWhenConnected(handle: ClusterHandle, listener: (event: Observati
   };
 }
 
+function describeFinality(command: ParsedCommand): string {
+  const isRevertible = command.word === 'rm' && command.flags.purge === undefined;
+  return isRevertible ? '`revert` can restore only one file at a time' : 'this cannot be undone';
+}
+
 function confirmationFor(command: ParsedCommand | null): Confirmation | null {
   if (command === null || !needsConfirmation(command)) return null;
-  const effect = command.word === 'drill' ? 'injects real faults into this cluster' : 'this cannot be undone';
+  const effect = command.word === 'drill' ? 'injects real faults into this cluster' : describeFinality(command);
   return { text: `${command.line.trim()}: ${effect}`, line: addYesFlag(command) };
 }

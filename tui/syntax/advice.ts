@@ -64,11 +64,18 @@ export class AdviceError extends ConcordError {
   readonly text: Text;
   /** Replaces the hint of the error code. */
   readonly hintText: Text | undefined;
+  /** Lines that are printed below the error. */
+  readonly notes: readonly string[] | undefined;
 
-  constructor(code: ErrorCode, text: Text, options: { definite?: boolean; details?: ErrorDetails; hint?: Text } = {}) {
+  constructor(
+    code: ErrorCode,
+    text: Text,
+    options: { definite?: boolean; details?: ErrorDetails; hint?: Text; notes?: readonly string[] } = {},
+  ) {
     super(code, String(text), options);
     this.text = text;
     this.hintText = options.hint;
+    this.notes = options.notes;
   }
 
   override get hint(): string {

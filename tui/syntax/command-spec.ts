@@ -67,6 +67,8 @@ export interface ArgumentKinds {
   path: string;
   /** The path of a file in the cluster. */
   file: string;
+  /** A folder in the cluster, without a trailing slash. The root, typed as `/`, is ''. */
+  folder: string;
   choice: string;
   switch: true;
 }
@@ -108,6 +110,8 @@ export interface ArgumentSpec {
   readonly effect?: CommandEffect;
   /** The name of a flag that can be given instead of this argument, or the names of several. */
   readonly replacedByFlag?: string | readonly string[];
+  /** The name of a flag with which this argument is a `folder` instead of a `file`. */
+  readonly isFolderWith?: string;
   /** Advice that is appended to the error for an invalid value, in case the user meant something else. */
   readonly adviceIfInvalid?: Text;
   /** Shown in the usage line instead of `name`. */
@@ -115,6 +119,12 @@ export interface ArgumentSpec {
   /** Literal values that are accepted in addition to the values of the argument's kind, such as `auto`. */
   readonly keywords?: readonly string[];
   readonly choices?: Readonly<Record<string, ArgumentChoice>>;
+}
+
+/** Returns the argument as a command with `flags` reads it. */
+export function resolveArgument(argument: ArgumentSpec, flags: object): ArgumentSpec {
+  const { name, help, isFolderWith } = argument;
+  return isFolderWith !== undefined && Object.hasOwn(flags, isFolderWith) ? { name, help, kind: 'folder' } : argument;
 }
 
 export interface FlagSpec {

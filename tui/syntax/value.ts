@@ -38,7 +38,9 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
     case 'path':
       return expandHome(readText(token, parameter.name));
     case 'file':
-      return readFilePath(token, parameter.name);
+      return readFilePath(token, parameter);
+    case 'folder':
+      return readFolderPath(token, parameter.name);
     case 'node':
       return requireMaxLength(readText(token, parameter.name), LIMITS.id_length_max, token);
     case 'newcomer':
@@ -180,10 +182,19 @@ function requireMaxLength(text: string, max: number, token: Token): string {
   return text;
 }
 
-function readFilePath(token: Token, name: string): string {
+function readFilePath(token: Token, { name, isFolderWith }: ArgumentSpec): string {
   const path = readText(token, name);
   const problem = findPathProblem(path);
-  if (problem !== undefined) throw usageError(`${quoteTruncated(path)} ${problem}`, token.start);
+  if (problem === undefined) return path;
+  const remedy = isFolderWith !== undefined && path.endsWith('/') ? `; for a folder, add --${isFolderWith}` : '';
+  throw usageError(`${quoteTruncated(path)} ${problem}${remedy}`, token.start);
+}
+
+function readFolderPath(token: Token, name: string): string {
+  const text = readText(token, name);
+  const path = text.replace(/(?<!\/)\/+$/, '');
+  const problem = path === '' ? undefined : findPathProblem(path);
+  if (problem !== undefined) throw usageError(`${quoteTruncated(text)} ${problem}`, token.start);
   return path;
 }
 

@@ -43,6 +43,8 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   readonly printsSummary?: true;
   /** If true, the TUI shows the result's rows below the success message. */
   readonly showsResultRows?: true;
+  /** Returns the part of the result that text output shows, where `--json` has more. */
+  plainResult?(result: NonNullable<R>): unknown;
   screenResult?(result: NonNullable<R>): unknown;
   /** Captures the MESI letters in the TUI's success message or table cells, which get the colours of their states. */
   readonly cacheStatePattern?: RegExp;

@@ -9,6 +9,7 @@ import {
   type CommandEffect,
   countValueTokens,
   isVariadic,
+  resolveArgument,
 } from '../../syntax/command-spec.js';
 import { TYPOGRAPHIC_QUOTE, TYPOGRAPHIC_QUOTE_MESSAGE } from '../../syntax/json.js';
 import { isBlankLine, type LexedLine, lex, lexArgument, type Token, textOf } from '../../syntax/lexer.js';
@@ -229,7 +230,7 @@ function readArguments(
       for (const item of rest) parts.uses.push({ token: item, parameter: argument });
       used = positionals.length;
     } else if (token !== undefined) {
-      parsed[argument.name] = readArgument(token, argument);
+      parsed[argument.name] = readArgument(token, resolveArgument(argument, flags));
       parts.uses.push({ token, parameter: argument });
       // Check now that a choice such as `remove` has its argument, before the user is asked to confirm the command.
       const needs = argument.choices?.[token.text]?.needs;

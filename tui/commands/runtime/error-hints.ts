@@ -35,6 +35,7 @@ const CLI_HINTS: Partial<Record<ErrorCode, Text | ((names: ReturnType<typeof fin
     advice`Create the semaphore with ${suggest(`sem ${semaphore} set 3`)}, where 3 is the number of permits, or pass --limit to acquire. Without a stored limit, a semaphore exists only while permits are held.`,
   NO_SUCH_FILE: ({ path }) =>
     advice`Run ${suggest('ls')} to list files, or ${suggest(`versions ${path}`)} for earlier versions. To read a cache key, use ${suggest(`read ${path}`)}.`,
+  FILE_LIMIT: advice`Erase files with ${suggest('rm PATH --purge')}, or all removed files with ${suggest('compact --purge')}.`,
   NO_COPY: advice`Start the nodes that are down, then retry. If all are up, run ${suggest('lost')} to list lost files.`,
   TOO_FEW_COPIES: advice`Run ${suggest('nodes')}: a majority of the nodes must be up and have free disk space.`,
   TRANSFER_FAILED: advice`Run ${suggest('nodes')}: the target node must be up and caught up.`,

@@ -2,7 +2,7 @@
 import { ConcordError, type ErrorDetails } from '../../../protocol/errors.js';
 import { redactSecrets, redactSecretsDeep } from '../../../protocol/secrets/secret-text.js';
 import { CommandCall, type CommandContext, type CommandOutcome } from '../../connection/command-call.js';
-import { DEFAULT_PLACE, errorTextOf } from '../../syntax/advice.js';
+import { AdviceError, DEFAULT_PLACE, errorTextOf } from '../../syntax/advice.js';
 import type { CliCommandSpec } from '../../syntax/command-spec.js';
 import { withQuorumHint } from '../definitions/cluster/quorum-hint.js';
 import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '../parser/command-lookup.js';
@@ -120,6 +120,7 @@ export function errorReply(
     term: numberDetail(details, 'term'),
     index: numberDetail(details, 'index'),
     ms,
+    ...(failure instanceof AdviceError && failure.notes && { notes: failure.notes.map((note) => redactSecrets(note)) }),
   };
 }
 

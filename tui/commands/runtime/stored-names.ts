@@ -8,7 +8,14 @@ import { ConcordError } from '../../../protocol/errors.js';
 import type { Fence } from '../../../protocol/schema/fence.js';
 import type { DeliveryReceipt } from '../../../protocol/schema/receipt.js';
 import type { CommandCall } from '../../connection/command-call.js';
-import type { ArgumentKind, ArgumentSpec, FlagSpec, MessageArgument } from '../../syntax/command-spec.js';
+import {
+  type ArgumentKind,
+  type ArgumentSpec,
+  type FlagSpec,
+  type MessageArgument,
+  resolveArgument,
+} from '../../syntax/command-spec.js';
+import { isFolder } from '../definitions/files/folders/remote-folder.js';
 import { getCommandDefinition, getSupportedFlags, type ParsedCommand } from '../parser/command-lookup.js';
 
 type ExistenceCheck = (name: string, cluster: Cluster, options: CallOptions) => Promise<boolean>;
@@ -23,6 +30,8 @@ const EXISTENCE_CHECKS = {
   lock: async (name, cluster, options) => (await cluster.read('lock.find', [name], options)).value !== null,
   semaphore: async (name, cluster, options) => (await cluster.read('sem.find', [name], options)).value !== null,
   file: async (name, cluster, options) => (await cluster.files.versions(name, options)).length > 0,
+  folder: async (name, { files }, options) =>
+    (await isFolder(files, name, options)) || (await isFolder(files, name, { ...options, removed: true })),
 } satisfies Record<string, ExistenceCheck>;
 
 /** The check whether a queue exists uses its name as a glob, which can match many other queues. */
@@ -62,7 +71,11 @@ export async function withStoredUnicodeForms<C extends ParsedCommand>(command: C
   const definition = getCommandDefinition(command.word);
   return {
     ...command,
-    arguments: await resolveNames(args, definition.arguments, resolveName),
+    arguments: await resolveNames(
+      args,
+      definition.arguments.map((argument) => resolveArgument(argument, flags)),
+      resolveName,
+    ),
     flags: await resolveNames(flags, getSupportedFlags(definition), resolveName),
   };
 }
@@ -95,6 +108,7 @@ async function resolveValue(kind: ArgumentKind, value: unknown, resolveName: Nam
     case 'lock':
     case 'semaphore':
     case 'file':
+    case 'folder':
       return resolveName(kind, value as string);
     case 'locks':
       return Promise.all((value as readonly string[]).map((name) => resolveName('lock', name)));

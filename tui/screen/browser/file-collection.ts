@@ -45,6 +45,10 @@ export const FILE_COLLECTION: Collection = {
         ['size', formatSize(file.size) + (file.size < 1000 ? '' : ` (${formatCount(file.size)} bytes)`)],
         ['version', String(file.version)],
         ['written', `${formatAge(file.age_ms)} ago`],
+        [
+          'expires',
+          file.expires_at === null ? '' : `in ${formatAge(file.expires_at - file.modified_at - file.age_ms)}`,
+        ],
         ['replicas', formatNodes(file.on)],
         ['missing', { text: formatNodes(file.missing), tone: 'warn' }],
         ['type', file.contentType],

@@ -1,5 +1,5 @@
 /** CLI commands for replicated files, which can be uploaded to and downloaded from any node. */
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { basename, extname } from 'node:path';
 import type { Readable } from 'node:stream';
 import type {
@@ -14,6 +14,7 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import { isStandardInput } from '../../../../protocol/platform/standard-paths.js';
 import { type CommandCall, type CommandOutcome, runWithReceipt } from '../../../connection/command-call.js';
 import { formatSize } from '../../../format/format.js';
+import { tryOr } from '../../../platform/control-flow.js';
 import { resolveDestination, saveToDestination } from '../../../platform/local-file.js';
 import { AdviceError, advice, suggest, suggestInShell, type Text } from '../../../syntax/advice.js';
 import { formatValue } from '../../../syntax/format-value.js';
@@ -21,6 +22,17 @@ import { compareNames, formatList } from '../../../syntax/names.js';
 import { formatPath } from '../../../syntax/path-text.js';
 import { defineCommand } from '../define-command.js';
 import { ProgressMeter } from '../progress-meter.js';
+import {
+  FOLDER_DETAILS,
+  omitProblemLists,
+  RECURSIVE_FLAG,
+  rejectWithRecursive,
+  withFolderAdvice,
+} from './folders/folder-flags.js';
+import { type FolderReport, isFolderReport } from './folders/folder-run.js';
+import { getFolder } from './folders/get-folder.js';
+import { putFolder } from './folders/put-folder.js';
+import { describeFolderLoss, removeFolder } from './folders/remove-folder.js';
 
 const STDOUT_PATHS: ReadonlySet<string> = new Set(['-', '/dev/stdout', '/dev/fd/1']);
 
@@ -31,6 +43,7 @@ const PATH_ARGUMENT = {
   kind: 'file',
   help: 'the path of the file in the cluster, such as docs/notes.txt',
 } as const;
+const PATH_OR_FOLDER_ARGUMENT = { ...PATH_ARGUMENT, isFolderWith: RECURSIVE_FLAG.name } as const;
 const LOCAL_FILE_ARGUMENT = {
   name: 'local',
   kind: 'path',
@@ -53,13 +66,15 @@ const COPIES_FLAG = {
   choices: { quorum: { help: 'a majority', effect: 'none' }, all: { help: 'every node', effect: 'none' } },
 } as const;
 
+const EXPIRES_HELP = '`expires`: when the file will be deleted, as an ISO 8601 time, or null.';
+
 export const FILE_COMMANDS = {
   put: defineCommand({
     section: 'files',
     arguments: [
       LOCAL_FILE_ARGUMENT,
       {
-        ...PATH_ARGUMENT,
+        ...PATH_OR_FOLDER_ARGUMENT,
         adviceIfInvalid: advice`\`put\` uploads a file; to set a key, use ${suggest('write <key> <value>')}`,
       },
     ],
@@ -78,20 +93,28 @@ export const FILE_COMMANDS = {
         kind: 'value',
         help: `set metadata as an object of strings, such as {owner: "ada"}, quoted in a shell; {} for none (default: unchanged with --if-version, otherwise none)`,
       },
+      {
+        name: 'expire',
+        kind: 'span',
+        help: 'delete the file and all its versions after this time; 0 for never (default: unchanged with --if-version, otherwise never)',
+      },
+      { ...RECURSIVE_FLAG, help: 'upload the files in a local directory to a folder, and skip equal ones' },
     ],
     supportsFence: true,
     effect: 'changes',
     returns: '{path, version, size, sha256, on, missing}',
     help: 'upload a local file to the cluster',
-    details:
-      'The upload is atomic: readers never see a partial file. The previous version is kept: see `versions` and `revert`. To set a key, use `write` instead.\nTo upload from a pipe: `pg_dump shop | concord put - backup/shop.sql`\n`on`: the nodes that have the file.\n`missing`: the nodes that will fetch the file later.\n`size`: the file size in bytes.',
+    details: `The upload is atomic: readers never see a partial file. The previous version is kept: see \`versions\` and \`revert\`. To set a key, use \`write\` instead.\nTo upload from a pipe: \`pg_dump shop | concord put - backup/shop.sql\`\n\`on\`: the nodes that have the file.\n\`missing\`: the nodes that will fetch the file later.\n\`size\`: the file size in bytes.${FOLDER_DETAILS}`,
     examples: [
       'put logo.png img/logo.png',
       'put logo.png img/logo.png --if-version 3',
       'put logo.png img/logo.png --content-type image/png --metadata {owner: "ada"}',
+      'put report.csv exports/report.csv --expire 1h',
+      'put public site --recursive',
     ],
     format: 'record',
-    async run({ arguments: { local, path }, flags }, call) {
+    async run({ arguments: { local, path }, flags }, call): Promise<CommandOutcome<StoredFile | FolderReport>> {
+      rejectWithRecursive(flags, { '--if-version': 'if-version' in flags, 'standard input': isStandardInput(local) });
       if (flags.create && flags['if-version'] !== undefined)
         throw new ConcordError(
           'USAGE',
@@ -100,25 +123,35 @@ export const FILE_COMMANDS = {
       const ifVersion = flags.create ? 0 : flags['if-version'];
       const options = {
         ...copiesOption(flags.w),
+        ...expiryOption(flags.expire),
         ...(ifVersion === undefined ? {} : { ifVersion }),
         ...(flags['content-type'] === undefined ? {} : { contentType: flags['content-type'] }),
         // The client library validates the metadata.
         ...(flags.metadata === undefined ? {} : { metadata: flags.metadata as Record<string, string> }),
       };
+      if (flags.recursive) return putFolder(local, path, options, call);
       const outcome = await upload(local, call, async (source, transferOptions) =>
         (await call.cluster()).files.put(path, source, { ...options, ...transferOptions }),
       ).catch((error: unknown) => {
-        throw withWriteAdvice(error, local);
+        throw withWriteAdvice(error, local, path);
       });
       const warning = await warnIfEmptied(outcome.result, call);
       return warning === null ? outcome : { ...outcome, notes: [warning] };
     },
-    successText: describeStoredFile,
+    plainResult: omitProblemLists,
+    successText: (result) => (isFolderReport(result) ? '' : describeStoredFile(result)),
   }),
   append: defineCommand({
     section: 'files',
     arguments: [LOCAL_FILE_ARGUMENT, PATH_ARGUMENT],
-    flags: [COPIES_FLAG],
+    flags: [
+      COPIES_FLAG,
+      {
+        name: 'expire',
+        kind: 'span',
+        help: 'delete the file and all its versions after this time; 0 for never (default: unchanged)',
+      },
+    ],
     supportsFence: true,
     effect: 'changes',
     returns: '{path, version, size, sha256, on, missing}',
@@ -129,7 +162,11 @@ export const FILE_COMMANDS = {
     format: 'record',
     run: ({ arguments: { local, path }, flags }, call) =>
       upload(local, call, async (source, transferOptions) =>
-        (await call.cluster()).files.append(path, source, { ...copiesOption(flags.w), ...transferOptions }),
+        (await call.cluster()).files.append(path, source, {
+          ...copiesOption(flags.w),
+          ...expiryOption(flags.expire),
+          ...transferOptions,
+        }),
       ),
     successText: describeStoredFile,
   }),
@@ -137,7 +174,7 @@ export const FILE_COMMANDS = {
     section: 'files',
     arguments: [
       {
-        ...PATH_ARGUMENT,
+        ...PATH_OR_FOLDER_ARGUMENT,
         adviceIfInvalid: advice`\`get\` downloads a file; to get the value of a key, use ${suggest('read <key>')}`,
       },
       {
@@ -147,24 +184,39 @@ export const FILE_COMMANDS = {
         optional: true,
       },
     ],
-    flags: [VERSION_FLAG],
+    flags: [
+      VERSION_FLAG,
+      { ...RECURSIVE_FLAG, help: 'download the files in a folder to a local directory, and skip equal ones' },
+    ],
     supportsFence: true,
     effect: 'reads',
     returns: '{path, version, size, sha256, from, to}',
     help: 'download a file from the cluster',
-    details:
-      'The local file is written completely or not at all. Without a destination, the file is saved in the current directory and never overwrites an existing file. To get the value of a key, use `read` instead.\n`from`: the node that served the file.\n`to`: where the file was written.\n`size`: the file size in bytes.',
-    examples: ['get img/logo.png', 'get img/logo.png old.png --version 3', 'get backup/shop.sql -'],
+    details: `The local file is written completely or not at all. Without a destination, the file is saved in the current directory and never overwrites an existing file. To get the value of a key, use \`read\` instead.\n\`from\`: the node that served the file.\n\`to\`: where the file was written.\n\`size\`: the file size in bytes.${FOLDER_DETAILS}`,
+    examples: [
+      'get img/logo.png',
+      'get img/logo.png old.png --version 3',
+      'get backup/shop.sql -',
+      'get site public --recursive',
+    ],
     format: 'text',
-    run({ arguments: { path, local }, flags: { version } }, call) {
-      if (STDOUT_PATHS.has(local ?? '')) return printFile(path, version, call);
-      return download(path, local, version, call).catch((error: unknown) => {
-        throw local === undefined && version === undefined ? withReadAdvice(error, path) : error;
+    async run(
+      { arguments: { path, local }, flags },
+      call,
+    ): Promise<CommandOutcome<DownloadResult | FolderReport | null>> {
+      const { version } = flags;
+      const isStdout = STDOUT_PATHS.has(local ?? '');
+      rejectWithRecursive(flags, { '--version': version !== undefined, 'standard output': isStdout });
+      if (flags.recursive) return getFolder(path, local, call);
+      if (isStdout) return printFile(path, version, call);
+      return download(path, local, version, call).catch(async (error: unknown) => {
+        const advised = await withFolderAdvice(error, path, call);
+        throw advised === error && local === undefined && version === undefined ? withReadAdvice(error, path) : advised;
       });
     },
-    rawValues: getRawContent,
-    successText: ({ size: bytes, from, to }) =>
-      to === undefined ? '' : `downloaded ${formatSize(bytes)} to ${to}${from === null ? '' : ` from ${from}`}`,
+    rawValues: (result) => (result !== null && isFolderReport(result) ? null : getRawContent(result)),
+    plainResult: omitProblemLists,
+    successText: (result) => (isFolderReport(result) ? '' : describeDownload(result)),
   }),
   cat: defineCommand({
     section: 'files',
@@ -191,17 +243,18 @@ export const FILE_COMMANDS = {
         optional: true,
       },
     ],
+    flags: [{ name: 'removed', kind: 'switch', help: 'list only the removed files that `revert` can still restore' }],
     effect: 'reads',
-    returns: '[{path, version, size, on, missing, at, sha256}]',
+    returns: '[{path, version, size, on, missing, at, sha256, expires}]',
     help: 'list the files in the cluster',
-    details:
-      '`on`: the nodes that have the complete file.\n`missing`: the nodes that do not have the file yet.\n`at`: when the version was written, as an ISO 8601 time.\n`size`: the file size in bytes.',
-    examples: ['ls', 'ls docs/'],
+    details: `\`on\`: the nodes that have the complete file.\n\`missing\`: the nodes that do not have the file yet.\n\`at\`: when the version was written, as an ISO 8601 time.\n\`size\`: the file size in bytes.\n${EXPIRES_HELP}`,
+    examples: ['ls', 'ls docs/', 'ls docs/ --removed'],
     format: 'rows',
-    async run({ arguments: { prefix = '' } }, call) {
+    async run({ arguments: { prefix = '' }, flags: { removed } }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, async (options, { files }) => {
-        const rows: ReturnType<typeof toFileRow>[] = [];
-        for await (const file of files.list(prefix, options)) rows.push(toFileRow(file));
+        const rows: (ReturnType<typeof toFileRow> & ReturnType<typeof toExpiry>)[] = [];
+        for await (const file of files.list(prefix, { ...options, ...(removed && { removed }) }))
+          rows.push({ ...toFileRow(file), ...toExpiry(file) });
         return rows;
       });
       return toOutcome(entry);
@@ -215,10 +268,9 @@ export const FILE_COMMANDS = {
     flags: [VERSION_FLAG],
     supportsFence: true,
     effect: 'reads',
-    returns: '{path, version, size, on, missing, at, sha256, contentType, metadata}',
+    returns: '{path, version, size, on, missing, at, sha256, contentType, metadata, expires}',
     help: "show a file's version, size, hash and replicas",
-    details:
-      '`contentType`, `metadata`: the values that were set with `put`.\n`size`: the file size in bytes.\n`on`, `missing`: the nodes that have the complete file, and those that do not have it yet.\n`at`: when the version was written, as an ISO 8601 time.',
+    details: `\`contentType\`, \`metadata\`: the values that were set with \`put\`.\n\`size\`: the file size in bytes.\n\`on\`, \`missing\`: the nodes that have the complete file, and those that do not have it yet.\n\`at\`: when the version was written, as an ISO 8601 time.\n${EXPIRES_HELP}`,
     examples: ['stat docs/notes.txt'],
     format: 'record',
     async run({ arguments: { path }, flags }, call) {
@@ -227,28 +279,56 @@ export const FILE_COMMANDS = {
       );
       if (entry === undefined) throw new ConcordError('NO_SUCH_FILE', `file ${path} does not exist`);
       const { contentType, metadata } = entry;
-      return toOutcome({ ...toFileRow(entry), contentType: contentType || null, metadata });
+      return toOutcome({ ...toFileRow(entry), contentType: contentType || null, metadata, ...toExpiry(entry) });
     },
   }),
   rm: defineCommand({
     section: 'files',
-    arguments: [PATH_ARGUMENT],
-    flags: [IF_VERSION_FLAG],
+    arguments: [PATH_OR_FOLDER_ARGUMENT],
+    flags: [
+      IF_VERSION_FLAG,
+      {
+        name: 'purge',
+        kind: 'switch',
+        help: 'erase the file and all its versions, even if it is already removed; this cannot be reverted',
+        effect: 'destroys',
+      },
+      { ...RECURSIVE_FLAG, help: 'delete all files in a folder', effect: 'destroys' },
+    ],
     supportsFence: true,
     effect: 'changes',
     returns: '{path, version}',
     help: 'delete a file',
-    details: 'For 24 hours, `revert` can restore the file.',
-    examples: ['rm docs/notes.txt', 'rm docs/notes.txt --if-version 7'],
+    details: `Without --purge, \`revert\` can restore the file for 24 hours.${FOLDER_DETAILS}`,
+    examples: [
+      'rm docs/notes.txt',
+      'rm docs/notes.txt --if-version 7',
+      'rm passport.pdf --purge --yes',
+      'rm site --recursive --yes',
+    ],
     format: 'record',
-    async run({ arguments: { path }, flags }, call) {
+    async run(
+      { arguments: { path }, flags },
+      call,
+    ): Promise<CommandOutcome<Pick<StoredFile, 'path' | 'version'> | FolderReport>> {
+      const { purge } = flags;
+      rejectWithRecursive(flags, { '--if-version': 'if-version' in flags });
+      if (flags.recursive) return removeFolder(path, purge === true, call);
       const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) =>
-        files.remove(path, { ...options, ...ifVersionOption(flags['if-version']) }),
-      );
+        files.remove(path, { ...options, ...ifVersionOption(flags['if-version']), ...(purge && { purge }) }),
+      ).catch(async (error: unknown) => {
+        throw await withFolderAdvice(error, path, call);
+      });
       return toOutcome({ path, version: entry });
     },
-    successText: ({ path }) =>
-      advice`deleted ${path}; for 24 hours, \`revert\` can restore a version listed by ${suggest(`versions ${formatValue(path)}`)}`,
+    async describeLoss({ arguments: { path }, flags: { recursive, purge } }, call) {
+      return recursive ? describeFolderLoss(path, purge === true, call) : `it erases ${path} and all its versions`;
+    },
+    plainResult: omitProblemLists,
+    successText: ({ path }, { flags }) =>
+      flags.purge
+        ? `purged ${path} and all its versions`
+        : advice`deleted ${path}; for 24 hours, \`revert\` can restore a version listed by ${suggest(`versions ${formatValue(path)}`)}`,
   }),
   mv: defineCommand({
     section: 'files',
@@ -323,6 +403,10 @@ export const FILE_COMMANDS = {
 function describeStoredFile({ path, size, on, missing }: Pick<StoredFile, 'path' | 'size' | 'on' | 'missing'>): string {
   const summary = `stored ${path} (${formatSize(size)}) on ${formatList(on)}`;
   return missing.length === 0 ? summary : `${summary}; not yet on ${formatList(missing)}`;
+}
+
+function describeDownload({ size, from, to }: DownloadResult): string {
+  return to === undefined ? '' : `downloaded ${formatSize(size)} to ${to}${from === null ? '' : ` from ${from}`}`;
 }
 
 async function upload(
@@ -465,8 +549,20 @@ function toFileRow({ path, version, size, sha256, on, missing, age_ms }: FileSta
   };
 }
 
+function toExpiry({ expires_at }: FileState): { readonly expires: string | null } {
+  return { expires: expires_at === null ? null : toIsoTime(expires_at) };
+}
+
 function ageToIsoTime(age_ms: number): string {
-  return new Date(Date.now() - age_ms).toISOString().replace(/\.\d+/, '');
+  return toIsoTime(Date.now() - age_ms);
+}
+
+function toIsoTime(time_ms: number): string {
+  return new Date(time_ms).toISOString().replace(/\.\d+/, '');
+}
+
+function expiryOption(expire_ms: number | undefined): { expire_ms?: number } {
+  return expire_ms === undefined ? {} : { expire_ms };
 }
 
 function copiesOption(w: string | undefined): { copies?: 'quorum' | 'all' } {
@@ -490,8 +586,13 @@ function withReadAdvice(error: unknown, path: string): unknown {
   );
 }
 
-function withWriteAdvice(error: unknown, local: string): unknown {
+function withWriteAdvice(error: unknown, local: string, path: string): unknown {
   if (!(error instanceof ConcordError) || error.code !== 'LOCAL_FILE') return error;
+  if (tryOr(() => statSync(local).isDirectory(), false))
+    return withAdvice(
+      error,
+      advice`To upload its files, use ${suggest(`put ${formatPath(local)} ${formatPath(path)} --recursive`)}`,
+    );
   if (local === '-' || extname(local) !== '' || existsSync(local)) return error;
   return withAdvice(
     error,

@@ -142,8 +142,10 @@ describe('CLI file commands', () => {
     const error = await errorOf('put city Oslo');
     expect(error?.code).to.equal('LOCAL_FILE');
     expect(error?.message).to.contain('`write city <value>`');
-    for (const line of ['put logo.png img/logo.png', `put ${directory} docs`])
-      expect((await errorOf(line))?.message, line).to.equal('unreadable');
+    expect((await errorOf('put logo.png img/logo.png'))?.message).to.equal('unreadable');
+    expect((await errorOf(`put ${directory} docs`))?.message).to.equal(
+      `unreadable. To upload its files, use \`put ${directory} docs --recursive\``,
+    );
   });
 
   it('stores the content type and metadata with `put`, and shows them with `stat`', async () => {

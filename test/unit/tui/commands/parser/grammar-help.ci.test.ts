@@ -139,7 +139,7 @@ describe('command signatures', () => {
     expect(usageForLine('enqueue "unfinished')).to.equal('enqueue value [--file path]');
     expect(usageForLine('release')).to.equal('release lock [--token token]');
     expect(usageForLine('put')).to.equal(
-      'put local path [--create] [--if-version version] [--w quorum|all] [--content-type text] [--metadata value]',
+      'put local path [--create] [--if-version version] [--w quorum|all] [--content-type text] [--metadata value] [--expire duration] [--recursive]',
     );
     expect(usageForLine('write')).to.include('[--durability memory|quorum]');
     expect(usageForLine('-1')).to.equal('exit');

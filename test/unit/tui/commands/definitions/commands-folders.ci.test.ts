@@ -1,0 +1,250 @@
+/** Tests `put`, `get` and `rm` with `--recursive`, on real directories and a cluster in memory. */
+import { execFileSync } from 'node:child_process';
+import fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import { expect } from 'chai';
+import { ConcordError } from '../../../../../protocol/errors.js';
+import {
+  CONCURRENT_FILES_MAX,
+  LISTED_PROBLEMS_MAX,
+} from '../../../../../tui/commands/definitions/files/folders/folder-run.js';
+import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
+import { exitCodeOf } from '../../../../../tui/line-mode/exit-code.js';
+import { renderText } from '../../../../../tui/line-mode/render.js';
+import { createCommandContext, FakeCluster } from '../../../../support/tui/command-fakes.js';
+import { MemoryFiles } from '../../../../support/tui/memory-files.js';
+
+describe('CLI folder commands', function () {
+  this.timeout(30_000);
+  let directory = '';
+  let memory: MemoryFiles;
+  let meterTexts: string[];
+  const local = (path: string) => join(directory, path);
+  const manyNames = (folder: string) => Array.from({ length: 4 * CONCURRENT_FILES_MAX }, (_, i) => `${folder}/${i}`);
+  const listLocal = (path: string) => fs.readdirSync(local(path), { recursive: true }).sort();
+  const listStored = () => [...memory.stored.keys()].sort();
+  const store = (...paths: string[]) => paths.map((path) => memory.set(path, path));
+
+  function write(...paths: string[]): void {
+    for (const path of paths) {
+      fs.mkdirSync(dirname(local(path)), { recursive: true });
+      fs.writeFileSync(local(path), path);
+    }
+  }
+
+  /** `$` stands for the test's directory. */
+  function run(line: string, signal = new AbortController().signal) {
+    const context = createCommandContext(Object.assign(new FakeCluster(), { files: memory.files }));
+    return executeLine(
+      line.replaceAll('$', directory),
+      { ...context, onMeter: (text) => meterTexts.push(text) },
+      signal,
+    );
+  }
+
+  beforeEach(() => {
+    directory = fs.mkdtempSync(join(tmpdir(), 'folders-'));
+    memory = new MemoryFiles();
+    meterTexts = [];
+  });
+  afterEach(() => fs.rmSync(directory, { recursive: true }));
+
+  describe('put', () => {
+    it('stores only the files that differ in size or hash', async () => {
+      write('site/a', 'site/b', 'site/css/c', 'site/new');
+      store('site/a');
+      memory.set('site/b', 'SITE/B');
+      memory.set('site/css/c', '');
+      const reply = await run('put $/site/ site/ --recursive');
+      expect(memory.calls).to.have.members(['put site/b', 'put site/css/c', 'put site/new']);
+      expect(renderText(reply, 'put')).to.equal(
+        `path site  local ${directory}/site/  files 3  size 24  unchanged 1  omitted 0  failed 0`,
+      );
+      expect(reply.result).to.deep.include({ omissions: [], failures: [] });
+      expect([meterTexts[0]?.endsWith(' of 4 files'), meterTexts.at(-1)]).to.deep.equal([true, '']);
+    });
+
+    for (const [flags, fields, isStored] of [
+      ['', { on: [] }, true],
+      ['', { missing: ['n3'], contentType: 'text/css' }, false],
+      ['--w all', { missing: ['n3'] }, true],
+      ['', { expires_at: 5 }, true],
+      ['--expire 1h', {}, true],
+      ['--expire 1h --create', { expires_at: 5 }, false],
+      ['--content-type text/css', {}, true],
+      ['--content-type text/css', { contentType: 'text/css' }, false],
+      ['--metadata {a: "b"}', { metadata: { a: 'c' } }, true],
+      ['--metadata {a: "b"}', { metadata: { a: 'b' } }, false],
+    ] as const)
+      it(`${isStored ? 'stores' : 'skips'} an equal file that has ${JSON.stringify(fields)}, with ${flags || 'no flag'}`, async () => {
+        write('site/a');
+        memory.set('site/a', 'site/a', fields);
+        expect((await run(`put $/site site --recursive ${flags}`)).result).to.include({ files: Number(isStored) });
+      });
+
+    it('succeeds and reports links, special files, empty directories and modes', async () => {
+      write('site/run', 'other/secret');
+      fs.chmodSync(local('site/run'), 0o755);
+      fs.mkdirSync(local('site/empty'));
+      fs.symlinkSync(local('other'), local('site/link'));
+      execFileSync('mkfifo', [local('site/pipe')]);
+      const reply = await run('put $/site / --recursive');
+      expect([exitCodeOf(reply), listStored()]).to.deep.equal([0, ['run']]);
+      expect(reply.notes).to.have.members([
+        'file modes are not stored, so 1 file will not be executable after `get`',
+        'omitted link: a symbolic link',
+        'omitted pipe: a special file',
+        'omitted empty/: an empty directory',
+      ]);
+    });
+
+    it('continues after failed files, names each, and fails', async () => {
+      write('site/a', 'site/b', 'site/c');
+      memory.set('site/a', 'other');
+      memory.onCall = (_, path) => {
+        if (path === 'site/b') throw new ConcordError('LOCAL_FILE', 'unreadable');
+      };
+      const reply = await run('put $/site site --recursive --create');
+      expect([exitCodeOf(reply), reply.error?.message]).to.deep.equal([1, 'stored 1 file (6 B), 2 failed']);
+      expect(reply.notes).to.have.members(['failed a: file site/a already exists', 'failed b: unreadable']);
+      expect(reply.error?.details).to.include({ files: 1, failed: 2 });
+    });
+
+    it('only counts the omissions beyond its limit', async () => {
+      write('site/a');
+      for (let i = 0; i < LISTED_PROBLEMS_MAX + 2; i++) fs.symlinkSync('a', local(`site/${i}`));
+      const { notes = [] } = await run('put $/site site --recursive');
+      expect([notes.length, notes.at(-1)]).to.deep.equal([LISTED_PROBLEMS_MAX + 1, 'omitted: 2 more']);
+    });
+
+    it('starts no further file once the cluster is unavailable', async () => {
+      write(...manyNames('site'));
+      memory.onCall = async () => {
+        while (memory.calls.length < CONCURRENT_FILES_MAX) await setTimeout(1);
+        throw new ConcordError('UNREACHABLE', 'no node responds', { definite: true });
+      };
+      const reply = await run('put $/site site --recursive');
+      expect([exitCodeOf(reply), memory.calls.length]).to.deep.equal([3, CONCURRENT_FILES_MAX]);
+    });
+
+    it('stops if it is cancelled, and reports that it had an effect', async () => {
+      write(...manyNames('site'));
+      const interrupt = new AbortController();
+      memory.onCall = () => interrupt.abort();
+      const { error } = await run('put $/site site --recursive', interrupt.signal);
+      expect(error).to.include({ code: 'CANCELLED', definite: false });
+      expect(error?.details).to.include({ files: memory.stored.size });
+      expect(memory.calls).to.have.length.at.most(CONCURRENT_FILES_MAX);
+    });
+  });
+
+  describe('get', () => {
+    it('downloads only the files of the folder that differ', async () => {
+      store('site/a', 'site/css/b', 'site/c', 'site-old/d');
+      write('site/a', 'site/kept');
+      fs.writeFileSync(local('site/c'), 'SITE/C');
+      expect((await run('get site/ $/site --recursive')).result).to.include({ files: 2, unchanged: 1 });
+      expect(memory.calls).to.have.members(['get site/css/b', 'get site/c']);
+      expect(listLocal('site')).to.deep.equal(['a', 'c', 'css', 'css/b', 'kept']);
+      expect(fs.readFileSync(local('site/c'), 'utf8')).to.equal('site/c');
+    });
+
+    it('replaces no file if it has no destination', async () => {
+      memory.set('www/site/a', 'new');
+      write('site/a');
+      const previous = process.cwd();
+      process.chdir(directory);
+      const { notes } = await run('get www/site --recursive').finally(() => process.chdir(previous));
+      expect(notes).to.deep.equal(['failed a: local file site/a differs: to overwrite it, name the destination']);
+    });
+
+    it('writes nothing outside its target, through links or parent segments', async () => {
+      store('site/dir/a', 'site/dir/sub/b', 'site/file', 'site/dangling', 'site/../escaped', 'site/ok');
+      write('outside/file', 'copy/kept');
+      fs.symlinkSync(local('outside'), local('copy/dir'));
+      fs.symlinkSync(local('outside/file'), local('copy/file'));
+      fs.symlinkSync(local('outside/new'), local('copy/dangling'));
+      expect((await run('get site $/copy --recursive')).error?.details).to.include({ files: 1, failed: 5 });
+      expect([fs.readdirSync(directory), listLocal('outside')]).to.deep.equal([['copy', 'outside'], ['file']]);
+      expect(fs.readFileSync(local('outside/file'), 'utf8')).to.equal('outside/file');
+    });
+
+    it('reports a file that has the name of a folder', async () => {
+      store('site/a', 'site/a/b/c');
+      const { notes } = await run('get site $/new/copy --recursive');
+      expect(notes).to.deep.equal(['failed a: a folder has the same name: download this file separately']);
+      expect(listLocal('new/copy')).to.deep.equal(['a', 'a/b', 'a/b/c']);
+    });
+
+    it('reports two names that are one local file', async () => {
+      store('site/README', 'site/readme');
+      write('site/README');
+      // A hard link stands for a file system that ignores case.
+      if (!fs.existsSync(local('site/readme'))) fs.linkSync(local('site/README'), local('site/readme'));
+      const { notes } = await run('get site $/site --recursive');
+      expect(notes).to.deep.equal(['failed readme: on this file system, it is the same file as README']);
+    });
+
+    it('follows changes since the listing, and leaves no partial file', async () => {
+      store('site/replaced', 'site/removed', 'site/lost');
+      memory.onCall = (_, path) => {
+        if (path === 'site/lost') throw new ConcordError('NO_COPY');
+        if (path === 'site/removed') memory.stored.delete(path);
+        else memory.set(path, 'new');
+      };
+      expect((await run('get site $ --recursive')).error?.details).to.include({ size: 3, omitted: 1, failed: 1 });
+      expect(listLocal('.')).to.deep.equal(['replaced']);
+    });
+
+    it('finds a folder by either Unicode form of its name', async () => {
+      store('cafe\u0301/a');
+      expect((await run('get caf\u00e9 $ --recursive')).result).to.include({ files: 1 });
+    });
+  });
+
+  describe('rm', () => {
+    it('asks with the count, and then deletes only the files in the folder', async () => {
+      store('site', 'site/a', 'site/b/c', 'site-old/a');
+      expect((await run('rm site --recursive')).error?.message).to.include('it deletes 2 files (14 B)');
+      expect(memory.calls).to.deep.equal([]);
+      expect((await run('rm site/ --recursive --yes')).result).to.include({ files: 2 });
+      expect(listStored()).to.deep.equal(['site', 'site-old/a']);
+    });
+
+    it('also purges the files that were already removed', async () => {
+      store('site/a', 'site/b', 'other');
+      for (const path of ['site/a', 'other']) await run(`rm ${path}`);
+      expect((await run('ls site/ --removed')).result).to.have.nested.property('[0].path', 'site/a');
+      expect((await run('rm site --recursive --purge')).error?.message).to.include('it erases 2 files');
+      await run('rm site --recursive --purge --yes');
+      expect([listStored(), [...memory.removed.keys()]]).to.deep.equal([[], ['other']]);
+    });
+  });
+
+  for (const [line, code, text] of [
+    ['put - site --recursive', 'USAGE', 'standard input'],
+    ['put $ site --recursive --if-version 1', 'USAGE', '--if-version'],
+    ['put $/missing site --recursive', 'LOCAL_FILE', 'cannot read local directory'],
+    ['get site - --recursive', 'USAGE', 'standard output'],
+    ['get site $ --recursive --version 1', 'USAGE', '--version'],
+    ['get site $/file --recursive', 'LOCAL_FILE', 'is not a directory'],
+    ['get site/a $ --recursive', 'NO_SUCH_FILE', 'omit --recursive'],
+    ['get site $', 'NO_SUCH_FILE', 'add --recursive'],
+    ['get site/ $', 'USAGE', 'add --recursive'],
+    ['rm site', 'NO_SUCH_FILE', 'add --recursive'],
+    ['rm site/a --purge', 'CONFIRM', 'all its versions'],
+    ['rm site --recursive --if-version 1 --yes', 'USAGE', '--if-version'],
+    ['rm sit --recursive --yes', 'NO_SUCH_FILE', 'has no files'],
+    ['rm / --recursive --yes', 'USAGE', 'root folder'],
+  ] as const)
+    it(`rejects \`${line}\` with ${code}`, async () => {
+      store('site/a');
+      write('file');
+      expect(renderText(await run(line), null))
+        .to.include(`error ${code}`)
+        .and.include(text);
+      expect(listStored()).to.deep.equal(['site/a']);
+    });
+});

@@ -1,0 +1,79 @@
+/** Reads a local directory for a transfer. Below the directory itself, no symbolic link is followed. */
+import { isUtf8 } from 'node:buffer';
+import { createHash } from 'node:crypto';
+import { createReadStream, type Dirent, type Stats } from 'node:fs';
+import { readdir } from 'node:fs/promises';
+import { ConcordError } from '../../../../../protocol/errors.js';
+import { describeSystemError } from '../../../../../protocol/platform/system-error.js';
+import { FILE_SERVICE } from '../../../../../protocol/schema/services/files.js';
+import { formatCount } from '../../../../format/format.js';
+import type { FolderRun } from './folder-run.js';
+
+const FILES_MAX = FILE_SERVICE.limits.files_max.value;
+
+export interface FileContent {
+  readonly size: number;
+  readonly sha256: string;
+}
+
+/** Unlike `path.join`, keeps `link/..`, which only the file system can resolve. */
+export const joinLocal = (directory: string, path: string) => `${directory.replace(/\/+$/, '')}/${path}`;
+
+/** Returns the regular files, with paths relative to `root`, and reports all other entries to `run`. */
+export async function scanDirectory(root: string, run: FolderRun): Promise<{ readonly path: string }[]> {
+  const files: { path: string }[] = [];
+  const pending = [''];
+  for (let directory = pending.pop(); directory !== undefined; directory = pending.pop()) {
+    run.options.signal.throwIfAborted();
+    let entries: Dirent<Buffer>[];
+    try {
+      entries = await readdir(joinLocal(root, directory), { withFileTypes: true, encoding: 'buffer' });
+    } catch (error) {
+      const failure = toLocalError(`cannot read local directory ${joinLocal(root, directory)}`, error);
+      if (directory === '') throw failure;
+      run.fail(directory, failure.code, failure.message);
+      continue;
+    }
+    if (entries.length === 0) run.omit(directory || '.', 'an empty directory');
+    for (const entry of entries) {
+      const path = `${directory}${entry.name}`;
+      if (!entry.isFile() && !entry.isDirectory()) run.omit(path, describeKind(entry));
+      else if (!isUtf8(entry.name)) run.fail(path, 'BAD_PATH', 'the name is not valid UTF-8');
+      else if (entry.isDirectory()) pending.push(`${path}/`);
+      else files.push({ path });
+    }
+    if (files.length > FILES_MAX)
+      throw new ConcordError(
+        'TOO_BIG',
+        `${root} has more files than a cluster can store (${formatCount(FILES_MAX)}), so nothing was stored: upload an archive instead`,
+      );
+  }
+  return files;
+}
+
+export function describeKind(entry: Dirent<Buffer> | Stats): string {
+  if (entry.isSymbolicLink()) return 'a symbolic link';
+  if (entry.isDirectory()) return 'a directory';
+  return entry.isFile() ? 'a file' : 'a special file';
+}
+
+/** Reads the file only if its size matches. @throws ConcordError LOCAL_FILE */
+export async function hasContent(file: string, stats: Stats, content: FileContent, run: FolderRun): Promise<boolean> {
+  if (stats.size !== content.size) return false;
+  const hash = createHash('sha256');
+  try {
+    for await (const bytes of createReadStream(file)) {
+      run.options.signal.throwIfAborted();
+      hash.update(bytes);
+    }
+  } catch (error) {
+    throw toLocalError(`cannot read local file ${file}`, error);
+  }
+  return hash.digest('hex') === content.sha256;
+}
+
+export function toLocalError(problem: string, error: unknown): ConcordError {
+  if (error instanceof ConcordError) return error;
+  const details = { system_code: (error as NodeJS.ErrnoException).code ?? null };
+  return new ConcordError('LOCAL_FILE', `${problem}: ${describeSystemError(error)}`, { details });
+}

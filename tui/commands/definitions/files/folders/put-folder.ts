@@ -1,0 +1,83 @@
+/** Implements `put --recursive`. */
+import { lstat } from 'node:fs/promises';
+import { isDeepStrictEqual } from 'node:util';
+import type { CallOptions, Files, PutOptions } from '../../../../../protocol/client/types.js';
+import type { CommandCall, CommandOutcome } from '../../../../connection/command-call.js';
+import { pluralize } from '../../../../format/format.js';
+import { type FolderReport, FolderRun } from './folder-run.js';
+import { describeKind, type FileContent, hasContent, joinLocal, scanDirectory, toLocalError } from './local-folder.js';
+import { prefixOf } from './remote-folder.js';
+
+const EXECUTABLE_BITS = 0o111;
+
+/** `settings` apply to every file. Their `ifVersion` can only be 0. */
+export function putFolder(
+  local: string,
+  folder: string,
+  settings: PutOptions,
+  call: CommandCall,
+): Promise<CommandOutcome<FolderReport>> {
+  const run = new FolderRun(call, 'stored', folder, local);
+  const prefix = prefixOf(folder);
+  return run.complete(async () => {
+    const localFiles = await scanDirectory(local, run);
+    const { files } = await call.cluster();
+    const skippable = await listSkippable(files, prefix, settings, run.options);
+    let executableCount = 0;
+    await run.forEach(localFiles, async ({ path: name }) => {
+      const [file, path] = [joinLocal(local, name), prefix + name];
+      const stats = await lstat(file).catch((error: unknown) => {
+        throw toLocalError(`cannot read local file ${file}`, error);
+      });
+      // The scan can be long ago.
+      if (!stats.isFile()) return run.omit(name, describeKind(stats));
+      if (stats.mode & EXECUTABLE_BITS) executableCount++;
+      const stored = skippable.get(path);
+      const isEqual = stored !== undefined && (await hasContent(file, stats, stored, run));
+      if (isEqual && (await hasDescription(files, path, settings, run.options))) return run.countUnchanged();
+      const { size } = await files.put(
+        path,
+        { file },
+        { ...settings, ...run.options, onProgress: run.trackTransfer() },
+      );
+      run.countDone(size);
+    });
+    if (executableCount > 0)
+      run.addNote(
+        `file modes are not stored, so ${pluralize(executableCount, 'file')} will not be executable after \`get\``,
+      );
+  });
+}
+
+/** Returns the stored files whose copies and expiry another upload of equal contents would not change. */
+async function listSkippable(
+  files: Files,
+  prefix: string,
+  { copies, expire_ms, ifVersion }: PutOptions,
+  options: CallOptions,
+): Promise<Map<string, FileContent>> {
+  const skippable = new Map<string, FileContent>();
+  for await (const { path, size, sha256, on, missing, expires_at } of files.list(prefix, options)) {
+    const hasCopies = size === 0 || (copies === 'all' ? missing.length === 0 : on.length > 0);
+    // `--create` never changes a file, so it also keeps the expiry.
+    const keepsExpiry = ifVersion === 0 || (!expire_ms && expires_at === null);
+    if (hasCopies && keepsExpiry) skippable.set(path, { size, sha256 });
+  }
+  return skippable;
+}
+
+/** True if the stored file has the content type and metadata that `settings` specify, if any. */
+async function hasDescription(
+  files: Files,
+  path: string,
+  { contentType, metadata }: PutOptions,
+  options: CallOptions,
+): Promise<boolean> {
+  if (contentType === undefined && metadata === undefined) return true;
+  const stored = await files.stat(path, options);
+  return (
+    stored !== undefined &&
+    stored.contentType === (contentType ?? stored.contentType) &&
+    isDeepStrictEqual(stored.metadata, { ...(metadata ?? stored.metadata) })
+  );
+}
