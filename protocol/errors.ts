@@ -336,7 +336,7 @@ export const CODES = {
   FILE_LIMIT: defineCode(
     true,
     'The cluster has reached its limit on the number of files, or on the size of their metadata.',
-    'Delete files with `rm PATH --purge` or the option `purge`, or all removed files with `compact --purge`.',
+    'Purge files that are no longer needed, including removed files.',
   ),
   RESTAGE: defineCode(
     true,

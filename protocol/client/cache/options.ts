@@ -1,5 +1,13 @@
 /** The option names of cache calls, and the names that ioredis and the Redis commands use for them. */
-import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from '../session/option-names.js';
+import {
+  CALL_KEYS,
+  callOptionNames,
+  EXPIRY_ALIASES,
+  EXPIRY_NAMES,
+  type KeysOf,
+  noOptions,
+  OptionNames,
+} from '../session/option-names.js';
 import type { GetOrSetOptions, KeysOptions, NearCacheOptions, SetOptions, WriteOptions } from './types.js';
 import type { RegisterOptions, WatchOptions } from './watch-types.js';
 
@@ -21,8 +29,6 @@ const DELETE_KEYS: KeysOf<Omit<WriteOptions, 'expire_ms' | 'evictable'>> = {
 const LIST_KEYS: KeysOf<KeysOptions> = { after: true, includeLoading: true, onUnavailable: true, ...CALL_KEYS };
 const NEAR_KEYS: KeysOf<NearCacheOptions> = { lines: true, bytes: true };
 
-const EXPIRY_NAMES = ['EX', 'PX', 'EXAT', 'PXAT', 'ttl', 'expiry', 'expiration', 'expiresIn', 'expireAt', 'maxAge'];
-export const EXPIRY_ALIASES = Object.fromEntries(EXPIRY_NAMES.map((name) => [name, 'expire_ms']));
 const CONDITION_ALIASES = { version: 'ifVersion', condition: 'ifVersion', ifMatch: 'ifVersion' };
 /** `cas` and `update` set their own write condition, so they do not accept `ifVersion`. */
 const UPDATE_SUGGESTIONS = { ...EXPIRY_ALIASES, ifVersion: 'set() with ifVersion', ephemeral: 'set() with ephemeral' };

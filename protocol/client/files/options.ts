@@ -1,6 +1,5 @@
 /** The option names of file calls. */
-import { EXPIRY_ALIASES } from '../cache/options.js';
-import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import { CALL_KEYS, callOptionNames, EXPIRY_ALIASES, type KeysOf, OptionNames } from '../session/option-names.js';
 import type { PutOptions, TransferOptions } from './types.js';
 
 const TRANSFER_KEYS: KeysOf<TransferOptions> = { onProgress: true, ...CALL_KEYS };

@@ -213,3 +213,17 @@ function isTypo(typed: string, name: string): boolean {
   if (name.length < 4 || (name.length < 6 && typed[0] !== name[0])) return false;
   return typed === `${name}ms` || editDistance(typed, name) <= (name.length < 8 ? 1 : 2);
 }
+
+export const EXPIRY_NAMES = [
+  'EX',
+  'PX',
+  'EXAT',
+  'PXAT',
+  'ttl',
+  'expiry',
+  'expiration',
+  'expiresIn',
+  'expireAt',
+  'maxAge',
+];
+export const EXPIRY_ALIASES = Object.fromEntries(EXPIRY_NAMES.map((name) => [name, 'expire_ms']));
