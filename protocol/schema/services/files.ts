@@ -44,7 +44,7 @@ const limits = {
   ),
   files_max: limit(100_000, 'Files in the cluster. At the limit: `FILE_LIMIT`.'),
   paths_max: limit(
-    200_000,
+    125_000,
     'Files in the cluster plus the removed files that can still be restored. At the limit: `FILE_LIMIT`.',
   ),
   versions_max: limit(6, 'Retained versions of a file, including the newest.'),
