@@ -329,7 +329,19 @@ const FILES: Record<string, Activity> = {
     await files.move(name, `${name}:moved`);
     await files.get(`${name}:moved`).toArray();
     await files.remove(`${name}:moved`);
-    await files.put('replaced', Buffer.from(name));
+    await files.put('replaced', Buffer.from(name), { contentType: 'text/plain', metadata: { name } });
+  },
+  async expiringFiles({ client: { files }, name }) {
+    await files.put(name, Buffer.from(name), { contentType: 'text/plain', expire_ms: KEEP_MS });
+    await files.append(name, Buffer.from(name));
+    await files.move(name, `${name}:moved`);
+  },
+  async purgedFiles({ client: { files }, name }) {
+    await files.put(name, Buffer.alloc(CHUNKED_BYTES, name), { metadata: { name } });
+    const download = files.get(name);
+    await download.file;
+    await files.remove(name, { purge: true });
+    download.destroy();
   },
 };
 

@@ -125,6 +125,7 @@ export class SteadyRun {
     // Paged tables keep their rows on disk, where the census cannot see them.
     for (const { name, store } of this.#tables)
       sizes.set(`table ${name}`, (sizes.get(`table ${name}`) ?? 0) + store.size);
+    for (const id of cluster.ids) sizes.set(`file chunks of ${id}`, cluster.node(id).files.store.chunkCount);
     return sizes;
   }
 }
