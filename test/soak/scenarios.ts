@@ -3,6 +3,7 @@ import { BACKLOG_OPTIONS, runBacklog } from './backlog.js';
 import { BACKUP_OPTIONS, runBackup } from './backup.js';
 import { CACHE_SOAK_OPTIONS, runCacheSoak } from './caches.js';
 import { DISK_SOAK_OPTIONS, runDiskSoak } from './disk.js';
+import { FILES_EXPIRY_OPTIONS, runFilesExpiry } from './files-expiry.js';
 import { FILES_JOIN_OPTIONS, runFilesJoin } from './files-join.js';
 import { CATCH_UP_OPTIONS, evaluateCatchUp, runCatchUp } from './follower-catch-up.js';
 import { FULL_DISK_OPTIONS, runFullDisk } from './full-disk.js';
@@ -112,6 +113,11 @@ export const SOAK_SCENARIOS = {
     'add a fourth node to a cluster that has many files, while clients put, get and enqueue',
     FILES_JOIN_OPTIONS,
     runFilesJoin,
+  ),
+  'files-expiry': defineScenario(
+    'fill nodes that have 1 GiB of memory with files and versions, and let all files expire together beside a lock',
+    FILES_EXPIRY_OPTIONS,
+    runFilesExpiry,
   ),
   backup: defineScenario(
     'back up a large cluster while clients write, and check a cluster that is restored from the backup',

@@ -65,6 +65,7 @@ const SOAK_MINUTES: Readonly<Record<keyof typeof SOAK_SCENARIOS, number>> = {
   restarts: 30,
   members: 15,
   'files-join': 30,
+  'files-expiry': 45,
   backup: 20,
 };
 
