@@ -11,6 +11,7 @@ import { measureFiles } from './files.js';
 import { CONNECTIONS, measureHttpPuts, putInConcord, putInEtcd } from './http-puts.js';
 import { CALLERS, connectConcordCounter, connectRedisCounter, measureIncrements } from './increments.js';
 import { createLockConnector, LOCK_LOADS, measureLocks } from './locks.js';
+import { connectConcordStore, connectNatsStore, measureObjects, OBJECT_LOADS } from './objects.js';
 import type { ComparisonOptions, LoadId } from './options.js';
 import type { Addresses } from './servers.js';
 import { measureWatches } from './watches.js';
@@ -27,6 +28,7 @@ const LOADS: Readonly<Record<LoadId, { readonly title: string; readonly warmUpRu
   'http-puts': { title: `Durable puts over HTTP, ${CONNECTIONS} connections`, warmUpRuns: 10 },
   locks: { title: 'Lock acquisitions per second', warmUpRuns: 5 },
   files: { title: 'File throughput', warmUpRuns: 2 },
+  objects: { title: 'Objects per second', warmUpRuns: 3 },
 };
 /** A load with few samples per second lasts this many times as long as the others. */
 const SLOW_LOAD_FACTOR = 3;
@@ -62,6 +64,7 @@ export class Comparison {
     if (isSelected('http-puts')) tables.push(await this.#compareHttpPuts(slowDuration_ms));
     if (isSelected('locks')) tables.push(await this.#compareLocks());
     if (isSelected('files')) tables.push(await this.#measureFiles());
+    if (isSelected('objects')) tables.push(await this.#compareObjects());
     return tables;
   }
 
@@ -85,6 +88,25 @@ export class Comparison {
       );
     const rows = Array.from(runs[0]?.keys() ?? [], (title) => [title, ...formatRates(title)]);
     return formatMarkdownTable([LOADS.files.title, 'MB/s', 'Files/s'], rows);
+  }
+
+  async #compareObjects(): Promise<string> {
+    const { concord, nats } = this.#addresses;
+    const stores = { Concord: await connectConcordStore(concord), NATS: await connectNatsStore(nats) };
+    const systems = ['Concord', 'NATS'] as const;
+    const rows: string[][] = [];
+    for (const load of OBJECT_LOADS) {
+      const runs = await this.#measure('objects', systems, (system, prefix) =>
+        measureObjects(stores[system], prefix, load, this.#duration_ms),
+      );
+      for (const call of ['put', 'get'] as const) {
+        const rateOf = (system: (typeof systems)[number]) => median(runs[system].map((run) => run[call]));
+        const rates = systems.map((system) => formatMeasurement(rateOf(system)));
+        rows.push([`${call} ${load.title}`, ...rates, formatRatio(rateOf('Concord') / rateOf('NATS'))]);
+      }
+    }
+    await Promise.all(systems.map((system) => stores[system].close()));
+    return formatMarkdownTable([LOADS.objects.title, ...systems, systems.join(' ÷ ')], rows);
   }
 
   #targetOf(system: System): Target {

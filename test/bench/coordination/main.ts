@@ -1,4 +1,7 @@
-/** Compares counters with Redis, and watches, elections and locks with etcd. Run with `npm run bench:coordination`. */
+/**
+ * Compares counters with Redis, watches, elections and locks with etcd, and files with NATS Object Store. Run with
+ * `npm run bench:coordination`.
+ */
 import { createRequire } from 'node:module';
 import { availableParallelism } from 'node:os';
 import { reportOutcome, runAndExit, watchForInterruption } from '../comparisons.js';
@@ -27,10 +30,12 @@ async function describeConditions(
   peers: readonly PeerId[],
   usesEtcd3: boolean,
 ): Promise<string> {
-  const ioredis = createRequire(import.meta.url)('ioredis/package.json') as { version: string };
+  const versionOf = (name: string) =>
+    (createRequire(import.meta.url)(`${name}/package.json`) as { version: string }).version;
   const versions = [
     ...(await describePeers(peers)),
-    ...(peers.includes('redis') ? [`ioredis ${ioredis.version}`] : []),
+    ...(peers.includes('redis') ? [`ioredis ${versionOf('ioredis')}`] : []),
+    ...(peers.includes('nats') ? [`nats.js ${versionOf('nats')}`] : []),
     ...(usesEtcd3 ? [`etcd3 ${readEtcd3Version()}`] : []),
     `Node.js ${process.versions.node}`,
   ];

@@ -1,4 +1,4 @@
-/** The command line of the comparison with Redis and etcd. */
+/** The command line of the comparison with Redis, etcd and NATS. */
 import { Option } from 'commander';
 import { createComparisonCommand } from '../comparisons.js';
 
@@ -11,6 +11,7 @@ export const REQUIREMENTS = {
   'http-puts': ['etcd'],
   locks: ['etcd'],
   files: [],
+  objects: ['nats'],
 } as const;
 export type LoadId = keyof typeof REQUIREMENTS;
 const LOAD_IDS = Object.keys(REQUIREMENTS) as LoadId[];
@@ -29,8 +30,8 @@ export function parseOptions(args: readonly string[]): ComparisonOptions {
     only = LOAD_IDS,
   } = createComparisonCommand('bench:coordination', { default: 1, max: 10 })
     .description(
-      'Compare counters with Redis, and watches, elections, HTTP puts and locks with etcd, and measure files. ' +
-        'Needs redis-server and etcd in PATH, and the package etcd3.',
+      'Compare counters with Redis, and watches, elections, HTTP puts and locks with etcd, and objects with NATS, ' +
+        'and measure files. Needs redis-server, etcd and nats-server in PATH, and the package etcd3.',
     )
     .addOption(new Option('--only <load...>', 'run only these loads').choices(LOAD_IDS))
     .parse(args, { from: 'user' })

@@ -3,14 +3,15 @@ import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { detectServerVersion } from '../../../tui/tools/bench/compare/server-host.js';
 import { ServerProcesses } from '../../../tui/tools/bench/compare/server-processes.js';
 import { findEtcdLeader } from '../../../tui/tools/bench/drivers/etcd.js';
-import { type ComparedServer, OTHER_SERVERS } from '../../../tui/tools/bench/drivers/servers.js';
+import { OTHER_SERVERS } from '../../../tui/tools/bench/drivers/servers.js';
+import { NATS_SERVER } from '../../support/processes/nats.js';
 
-export type PeerId = 'redis' | 'etcd';
+export type PeerId = 'redis' | 'etcd' | 'nats';
 /** The client addresses of each server. A server that no selected load needs has none. */
 export type Addresses = Readonly<Record<PeerId | 'concord', readonly string[]>>;
 
-const selectServers = (peers: readonly PeerId[]): ComparedServer[] =>
-  OTHER_SERVERS.filter((server) => peers.some((id) => id === server.id));
+const selectServers = (peers: readonly PeerId[]) =>
+  [...OTHER_SERVERS, NATS_SERVER].filter((server) => peers.some((id) => id === server.id));
 
 /** Returns the name and version of each peer. @throws Error if a peer is not installed */
 export function describePeers(peers: readonly PeerId[]): Promise<string[]> {
@@ -32,7 +33,7 @@ export class BenchServers {
   /** `stop()` must be called even if the start fails. */
   async start(peers: readonly PeerId[]): Promise<Addresses> {
     this.#cluster = await startTestCluster({ nodes: 3 });
-    let addresses: Addresses = { concord: this.#cluster.addresses, redis: [], etcd: [] };
+    let addresses: Addresses = { concord: this.#cluster.addresses, redis: [], etcd: [], nats: [] };
     for (const server of selectServers(peers))
       addresses = { ...addresses, [server.id]: (await this.#peerProcesses.start(server)).addresses };
     if (peers.includes('etcd')) await findEtcdLeader(addresses.etcd);

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
+import { Readable } from 'node:stream';
 import type { CoordinationClient } from '../../bench/coordination/clients.js';
 import { type CounterClient, measureIncrements } from '../../bench/coordination/increments.js';
 import { type LockClient, measureLocks } from '../../bench/coordination/locks.js';
+import { measureObjects, type ObjectStore } from '../../bench/coordination/objects.js';
 import { measureWatches } from '../../bench/coordination/watches.js';
 
 describe('the checks of the coordination benchmark', () => {
@@ -40,6 +42,27 @@ describe('the checks of the coordination benchmark', () => {
     const connect = async (): Promise<LockClient> => ({ withLock: (_name, run) => run(), close: async () => {} });
     assert.ok((await measureLocks(connect, 'k', { clientCount: 2, lockCount: 2 }, 0)) > 0);
     await assert.rejects(measureLocks(connect, 'k', { clientCount: 2, lockCount: 1 }, 0), /two holders/);
+  });
+
+  it('rejects an object store that returns truncated or different contents', async () => {
+    const measure = (change: (contents: Buffer) => Buffer) => {
+      const objects = new Map<string, Buffer>();
+      const store: ObjectStore = {
+        put: async (name, contents) => objects.set(name, change(contents)),
+        get: async (name) => Readable.from([objects.get(name)]),
+        close: async () => {},
+      };
+      return measureObjects(store, 'k', { title: '', size: 64, callers: 2, count: 5 }, 1000);
+    };
+    assert.ok((await measure((contents) => contents)).get > 0);
+    await assert.rejects(
+      measure((contents) => contents.subarray(0, 63)),
+      /wrong contents/,
+    );
+    await assert.rejects(
+      measure((contents) => Buffer.alloc(contents.length)),
+      /wrong contents/,
+    );
   });
 
   it('returns one latency per measured write if all watchers receive each value', async () => {
