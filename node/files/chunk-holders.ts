@@ -37,6 +37,10 @@ export class ChunkHolders {
     return time !== undefined && time >= Math.max(from, this.#purgedAt()) ? time : undefined;
   }
 
+  dropChunk(chunk: ChunkHash): void {
+    this.#confirmedAtByChunk.delete(chunk);
+  }
+
   /** Drops a node's confirmations, because the node may have restarted without its chunks. */
   dropNode(node: string): void {
     for (const nodes of this.#confirmedAtByChunk.values()) nodes.delete(node);

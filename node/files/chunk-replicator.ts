@@ -32,6 +32,8 @@ export interface ChunkReplicatorHost {
 }
 
 type ErrorCallback = (error: ConcordError | null) => void;
+/** Receives the cluster time at which the node began to retain the chunk. */
+type WriteCallback = (error: ConcordError | null, time: number) => void;
 
 /** Receives the nodes that have all chunks, and the cluster time from which they are guaranteed to retain them. */
 export type ReplicationCallback = (error: ConcordError | null, nodes: readonly string[], staged_at: number) => void;
@@ -94,6 +96,17 @@ export class ChunkReplicator {
           );
         }
       });
+  }
+
+  /** Like `replicate`, but also rewrites the copies that nodes have confirmed, so that an upload repairs lost ones. */
+  store(
+    chunks: readonly ChunkData[],
+    wanted: (typeof FILE_DURABILITY_LEVELS)[number],
+    done: ReplicationCallback,
+  ): void {
+    const newChunks = new Map(chunks.map((bytes) => [bytes.chunk, bytes]));
+    for (const chunk of newChunks.keys()) this.#holders.dropChunk(chunk);
+    this.replicate([...newChunks.keys()], wanted, done, newChunks);
   }
 
   /** Sends each node `newChunks` and any other chunks it lacks. Calls `done` once enough nodes have all chunks. */
@@ -222,12 +235,19 @@ export class ChunkReplicator {
       if (time === undefined) (newChunks.has(chunk) ? missing : unconfirmed).push(chunk);
       else since = Math.min(since, time);
     }
+    const finish: ErrorCallback = (error) => {
+      const staleError = () => new ConcordError('NO_LEADER', `${node} has had no recent contact with the leader`);
+      done(error ?? (since < validFrom ? staleError() : null), since);
+    };
+    // A new chunk is sent without a query, so only its write shows whether the node's cluster time is current.
+    const onNewChunkStored = (time: number) => {
+      since = Math.min(since, time);
+    };
     const query = (from: number) => {
       const batch = unconfirmed.slice(from, from + HASHES_PER_MESSAGE_MAX);
       if (batch.length === 0) {
-        if (since < validFrom)
-          done(new ConcordError('NO_LEADER', `${node} has had no recent contact with the leader`), since);
-        else this.#sendChunks(node, missing, newChunks, (error) => done(error, since));
+        if (since < validFrom) finish(null);
+        else this.#sendChunks(node, missing, newChunks, onNewChunkStored, finish);
         return;
       }
       this.#queryPresence(node, batch, (error, time, present) => {
@@ -242,10 +262,20 @@ export class ChunkReplicator {
     query(0);
   }
 
-  #sendChunks(node: string, chunks: readonly ChunkHash[], newChunks: NewChunks, done: ErrorCallback): void {
+  #sendChunks(
+    node: string,
+    chunks: readonly ChunkHash[],
+    newChunks: NewChunks,
+    onNewChunkStored: (time: number) => void,
+    done: ErrorCallback,
+  ): void {
     const sendChunk = (chunk: ChunkHash, next: ErrorCallback) => {
       const bytes = newChunks.get(chunk);
-      if (bytes !== undefined) this.#sendNewChunk(node, bytes, next);
+      if (bytes !== undefined)
+        this.#sendNewChunk(node, bytes, (error, time) => {
+          if (error === null) onNewChunkStored(time);
+          next(error);
+        });
       else if (node === this.#host.self)
         this.#fetcher.fetch(chunk, (error) => this.#recordLocalCopy(chunk, error, next));
       else
@@ -258,13 +288,13 @@ export class ChunkReplicator {
   }
 
   /** Sends a new chunk to a node. Falls back to the whole chunk if the node lacks the parent chunk. */
-  #sendNewChunk(node: string, bytes: ChunkData, done: ErrorCallback): void {
+  #sendNewChunk(node: string, bytes: ChunkData, done: WriteCallback): void {
     const { chunk, data, prefix } = bytes;
-    this.#writeTo(node, bytes, (error) => {
-      if (prefix === null || error === null || !WHOLE_CHUNK_NEEDED_CODES.has(error.code)) done(error);
+    this.#writeTo(node, bytes, (error, time) => {
+      if (prefix === null || error === null || !WHOLE_CHUNK_NEEDED_CODES.has(error.code)) done(error, time);
       else
         this.#fetcher.read(prefix.parent, (readError, parentData) => {
-          if (parentData === null) done(readError);
+          if (parentData === null) done(readError, 0);
           else {
             const whole = Buffer.concat([parentData.subarray(0, prefix.parentBytes), data]);
             this.#writeTo(node, { chunk, data: whole, prefix: null }, done);
@@ -280,13 +310,13 @@ export class ChunkReplicator {
     done(error);
   }
 
-  #writeTo(node: string, bytes: ChunkData, done: ErrorCallback): void {
+  #writeTo(node: string, bytes: ChunkData, done: WriteCallback): void {
     const onWritten = (error: ConcordError | null, time: unknown) => {
       if (error === null) {
         this.#holders.add(bytes.chunk, node, Number(time));
         this.lastStoringPeer = node === this.#host.self ? '' : node;
       }
-      done(error);
+      done(error, Number(time));
     };
     if (node === this.#host.self) this.#local.write(bytes, onWritten);
     else this.#peers.write(node, bytes, onWritten);

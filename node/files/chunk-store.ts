@@ -269,6 +269,12 @@ export class ChunkStore {
     return this.#index.get(chunk) !== undefined || this.#pendingWrites.has(chunk);
   }
 
+  /** Returns the bytes of a whole chunk that is being written. */
+  pendingDataOf(chunk: ChunkHash): Buffer | undefined {
+    const pending = this.#pendingWrites.get(chunk);
+    return pending?.prefix === null ? pending.data : undefined;
+  }
+
   /** Checks that a chunk is durable, without reading it. A corrupt chunk counts as missing, so it is fetched again. */
   has(chunk: ChunkHash, done: (has: boolean) => void): void {
     this.#whenOpen(() => {

@@ -21,7 +21,7 @@ import { ChunkHolders } from './chunk-holders.js';
 import { ChunkReclaimer, type ChunkReclaimerHost } from './chunk-reclaimer.js';
 import { ChunkReplicator, type ChunkReplicatorHost } from './chunk-replicator.js';
 import { ChunkStore } from './chunk-store.js';
-import { type ChunkHash, formatChunkHash, hasIndex, matchesChunkHash, parseChunkIndex } from './chunks.js';
+import { type ChunkHash, formatChunkHash, hashChunk, hasIndex, matchesChunkHash, parseChunkIndex } from './chunks.js';
 import { ErasureFile } from './erasure-file.js';
 import { FileAdmin } from './file-admin.js';
 import { GarbageCollector, type GarbageCollectorHost } from './garbage-collector.js';
@@ -39,6 +39,9 @@ import { VersionSync, type VersionSyncHost } from './version-sync.js';
 
 /** Maximum number of file versions that the census recounts in one loop iteration. */
 const COUNTED_VERSIONS_MAX = 1000;
+
+/** How long the reply to a lookup waits for a slow disk or a fetch. The client then reads the chunk separately. */
+const PROMPT_READ_MS_MAX = 500;
 
 const INCOMING_BYTES_MAX = FILE_SERVICE.limits.taking_bytes_max.value;
 
@@ -58,7 +61,7 @@ export interface NodeFilesHost
   hasLeader(): boolean;
 }
 
-export type ChunkRequest = Extract<WireMessage, { kind: `chunk${string}` | 'file_append' }>;
+export type ChunkRequest = Extract<WireMessage, { kind: `chunk${string}` | `file_${string}` }>;
 
 export class NodeFiles {
   readonly #host: NodeFilesHost;
@@ -335,6 +338,9 @@ export class NodeFiles {
       case 'file_append':
         this.#serveAppend(message, respond, reject, () => client.isCancelled?.(correlation) ?? false);
         return;
+      case 'file_stage':
+        this.#serveStage(message, respond, reject);
+        return;
       default:
         message satisfies never;
     }
@@ -397,6 +403,27 @@ export class NodeFiles {
     this.#serveRead({ hash, fetch: true }, done);
   }
 
+  /** Like `readChunk`, but passes null to `done` if the read fails or is slow. */
+  readPromptly(hash: Buffer, done: (data: Buffer | null) => void): void {
+    // A file is committed once a majority has it, so a read can arrive while this node still writes its own copy.
+    const pending = this.store.pendingDataOf(hashToString(hash));
+    if (pending !== undefined) {
+      done(pending);
+      return;
+    }
+    const { timers } = this.#peers;
+    let isFinished = false;
+    const finish = (data: Buffer | null) => {
+      if (isFinished) return;
+      isFinished = true;
+      timers.clear(deadlineTimer);
+      done(data);
+    };
+    const deadlineTimer = new CallbackTimer(() => finish(null));
+    timers.set(deadlineTimer, PROMPT_READ_MS_MAX);
+    this.readChunk(hash, (_, data) => finish(data));
+  }
+
   #serveRead({ hash, fetch }: Pick<MessageOf<'chunk_read'>, 'hash' | 'fetch'>, done: ChunkCallback): void {
     const chunk = hashToString(hash);
     const finish: ChunkCallback = (error, data) => {
@@ -424,6 +451,23 @@ export class NodeFiles {
             finish(replicationError, [nodes, staged_at]),
           );
       }),
+    );
+  }
+
+  #serveStage(
+    { data, wanted, deadline_ms }: MessageOf<'file_stage'>,
+    respond: ChunkRespondCallback,
+    reject: RejectCallback,
+  ): void {
+    const chunks = data.length === 0 ? [] : [{ chunk: hashChunk(data), data, prefix: null }];
+    this.#admitIncomingData(data, 'spread', respond, reject, (release) =>
+      this.#runWithDeadline(
+        deadline_ms,
+        (value) => release(null, value),
+        release,
+        ({ finish }) =>
+          this.#replicator.store(chunks, wanted, (error, nodes, staged_at) => finish(error, [nodes, staged_at])),
+      ),
     );
   }
 

@@ -46,6 +46,8 @@ const FEATURE_ORDER = 'order:1';
 const FEATURE_WAITS = 'waits:1';
 /** Advertises to clients that this node supports the admin request `quorum`. */
 const FEATURE_QUORUM = 'quorum:1';
+/** Advertises to clients that this node supports `file_stage` and `file.read`. */
+const FEATURE_SMALL_FILES = 'small_files:1';
 /**
  * How long a node with an empty data directory withholds its default number of shards, while it contacts its peers.
  * Their cluster can have another number, and clients route by the first that they receive. The wait is limited, because
@@ -359,6 +361,7 @@ export class NodeNetwork {
       FEATURE_ORDER,
       FEATURE_WAITS,
       FEATURE_QUORUM,
+      FEATURE_SMALL_FILES,
       ...(features.includes(FEATURE_VERSIONS) ? this.#versionFeatures() : []),
     ];
   }

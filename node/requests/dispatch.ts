@@ -14,6 +14,7 @@ import { accessStateOf, checkLogin, checkPermissions } from './access.js';
 import type { AdminHandler } from './admin.js';
 import type { AuditLog } from './audit.js';
 import type { CommandHandler } from './commands.js';
+import { withFileContents } from './file-contents.js';
 import type { ReadHandler } from './reads.js';
 import { isMonitoring, requiredAccessOf } from './required-permissions.js';
 import { scopeListing } from './scoped-listing.js';
@@ -154,6 +155,7 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
     case 'chunk_read':
     case 'chunks_spread':
     case 'file_append':
+    case 'file_stage':
     case 'chunk_grow':
     case 'chunk_piece': {
       const notReady = handlers.checkFilesReady();
@@ -171,7 +173,7 @@ function dispatch(handlers: RequestHandlers, client: ClientConnection, message: 
         reads.misdirectedCount++;
         sendFailure(client, message.correlation, notReady);
       } else if (message.kind === 'command') commands.submit(client, message);
-      else reads.read(handlers.audit.watchRequest(client, message), message);
+      else reads.read(withFileContents(handlers.audit.watchRequest(client, message), message, handlers), message);
       break;
     }
     case 'keepalive':

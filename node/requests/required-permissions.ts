@@ -74,6 +74,7 @@ function decodeRequiredAccess(message: WireMessage): RequestDescription {
     case 'chunks_spread':
       return needs(...WRITE_CHUNKS);
     case 'file_append':
+    case 'file_stage':
       return needs(writeAccess('file', message.path));
     case 'keepalive':
     case 'waits_verify':

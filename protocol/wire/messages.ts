@@ -176,6 +176,17 @@ export const MESSAGES = {
     least: u53,
     wanted: oneOf(...FILE_DURABILITY_LEVELS),
   }),
+  /**
+   * Stores all contents of a small file, as `chunk_write` and `chunks_spread` do together, and with the response of
+   * `chunks_spread`. The sender needs write permission on `path`. Only for nodes with the feature `small_files`.
+   */
+  file_stage: message(39, 'client', {
+    correlation,
+    deadline_ms: u32,
+    path: text(FILE_SERVICE.limits.path_bytes_max.value),
+    data: bytes(FILE_SERVICE.limits.small_file_bytes_max.value),
+    wanted: oneOf(...FILE_DURABILITY_LEVELS),
+  }),
   /** Stores a chunk made of the first `kept` bytes of chunk `before` plus `data`. NO_COPY if `before` is missing. */
   chunk_grow: message(30, 'client', {
     correlation,
@@ -514,6 +525,7 @@ export function payloadBytesOf(message: WireMessage): number {
     case 'chunk_write':
     case 'chunk_grow':
     case 'file_append':
+    case 'file_stage':
       return message.data.length;
     default:
       return 0;

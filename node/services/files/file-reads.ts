@@ -44,6 +44,8 @@ export function createFileReads(source: FileRows) {
     'file.find': (lookup, _request, now) => find(source, lookup, now, plain),
     'file.look': (lookup, _request, now) => find(source, lookup, now, described),
     'file.stat': (lookup, _request, now) => find(source, lookup, now, complete),
+    // The node adds the contents, which are not part of the replicated state.
+    'file.read': (lookup, _request, now) => find(source, lookup, now, (...found) => [complete(...found), null]),
     'file.list': (page, _request, now) => list(source, page, now, plain),
     'file.list_scoped': ([patterns, page], _request, now) =>
       list(source, page, now, plain, new PermittedNames(patterns)),

@@ -11,7 +11,7 @@ import type { FileSource } from './types.js';
 
 export const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 /** File data of up to this size never waits behind larger chunks. */
-export const SMALL_BYTES_MAX = 64 << 10;
+export const SMALL_BYTES_MAX = FILE_SERVICE.limits.small_file_bytes_max.value;
 
 const NO_BYTES: Buffer = Buffer.alloc(0);
 

@@ -73,7 +73,7 @@ export class FileCatalog {
   /** Replicates the chunks to enough nodes, and then creates the file version. @throws ConcordError CONFLICT */
   async commit(write: FileWrite, staged: UploadedFile, ifVersion: number | undefined): Promise<StoredFile> {
     const { copies, callOptions } = write;
-    const stopPolling = this.#chunkClient().retainThroughPurges([staged.root, ...staged.hashes], callOptions.signal);
+    const release = this.#chunkClient().retain([staged.root, ...staged.hashes]);
     try {
       for (let attempt = 1; ; attempt++) {
         const fileCopies = await this.#chunkClient().replicate(staged.root, staged.size, copies, {
@@ -88,7 +88,7 @@ export class FileCatalog {
         }
       }
     } finally {
-      stopPolling();
+      release();
     }
   }
 

@@ -1,5 +1,6 @@
 /** Implements `cluster.files`. The coordination group stores names and versions, and the nodes store the content. */
 
+import { Readable } from 'node:stream';
 import type { FieldError, FieldValue } from '../../encoding/fields.js';
 import { ConcordError } from '../../errors.js';
 import { findPathProblem } from '../../schema/file-path.js';
@@ -32,8 +33,8 @@ import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import { FileAppender } from './appender.js';
 import { ChunkClient } from './chunk-client.js';
-import { CHUNK_BYTES, openSource } from './chunks.js';
-import { ChunkStream, checkRange, fetchChunkHashes, fetchChunks, trimChunks } from './download.js';
+import { CHUNK_BYTES, openSource, yieldOnce } from './chunks.js';
+import { ChunkStream, checkRange, type FetchedChunk, fetchChunkHashes, fetchChunks, trimChunks } from './download.js';
 import {
   type DescribedFileRow,
   decodeFileVersion,
@@ -42,6 +43,9 @@ import {
   type FileWrite,
 } from './file-catalog.js';
 import { FILE_OPTIONS } from './options.js';
+import { SmallFiles } from './small-files.js';
+import type { PeekResult } from './source-budget.js';
+import { isHttpRequest } from './stream-source.js';
 import type {
   AppendOptions,
   FileInfo,
@@ -68,44 +72,59 @@ export class RemoteFiles implements Files, ClientService {
   #lazyChunkClient: ChunkClient | undefined;
   readonly #catalog: FileCatalog;
   readonly #appender: FileAppender;
+  readonly #smallFiles: SmallFiles;
 
   constructor(connection: ClusterConnection) {
     this.#connection = connection;
     this.#catalog = new FileCatalog(connection, () => this.#chunkClient);
     this.#appender = new FileAppender(connection, () => this.#chunkClient, this.#catalog);
+    this.#smallFiles = new SmallFiles(connection, () => this.#chunkClient, this.#catalog);
     connection.watch(this);
   }
 
   async put(path: string, source: FileSource, rawOptions?: PutOptions): Promise<StoredFile> {
     const readOptions = readNow(() => copyWriteOptions(FILE_OPTIONS.put, rawOptions));
-    const { pieces, totalBytes, close } = await openSource(source);
+    const { pieces: sourcePieces, totalBytes, close } = await openSource(source);
+    let peeked: Promise<PeekResult> | undefined;
     // Close the source even if the arguments are invalid, because an open connection would keep the process alive.
     try {
       const options = readOptions();
       const write = this.#prepareWrite(path, options, totalBytes);
       const { ifVersion, onProgress } = options;
       if (totalBytes !== null && totalBytes > limits.file_bytes_max.value) throw fileTooBigError(`${totalBytes} bytes`);
-      // Check that the cluster supports files and that `ifVersion` matches before uploading any bytes.
-      let { description } = write;
-      if (!this.#catalog.isKnownSupported || ifVersion !== undefined) {
-        const { row, description: previous } = (await this.#catalog.stat(path, 0, options)) ?? {};
-        const [version = 0] = row ?? [];
-        if (ifVersion !== undefined && version !== ifVersion) throw conflictError(path, version, ifVersion);
-        // The write succeeds only if the file still has this version, so the merged description cannot be stale.
-        if (ifVersion !== undefined) description = mergeDescription(options, previous);
-      }
+      const nodes = this.#chunkClient;
+      const checked = this.#checkPreconditions(write, options);
+      if (!this.#smallFiles.isSupported || mustStayUnread(source, ifVersion)) await checked;
+      peeked = nodes.sources.peek(sourcePieces, totalBytes, write.callOptions.signal);
+      // A failed check must not wait for a slow source.
+      const { pieces, small } = await Promise.race([peeked, checked.then(() => peeked as Promise<PeekResult>)]);
+      const stored = small && (await this.#smallFiles.put(write, small, checked, ifVersion));
+      if (stored !== null) return stored;
+      const checkedWrite = await checked;
       const reportProgress = (bytes: number) => onProgress?.({ bytes, total: totalBytes });
-      const staged = await new FileUpload(
-        this.#chunkClient,
-        write.callOptions,
-        createFileHasher(),
-        [],
-        reportProgress,
-      ).send(pieces);
-      return await this.#catalog.commit({ ...write, description }, staged, ifVersion);
+      const staged = await new FileUpload(nodes, write.callOptions, createFileHasher(), [], reportProgress).send(
+        pieces,
+      );
+      return await this.#catalog.commit(checkedWrite, staged, ifVersion);
     } finally {
+      peeked?.then(
+        ({ pieces }) => pieces.close(),
+        () => {},
+      );
       close();
     }
+  }
+
+  /** Checks that the cluster supports files and that `ifVersion` matches. Returns the write to commit. */
+  async #checkPreconditions(write: FileWrite, options: PutOptions): Promise<FileWrite> {
+    const { ifVersion } = options;
+    if (this.#catalog.isKnownSupported && ifVersion === undefined) return write;
+    const { row, description: previous } = (await this.#catalog.stat(write.path, 0, options)) ?? {};
+    if (ifVersion === undefined) return write;
+    const [version = 0] = row ?? [];
+    if (version !== ifVersion) throw conflictError(write.path, version, ifVersion);
+    // The write succeeds only if the file still has this version, so the merged description cannot be stale.
+    return { ...write, description: mergeDescription(options, previous) };
   }
 
   async append(path: string, source: FileSource, rawOptions?: AppendOptions): Promise<StoredFile> {
@@ -130,20 +149,28 @@ export class RemoteFiles implements Files, ClientService {
     const { onProgress } = options;
     const [start, end] = checkRange(options.start ?? 0, options.end ?? Number.POSITIVE_INFINITY);
     return new ChunkStream(async (signal) => {
-      const found = await this.#catalog.stat(path, version, { ...options, signal });
+      const found = await this.#smallFiles.find(path, version, { ...options, signal }, { ...resolved, signal });
       if (found === undefined) throw noSuchFileError(path, version);
-      const { row } = found;
+      const { row, contents } = found;
       const nodes = this.#chunkClient;
       const file = toFileInfo(path, found);
       const length = Math.max(0, Math.min(end + 1, file.size) - start);
-      const allHashes = length === 0 ? [] : await fetchChunkHashes(nodes, row, { ...resolved, signal });
-      const hashes = allHashes.slice(Math.floor(start / CHUNK_BYTES), Math.ceil((start + length) / CHUNK_BYTES));
-      const chunks = trimChunks(fetchChunks(nodes, hashes, { ...resolved, signal }), start % CHUNK_BYTES, length);
+      const toDownload = (whole: AsyncIterable<FetchedChunk>) => {
+        const chunks = trimChunks(whole, start % CHUNK_BYTES, length);
+        return { file, chunks: onProgress === undefined ? chunks : withProgress(chunks, length, onProgress) };
+      };
+      if (contents !== undefined && length > 0) return toDownload(yieldOnce(contents));
+      const chunkOptions = { ...resolved, signal };
+      const { root } = FIND_RESULT.toFields(row);
+      const allHashes =
+        length === 0 ? [] : await fetchChunkHashes(nodes, row, chunkOptions).finally(nodes.retain([root]));
+      const firstIndex = Math.floor(start / CHUNK_BYTES);
+      const hashes = allHashes.slice(firstIndex, Math.ceil((start + length) / CHUNK_BYTES));
       // A new version can replace the file during the download, so have the nodes retain these chunks until it ends.
-      const release = nodes.retain(hashes, signal);
+      const release = nodes.retain(hashes);
       if (signal.aborted) release();
       else onAbort(signal, release);
-      return { file, chunks: onProgress === undefined ? chunks : withProgress(chunks, length, onProgress) };
+      return toDownload(fetchChunks(nodes, hashes, chunkOptions, file.size - firstIndex * CHUNK_BYTES));
     }, resolved.signal);
   }
 
@@ -270,6 +297,14 @@ export class RemoteFiles implements Files, ClientService {
       decodeFileVersion(value),
     );
   }
+}
+
+/**
+ * True if the source must not be read before the preconditions hold. After a conflict, the caller can retry with an
+ * unread HTTP request or iterator. Reading a request also makes a sender that awaits `100 Continue` transmit the body.
+ */
+function mustStayUnread(source: FileSource, ifVersion: number | undefined): boolean {
+  return (source instanceof Readable && isHttpRequest(source)) || (ifVersion !== undefined && 'next' in source);
 }
 
 async function* withProgress<T extends { readonly bytes: Buffer }>(

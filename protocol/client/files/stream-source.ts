@@ -90,7 +90,7 @@ function openNodeStream(stream: Readable): UploadSource {
   return { pieces, totalBytes: null, close };
 }
 
-function isHttpRequest(stream: Readable): boolean {
+export function isHttpRequest(stream: Readable): boolean {
   return 'httpVersion' in stream && 'method' in stream && typeof stream.method === 'string';
 }
 

@@ -29,8 +29,19 @@ const REROUTE_MS = 1000;
 /** Above this many unsent bytes, new requests wait, because a node disconnects a client that buffers too much. */
 const SEND_BUFFER_BYTES_MAX = LIMITS.outgoing_bytes_pause;
 
+type NodeFeature =
+  | 'life'
+  | 'appends'
+  | 'batches'
+  | 'order'
+  | 'quorum'
+  | 'receipts'
+  | 'small_files'
+  | 'subscriptions'
+  | 'waits';
+
 /** Requests that earlier releases do not support, and the feature that a node must list in its welcome for each. */
-const FEATURE_BY_REQUEST_KIND: { readonly [K in WireMessage['kind']]?: 'life' | 'appends' | 'subscriptions' } = {
+const FEATURE_BY_REQUEST_KIND: { readonly [K in WireMessage['kind']]?: NodeFeature } = {
   cache_read: 'life',
   cache_write: 'life',
   chunks_have: 'life',
@@ -40,6 +51,7 @@ const FEATURE_BY_REQUEST_KIND: { readonly [K in WireMessage['kind']]?: 'life' | 
   file_append: 'appends',
   chunk_grow: 'appends',
   chunk_piece: 'appends',
+  file_stage: 'small_files',
   subscription_open: 'subscriptions',
   subscription_close: 'subscriptions',
 };
@@ -369,9 +381,7 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return Number(this.#features.find((feature) => feature.startsWith('entries:'))?.slice('entries:'.length) ?? 0);
   }
 
-  hasFeature(
-    name: 'life' | 'appends' | 'batches' | 'order' | 'quorum' | 'receipts' | 'subscriptions' | 'waits',
-  ): boolean {
+  hasFeature(name: NodeFeature): boolean {
     return this.#features.some((feature) => feature.startsWith(`${name}:`));
   }
 

@@ -23,7 +23,7 @@ import {
   withMaxLength,
 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { clamped, identifier, quantity, ranged } from '../primitives/bounds.js';
+import { clamped, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
 import { counter, gauge, limitedGauge } from '../primitives/metric.js';
 import { type Decoded, param, params } from '../primitives/params.js';
 import { OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
@@ -34,6 +34,7 @@ import { command, limit, read } from './service.js';
 const limits = {
   file_bytes_max: limit(4 * 2 ** 30, 'Size of a file.'),
   chunk_bytes_max: limit(1 << 19, 'Size of a file chunk. Every chunk of a file except the last has exactly this size.'),
+  small_file_bytes_max: limit(64 << 10, 'Size of the contents in a `file_stage` request or a `file.read` response.'),
   taking_bytes_max: limit(
     64 << 20,
     'Total size of in-flight `chunk_write` requests on a node. The chunks that the node is replicating have a separate limit of the same size. At the limit: `OVERLOADED`.',
@@ -123,7 +124,8 @@ const description = named('description', FILE_DESCRIPTION);
 
 const PATH = param('path', path, 'the path of the file');
 const CONDITION = param('condition', ifVersion, "a condition on the file's version, or nil");
-const LOOKUP_PARAMS = params(PATH, param('version', version, 'the version, or 0 for the newest'));
+const WANTED_VERSION = param('version', version, 'the version, or 0 for the newest');
+const LOOKUP_PARAMS = params(PATH, WANTED_VERSION);
 export const FILE_EXPIRY = param(
   'expire_ms',
   orNull(quantity('expire_ms', u53)),
@@ -388,6 +390,24 @@ export const FILE_SERVICE = {
       description:
         'Looks up one version of a file as `file.look` does, and appends `[modified_at, lifetime_ms]`: the Unix time of the write in ms (0 if unknown), and the time from the write until the file expires (nil for never).',
       text: formatLookup,
+    }),
+    'file.read': read(174, {
+      since: 9,
+      isUnlogged: true,
+      needs: ({ path }) => [readAccess('file', path)],
+      argument: params(
+        PATH,
+        WANTED_VERSION,
+        param(
+          'bytes_max',
+          clamped('bytes_max', u32, limits.small_file_bytes_max.value),
+          'the largest file whose contents to return',
+        ),
+      ),
+      result: orNull(tuple(STAT_RESULT, orNull(opaqueBytes('contents', limits.small_file_bytes_max.value)))),
+      description:
+        'Looks up one version of a file, and returns its contents if it is small. Result: nil, or `[result of file.stat, contents]`. `contents` is nil if the file is empty or larger than `bytes_max`, or if the node cannot read it promptly. With a fencing token, the read fails with `UNKNOWN_COMMAND`.',
+      text: ({ path, version }) => `get ${path}${version === 0 ? '' : ` --version ${version}`}`,
     }),
   },
 } as const;

@@ -79,7 +79,7 @@ export function asOlderRelease(network: Network, entriesVersion: number): Networ
  */
 function downgradeFeature(feature: string, entriesVersion: number): string[] {
   if (entriesVersion === 1 || (entriesVersion < 4 && feature.startsWith('subscriptions:'))) return [];
-  if (entriesVersion < NEWEST_ENTRY_VERSION && /^(?:waits|quorum):/.test(feature)) return [];
+  if (entriesVersion < NEWEST_ENTRY_VERSION && /^(?:waits|quorum|small_files):/.test(feature)) return [];
   const name = feature.replace(/^(start:.*)-\d+$/, entriesVersion < 3 ? '$1' : `$1-${entriesVersion}`);
   return [name.replace(/^entries:.*/, `entries:${entriesVersion}`)];
 }
