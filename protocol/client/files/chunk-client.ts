@@ -145,12 +145,8 @@ export class ChunkClient {
   }
 
   /** Has the nodes retain the chunks in `hashes`, including any added later, until the returned function is called. */
-  retain(hashes: readonly Buffer[], _signal?: AbortSignal): () => void {
+  retain(hashes: readonly Buffer[]): () => void {
     return this.#presence.retain(hashes);
-  }
-
-  retainThroughPurges(hashes: readonly Buffer[], _signal?: AbortSignal): () => void {
-    return this.retain(hashes);
   }
 
   /**

@@ -9,7 +9,6 @@ import { Queries, type QuerySpec, type QuerySupervisor } from '../session/calls/
 import { type QueryKind, runQuery } from '../session/calls/run-query.js';
 import type { Attempt } from '../session/lanes/flow-window.js';
 import type { CallResponse } from '../session/types.js';
-import { SMALL_BYTES_MAX } from './chunks.js';
 import { ReadBalancer } from './read-balancer.js';
 import type { TransferWaits } from './transfer-waits.js';
 import { TransferWindow } from './transfer-window.js';
@@ -20,6 +19,8 @@ export const PATIENT_TIMEOUT_MS_MIN = 60_000;
 const REQUEST_MS_MAX = 30 * 60_000;
 /** How often a request whose own timeout has passed checks that it can still succeed. */
 const RECHECK_MS = 500;
+/** Connections that receive less than this carry only pongs and similar messages. */
+const QUIET_BYTES_MAX = 512;
 /** Idle seconds before a link is dropped. Allows for slow networks. */
 const LINK_IDLE_CHECKS_MAX = 10;
 
@@ -132,7 +133,7 @@ export class DataChannel {
       return this.extraTimeAfter(Math.max(progress_ms(), lastProgressOf(links)), timeout_ms, isPatient, links);
     };
     const isBalanced = data?.direction === 'down' && node === '' && !kind.hasEffect && !kind.prefersLeader;
-    const supervisor = isBalanced ? this.#balance(data.bytes, extraTime_ms) : { extraTime_ms };
+    const supervisor = isBalanced ? this.#balance(extraTime_ms) : { extraTime_ms };
     const left_ms = Math.max(1, progress_ms() + timeout_ms - started_ms);
     const firstCheck_ms = isBalanced ? Math.min(left_ms, this.#balancer.overdue_ms) : left_ms;
     const deadline_ms = Math.ceil(Math.max(timeout_ms, isPatient ? PATIENT_TIMEOUT_MS_MIN : 0));
@@ -143,10 +144,11 @@ export class DataChannel {
   }
 
   /** A read leaves only one slow node, so that it does not multiply the load of an overloaded cluster. */
-  #balance(bytes: number, extraTime_ms: QuerySupervisor['extraTime_ms']): QuerySupervisor {
+  #balance(extraTime_ms: QuerySupervisor['extraTime_ms']): QuerySupervisor {
     const { timers } = this;
     const balancer = this.#balancer;
     let hasMoved = false;
+    let receivedBytes = this.#receivedBytes;
     return {
       chooseLink: (tried) =>
         balancer.choose(
@@ -156,16 +158,21 @@ export class DataChannel {
       extraTime_ms: (link) => Math.min(extraTime_ms(link), hasMoved ? Infinity : balancer.overdue_ms),
       shouldLeave: (link, sent_ms) => {
         const now_ms = timers.now();
+        const isQuiet = this.#receivedBytes - receivedBytes < QUIET_BYTES_MAX;
+        receivedBytes = this.#receivedBytes;
         if (hasMoved || !balancer.isOverdue(link, sent_ms, now_ms)) return false;
         if (this.links.preferred.every((other) => other === link)) return false;
         // The first node still sends the data, so a read that the client's own link delays must not be repeated.
-        const isCheap = bytes <= SMALL_BYTES_MAX && this.#windows.down.requestsInFlight === 1 && !link.isSlow;
-        hasMoved = isCheap || balancer.isOvertaken(link, sent_ms);
+        hasMoved = isQuiet || balancer.isOvertaken(link, sent_ms);
         if (hasMoved) balancer.onOverdue(link, sent_ms, now_ms);
         return hasMoved;
       },
       onResponse: (link, sent_ms) => balancer.onResponse(link, sent_ms, timers.now()),
     };
+  }
+
+  get #receivedBytes(): number {
+    return this.links.all.reduce((sum, link) => sum + link.receivedBytes, 0);
   }
 
   close(): void {

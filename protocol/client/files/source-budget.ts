@@ -103,7 +103,10 @@ export class SourceBudget {
    * @throws ConcordError CANCELLED, or the error of the source
    */
   async peek(pieces: AsyncIterable<unknown>, totalBytes: number | null, signal?: AbortSignal): Promise<PeekResult> {
-    if (pieces instanceof BufferPieces && pieces.bytes.length <= SMALL_BYTES_MAX) return toSmallResult(pieces.bytes);
+    if (pieces instanceof BufferPieces)
+      return pieces.bytes.length > SMALL_BYTES_MAX
+        ? toUnreadResult(pieces, pieces.bytes.length)
+        : toSmallResult(pieces.bytes);
     if ((totalBytes ?? 0) > SMALL_BYTES_MAX) return toUnreadResult(pieces, totalBytes);
     const { result } = await this.#peekLimiter.run(async () => {
       const hasRoom = totalBytes !== null || this.#peekedBytes < PEEKED_BYTES_MAX;

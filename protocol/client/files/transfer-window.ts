@@ -16,18 +16,16 @@ export class TransferWindow {
   readonly #clock: { now(): number };
   readonly #flow = new FlowWindow();
   readonly #queue = new TurnQueue();
-  /** For each attempt in flight, oldest first: true if it was sent while no other was in flight. */
-  readonly #inFlight = new Map<Attempt, boolean>();
+  /** Oldest first. */
+  readonly #inFlight = new Set<Attempt>();
+  /** The attempt that has had the link to itself since it was sent, if any. */
+  #loneAttempt: Attempt | undefined;
   /** For each size class, the fastest response since the last one that had the link to itself. */
   readonly #fastest = new Map<number, { readonly bytes: number; readonly latency_ms: number }>();
   #lastAdvance_ms = Number.NEGATIVE_INFINITY;
 
   constructor(clock: { now(): number }) {
     this.#clock = clock;
-  }
-
-  get requestsInFlight(): number {
-    return this.#inFlight.size;
   }
 
   /** When a request last succeeded. */
@@ -59,7 +57,8 @@ export class TransferWindow {
 
   #begin(bytes: number): Attempt {
     const attempt = this.#flow.beginAttempt(Math.max(bytes, REQUEST_BYTES_MIN), this.#clock.now());
-    this.#inFlight.set(attempt, this.#inFlight.size === 0);
+    this.#loneAttempt = this.#inFlight.size === 0 ? attempt : undefined;
+    this.#inFlight.add(attempt);
     return attempt;
   }
 
@@ -67,9 +66,9 @@ export class TransferWindow {
     const { bytes, sent_ms } = attempt;
     const now_ms = this.#clock.now();
     const latency_ms = now_ms - sent_ms;
-    if (this.#inFlight.keys().next().value === attempt) this.#lastAdvance_ms = now_ms;
+    if (this.#inFlight.values().next().value === attempt) this.#lastAdvance_ms = now_ms;
     // If the link has become slower, the window shrinks until an attempt is alone, and then grows from its latency.
-    if (this.#inFlight.get(attempt) === true) this.#fastest.clear();
+    if (attempt === this.#loneAttempt) this.#fastest.clear();
     const idle_ms = this.#estimateIdleLatency(bytes);
     if (latency_ms < idle_ms) this.#fastest.set(sizeClassOf(bytes), { bytes, latency_ms });
     if (latency_ms - idle_ms > Math.max(QUEUEING_MS_MIN, QUEUEING_FRACTION_MAX * idle_ms))

@@ -196,6 +196,11 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     return this.#connection?.lastSlowProgress_ms ?? Number.NEGATIVE_INFINITY;
   }
 
+  /** The bytes that the current connection has received. */
+  get receivedBytes(): number {
+    return this.#connection?.receivedBytes ?? 0;
+  }
+
   /** The duration of the fastest handshake, or 0 before the first. */
   get handshake_ms(): number {
     return this.#dialer.bestHandshake_ms ?? 0;
