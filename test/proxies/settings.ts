@@ -137,6 +137,14 @@ describe('the proxy settings in the manual', function () {
     expect(await probeEach('nginx', configs, gateways, upload)).to.deep.equal([200, 413]);
   });
 
+  it('needs proxy_buffer_size for the longest metadata of a file', async () => {
+    const headers = { 'concord-metadata': `{"":"${'\\u00e9'.repeat(1000)}"}` };
+    await (await fetch(`${gateways[0]?.url}/v1/files/described`, { method: 'PUT', headers })).arrayBuffer();
+    const download = (api: string) => send('GET', `${api}/files/described`);
+    const configs = withAndWithout('nginx', /proxy_buffer_size.*/);
+    expect(await probeEach('nginx', configs, gateways, download)).to.deep.equal([200, 502]);
+  });
+
   it('keeps %2F in a name only if proxy_pass has no path', async () => {
     const configs = withAndWithout('nginx', /http:\/\/concord/, '$&/');
     const add = (api: string) => send('POST', `${api}/queues/a%2Fb/jobs`, { body: 1 });

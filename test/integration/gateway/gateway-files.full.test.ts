@@ -106,7 +106,7 @@ describe('files in the HTTP gateway', function () {
         ({ statusCode }) => (refusal = statusCode),
       ).on('error', () => {}),
     );
-    for (const upload of uploads) upload.write('part');
+    for (const upload of uploads) upload.write(randomBytes(GATEWAY_LIMITS.small_file_bytes_max + 1));
     try {
       await until('uploads hold all slots', () => refusal === 429);
       expect((await http.open('GET /files/video')).destroy().statusCode).to.equal(429);

@@ -134,7 +134,7 @@ describe('CLI folder commands', function () {
       const interrupt = new AbortController();
       memory.onCall = () => interrupt.abort();
       const { error } = await run('put $/site site --recursive', interrupt.signal);
-      expect(error).to.include({ code: 'CANCELLED', definite: false });
+      expect(error).to.include({ code: 'CANCELLED', definite: false, hint: 'Repeat the command to resume.' });
       expect(error?.details).to.include({ files: memory.stored.size });
       expect(memory.calls).to.have.length.at.most(CONCURRENT_FILES_MAX);
     });

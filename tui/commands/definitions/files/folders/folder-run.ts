@@ -171,9 +171,12 @@ export class FolderRun {
   #toStopError(error: unknown): unknown {
     if (!(error instanceof ConcordError) || this.#progress.total === 0) return error;
     const hasChanged = this.#report.files > 0 || !this.#isOutcomeKnown;
-    const message = `${error.message.replace(/\.$/, '')}. So far: ${this.#summarize()}. Repeat the command to resume`;
+    const message = `${error.message.replace(/\.$/, '')}. So far: ${this.#summarize()}`;
+    const resume = 'Repeat the command to resume.';
     const definite = this.#verb === 'downloaded' || !hasChanged;
-    return this.#createError(error.code, message, { definite, details: error.details });
+    // The usual hint of a cancellation would claim that nothing has happened.
+    if (error.code === 'CANCELLED') return this.#createError(error.code, message, { definite, hint: resume });
+    return this.#createError(error.code, `${message}. ${resume}`, { definite, details: error.details });
   }
 
   #createError(code: ErrorCode, message: string, options: ConstructorParameters<typeof AdviceError>[2]): AdviceError {
