@@ -26,7 +26,7 @@ describe('a client whose first node is avoided', () => {
   async function nodesUsedForFiles(): Promise<string[]> {
     const used = await linksUsedBy(async () => {
       await client.files.put('logo', Buffer.from('image'));
-      await client.files.get('logo').toArray();
+      for (let i = 0; i < 6; i++) await client.files.get('logo').toArray();
     });
     return [...new Set(used.map(({ node }) => node))].sort();
   }
@@ -43,7 +43,7 @@ describe('a client whose first node is avoided', () => {
     links = [];
     Link.prototype.send = function (message, bytes) {
       const isAtNode = cluster.time.recentlyRunProcesses.some(({ name }) => cluster.ids.includes(name));
-      if (!isAtNode && /^(read|cache_read|chunk_read|chunk_write|chunks_spread)$/.test(message.kind)) links.push(this);
+      if (!isAtNode && /^(read|cache_read|chunk_read|chunk_write|chunks_spread|file_stage)$/.test(message.kind)) links.push(this);
       send.call(this, message, bytes);
     };
     client = await run(cluster.client('client'));
@@ -55,10 +55,10 @@ describe('a client whose first node is avoided', () => {
     Link.prototype.send = send;
   });
 
-  it('reads and transfers files at another node, until the node is usable again', async () => {
-    expect(await nodesUsedForFiles()).to.deep.equal(['n2']);
+  it('reads and transfers files at the other nodes, until the node is usable again', async () => {
+    expect(await nodesUsedForFiles()).to.deep.equal(['n2', 'n3']);
     await setDrained('n1', false);
-    expect(await nodesUsedForFiles()).to.deep.equal(['n1']);
+    expect(await nodesUsedForFiles()).to.deep.equal(['n1', 'n2', 'n3']);
   });
 
   it('uses the node if it can reach no other', async () => {

@@ -32,6 +32,7 @@ describe('a client with a broken path', () => {
   const isConnectedTo = (node: string) => client.members.some(({ id, connected }) => id === node && connected);
   const download = async (path: string) => Buffer.concat(await client.files.get(path).toArray());
   const receiversOf = (kind: WireMessage['kind']) => sent.filter((row) => row.kind === kind).map(({ node }) => node);
+  const uploadReceivers = () => [...receiversOf('file_stage'), ...receiversOf('chunk_write')];
 
   beforeEach(async () => {
     cluster = await startCluster();
@@ -112,7 +113,7 @@ describe('a client with a broken path', () => {
         expect((await run(client.queue().dequeue()))?.body).to.deep.equal(LARGE);
         await run(client.files.put('logo', LARGE));
         expect(await run(download('logo'))).to.deep.equal(LARGE);
-        expect(receiversOf('chunk_write'), 'the file links learn from the main links').to.have.length(1);
+        expect(uploadReceivers(), 'the file links learn from the main links').to.have.length(1);
       });
 
     it('leaves a relay that drops them too', async () => {
@@ -311,7 +312,7 @@ describe('a client with a broken path', () => {
       cluster.network.throttle('client', 'n1', 10);
       sent = [];
       await run(client.files.put('large', pseudoRandomBytes(50_000)));
-      expect(receiversOf('chunk_write')).to.deep.equal(['n1']);
+      expect(uploadReceivers()).to.deep.equal(['n1']);
     });
 
     it('connects directly again to a node that was paused', async () => {
