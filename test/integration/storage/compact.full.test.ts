@@ -1,7 +1,7 @@
 /** Tests the CLI command `compact` with real nodes that authenticate their clients. */
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { existsSync, readdirSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
@@ -93,6 +93,32 @@ describe('the command compact', () => {
       await until(`${plan.id} has deleted the file`, () => usedBytes() < 2e6);
     }
     expect(await runAs(operatorSecret, 'verify')).to.include({ code: 0 });
+  });
+
+  it('erases a purged file from every data directory, although it shares its pack with other files', async () => {
+    const { files } = tlsCluster.operator;
+    const secret = randomBytes(32);
+    const findSecret = () =>
+      [...tlsCluster.cluster.nodes.values()].flatMap(({ plan }) =>
+        readdirSync(plan.data, { recursive: true, withFileTypes: true })
+          .filter((entry) => entry.isFile())
+          .map(({ parentPath, name }) => join(parentPath, name))
+          .filter((path) => readFileSync(path).includes(secret)),
+      );
+    const neighbours = Array.from({ length: 64 }, () => randomBytes(4000));
+    await Promise.all([
+      files.put('passport', secret, { copies: 'all' }),
+      ...neighbours.map((data, i) => files.put(`neighbour ${i}`, data, { copies: 'all' })),
+    ]);
+    await files.append('passport', secret.subarray(0, 16), { copies: 'all' });
+    await files.put('passport', Buffer.concat([randomBytes(600_000), secret]), { copies: 'all' });
+    await files.remove('passport', { purge: true });
+    expect(await runAs(operatorSecret, 'compact')).to.include({ code: 0 });
+    expect(findSecret()).to.have.length.of.at.least(6);
+    expect(await runAs(operatorSecret, 'compact', '--purge', '--yes')).to.include({ code: 0 });
+    expect(findSecret()).to.deep.equal([]);
+    for (const [i, data] of neighbours.entries())
+      expect(Buffer.concat(await files.get(`neighbour ${i}`).toArray()).equals(data)).to.equal(true);
   });
 
   it('stops if a node dies while it is compacted, passes over a node that is down, and loses nothing', async () => {

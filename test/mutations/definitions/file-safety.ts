@@ -1,4 +1,4 @@
-/** Mutations of the failure tolerance that the cluster reports. The simulator compares it with the disks. */
+/** Mutations of the reported failure tolerance and of erasure. The simulator compares both with the disks. */
 import type { Mutation } from '../mutation.js';
 
 export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
@@ -59,5 +59,36 @@ export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
       file: 'test/simulation/scenarios/membership/joint-tolerance.ci.test.ts',
       title: 'stays 0 until the previous voter',
     },
+  },
+  {
+    name: 'erasure-leaves-mostly-live-packs',
+    description: 'An erasure rewrites only the packs that are mostly garbage, so small purged files stay on the disk.',
+    source: 'Concord 0.8.0',
+    edits: [
+      { file: 'node/files/pack-set.ts', before: 'liveChunks < chunks.length', after: '2 * liveChunks < chunks.length' },
+    ],
+    caughtBy: { workload: 'file-safety', seed: 1 },
+  },
+  {
+    name: 'erasure-skips-grace-period',
+    description: 'After the purge of a path, a node deletes chunks that an upload, a download or a backup still needs.',
+    source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
+    edits: [
+      { file: 'node/files/chunk-eraser.ts', before: 'if (!this.#isRecent(suspect.usedAt, 1))', after: 'if (time > 0)' },
+    ],
+    caughtBy: { workload: 'file-safety', seed: 1 },
+  },
+  {
+    name: 'path-purge-fails-other-uploads',
+    description: 'The purge of one path voids the staged uploads of all other paths, as `file.purge` does.',
+    source: 'Analysis of Concord',
+    edits: [
+      {
+        file: 'node/services/files/file-service.ts',
+        before: 'this.#changeCounter.put(ERASED_AT_KEY, at.time);',
+        after: 'for (const key of [ERASED_AT_KEY, PURGED_AT_KEY]) this.#changeCounter.put(key, at.time);',
+      },
+    ],
+    caughtBy: { workload: 'file-safety', seed: 1 },
   },
 ];

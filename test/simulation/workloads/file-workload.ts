@@ -1,6 +1,6 @@
 /**
- * Workload that puts, gets and removes a few files through any node, and appends to one more file. Each path must
- * behave as a linearizable register, and must return exactly the bytes that were put.
+ * Workload that puts, gets, removes, purges and expires a few files through any node, and appends to one more file.
+ * Each path must behave as a linearizable register, and must return exactly the bytes that were put.
  */
 
 import type { ScrubProgress } from '../../../node/files/file-admin.js';
@@ -37,6 +37,11 @@ const MULTI_CHUNK_SHARE = 0.01;
 const MULTI_CHUNK_BYTES = 600_000;
 /** Share of actions that use the append-only file. */
 const APPEND_FILE_SHARE = 0.2;
+/** Share of removals that purge the path, which makes the nodes erase chunks beside all other calls. */
+const PURGE_SHARE = 0.3;
+/** Share of puts whose file expires. */
+const EXPIRY_SHARE = 0.03;
+const EXPIRE_MS_MAX = 2000;
 const LARGE_APPEND_SHARE = 0.1;
 const LARGE_APPEND_BYTES = 200_000;
 
@@ -237,11 +242,26 @@ export class FileWorkload implements ClientWorkload {
     const known = this.#knownVersionByPath.get(path) ?? ABSENT_FILE;
     const isConditional = dice.happens(0.3);
     const input: RegisterInput = isConditional ? { op: 'cas', expected: known.value, value } : { op: 'write', value };
+    const expire_ms = dice.happens(EXPIRY_SHARE) ? 1 + dice.below(EXPIRE_MS_MAX) : 0;
+    // An expiry is a removal at an unknown time, which a later put can prevent.
+    if (expire_ms > 0)
+      this.#recorder.unknown(
+        this.#recorder.call(
+          `expiry of ${value}`,
+          path,
+          { op: 'cas', expected: value, value: null },
+          this.#cluster.time.now(),
+        ),
+      );
     return this.#call(client, path, input, node, timeout_ms, async (options) => {
       const before = this.#highestVersion;
       const condition = isConditional ? { ifVersion: known.version } : {};
       try {
-        const { version } = await client.files.put(path, createContent(value, bytes), { ...options, ...condition });
+        const { version } = await client.files.put(path, createContent(value, bytes), {
+          ...options,
+          ...condition,
+          expire_ms,
+        });
         this.#recordVersion(path, { value, version }, before);
         return isConditional ? true : null;
       } catch (error) {
@@ -252,9 +272,10 @@ export class FileWorkload implements ClientWorkload {
   }
 
   #remove(client: Cluster, path: string, timeout_ms: number): Promise<string> {
+    const purge = this.#dice.happens(PURGE_SHARE) && { purge: true };
     return this.#call(client, path, { op: 'write', value: null }, '', timeout_ms, async (options) => {
       const before = this.#highestVersion;
-      const version = await client.files.remove(path, options);
+      const version = await client.files.remove(path, { ...options, ...purge });
       this.#recordVersion(path, { value: null, version }, before);
       return null;
     });

@@ -1,12 +1,15 @@
 /**
  * Runs a seed of the `file-safety` workload: a few random episodes that each leave files with too few copies for a
  * while. `ToleranceChecker` rejects a verdict that is too high at any time, and `settle` one that stays too low.
+ * The last episode purges files and lets others expire.
  */
+import { FILE_SETTINGS } from '../../../../node/files/settings.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { Dice, type SeedConfig } from '../../seeds/seed-config.js';
 import type { SeedResult } from '../../seeds/seed-run.js';
 import { CheckedCluster } from './checked-cluster.js';
 import { EPISODES, type EpisodeName, restoreFromBackup } from './episodes.js';
+import { runErasureEpisode } from './erasure-episode.js';
 import { Uploader } from './uploader.js';
 
 const EPISODES_PER_SEED = 2;
@@ -41,6 +44,8 @@ export async function runFileSafety(seed: number, cluster: SimulatedCluster, con
       await current.checkOrdinaryChanges(3);
     }
     await current.readFiles();
+    // A restored cluster has the default settings.
+    await runErasureEpisode(current, ((current === original && config.files) || FILE_SETTINGS).keep_ms);
   } finally {
     if (current !== original) {
       for (const line of current.cluster.trace) cluster.trace.push(`restored: ${line}`);

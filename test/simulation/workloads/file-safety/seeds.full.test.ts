@@ -6,6 +6,16 @@ const EVENTS_BY_SITUATION = {
   'joins and restores': ['join to one node', 'join to several nodes', 'restored backup'],
   'forced removals': ['forced removal', 'forced removal with last copies', 'lost files reported'],
   'full disks': ['node lacks files (obstacle: space)'],
+  'purges and expiry': [
+    'purged file shares chunks',
+    'purged file appended',
+    'upload with the chunks of a file that is purged',
+    'download of a file that is purged',
+    'node down during a purge',
+    'expiry after a restore',
+    'erased by compact --purge',
+    'erased after the grace period',
+  ],
   'changes of zones and replicas': ['zone changed', 'zone verdict above 0 checked', 'replication factor changed'],
 };
 
