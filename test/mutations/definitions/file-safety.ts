@@ -67,7 +67,7 @@ export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
     edits: [
       { file: 'node/files/pack-set.ts', before: 'liveChunks < chunks.length', after: '2 * liveChunks < chunks.length' },
     ],
-    caughtBy: { workload: 'file-safety', seed: 1 },
+    caughtBy: { workload: 'file-safety', seed: 8 },
   },
   {
     name: 'erasure-skips-grace-period',
@@ -76,7 +76,7 @@ export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
     edits: [
       { file: 'node/files/chunk-eraser.ts', before: 'if (!this.#isRecent(suspect.usedAt, 1))', after: 'if (time > 0)' },
     ],
-    caughtBy: { workload: 'file-safety', seed: 1 },
+    caughtBy: { workload: 'file-safety', seed: 8 },
   },
   {
     name: 'path-purge-fails-other-uploads',
@@ -89,6 +89,6 @@ export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
         after: 'for (const key of [ERASED_AT_KEY, PURGED_AT_KEY]) this.#changeCounter.put(key, at.time);',
       },
     ],
-    caughtBy: { workload: 'file-safety', seed: 1 },
+    caughtBy: { workload: 'file-safety', seed: 10 },
   },
 ];

@@ -3,6 +3,7 @@
  * those may lose a chunk. Then searches the disks for the bytes of the purged files.
  */
 import { ERASURE_GRACE_PERIODS_MAX } from '../../../../node/files/chunk-eraser.js';
+import { hashChunk } from '../../../../node/files/chunks.js';
 import { ChunkCollector, type FileRoot } from '../../../../protocol/backup/backup-chunks.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
@@ -34,12 +35,13 @@ export async function runErasureEpisode(run: CheckedCluster, keep_ms: number): P
   const createdAt = cluster.time.now();
   const finishUpload = await beginUpload(run, model);
   const finishBackup = await beginBackup(run, client, model);
+  const finishDownloads = beginDownloads(run, model);
   const restartNode = failNode(run);
   await cluster.result(purgeFiles(run, client, model));
   await cluster.advance(dice.fraction() * PAUSE_MS_MAX);
   await restartNode();
   await finishUpload();
-  await finishDownloads(run, model);
+  await finishDownloads();
   const backup = await finishBackup();
   const usedAt = cluster.time.now();
   if (dice.happens(RESTORE_SHARE)) await checkRestore(cluster, backup, model);
@@ -121,17 +123,23 @@ async function purgeFiles({ cluster, dice }: CheckedCluster, { files }: Cluster,
   }
 }
 
-/** Reads chunks by their hashes, like downloads that looked their files up before the purges. */
-async function finishDownloads({ cluster, dice, members }: CheckedCluster, model: ErasureModel): Promise<void> {
-  const reader = await FileClient.connect(cluster, 'late-reader');
-  for (const file of model.files.filter(() => dice.happens(0.5))) {
+/** Looks files up. The returned function reads their chunks, from the node's own copy if it had one at the lookup. */
+function beginDownloads({ cluster, dice, members }: CheckedCluster, model: ErasureModel): () => Promise<void> {
+  const reads = model.files.flatMap((file) => {
     const node = members[dice.below(members.length)] ?? '';
-    for (const chunk of splitIntoChunks(contentsOf(file)).chunks)
-      await reader.readChunk(sha256(chunk), node).catch(({ message }: Error) => {
+    const { store } = cluster.node(node).files;
+    const chunks = dice.happens(0.5) ? splitIntoChunks(contentsOf(file)).chunks : [];
+    return chunks.map((chunk) => ({ file, node, chunk, isLocal: store.locate(hashChunk(chunk)) !== undefined }));
+  });
+  return async () => {
+    const reader = await FileClient.connect(cluster, 'late-reader');
+    for (const { file, node, chunk, isLocal } of reads) {
+      await reader.readChunk(sha256(chunk), node, !isLocal).catch(({ message }: Error) => {
         throw new InvariantViolation(`a download of ${file.path}, which is ${file.fate}, failed: ${message}`);
       });
-    cluster.count(`download of a file that is ${file.fate}`);
-  }
+      cluster.count(`download of a file that is ${file.fate}`);
+    }
+  };
 }
 
 /** A restored cluster has the files that were purged after the export, and lets the others expire. */

@@ -6,6 +6,8 @@ import type { Dice } from '../../seeds/seed-config.js';
 
 const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 const FILE_COUNT = 8;
+/** Enough further files to make each node merge its small packs into one that is mostly live. */
+const NEIGHBOUR_COUNT = 32;
 const MULTI_CHUNK_SHARE = 0.12;
 const SEGMENT_BYTES_MAX = 3000;
 /** Longer than all uploads and the export of a backup take. */
@@ -50,7 +52,6 @@ export class ErasureModel {
     return this.files.filter((file) => file.fate === fate);
   }
 
-  /** Uploads the files concurrently, so that they share packs. */
   async createFiles(cluster: SimulatedCluster, { files }: Cluster): Promise<void> {
     const dice = this.#dice;
     const create = async (i: number) => {
@@ -73,6 +74,9 @@ export class ErasureModel {
       }
     };
     await Promise.all(Array.from({ length: FILE_COUNT }, (_, i) => create(i)));
+    await Promise.all(
+      Array.from({ length: NEIGHBOUR_COUNT }, (_, i) => files.put(`neighbours/${i}`, this.#drawSegment().data)),
+    );
   }
 
   #drawContents(): Segment[] {
