@@ -13,6 +13,7 @@ import { BufferPieces, CHUNK_BYTES, readFirstChunk } from './chunks.js';
 import { fetchChunk, fetchChunkHashes, fetchChunks } from './download.js';
 import { type CatalogFileRow, type FileCatalog, type FileWrite, REPLICATE_ATTEMPTS_MAX } from './file-catalog.js';
 import { ResumableSha256 } from './resumable-sha256.js';
+import type { SmallFiles } from './small-files.js';
 import { type ChunkSlot, FREE_SLOT } from './source-budget.js';
 import type { StoredFile } from './types.js';
 import { createResumableHasher, type FileHasher, FileUpload } from './upload.js';
@@ -39,13 +40,15 @@ export class FileAppender {
   readonly #connection: ClusterConnection;
   readonly #chunkClient: () => ChunkClient;
   readonly #catalog: FileCatalog;
+  readonly #smallFiles: SmallFiles;
   /** Runs this client's appends to the same file one at a time. */
   readonly #limiterByPath = new Map<string, ConcurrencyLimiter>();
 
-  constructor(connection: ClusterConnection, nodes: () => ChunkClient, catalog: FileCatalog) {
+  constructor(connection: ClusterConnection, nodes: () => ChunkClient, catalog: FileCatalog, smallFiles: SmallFiles) {
     this.#connection = connection;
     this.#chunkClient = nodes;
     this.#catalog = catalog;
+    this.#smallFiles = smallFiles;
   }
 
   async append(write: FileWrite, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
@@ -95,7 +98,8 @@ export class FileAppender {
     const backOff = this.#createBackoff(callOptions);
     let restages = 0;
     for (let minVersion = 0; ; await backOff()) {
-      const appended = await this.#chunkClient().append(path, data, minVersion, copies, callOptions);
+      const early = minVersion === 0 ? await this.#smallFiles.stageEarlyAppend(write, data) : undefined;
+      const appended = early ?? (await this.#chunkClient().append(path, data, minVersion, copies, callOptions));
       if (appended === null) return null;
       const [version, root, size, sha256, hashState, ...fileCopies] = appended;
       if (minVersion === 0) options.onProgress?.({ bytes: data.length, total: totalBytes });

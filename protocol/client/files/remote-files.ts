@@ -77,8 +77,8 @@ export class RemoteFiles implements Files, ClientService {
   constructor(connection: ClusterConnection) {
     this.#connection = connection;
     this.#catalog = new FileCatalog(connection, () => this.#chunkClient);
-    this.#appender = new FileAppender(connection, () => this.#chunkClient, this.#catalog);
     this.#smallFiles = new SmallFiles(connection, () => this.#chunkClient, this.#catalog);
+    this.#appender = new FileAppender(connection, () => this.#chunkClient, this.#catalog, this.#smallFiles);
     connection.watch(this);
   }
 

@@ -159,9 +159,10 @@ export class SmallFiles {
     data: Buffer,
   ): Promise<StagedAppend | null | undefined> {
     const { links, session } = this.#connection;
+    if (!this.isSupported) return undefined;
     session.ensureOpen(callOptions.tracer);
     const node = callOptions.node || links.leaderOf(COORDINATION_GROUP);
-    if (!this.isSupported || this.#hasFileLink(node) || !this.#fitsMainLinks(data.length)) return undefined;
+    if (this.#hasFileLink(node) || !this.#fitsMainLinks(data.length)) return undefined;
     const buildMessage: DataRequest['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'file_append', correlation, deadline_ms, path, data, least: 0, wanted }) as const;
     return await this.#stage<StagedAppend | null>(data, buildMessage, { ...callOptions, node });

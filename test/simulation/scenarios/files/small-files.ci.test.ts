@@ -88,6 +88,7 @@ describe('small files', () => {
     'a stream, `ifVersion` and a content type': (files, ifVersion) =>
       files.put('f', Readable.from([DATA]), { ifVersion, contentType: 'text/plain' }),
     'copies on all nodes': (files) => files.put('f', DATA, { copies: 'all' }),
+    'an append': (files) => files.append('f', Buffer.from('more')),
   };
   for (const [title, write] of Object.entries(WRITES))
     it(`writes in two round trips with ${title}, from a client's first call on`, async () => {
