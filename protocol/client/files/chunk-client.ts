@@ -6,14 +6,13 @@
 import { ConcordError, type ErrorCode, isUnknownCommand } from '../../errors.js';
 import { Backoff } from '../../platform/backoff.js';
 import type { Env, Random } from '../../platform/env.js';
-import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
+import type { TimerHeap } from '../../platform/timer-heap.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import type { LinkPool } from '../links/links.js';
 import { onAbort } from '../session/abort.js';
 import { callError, explainOutage } from '../session/calls/call-errors.js';
 import type { QuerySpec } from '../session/calls/query.js';
 import type { QueryKind } from '../session/calls/run-query.js';
-import { Latch } from '../session/latch.js';
 import type { CallResponse } from '../session/types.js';
 import { ChunkPresence } from './chunk-presence.js';
 import { SMALL_BYTES_MAX } from './chunks.js';
@@ -32,11 +31,8 @@ const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'UNREACHABLE',
   'NO_LEADER',
 ]);
-/** How long the first large chunks wait for the connection to their node, before they take any connected node. */
-const OPENING_MS_MAX = 1000;
 const BACKOFF_MIN_MS = 25;
 const BACKOFF_MAX_MS = 1000;
-const NO_NODES: ReadonlySet<string> = new Set();
 
 /** The nodes that have all chunks of a file, and the cluster time from which they guarantee to retain them. */
 export type FileCopies = readonly [nodes: readonly string[], staged_at: number];
@@ -62,8 +58,6 @@ export class ChunkClient {
   /** Carries small data, and the requests without data. */
   readonly #light: DataChannel;
   #bulk: DataChannel | undefined;
-  readonly #openingTimer = new CallbackTimer(() => this.#onBulkChanged());
-  #bulkChange = new Latch();
   readonly #presence: ChunkPresence;
   readonly #waits: TransferWaits;
   #isClosed = false;
@@ -102,7 +96,7 @@ export class ChunkClient {
    * Returns a node that is connected for data of `bytes` and is not in `excluded`, preferably `preferred`. Undefined if
    * there is none.
    */
-  pickNode(preferred: string, excluded: Pick<ReadonlySet<string>, 'has'>, bytes = 0): string | undefined {
+  pickNode(preferred: string, excluded: Pick<ReadonlySet<string>, 'has'>, bytes: number): string | undefined {
     const { ranked } = this.#channelFor(bytes).links;
     const connected = ranked.map(({ node }) => node).filter((node) => !excluded.has(node));
     return connected.includes(preferred) ? preferred : connected[0];
@@ -164,7 +158,7 @@ export class ChunkClient {
       ({ kind: 'chunk_write', correlation, hash, data, spread: true }) as const;
     // `hasEffect` prevents an automatic retry, so that after a disconnect the caller chooses the next node.
     const kind = { ...IDEMPOTENT_QUERY, hasEffect: true, hasOtherNode };
-    await this.#waitUntilOpen(data.length, () => this.pickNode(options.node, NO_NODES));
+    await this.#waitForLink(data.length, options.node);
     await this.send({ direction: 'up', bytes: data.length, isPatient: true, kind, buildMessage, chooseNode }, options);
   }
 
@@ -172,7 +166,7 @@ export class ChunkClient {
   async read(hash: Buffer, bytes: number, options: ChunkOptions): Promise<CallResponse> {
     const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'chunk_read', correlation, deadline_ms, hash, fetch: true }) as const;
-    if (options.node !== '') await this.#waitUntilOpen(bytes, () => options.node);
+    await this.#waitForLink(bytes, options.node);
     const request = { direction: 'down', bytes, isPatient: true, buildMessage } as const;
     return await this.withRetry(options, () => this.send(request, options));
   }
@@ -202,15 +196,15 @@ export class ChunkClient {
     const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'file_append', correlation, deadline_ms, path, data, least, wanted }) as const;
     const bytes = data.length;
-    const findNode = ({ links }: DataChannel) =>
-      (links.connectedLink(options.node) ?? links.leaderLink(COORDINATION_GROUP))?.node;
+    const { links } = this.#channelFor(bytes);
+    const findNode = () => (links.connectedLink(options.node) ?? links.leaderLink(COORDINATION_GROUP))?.node ?? '';
     let node = '';
-    const chooseNode = () => (node = findNode(this.#channelFor(bytes)) ?? '');
-    const hasOtherNode = () => node !== '' && findNode(this.#channelFor(bytes)) !== node;
+    const chooseNode = () => (node = findNode());
+    const hasOtherNode = () => node !== '' && findNode() !== node;
     const kind = { ...this.#createStoreKind(options), hasOtherNode };
     const request = { direction: 'up', bytes, isPatient: true, kind, buildMessage, chooseNode } as const;
     try {
-      await this.#waitUntilOpen(bytes, () => findNode(this.#light));
+      await this.#waitForLink(bytes, options.node || this.#mainLinks.leaderOf(COORDINATION_GROUP));
       return (await this.withRetry(options, () => this.send(request, options))).value as StagedAppend | null;
     } catch (error) {
       if (isUnknownCommand(error)) return null;
@@ -230,27 +224,13 @@ export class ChunkClient {
   #channelFor(bytes: number): DataChannel {
     // Connections that are opened after the client has closed would never be closed.
     if (bytes <= SMALL_BYTES_MAX || this.#isClosed) return this.#light;
-    if (this.#bulk === undefined) {
-      this.#bulk = this.#openChannel();
-      this.#bulk.links.watch({ onLinkUp: () => this.#onBulkChanged() });
-      this.#timers.set(this.#openingTimer, OPENING_MS_MAX);
-    }
+    this.#bulk ??= this.#openChannel();
     return this.#bulk;
   }
 
-  /** Keeps the first large chunks from going to the node that happens to connect first. */
-  async #waitUntilOpen(bytes: number, findNode: () => string | undefined): Promise<void> {
-    const { links } = this.#channelFor(bytes);
-    while (links !== this.links && this.#openingTimer.slot !== UNSET_SLOT) {
-      const node = findNode();
-      if (node === undefined || links.connectedLink(node) !== undefined) return;
-      await this.#bulkChange.promise;
-    }
-  }
-
-  #onBulkChanged(): void {
-    this.#bulkChange.resolve();
-    this.#bulkChange = new Latch();
+  /** Keeps the first requests for `node` from going to another node that happens to connect first. */
+  async #waitForLink(bytes: number, node: string): Promise<void> {
+    if (this.#mainLinks.connectedLink(node) !== undefined) await this.#channelFor(bytes).waitForFirstLink(node);
   }
 
   get #lastProgress_ms(): number {
@@ -269,7 +249,6 @@ export class ChunkClient {
     this.#waits.close();
     this.#light.close();
     this.#bulk?.close();
-    this.#onBulkChanged();
   }
 }
 

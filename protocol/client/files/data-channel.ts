@@ -1,6 +1,6 @@
 /** One connection to each node for file data, with a window in each direction and timeouts that follow progress. */
 import type { Env } from '../../platform/env.js';
-import type { TimerHeap } from '../../platform/timer-heap.js';
+import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
 import type { Link } from '../links/link.js';
 import type { LinkPool, LinkPoolOptions } from '../links/links.js';
 import type { ResolvedOptions } from '../session/arguments.js';
@@ -8,6 +8,7 @@ import { abandonedQueryError } from '../session/calls/call-errors.js';
 import { Queries, type QuerySpec, type QuerySupervisor } from '../session/calls/query.js';
 import { type QueryKind, runQuery } from '../session/calls/run-query.js';
 import type { Attempt } from '../session/lanes/flow-window.js';
+import { Latch } from '../session/latch.js';
 import type { CallResponse } from '../session/types.js';
 import { ReadBalancer } from './read-balancer.js';
 import type { TransferWaits } from './transfer-waits.js';
@@ -21,6 +22,8 @@ const REQUEST_MS_MAX = 30 * 60_000;
 const RECHECK_MS = 500;
 /** Connections that receive less than this carry only pongs and similar messages. */
 const QUIET_BYTES_MAX = 512;
+/** How long after the channel has opened a request can wait for the link to its preferred node. */
+const OPENING_MS_MAX = 1000;
 /** Idle seconds before a link is dropped. Allows for slow networks. */
 const LINK_IDLE_CHECKS_MAX = 10;
 
@@ -51,13 +54,19 @@ export class DataChannel {
   readonly #queries: Queries;
   readonly #windows: Readonly<Record<DataRequest['direction'], TransferWindow>>;
   readonly #balancer = new ReadBalancer<Link>();
+  readonly #openingTimer = new CallbackTimer(() => this.#wakeLinkWaiters());
+  #linkChange = new Latch();
   #isClosed = false;
 
   constructor(env: Env, settings: LinkPoolOptions, nodes: readonly string[]) {
     this.#queries = new Queries(env, { ...settings, idleChecks_max: LINK_IDLE_CHECKS_MAX });
     this.#windows = { up: new TransferWindow(this.timers), down: new TransferWindow(this.timers) };
-    this.links.watch({ onLeaderChanged: () => this.#queries.onLinksChanged() });
+    this.links.watch({
+      onLeaderChanged: () => this.#queries.onLinksChanged(),
+      onLinkUp: () => this.#wakeLinkWaiters(),
+    });
     this.links.start(nodes);
+    this.timers.set(this.#openingTimer, OPENING_MS_MAX);
   }
 
   get links(): LinkPool {
@@ -72,6 +81,17 @@ export class DataChannel {
   get lastProgress_ms(): number {
     const { up, down } = this.#windows;
     return Math.max(up.lastResponse_ms, down.lastResponse_ms, lastProgressOf(this.links.all));
+  }
+
+  /** Waits for the link to `node`, unless the channel has been open for long enough to have it. */
+  async waitForFirstLink(node: string): Promise<void> {
+    while (this.#openingTimer.slot !== UNSET_SLOT && this.links.connectedLink(node) === undefined)
+      await this.#linkChange.promise;
+  }
+
+  #wakeLinkWaiters(): void {
+    this.#linkChange.resolve();
+    this.#linkChange = new Latch();
   }
 
   /** Sends a request when the window has room for its data. @throws ConcordError */
@@ -179,6 +199,7 @@ export class DataChannel {
     this.#isClosed = true;
     this.#queries.abandonAll();
     this.#queries.stop();
+    this.#wakeLinkWaiters();
   }
 }
 

@@ -22,6 +22,8 @@ export class TransferWindow {
   #loneAttempt: Attempt | undefined;
   /** For each size class, the fastest response since the last one that had the link to itself. */
   readonly #fastest = new Map<number, { readonly bytes: number; readonly latency_ms: number }>();
+  /** When a request last waited. The responses of one round trip can arrive before the transfers add their next. */
+  #lastWait_ms = Number.NEGATIVE_INFINITY;
   #lastAdvance_ms = Number.NEGATIVE_INFINITY;
 
   constructor(clock: { now(): number }) {
@@ -73,7 +75,8 @@ export class TransferWindow {
     if (latency_ms < idle_ms) this.#fastest.set(sizeClassOf(bytes), { bytes, latency_ms });
     if (latency_ms - idle_ms > Math.max(QUEUEING_MS_MIN, QUEUEING_FRACTION_MAX * idle_ms))
       this.#flow.onDelayed(attempt);
-    this.#flow.onExecuted(attempt, now_ms, !this.#queue.isEmpty);
+    if (!this.#queue.isEmpty) this.#lastWait_ms = now_ms;
+    this.#flow.onExecuted(attempt, now_ms, this.#lastWait_ms > sent_ms);
   }
 
   /** An upper bound, because latency grows at most in proportion to size. */

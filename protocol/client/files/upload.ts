@@ -4,6 +4,7 @@ import { ConcordError, type ErrorCode } from '../../errors.js';
 import { FILE_SERVICE } from '../../schema/services/files.js';
 import { onAbort } from '../session/abort.js';
 import { toDefiniteError } from '../session/calls/call-errors.js';
+import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
 import type { ChunkClient, ChunkOptions } from './chunk-client.js';
 import {
   CHUNK_BYTES,
@@ -16,7 +17,9 @@ import {
 import { ResumableSha256 } from './resumable-sha256.js';
 import { type ChunkSlot, FREE_SLOT, PeekedPieces } from './source-budget.js';
 
-const CHUNKS_IN_FLIGHT_MAX = 8;
+const WRITES_IN_FLIGHT_MAX = 8;
+/** The nodes are asked about the next chunks during the writes, so that a long link does not idle meanwhile. */
+const CHUNKS_IN_FLIGHT_MAX = 2 * WRITES_IN_FLIGHT_MAX;
 /** A chunk below this size is sent without first checking whether the nodes have it, which would take longer. */
 const PROBED_CHUNK_BYTES_MIN = 16_384;
 const FILE_BYTES_MAX = FILE_SERVICE.limits.file_bytes_max.value;
@@ -78,6 +81,7 @@ export class FileUpload {
   readonly #abortController = new AbortController();
   readonly #rejectionsByNode = new Map<string, ConcordError>();
   readonly #failures: unknown[] = [];
+  readonly #writeLimiter = new ConcurrencyLimiter(WRITES_IN_FLIGHT_MAX);
   #inFlight = 0;
   #onChange = () => {};
   #bytesSent = 0;
@@ -219,8 +223,9 @@ export class FileUpload {
         if (node === undefined) throw NO_NODE;
         return node;
       };
+      const write = () => nodes.write(hash, data, options, chooseNode, () => isFirstAttempt && pickNode() !== node);
       try {
-        await nodes.write(hash, data, options, chooseNode, () => isFirstAttempt && pickNode() !== node);
+        await this.#writeLimiter.run(write, options.signal);
         return;
       } catch (error) {
         if (error === NO_NODE) {

@@ -210,6 +210,12 @@ describe('file transfers of one client', function () {
       expect(nodes.writesInFlight_max).to.be.at.least(15);
     });
 
+    it('checks the next chunks of an upload while it writes the earlier ones', async () => {
+      await put('first', 16 * MIB);
+      // 32 chunks take 4 round trips. The first check, the replication and the commit take one each.
+      expect(await durationOf(cluster.files.put('second', uniqueBytes(16 * MIB)))).to.be.below(900);
+    });
+
     it('reads ahead beside 40 paused downloads', async () => {
       await put('large', 16 * MIB);
       await finish(Promise.all(times(40, () => once(cluster.files.get('large'), 'readable'))));
@@ -357,7 +363,6 @@ describe('file transfers of one client', function () {
       await finish(cluster.close());
       link.delayByAddress.set(fake.node('n3').address, 150);
       cluster = await env.result(connect({ nodes: fake.addresses, env: link.env }));
-      await put('other', 100);
       await env.pass(1000);
       nodes.chunkWrites.length = 0;
       await finish(cluster.files.put('a', uniqueBytes(MIB), { node: 'n3' }));
