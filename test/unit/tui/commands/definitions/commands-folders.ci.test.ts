@@ -13,6 +13,8 @@ import {
 import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
 import { exitCodeOf } from '../../../../../tui/line-mode/exit-code.js';
 import { renderText } from '../../../../../tui/line-mode/render.js';
+import { createLiveContext } from '../../../../../tui/screen/live-context.js';
+import { stub } from '../../../../support/stub.js';
 import { createCommandContext, FakeCluster } from '../../../../support/tui/command-fakes.js';
 import { MemoryFiles } from '../../../../support/tui/memory-files.js';
 
@@ -211,6 +213,14 @@ describe('CLI folder commands', function () {
       expect(memory.calls).to.deep.equal([]);
       expect((await run('rm site/ --recursive --yes')).result).to.include({ files: 2 });
       expect(listStored()).to.deep.equal(['site', 'site-old/a']);
+    });
+
+    it('shows the count at the prompt of the TUI, and calls only a purge final', async () => {
+      store('site/a');
+      const context = createCommandContext(Object.assign(new FakeCluster(), { files: memory.files }));
+      const screen = createLiveContext(stub({ context, supervisor: undefined }), {} as never);
+      expect(await screen.readCountedConfirmation?.('rm site --recursive')).to.match(/1 file .*`revert` can restore/);
+      expect(await screen.readCountedConfirmation?.('rm site --recursive --purge')).to.match(/cannot be undone$/);
     });
 
     it('also purges the files that were already removed', async () => {
