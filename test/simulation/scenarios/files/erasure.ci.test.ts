@@ -37,8 +37,10 @@ describe('the bytes of a deleted file', () => {
     const last = cluster.replica('n3', 'c')?.raft.log.last ?? 0;
     for (const id of ['n1', 'n2']) cluster.network.block(id, 'n3');
     await task();
-    while (['n1', 'n2'].some((id) => (cluster.replica(id, 'c')?.raft.log.start.index ?? 0) <= last + 10))
-      await cluster.result(client.files.put(`${'long/'.repeat(150)}path`, Buffer.alloc(0), { node: 'n1' }));
+    const isInLog = (id: string) => (cluster.replica(id, 'c')?.raft.log.start.index ?? 0) <= last + 10;
+    // An overwrite would remove a version, which also causes a collection.
+    for (let i = 0; ['n1', 'n2'].some(isInLog); i++)
+      await cluster.result(client.files.put(`${'long/'.repeat(150)}${i}`, Buffer.alloc(0), { node: 'n1' }));
     cluster.heal();
     await cluster.until(() => cluster.convergedIndex('c') !== null, 10_000);
   }
