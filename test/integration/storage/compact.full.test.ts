@@ -1,11 +1,12 @@
 /** Tests the CLI command `compact` with real nodes that authenticate their clients. */
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { CertifiedCluster } from '../../support/processes/certified-cluster.js';
 import { CLI_PROGRAM } from '../../support/processes/programs.js';
+import { findInData } from '../../support/processes/search-data.js';
 import { until } from '../../support/until.js';
 
 const BODY = Buffer.alloc(200_000, 1);
@@ -98,13 +99,7 @@ describe('the command compact', () => {
   it('erases a purged file from every data directory, although it shares its pack with other files', async () => {
     const { files } = tlsCluster.operator;
     const secret = randomBytes(32);
-    const findSecret = () =>
-      [...tlsCluster.cluster.nodes.values()].flatMap(({ plan }) =>
-        readdirSync(plan.data, { recursive: true, withFileTypes: true })
-          .filter((entry) => entry.isFile())
-          .map(({ parentPath, name }) => join(parentPath, name))
-          .filter((path) => readFileSync(path).includes(secret)),
-      );
+    const findSecret = () => findInData(tlsCluster.cluster, secret);
     const neighbours = Array.from({ length: 64 }, () => randomBytes(4000));
     await Promise.all([
       files.put('passport', secret, { copies: 'all' }),
