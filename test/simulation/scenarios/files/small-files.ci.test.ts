@@ -210,8 +210,10 @@ describe('small files', () => {
   });
 
   it('restores a file by a new put after every copy has become corrupt', async () => {
+    // n1 then remembers that all nodes have confirmed the chunk.
+    await run(client.files.put('f', DATA, { node: 'n1', copies: 'all' }));
     for (const id of cluster.ids) corrupt(id);
-    await run(client.files.put('f', DATA));
+    await run(client.files.put('f', DATA, { node: 'n1' }));
     expect(await run(read('f', { timeout_ms: 1000 }))).to.deep.equal(DATA);
   });
 
