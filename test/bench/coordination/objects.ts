@@ -25,9 +25,9 @@ export interface ObjectLoad {
 }
 
 export const OBJECT_LOADS: readonly ObjectLoad[] = [
-  { title: '4 KiB, 64 at a time', size: 4096, callers: 64, count: 2000 },
-  { title: '4 KiB, one at a time', size: 4096, callers: 1, count: 300 },
-  { title: '16 MiB, one at a time', size: 16 << 20, callers: 1, count: 2 },
+  { title: '4 KiB, 64 at a time', size: 4096, callers: 64, count: 1000 },
+  { title: '4 KiB, one at a time', size: 4096, callers: 1, count: 150 },
+  { title: '16 MiB, one at a time', size: 16 << 20, callers: 1, count: 1 },
 ];
 
 export async function connectConcordStore(nodes: readonly string[]): Promise<ObjectStore> {
