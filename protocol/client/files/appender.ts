@@ -9,7 +9,7 @@ import { FIND_RESULT } from '../../schema/services/files.js';
 import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { abortableSleep, type ChunkClient, type ChunkOptions } from './chunk-client.js';
-import { BufferPieces, CHUNK_BYTES, readFirstChunk } from './chunks.js';
+import { BufferPieces, CHUNK_BYTES, prepend, readFirstChunk } from './chunks.js';
 import { fetchChunk, fetchChunkHashes, fetchChunks } from './download.js';
 import { type CatalogFileRow, type FileCatalog, type FileWrite, REPLICATE_ATTEMPTS_MAX } from './file-catalog.js';
 import { ResumableSha256 } from './resumable-sha256.js';
@@ -25,7 +25,9 @@ const BACKOFF_MAX_MS = 500;
 /** The file before an append: each full chunk's hash, the bytes after those chunks, and a hasher fed with them. */
 interface AppendBase {
   readonly hashes: readonly Buffer[];
-  readonly tail: Buffer;
+  /** The upload removes the only element, which frees its memory. */
+  readonly tail: Buffer[];
+  readonly tailBytes: number;
   readonly hasher: FileHasher;
 }
 
@@ -53,32 +55,33 @@ export class FileAppender {
 
   async append(write: FileWrite, pieces: AsyncIterable<unknown>): Promise<StoredFile> {
     // Buffers take this path without a delay, which keeps their appends in call order.
-    if (pieces instanceof BufferPieces) return await this.#appendFrom(write, pieces.bytes, pieces, undefined);
+    if (pieces instanceof BufferPieces) return await this.#appendFrom(write, ifShort(pieces.bytes), pieces, undefined);
     const { callOptions, totalBytes } = write;
     const { sources } = this.#chunkClient();
     const { pieces: source } = await sources.peek(pieces, totalBytes, callOptions.signal);
     let slot = FREE_SLOT;
     try {
       slot = await sources.acquire(source.totalBytes, 0, callOptions);
-      const { first, remaining } = await slot.fill(readFirstChunk(source, callOptions.signal));
-      return await this.#appendFrom(write, first, prepend(first, remaining), slot);
+      const [short, all] = await slot
+        .fill(readFirstChunk(source, callOptions.signal))
+        .then(({ first, remaining }) => [ifShort(first), prepend([first], remaining)] as const);
+      return await this.#appendFrom(write, short, all, slot);
     } finally {
       slot.release();
       source.close();
     }
   }
 
-  /** `first` is the whole source, or at least one chunk of it. `pieces` includes it. */
+  /** `short` is the content of `pieces` if that is less than a chunk. */
   async #appendFrom(
     write: FileWrite,
-    first: Buffer,
+    short: Buffer | null,
     pieces: AsyncIterable<unknown>,
     slot: ChunkSlot | undefined,
   ): Promise<StoredFile> {
-    const isShort = first.length > 0 && first.length < CHUNK_BYTES;
     // The running append to this file may need a slot.
-    if (isShort && this.#limiterByPath.has(write.path)) slot?.release();
-    const stored = isShort ? await this.#runExclusive(write, () => this.#appendOnNodes(write, first)) : null;
+    if (short !== null && this.#limiterByPath.has(write.path)) slot?.release();
+    const stored = short && (await this.#runExclusive(write, () => this.#appendOnNodes(write, short)));
     return stored ?? (await this.#appendByUpload(write, pieces, slot));
   }
 
@@ -157,9 +160,9 @@ export class FileAppender {
     const { path, callOptions, options } = write;
     const row = await this.#catalog.find(path, 0, options);
     const [version = 0] = row ?? [];
-    const { hashes, tail, hasher } = await this.#readAppendBase(row, callOptions);
+    const { hashes, tail, tailBytes, hasher } = await this.#readAppendBase(row, callOptions);
     // The upload starts with the file's existing tail, which does not count as progress.
-    const onSent = (bytes: number) => onProgress(Math.max(0, bytes - tail.length));
+    const onSent = (bytes: number) => onProgress(Math.max(0, bytes - tailBytes));
     const staged = await new FileUpload(this.#chunkClient(), callOptions, hasher, hashes, onSent).send(
       prepend(tail, pieces),
       null,
@@ -169,7 +172,7 @@ export class FileAppender {
       return await this.#catalog.commit(write, staged, version);
     } catch (error) {
       if (!(error instanceof ConcordError) || error.code !== 'CONFLICT') throw error;
-      return { hashes: staged.hashes.slice(hashes.length), offset: tail.length, error };
+      return { hashes: staged.hashes.slice(hashes.length), offset: tailBytes, error };
     }
   }
 
@@ -185,11 +188,16 @@ export class FileAppender {
     const { size = 0, hashState: state = null } = row === undefined ? {} : FIND_RESULT.toFields(row);
     const hashes = all.slice(0, Math.floor(size / CHUNK_BYTES));
     const [last] = all.slice(hashes.length);
-    const tail =
-      last === undefined ? Buffer.alloc(0) : (await fetchChunk(nodes, last, size % CHUNK_BYTES, resolved)).bytes;
+    const tailBytes = size % CHUNK_BYTES;
+    const tail = last === undefined ? [] : [(await fetchChunk(nodes, last, tailBytes, resolved)).bytes];
 
     if (state !== null)
-      return { hashes, tail, hasher: createResumableHasher(new ResumableSha256(state, hashes.length * CHUNK_BYTES)) };
+      return {
+        hashes,
+        tail,
+        tailBytes,
+        hasher: createResumableHasher(new ResumableSha256(state, hashes.length * CHUNK_BYTES)),
+      };
     const hasher = createResumableHasher();
     const release = nodes.retain(all);
     try {
@@ -197,7 +205,7 @@ export class FileAppender {
     } finally {
       release();
     }
-    return { hashes, tail, hasher };
+    return { hashes, tail, tailBytes, hasher };
   }
 
   async *#readUploadedBytes({ hashes, offset }: ConflictedAppend, resolved: ChunkOptions): AsyncGenerator<Buffer> {
@@ -209,7 +217,7 @@ export class FileAppender {
   }
 }
 
-async function* prepend(first: Buffer, rest: AsyncIterable<unknown>): AsyncGenerator<unknown> {
-  yield first;
-  yield* rest;
+/** Returns `bytes` if the nodes can append them on their own. */
+function ifShort(bytes: Buffer): Buffer | null {
+  return bytes.length > 0 && bytes.length < CHUNK_BYTES ? bytes : null;
 }

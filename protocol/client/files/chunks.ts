@@ -6,6 +6,7 @@ import { FILE_SERVICE, HASH_BYTES } from '../../schema/services/files.js';
 import { cancelledError, onAbort } from '../session/abort.js';
 import { describeValue, throwInvalid } from '../session/arguments.js';
 import { openLocalFile } from './local-file.js';
+import { createIterator, END, type PieceIterator } from './piece-iterator.js';
 import { openStream, ownPieces, type UploadSource } from './stream-source.js';
 import type { FileSource } from './types.js';
 
@@ -74,39 +75,41 @@ export async function* yieldOnce<T>(piece: T): AsyncGenerator<T, void, undefined
 }
 
 /** Passes `pieces` through until `signal` is aborted, and then fails without waiting for the next piece. */
-export async function* untilAborted(
-  signal: AbortSignal,
-  pieces: AsyncIterable<unknown>,
-): AsyncGenerator<unknown, void, undefined> {
+export function untilAborted(signal: AbortSignal, pieces: AsyncIterable<unknown>): PieceIterator<unknown> {
   const source = pieces[Symbol.asyncIterator]();
-  let stop = (_: Error) => {};
-  const unlisten = onAbort(signal, () => stop(new Error('stopped')));
-  try {
-    while (!signal.aborted) {
-      const { value, done } = await new Promise<IteratorResult<unknown>>((resolve, reject) => {
-        stop = reject;
-        source.next().then(resolve, reject);
-      });
-      if (done === true) return;
-      yield value;
-    }
-  } finally {
+  let stop: ((error: Error) => void) | undefined;
+  const unlisten = onAbort(signal, () => stop?.(cancelledUploadError()));
+  const next = () =>
+    new Promise<IteratorResult<unknown>>((resolve, reject) => {
+      if (signal.aborted) throw cancelledUploadError();
+      stop = reject;
+      source.next().then(resolve, reject);
+    }).finally(() => (stop = undefined));
+  return createIterator(next, () => {
     unlisten();
     // Do not await `source.return()`, because the source may never respond.
     source.return?.().catch(() => {});
-  }
+  });
 }
 
 /** Splits a stream into non-empty chunks; only the last can be short. Copies, as a source can reuse its buffer. */
-export async function* splitIntoChunks(pieces: AsyncIterable<unknown>): AsyncGenerator<Buffer, void, undefined> {
-  let buffer = NO_BYTES;
-  let length = 0;
-  for await (const piece of pieces) {
-    for (let rest = toBuffer(piece); rest.length > 0; ) {
+export function splitIntoChunks(source: PieceIterator<unknown>): PieceIterator<Buffer> {
+  let rest = NO_BYTES;
+  let isOwn = false;
+  const next = async (): Promise<IteratorResult<Buffer>> => {
+    let buffer = NO_BYTES;
+    let length = 0;
+    while (length < CHUNK_BYTES) {
+      if (rest.length === 0) {
+        const { value, done } = await source.next();
+        if (done === true) break;
+        rest = toBuffer(value);
+        isOwn = ownPieces.has(rest);
+      }
       const part = rest.subarray(0, CHUNK_BYTES - length);
-      rest = rest.subarray(part.length);
+      rest = part.length < rest.length ? rest.subarray(part.length) : NO_BYTES;
       const end = length + part.length;
-      if (length === 0 && ownPieces.has(piece as object)) buffer = part;
+      if (length === 0 && isOwn) buffer = part;
       else {
         if (end > buffer.length) {
           const larger = Buffer.allocUnsafe(end > SMALL_BYTES_MAX ? CHUNK_BYTES : Math.max(end, 2 * length));
@@ -116,13 +119,19 @@ export async function* splitIntoChunks(pieces: AsyncIterable<unknown>): AsyncGen
         part.copy(buffer, length);
       }
       length = end;
-      if (length < CHUNK_BYTES) continue;
-      yield buffer;
-      buffer = NO_BYTES;
-      length = 0;
     }
-  }
-  if (length > 0) yield buffer.subarray(0, length);
+    return length === 0 ? END : { value: buffer.subarray(0, length) };
+  };
+  return createIterator(next, source.close);
+}
+
+/** Yields and removes the pieces in `head`, and then those of `rest`. */
+export function prepend(head: unknown[], rest: AsyncIterable<unknown>): PieceIterator<unknown> {
+  const source = rest[Symbol.asyncIterator]();
+  return createIterator(
+    async () => (head.length > 0 ? { value: head.shift() } : await source.next()),
+    () => void source.return?.().catch(() => {}),
+  );
 }
 
 /** Returns the first chunk (empty if there is none) and the remaining chunks. @throws ConcordError CANCELLED */
@@ -131,11 +140,8 @@ export async function readFirstChunk(
   signal: AbortSignal = new AbortController().signal,
 ): Promise<{ readonly first: Buffer; readonly remaining: AsyncIterable<Buffer> }> {
   const chunks = splitIntoChunks(untilAborted(signal, pieces));
-  const next = await chunks.next().catch((error: unknown) => {
-    if (!signal.aborted) throw error;
-  });
-  if (signal.aborted) throw cancelledUploadError();
-  return { first: next?.value ?? Buffer.alloc(0), remaining: chunks };
+  const { value: first = NO_BYTES } = await chunks.next();
+  return { first, remaining: chunks };
 }
 
 export function cancelledUploadError(): ConcordError {

@@ -9,6 +9,7 @@ import { ConcordError } from '../../errors.js';
 import { describeSystemError } from '../../platform/system-error.js';
 import { FILE_SERVICE } from '../../schema/services/files.js';
 import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
+import { createIterator, END } from './piece-iterator.js';
 import { ownPieces, suppressErrorEvent, type UploadSource } from './stream-source.js';
 
 const openFd = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
@@ -60,15 +61,15 @@ async function openRegularFile(file: string, statsByPath: BigIntStats): Promise<
         throw changedError(file);
       return piece.subarray(0, bytesRead);
     };
-    const readPieces = async function* () {
-      for (let position = 0; position < size; ) {
-        const piece = await withHandle((opened) => readPiece(opened, position));
-        position += piece.length;
-        ownPieces.add(piece);
-        yield piece;
-      }
-    };
-    return { pieces: wrapReadErrors(file, readPieces()), totalBytes: size, close };
+    let position = 0;
+    const pieces = createIterator(async () => {
+      if (position === size) return END;
+      const piece = await withHandle((opened) => readPiece(opened, position));
+      position += piece.length;
+      ownPieces.add(piece);
+      return { value: piece };
+    });
+    return { pieces: wrapReadErrors(file, pieces), totalBytes: size, close };
   } catch (error) {
     close();
     throw error;
@@ -123,12 +124,13 @@ function hasChanged(before: BigIntStats, after: BigIntStats): boolean {
   return after.ino !== before.ino || after.size !== before.size || after.mtimeNs !== before.mtimeNs;
 }
 
-async function* wrapReadErrors(file: string, pieces: AsyncIterable<unknown>): AsyncGenerator<unknown, void, undefined> {
-  try {
-    yield* pieces;
-  } catch (error) {
-    throw error instanceof ConcordError ? error : unreadableError(file, error);
-  }
+function wrapReadErrors(file: string, pieces: AsyncIterable<unknown>): AsyncIterable<unknown> {
+  const source = pieces[Symbol.asyncIterator]();
+  return createIterator(() =>
+    source.next().catch((error: unknown) => {
+      throw error instanceof ConcordError ? error : unreadableError(file, error);
+    }),
+  );
 }
 
 function changedError(file: string): ConcordError {

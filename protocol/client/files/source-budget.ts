@@ -1,8 +1,9 @@
 /** Limits the memory of a client's uploads, by deciding when each can read the next chunk from its source. */
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
-import { BufferPieces, CHUNK_BYTES, cancelledUploadError, SMALL_BYTES_MAX, toBuffer, untilAborted } from './chunks.js';
+import { BufferPieces, CHUNK_BYTES, SMALL_BYTES_MAX, toBuffer, untilAborted } from './chunks.js';
 import type { ChunkOptions } from './data-channel.js';
+import { END } from './piece-iterator.js';
 import { TurnQueue } from './turn-queue.js';
 
 /** The chunks that are being read or sent. Twice the largest window, so that the next chunks are ready in time. */
@@ -54,15 +55,14 @@ export class PeekedPieces implements AsyncIterable<unknown> {
   }
 
   [Symbol.asyncIterator](): AsyncIterator<unknown> {
-    const end = { done: true, value: undefined } as const;
     return {
       next: async () => {
         this.#release();
-        return this.#head.length > 0 ? { value: this.#head.shift() } : ((await this.#rest?.next()) ?? end);
+        return this.#head.length > 0 ? { value: this.#head.shift() } : ((await this.#rest?.next()) ?? END);
       },
       return: async () => {
         this.close();
-        return end;
+        return END;
       },
     };
   }
@@ -127,7 +127,6 @@ export class SourceBudget {
     try {
       while (bytes <= SMALL_BYTES_MAX) {
         const { value, done } = await source.next();
-        if (signal.aborted) throw cancelledUploadError();
         if (done === true) return toSmallResult(head.length === 1 ? (head[0] as Buffer) : Buffer.concat(head, bytes));
         const piece = toBuffer(value);
         bytes += piece.length;
@@ -135,8 +134,8 @@ export class SourceBudget {
         if (piece.length > 0) head.push(bytes > SMALL_BYTES_MAX ? piece : Buffer.from(piece));
       }
     } catch (error) {
-      void source.return?.();
-      throw signal.aborted ? cancelledUploadError() : error;
+      source.close();
+      throw error;
     }
     this.#peekedBytes += bytes;
     return { pieces: new PeekedPieces(head, source, null, () => (this.#peekedBytes -= bytes)), small: null };
@@ -149,14 +148,16 @@ export class SourceBudget {
   async acquire(totalBytes: number | null, readBytes: number, options: ChunkOptions): Promise<ChunkSlot> {
     // A source that exceeds its stated size, as a growing file does, needs slots again.
     if (totalBytes !== null && totalBytes >= readBytes && totalBytes - readBytes <= SMALL_BYTES_MAX) return FREE_SLOT;
-    if (this.#usedSlots < BUFFERED_CHUNKS_MAX) return this.#takeSlot();
+    // Only a stream has an unknown size. Reads of a local file are slow only if all other reads are slow too.
+    const canStall = totalBytes === null;
+    if (this.#usedSlots < BUFFERED_CHUNKS_MAX) return this.#takeSlot(canStall);
     const weight = Math.min(totalBytes ?? readBytes + CHUNK_BYTES, WEIGHED_BYTES_MAX);
     return await this.#host.wait<ChunkSlot>(options, (start) =>
-      this.#queue.add(options, weight, () => start(this.#takeSlot())),
+      this.#queue.add(options, weight, () => start(this.#takeSlot(canStall))),
     );
   }
 
-  #takeSlot(): ChunkSlot {
+  #takeSlot(canStall: boolean): ChunkSlot {
     const { timers } = this.#host;
     let isHeld = false;
     const setHeld = (value: boolean) => {
@@ -170,7 +171,7 @@ export class SourceBudget {
       release,
       async fill(read) {
         const stallTimer = new CallbackTimer(release, false);
-        timers.set(stallTimer, SOURCE_STALL_MS);
+        if (canStall) timers.set(stallTimer, SOURCE_STALL_MS);
         try {
           const result = await read;
           setHeld(true);

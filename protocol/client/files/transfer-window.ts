@@ -9,6 +9,8 @@ import { sizeClassOf, TurnQueue } from './turn-queue.js';
 const QUEUEING_FRACTION_MAX = 0.9;
 /** A shorter queue is harmless, and cannot be told from the variation of the nodes' disks. */
 const QUEUEING_MS_MIN = 200;
+/** A queue of this many times the maximum means that the link has become much slower, so the window is halved. */
+const SEVERE_QUEUEING_FACTOR = 4;
 /** Even an empty request has headers and costs the node work. */
 const REQUEST_BYTES_MIN = 1024;
 
@@ -73,8 +75,9 @@ export class TransferWindow {
     if (attempt === this.#loneAttempt) this.#fastest.clear();
     const idle_ms = this.#estimateIdleLatency(bytes);
     if (latency_ms < idle_ms) this.#fastest.set(sizeClassOf(bytes), { bytes, latency_ms });
-    if (latency_ms - idle_ms > Math.max(QUEUEING_MS_MIN, QUEUEING_FRACTION_MAX * idle_ms))
-      this.#flow.onDelayed(attempt);
+    const queueing = (latency_ms - idle_ms) / Math.max(QUEUEING_MS_MIN, QUEUEING_FRACTION_MAX * idle_ms);
+    if (queueing > SEVERE_QUEUEING_FACTOR) this.#flow.onRefused(attempt);
+    else if (queueing > 1) this.#flow.onDelayed(attempt);
     if (!this.#queue.isEmpty) this.#lastWait_ms = now_ms;
     this.#flow.onExecuted(attempt, now_ms, this.#lastWait_ms > sent_ms);
   }

@@ -153,19 +153,19 @@ export class FileUpload {
         const slot =
           (readBytes === 0 ? firstSlot : undefined) ??
           (await this.#chunkClient.sources.acquire(totalBytes, readBytes, this.#options));
-        const bytes = this.#sendChunk(await slot.fill(chunks.next()), slot);
+        const bytes = await slot.fill(chunks.next()).then(({ value }) => this.#sendChunk(value, slot));
         if (bytes === 0) break;
         readBytes += bytes;
         await this.#waitUntilInFlight(CHUNKS_IN_FLIGHT_MAX - 1);
       }
       return readBytes;
     } finally {
-      void chunks.return();
+      chunks.close();
     }
   }
 
   /** Returns the size of the chunk, or 0 at the end of the source. */
-  #sendChunk({ value: chunk }: IteratorResult<Buffer, void>, slot: ChunkSlot): number {
+  #sendChunk(chunk: Buffer | undefined, slot: ChunkSlot): number {
     if (chunk === undefined || this.#hashes.length * CHUNK_BYTES + chunk.length > FILE_BYTES_MAX) {
       slot.release();
       if (chunk === undefined) return 0;

@@ -58,7 +58,7 @@ export class NarrowLink {
   readonly env: Env;
 
   constructor(env: FakeEnv) {
-    const { externalScheduler, scheduler, random, deputy } = env;
+    const { externalScheduler, scheduler, random } = env;
     this.up = new Direction(externalScheduler);
     this.down = new Direction(externalScheduler);
     const connect: Network['connect'] = (address, handlers) => {
@@ -79,7 +79,7 @@ export class NarrowLink {
         destroy: () => socket.destroy(),
       } satisfies Socket;
     };
-    this.env = { scheduler, random, deputy, network: { ...env.network, connect } };
+    this.env = { scheduler, random, network: { ...env.network, connect } };
   }
 
   /** Sets the bandwidth of both directions. With 0, the link never carries anything again. */

@@ -146,7 +146,7 @@ describe('file transfers of one client', function () {
         await put('other', 2000);
         await finish(cluster.files.put('streamed', stream(2000)));
         await finish(cluster.files.append('small', stream(100)));
-        await finish(cluster.lock('a'));
+        await finish(cluster.lock('a').acquire());
         const passedBytes = link[direction].totalBytes - link[direction].queuedBytes - before;
         expect(passedBytes).to.be.below(CHUNK_BYTES / 2);
       });
