@@ -54,6 +54,9 @@ export type OptionsOf<F extends Pick<Params, 'options'>> = Options<F['options'][
 
 type ParamsOf<P extends readonly Param[]> = Params<Tuples<P>, P[number], Extract<P[number], { default: unknown }>>;
 
+/** Parameters from this log entry version on leave the errors of the shorter tuples as they were. */
+const ERRORS_KEPT_SINCE = 9;
+
 export function params<const P extends readonly Param[]>(...items: P): ParamsOf<P> {
   const lengths = [...items.keys()].filter((i) => items[i]?.since !== items[i - 1]?.since).concat(items.length);
   const forms = lengths.map((length): Field<unknown> => tuple(...items.slice(0, length)));
@@ -63,7 +66,7 @@ export function params<const P extends readonly Param[]>(...items: P): ParamsOf<
   const anyForm = forms.reduce(either);
   return {
     ...anyForm,
-    ...(forms.length > 1 && { check: checkByLength(anyForm, forms, lengths) }),
+    ...(forms.length > 1 && { check: checkByLength(errorSourceOf(items, forms, lengths), forms, lengths) }),
     params: items,
     options: items.filter((item) => 'default' in item),
     toFields(value: readonly unknown[]) {
@@ -88,14 +91,30 @@ export function params<const P extends readonly Param[]>(...items: P): ParamsOf<
   } as Field<unknown> as ParamsOf<P>;
 }
 
-/** Checks only the form that has the value's length, instead of searching all. `anyForm` provides the errors. */
-function checkByLength(anyForm: Field<unknown>, forms: readonly Field<unknown>[], lengths: readonly number[]) {
+/**
+ * Returns the field that provides the error for an invalid value. `either` drops error codes, which would change the
+ * results of committed entries, so it combines only the forms that were released that way.
+ */
+function errorSourceOf(items: readonly Param[], forms: readonly Field<unknown>[], lengths: readonly number[]) {
+  const earlier = forms.filter((_, i) => i === 0 || (items[(lengths[i] ?? 0) - 1]?.since ?? 0) < ERRORS_KEPT_SINCE);
+  const combined = earlier.reduce(either);
+  return (form: Field<unknown> | undefined) => (form === undefined || earlier.includes(form) ? combined : form);
+}
+
+/** Checks only the form that has the value's length, instead of searching all. */
+function checkByLength(
+  errorSource: ReturnType<typeof errorSourceOf>,
+  forms: readonly Field<unknown>[],
+  lengths: readonly number[],
+) {
   return (value: unknown): unknown => {
+    const form = forms[Array.isArray(value) ? lengths.indexOf(value.length) : -1];
     try {
-      return (forms[Array.isArray(value) ? lengths.indexOf(value.length) : -1] ?? anyForm).check(value);
+      if (form !== undefined) return form.check(value);
     } catch {
-      return anyForm.check(value);
+      // The error is produced below.
     }
+    return errorSource(form).check(value);
   };
 }
 
