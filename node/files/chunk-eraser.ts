@@ -47,6 +47,8 @@ export class ChunkEraser {
   #keptSince = Number.POSITIVE_INFINITY;
   /** The chunks of all purges before this cluster time have become suspects. */
   #searchedBefore = 0;
+  /** The cluster time of the first removal of a version since the last pass began; Infinity if there was none. */
+  #firstRemovalAt = Number.POSITIVE_INFINITY;
   /** The time of the oldest purge that is known not to be erased; Infinity if there is none. */
   #pendingSince = Number.POSITIVE_INFINITY;
   /** The purge in `#file`, or 0. */
@@ -81,6 +83,12 @@ export class ChunkEraser {
   onChunkUsed(chunk: ChunkHash): void {
     const suspect = this.#suspects.get(chunk);
     if (suspect !== undefined) suspect.usedAt = this.#host.clusterTime();
+  }
+
+  /** A further purge can have the same cluster time as the one that a pass has searched for. */
+  onVersionRemoved(): void {
+    this.#firstRemovalAt = Math.min(this.#firstRemovalAt, this.#host.clusterTime());
+    this.#searchedBefore = Math.min(this.#searchedBefore, this.#firstRemovalAt);
   }
 
   /** A download can make this node fetch a chunk of a purged file for as long as another node has that chunk. */
@@ -143,6 +151,7 @@ export class ChunkEraser {
     this.#host.catchUp((isCurrent) => {
       if (!isCurrent || this.#host.metadata() === null) return done(NO_LEADER_PROBLEM);
       const [startedAt, purgedAt, hasNewPurge] = [this.#host.clusterTime(), this.#lastPurge, this.#hasNewPurge];
+      this.#firstRemovalAt = Number.POSITIVE_INFINITY;
       const oldest = Math.min(this.#pendingSince, purgedAt);
       const mustKeep = (chunk: ChunkHash, time: number) => {
         const suspect = this.#suspects.get(chunk) ?? (hasNewPurge ? { purgedAt, usedAt: time } : undefined);
@@ -162,7 +171,7 @@ export class ChunkEraser {
       this.#collector.collectExactly(mustKeep, ({ problem }) => {
         if (problem !== null) return done(problem);
         this.#suspects = next;
-        this.#searchedBefore = startedAt;
+        this.#searchedBefore = Math.min(startedAt + 1, this.#firstRemovalAt);
         // Until the oldest purge is due, a rewrite would only have to be repeated.
         if (this.#keptSince < Number.POSITIVE_INFINITY && this.#isRecent(oldest, 1)) done(null);
         else this.#rewriter.rewrite(finish);

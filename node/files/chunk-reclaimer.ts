@@ -72,6 +72,7 @@ export class ChunkReclaimer {
   }
 
   onVersionRemoved(chunks: readonly ChunkHash[]): void {
+    this.#eraser.onVersionRemoved();
     for (const chunk of chunks) this.#removed.touch(chunk, this.#host.clusterTime());
   }
 

@@ -91,9 +91,14 @@ class Fixture {
   }
 
   purge(...texts: readonly string[]): void {
+    this.remove(...texts);
+    patch(this.#metadata, { erasedAt: this.time.now() });
+  }
+
+  remove(...texts: readonly string[]): void {
     const roots = new Set(texts.map(hashOf));
     this.#versions = this.#versions.filter(({ root }) => !roots.has(root));
-    patch(this.#metadata, { erasedAt: this.time.now() });
+    this.eraser.onVersionRemoved();
   }
 
   has(text: string): boolean {
@@ -199,6 +204,24 @@ describe('the erasure of purged contents', () => {
       expect([due !== undefined && node.has(due), node.eraser.pending_ms <= BOUND_MS]).to.deep.equal([false, true]);
     }
     expect(Number(node.store.locate(hashOf('kept'))?.file)).to.be.at.most(1 + 4 * 3);
+  });
+
+  it('erases a second purge that has the cluster time of the last pass', () => {
+    node.put('first', SECRET);
+    node.purge('first');
+    node.eraser.erase(() => {});
+    node.time.runAllDeferred();
+    node.purge(SECRET);
+    node.expectErasedAfter(BOUND_MS);
+  });
+
+  it('does not wait for files that expire after a pass which had the cluster time of the purge', () => {
+    node.put(SECRET, 'expiring');
+    node.purge(SECRET);
+    node.eraser.erase(() => {});
+    node.time.advance(10 * MINUTE_MS);
+    node.remove('expiring');
+    node.expectErasedAfter(KEEP_MS - 5 * MINUTE_MS);
   });
 
   it('continues after a restart, but does not begin again after a restart that follows the erasure', () => {
