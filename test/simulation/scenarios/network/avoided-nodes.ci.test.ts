@@ -43,7 +43,8 @@ describe('a client whose first node is avoided', () => {
     links = [];
     Link.prototype.send = function (message, bytes) {
       const isAtNode = cluster.time.recentlyRunProcesses.some(({ name }) => cluster.ids.includes(name));
-      if (!isAtNode && /^(read|cache_read|chunk_read|chunk_write|chunks_spread|file_stage)$/.test(message.kind)) links.push(this);
+      if (!isAtNode && /^(read|cache_read|chunk_read|chunk_write|chunks_spread|file_stage)$/.test(message.kind))
+        links.push(this);
       send.call(this, message, bytes);
     };
     client = await run(cluster.client('client'));
