@@ -21,8 +21,9 @@ export interface FileProgress {
 }
 
 /**
- * Options of uploads and downloads. Here `timeout_ms` applies to each request, not to the whole transfer, and is at
- * least one minute for requests that carry file data. `node` selects the node to try first.
+ * Options of uploads and downloads. Here `timeout_ms` limits the time without progress, not the whole transfer or its
+ * wait for other transfers of the client. A node that responds to pings gets at least one minute for a chunk of a file
+ * above 64 KiB. `node` selects the node that an upload tries first, and the only node that a download reads from.
  */
 export interface TransferOptions extends CallOptions {
   /** Called after each transferred chunk of up to 512 KiB. Default: none. */

@@ -75,7 +75,7 @@ describe('sizing figures in the manual', () => {
     for (const memory of [512 * MIB, 1024 * MIB, 2048 * MIB, 4096 * MIB]) {
       const slots = new ConnectionSlots({ id: 'n1', connections: fitConnections(memory) }, undefined, () => 2);
       const { clients_max, userConnections_max } = slots;
-      const cells = [clients_max, userConnections_max, Math.floor(userConnections_max / 3)].map(count);
+      const cells = [clients_max, userConnections_max, Math.floor(userConnections_max / 4)].map(count);
       expect(page).to.include(row(size(memory), ...cells));
     }
   });

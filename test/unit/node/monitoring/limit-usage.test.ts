@@ -41,7 +41,7 @@ const UNMEASURED_LIMITS = {
     bullmq_jobs_per_command transaction_snapshot_bytes checked_keys spared_keys`,
   'the range of one value': `job_key_bytes visibility_ms max_deliver reason_length stack_length job_value_bytes rate
     bullmq_text_length pause_ms job_log_line_length note_length host_length
-    value_bytes key_version file_bytes chunk_bytes path_bytes
+    value_bytes key_version file_bytes small_file_bytes chunk_bytes path_bytes
     content_type_length staged_ms user_ttl_ms bullmq_reserved_id lease_id_length lease_ms_min load_ms
     chunked_value_bytes value_lease_ms event_value_ms`,
   'the contents of one job, flow, hold, key, watch, file or user': `job_headers job_header_bytes flow_jobs flow_depth
