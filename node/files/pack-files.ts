@@ -152,7 +152,10 @@ export class PackFiles {
   /** Writes a pack file with these chunks, and makes both its bytes and its name durable. */
   #write(path: string, options: OpenOptions, chunks: readonly ChunkData[], done: Callback<readonly PackEntry[]>): void {
     const header = encodePackHeader(chunks);
-    this.#files.open(path, options, (openError, file) => {
+    const buffers = coalesce([header, ...chunks.map(({ data }) => data)]);
+    // A single write can sync itself, which saves a call through the thread pool.
+    const durable = buffers.length === 1;
+    this.#files.open(path, { ...options, durable }, (openError, file) => {
       if (openError) return done(openError, []);
       let nextOffset = 0;
       const write = (data: Buffer, next: Callback) => {
@@ -160,10 +163,9 @@ export class PackFiles {
         nextOffset += data.length;
         file.write(offset, data, next);
       };
-      const buffers = coalesce([header, ...chunks.map(({ data }) => data)]);
       const writeAndSync = (next: Callback) =>
         forEachLimited(buffers, CONCURRENT_WRITES_MAX, write, (error: FileError | null) => {
-          if (error) next(error);
+          if (error || durable) next(error);
           else file.sync(next);
         });
       runInParallel([writeAndSync, (next) => this.syncDirectory(next)], (error) =>
