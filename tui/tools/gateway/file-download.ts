@@ -1,5 +1,6 @@
 /** Responds to a GET or HEAD of a file. A replacement of the file during the request never fails it. */
 import { once } from 'node:events';
+import { Readable } from 'node:stream';
 import { noSuchFileError } from '../../../protocol/client/files/remote-files.js';
 import type { FileInfo } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
@@ -64,10 +65,12 @@ async function download(call: Call, version: number | undefined, requested: Byte
       ...(range && { 'content-range': `bytes ${range.start}-${range.end}/${file.size}` }),
     };
     const status = range ? 206 : 200;
-    // A small file is an ordinary response, so that it needs none of the slots that slow downloads can hold.
-    if (length <= GATEWAY_LIMITS.small_file_bytes_max)
-      return new RawResponse(status, headers, Buffer.concat(await stream.toArray()));
     call.admitTransfer(length);
+    if (length <= GATEWAY_LIMITS.small_file_bytes_max) {
+      // The copy frees the chunks around a range. As a stream, it takes no room from the responses of other routes.
+      const bytes = Buffer.concat(await stream.toArray());
+      return new RawResponse(status, headers, length <= GATEWAY_LIMITS.light_bytes_max ? bytes : Readable.from(bytes));
+    }
     // Until the first chunk has arrived, a failure can still be a response.
     if (stream.errored) throw stream.errored;
     await once(stream, 'readable');

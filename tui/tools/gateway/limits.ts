@@ -14,10 +14,10 @@ export const GATEWAY_LIMITS = {
   transfers_max: 64,
   /** A shorter transfer needs only its fraction of a slot. */
   slot_bytes: 2 << 20,
-  /** A transfer of this size needs no slot. As a download, it counts towards `unsent_bytes_max`. */
+  /** A transfer of this size needs no slot. */
   small_file_bytes_max: 512 << 10,
-  /** The declared lengths of the small uploads in flight. */
-  small_upload_bytes_max: 64 << 20,
+  /** The lengths of the small uploads in flight, and separately of the small downloads. */
+  small_transfer_bytes_max: 64 << 20,
   /** Leaves room for the escapes and base64 of a value of 1 MB. */
   body_bytes_max: 4 << 20,
   /** Of a request with jobs or a result. Escaping all non-ASCII characters can triple a value of 16 MiB. */
@@ -26,7 +26,7 @@ export const GATEWAY_LIMITS = {
   job_downloads_max: 4,
   /** The bodies of all requests in flight, except those of files. */
   buffered_bytes_max: 128 << 20,
-  /** The responses and watch events that callers have not read yet, except large files. */
+  /** The responses and watch events that callers have not read yet, except files. */
   unsent_bytes_max: 128 << 20,
   /** A body or response of this size is exempt from the limits on all of them, so renewals and acks always fit. */
   light_bytes_max: 16 << 10,

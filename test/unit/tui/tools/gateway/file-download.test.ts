@@ -1,4 +1,5 @@
 import type { IncomingHttpHeaders } from 'node:http';
+import { Readable } from 'node:stream';
 import { expect } from 'chai';
 import { isFirstInItsSecond, parseHttpDate } from '../../../../../tui/tools/gateway/file-dates.js';
 import { respondWithFile } from '../../../../../tui/tools/gateway/file-download.js';
@@ -14,7 +15,14 @@ describe('a download from the gateway', () => {
   });
 
   async function get(headers: IncomingHttpHeaders): Promise<string> {
-    const call = { cluster: memory, name: 'f', request: { method: 'GET', headers }, query: {}, options: {} };
+    const call = {
+      cluster: memory,
+      name: 'f',
+      request: { method: 'GET', headers },
+      query: {},
+      options: {},
+      admitTransfer() {},
+    };
     const { status, content } = await respondWithFile(call as never);
     return `${status} ${content}`;
   }
@@ -27,6 +35,15 @@ describe('a download from the gateway', () => {
     it(`needs one library call for a small file with the headers ${JSON.stringify(headers)}`, async () => {
       expect([await get(headers), memory.calls]).to.deep.equal([response, [call]]);
     });
+
+  it('counts a small file as a transfer, and not as a buffered response that other routes must wait for', async () => {
+    memory.set('f', 'x'.repeat(100_000));
+    const admitted: number[] = [];
+    const request = { method: 'GET', headers: {} };
+    const call = { cluster: memory, name: 'f', request, query: {}, admitTransfer: admitted.push.bind(admitted) };
+    const { content } = await respondWithFile(call as never);
+    expect([admitted, content instanceof Readable]).to.deep.equal([[100_000], true]);
+  });
 
   for (const [headers, replacements, response] of [
     [{ 'if-none-match': '"9"' }, 9, '200 newer'],
@@ -64,7 +81,7 @@ describe('the dates of conditional requests', () => {
 
 describe("the gateway's limits on transfers", () => {
   it('admits each size of transfer up to its limit, although larger ones are at theirs', () => {
-    const { transfers_max, slot_bytes, small_file_bytes_max, small_upload_bytes_max, light_bytes_max } = GATEWAY_LIMITS;
+    const { transfers_max, slot_bytes, small_file_bytes_max, small_transfer_bytes_max } = GATEWAY_LIMITS;
     const limits = new TransferLimits();
     const fill = (length: number, count: number) => {
       const ends = Array.from({ length: count }, () => limits.admit('caller', length));
@@ -73,7 +90,7 @@ describe("the gateway's limits on transfers", () => {
     };
     for (const end of fill(slot_bytes / 2, 2 * transfers_max)) end();
     fill(Number.POSITIVE_INFINITY, transfers_max);
-    fill(small_file_bytes_max, small_upload_bytes_max / small_file_bytes_max);
-    limits.admit('caller', light_bytes_max);
+    fill(small_file_bytes_max, small_transfer_bytes_max / small_file_bytes_max);
+    limits.admit('caller', 64 << 10);
   });
 });
