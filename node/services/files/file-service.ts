@@ -342,13 +342,20 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   #remove({ path, condition, purge }: FieldsOf<'file.remove'>, at: Position): Outcome {
-    const row = purge ? this.#fileAt(path) : this.#findExisting(path);
+    if (purge) return this.#erase(path, condition, at);
+    const row = this.#findExisting(path);
     if (row === undefined) return rejectMissingFile(path);
+    return this.#checkCondition(path, condition) ?? versionResult(this.#markDeleted(path, row, at));
+  }
+
+  /** Starts an erasure even if the path has no versions, because those that have expired can still be on the disks. */
+  #erase(path: string, condition: VersionCondition, at: Position): Outcome {
+    const row = this.#fileAt(path);
     const conflict = this.#checkCondition(path, condition);
-    if (conflict !== undefined) return conflict;
-    if (!purge) return versionResult(this.#markDeleted(path, row, at));
-    this.#deleteFile(path, row);
+    if (conflict !== undefined) return row === undefined ? rejectMissingFile(path) : conflict;
     this.#changeCounter.put(ERASED_AT_KEY, at.time);
+    if (row === undefined) return versionResult(0);
+    this.#deleteFile(path, row);
     return versionResult(this.#nextChangeNumber());
   }
 

@@ -219,7 +219,10 @@ export class RemoteFiles implements Files, ClientService {
       condition: toVersionCondition(options.ifVersion),
       purge,
     });
-    return this.#runCommand('file.remove', argument, options);
+    const version = await this.#runCommand('file.remove', argument, options);
+    if (version > 0) return version;
+    const message = `file ${path} does not exist; if it did, the nodes now erase what is left of its contents`;
+    throw new ConcordError('NO_SUCH_FILE', message, { details: { path } });
   }
 
   async move(from: string, to: string, rawOptions?: CallOptions & { readonly ifVersion?: number }): Promise<number> {

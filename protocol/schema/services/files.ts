@@ -275,7 +275,7 @@ export const FILE_SERVICE = {
       malformedMessage: 'invalid argument for file.remove: expected [path, condition]',
       result: tuple(version),
       description:
-        'Removes a file. Its versions can still be read and restored for 24 hours, unless the command purges them. Result: `[version that records the removal]`.',
+        'Removes a file. Its versions can still be read and restored for 24 hours, unless the command purges them. Result: `[version that records the removal]`, or `[0]` for a purge of a path without versions, after which the nodes still erase the contents of deleted files.',
       text: ({ path, condition, purge }) => `rm ${path}${formatCondition(condition)}${purge ? ' --purge' : ''}`,
     }),
     'file.move': command(114, {

@@ -62,6 +62,7 @@ describe('the expiry and the purge of files in the library', () => {
     await cluster.result(files.remove('x', { purge: true }));
     expect(await cluster.result(list(true))).to.deep.equal([]);
     expect(await codeOf(files.revert('x', version))).to.equal('NO_SUCH_FILE');
+    expect(await codeOf(files.remove('x', { purge: true }))).to.equal('NO_SUCH_FILE');
   });
 
   it('rejects an expiry that is not a duration, and a purge that is not a boolean', async () => {

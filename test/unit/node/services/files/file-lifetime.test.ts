@@ -77,7 +77,7 @@ describe('the lifetime of files', () => {
           put: put(false),
           append: put(true),
           remove: () => [c.remove(path), model.remove(path)],
-          purge: () => [c.purge(path), model.files.delete(path) ? 'ok' : 'NO_SUCH_FILE'],
+          purge: () => [String(c.purge(path)) === '0' ? 'none' : [], model.files.delete(path) ? 'ok' : 'none'],
           move() {
             if (file === undefined || path === other) return [c.move(path, other), file ? 'INVALID' : 'NO_SUCH_FILE'];
             const written = model.write(other, file.sizes[0] ?? 0, file.expiresAt, true);
@@ -158,6 +158,13 @@ describe('the lifetime of files', () => {
     c.map.group.wait(10);
     c.purge('x');
     expect([c.files.erasedAt, c.put('z', 'one', { stagedAgo_ms: 10 })]).to.deep.equal([c.time, [4]]);
+  });
+
+  it('starts an erasure if the purged path has already expired', () => {
+    const c = createGroup();
+    c.put('x', 'one', { expire_ms: 5 });
+    c.map.group.wait(10);
+    expect([c.purge('x'), c.files.erasedAt]).to.deep.equal([[0], c.time]);
   });
 
   it('keeps a file with an expiry when all removed files are purged', () => {
