@@ -9,6 +9,7 @@ import type { ErasureFile } from './erasure-file.js';
 import type { GarbageCollector } from './garbage-collector.js';
 import type { MaintenanceHost } from './maintenance-scheduler.js';
 import type { PackRewriter, ProblemCallback } from './pack-rewriter.js';
+import { createThrottle } from './throttle.js';
 
 // These durations are fractions of the grace period.
 const CHECK_INTERVAL = 1 / 20;
@@ -25,6 +26,8 @@ export interface ChunkEraserHost extends MaintenanceHost {
   /** Waits until this node has applied all committed changes to files. `isCurrent` is false if there is no leader. */
   catchUp(done: (isCurrent: boolean) => void): void;
 }
+
+type Pace = 'full speed' | 'throttled';
 
 /** Both times are cluster times. */
 interface Suspect {
@@ -53,6 +56,8 @@ export class ChunkEraser {
   #pendingSince = Number.POSITIVE_INFINITY;
   /** The purge in `#file`, or 0. */
   #savedPurge = 0;
+  /** The pause after the next failed pass, as a fraction of the grace period. */
+  #retryInterval = CHECK_INTERVAL;
   readonly #waitingPasses: (() => void)[] = [];
   readonly #timer = new CallbackTimer(() => this.#check());
 
@@ -103,14 +108,14 @@ export class ChunkEraser {
   }
 
   /** Runs a pass if an erasure is pending. */
-  erase(done: ProblemCallback): void {
-    if (this.#nextSuspects !== null) this.#waitingPasses.push(() => this.erase(done));
+  erase(done: ProblemCallback, pace: Pace = 'full speed'): void {
+    if (this.#nextSuspects !== null) this.#waitingPasses.push(() => this.erase(done, pace));
     else if (this.pending_ms === 0) done(null);
     else {
       const next = new Map<ChunkHash, Suspect>();
       this.#nextSuspects = next;
       this.#keptSince = Number.POSITIVE_INFINITY;
-      this.#runPass(next, (problem) => {
+      this.#runPass(next, pace, (problem) => {
         this.#nextSuspects = null;
         done(problem);
         for (const pass of this.#waitingPasses.splice(0)) pass();
@@ -141,11 +146,21 @@ export class ChunkEraser {
         this.#savedPurge = purgedAt;
         this.#file.save(purgedAt);
       }
-      this.#timers.set(this.#timer, (wasPending && problem === null ? PASS_INTERVAL : CHECK_INTERVAL) * this.#keep_ms);
-    });
+      this.#timers.set(this.#timer, this.#nextInterval(wasPending, problem) * this.#keep_ms);
+    }, 'throttled');
   }
 
-  #runPass(next: Map<ChunkHash, Suspect>, done: ProblemCallback): void {
+  /** The backoff ends at `PASS_INTERVAL`, because a failing pass can still erase the chunks of later purges on time. */
+  #nextInterval(wasPending: boolean, problem: string | null): number {
+    // Without a leader, a pass fails before it does any work.
+    if (problem === NO_LEADER_PROBLEM) return CHECK_INTERVAL;
+    const interval = this.#retryInterval;
+    this.#retryInterval = problem === null ? CHECK_INTERVAL : Math.min(2 * interval, PASS_INTERVAL);
+    if (problem !== null) return interval;
+    return wasPending ? PASS_INTERVAL : CHECK_INTERVAL;
+  }
+
+  #runPass(next: Map<ChunkHash, Suspect>, pace: Pace, done: ProblemCallback): void {
     if (this.#hasNewPurge) this.#pendingSince = Math.min(this.#pendingSince, this.#lastPurge);
     // Only a current cluster time is later than every use that an earlier process has promised to respect.
     this.#host.catchUp((isCurrent) => {
@@ -174,7 +189,7 @@ export class ChunkEraser {
         this.#searchedBefore = Math.min(startedAt + 1, this.#firstRemovalAt);
         // Until the oldest purge is due, a rewrite would only have to be repeated.
         if (this.#keptSince < Number.POSITIVE_INFINITY && this.#isRecent(oldest, 1)) done(null);
-        else this.#rewriter.rewrite(finish);
+        else this.#rewriter.rewrite(finish, pace === 'throttled' ? createThrottle(this.#timers) : undefined);
       });
     });
   }

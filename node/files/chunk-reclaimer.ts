@@ -73,7 +73,12 @@ export class ChunkReclaimer {
 
   onVersionRemoved(chunks: readonly ChunkHash[]): void {
     this.#eraser.onVersionRemoved();
-    for (const chunk of chunks) this.#removed.touch(chunk, this.#host.clusterTime());
+    for (const chunk of chunks) this.keepForReaders(chunk);
+  }
+
+  /** Keeps a chunk of a removed version for a grace period, unless an operator purges the removed files. */
+  keepForReaders(chunk: ChunkHash): void {
+    this.#removed.touch(chunk, this.#host.clusterTime());
   }
 
   /** Purges the files that were removed before this call, and deletes their chunks and those of failed uploads. */

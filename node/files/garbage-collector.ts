@@ -10,6 +10,7 @@ import type { VersionRow } from '../services/files/rows.js';
 import { BloomFilter } from './bloom-filter.js';
 import type { ChunkStore } from './chunk-store.js';
 import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
+import { FingerprintSet } from './fingerprint-set.js';
 import type { GracePeriods } from './grace-periods.js';
 import type { ProblemCallback } from './pack-rewriter.js';
 import { DOWNTIME_FRACTION_MAX } from './settings.js';
@@ -34,6 +35,8 @@ export interface GarbageCollectorHost {
   findPossibleHolders(chunk: ChunkHash, done: (nodes: readonly string[]) => void): void;
   /** Waits until the chunks of all versions that this node has removed are in a grace period. */
   whenRemovalsRecorded(done: () => void): void;
+  /** Restarts the grace period of an unreferenced chunk if a running backup needs it. */
+  renewIfPinned(chunk: ChunkHash): void;
 }
 
 export interface CollectionResult {
@@ -45,7 +48,7 @@ export interface CollectionResult {
 
 /** The chunks of all file versions up to `lastVersion`. */
 interface Marks {
-  readonly chunks: BloomFilter | Set<ChunkHash>;
+  readonly chunks: BloomFilter | FingerprintSet;
   lastVersion: number;
 }
 
@@ -76,9 +79,9 @@ export class GarbageCollector {
     this.#collect(marked, (chunk, time) => this.#gracePeriods.isInGracePeriod(chunk, time), done);
   }
 
-  /** Deletes every unreferenced chunk that `mustKeep` does not select. Needs memory for each referenced chunk. */
+  /** Deletes every unreferenced chunk that `mustKeep` does not select. Needs 16 bytes per referenced chunk. */
   collectExactly(mustKeep: ChunkFilter, done: (result: CollectionResult) => void): void {
-    if (this.#store.isOpen) this.#collect(new Set(), mustKeep, done);
+    if (this.#store.isOpen) this.#collect(new FingerprintSet(), mustKeep, done);
     else done({ garbageCount: 0, problem: 'the node has not loaded its packs: check the disk, or retry' });
   }
 
@@ -160,6 +163,7 @@ export class GarbageCollector {
         if (chunk === undefined) remaining = 0;
         else if (!marks.chunks.has(chunk)) {
           garbageCount++;
+          this.#host.renewIfPinned(chunk);
           if (mustKeep(chunk, time)) continue;
           if (store.remove(chunk)) this.removedCount++;
           else parents.push(chunk);

@@ -2,8 +2,9 @@
 import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';
 import type { NodeEvent } from '../stats/node-event.js';
 import type { GarbageCollector, GarbageCollectorHost } from './garbage-collector.js';
-import { type Scrubber, ScrubFindings, type Throttle } from './scrubber.js';
+import { type Scrubber, ScrubFindings } from './scrubber.js';
 import { DOWNTIME_FRACTION_MAX } from './settings.js';
+import { createThrottle } from './throttle.js';
 
 const GC_CHECKS_PER_GRACE_PERIOD = 20;
 /** The interval between garbage collections while they still find garbage, as a fraction of the grace period. */
@@ -13,9 +14,6 @@ const LIGHT_SCRUB_INTERVAL_MS = 86_400_000;
 /** A deep scrub reads and verifies the bytes of all chunks. */
 const DEEP_SCRUB_DELAY_MS = 600_000;
 const DEEP_SCRUB_INTERVAL_MS = 7 * LIGHT_SCRUB_INTERVAL_MS;
-/** After each chunk, a scrub pauses for this multiple of the check's duration, so that client requests go first. */
-const SCRUB_PAUSE_FACTOR = 10;
-const SCRUB_PAUSE_MS_MIN = 2;
 
 export interface MaintenanceHost extends Pick<GarbageCollectorHost, 'metadata' | 'clusterTime'> {
   event(event: NodeEvent, fields: Readonly<Record<string, unknown>>): void;
@@ -112,23 +110,10 @@ export class MaintenanceScheduler {
         () => this.#host.metadata(),
         { deep, repair: true },
         this.findings,
-        this.#createThrottle(),
+        createThrottle(this.#timers),
         () => this.#timers.set(timer, interval_ms),
       ),
     );
     this.#timers.set(timer, delay_ms);
-  }
-
-  /** Returns a throttle that pauses after each chunk, in proportion to the duration of the chunk's check. */
-  #createThrottle(): Throttle {
-    let resumedAt = this.#timers.now();
-    return (next) => {
-      const ms = Math.max(SCRUB_PAUSE_MS_MIN, SCRUB_PAUSE_FACTOR * (this.#timers.now() - resumedAt));
-      const resumeTimer = new CallbackTimer(() => {
-        resumedAt = this.#timers.now();
-        next();
-      });
-      this.#timers.set(resumeTimer, ms);
-    };
   }
 }

@@ -15,6 +15,7 @@ import { type Requester, sendFailure } from '../network/client.js';
 import { hashToBuffer, hashToString, type VersionRow } from '../services/files/rows.js';
 import { AppendQueue } from './append-queue.js';
 import { Appender } from './appender.js';
+import { BackupPins } from './backup-pins.js';
 import { ChunkEraser } from './chunk-eraser.js';
 import { type ChunkCallback, ChunkFetcher, type ChunkFetcherHost } from './chunk-fetcher.js';
 import { ChunkHolders } from './chunk-holders.js';
@@ -89,6 +90,7 @@ export class NodeFiles {
   readonly admin: FileAdmin;
   readonly reclaimer: ChunkReclaimer;
   readonly eraser: ChunkEraser;
+  readonly backupPins: BackupPins;
 
   constructor(
     env: Env & { readonly files: FileSystem },
@@ -117,7 +119,10 @@ export class NodeFiles {
       periods.touch(chunk, host.clusterTime());
       this.eraser.onChunkUsed(chunk);
     };
-    this.#removedVersions = new RemovedVersions(this.store, defer, (chunks) => {
+    const lastVersion = () => host.metadata()?.lastChangeNumber ?? Number.POSITIVE_INFINITY;
+    this.backupPins = new BackupPins(() => timers.now(), lastVersion, keep_ms);
+    this.#removedVersions = new RemovedVersions(this.store, defer, (chunks, version) => {
+      this.backupPins.onVersionRemoved(version, chunks);
       for (const chunk of chunks) startGracePeriod(chunk);
       this.reclaimer.onVersionRemoved(chunks);
     });
@@ -152,6 +157,11 @@ export class NodeFiles {
       readChunk: (chunk, done) =>
         this.store.read(chunk, (_, data) => (data === null ? this.#fetcher.fetch(chunk, done) : done(null, data))),
       whenRemovalsRecorded: (done) => this.#removedVersions.whenRecorded(done),
+      renewIfPinned: (chunk) => {
+        if (!this.backupPins.has(chunk)) return;
+        startGracePeriod(chunk);
+        this.reclaimer.keepForReaders(chunk);
+      },
       findPossibleHolders: (chunk, done) => this.#replicator.findPossibleHolders(chunk, host.allMembers(), done),
     };
     this.#collector = new GarbageCollector(collectorHost, this.store, periods, keep_ms);

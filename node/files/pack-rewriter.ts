@@ -4,6 +4,7 @@ import type { ChunkStore } from './chunk-store.js';
 import type { ChunkHash } from './chunks.js';
 import { PACK_BYTES_MAX } from './pack.js';
 import { moveCost, type Pack } from './pack-set.js';
+import type { Throttle } from './throttle.js';
 
 export interface PackRewriterHost {
   /** Reads a chunk, and replaces a corrupt or unreadable local copy with that of another node. */
@@ -25,7 +26,7 @@ export class PackRewriter {
   }
 
   /** After a success, no file holds a chunk that was deleted before the call, even after a power failure. */
-  rewrite(done: ProblemCallback): void {
+  rewrite(done: ProblemCallback, throttle: Throttle = (next) => next()): void {
     // The emptiest packs go first, so that each step can use the space that the previous ones freed.
     const packs = this.#store.packsWithGarbage.sort((a, b) => a.live_bytes - b.live_bytes);
     const rewriteGroup = (group: readonly Pack[], next: Callback) =>
@@ -33,7 +34,10 @@ export class PackRewriter {
         if (!isOutOfSpace(error) || group.length === 1) next(error);
         else forEachLimited(group, 1, (pack, onMoved: Callback) => this.#move([pack], onMoved), next);
       });
-    forEachLimited(groupPacks(packs), 1, rewriteGroup, (error: FileError | null) => {
+    const groups = groupPacks(packs);
+    const step = (group: readonly Pack[], next: Callback) =>
+      group === groups[0] ? rewriteGroup(group, next) : throttle(() => rewriteGroup(group, next));
+    forEachLimited(groups, 1, step, (error: FileError | null) => {
       if (error !== null) done(describeCopyFailure(error));
       else
         this.#repairUnmovedChunks(packs, () =>

@@ -9,26 +9,28 @@ import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
  * Maximum versions whose index chunk waits to be read. The data chunks of further versions are deleted sooner. All
  * versions of a cluster fit, and the queue drains faster than clients can store new ones.
  */
-const QUEUED_VERSIONS_MAX = FILE_SERVICE.limits.files_max.value * FILE_SERVICE.limits.versions_max.value;
+const QUEUED_VERSIONS_MAX = FILE_SERVICE.limits.paths_max.value * FILE_SERVICE.limits.versions_max.value;
 
 /** False if the version is known to be removed. Work on such a version would delay the erasure of its chunks. */
 export function isRetained(metadata: FileService | null, version: number): boolean {
   return metadata === null || metadata.findVersion(version) !== undefined;
 }
 
+type RemovedVersion = Pick<VersionRow, 'number' | 'root' | 'size'>;
+
 export class RemovedVersions {
   readonly #store: Pick<ChunkStore, 'read'>;
   readonly #defer: (task: () => void) => void;
-  readonly #touch: (chunks: readonly ChunkHash[]) => void;
+  readonly #touch: (chunks: readonly ChunkHash[], version: number) => void;
   /** The queued versions by position, from `#recordedCount` on. */
-  readonly #queue = new Map<number, Pick<VersionRow, 'root' | 'size'>>();
+  readonly #queue = new Map<number, RemovedVersion>();
   #recordedCount = 0;
   readonly #waiters: { readonly count: number; readonly done: () => void }[] = [];
 
   constructor(
     store: Pick<ChunkStore, 'read'>,
     defer: (task: () => void) => void,
-    touch: (chunks: readonly ChunkHash[]) => void,
+    touch: (chunks: readonly ChunkHash[], version: number) => void,
   ) {
     this.#store = store;
     this.#defer = defer;
@@ -39,10 +41,10 @@ export class RemovedVersions {
     return this.#queue.size === 0;
   }
 
-  add({ root, size }: Pick<VersionRow, 'root' | 'size'>): void {
-    if (size > 0) this.#touch([root]);
+  add({ number, root, size }: RemovedVersion): void {
+    if (size > 0) this.#touch([root], number);
     if (!hasIndex(size) || this.#queue.size === QUEUED_VERSIONS_MAX) return;
-    this.#queue.set(this.#recordedCount + this.#queue.size, { root, size });
+    this.#queue.set(this.#recordedCount + this.#queue.size, { number, root, size });
     if (this.#queue.size === 1) this.#recordNext();
   }
 
@@ -56,7 +58,7 @@ export class RemovedVersions {
     const version = this.#queue.get(this.#recordedCount);
     if (version === undefined) return;
     this.#store.read(version.root, (_, index) => {
-      this.#touch((index && parseChunkIndex(index, version.size)) ?? []);
+      this.#touch((index && parseChunkIndex(index, version.size)) ?? [], version.number);
       this.#defer(() => {
         this.#queue.delete(this.#recordedCount++);
         this.#recordNext();

@@ -7,6 +7,7 @@ import type { ChunkFetcher } from './chunk-fetcher.js';
 import { type ChunkHash, hasIndex, parseChunkIndex } from './chunks.js';
 import type { LocalChunks } from './local-chunks.js';
 import { isRetained } from './removed-versions.js';
+import type { Throttle } from './throttle.js';
 
 const CONCURRENT_CHECKS_MAX = 2;
 /** Interval between polls for the file metadata while a snapshot is replacing it. */
@@ -134,6 +135,3 @@ export class Scrubber {
     else this.#local.checkPresence([chunk], (_, [isPresent]) => onResult(isPresent === true, 0, false));
   }
 }
-
-/** Calls `next` after a delay, to limit the load that a scrub causes. */
-export type Throttle = (next: () => void) => void;

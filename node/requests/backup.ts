@@ -2,6 +2,7 @@
 import type { ProbeResponse } from '../../protocol/backup/backup-requests.js';
 import { bytes, orNull, text, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { HASH_BYTES } from '../../protocol/schema/services/files.js';
 import type { BackupExporter } from '../checkpoints/backup-exporter.js';
 import type { NodeFiles } from '../files/node-files.js';
@@ -26,7 +27,7 @@ export class BackupHandler {
 
   /**
    * `{probe}` checks that a Raft group is available, `{group}` starts reading its state, `{reading}` continues, and
-   * `{chunk}` reads a chunk of a file.
+   * `{chunk}` reads a chunk of a file. Each request with `reading` keeps the chunks of that export's files on this node.
    * @throws FieldError, ConcordError
    */
   handle(
@@ -34,6 +35,7 @@ export class BackupHandler {
     deadline: number,
     done: AdminResponder,
   ): void {
+    if (reading !== undefined) this.#host.files.backupPins.renew(u53.check(reading));
     if (probe !== undefined) this.#probe(groupField.check(probe), deadline, done);
     else if (group !== undefined) this.#begin(groupField.check(group), deadline, done);
     else if (chunk !== undefined) this.#readChunk(hashField.check(chunk), done);
@@ -54,8 +56,12 @@ export class BackupHandler {
 
   #begin(group: string, deadline: number, done: AdminResponder): void {
     confirmReadIndex(requireLeader(this.#host, group), deadline, (confirmError, index) => {
-      if (confirmError !== null) done(confirmError, null);
-      else this.#backups.begin(group, index, deadline, (error, id, head) => done(error, { reading: id, head }));
+      if (confirmError !== null) return done(confirmError, null);
+      const onBegun = group === COORDINATION_GROUP ? this.#host.files.backupPins.open() : null;
+      this.#backups.begin(group, index, deadline, (error, id, head) => {
+        onBegun?.(error === null ? id : null);
+        done(error, { reading: id, head });
+      });
     });
   }
 }

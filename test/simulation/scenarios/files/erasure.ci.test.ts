@@ -84,6 +84,27 @@ describe('the bytes of a deleted file', () => {
     expect(findSecret()).to.deep.equal([]);
   });
 
+  for (const fate of ['purged', 'expired'])
+    it(`stay while a backup that lists the ${fate} file reads other chunks, unlike those of a later file`, async () => {
+      await start(fate === 'expired' ? { expire_ms: KEEP_MS / 2 } : {});
+      const node = client.leaderOf('c');
+      const request = async (argument: object) =>
+        (await cluster.result(client.admin('backup', argument, { node }))).value;
+      const { reading } = (await request({ group: 'c' })) as { reading: number };
+      const read = (data: Buffer) => request({ chunk: sha256(data), reading });
+      await cluster.result(client.files.put('later', Buffer.from('later file'), { copies: 'all', expire_ms: 1000 }));
+      if (fate === 'purged') await purge();
+      for (let i = 0; i < 40; i++) {
+        await cluster.advance(KEEP_MS / 10);
+        await read(Buffer.alloc(1000, '0 '));
+      }
+      expect(cluster.node(node).files.store.chunkCount).to.equal(64);
+      expect(pendingSeconds().some((seconds) => seconds !== 0)).to.equal(fate === 'purged');
+      expect(`${await read(Buffer.from(SECRET))}`).to.equal(SECRET);
+      await cluster.advance(fate === 'purged' ? BOUND_MS : 2 * KEEP_MS);
+      expect([cluster.node(node).files.store.chunkCount, pendingSeconds()]).to.deep.equal([63, [0, 0, 0]]);
+    });
+
   it('leave every disk at once with compact --purge', async () => {
     await start();
     await purge();

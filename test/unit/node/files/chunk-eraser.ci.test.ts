@@ -5,6 +5,7 @@ import { ChunkStore } from '../../../../node/files/chunk-store.js';
 import { type ChunkHash, hashChunk } from '../../../../node/files/chunks.js';
 import { ErasureFile } from '../../../../node/files/erasure-file.js';
 import { GarbageCollector } from '../../../../node/files/garbage-collector.js';
+import { PACK_BYTES_MAX } from '../../../../node/files/pack.js';
 import { PackRewriter } from '../../../../node/files/pack-rewriter.js';
 import { FILE_SETTINGS } from '../../../../node/files/settings.js';
 import type { FileService } from '../../../../node/services/files/file-service.js';
@@ -18,6 +19,7 @@ import { VirtualTime } from '../../../support/virtual-time.js';
 const MINUTE_MS = 60_000;
 const { keep_ms: KEEP_MS } = FILE_SETTINGS;
 const BOUND_MS = ERASURE_GRACE_PERIODS_MAX * KEEP_MS;
+const RETRY_MS_MAX = 15 * MINUTE_MS;
 const SECRET = 'secret';
 const hashOf = (text: string) => hashChunk(Buffer.from(text));
 
@@ -60,6 +62,7 @@ class Fixture {
       whenRemovalsRecorded: (done: () => void) => done(),
       event: (_: string, { error }: Readonly<Record<string, unknown>>) => this.problems.push(error),
       readChunk() {},
+      renewIfPinned() {},
       findPossibleHolders() {},
       hasAllVersions: () => this.hasAllVersions,
       repairChunk: (chunk: ChunkHash, done: () => void) => {
@@ -241,7 +244,7 @@ describe('the erasure of purged contents', () => {
     node.purge(SECRET);
     node.expectFailure(/files\/1 holds deleted chunks beside an unreadable chunk/);
     node.remote.set(hashOf('kept'), Buffer.from('kept'));
-    node.expectErasedAfter(5 * MINUTE_MS);
+    node.expectErasedAfter(RETRY_MS_MAX);
   });
 
   it('reports a pack that cannot be removed, and retries', () => {
@@ -250,7 +253,43 @@ describe('the erasure of purged contents', () => {
     node.disk.faults.fail({ operation: 'remove', code: 'EIO', times: 1000 });
     node.expectFailure(/could not be removed/);
     node.disk.faults.heal();
-    node.expectErasedAfter(5 * MINUTE_MS);
+    node.expectErasedAfter(RETRY_MS_MAX);
+  });
+
+  it('retries a pass that keeps failing 4 times an hour', () => {
+    node.put(SECRET);
+    node.purge(SECRET);
+    node.disk.faults.fail({ operation: 'remove', code: 'EIO', times: 1000 });
+    node.expectFailure(/could not be removed/);
+    node.problems.length = 0;
+    node.time.advance(KEEP_MS);
+    expect(node.problems).to.have.length(4);
+  });
+
+  describe('of several full packs', () => {
+    beforeEach(() => {
+      const secrets = numbered(SECRET, 3);
+      for (const [i, secret] of secrets.entries())
+        node.put(secret, ...numbered(`kept ${i}`, 20).map((text) => text.padEnd(PACK_BYTES_MAX / 32)));
+      node.purge(...secrets);
+      // The first pass begins after 3 minutes, and the sixth finds the grace period over.
+      node.time.advance(78 * MINUTE_MS);
+    });
+
+    it('pauses between the packs', () => {
+      expect(node.store.packsWithGarbage).to.have.length(2);
+      node.expectErasedAfter(MINUTE_MS);
+    });
+
+    it('lets a rewrite for an operator overtake it', () => {
+      new PackRewriter(stub({ hasAllVersions: () => true }), node.store).rewrite((problem) =>
+        node.problems.push(problem),
+      );
+      node.time.runAllDeferred();
+      expect([node.store.packsWithGarbage, node.problems]).to.deep.equal([[], [null]]);
+      node.expectErasedAfter(MINUTE_MS);
+      expect([node.store.chunkCount, node.problems]).to.deep.equal([60, [null]]);
+    });
   });
 
   it('reports a disk without space for the copy, and retries', () => {
@@ -259,7 +298,7 @@ describe('the erasure of purged contents', () => {
     node.disk.faults.setFreeSpace(0);
     node.expectFailure(/could not be copied.*add disk space/);
     node.disk.faults.heal();
-    node.expectErasedAfter(5 * MINUTE_MS);
+    node.expectErasedAfter(RETRY_MS_MAX);
   });
 
   it('deletes a quarantined pack only once the node has all versions', () => {
@@ -270,6 +309,6 @@ describe('the erasure of purged contents', () => {
     node.purge(SECRET);
     node.expectFailure(/files\/1\.damaged may hold deleted chunks/);
     node.hasAllVersions = true;
-    node.expectErasedAfter(5 * MINUTE_MS);
+    node.expectErasedAfter(RETRY_MS_MAX);
   });
 });

@@ -32,6 +32,7 @@ describe('chunk garbage collection', () => {
       clusterTime: () => time,
       defer: (task: () => void) => tasks.push(task),
       whenRemovalsRecorded: (done) => done(),
+      renewIfPinned() {},
     });
     const collector = new GarbageCollector(host, store, new GracePeriods(GRACE_PERIOD_MS), GRACE_PERIOD_MS);
     const run = () => collector.collect(({ garbageCount, problem }) => results.push(problem ?? garbageCount));
@@ -66,6 +67,7 @@ describe('chunk garbage collection', () => {
       clusterTime: () => 0,
       defer: (task) => tasks.push(task),
       whenRemovalsRecorded: (done) => done(),
+      renewIfPinned() {},
     });
     new GarbageCollector(host, store, new GracePeriods(GRACE_PERIOD_MS), GRACE_PERIOD_MS).collect(() => {});
     versions.push(stub({ number: 1, size: 4, root: hashes.at(-1) ?? '' }));

@@ -30,6 +30,7 @@ class Fixture {
     defer: (task: () => void) => this.time.defer(task),
     readChunk() {},
     findPossibleHolders() {},
+    renewIfPinned() {},
     whenRemovalsRecorded: (done: () => void) => done(),
   };
   readonly #collector = new GarbageCollector(this.#host, this.store, this.#gracePeriods, KEEP_MS);

@@ -6,7 +6,7 @@ describe('the grace period of removed versions', () => {
   const tasks: (() => void)[] = [];
   const touched = new Set<string>();
   const nameOf = (kind: string, i: number) => `${kind}${i}`.padEnd(32);
-  const versionOf = (i: number) => ({ root: nameOf('r', i), size: 2 * CHUNK_BYTES });
+  const versionOf = (i: number) => ({ number: i, root: nameOf('r', i), size: 2 * CHUNK_BYTES });
   const removed = new RemovedVersions(
     { read: (root, done) => done(null, Buffer.from(root.replace('r', 'a') + root.replace('r', 'b'))) },
     (task) => tasks.push(task),

@@ -91,6 +91,21 @@ describe('the requests of a backup', function () {
     expect(await requester.readChunk(createHash('sha256').update(chunk).digest())).to.equal(chunk);
   });
 
+  it('reads a chunk from the node of the export, or from any node if that is not connected', async () => {
+    const chunk = Buffer.from('data');
+    const hash = createHash('sha256').update(chunk).digest();
+    const requests: unknown[] = [];
+    const { requester } = createRequester(({ reading }, node) => {
+      requests.push([node, reading]);
+      return { value: chunk };
+    });
+    for (const node of ['n1', 'n2']) await requester.readChunk(hash, { node, reading: 7 });
+    expect(requests).to.deep.equal([
+      ['n1', 7],
+      ['n1', undefined],
+    ]);
+  });
+
   it('does not count a chunk as missing if no node responds', async () => {
     const { requester } = createRequester(() => {
       throw new ConcordError('UNREACHABLE');

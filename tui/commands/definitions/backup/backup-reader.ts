@@ -9,7 +9,7 @@ import type { CommandCall } from '../../../connection/command-call.js';
 import { advice, suggest } from '../../../syntax/advice.js';
 import { ProgressMeter } from '../progress-meter.js';
 import { BackupError } from './backup-error.js';
-import { BackupRequester } from './backup-requester.js';
+import { BackupRequester, type FilesExport } from './backup-requester.js';
 
 /** Backups are throttled so that they do not slow down client commands. */
 const BACKUP_BYTES_PER_S_MAX = 24 << 20;
@@ -42,10 +42,11 @@ export class ClusterBackupReader {
   readonly #allowsMissingShards: boolean;
   readonly #writer = new BackupWriter();
   readonly #takenAt = Date.now();
-  readonly #collector = new ChunkCollector((hash) => this.#requester.readChunk(hash));
+  readonly #collector = new ChunkCollector((hash) => this.#requester.readChunk(hash, this.#filesExport));
   readonly #meter = new ProgressMeter(performance.now());
   /** The monotonic time in ms until which the rate limit is used up. */
   #throttledUntil = 0;
+  #filesExport: FilesExport | undefined;
 
   constructor(cluster: Cluster, call: CommandCall, allowsMissingShards: boolean) {
     this.#cluster = cluster;
@@ -131,6 +132,7 @@ export class ClusterBackupReader {
     const response = await this.#requester.beginExport(group);
     if (response === null) return this.#omitGroups([group]);
     const { reading, head } = response.value as BackupStartResponse;
+    if (group === COORDINATION_GROUP) this.#filesExport = { node: response.node, reading };
     yield [RECORD_KIND.group, encode([group, head])];
     for (let part = 0; ; part++) {
       const { rows, files: partFiles } = (await this.#requester.read(

@@ -28,6 +28,12 @@ const NOTICE_INTERVAL_MS = 5000;
 
 const SLOW_CLUSTER_HINT = advice`Run ${suggest('health')}, check the network to the nodes, and run the backup again.`;
 
+/** The export that has listed a backup's files. Its node keeps their chunks while it receives requests for them. */
+export interface FilesExport {
+  readonly node: string;
+  readonly reading: number;
+}
+
 interface Leader {
   /** Undefined if the release has no probes and the client knows no leader. */
   readonly node: string | undefined;
@@ -86,12 +92,14 @@ export class BackupRequester {
    * Returns null if no reachable node has the chunk. Tries every member, because some may not reach its holder.
    * @throws ConcordError if no node responds
    */
-  async readChunk(hash: Buffer): Promise<Buffer | null> {
+  async readChunk(hash: Buffer, source?: FilesExport): Promise<Buffer | null> {
     let failure: ConcordError | undefined;
     let hasResponse = false;
-    for (const node of [undefined, ...this.#cluster.members.map(({ id }) => id)]) {
+    for (const node of [source?.node, ...this.#cluster.members.map(({ id }) => id)]) {
       if (node !== undefined && !this.#isConnected(node)) continue;
-      const data = (await this.read({ chunk: hash }, node).catch((error: unknown) => {
+      const argument =
+        source !== undefined && node === source.node ? { chunk: hash, reading: source.reading } : { chunk: hash };
+      const data = (await this.read(argument, node).catch((error: unknown) => {
         if (error instanceof ConcordError && error.code === 'NO_COPY') hasResponse = true;
         else if (isUnavailable(error)) failure = error;
         else throw error;
@@ -102,6 +110,8 @@ export class BackupRequester {
       throw new ConcordError('NO_COPY', `file chunk ${hash.toString('hex')} arrived corrupt`);
     }
     if (hasResponse) return null;
+    // The export's node may have been skipped. A request to any node waits for a connection, or fails.
+    if (failure === undefined) return this.readChunk(hash);
     throw failure;
   }
 
