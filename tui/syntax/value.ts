@@ -186,7 +186,8 @@ function readFilePath(token: Token, { name, isFolderWith }: ArgumentSpec): strin
   const path = readText(token, name);
   const problem = findPathProblem(path);
   if (problem === undefined) return path;
-  const remedy = isFolderWith !== undefined && path.endsWith('/') ? `; for a folder, add --${isFolderWith}` : '';
+  const remedy =
+    isFolderWith !== undefined && path.endsWith('/') ? `; name the file, or for a folder add --${isFolderWith}` : '';
   throw usageError(`${quoteTruncated(path)} ${problem}${remedy}`, token.start);
 }
 

@@ -37,7 +37,7 @@ const CLI_HINTS: Partial<Record<ErrorCode, Text | ((names: ReturnType<typeof fin
     advice`Run ${suggest('ls')} to list files, or ${suggest(`versions ${path}`)} for earlier versions. To read a cache key, use ${suggest(`read ${path}`)}.`,
   FILE_LIMIT: advice`Erase files with ${suggest('rm PATH --purge')}, or all removed files with ${suggest('compact --purge')}.`,
   NO_COPY: advice`Start the nodes that are down, then retry. If all are up, run ${suggest('lost')} to list lost files.`,
-  TOO_FEW_COPIES: advice`Run ${suggest('nodes')}: a majority of the nodes must be up and have free disk space.`,
+  TOO_FEW_COPIES: advice`Run ${suggest('nodes')}: a majority of the nodes must be up and have free disk space, or every node with --w all.`,
   TRANSFER_FAILED: advice`Run ${suggest('nodes')}: the target node must be up and caught up.`,
   FAULTS_OFF: advice`In a shell, restart the local cluster with ${suggestInShell('down')} and then ${suggestInShell('up --faults')}, or use \`concord --temp\`.`,
   // In BullMQ, `drain` empties a queue.

@@ -54,6 +54,11 @@ describe('CLI folder commands', function () {
   afterEach(() => fs.rmSync(directory, { recursive: true }));
 
   describe('put', () => {
+    it('advises against --recursive if the source is a file', async () => {
+      write('a.css');
+      expect(JSON.stringify(await run('put $/a.css site --recursive'))).to.include('omit --recursive');
+    });
+
     it('stores only the files that differ in size or hash', async () => {
       write('site/a', 'site/b', 'site/css/c', 'site/new');
       store('site/a');
@@ -139,6 +144,14 @@ describe('CLI folder commands', function () {
       expect(error).to.include({ code: 'CANCELLED', definite: false, hint: 'Repeat the command to resume.' });
       expect(error?.details).to.include({ files: memory.stored.size });
       expect(memory.calls).to.have.length.at.most(CONCURRENT_FILES_MAX);
+    });
+
+    it('reports that its count may be too low if a file has an unknown outcome', async () => {
+      write('site/a');
+      memory.onCall = (method) => {
+        if (method === 'put') throw new ConcordError('TIMEOUT', 'no response', { definite: false });
+      };
+      expect((await run('put $/site site --recursive')).error?.message).to.include('0 files (0 B), and possibly');
     });
   });
 

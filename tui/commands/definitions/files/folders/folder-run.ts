@@ -171,7 +171,9 @@ export class FolderRun {
   #toStopError(error: unknown): unknown {
     if (!(error instanceof ConcordError) || this.#progress.total === 0) return error;
     const hasChanged = this.#report.files > 0 || !this.#isOutcomeKnown;
-    const message = `${error.message.replace(/\.$/, '')}. So far: ${this.#summarize()}`;
+    const mayHaveMore = !this.#isOutcomeKnown && this.#verb !== 'downloaded';
+    const inFlight = mayHaveMore ? `, and possibly up to ${CONCURRENT_FILES_MAX} more files that were in flight` : '';
+    const message = `${error.message.replace(/\.$/, '')}. So far: ${this.#summarize()}${inFlight}`;
     const resume = 'Repeat the command to resume.';
     const definite = this.#verb === 'downloaded' || !hasChanged;
     // The usual hint of a cancellation would claim that nothing has happened.

@@ -7,6 +7,7 @@ import { ConcordError } from '../../../../../protocol/errors.js';
 import { describeSystemError } from '../../../../../protocol/platform/system-error.js';
 import { FILE_SERVICE } from '../../../../../protocol/schema/services/files.js';
 import { formatCount } from '../../../../format/format.js';
+import { AdviceError } from '../../../../syntax/advice.js';
 import type { FolderRun } from './folder-run.js';
 
 const FILES_MAX = FILE_SERVICE.limits.files_max.value;
@@ -30,6 +31,8 @@ export async function scanDirectory(root: string, run: FolderRun): Promise<{ rea
       entries = await readdir(joinLocal(root, directory), { withFileTypes: true, encoding: 'buffer' });
     } catch (error) {
       const failure = toLocalError(`cannot read local directory ${joinLocal(root, directory)}`, error);
+      if (directory === '' && failure.details['system_code'] === 'ENOTDIR')
+        throw new AdviceError('LOCAL_FILE', `${root} is not a directory`, { hint: 'For a file, omit --recursive.' });
       if (directory === '') throw failure;
       run.fail(directory, failure.code, failure.message);
       continue;
