@@ -41,6 +41,10 @@ describe('files in the HTTP gateway', function () {
     expect(await statusOf('PUT /keys/k', { 'concord-metadata': '{}' })).to.equal(400);
   });
 
+  it('refuses an upload that sets its expiry in the response header', async () => {
+    expect(await statusOf('PUT /files/invalid', { 'concord-expires-at': '2040-01-01T00:00:00Z' })).to.equal(400);
+  });
+
   it('shows the expiry, keeps it in a conditional upload, and deletes the file then', async () => {
     await http.call('PUT /files/export?expire_ms=600000', 1);
     const [{ expires_at, modified_at }] = (await http.json('GET /files?prefix=export')).files;
@@ -57,6 +61,7 @@ describe('files in the HTTP gateway', function () {
     const { version } = await http.json('PUT /files/passport', 1);
     await http.call('DELETE /files/passport?purge=false');
     expect(await shared().client.files.versions('passport')).to.have.nested.property('[1].version', version);
+    expect((await http.json('GET /files?removed=true&prefix=pass')).files).to.have.length(1);
     expect(await statusOf('DELETE /files/passport?purge=true')).to.equal(200);
     expect(await shared().client.files.versions('passport')).to.deep.equal([]);
   });

@@ -47,12 +47,13 @@ export const FILE_ROUTES = [
     query: {
       prefix: z.string().default('').describe('The start of the paths.'),
       after: z.string().default('').describe('The `next` of the previous page.'),
+      removed: z.boolean().default(false).describe('Lists the removed files that can still be restored instead.'),
       n: integer('The maximum number of files.', 1, PAGE_FILES_MAX).default(PAGE_FILES_MAX),
     },
     result: z.object({ files: z.array(LISTED), next: z.string().nullable().describe('Null on the last page.') }),
-    async run({ cluster, query: { prefix, after, n }, options }) {
+    async run({ cluster, query: { prefix, after, removed, n }, options }) {
       const files: z.infer<typeof LISTED>[] = [];
-      for await (const file of cluster.files.list(prefix, { ...options, after })) {
+      for await (const file of cluster.files.list(prefix, { ...options, after, removed })) {
         if (files.length === n) return { files, next: files.at(-1)?.path ?? null };
         files.push(describeListedFile(file));
       }
@@ -92,6 +93,8 @@ export const FILE_ROUTES = [
       const essence = essenceOf(contentType);
       if (essence === 'multipart/form-data')
         throw badRequest('a form is not a file: send the content as the body, as `curl -T` does', 415);
+      if ('concord-expires-at' in request.headers)
+        throw badRequest('Concord-Expires-At is only a response header: set the expiry with `?expire_ms=MILLISECONDS`');
       // Clients send a generic type by default, and it must not replace the stored type in a conditional request.
       const type = essence !== BYTES_TYPE && essence !== FORM_TYPE && { contentType };
       const metadata = parseMetadataHeader(request.headers);
