@@ -325,11 +325,9 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     const full = this.#checkDescriptionRoom(path, description, at);
     if (full !== undefined) return full;
     const keptExpiry = condition === null ? 0 : (this.#findExisting(path)?.expiresAt ?? 0);
-    const expiresAt =
-      expire_ms === null ? keptExpiry : expire_ms && Math.min(at.date + expire_ms, Number.MAX_SAFE_INTEGER);
     const number = this.#nextChangeNumber();
     this.#setDescription(number, description);
-    return this.#addVersion(path, expiresAt, {
+    return this.#addVersion(path, expiryOf(expire_ms, at) ?? keptExpiry, {
       number,
       size,
       createdAt: at.date,
@@ -359,7 +357,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return versionResult(this.#nextChangeNumber());
   }
 
-  #move({ from, to, condition }: FieldsOf<'file.move'>, at: Position): Outcome {
+  #move({ from, to, condition, expire_ms }: FieldsOf<'file.move'>, at: Position): Outcome {
     const row = this.#findExisting(from);
     const [newest] = row?.versions ?? [];
     if (row === undefined || newest === undefined) return rejectMissingFile(from);
@@ -368,7 +366,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
       this.#checkWritable(to, condition) ?? this.#checkPathRoom(to, at) ?? this.#checkCopyRoom(to, newest, at);
     if (rejected !== undefined) return rejected;
     this.#markDeleted(from, row, at);
-    return this.#addVersion(to, row.expiresAt, this.#copyVersion(newest, at));
+    return this.#addVersion(to, expiryOf(expire_ms, at) ?? row.expiresAt, this.#copyVersion(newest, at));
   }
 
   #revert({ path, version: number }: FieldsOf<'file.revert'>, at: Position): Outcome {
@@ -589,6 +587,11 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
 function countChunks(size: number): number {
   const chunks = Math.ceil(size / CHUNK_BYTES);
   return chunks > 1 ? chunks + 1 : chunks;
+}
+
+/** Returns the `expiresAt` of a row, or null if the command leaves it unchanged. */
+function expiryOf(expire_ms: number | null, { date }: Position): number | null {
+  return expire_ms && Math.min(date + expire_ms, Number.MAX_SAFE_INTEGER);
 }
 
 function unixTimeOf({ rulesVersion, wall = 0 }: Position): number {

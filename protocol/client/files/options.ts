@@ -37,7 +37,11 @@ export const FILE_OPTIONS = {
     [],
     'list() to select the files',
   ),
-  move: new OptionNames('files.move', CONDITIONAL_KEYS, CREATE_ALIASES),
+  move: new OptionNames(
+    'files.move',
+    { expire_ms: true, ...CONDITIONAL_KEYS },
+    { ...CREATE_ALIASES, ...EXPIRY_ALIASES },
+  ),
   versions: callOptionNames('files.versions'),
   revert: callOptionNames('files.revert'),
 };

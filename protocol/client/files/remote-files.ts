@@ -225,11 +225,13 @@ export class RemoteFiles implements Files, ClientService {
     throw new ConcordError('NO_SUCH_FILE', message, { details: { path } });
   }
 
-  async move(from: string, to: string, rawOptions?: CallOptions & { readonly ifVersion?: number }): Promise<number> {
+  async move(from: string, to: string, rawOptions?: Parameters<Files['move']>[2]): Promise<number> {
     const options = checkOptions(FILE_OPTIONS.move.check(rawOptions));
     this.#checkPathAndOptions(from, options);
     this.#checkPathAndOptions(to, options);
-    return this.#runCommand('file.move', [from, to, toVersionCondition(options.ifVersion)], options);
+    const [condition, expire_ms] = [toVersionCondition(options.ifVersion), this.#checkExpiry(options.expire_ms)];
+    const argument = operations['file.move'].argument.toTuple({ from, to, condition, expire_ms });
+    return this.#runCommand('file.move', argument, options);
   }
 
   async versions(path: string, rawOptions?: CallOptions): Promise<readonly FileVersion[]> {
@@ -285,10 +287,16 @@ export class RemoteFiles implements Files, ClientService {
       throwInvalid(`\`copies\` must be "quorum" or "all", got ${describeValue(copies)}`);
     toVersionCondition(options.ifVersion);
     const description = mergeDescription(options);
-    const expire_ms = (options.expire_ms ?? null) === null ? null : checkDuration('expire_ms', options.expire_ms);
-    if (expire_ms !== null) this.#connection.compatibility.checkOption(FILE_EXPIRY);
+    const expire_ms = this.#checkExpiry(options.expire_ms);
     const callOptions = this.#checkPathAndOptions(path, options);
     return { path, copies, options, callOptions, totalBytes, description, expire_ms };
+  }
+
+  #checkExpiry(expire_ms: number | null | undefined): number | null {
+    if (expire_ms === undefined || expire_ms === null) return null;
+    const checked = checkDuration('expire_ms', expire_ms);
+    this.#connection.compatibility.checkOption(FILE_EXPIRY);
+    return checked;
   }
 
   #runCommand<N extends 'file.remove' | 'file.move' | 'file.revert'>(

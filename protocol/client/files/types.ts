@@ -186,6 +186,11 @@ export interface Files {
        * not exist. Default: no condition.
        */
       readonly ifVersion?: number;
+      /**
+       * The time until the destination and all its versions are deleted, in milliseconds; 0 for no expiry. Default: the
+       * destination takes over the expiry of the moved file.
+       */
+      readonly expire_ms?: number;
     },
   ): Promise<number>;
   /** Returns the last 6 versions of a file, newest first, even if the file was removed in the last 24 hours. */

@@ -224,6 +224,9 @@ export const EXPIRY_NAMES = [
   'expiration',
   'expiresIn',
   'expireAt',
+  'expires',
+  'expiresAt',
+  'expires_at',
   'maxAge',
 ];
 export const EXPIRY_ALIASES = Object.fromEntries(EXPIRY_NAMES.map((name) => [name, 'expire_ms']));

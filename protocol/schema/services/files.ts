@@ -129,7 +129,7 @@ const LOOKUP_PARAMS = params(PATH, WANTED_VERSION);
 export const FILE_EXPIRY = param(
   'expire_ms',
   orNull(quantity('expire_ms', u53)),
-  'the time until the file and its versions are deleted, 0 for never, or nil to keep the expiry of the version in the condition',
+  'the time until the file and its versions are deleted, 0 for never, or nil to keep the expiry of a moved file or of the version in the condition',
   { since: 9, default: null },
 );
 export const PURGE = param('purge', flag, 'delete the versions too, even if the file is already removed', {
@@ -166,8 +166,10 @@ export const expectedVersion = (condition: VersionCondition): number | undefined
 const formatCondition = (condition: VersionCondition): string =>
   condition === null ? '' : ` --if-version ${expectedVersion(condition)}`;
 
+const formatExpiry = (ms: number | null): string => (ms === 0 ? ' --expire 0' : formatMsFlag('expire', ms ?? 0));
+
 const formatPut = ({ path, size, condition, expire_ms }: Decoded<typeof PUT_PARAMS>, type = ''): string =>
-  `put ${path}, ${size} bytes${type === '' ? '' : ` of ${type}`}${formatCondition(condition)}${formatMsFlag('expire', expire_ms ?? 0)}`;
+  `put ${path}, ${size} bytes${type === '' ? '' : ` of ${type}`}${formatCondition(condition)}${formatExpiry(expire_ms)}`;
 
 const formatLookup = ({ path, version }: Decoded<typeof LOOKUP_PARAMS>): string =>
   `stat ${path}${version === 0 ? '' : ` --version ${version}`}`;
@@ -282,12 +284,13 @@ export const FILE_SERVICE = {
       since: 2,
       needs: ({ from, to }) => [writeAccess('file', from), writeAccess('file', to)],
       grows: true,
-      argument: params(param('from', path, 'the old path'), param('to', path, 'the new path'), CONDITION),
+      argument: params(param('from', path, 'the old path'), param('to', path, 'the new path'), CONDITION, FILE_EXPIRY),
       malformedMessage: 'invalid argument for file.move: expected [from, to, condition]',
       result: tuple(version),
       description:
         'Renames a file. Earlier versions stay at the old path. The condition applies to the file at the new path. Result: `[version of the file at the new path]`.',
-      text: ({ from, to, condition }) => `mv ${from} ${to}${formatCondition(condition)}`,
+      text: ({ from, to, condition, expire_ms }) =>
+        `mv ${from} ${to}${formatCondition(condition)}${formatExpiry(expire_ms)}`,
     }),
     'file.revert': command(115, {
       since: 2,

@@ -2,7 +2,8 @@
 import { createHash } from 'node:crypto';
 import type { FileService } from '../../../node/services/files/file-service.js';
 import type { MachineLimits } from '../../../node/state-machine/create-machines.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import { toVersionCondition } from '../../../protocol/client/session/arguments.js';
+import { type ArgumentOf, OPERATIONS } from '../../../protocol/schema/operations.js';
 import { ClusterMapFixture, INITIAL_MEMBERS } from './cluster-map-fixture.js';
 
 export interface TestPutOptions {
@@ -99,8 +100,10 @@ export class FileGroup {
     return this.#client.run('file.purge', [this.files.lastChangeNumber]).status;
   }
 
-  move(from: string, to: string, ifVersion?: number): unknown {
-    return this.#client.run('file.move', [from, to, ifVersion === undefined ? null : ['version', ifVersion]]).status;
+  move(from: string, to: string, ifVersion?: number, expire_ms?: number): unknown {
+    const condition = toVersionCondition(ifVersion);
+    return this.#client.run('file.move', OPERATIONS['file.move'].argument.toTuple({ from, to, condition, expire_ms }))
+      .status;
   }
 
   revert(path: string, version: number): unknown {

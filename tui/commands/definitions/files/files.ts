@@ -66,6 +66,13 @@ const COPIES_FLAG = {
   choices: { quorum: { help: 'a majority', effect: 'none' }, all: { help: 'every node', effect: 'none' } },
 } as const;
 
+const expireFlag = (byDefault: string) =>
+  ({
+    name: 'expire',
+    kind: 'span',
+    help: `delete the file and all its versions after this time; 0 for never (default: ${byDefault})`,
+  }) as const;
+
 const EXPIRES_HELP = '`expires`: when the file will be deleted, as an ISO 8601 time, or null.';
 
 export const FILE_COMMANDS = {
@@ -93,11 +100,7 @@ export const FILE_COMMANDS = {
         kind: 'value',
         help: `set metadata as an object of strings, such as {owner: "ada"}, quoted in a shell; {} for none (default: unchanged with --if-version, otherwise none)`,
       },
-      {
-        name: 'expire',
-        kind: 'span',
-        help: 'delete the file and all its versions after this time; 0 for never (default: unchanged with --if-version, otherwise never)',
-      },
+      expireFlag('unchanged with --if-version, otherwise never'),
       { ...RECURSIVE_FLAG, help: 'upload the files in a local directory to a folder, and skip equal ones' },
     ],
     supportsFence: true,
@@ -144,14 +147,7 @@ export const FILE_COMMANDS = {
   append: defineCommand({
     section: 'files',
     arguments: [LOCAL_FILE_ARGUMENT, PATH_ARGUMENT],
-    flags: [
-      COPIES_FLAG,
-      {
-        name: 'expire',
-        kind: 'span',
-        help: 'delete the file and all its versions after this time; 0 for never (default: unchanged)',
-      },
-    ],
+    flags: [COPIES_FLAG, expireFlag('unchanged')],
     supportsFence: true,
     effect: 'changes',
     returns: '{path, version, size, sha256, on, missing}',
@@ -341,6 +337,7 @@ export const FILE_COMMANDS = {
         ...IF_VERSION_FLAG,
         help: 'rename only if the file at the new path has this version; 0: only if no file is there',
       },
+      expireFlag('the expiry of the renamed file'),
     ],
     supportsFence: true,
     effect: 'changes',
@@ -351,7 +348,7 @@ export const FILE_COMMANDS = {
     format: 'record',
     async run({ arguments: { from, to }, flags }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) =>
-        files.move(from, to, { ...options, ...ifVersionOption(flags['if-version']) }),
+        files.move(from, to, { ...options, ...ifVersionOption(flags['if-version']), ...expiryOption(flags.expire) }),
       );
       return toOutcome({ path: to, version: entry });
     },

@@ -80,8 +80,10 @@ describe('the lifetime of files', () => {
           purge: () => [String(c.purge(path)) === '0' ? 'none' : [], model.files.delete(path) ? 'ok' : 'none'],
           move() {
             if (file === undefined || path === other) return [c.move(path, other), file ? 'INVALID' : 'NO_SUCH_FILE'];
-            const written = model.write(other, file.sizes[0] ?? 0, file.expiresAt, true);
-            return [c.move(path, other), written === 'ok' ? model.remove(path) : written];
+            const expire_ms = random.pick([undefined, 0, 10]);
+            const expiresAt = expire_ms === undefined ? file.expiresAt : model.now + (expire_ms || Infinity);
+            const written = model.write(other, file.sizes[0] ?? 0, expiresAt, true);
+            return [c.move(path, other, undefined, expire_ms), written === 'ok' ? model.remove(path) : written];
           },
           revert() {
             const { sizes, expiresAt } = model.files.get(path) ?? {};
