@@ -7,7 +7,7 @@ import { cancelledError, onAbort } from '../session/abort.js';
 import { describeValue, throwInvalid } from '../session/arguments.js';
 import { openLocalFile } from './local-file.js';
 import { createIterator, END, type PieceIterator } from './piece-iterator.js';
-import { openStream, ownPieces, type UploadSource } from './stream-source.js';
+import { openStream, ownPieces, toOwnPiece, type UploadSource } from './stream-source.js';
 import type { FileSource } from './types.js';
 
 export const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
@@ -46,9 +46,7 @@ export class BufferPieces implements AsyncIterable<Buffer> {
 
   /** Copies the bytes, because the application may modify its buffer during the upload. */
   constructor(source: Uint8Array) {
-    this.bytes = Buffer.allocUnsafe(source.length);
-    this.bytes.set(source);
-    ownPieces.add(this.bytes);
+    this.bytes = toOwnPiece(source);
   }
 
   [Symbol.asyncIterator](): AsyncIterator<Buffer> {
@@ -119,6 +117,10 @@ export function splitIntoChunks(source: PieceIterator<unknown>): PieceIterator<B
         part.copy(buffer, length);
       }
       length = end;
+    }
+    if (rest.length > 0 && !isOwn) {
+      rest = toOwnPiece(rest);
+      isOwn = true;
     }
     return length === 0 ? END : { value: buffer.subarray(0, length) };
   };

@@ -4,6 +4,7 @@ import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
 import { BufferPieces, CHUNK_BYTES, SMALL_BYTES_MAX, toBuffer, untilAborted } from './chunks.js';
 import type { ChunkOptions } from './data-channel.js';
 import { END } from './piece-iterator.js';
+import { toOwnPiece } from './stream-source.js';
 import { TurnQueue } from './turn-queue.js';
 
 /** The chunks that are being read or sent. Twice the largest window, so that the next chunks are ready in time. */
@@ -131,7 +132,7 @@ export class SourceBudget {
         const piece = toBuffer(value);
         bytes += piece.length;
         // A source can reuse its buffer for the next piece.
-        if (piece.length > 0) head.push(bytes > SMALL_BYTES_MAX ? piece : Buffer.from(piece));
+        if (piece.length > 0) head.push(toOwnPiece(piece));
       }
     } catch (error) {
       source.close();

@@ -2,6 +2,7 @@
  * Opens an application's stream for upload. A stream yields its bytes only once, and a consumed stream looks like an
  * empty one, so without these checks an upload would replace a file with no content or with a part of it.
  */
+import { ReadStream } from 'node:fs';
 import { Readable } from 'node:stream';
 import { throwInvalid } from '../session/arguments.js';
 
@@ -15,6 +16,15 @@ export interface UploadSource {
 
 /** The pieces that no application can change, whose chunks therefore need no copy. */
 export const ownPieces = new WeakSet<object>();
+
+/** Returns the bytes in a buffer that no application can change. A piece must be owned before the upload waits. */
+export function toOwnPiece(piece: Uint8Array): Buffer {
+  if (ownPieces.has(piece)) return piece as Buffer;
+  const copy = Buffer.allocUnsafe(piece.length);
+  copy.set(piece);
+  ownPieces.add(copy);
+  return copy;
+}
 
 type Stream = AsyncIterable<unknown>;
 
@@ -47,6 +57,20 @@ export function suppressErrorEvent(stream: Readable): void {
   stream.on('error', () => {});
 }
 
+/**
+ * A stream keeps buffering while its upload waits. If it reuses its buffer, each piece would overwrite the buffered
+ * ones before the upload can copy them. Returns a function that ends the copying.
+ */
+function copyPushedPieces(stream: Readable): () => void {
+  const { push } = stream;
+  const descriptor = Object.getOwnPropertyDescriptor(stream, 'push');
+  const value: Readable['push'] = (piece, encoding) =>
+    push.call(stream, piece instanceof Uint8Array ? toOwnPiece(piece) : piece, encoding);
+  Reflect.defineProperty(stream, 'push', { value, configurable: true, writable: true });
+  return () =>
+    void (descriptor ? Reflect.defineProperty(stream, 'push', descriptor) : Reflect.deleteProperty(stream, 'push'));
+}
+
 function openNodeStream(stream: Readable): UploadSource {
   const wasRead = stream.readableDidRead;
   // A failed upload discards what it has read, so a retry would store only the end.
@@ -65,6 +89,8 @@ function openNodeStream(stream: Readable): UploadSource {
   if (stream.readableFlowing === true) stream.on('readable', onReadable);
 
   const isRequest = isHttpRequest(stream);
+  // These streams of Node.js allocate each piece.
+  const stopCopying = isRequest || stream instanceof ReadStream ? undefined : copyPushedPieces(stream);
   let emitted = 0;
   const iterate = () => {
     if (!wasRead && stream.readableDidRead) rejectStream(SHARED);
@@ -81,6 +107,7 @@ function openNodeStream(stream: Readable): UploadSource {
   const close = () => {
     openStreams.delete(stream);
     usedStreams.add(stream);
+    stopCopying?.();
     // Even without a listener, `off()` makes the stream flow a tick later, which would drain it during a retry.
     if (isHeld()) stream.off('readable', onReadable);
     // Drain a request instead of destroying it, as its socket also carries the response.
