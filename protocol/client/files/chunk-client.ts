@@ -31,6 +31,8 @@ const RETRYABLE_CODES: ReadonlySet<ErrorCode> = new Set([
   'UNREACHABLE',
   'NO_LEADER',
 ]);
+/** Limits the data that is in flight without room in a window, because its requests wait for all nodes. */
+const AWAITING_ALL_BYTES_MAX = 2 * SMALL_BYTES_MAX;
 const BACKOFF_MIN_MS = 25;
 const BACKOFF_MAX_MS = 1000;
 
@@ -47,6 +49,8 @@ export type StagedAppend = readonly [
   ...FileCopies,
 ];
 
+type Copies = 'quorum' | 'all';
+
 export class ChunkClient {
   readonly sources: SourceBudget;
   readonly readAhead: ReadAheadBudget;
@@ -60,6 +64,7 @@ export class ChunkClient {
   #bulk: DataChannel | undefined;
   readonly #presence: ChunkPresence;
   readonly #waits: TransferWaits;
+  #awaitingAllBytes = 0;
   #isClosed = false;
 
   constructor(
@@ -97,22 +102,29 @@ export class ChunkClient {
    * there is none.
    */
   pickNode(preferred: string, excluded: Pick<ReadonlySet<string>, 'has'>, bytes: number): string | undefined {
-    const { ranked } = this.#channelFor(bytes).links;
+    const { ranked } = this.#channelFor(bytes, preferred).links;
     const connected = ranked.map(({ node }) => node).filter((node) => !excluded.has(node));
     return connected.includes(preferred) ? preferred : connected[0];
   }
 
-  /** Retries `run` with backoff while too few nodes are available, for `timeout_ms` plus its waits for the window. */
-  async withRetry<T>({ timeout_ms, signal }: ChunkOptions, run: () => Promise<T>): Promise<T> {
+  /**
+   * Retries `run` with backoff while too few nodes are available, for `timeout_ms` plus its waits for the window. `run`
+   * receives a function that returns the remaining time.
+   */
+  async withRetry<T>(
+    { timeout_ms, signal }: ChunkOptions,
+    run: (remaining_ms: () => number) => Promise<T>,
+  ): Promise<T> {
     let deadline_ms = this.#timers.now() + timeout_ms;
     const backoff = new Backoff(BACKOFF_MIN_MS, BACKOFF_MAX_MS, this.#random);
     for (;;) {
       const started_ms = this.#timers.now();
+      const currentDeadline_ms = () => deadline_ms + Math.max(0, this.#lastProgress_ms - started_ms);
       try {
-        return await run();
+        return await run(() => Math.max(1, Math.ceil(currentDeadline_ms() - this.#timers.now())));
       } catch (error) {
         if (!(error instanceof ConcordError)) throw error;
-        deadline_ms += Math.max(0, this.#lastProgress_ms - started_ms);
+        deadline_ms = currentDeadline_ms();
         if (!RETRYABLE_CODES.has(error.code) || this.#timers.now() >= deadline_ms)
           throw explainOutage(this.#mainLinks, error, [COORDINATION_GROUP]);
       }
@@ -120,14 +132,33 @@ export class ChunkClient {
     }
   }
 
+  /** Returns the time since `start_ms`, or since any transfer last made progress if that is later. */
+  idleTimeSince(start_ms: number): number {
+    return this.#timers.now() - Math.max(start_ms, this.#lastProgress_ms);
+  }
+
+  /**
+   * Calls `stage` with the copies that its request of `bytes` can wait for. If that is fewer than `wanted`, the caller
+   * must `replicate` afterwards, which costs a round trip but needs no room in a window.
+   */
+  async limitCopies<T>(bytes: number, wanted: Copies, stage: (copies: Copies) => Promise<T>): Promise<T> {
+    if (wanted !== 'all' || this.#awaitingAllBytes + bytes > AWAITING_ALL_BYTES_MAX) return await stage('quorum');
+    this.#awaitingAllBytes += bytes;
+    try {
+      return await stage('all');
+    } finally {
+      this.#awaitingAllBytes -= bytes;
+    }
+  }
+
   /** Sends a request in its turn to `options.node`, or to any node if that is empty. @throws ConcordError */
   send(request: DataRequest, options: ChunkOptions): Promise<CallResponse> {
-    return this.#channelFor(request.bytes).send(request, options, this.#waits);
+    return this.#channelFor(request.bytes, options.node).send(request, options, this.#waits);
   }
 
   /** Waits until a node is connected for data of `bytes`. @throws ConcordError UNREACHABLE, CANCELLED */
   async waitForAnyNode(options: ChunkOptions, bytes: number): Promise<void> {
-    await this.#channelFor(bytes).ask(
+    await this.#channelFor(bytes, '').ask(
       { buildMessage: (correlation) => ({ kind: 'chunks_have', correlation, hashes: [] }) },
       { ...options, node: '' },
     );
@@ -172,11 +203,11 @@ export class ChunkClient {
   }
 
   /** Copies all chunks of a file to a majority or to all nodes. @throws ConcordError TOO_FEW_COPIES, NO_COPY */
-  async replicate(root: Buffer, size: number, wanted: 'quorum' | 'all', options: ChunkOptions): Promise<FileCopies> {
+  async replicate(root: Buffer, size: number, wanted: Copies, options: ChunkOptions): Promise<FileCopies> {
     const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'chunks_spread', correlation, deadline_ms, root, size, wanted }) as const;
     const request = { kind: this.#createStoreKind(options), isPatient: true, buildMessage };
-    const { value } = await this.withRetry(options, () => this.#light.ask(request, options));
+    const { value } = await this.withRetry(options, () => this.#channelFor(0, options.node).ask(request, options));
     return value as FileCopies;
   }
 
@@ -186,23 +217,52 @@ export class ChunkClient {
    * version that the caller knows of.
    * @throws ConcordError TOO_FEW_COPIES, NO_COPY, TOO_BIG
    */
-  async append(
+  append(
     path: string,
     data: Buffer,
     least: number,
-    wanted: 'quorum' | 'all',
+    wanted: Copies,
+    options: ChunkOptions,
+  ): Promise<StagedAppend | null> {
+    return this.limitCopies(data.length, wanted, async (copies) => {
+      const staged = await this.#stageAppend(path, data, least, copies, options);
+      if (staged === null || copies === wanted) return staged;
+      const [version, root, size, sha256, state] = staged;
+      const fileCopies = await this.replicate(root, size, wanted, { ...options, node: '' }).finally(
+        this.retain([root]),
+      );
+      return [version, root, size, sha256, state, ...fileCopies];
+    });
+  }
+
+  async #stageAppend(
+    path: string,
+    data: Buffer,
+    least: number,
+    wanted: Copies,
     options: ChunkOptions,
   ): Promise<StagedAppend | null> {
     const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'file_append', correlation, deadline_ms, path, data, least, wanted }) as const;
     const bytes = data.length;
-    const { links } = this.#channelFor(bytes);
-    const findNode = () => (links.connectedLink(options.node) ?? links.leaderLink(COORDINATION_GROUP))?.node ?? '';
+    const findNode = () => {
+      const { links } = this.#channelFor(bytes, options.node);
+      return (links.connectedLink(options.node) ?? links.leaderLink(COORDINATION_GROUP))?.node ?? '';
+    };
     let node = '';
     const chooseNode = () => (node = findNode());
     const hasOtherNode = () => node !== '' && findNode() !== node;
     const kind = { ...this.#createStoreKind(options), hasOtherNode };
-    const request = { direction: 'up', bytes, isPatient: true, kind, buildMessage, chooseNode } as const;
+    const awaitsAllNodes = wanted === 'all';
+    const request = {
+      direction: 'up',
+      bytes,
+      isPatient: true,
+      kind,
+      buildMessage,
+      chooseNode,
+      awaitsAllNodes,
+    } as const;
     try {
       await this.#waitForLink(bytes, options.node || this.#mainLinks.leaderOf(COORDINATION_GROUP));
       return (await this.withRetry(options, () => this.send(request, options))).value as StagedAppend | null;
@@ -221,16 +281,26 @@ export class ChunkClient {
     };
   }
 
-  #channelFor(bytes: number): DataChannel {
+  /** If a node at its connection limit has refused one channel, the other channel carries data of all sizes. */
+  #channelFor(bytes: number, node: string): DataChannel {
+    const channel = this.#channelBySize(bytes);
+    const other = channel === this.#light ? this.#bulk : this.#light;
+    const needsOther = (target: string) => channel.isRefused(target) && other?.hasLink(target) === true;
+    return other !== undefined && (needsOther(node) || needsOther('')) ? other : channel;
+  }
+
+  #channelBySize(bytes: number): DataChannel {
     // Connections that are opened after the client has closed would never be closed.
     if (bytes <= SMALL_BYTES_MAX || this.#isClosed) return this.#light;
     this.#bulk ??= this.#openChannel();
     return this.#bulk;
   }
 
-  /** Keeps the first requests for `node` from going to another node that happens to connect first. */
+  /** Keeps the first requests away from a refused channel, and from another node that connects before `node`. */
   async #waitForLink(bytes: number, node: string): Promise<void> {
-    if (this.#mainLinks.connectedLink(node) !== undefined) await this.#channelFor(bytes).waitForFirstLink(node);
+    const target = this.#mainLinks.connectedLink(node) === undefined ? '' : node;
+    await this.#channelBySize(bytes).waitForFirstLink(target);
+    await this.#channelFor(bytes, target).waitForFirstLink(target);
   }
 
   get #lastProgress_ms(): number {

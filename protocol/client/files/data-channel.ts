@@ -1,6 +1,7 @@
 /** One connection to each node for file data, with a window in each direction and timeouts that follow progress. */
 import type { Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap, UNSET_SLOT } from '../../platform/timer-heap.js';
+import { isNodeFull } from '../../wire/failure-cause.js';
 import type { Link } from '../links/link.js';
 import type { LinkPool, LinkPoolOptions } from '../links/links.js';
 import type { ResolvedOptions } from '../session/arguments.js';
@@ -11,6 +12,7 @@ import type { Attempt } from '../session/lanes/flow-window.js';
 import { Latch } from '../session/latch.js';
 import type { CallResponse } from '../session/types.js';
 import { ReadBalancer } from './read-balancer.js';
+import { StalledRequests } from './stalled-requests.js';
 import type { TransferWaits } from './transfer-waits.js';
 import { TransferWindow } from './transfer-window.js';
 
@@ -22,12 +24,15 @@ const REQUEST_MS_MAX = 30 * 60_000;
 const RECHECK_MS = 500;
 /** Connections that receive less than this carry only pongs and similar messages. */
 const QUIET_BYTES_MAX = 512;
-/** How long after the channel has opened a request can wait for the link to its preferred node. */
+/** How long after the channel has opened a request can wait for the link to its preferred node, plus two handshakes. */
 const OPENING_MS_MAX = 1000;
 /** Idle seconds before a link is dropped. Allows for slow networks. */
 const LINK_IDLE_CHECKS_MAX = 10;
 
-export type ChunkOptions = Pick<ResolvedOptions, 'timeout_ms' | 'signal' | 'node' | 'tracer'>;
+export interface ChunkOptions extends Pick<ResolvedOptions, 'timeout_ms' | 'signal' | 'node' | 'tracer'> {
+  /** If true, no request is patient, and a request that times out is not repeated on another node. */
+  readonly isStrict?: boolean;
+}
 
 /** The kind of a request that is safe to retry on one node after another. */
 export const IDEMPOTENT_QUERY: QueryKind = { hasEffect: false, responseKind: 'answer', group: '' };
@@ -48,25 +53,42 @@ export interface DataRequest extends ChannelRequest {
   readonly bytes: number;
   /** Replaces `options.node`. Called when the request's turn has come, because the best node can change until then. */
   readonly chooseNode?: () => string;
+  /** If true, the response depends on the slowest node, so the request waits for its turn but keeps no room. */
+  readonly awaitsAllNodes?: boolean;
 }
 
 export class DataChannel {
   readonly #queries: Queries;
   readonly #windows: Readonly<Record<DataRequest['direction'], TransferWindow>>;
+  readonly #stalled: Readonly<Record<DataRequest['direction'], StalledRequests>>;
   readonly #balancer = new ReadBalancer<Link>();
   readonly #openingTimer = new CallbackTimer(() => this.#wakeLinkWaiters());
   #linkChange = new Latch();
+  #lastData = { receivedBytes: 0, at_ms: Number.NEGATIVE_INFINITY };
   #isClosed = false;
 
-  constructor(env: Env, settings: LinkPoolOptions, nodes: readonly string[]) {
+  constructor(env: Env, settings: LinkPoolOptions & { readonly mainLinks: LinkPool }, nodes: readonly string[]) {
     this.#queries = new Queries(env, { ...settings, idleChecks_max: LINK_IDLE_CHECKS_MAX });
     this.#windows = { up: new TransferWindow(this.timers), down: new TransferWindow(this.timers) };
+    const { timers, links } = this;
+    const isOverdue = (link: Link, sent_ms: number) =>
+      timers.now() - Math.max(sent_ms, this.#observeLastData()) >= this.#balancer.overdue_ms + link.handshake_ms;
+    this.#stalled = {
+      up: new StalledRequests(this.#windows.up, { timers, links, isOverdue: () => false }),
+      down: new StalledRequests(this.#windows.down, { timers, links, isOverdue }),
+    };
+    // The configured addresses may be the only route to the cluster, or may be obsolete by now.
+    const dial = () => links.start([...nodes, ...settings.mainLinks.all.map(({ address }) => address)]);
     this.links.watch({
       onLeaderChanged: () => this.#queries.onLinksChanged(),
       onLinkUp: () => this.#wakeLinkWaiters(),
+      onLinkDown: () => {
+        if (!this.hasLink('')) dial();
+        this.#wakeLinkWaiters();
+      },
     });
-    this.links.start(nodes);
-    this.timers.set(this.#openingTimer, OPENING_MS_MAX);
+    dial();
+    timers.set(this.#openingTimer, OPENING_MS_MAX + 2 * (settings.mainLinks.firstAvailable()?.handshake_ms ?? 0));
   }
 
   get links(): LinkPool {
@@ -83,9 +105,20 @@ export class DataChannel {
     return Math.max(up.lastResponse_ms, down.lastResponse_ms, lastProgressOf(this.links.all));
   }
 
-  /** Waits for the link to `node`, unless the channel has been open for long enough to have it. */
+  /** True if a link is up: to `node`, or to any node if that is empty. */
+  hasLink(node: string): boolean {
+    return (node === '' ? this.links.firstAvailable() : this.links.connectedLink(node)) !== undefined;
+  }
+
+  /** True if `hasLink` is false because of a connection limit. A link that was refused may not know its node. */
+  isRefused(node: string): boolean {
+    const mayLeadToNode = (link: Link) => node === '' || link.node === '' || link.node === node;
+    return !this.hasLink(node) && this.links.all.some((link) => mayLeadToNode(link) && isNodeFull(link.lastFailure));
+  }
+
+  /** Waits until `hasLink` or `isRefused`, unless the channel has been open for long enough to have the link. */
   async waitForFirstLink(node: string): Promise<void> {
-    while (this.#openingTimer.slot !== UNSET_SLOT && this.links.connectedLink(node) === undefined)
+    while (this.#openingTimer.slot !== UNSET_SLOT && !this.hasLink(node) && !this.isRefused(node))
       await this.#linkChange.promise;
   }
 
@@ -96,7 +129,9 @@ export class DataChannel {
 
   /** Sends a request when the window has room for its data. @throws ConcordError */
   async send(request: DataRequest, options: ChunkOptions, waits: TransferWaits): Promise<CallResponse> {
-    const { direction, bytes, isPatient = false } = request;
+    const { direction, bytes } = request;
+    const isPatient = isPatientRequest(request, options);
+    const stalled = this.#stalled[direction];
     const { timeout_ms, signal } = options;
     const window = this.#windows[direction];
     const started_ms = this.timers.now();
@@ -104,20 +139,30 @@ export class DataChannel {
     const extraTime_ms = () => this.extraTimeAfter(progress_ms(), timeout_ms, isPatient);
     const attempt =
       window.tryBegin(bytes) ??
-      (await waits.wait<Attempt>({ timeout_ms, signal, extraTime_ms }, (start) =>
-        // Each transfer has one options object for all its requests.
-        window.enqueue(options, bytes, start),
+      (await stalled.watchDuring(
+        options.node,
+        waits.wait<Attempt>({ timeout_ms, signal, extraTime_ms }, (start) =>
+          // Each transfer has one options object for all its requests.
+          window.enqueue(options, bytes, start),
+        ),
       ));
+    if (request.awaitsAllNodes === true) window.release(attempt);
     let hasSucceeded = false;
     try {
       const node = request.chooseNode?.() ?? options.node;
       // If the turn came only because other requests failed, the wait counts towards the timeout.
       const since_ms = progress_ms();
-      const ownProgress_ms = () => Math.max(since_ms, window.lastAdvance_ms);
-      const response = await this.#run(request, { ...options, node }, ownProgress_ms, request);
+      const ownProgress_ms = () => Math.max(since_ms, window.lastAdvanceFor(attempt));
+      const onSent = (link: Link) => {
+        // The data that has arrived so far must not seem to be a response to this request.
+        if (direction === 'down') this.#observeLastData();
+        stalled.onSent(attempt, link);
+      };
+      const response = await this.#run(request, { ...options, node }, ownProgress_ms, { direction, onSent });
       hasSucceeded = true;
       return response;
     } finally {
+      stalled.onEnd(attempt, hasSucceeded);
       window.end(attempt, hasSucceeded);
     }
   }
@@ -138,13 +183,16 @@ export class DataChannel {
 
   /** Sends a request to `node`, and fails if it is not connected. If `node` is empty, any node can respond. */
   #run(
-    { kind = IDEMPOTENT_QUERY, buildMessage, isPatient = false }: ChannelRequest,
-    { timeout_ms, signal, node, tracer }: ChunkOptions,
+    request: ChannelRequest,
+    chunkOptions: ChunkOptions,
     progress_ms: () => number,
-    data?: DataRequest,
+    data?: Pick<DataRequest, 'direction'> & Pick<QuerySupervisor, 'onSent'>,
   ): Promise<CallResponse> {
     // The client may have closed during the backoff before this retry, in which case no response would ever arrive.
     if (this.#isClosed) return Promise.reject(abandonedQueryError('CLOSED', true));
+    const { kind = IDEMPOTENT_QUERY, buildMessage } = request;
+    const { timeout_ms, signal, node, tracer } = chunkOptions;
+    const isPatient = isPatientRequest(request, chunkOptions);
     const { timers } = this;
     const started_ms = timers.now();
     const extraTime_ms = (link: Link | undefined) => {
@@ -153,7 +201,7 @@ export class DataChannel {
       return this.extraTimeAfter(Math.max(progress_ms(), lastProgressOf(links)), timeout_ms, isPatient, links);
     };
     const isBalanced = data?.direction === 'down' && node === '' && !kind.hasEffect && !kind.prefersLeader;
-    const supervisor = isBalanced ? this.#balance(extraTime_ms) : { extraTime_ms };
+    const supervisor = { ...(isBalanced ? this.#balance(extraTime_ms) : { extraTime_ms }), ...data };
     const left_ms = Math.max(1, progress_ms() + timeout_ms - started_ms);
     const firstCheck_ms = isBalanced ? Math.min(left_ms, this.#balancer.overdue_ms) : left_ms;
     const deadline_ms = Math.ceil(Math.max(timeout_ms, isPatient ? PATIENT_TIMEOUT_MS_MIN : 0));
@@ -191,6 +239,15 @@ export class DataChannel {
     };
   }
 
+  /** Returns the time of the last call that found newly received file data. */
+  #observeLastData(): number {
+    const receivedBytes = this.#receivedBytes;
+    // The count of a link begins again with each connection.
+    if (Math.abs(receivedBytes - this.#lastData.receivedBytes) >= QUIET_BYTES_MAX)
+      this.#lastData = { receivedBytes, at_ms: this.timers.now() };
+    return this.#lastData.at_ms;
+  }
+
   get #receivedBytes(): number {
     return this.links.all.reduce((sum, link) => sum + link.receivedBytes, 0);
   }
@@ -201,6 +258,10 @@ export class DataChannel {
     this.#queries.stop();
     this.#wakeLinkWaiters();
   }
+}
+
+function isPatientRequest({ isPatient }: ChannelRequest, { isStrict }: ChunkOptions): boolean {
+  return isPatient === true && isStrict !== true;
 }
 
 function lastProgressOf(links: readonly Link[]): number {

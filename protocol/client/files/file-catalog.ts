@@ -8,7 +8,7 @@ import { type FILE_DESCRIPTION, FILE_SERVICE, PUT_PARAMS, STAT_RESULT } from '..
 import { type ResolvedOptions, toVersionCondition } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
-import type { ChunkClient, FileCopies } from './chunk-client.js';
+import type { ChunkClient, ChunkOptions, FileCopies } from './chunk-client.js';
 import type { StoredFile, TransferOptions } from './types.js';
 import type { UploadedFile } from './upload.js';
 
@@ -25,7 +25,7 @@ export interface FileWrite {
   readonly path: string;
   readonly copies: 'quorum' | 'all';
   readonly options: TransferOptions;
-  readonly callOptions: ResolvedOptions;
+  readonly callOptions: ResolvedOptions & ChunkOptions;
   /** The size of the source in bytes, or null if it is unknown. */
   readonly totalBytes: number | null;
   /** The content type and metadata, or undefined if the caller set neither. */

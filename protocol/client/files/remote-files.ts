@@ -98,13 +98,13 @@ export class RemoteFiles implements Files, ClientService {
       peeked = nodes.sources.peek(sourcePieces, totalBytes, write.callOptions.signal);
       // A failed check must not wait for a slow source.
       const { pieces, small } = await Promise.race([peeked, checked.then(() => peeked as Promise<PeekResult>)]);
+      const started_ms = this.#connection.timers.now();
       const stored = small && (await this.#smallFiles.put(write, small, checked, ifVersion));
       if (stored !== null) return stored;
-      const checkedWrite = await checked;
+      const callOptions = small ? this.#smallFiles.remainingOptions(write, started_ms) : write.callOptions;
+      const checkedWrite = { ...(await checked), callOptions };
       const reportProgress = (bytes: number) => onProgress?.({ bytes, total: totalBytes });
-      const staged = await new FileUpload(nodes, write.callOptions, createFileHasher(), [], reportProgress).send(
-        pieces,
-      );
+      const staged = await new FileUpload(nodes, callOptions, createFileHasher(), [], reportProgress).send(pieces);
       return await this.#catalog.commit(checkedWrite, staged, ifVersion);
     } finally {
       peeked?.then(

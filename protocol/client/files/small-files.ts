@@ -16,7 +16,7 @@ import { hashChunk, SMALL_BYTES_MAX } from './chunks.js';
 import type { FetchedChunk } from './download.js';
 import type { DescribedFileRow, FileCatalog, FileWrite } from './file-catalog.js';
 import type { StoredFile } from './types.js';
-import { toUploadError } from './upload.js';
+import { isTimeout, toUploadError } from './upload.js';
 
 const { operations } = FILE_SERVICE;
 
@@ -130,24 +130,41 @@ export class SmallFiles {
     ifVersion: number | undefined,
   ): Promise<StoredFile | null> {
     if (!this.isSupported) return null;
-    const { path, copies: wanted, callOptions } = write;
     // The commit needs a session, which can open while the nodes store the data.
-    this.#connection.session.ensureOpen(callOptions.tracer);
-    const buildMessage: DataRequest['buildMessage'] = (correlation, deadline_ms) =>
-      ({ kind: 'file_stage', correlation, deadline_ms, path, data, wanted }) as const;
-    const [checkedWrite, copies] = await Promise.all([
-      checked,
-      this.#stage<FileCopies>(data, buildMessage, callOptions),
-    ]);
+    this.#connection.session.ensureOpen(write.callOptions.tracer);
+    const root = hashChunk(data);
+    const [checkedWrite, copies] = await Promise.all([checked, this.#stageFile(write, data, root)]);
     if (copies === undefined) return null;
     if (data.length > 0) write.options.onProgress?.({ bytes: data.length, total: write.totalBytes });
     try {
-      const contents = { root: hashChunk(data), size: data.length, sha256: null, hashState: null };
+      const contents = { root, size: data.length, sha256: null, hashState: null };
       return await this.#catalog.put(checkedWrite, contents, copies, ifVersion);
     } catch (error) {
       if (error instanceof ConcordError && error.code === 'RESTAGE') return null;
       throw error;
     }
+  }
+
+  /** Returns the options for the general path, after a `put` that began at `started_ms` has returned null. */
+  remainingOptions({ callOptions }: FileWrite, started_ms: number): FileWrite['callOptions'] {
+    const remaining_ms = Math.ceil(callOptions.timeout_ms - this.#chunkClient().idleTimeSince(started_ms));
+    return { ...callOptions, timeout_ms: Math.max(1, remaining_ms), isStrict: this.isSupported };
+  }
+
+  #stageFile({ path, copies, callOptions }: FileWrite, data: Buffer, root: Buffer): Promise<FileCopies | undefined> {
+    const nodes = this.#chunkClient();
+    return nodes.limitCopies(data.length, copies, async (wanted) => {
+      const buildMessage: DataRequest['buildMessage'] = (correlation, deadline_ms) =>
+        ({ kind: 'file_stage', correlation, deadline_ms, path, data, wanted }) as const;
+      const staged = await this.#stage<FileCopies>(
+        data,
+        { buildMessage, awaitsAllNodes: wanted === 'all' },
+        callOptions,
+      );
+      if (staged === undefined || wanted === copies) return staged;
+      const options = { ...callOptions, node: '', isStrict: true };
+      return await nodes.replicate(root, data.length, copies, options).finally(nodes.retain([root]));
+    });
   }
 
   /**
@@ -165,19 +182,21 @@ export class SmallFiles {
     if (this.#hasFileLink(node) || !this.#fitsMainLinks(data.length)) return undefined;
     const buildMessage: DataRequest['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'file_append', correlation, deadline_ms, path, data, least: 0, wanted }) as const;
-    return await this.#stage<StagedAppend | null>(data, buildMessage, { ...callOptions, node });
+    return await this.#stage<StagedAppend | null>(data, { buildMessage }, { ...callOptions, node }, true);
   }
 
-  /** Returns undefined if the general path may still succeed. */
+  /** Returns undefined if the general path may still succeed. Only a patient general path can outlast a timeout. */
   async #stage<T>(
     data: Buffer,
-    buildMessage: DataRequest['buildMessage'],
+    request: Pick<DataRequest, 'buildMessage' | 'awaitsAllNodes'>,
     options: ResolvedOptions,
+    isPatient = false,
   ): Promise<T | undefined> {
     try {
-      return (await this.#send({ direction: 'up', bytes: data.length, kind: STAGE_KIND, buildMessage }, options))
+      return (await this.#send({ direction: 'up', bytes: data.length, kind: STAGE_KIND, ...request }, options))
         .value as T;
     } catch (error) {
+      if (error instanceof ConcordError && isTimeout(error) && !isPatient) throw toUploadError(error);
       // The caller's node is only a preference.
       const isOtherNodeNeeded = options.node !== '' && (error as ConcordError).code === 'UNREACHABLE';
       if (error instanceof ConcordError && (isOtherNodeNeeded || !FINAL_STAGE_CODES.has(error.code))) return undefined;

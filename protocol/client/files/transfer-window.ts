@@ -20,6 +20,9 @@ export class TransferWindow {
   readonly #queue = new TurnQueue();
   /** Oldest first. */
   readonly #inFlight = new Set<Attempt>();
+  /** The attempts in flight that have returned their room, and when an earlier attempt last succeeded. */
+  readonly #released = new Map<Attempt, number>();
+  #lastResponse_ms = Number.NEGATIVE_INFINITY;
   /** The attempt that has had the link to itself since it was sent, if any. */
   #loneAttempt: Attempt | undefined;
   /** For each size class, the fastest response since the last one that had the link to itself. */
@@ -34,12 +37,12 @@ export class TransferWindow {
 
   /** When a request last succeeded. */
   get lastResponse_ms(): number {
-    return this.#flow.lastResponse_ms;
+    return this.#lastResponse_ms;
   }
 
-  /** When the oldest request in flight last succeeded, which is progress for all requests behind it. */
-  get lastAdvance_ms(): number {
-    return this.#lastAdvance_ms;
+  /** When a request ahead of `attempt` last succeeded, which is progress for all requests behind it. */
+  lastAdvanceFor(attempt: Attempt): number {
+    return this.#released.get(attempt) ?? this.#lastAdvance_ms;
   }
 
   /** Begins an attempt, unless the request has to wait for its turn. */
@@ -52,8 +55,25 @@ export class TransferWindow {
     return this.#queue.add(owner, Math.max(bytes, REQUEST_BYTES_MIN), () => start(this.#begin(bytes)));
   }
 
+  /** Returns the room of an attempt that waits for a node. Its latency then says nothing about the link. */
+  release(attempt: Attempt): void {
+    if (!this.#inFlight.has(attempt)) return;
+    this.#released.set(attempt, this.#lastAdvance_ms);
+    this.#free(attempt);
+  }
+
   end(attempt: Attempt, hasSucceeded: boolean): void {
+    if (hasSucceeded) {
+      this.#lastResponse_ms = this.#clock.now();
+      for (const other of this.#released.keys())
+        if (other.number > attempt.number) this.#released.set(other, this.#lastResponse_ms);
+    }
+    if (this.#released.delete(attempt)) return;
     if (hasSucceeded) this.#adapt(attempt);
+    this.#free(attempt);
+  }
+
+  #free(attempt: Attempt): void {
     this.#inFlight.delete(attempt);
     this.#flow.endAttempt(attempt);
     while (this.#flow.isOpen && this.#queue.startNext());

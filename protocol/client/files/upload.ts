@@ -186,7 +186,7 @@ export class FileUpload {
   #startStoring(hash: Buffer, data: Buffer, slot: ChunkSlot, onStored: () => void): void {
     this.#inFlight++;
     void this.#chunkClient
-      .withRetry(this.#options, () => this.#storeOnNodes(hash, data))
+      .withRetry(this.#options, (remaining_ms) => this.#storeOnNodes(hash, data, remaining_ms))
       .then(onStored)
       .catch((error) => this.#fail(error))
       .finally(() => {
@@ -209,7 +209,7 @@ export class FileUpload {
     if (this.#failures.length > 0) throw this.#failures[0];
   }
 
-  async #storeOnNodes(hash: Buffer, data: Buffer): Promise<void> {
+  async #storeOnNodes(hash: Buffer, data: Buffer, remaining_ms: () => number): Promise<void> {
     const nodes = this.#chunkClient;
     const options = this.#options;
     const pickNode = () => nodes.pickNode(options.node, this.#rejectionsByNode, data.length);
@@ -233,16 +233,21 @@ export class FileUpload {
           // Forget the rejections, so that the next attempt can try every node again.
           this.#rejectionsByNode.clear();
           if (rejection !== undefined) throw rejection;
-          await nodes.waitForAnyNode(options, data.length);
+          await nodes.waitForAnyNode({ ...options, timeout_ms: remaining_ms() }, data.length);
           continue;
         }
         isFirstAttempt = false;
         if (node === undefined || !(error instanceof ConcordError) || !FAILOVER_CODES.has(error.code)) throw error;
+        if (options.isStrict === true && isTimeout(error)) throw error;
         // A lost connection can recover, but a node that rejected the chunk would reject it again.
         if (error.code !== 'UNREACHABLE') this.#rejectionsByNode.set(node, error);
       }
     }
   }
+}
+
+export function isTimeout({ code }: ConcordError): boolean {
+  return code === 'DEADLINE' || code === 'TIMEOUT';
 }
 
 /** Marks an upload error as definite, because chunks without a commit do not change any file. */

@@ -56,6 +56,7 @@ export interface QuerySupervisor {
   shouldLeave?(link: Link, sent_ms: number): boolean;
   /** Returns the link to try next, if any node can serve the query. */
   chooseLink?(tried: ReadonlySet<Link>): Link | undefined;
+  onSent?(link: Link): void;
   onResponse?(link: Link, sent_ms: number): void;
 }
 
@@ -404,6 +405,7 @@ export class Query implements HeapTimer, LinkRequest {
     this.#correlation = link.register(this);
     this.#flushCountAtSend = link.flushCount;
     this.#hop = this.#spec.tracer?.recordSend(link, this.#correlation, needsLeader ? group : '');
+    this.#spec.supervisor?.onSent?.(link);
     const remaining_ms = Math.max(1, Math.min(Math.floor(this.at_ms - this.#sent_ms), DEADLINE_MS_MAX));
     link.send(this.#spec.buildMessage(this.#correlation, remaining_ms), this.#bytes);
   }

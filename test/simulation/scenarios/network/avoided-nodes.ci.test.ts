@@ -23,12 +23,13 @@ describe('a client whose first node is avoided', () => {
     return [...new Set(links)];
   }
 
-  async function nodesUsedForFiles(): Promise<string[]> {
-    const used = await linksUsedBy(async () => {
-      await client.files.put('logo', Buffer.from('image'));
+  async function nodesUsedForFiles(data: Buffer): Promise<{ writes: string[]; reads: string[] }> {
+    const writes = await linksUsedBy(() => client.files.put('logo', data));
+    const reads = await linksUsedBy(async () => {
       for (let i = 0; i < 6; i++) await client.files.get('logo').toArray();
     });
-    return [...new Set(used.map(({ node }) => node))].sort();
+    const nodesOf = (used: Link[]) => [...new Set(used.map(({ node }) => node))].sort();
+    return { writes: nodesOf(writes), reads: nodesOf(reads) };
   }
 
   async function relayToLeader(): Promise<string | undefined> {
@@ -48,7 +49,7 @@ describe('a client whose first node is avoided', () => {
       send.call(this, message, bytes);
     };
     client = await run(cluster.client('client'));
-    await nodesUsedForFiles();
+    await nodesUsedForFiles(Buffer.from('image'));
     await setDrained('n1', true);
   });
 
@@ -56,11 +57,15 @@ describe('a client whose first node is avoided', () => {
     Link.prototype.send = send;
   });
 
-  it('reads and transfers files at the other nodes, until the node is usable again', async () => {
-    expect(await nodesUsedForFiles()).to.deep.equal(['n2', 'n3']);
-    await setDrained('n1', false);
-    expect(await nodesUsedForFiles()).to.deep.equal(['n1', 'n2', 'n3']);
-  });
+  for (const size of [5, 70_000])
+    it(`transfers files of ${size} bytes at the other nodes, until the node is usable again`, async () => {
+      expect(await nodesUsedForFiles(Buffer.alloc(size, 1))).to.deep.equal({ writes: ['n2'], reads: ['n2', 'n3'] });
+      await setDrained('n1', false);
+      expect(await nodesUsedForFiles(Buffer.alloc(size, 2))).to.deep.equal({
+        writes: ['n1'],
+        reads: ['n1', 'n2', 'n3'],
+      });
+    });
 
   it('uses the node if it can reach no other', async () => {
     for (const id of ['n2', 'n3']) cluster.kill(id);

@@ -11,6 +11,11 @@ import { expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from '../sce
 const PACKET_BYTES_MAX = 1400;
 const QUORUM = { durability: 'quorum' } as const;
 const LARGE = pseudoRandomBytes(3000);
+/** Files above 64 KiB have their own message and their own connections. */
+const UPLOADS = [
+  ['file_stage', 50_000],
+  ['chunk_write', 70_000],
+] as const;
 
 describe('a client with a broken path', () => {
   let cluster: SimulatedCluster;
@@ -32,7 +37,6 @@ describe('a client with a broken path', () => {
   const isConnectedTo = (node: string) => client.members.some(({ id, connected }) => id === node && connected);
   const download = async (path: string) => Buffer.concat(await client.files.get(path).toArray());
   const receiversOf = (kind: WireMessage['kind']) => sent.filter((row) => row.kind === kind).map(({ node }) => node);
-  const uploadReceivers = () => [...receiversOf('file_stage'), ...receiversOf('chunk_write')];
 
   beforeEach(async () => {
     cluster = await startCluster();
@@ -106,15 +110,17 @@ describe('a client with a broken path', () => {
       ['client', 'n1'],
       ['n1', 'client'],
     ] as const)
-      it(`completes jobs and file transfers if they vanish from ${from} to ${to}`, async () => {
-        await connect();
-        cluster.network.limitPacketSize(from, to, PACKET_BYTES_MAX);
-        await run(client.queue().enqueue(LARGE));
-        expect((await run(client.queue().dequeue()))?.body).to.deep.equal(LARGE);
-        await run(client.files.put('logo', LARGE));
-        expect(await run(download('logo'))).to.deep.equal(LARGE);
-        expect(uploadReceivers(), 'the file links learn from the main links').to.have.length(1);
-      });
+      for (const [kind, size] of [['file_stage', LARGE.length], ...UPLOADS] as const)
+        it(`completes jobs and transfers of ${size} bytes if they vanish from ${from} to ${to}`, async () => {
+          const data = pseudoRandomBytes(size);
+          await connect();
+          cluster.network.limitPacketSize(from, to, PACKET_BYTES_MAX);
+          await run(client.queue().enqueue(LARGE));
+          expect((await run(client.queue().dequeue()))?.body).to.deep.equal(LARGE);
+          await run(client.files.put('logo', data));
+          expect(await run(download('logo'))).to.deep.equal(data);
+          expect(receiversOf(kind), 'the file links learn from the main links').to.have.length(1);
+        });
 
     it('leaves a relay that drops them too', async () => {
       await connect();
@@ -306,14 +312,15 @@ describe('a client with a broken path', () => {
       expect(receiversOf('read')).to.deep.equal(['n1', 'n2']);
     });
 
-    it('uploads each chunk once over a narrow link', async () => {
-      await connect();
-      await run(client.files.put('logo', LARGE));
-      cluster.network.throttle('client', 'n1', 10);
-      sent = [];
-      await run(client.files.put('large', pseudoRandomBytes(50_000)));
-      expect(uploadReceivers()).to.deep.equal(['n1']);
-    });
+    for (const [kind, size] of UPLOADS)
+      it(`uploads a chunk of ${size} bytes once over a narrow link`, async () => {
+        await connect();
+        await run(client.files.put('logo', pseudoRandomBytes(size, 2)));
+        cluster.network.throttle('client', 'n1', 10);
+        sent = [];
+        await run(client.files.put('large', pseudoRandomBytes(size)));
+        expect(receiversOf(kind)).to.deep.equal(['n1']);
+      });
 
     it('connects directly again to a node that was paused', async () => {
       await connect();

@@ -359,6 +359,21 @@ describe('file transfers of one client', function () {
         expect(readsFrom('n2') - before).to.be.within(1, 4);
       });
 
+    it('returns the room of reads that later reads at the same node have overtaken', async () => {
+      await put('stuck', 100_000);
+      nodes.readDelayByNode.set('n2', HOUR_MS);
+      void times(2, () => codeOf(get('stuck', { node: 'n2' })));
+      await env.pass(100);
+      nodes.readDelayByNode.set('n2', 50);
+      await finish(get('stuck', { node: 'n2' }));
+      nodes.readDelayByNode.set('n2', 1000);
+      const before = readsFrom('n2');
+      void times(10, () => codeOf(get('stuck', { node: 'n2' })));
+      await env.pass(500);
+      // The window of 256 KiB has room for three such reads.
+      expect(readsFrom('n2') - before).to.equal(3);
+    });
+
     it('sends the first large chunks of a client to the node in the options', async () => {
       await finish(cluster.close());
       link.delayByAddress.set(fake.node('n3').address, 150);
