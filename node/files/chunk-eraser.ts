@@ -58,6 +58,8 @@ export class ChunkEraser {
   #savedPurge = 0;
   /** The pause after the next failed pass, as a fraction of the grace period. */
   #retryInterval = CHECK_INTERVAL;
+  /** Most uploaded chunks belong to other files, so they count as pending only once a pass finds them unreferenced. */
+  #hasNewArrivals = false;
   readonly #waitingPasses: (() => void)[] = [];
   readonly #timer = new CallbackTimer(() => this.#check());
 
@@ -103,14 +105,14 @@ export class ChunkEraser {
     const suspect = this.#suspects.get(chunk) ?? { purgedAt, usedAt: this.#host.clusterTime() };
     this.#suspects.set(chunk, suspect);
     this.#nextSuspects?.set(chunk, suspect);
-    this.#keptSince = Math.min(this.#keptSince, purgedAt);
-    this.#pendingSince = Math.min(this.#pendingSince, purgedAt);
+    this.#hasNewArrivals = true;
+    if (isFetched) this.#keep(suspect);
   }
 
   /** Runs a pass if an erasure is pending. */
   erase(done: ProblemCallback, pace: Pace = 'full speed'): void {
     if (this.#nextSuspects !== null) this.#waitingPasses.push(() => this.erase(done, pace));
-    else if (this.pending_ms === 0) done(null);
+    else if (!this.#needsPass) done(null);
     else {
       const next = new Map<ChunkHash, Suspect>();
       this.#nextSuspects = next;
@@ -123,6 +125,10 @@ export class ChunkEraser {
     }
   }
 
+  get #needsPass(): boolean {
+    return this.pending_ms > 0 || this.#hasNewArrivals;
+  }
+
   get #lastPurge(): number {
     return this.#host.metadata()?.erasedAt ?? 0;
   }
@@ -132,16 +138,21 @@ export class ChunkEraser {
     return purgedAt > 0 && purgedAt !== this.#savedPurge && purgedAt >= this.#searchedBefore;
   }
 
+  #keep({ purgedAt }: Suspect): void {
+    this.#keptSince = Math.min(this.#keptSince, purgedAt);
+    this.#pendingSince = Math.min(this.#pendingSince, purgedAt);
+  }
+
   #isRecent(time: number, gracePeriods: number): boolean {
     return this.#host.clusterTime() <= time + gracePeriods * this.#keep_ms;
   }
 
   #check(): void {
-    const wasPending = this.pending_ms > 0;
+    const wasPending = this.#needsPass;
     this.erase((problem) => {
       if (problem !== null) this.#host.event('garbage collection failed', { error: problem });
       const purgedAt = this.#lastPurge;
-      const isFinal = this.pending_ms === 0 && !this.#isRecent(purgedAt, ERASURE_GRACE_PERIODS_MAX);
+      const isFinal = !this.#needsPass && !this.#isRecent(purgedAt, ERASURE_GRACE_PERIODS_MAX);
       if (isFinal && purgedAt > 0 && purgedAt !== this.#savedPurge) {
         this.#savedPurge = purgedAt;
         this.#file.save(purgedAt);
@@ -174,17 +185,18 @@ export class ChunkEraser {
         this.#suspects.set(chunk, suspect);
         next.set(chunk, suspect);
         if (!this.#isRecent(suspect.usedAt, 1)) return false;
-        this.#keptSince = Math.min(this.#keptSince, suspect.purgedAt);
+        this.#keep(suspect);
         return true;
       };
       const finish: ProblemCallback = (problem) => {
-        if (problem === null) this.#pendingSince = this.#keptSince;
-        if (this.#pendingSince === Number.POSITIVE_INFINITY) this.#suspects.clear();
+        this.#pendingSince = problem === null ? this.#keptSince : oldest;
+        if (!this.#needsPass) this.#suspects.clear();
         done(problem);
       };
-      this.#pendingSince = oldest;
+      if (this.pending_ms > 0) this.#pendingSince = oldest;
+      this.#hasNewArrivals = false;
       this.#collector.collectExactly(mustKeep, ({ problem }) => {
-        if (problem !== null) return done(problem);
+        if (problem !== null) return finish(problem);
         this.#suspects = next;
         this.#searchedBefore = Math.min(startedAt + 1, this.#firstRemovalAt);
         // Until the oldest purge is due, a rewrite would only have to be repeated.

@@ -196,6 +196,26 @@ describe('the erasure of purged contents', () => {
     node.expectErasedAfter(BOUND_MS);
   });
 
+  it('reports an uploaded chunk as pending only if a pass finds it unreferenced', () => {
+    const upload = (text: string) => {
+      node.eraser.onChunkArrived(hashOf(text), false);
+      node.store.write(hashOf(text), Buffer.from(text), () => {});
+    };
+    node.purge(SECRET);
+    node.eraser.erase(() => {});
+    node.time.advance(1000);
+    node.eraser.erase(() => {});
+    node.time.advance(1000);
+    upload('other');
+    node.commit('other');
+    expect(node.eraser.pending_ms).to.equal(0);
+    upload(SECRET);
+    node.time.advance(3 * MINUTE_MS);
+    expect(node.eraser.pending_ms).to.be.above(0);
+    node.expectErasedAfter(BOUND_MS);
+    expect(node.has('other')).to.equal(true);
+  });
+
   it('erases each of a stream of purges on time in an idle cluster, and rewrites a pack at most 4 times an hour', () => {
     node.tick_ms = KEEP_MS / 8;
     const secrets = numbered(SECRET, 240);
