@@ -227,7 +227,7 @@ export const SCENARIOS: Record<string, Scenario> = {
       group.run(session, 'file.put', [`f${i}`, Buffer.alloc(32), 1, null, null, 0, ['n1'], null]);
       group.run(session, 'file.remove', [`f${i}`, null]);
     },
-    usageOf('files'),
+    usageOf('file_paths'),
     { size: 20_000, endings: ['release'], release: (group) => group.pass(FILE_LIMITS.deletedRetention_ms) },
   ),
   'expiring users': holdScenario(
