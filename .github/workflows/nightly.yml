@@ -26,6 +26,7 @@ jobs:
           - simulator:new
           - mutations
           - soak:million soak:capacity soak:backlog soak:sizing soak:disk soak:guests
+          - soak:files-expiry
           - soak:locks soak:stuck soak:away soak:power soak:full-disk soak:caches soak:files soak:schedules
           - soak:restarts soak:members soak:files-join soak:backup soak:workers soak:large-jobs
     steps:
