@@ -107,8 +107,15 @@ export class ReplicaPair {
   ): Outcome {
     this.#recordEvent(() => `read ${describe()}`);
     this.#observer?.onRead(operation.number, name, body, this.time);
-    const readerOf = (machine: GroupMachine) => (argument: Buffer) =>
-      machine.read(operation.number, argument, name, this.time);
+    const readerOf = (machine: GroupMachine) => (argument: Buffer) => {
+      let outcome = machine.read(operation.number, argument, name, this.time);
+      // A read can wait for a log entry, which does not come here, until its time limit.
+      for (let time = this.time; outcome.form === 'rejection' && outcome.code === 'RETRY' && outcome.resume; ) {
+        time += 1000;
+        outcome = machine.read(operation.number, argument, name, time, 0, 0, outcome.resume);
+      }
+      return outcome;
+    };
     const outcome = readerOf(this.machine)(body);
     if (this.#rebuiltReplica === undefined) return outcome;
     const readRebuilt = readerOf(this.#rebuiltReplica.machine);
