@@ -359,7 +359,9 @@ export const SLOW_ACTIVITIES: Record<string, Activity> = {
   },
   async crowdedPauses({ client, name }) {
     const queue = client.queue('paused groups');
-    await Promise.all(CROWD.map((i) => queue.pause({ group: `${name}:${i}`, for_ms: 60_000 })));
+    // The sweep must last for several log entries, or a node can apply all of it before the test sees its row.
+    const groups = CROWD.flatMap((i) => [0, 1, 2, 3].map((j) => `${name}:${i}:${j}`));
+    await Promise.all(groups.map((group) => queue.pause({ group, for_ms: 60_000 })));
     await queue.resume();
   },
   async crowdedLock({ client, peer, name, sleep }) {
