@@ -286,7 +286,9 @@ export class CommandPipeline {
     const { latency_ms } = this.#flow;
     const { started_ms, at_ms } = this.sendQueue.newest ?? call;
     // A single burst gets all of its time, because no newer call needs the capacity.
-    const hasBurstEnded = now_ms - started_ms > Math.max(OVERLOAD_AFTER_MS, latency_ms);
+    const hasBurstEnded =
+      started_ms - this.#limitedSince_ms < OVERLOAD_AFTER_MS ||
+      now_ms - started_ms > Math.max(OVERLOAD_AFTER_MS, latency_ms);
     if (hasBurstEnded && this.#shedAt_ms < this.#limitedSince_ms) return false;
     return call.at_ms - now_ms < Math.min(LATENCY_MARGIN * latency_ms, NEWEST_TIME_FRACTION * (at_ms - now_ms));
   }
