@@ -364,6 +364,12 @@ export const SLOW_ACTIVITIES: Record<string, Activity> = {
     await Promise.all(groups.map((group) => queue.pause({ group, for_ms: 60_000 })));
     await queue.resume();
   },
+  /** The writes wait for the owner of the cache line, and are then served together. */
+  async crowdedKey({ client, peer, name }) {
+    await peer.nearCache().set(name, 0, { expire_ms: KEEP_MS });
+    const write = (i: number) => client.command('line.write', [Buffer.of(i), KEEP_MS, null], { key: name });
+    await Promise.all([...CROWD, ...CROWD].map(write));
+  },
   async crowdedLock({ client, peer, name, sleep }) {
     const holder = await peer.lock(name).acquire();
     const readers = CROWD.map(() => client.lock(name).acquire({ mode: 's' }));

@@ -1,6 +1,7 @@
 /** Runs all activities in rounds, beside things that never end, and reports the tables and objects that grow. */
 import { DEFAULT_CACHE_SETTINGS } from '../../../../node/cache/node-cache.js';
 import type { RowStore } from '../../../../node/engine/tables/row-store.js';
+import { StoredTable } from '../../../../node/engine/tables/stored-table.js';
 import { Tables } from '../../../../node/engine/tables/tables.js';
 import { CACHE_LINE_LIMITS } from '../../../../node/services/cache/limits.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
@@ -76,7 +77,13 @@ export class SteadyRun {
     const { add } = Tables.prototype;
     const onAdded = (name: string, store: RowStore) => {
       this.#tables.push({ name, store });
-      this.#unusedTables.add(name);
+      if (!this.#tables.slice(0, -1).some((table) => table.name === name)) this.#unusedTables.add(name);
+      // A row that a node adds and deletes in one step is gone before `#runPhase` looks for it.
+      if (!(store instanceof StoredTable)) return;
+      store.put = (key, value) => {
+        this.#unusedTables.delete(name);
+        StoredTable.prototype.put.call(store, key, value);
+      };
     };
     Tables.prototype.add = function (name, store) {
       add.call(this, name, store);
