@@ -639,7 +639,7 @@ export class Replica {
   }
 
   #registerCache(client: Requester, body: Buffer): void {
-    const [session] = readArgument('line.watch', body) ?? [];
+    const session = readArgument('line.watch', body)?.session;
     if (session !== undefined) this.#cacheNotifier.watch(session, client, this.#machine.noticesOf(session));
   }
 

@@ -99,13 +99,13 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     },
     'line.recover': (argument, { session }, at, effects) => this.#recoverFromBackup(session, argument, at, effects),
     'line.save': (argument, { session }, at) => this.#saveRecords(session, argument, at),
-    'line.reclaim': ([session, asBackup], _command, at, effects) =>
+    'line.reclaim': ({ session, as_backup }, _command, at, effects) =>
       result(
         writeInteger(
-          asBackup ? this.#freeOrphanedLines(session, at, effects) : this.#reclaimLines(session, at, effects),
+          as_backup ? this.#freeOrphanedLines(session, at, effects) : this.#reclaimLines(session, at, effects),
         ),
       ),
-    'line.watch': ([session]) => this.#queries.watchRecalls(session),
+    'line.watch': ({ session }) => this.#queries.watchRecalls(session),
     'line.find': (_, { name }, { date }) => this.#queries.describeLine(name, date),
     'line.list': (argument, _request, now) => this.#queries.listLines(argument, now),
     'line.keys': (argument, _request, now) => this.#queries.listKeys(argument, now),

@@ -3,7 +3,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import { text, tuple, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { KEY_NAMING } from '../../../protocol/schema/services/cache.js';
 import { WATCH_SERVICE, watchAccess } from '../../../protocol/schema/services/watches.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
@@ -124,10 +124,10 @@ export class WatchService implements GroupService<typeof WATCH_SERVICE> {
     return result(NULL_VALUE);
   }
 
-  #list([afterSession, afterId, most]: ArgumentOf<'watch.list'>): Outcome {
+  #list({ after_session, after_id, most }: FieldsOf<'watch.list'>): Outcome {
     const page = new ResponsePage(Math.min(most, WATCH_SERVICE.limits.watch_rows_max.value));
-    for (const [[session, id], [isPrefix, name]] of this.#watches.scan([afterSession, afterId])) {
-      if (session === afterSession && id === afterId) continue;
+    for (const [[session, id], [isPrefix, name]] of this.#watches.scan([after_session, after_id])) {
+      if (session === after_session && id === after_id) continue;
       if (!page.add([session, id, name, isPrefix === 1])) break;
     }
     return result(encode(page.rows));

@@ -307,10 +307,10 @@ export const CACHE_SERVICE = {
       since: 7,
       needs: { fromName: (name) => readAccess('key', name) },
       nameRule: KEY_NAMING,
-      argument: tuple(),
+      argument: params(),
       result: tuple(u53, u32, record, session),
       description:
-        'Reads a cache key like `line.take` in mode 1, but grants no cache line. The leader logs it in place of a `line.take` whose session has a TTL above 2,500 ms, or whose key is that of a BullMQ scheduler or deduplication id. Argument: `[]`. Result: `[0, 1, record, 0]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
+        'Reads a cache key like `line.take` in mode 1, but grants no cache line. The leader logs it in place of a `line.take` whose session has a TTL above 2,500 ms, or whose key is that of a BullMQ scheduler or deduplication id. Result: `[0, 1, record, 0]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: (_, name) => `peek ${name}`,
       summary: (_, name) => `read ${name} without caching it`,
     }),
@@ -343,7 +343,7 @@ export const CACHE_SERVICE = {
       isHousekeeping: true,
       since: 8,
       needs: NO_PERMISSION,
-      argument: tuple(),
+      argument: params(),
       result: tuple(),
       description:
         "Relinquishes all of the sender's cache lines (its copies of keys) in one shard, without writing any value back. The sender must have flushed its writes, and must never again use a cache line of this shard in this session. The shard frees the lines in the following log entries, starting with those for which requests wait.",
@@ -380,13 +380,20 @@ export const CACHE_SERVICE = {
       isHousekeeping: true,
       since: 4,
       needs: OPERATE_ACCESS,
-      argument: tuple(session, flag),
+      argument: params(
+        param('session', session, 'the session of the cache'),
+        param(
+          'as_backup',
+          flag,
+          'free the lines whose owner has ended and whose backup replica is the session instead',
+        ),
+      ),
       result: u53,
       description:
-        'Takes up to 1,000 cache lines (copies of keys) away from a session, starting with those that it was asked to relinquish. A cache that still serves those lines then returns stale values, so only the leaders of releases 0.3.0 to 0.5.0 send this form. Argument: `[session, as backup]`. Result: the number of cache lines. If `as backup` is true, the command instead frees the lines whose owner has ended and whose backup replica is that session. The leader of a shard sends that form if the backup replica is a client.',
-      text: ([sessionId, asBackup]) => `reclaim lines ${asBackup ? 'with backup' : 'of'} ${sessionId}`,
-      summary: ([sessionId, asBackup]) =>
-        `free the cached keys ${asBackup ? 'whose backup replica is' : 'of'} session ${sessionId}`,
+        'Takes up to 1,000 cache lines (copies of keys) away from a session, starting with those that it was asked to relinquish. A cache that still serves those lines then returns stale values, so only the leaders of releases 0.3.0 to 0.5.0 send it without `as_backup`. Result: the number of cache lines. The leader of a shard sets `as_backup` if the backup replica is a client.',
+      text: ({ session, as_backup }) => `reclaim lines ${as_backup ? 'with backup' : 'of'} ${session}`,
+      summary: ({ session, as_backup }) =>
+        `free the cached keys ${as_backup ? 'whose backup replica is' : 'of'} session ${session}`,
     }),
     'line.write': command(83, {
       lasting: ['wait'],
@@ -434,32 +441,32 @@ export const CACHE_SERVICE = {
       since: 2,
       nameRule: KEY_NAMING,
       needs: { fromName: (name) => readAccess('key', name) },
-      argument: tuple(),
+      argument: params(),
       malformedMessage: 'invalid argument for line.read: expected []',
       result: tuple(value, u53),
       description:
-        'Reads a cache key through the Raft log, which is required for a read with a fencing token. Argument: `[]`. Result: `[value, version]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
+        'Reads a cache key through the Raft log, which is required for a read with a fencing token. Result: `[value, version]`. If the command has to wait, the leader responds with `pending` and sends the result later.',
       text: (_, name) => `read ${name}`,
     }),
     'line.watch': read(85, {
       isHousekeeping: true,
       since: 2,
-      needs: ([session]) => [{ session }],
-      argument: tuple(session),
+      needs: ({ session }) => [{ session }],
+      argument: params(param('session', session, 'the session of the cache')),
       malformedMessage: 'invalid argument for line.watch: expected [session]',
       result: tuple(list(tuple(key, u53, u32), LIMITS.items_max), list(tuple(session, key), LIMITS.items_max)),
       description:
-        "Subscribes a cache to a shard's requests to relinquish or recover cache lines (copies of keys). Send it to the shard's leader, and again after a leader change or a reconnect. Argument: `[session of the cache]`. Result: two lists of open requests. The first has `[key, grant, state to keep]` for each line that the cache must relinquish. The second has `[owner, key]` for each line that the cache must recover, as the backup replica of an owner whose session has ended. Later requests arrive as `recalls` messages on the same connection.",
-      text: ([sessionId]) => `watch lines of ${sessionId}`,
+        "Subscribes a cache to a shard's requests to relinquish or recover cache lines (copies of keys). Send it to the shard's leader, and again after a leader change or a reconnect. Result: two lists of open requests. The first has `[key, grant, state to keep]` for each line that the cache must relinquish. The second has `[owner, key]` for each line that the cache must recover, as the backup replica of an owner whose session has ended. Later requests arrive as `recalls` messages on the same connection.",
+      text: ({ session }) => `watch lines of ${session}`,
     }),
     'line.find': read(86, {
       since: 2,
       needs: { fromName: (name) => readAccess('key', name) },
-      argument: tuple(),
+      argument: params(),
       ignoresArgument: true,
       result: orNull(named('[u53, u32, session, session, list of session, u53, u53, u53]', LINE_STATUS)),
       description:
-        'Returns which caches hold a key, according to its shard. Argument: `[]`. Result: nil if the shard has neither the key nor a cache line of it.',
+        'Returns which caches hold a key, according to its shard. Result: nil if the shard has neither the key nor a cache line of it.',
       text: (_, name) => `line ${name}`,
     }),
     'line.list': LIST_LINES,

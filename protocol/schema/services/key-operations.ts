@@ -61,10 +61,10 @@ export const KEY_SERVICE = {
       since: 4,
       needs: { fromName: (name) => readAccess('key', name) },
       nameRule: KEY_NAMING,
-      argument: tuple(),
+      argument: params(),
       result: orNull(u53),
       description:
-        'Returns the remaining TTL of a cache key in ms: 0 if the key has no expiry, and nil if it does not exist. This is a command because a cache that owns the key must flush it first. Argument: `[]`. Result: if the command has to wait, the leader responds with `pending` and sends the result later.',
+        'Returns the remaining TTL of a cache key in ms: 0 if the key has no expiry, and nil if it does not exist. This is a command because a cache that owns the key must flush it first. Result: if the command has to wait, the leader responds with `pending` and sends the result later.',
       text: (_, name) => `ttl ${name}`,
     }),
     'line.lookup': read(142, {
@@ -105,10 +105,10 @@ export const KEY_SERVICE = {
       since: 5,
       needs: { fromName: (name: string) => readAccess('key', name) },
       nameRule: KEY_NAMING,
-      argument: tuple(),
+      argument: params(),
       result: orNull(u53),
       description:
-        'Returns the session to which an ephemeral key is bound. Argument: `[]`. Result: the session ID, 0 if the key is being deleted because its session has ended, or nil if the key is not ephemeral.',
+        'Returns the session to which an ephemeral key is bound. Result: the session ID, 0 if the key is being deleted because its session has ended, or nil if the key is not ephemeral.',
       text: (_, name) => `binding of ${name}`,
     }),
     'line.unbound': read(253, {

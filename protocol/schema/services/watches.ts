@@ -102,10 +102,14 @@ export const WATCH_SERVICE = {
     'watch.list': read(251, {
       since: 5,
       needs: READ_ALL_ACCESS,
-      argument: tuple(identifier('session', u53), watchId, clamped('most', u32, limits.watch_rows_max.value)),
+      argument: params(
+        param('after_session', identifier('session', u53), 'the session of the watch after which to start, or 0'),
+        param('after_id', watchId, 'the ID of the watch after which to start, or 0'),
+        param('most', clamped('most', u32, limits.watch_rows_max.value), 'the page size'),
+      ),
       result: list(tuple(u53, u53, name, flag), limits.watch_rows_max.value),
       description:
-        'Lists the watches of a shard, ordered by session and watch ID. Argument: `[session ID, watch ID, page size]`, with the IDs of the watch after which to start, or zeros. Result: `[[session ID, watch ID, key or prefix, whether it is a prefix]...]`. Only an empty page is the last.',
+        'Lists the watches of a shard, ordered by session and watch ID. Result: `[[session ID, watch ID, key or prefix, whether it is a prefix]...]`. Only an empty page is the last.',
       text: () => 'watch.list',
     }),
   },
