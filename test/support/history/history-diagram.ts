@@ -1,11 +1,9 @@
 /** Parses histories from text diagrams: each row is a client, each bracket an operation, and the column is the time. */
 import { type HistoryOperation, HistoryRecorder } from '../../simulation/checkers/history/history.js';
 import type { HoldInput, HoldMode, HoldOutput } from '../../simulation/checkers/history/holds.js';
-import type { LockInput, LockOutput } from '../../simulation/checkers/history/lock.js';
 import type { QueueInput, QueueOutput } from '../../simulation/checkers/history/queue-facts.js';
 import type { RegisterInput, RegisterOutput } from '../../simulation/checkers/history/register.js';
 import type { PermitsInput, PermitsOutput } from '../../simulation/checkers/history/semaphore.js';
-import type { SetInput, SetOutput } from '../../simulation/checkers/history/set.js';
 
 /** Converts the tokens in a bracket to an operation's input and output. */
 interface OperationSyntax<I, O> {
@@ -82,36 +80,6 @@ export function registerHistory(diagram: string): readonly HistoryOperation<Regi
         if (op === 'write') return null;
         return op === 'cas' ? response === 'true' : value(response);
       },
-    },
-    diagram,
-  );
-}
-
-/**
- * Parses a lock history with operations like `acquire = 3`, `acquire = held`, `release 3 = true`, `check 3 = false`.
- */
-export function lockHistory(diagram: string): readonly HistoryOperation<LockInput, LockOutput>[] {
-  return parseDiagram<LockInput, LockOutput>(
-    {
-      input: ([op, token]) => (op === 'release' || op === 'check' ? { op, token: Number(token) } : { op: 'acquire' }),
-      output: ([response], { op }) => {
-        if (op !== 'acquire') return response === 'true';
-        return response === 'held' ? null : Number(response);
-      },
-    },
-    diagram,
-  );
-}
-
-/**
- * Parses a set history with operations like `add a = true`, `remove a = false`, `contains a = true`, `members = a b`.
- */
-export function setHistory(diagram: string): readonly HistoryOperation<SetInput, SetOutput>[] {
-  return parseDiagram<SetInput, SetOutput>(
-    {
-      input: ([op, member = '']) =>
-        op === 'add' || op === 'remove' || op === 'contains' ? { op, member } : { op: 'members' },
-      output: (response, { op }) => (op === 'members' ? response : response[0] === 'true'),
     },
     diagram,
   );

@@ -1,10 +1,8 @@
 /** Simple sequential specifications of each data type, used as a reference for the linearizability checker's models. */
 import { isDeepStrictEqual } from 'node:util';
 import { type HistoryOperation, isOk } from '../../simulation/checkers/history/history.js';
-import type { LockInput, LockOutput } from '../../simulation/checkers/history/lock.js';
 import type { QueueInput, QueueMessage, QueueOutput } from '../../simulation/checkers/history/queue-facts.js';
 import type { RegisterInput, RegisterOutput, RegisterValue } from '../../simulation/checkers/history/register.js';
-import type { SetInput, SetOutput } from '../../simulation/checkers/history/set.js';
 import type { VersionedKeyInput, VersionedValue } from '../../simulation/checkers/history/versioned-key.js';
 
 /** A sequential specification: the possible next states and outputs of an object for each input. */
@@ -98,50 +96,6 @@ export const versionedKeySpec: SequentialSpec<VersionedValue, VersionedKeyInput,
     if (value === null && input.value === null) return [[state, toOutput(state)]];
     const next = { value: input.value, version: version + 1 };
     return [[next, isDeletion ? next : toOutput(next)]];
-  },
-};
-
-interface LockSpecState {
-  readonly token: number;
-  readonly held: boolean;
-  readonly highestCheckedToken: number;
-}
-
-/** Specifies an exclusive lock with fencing tokens. A grant can end without a release only if `may_expire` is true. */
-export function createLockSpec(may_expire: boolean): SequentialSpec<LockSpecState, LockInput, LockOutput> {
-  const run = (state: LockSpecState, input: LockInput, observed?: LockOutput): [LockSpecState, LockOutput][] => {
-    const { token, held, highestCheckedToken } = state;
-    switch (input.op) {
-      case 'acquire':
-        if (held) return [[state, null]];
-        return (typeof observed === 'number' && observed > token ? [observed] : [token + 1, token + 2, token + 3]).map(
-          (next) => [{ token: next, held: true, highestCheckedToken }, next],
-        );
-      case 'release':
-        return held && token === input.token ? [[{ token, held: false, highestCheckedToken }, true]] : [[state, false]];
-      case 'check':
-        return input.token >= highestCheckedToken
-          ? [[{ token, held, highestCheckedToken: input.token }, true]]
-          : [[state, false]];
-    }
-  };
-  return {
-    init: { token: 0, held: false, highestCheckedToken: 0 },
-    run: (state, input, observed) => [
-      ...run(state, input, observed),
-      ...(may_expire ? run({ ...state, held: false }, input, observed) : []),
-    ],
-  };
-}
-
-export const setSpec: SequentialSpec<readonly string[], SetInput, SetOutput> = {
-  init: [],
-  run(members, input) {
-    if (input.op === 'members') return [[members, members]];
-    const isMember = members.includes(input.member);
-    if (input.op === 'add') return [[isMember ? members : [...members, input.member].sort(), !isMember]];
-    if (input.op === 'remove') return [[members.filter((member) => member !== input.member), isMember]];
-    return [[members, isMember]];
   },
 };
 

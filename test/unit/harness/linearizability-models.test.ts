@@ -1,20 +1,15 @@
-/**
- * Tests the linearizability models of registers, locks and sets, histories of several objects, and the checker's step
- * limit.
- */
+/** Tests the linearizability models of registers and keys, histories of several objects, and the step limit. */
 import { expect } from 'chai';
 import { checkLinearizable } from '../../simulation/checkers/history/check.js';
 import { type HistoryOperation, HistoryRecorder } from '../../simulation/checkers/history/history.js';
-import { createLockModel } from '../../simulation/checkers/history/lock.js';
 import type { SequentialModel } from '../../simulation/checkers/history/model.js';
 import { registerModel } from '../../simulation/checkers/history/register.js';
-import { createSetModel } from '../../simulation/checkers/history/set.js';
 import {
   type VersionedKeyInput,
   type VersionedValue,
   versionedKeyModel,
 } from '../../simulation/checkers/history/versioned-key.js';
-import { lockHistory, registerHistory, setHistory } from '../../support/history/history-diagram.js';
+import { registerHistory } from '../../support/history/history-diagram.js';
 
 function verdictOf<S, I, O>(model: SequentialModel<S, I, O>, history: readonly HistoryOperation<I, O>[]): string {
   return checkLinearizable(model, history).verdict;
@@ -96,133 +91,6 @@ describe('linearizability model of a register', () => {
 
   it('rejects a read that observes a rejected write', () => {
     fails('a [write x !] [read = x]');
-  });
-});
-
-describe('linearizability model of a lock', () => {
-  const passes = (diagram: string, may_expire = false) =>
-    expect(verdictOf(createLockModel({ may_expire }), lockHistory(diagram))).to.equal('ok');
-  const fails = (diagram: string, may_expire = false) =>
-    expect(verdictOf(createLockModel({ may_expire }), lockHistory(diagram))).to.equal('violation');
-
-  it('accepts a grant to the next client after a release', () => {
-    passes(`
-      a  [acquire = 1]  [check 1 = true] [release 1 = true]
-      b                 [acquire               =              4] [check 4 = true]`);
-  });
-
-  it('rejects two holders at the same time, unless the first hold has expired', () => {
-    const twoHolders = `
-      a  [acquire = 1]                    [release 1 = true]
-      b                 [acquire = 2]`;
-    fails(twoHolders);
-    fails(twoHolders, true);
-    const expired = `
-      a  [acquire = 1]                    [release 1 = false]
-      b                 [acquire = 2]`;
-    fails(expired);
-    passes(expired, true);
-  });
-
-  it('requires strictly increasing tokens', () => {
-    fails('a [acquire = 2] [release 2 = true] [acquire = 1]');
-    fails('a [acquire = 2] [release 2 = true] [acquire = 2]');
-  });
-
-  it('accepts a "held" response only while another client holds the lock', () => {
-    passes(`
-      a  [acquire = 1]
-      b                [acquire = held]`);
-    fails(`
-      a  [acquire = 1] [release 1 = true]
-      b                                   [acquire = held]`);
-  });
-
-  it('requires a fencing token check to fail if, and only if, a higher token was checked before', () => {
-    passes(
-      `
-      a  [acquire = 1]               [check 1 = true]                  [check 1 = false]
-      b                [acquire = 2]                  [check 2 = true]`,
-      true,
-    );
-    fails(
-      `
-      a  [acquire = 1]                                [check 1 = true]
-      b                [acquire = 2] [check 2 = true]`,
-      true,
-    );
-    fails(
-      `
-      a  [acquire = 1]               [check 1 = false]
-      b                [acquire = 2]`,
-      true,
-    );
-  });
-
-  it('allows an acquire with an unknown outcome to have taken effect', () => {
-    passes(`
-      a  [acquire ?]
-      b              [acquire = held]`);
-    passes(`
-      a  [acquire ?]
-      b              [acquire = 1] [acquire = held]`);
-    fails(`
-      a  [acquire ?]
-      b              [acquire = held] [acquire = 5]`);
-    passes(
-      `
-      a  [acquire ?]
-      b              [acquire = held] [acquire = 2]`,
-      true,
-    );
-    fails(
-      `
-      a  [acquire ?]
-      b              [acquire = held] [acquire = 1]`,
-      true,
-    );
-  });
-
-  it('allows a release or token check with an unknown outcome to have taken effect', () => {
-    passes(`
-      a  [acquire = 1] [check 1 ?] [release 1 ?]
-      b                                            [acquire = 2]`);
-    passes('a [acquire = 1] [release 1 = true] [acquire = 2] [check 2 ?] [check 1 = false]');
-    fails('a [acquire = 1] [release 1 = true] [acquire = 2] [check 2 !] [check 1 = false]');
-  });
-});
-
-describe('linearizability model of a set', () => {
-  const passes = (diagram: string) => expect(verdictOf(createSetModel(), setHistory(diagram))).to.equal('ok');
-  const fails = (diagram: string) => expect(verdictOf(createSetModel(), setHistory(diagram))).to.equal('violation');
-
-  it('requires the set to contain exactly the elements that were added and not removed', () => {
-    passes('a [add x = true] [add x = false] [contains x = true] [remove x = true] [remove x = false] [members =]');
-    fails('a [add x = true] [contains x = false]');
-    fails('a [add x = true] [remove x = true] [contains x = true]');
-    fails('a [add x = true] [add x = true]');
-    fails('a [remove x = true]');
-  });
-
-  it('requires a member listing to be atomic and free of duplicates', () => {
-    passes(`
-      a  [add x = true] [add y = true]
-      b    [members                = x] [members = y x]`);
-    fails(`
-      a  [add x = true] [add y = true]
-      b                 [members  = y]`);
-    fails('a [add x = true] [members = x x]');
-    fails('a [members = x]');
-  });
-
-  it('allows an add with an unknown outcome to take effect late', () => {
-    passes(`
-      a  [add x ?]
-      b            [contains x = false] [add x = false] [remove x = true] [members =]`);
-    fails(`
-      a  [add x ?]
-      b            [contains x = true] [remove x = true] [contains x = true]`);
-    fails('a [add x !] [contains x = true]');
   });
 });
 

@@ -12,12 +12,10 @@ import {
   type OkOperation,
   UNKNOWN_ENDING,
 } from '../../simulation/checkers/history/history.js';
-import { createLockModel, type LockInput, type LockOutput } from '../../simulation/checkers/history/lock.js';
 import type { SequentialModel } from '../../simulation/checkers/history/model.js';
 import { atMostOnceQueueModel, redeliveringQueueModel } from '../../simulation/checkers/history/queue.js';
 import type { QueueInput, QueueOutput } from '../../simulation/checkers/history/queue-facts.js';
 import { type RegisterInput, type RegisterOutput, registerModel } from '../../simulation/checkers/history/register.js';
-import { createSetModel, type SetInput, type SetOutput } from '../../simulation/checkers/history/set.js';
 import {
   type VersionedKeyInput,
   type VersionedValue,
@@ -26,13 +24,11 @@ import {
 import { anyHistorySteps, generateHistory } from '../../support/history/linearizable-histories.js';
 import {
   canReplay,
-  createLockSpec,
   isLinearizableByBruteForce,
   queueSpec,
   redeliveryQueueSpec,
   registerSpec,
   type SequentialSpec,
-  setSpec,
   versionedKeySpec,
 } from '../../support/history/sequential-specs.js';
 
@@ -49,7 +45,6 @@ interface ModelTestCase<S, A, I, O> {
   /** Maximum number of steps in a generated history, because long histories are slow to replay. Default: 300. */
   readonly historySteps_max?: number;
   toRecordedHistory?(operations: readonly HistoryOperation<I, O>[]): readonly HistoryOperation<I, O>[];
-  supportsHistory?(operations: readonly HistoryOperation<I, O>[]): boolean;
 }
 
 function defineModelTests<S, A, I, O>(modelCase: ModelTestCase<S, A, I, O>): void {
@@ -89,7 +84,6 @@ function defineModelTests<S, A, I, O>(modelCase: ModelTestCase<S, A, I, O>): voi
     const verdictCounts = { ok: 0, violation: 0, undecided: 0 };
     fc.assert(
       fc.property(tampered, (operations) => {
-        fc.pre(modelCase.supportsHistory?.(operations) ?? true);
         const result = checkLinearizable(model(), operations);
         expect(result.verdict).to.equal(isLinearizableByBruteForce(atomicReference, operations) ? 'ok' : 'violation');
         verdictCounts[result.verdict]++;
@@ -105,7 +99,6 @@ function withOutput<I, O>(operation: HistoryOperation<I, O>, output: O | null | 
 }
 
 const anyRegisterValue = fc.constantFrom('x', 'y', 'z');
-const anyToken = fc.integer({ min: 1, max: 4 });
 
 const queueInputGenerators: Pick<
   ModelTestCase<unknown, unknown, QueueInput, QueueOutput>,
@@ -191,36 +184,6 @@ describe('linearizability checker on generated histories', () => {
       fc.record({ value: fc.option(fc.nat(5).map((n) => `v${n}`)), version: fc.nat(4) }, { noNullPrototype: true }),
   });
 
-  for (const may_expire of [false, true]) {
-    defineModelTests({
-      name: may_expire ? 'lock that may expire' : 'lock',
-      model: () => createLockModel({ may_expire }),
-      atomicReference: createLockSpec(may_expire),
-      anyInput: fc.oneof(
-        fc.constant<LockInput>({ op: 'acquire' }),
-        fc.record({ op: fc.constantFrom('release', 'check'), token: anyToken }),
-      ),
-      buildInput: (input, _, results) => (input.op === 'release' ? releaseOrAcquireInput(input.token, results) : input),
-      anyOutput: ({ op }): fc.Arbitrary<LockOutput> => (op === 'acquire' ? anyToken : fc.boolean()),
-      supportsHistory: (operations) => {
-        const issued = operations.filter(isOk).map(({ output }) => output);
-        return operations.every(({ input }) => input.op !== 'release' || issued.includes(input.token));
-      },
-    });
-  }
-
-  defineModelTests({
-    name: 'set',
-    model: createSetModel,
-    atomicReference: setSpec,
-    anyInput: fc.oneof(
-      fc.constant<SetInput>({ op: 'members' }),
-      fc.record({ op: fc.constantFrom('add', 'remove', 'contains'), member: anyRegisterValue }),
-    ),
-    buildInput: (input) => input,
-    anyOutput: ({ op }): fc.Arbitrary<SetOutput> => (op === 'members' ? fc.subarray(['x', 'y', 'z']) : fc.boolean()),
-  });
-
   it('detects two swapped dequeue results anywhere in a history', () => {
     const schedule = anyHistorySteps(queueInputGenerators.anyInput, {
       clients: 6,
@@ -275,13 +238,6 @@ describe('linearizability checker on generated histories', () => {
     expect(checkLinearizable(atMostOnceQueueModel, recorder.history()).verdict).to.equal('violation');
   });
 });
-
-// Builds a release with a token that was actually issued, or an acquire if no token was issued yet.
-function releaseOrAcquireInput(pick: number, results: readonly LockOutput[]): LockInput {
-  const issued = results.filter((result) => typeof result === 'number');
-  const token = issued[pick % Math.max(1, issued.length)];
-  return token === undefined ? { op: 'acquire' } : { op: 'release', token };
-}
 
 // Marks two kinds of dequeue as having an unknown outcome: a delivery to an ended session that was never redelivered,
 // and a rejected dequeue, which may have reserved a message. This is needed because a generated history, unlike a
