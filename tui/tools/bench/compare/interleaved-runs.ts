@@ -7,6 +7,12 @@ export interface Contender extends Pick<ServerComparison, 'version' | 'command' 
   measure(onResult: (result: LoadResult) => void): Promise<void>;
 }
 
+/** Each round (from 1) begins with the next contender, because the first or the last place can favour a server. */
+export function orderOfRound<T>(contenders: readonly T[], round: number): T[] {
+  const first = (round - 1) % contenders.length;
+  return [...contenders.slice(first), ...contenders.slice(0, first)];
+}
+
 /** Measures every contender once per round. If a run fails, `runs` keeps the earlier results. @throws ConcordError */
 export async function runInterleaved(
   contenders: readonly Contender[],
@@ -15,7 +21,7 @@ export async function runInterleaved(
   onStart: (contender: Contender, round: number) => void,
 ): Promise<void> {
   for (let round = 1; round <= rounds; round++) {
-    for (const contender of contenders) {
+    for (const contender of orderOfRound(contenders, round)) {
       onStart(contender, round);
       await contender.measure((result) => runs.add(contender, result));
     }
@@ -33,7 +39,7 @@ export class ComparisonRuns {
     atDepth.set(contender, [...(atDepth.get(contender) ?? []), result]);
   }
 
-  /** Returns the medians, grouped by number of commands in flight, with the servers in run order. */
+  /** Returns the medians, grouped by number of commands in flight, with the servers in the first round's order. */
   medians(): ServerComparison[] {
     return [...this.#runsByDepth.values()].flatMap((atDepth) =>
       [...atDepth].map(([contender, runs]) => summarizeRuns(contender, runs)),

@@ -69,7 +69,7 @@ function createContender(name: string, rates: number[], measured: string[] = [])
 }
 
 describe('benchmark comparison of servers', () => {
-  it('measures the servers in alternation, and reports the median of their runs', async () => {
+  it('measures the servers in rotating order, and reports the median of their runs', async () => {
     const measured: string[] = [];
     const started: string[] = [];
     const runs = new ComparisonRuns();
@@ -78,8 +78,8 @@ describe('benchmark comparison of servers', () => {
       createContender('etcd', [50, 70, 60], measured),
     ];
     await runInterleaved(all, 3, runs, ({ name }, round) => started.push(`${round} ${name}`));
-    expect(measured).to.deep.equal(['Concord', 'etcd', 'Concord', 'etcd', 'Concord', 'etcd']);
-    expect(started.slice(0, 3)).to.deep.equal(['1 Concord', '1 etcd', '2 Concord']);
+    expect(measured).to.deep.equal(['Concord', 'etcd', 'etcd', 'Concord', 'Concord', 'etcd']);
+    expect(started.slice(0, 3)).to.deep.equal(['1 Concord', '1 etcd', '2 etcd']);
     const medians = runs.medians();
     expect(medians.map(({ in_flight, server, per_second }) => [in_flight, server, per_second])).to.deep.equal([
       [1, 'Concord', 7],
@@ -93,18 +93,18 @@ describe('benchmark comparison of servers', () => {
   it('keeps earlier measurements if a server fails, and ignores an interrupted run', async () => {
     const runs = new ComparisonRuns();
     const failure = await runInterleaved(
-      [createContender('a', [10, 30]), createContender('b', [5])],
+      [createContender('a', [10]), createContender('b', [5, 15])],
       2,
       runs,
       () => {},
     ).catch(String);
-    expect(failure).to.contain('b is gone');
+    expect(failure).to.contain('a is gone');
     const last = createContender('c', []);
     runs.add(last, loadResult({ in_flight: 64, per_second: 1, interrupted: true }));
     const rates = runs.medians().filter(({ in_flight }) => in_flight === 64);
     expect(rates.map(({ server, per_second }) => [server, per_second])).to.deep.equal([
-      ['a', 20],
-      ['b', 5],
+      ['a', 10],
+      ['b', 10],
     ]);
   });
 
