@@ -49,7 +49,7 @@ export function connectOptionsFor(
 
 export function realEnv(): Env {
   const processIdentity = { host: hostname(), pid: process.pid };
-  return { scheduler: realScheduler(), network: realNetwork(), random: realRandom(), processIdentity };
+  return { scheduler: realScheduler(), network: realNetwork(), random: systemRandom, processIdentity };
 }
 
 function realScheduler(): Scheduler {
@@ -210,6 +210,8 @@ export function wrapSocket(socket: net.Socket, remote: string): Socket {
     },
   };
 }
+
+export const systemRandom = realRandom();
 
 function realRandom(): Random {
   const batch = new Uint32Array(RANDOM_BATCH_SIZE);

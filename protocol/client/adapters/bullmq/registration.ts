@@ -1,6 +1,8 @@
 /** The cache keys of workers and listeners, which end with their client's session. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Backoff } from '../../../platform/backoff.js';
+import { systemRandom } from '../../../platform/real-env.js';
 import type { BullMQKeyKind } from '../../../schema/services/queues/bullmq-format.js';
 import { getOrInsert } from '../../../util/maps.js';
 import type { KeyRegistration } from '../../types.js';
@@ -60,19 +62,19 @@ export class ClientRegistration {
   #register(kind: BullMQKeyKind, id: string, value: unknown, consequence: string): Promise<unknown> {
     const { cache, shared, name } = this.#queue;
     let attempt: Promise<KeyRegistration | undefined>;
-    const retryAfter = async (delay_ms: number) => {
+    const retry = async (backoff = new Backoff(RETRY_MS.first, RETRY_MS.max, systemRandom)) => {
       const previous = attempt;
       await (await previous)?.close().catch(() => {});
-      await sleep(delay_ms, 0, { ref: false });
+      await sleep(backoff.nextDelayMs(), 0, { ref: false });
       if (this.#isClosed || this.#keys.get(kind) !== previous) return;
       attempt = write().catch((error: unknown) => {
-        if (!hasCode(error, 'CLOSED')) void retryAfter(Math.min(2 * delay_ms, RETRY_MS.max));
+        if (!hasCode(error, 'CLOSED')) void retry(backoff);
         return undefined;
       });
       this.#keys.set(kind, attempt);
     };
     // A registration leaves a deleted key to its owner. A brief revocation of the permission also deletes the key.
-    const onError = (error: unknown) => hasCode(error, 'CONFLICT') && retryAfter(RETRY_MS.first);
+    const onError = (error: unknown) => hasCode(error, 'CONFLICT') && retry();
     const write = (): Promise<KeyRegistration> =>
       cache.register(this.#queue.keyOf(kind, id), value, { timeout_ms: shared.timeout_ms, onError });
     return getOrInsert(this.#keys, kind, () => {
@@ -82,7 +84,7 @@ export class ClientRegistration {
           throw error;
         }
         shared.warnOnce(`queue ${name} ${consequence}: ${error.message}`);
-        return void retryAfter(RETRY_MS.first);
+        return void retry();
       });
       return attempt;
     });

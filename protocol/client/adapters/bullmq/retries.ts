@@ -3,6 +3,8 @@
  * delays `close()`. After any other error, it would retry immediately.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Backoff } from '../../../platform/backoff.js';
+import { systemRandom } from '../../../platform/real-env.js';
 import { onAbort } from '../../session/abort.js';
 import type { Connection } from './connection.js';
 import { isUnavailable } from './failures.js';
@@ -12,7 +14,9 @@ const BACKOFF_MS = { first: 100, max: 5000 };
 export class Retries {
   readonly #connection: Connection;
   #interruption = new AbortController();
-  #backoff_ms = 0;
+  readonly #backoff = new Backoff(BACKOFF_MS.first, BACKOFF_MS.max, systemRandom);
+  /** The delay before the next attempt. 0 if the last attempt succeeded. */
+  #delay_ms = 0;
 
   constructor(connection: Connection) {
     this.#connection = connection;
@@ -36,14 +40,15 @@ export class Retries {
   async #repeat<T>(call: (signal: AbortSignal) => Promise<T>, signal: AbortSignal): Promise<T | undefined> {
     for (;;)
       try {
-        if (this.#backoff_ms > 0) await sleep(this.#backoff_ms, 0, { signal });
+        if (this.#delay_ms > 0) await sleep(this.#delay_ms, 0, { signal });
         const result = await call(signal);
-        this.#backoff_ms = 0;
+        this.#delay_ms = 0;
+        this.#backoff.reset();
         return result;
       } catch (failure) {
         const error = signal.aborted || (await this.#connection.explain(failure));
         if (signal.aborted) return undefined;
-        this.#backoff_ms = Math.min(2 * this.#backoff_ms || BACKOFF_MS.first, BACKOFF_MS.max);
+        this.#delay_ms = this.#backoff.nextDelayMs();
         if (!isUnavailable(error)) throw error;
         this.#connection.report(error);
         if (error.code === 'CLOSED') throw error;
