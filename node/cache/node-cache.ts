@@ -333,6 +333,11 @@ export class NodeCache implements CacheHostHandlers<PendingCacheRequest> {
     return this.#replication.backupNode;
   }
 
+  /** The size of the other nodes' unflushed writes that this node backs up. */
+  get backupBytes(): number {
+    return this.#replication.records.bytes;
+  }
+
   isStopping(node: string): boolean {
     return this.#replication.isStopping(node);
   }

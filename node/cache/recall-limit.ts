@@ -3,7 +3,7 @@
  *
  * A cache serves hits until its session may have expired, so reclaiming earlier would allow stale reads. Instead, the
  * coordination leader stops renewing the session (`RenewalGate`), and expiry frees the cache lines. That takes one TTL,
- * so a session with a long TTL is granted no cache line (`requests/commands.ts`). It can still have lines from before
+ * so a session with a long TTL is granted no cache line (`command-proposer.ts`). It can still have lines from before
  * an upgrade, and a writer must then wait.
  */
 

@@ -17,7 +17,8 @@ import { lastIndexOf } from '../raft/entry-batch.js';
 import type { RaftSettings } from '../raft/types.js';
 import { PENDING_READS_MAX } from '../replicas/pending-reads.js';
 import type { Replica } from '../replicas/replica.js';
-import { type CommandHandler, PARKED_BYTES_MAX, PARKED_MAX } from '../requests/commands.js';
+import type { CommandHandler } from '../requests/commands.js';
+import { PARKED_BYTES_MAX, PARKED_MAX } from '../requests/parked-commands.js';
 import type { ReadHandler } from '../requests/reads.js';
 import { LastBackup } from '../services/backups/last-backup.js';
 import { CONCURRENT_SNAPSHOTS_MAX, UNACKED_CHUNKS_MAX } from '../snapshots/sender.js';
@@ -113,9 +114,9 @@ function addRequestMetrics(metrics: MetricsRegistry, { groups, commands, reads, 
   metrics.add('keepalives_total', {}, () => reads.keepaliveCount);
   metrics.add('requests_refused_total', {}, () => commands.misdirectedCount + reads.misdirectedCount);
   metrics.addWithLimit('client_requests', {}, LIMITS.requests_max, () => network.clients.highestRequestCount);
-  metrics.add('commands_delayed_total', {}, () => commands.admission.delayedCount);
-  metrics.addWithLimit('commands_parked', {}, PARKED_MAX, () => commands.parkedCount);
-  metrics.addWithLimit('commands_parked_bytes', {}, PARKED_BYTES_MAX, () => commands.parkedBytes);
+  metrics.add('commands_delayed_total', {}, () => commands.scheduler.admission.delayedCount);
+  metrics.addWithLimit('commands_parked', {}, PARKED_MAX, () => commands.scheduler.parked.size);
+  metrics.addWithLimit('commands_parked_bytes', {}, PARKED_BYTES_MAX, () => commands.scheduler.parked.bytes);
 }
 
 /** Returns the total time in ms that the slowest commands spent waiting, by cause. */

@@ -8,6 +8,7 @@ import { CACHE_CLIENT_PREFIX, isCacheClient } from '../../protocol/schema/servic
 import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
 import { type Connection, createTrafficCounters } from '../../protocol/wire/connection.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
+import type { BudgetVisitor } from '../stats/budget-visitor.js';
 import {
   type ClientOrigin,
   type Login,
@@ -434,6 +435,16 @@ export class ClientRegistry {
     };
     this.#usageByUser.set(name, user);
     return user;
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    for (const budget of [this.requests, this.output, this.#valueBudget, ...Object.values(this.#nodeBudgets)])
+      budget.visitBudgets(visit);
+    for (const { budget, share } of this.#usageByUser.values()) {
+      visit('request bytes of a user', budget.used);
+      share.visitBudgets(visit);
+    }
+    for (const { inFlight } of this.#clients) visit('requests of a connection', inFlight);
   }
 
   /** The highest in-flight request bytes of any user. */

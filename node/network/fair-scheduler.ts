@@ -6,7 +6,9 @@
  * commit, and a read waits for a near cache to relinquish its cache line. Each user therefore also has a guaranteed
  * rate, at which requests start regardless of how many are in flight.
  */
+
 import type { Scheduler, Timer } from '../../protocol/platform/env.js';
+import type { BudgetVisitor } from '../stats/budget-visitor.js';
 
 /** A user counts as active for this long after their last request has finished. */
 const ACTIVE_WINDOW_MS = 100;
@@ -93,6 +95,11 @@ export class UserShare {
     this.#inFlightBytes -= bytes;
     if (this.#inFlightCount === 0) this.#fairScheduler.markIdle(this);
     if (this.#queue.length > 0 && !this.#isDraining) this.#drainQueue();
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    visit('running requests of a user', this.#inFlightCount);
+    visit('running bytes of a user', this.#inFlightBytes);
   }
 
   #drainQueue(): void {

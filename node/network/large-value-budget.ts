@@ -2,8 +2,10 @@
  * Limits what responses with large values cost a node. A small request can have a response of almost 1 MiB,
  * and one event, such as a cache line's arrival, can complete thousands of such requests.
  */
+
 import type { Scheduler } from '../../protocol/platform/env.js';
 import { addCount } from '../../protocol/util/maps.js';
+import type { BudgetVisitor } from '../stats/budget-visitor.js';
 
 /** After producing such responses for this long, the node continues in the next loop iteration. */
 const PRODUCE_MS_MAX = 5;
@@ -50,6 +52,10 @@ export class LargeValueBudget {
   release(value: Buffer): void {
     addCount(this.#responseCountByValue, value, -1);
     if (!this.#responseCountByValue.has(value)) this.#retainedBytes -= value.length;
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    visit('bytes of retained values', this.#retainedBytes);
   }
 
   get #isExhausted(): boolean {

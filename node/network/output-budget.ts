@@ -2,10 +2,12 @@
  * Limits the unsent output of all client connections together. As the budget fills, large responses wait: first those
  * of connections that have unsent output, then all. Only a reader that keeps the budget exhausted is disconnected.
  */
+
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Scheduler, Timer } from '../../protocol/platform/env.js';
 import type { Connection } from '../../protocol/wire/connection.js';
+import type { BudgetVisitor } from '../stats/budget-visitor.js';
 
 /** Less unsent output is not counted, because it is below a socket's high-water mark and no drain event follows. */
 const COUNTED_BYTES_MIN = 64 << 10;
@@ -47,6 +49,11 @@ export class OutputBudget {
 
   get used(): number {
     return this.#used;
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    visit('output bytes', this.#used);
+    visit('output bytes of slow readers', this.#usedBySlowReaders);
   }
 
   /** Sets a connection's usage: its unsent bytes, and those reserved for the responses that are being produced. */

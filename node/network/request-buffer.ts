@@ -2,9 +2,11 @@
  * The memory for requests in flight that a set of connections shares. Each connection has a guaranteed part, and takes
  * turns with the others for more. `ConnectionBudget` is one connection's use of it.
  */
+
 import type { BufferLimits } from '../../protocol/config/buffer-limits.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { FairShare, type Flow } from '../../protocol/util/fair-share.js';
+import type { BudgetVisitor } from '../stats/budget-visitor.js';
 
 /** The connections divide this fraction of the buffer among them, and one gets up to this fraction of its own limit. */
 const GUARANTEED_FRACTION = 1 / 4;
@@ -103,6 +105,13 @@ export class RequestBuffer {
     this.connectionBytes_max = Math.min(LIMITS.request_bytes_max, Math.floor(request_bytes_max * connectionFraction));
     const reading = slow_frame_bytes_max * SLOW_READING_FRACTION;
     this.slow = { reading: { max: reading, used: 0 }, paused: { max: slow_frame_bytes_max - reading, used: 0 } };
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    visit('request bytes', this.total.used);
+    visit('granted request bytes', this.total.granted);
+    visit('bytes of slow frames being read', this.slow.reading.used);
+    visit('bytes of paused frames', this.slow.paused.used);
   }
 
   add(connection: ShareHolder): void {

@@ -2,6 +2,7 @@
  * One replica of a Raft group: its consensus core, its state machine, and the clients that wait for commands and reads.
  * If this node is not the leader, the replica only returns NOT_LEADER, and the caller redirects the client.
  */
+
 import { encode } from '../../protocol/encoding/codec.js';
 import { clipText } from '../../protocol/encoding/fields.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -18,6 +19,7 @@ import type { RaftGroup } from '../raft/group.js';
 import type { Proposal } from '../raft/types.js';
 import { explainEntry, operationNameOf } from '../state-machine/explain.js';
 import type { ApplyResult, GroupMachine } from '../state-machine/group-machine.js';
+import type { BudgetVisitor } from '../stats/budget-visitor.js';
 import type { ReplicaCounts } from '../stats/replica-counts.js';
 import { REQUEST_OUTCOMES } from '../stats/request-counts.js';
 import type { SlowestItems } from '../stats/slowest-items.js';
@@ -176,6 +178,11 @@ export class Replica {
   /** True if this leader must apply some of its proposals before it accepts another command. */
   get isLogFull(): boolean {
     return this.raft.isLeader && this.#queuedBytes + this.backlog.bytes >= this.backlogBytes_max;
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    visit('bytes of queued proposals', this.#queuedBytes);
+    visit('bytes of the log backlog', this.backlog.bytes);
   }
 
   get backlogBytes_max(): number {

@@ -30,6 +30,10 @@ export class HeldCommands<C extends HoldableCommand> {
   readonly #lists = new Map<string, HeldList<C>>();
   #bytes = 0;
 
+  get bytes(): number {
+    return this.#bytes;
+  }
+
   /** Returns false, and does not hold the command, if a limit is reached. */
   tryHold(command: C): boolean {
     const key = keyOf(command);

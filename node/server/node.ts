@@ -19,6 +19,7 @@ import { EntryBatchError } from '../raft/entry-batch.js';
 import { LostEntriesError, type OutgoingMessage, type PeerMessage } from '../raft/types.js';
 import { replicaStoppedError } from '../replicas/stop.js';
 import { type RequestHandlers, serveRequest } from '../requests/dispatch.js';
+import type { BudgetVisitor } from '../stats/budget-visitor.js';
 import { OlderCopyError, StorageError } from '../storage/errors.js';
 import type { IterationScope, MainLoopHandlers } from './main-loop.js';
 import { type NodeStorage, Subsystems } from './subsystems.js';
@@ -89,6 +90,14 @@ export class Node {
       checkReady: () => this.#notReadyError(),
       checkFilesReady: () => this.#filesNotReadyError(),
     };
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    const { network, commands, stateStorage } = this.#subsystems;
+    for (const owner of [network.clients, commands.scheduler, stateStorage.snapshotReceiver, stateStorage.reserve])
+      owner.visitBudgets(visit);
+    for (const replica of this.groups.replicas()) replica.visitBudgets(visit);
+    visit('bytes of cache backup records', this.cache.backupBytes);
   }
 
   /** Starts the node. `done` receives the listening address, or the error from opening the port. */
@@ -309,7 +318,7 @@ export class Node {
     this.#subsystems.subscriptions.detach(client);
     this.#subsystems.status.markChanged();
     for (const replica of this.groups.replicas()) replica.detach(client);
-    this.#subsystems.commands.onDisconnected(client);
+    this.#subsystems.commands.scheduler.onDisconnected(client);
   }
 
   // --- loop iteration
@@ -372,7 +381,7 @@ export class Node {
     }
     if (this.#subsystems.redirects.announceAvoidedMembers()) this.#subsystems.notifyStatusChanged();
     subscriptions.serve();
-    commands.retry();
+    commands.scheduler.retry();
     if (isMaintenanceDue) this.#maintainAfterApplying(now);
     else if (changes.length > 0) this.#subsystems.loop.wake();
     if (changes.length > 0 || haveMembersChanged) this.#announceLeaders();
@@ -382,7 +391,7 @@ export class Node {
     return Math.min(
       maintenanceDeadline,
       stateStorage.poll(),
-      commands.deadline(),
+      commands.scheduler.deadline(),
       subscriptions.deadline(),
       this.groups.deadline(),
     );

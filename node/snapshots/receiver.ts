@@ -4,12 +4,14 @@
  * the old state and a key space to drop. A crash after it leaves the complete new state. If the disk cannot hold both
  * states, the replica discards the old one, where that is safe, and the transfer continues.
  */
+
 import type { IncomingSnapshotState } from '../../protocol/schema/node-state.js';
 import { type MessageOf, SNAPSHOT_STATE, type WireMessage } from '../../protocol/wire/messages.js';
 import type { Callback } from '../environment/environment.js';
 import type { StateStore, StoreTransaction } from '../environment/state-store.js';
 import type { LogStart } from '../raft/raft-log.js';
 import type { GroupId, NodeId } from '../raft/types.js';
+import type { BudgetVisitor } from '../stats/budget-visitor.js';
 import {
   type CheckpointMetadata,
   decodeCheckpointMetadata,
@@ -118,6 +120,10 @@ export class SnapshotReceiver {
   constructor(store: StateStore, host: SnapshotReceiverHost) {
     this.#store = store;
     this.#host = host;
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    visit('snapshot bytes being committed', this.#committingBytes);
   }
 
   get activeCount(): number {

@@ -6,8 +6,10 @@
  * The log is not counted as used space, because its budget shrinks with the free space. The unused pages of the state
  * store count as space for rows, but not for the log or for chunks, because the store's file never shrinks.
  */
+
 import type { FileSystem } from '../environment/environment.js';
 import type { StoreUsage } from '../environment/state-store.js';
+import type { BudgetVisitor } from '../stats/budget-visitor.js';
 import { DiskQuota, type DiskSize } from './disk-quota.js';
 import type { ReaderLimits } from './long-readers.js';
 import { SEGMENT_BYTES_MIN } from './segment-preallocator.js';
@@ -320,6 +322,10 @@ export class DiskReserve {
     this.#totals.commandBytes += bytes;
     this.onWritten(bytes);
     return 'admitted';
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    visit('chunk bytes being written', this.#writingChunkBytes);
   }
 
   /**

@@ -1,7 +1,7 @@
 /** Mutations of sessions and lanes: exactly-once execution, definite errors, and session expiry. */
 import type { Mutation } from '../mutation.js';
 
-const COMMANDS_FILE = 'node/requests/commands.ts';
+const COMMANDS_FILE = 'node/requests/command-proposer.ts';
 const LANES_FILE = 'node/engine/lanes.ts';
 const GROUP_MACHINE_FILE = 'node/state-machine/group-machine.ts';
 const REPLICA_FILE = 'node/replicas/replica.ts';

@@ -12,12 +12,16 @@ import { connect } from '../../../protocol/client/index.js';
 import { createRenewer } from '../../../protocol/client/keepalive/renewer.js';
 import type { Cluster, ConnectOptions } from '../../../protocol/client/types.js';
 import type { ClientIdentity, Network, ProcessIdentity } from '../../../protocol/platform/env.js';
+import { checkNoBudgetIsNegative, listUsedBudgets } from '../checkers/budget-checks.js';
 import { InvariantViolation } from '../checkers/invariant-violation.js';
 import type { SimulatedProcess } from '../environment/time.js';
 import { SimulatedNodes } from './nodes.js';
 
 /** The `verifyWaits_ms` of seeded runs, in which few waits last as long as the real interval. */
 export const SEEDED_VERIFY_WAITS_MS = 1000;
+
+/** Covers the last flush of cache writes, and the expiry of a killed client's session. */
+const BUDGET_RELEASE_MS_MAX = 60_000;
 
 export class SimulatedCluster extends SimulatedNodes {
   /** Called after each event in which a node's process ran. */
@@ -126,6 +130,13 @@ export class SimulatedCluster extends SimulatedNodes {
     return this.#runningReplicas(group).map(({ machine }) => machine.fingerprint());
   }
 
+  /** Runs until no budget of a node is in use. The clients must be idle. @throws InvariantViolation */
+  async untilBudgetsAreFree(): Promise<void> {
+    const used = () => this.#runningNodes().flatMap(({ id, node }) => listUsedBudgets(id, node));
+    const describe = () => `all budgets of the idle cluster are free: ${used().join(', ')}`;
+    await this.until(() => used().length === 0, BUDGET_RELEASE_MS_MAX, describe);
+  }
+
   /**
    * Checks the invariants of each node that has run since the last check.
    * @throws InvariantViolation, InvariantError
@@ -142,6 +153,7 @@ export class SimulatedCluster extends SimulatedNodes {
         continue;
       }
       this.raftChecker.checkNode(name, node);
+      checkNoBudgetIsNegative(name, node);
       if (node.waits.repairCount > 0 && !this.allowsWaitRepairs)
         throw new InvariantViolation(`${name} has lost a wait without notifying its client`);
       this.onNodeActivity(node, name);

@@ -268,9 +268,12 @@ export async function runSeed(
   // run nondeterministic.
   if (['jobs', 'workers', 'flows', 'transactions'].includes(config.workload)) Error.stackTraceLimit = 0;
   try {
-    if (config.workload === 'file-safety') return await runFileSafety(seed, cluster, config);
-    // The overload itself takes as long as a normal fault phase.
-    return await new SeedRun(seed, cluster, config).run(config.workload === 'overload' ? 'short' : length);
+    const result = await (config.workload === 'file-safety'
+      ? runFileSafety(seed, cluster, config)
+      : // The overload itself takes as long as a normal fault phase.
+        new SeedRun(seed, cluster, config).run(config.workload === 'overload' ? 'short' : length));
+    await cluster.untilBudgetsAreFree();
+    return result;
   } catch (error) {
     throw new SeedFailure(seed, cluster.trace, { cause: error });
   } finally {

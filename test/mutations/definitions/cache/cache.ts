@@ -375,9 +375,8 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [
       {
-        file: 'node/requests/commands.ts',
-        before:
-          'closedSession > 0 ? Math.min(closedSession, this.#coordination.raft.log.last) : backupSessionOf(envelope)',
+        file: 'node/requests/command-scheduler.ts',
+        before: 'closedSession > 0 ? Math.min(closedSession, coordinationLog.last) : backupSessionOf(envelope)',
         after: 'backupSessionOf(envelope)',
       },
     ],
@@ -401,7 +400,7 @@ export const CACHE_MUTATIONS: readonly Mutation[] = [
     source: 'a past Concord bug',
     edits: [
       {
-        file: 'node/requests/commands.ts',
+        file: 'node/requests/command-proposer.ts',
         before: '?.ttl_ms ?? 0) > CACHE_SESSION_TTL_MS',
         after: '?.ttl_ms ?? 0) < 0',
       },

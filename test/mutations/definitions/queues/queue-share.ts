@@ -11,7 +11,7 @@ export const QUEUE_SHARE_MUTATIONS: readonly Mutation[] = [
     source,
     edits: [
       {
-        file: 'node/requests/commands.ts',
+        file: 'node/requests/disk-admission.ts',
         before: 'keyPressure >= KEY_PRESSURE.backlog',
         after: 'keyPressure > KEY_PRESSURE.noWrites',
       },

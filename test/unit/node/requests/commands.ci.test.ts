@@ -42,7 +42,7 @@ describe('command submission', () => {
       },
       groups,
     );
-    fixture.onIteration = () => commands.retry();
+    fixture.onIteration = () => commands.scheduler.retry();
   }
 
   beforeEach(() => {
@@ -84,7 +84,7 @@ describe('command submission', () => {
 
   function catchUp(): void {
     fixture.unreachableReplicas.delete('n1/c');
-    fixture.runUntil(() => commands.parkedCount === 0);
+    fixture.runUntil(() => commands.scheduler.parked.size === 0);
   }
 
   function responseTo(correlationId: number): unknown {
@@ -117,7 +117,9 @@ describe('command submission', () => {
     for (const id of ['n1', 'n2', 'n3']) fixture.stalledReplicas.add(`${id}/s0`);
     catchUp();
     sent.push(enqueue(session, 7));
-    expect([fixture.replica('n1', 's0').commandsWaiting, commands.admission.delayedCount]).to.deep.equal([3, 4]);
+    expect([fixture.replica('n1', 's0').commandsWaiting, commands.scheduler.admission.delayedCount]).to.deep.equal([
+      3, 4,
+    ]);
     fixture.stalledReplicas.clear();
     fixture.advance(200);
     expect(sent.map(responseTo)).to.deep.equal([1, 2, 3, 4, 5, 6, 7]);
@@ -157,7 +159,7 @@ describe('command submission', () => {
     enqueue(session, 3);
     expect(log.batchAt(log.last)).to.include({ first: before + 1, count: 2 });
     const alone = send(session, 4, 'lane.confirm', [[]]);
-    expect(commands.deadline() - fixture.now).to.be.within(0, 10);
+    expect(commands.scheduler.deadline() - fixture.now).to.be.within(0, 10);
     fixture.advance(20);
     expect([held, alone].map(responseTo)).to.deep.equal([null, null]);
   });
@@ -195,7 +197,7 @@ describe('command submission', () => {
     it('holds (parks) commands until the session is known, then runs them in sequence order', () => {
       const session = openUnknownSession();
       const sent = [1, 2, 3].map((lane) => enqueue(session, lane));
-      expect([client.outcomes, commands.parkedCount]).to.deep.equal([{}, 3]);
+      expect([client.outcomes, commands.scheduler.parked.size]).to.deep.equal([{}, 3]);
       catchUp();
       expect(sent.map((id) => client.outcomes[id])).to.deep.equal([1, 2, 3]);
     });
@@ -222,12 +224,12 @@ describe('command submission', () => {
     it('rejects a parked command with DEADLINE if the session is still unknown at the deadline', () => {
       const session = openUnknownSession();
       const [short, long] = [enqueue(session, 1, { deadline_ms: 50 }), enqueue(session, 2, { deadline_ms: 100_000 })];
-      expect(commands.deadline()).to.equal(fixture.now + 50);
+      expect(commands.scheduler.deadline()).to.equal(fixture.now + 50);
       fixture.advance(40);
       expect(client.outcomes).to.deep.equal({});
       fixture.advance(20);
       expectDefiniteError(short, 'DEADLINE');
-      expect([client.outcomes[long], commands.parkedCount]).to.deep.equal([undefined, 1]);
+      expect([client.outcomes[long], commands.scheduler.parked.size]).to.deep.equal([undefined, 1]);
     });
 
     it('rejects a parked command with DEADLINE if the session becomes known only after the deadline', () => {
@@ -237,7 +239,7 @@ describe('command submission', () => {
       fixture.unreachableReplicas.delete('n1/c');
       fixture.runUntil(() => fixture.node('n1').sessions.isOpen(session));
       fixture.advance(100);
-      fixture.onIteration = () => commands.retry();
+      fixture.onIteration = () => commands.scheduler.retry();
       fixture.runUntilIdle();
       expectDefiniteError(late, 'DEADLINE');
       expect(fixture.replica('n1', 's0').machine.hasLane(session)).to.equal(false);
@@ -268,10 +270,10 @@ describe('command submission', () => {
         return sent;
       };
       expect(sendUntilOverloaded(MESSAGE_BODY)).to.equal(16_385);
-      expect(commands.parkedCount).to.equal(16_384);
+      expect(commands.scheduler.parked.size).to.equal(16_384);
       fixture.advance(5000);
-      commands.retry();
-      expect([commands.parkedCount, commands.parkedBytes]).to.deep.equal([0, 0]);
+      commands.scheduler.retry();
+      expect([commands.scheduler.parked.size, commands.scheduler.parked.bytes]).to.deep.equal([0, 0]);
       client.responses.length = 0;
       expect(sendUntilOverloaded(Buffer.alloc(900_000)), 'byte limit of 64 MiB').to.equal(75);
     });
@@ -346,7 +348,7 @@ describe('command submission', () => {
     const cache = fixture.replica('n1', 'c').raft.log.last;
     const closed = send(session, 1, 'session.close', [cache], { group: 'c' });
     fixture.stalledReplicas.delete('n1/c');
-    fixture.runUntil(() => commands.parkedCount === 0);
+    fixture.runUntil(() => commands.scheduler.parked.size === 0);
     const { sessions } = fixture.node('n1');
     expect([responseTo(closed), sessions.isOpen(cache), sessions.isExpiring(cache)]).to.deep.equal([true, true, true]);
     expect(responseTo(send(session, 2, 'session.close', [1_000_000], { group: 'c' })), 'unknown session').to.equal(
