@@ -16,14 +16,12 @@ const FIRST_RELEASE_COMMIT = 'b0681a1';
 
 const BENCHMARK_PAGE = 'test/bench/README.md';
 const CITED_COMMIT = /(?<=\bcommits?\s+`?)[0-9a-f]{7,40}\b/gi;
-const PAGE_PATHS = [
-  'README.md',
-  ...['.github', 'configs', 'node', 'protocol', 'test', 'tui'].flatMap((directory) =>
-    readdirSync(join(PROJECT_ROOT, directory), { recursive: true, encoding: 'utf8' })
-      .filter((path) => path.endsWith('.md'))
-      .map((path) => join(directory, path)),
+const PROJECT_PATHS = ['.github', 'configs', 'node', 'protocol', 'test', 'tui'].flatMap((directory) =>
+  readdirSync(join(PROJECT_ROOT, directory), { recursive: true, encoding: 'utf8' }).map((path) =>
+    join(directory, path),
   ),
-];
+);
+const PAGE_PATHS = ['README.md', ...PROJECT_PATHS.filter((path) => path.endsWith('.md'))];
 
 /** Returns the relative links of a page, with paths relative to the project root. */
 function linksOf(page: string): { path: string; anchor: string | undefined }[] {
@@ -86,6 +84,18 @@ describe('manual', () => {
       expect(readProjectFile(page), 'a number is outdated; run `npm run golden`').to.equal(updated);
     });
   }
+
+  it('names only source files, and functions in them, that exist', () => {
+    const pages = PAGE_PATHS.map((page) => withoutCodeBlocks(readProjectFile(page))).join('\n');
+    const references = [...pages.matchAll(/(?:`([#\w]+)\(\)` in )?`([\w/-]+\.tsx?)`/g)];
+    const defines = (path: string, name: string) => new RegExp(`[ ]${name}[(<]`).test(readProjectFile(path));
+    const broken = references.filter(
+      ([, name, file]) =>
+        !PROJECT_PATHS.some((path) => `/${path}`.endsWith(`/${file}`) && (!name || defines(path, name))),
+    );
+    expect(references).to.have.length.above(20);
+    expect(broken.map(([text]) => text)).to.deep.equal([]);
+  });
 
   it('uses the unreleased entry and row versions in its recipes', () => {
     const versionsIn = (page: string) =>
