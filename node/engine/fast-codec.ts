@@ -3,11 +3,11 @@ import { decode, encode } from '../../protocol/encoding/codec.js';
 import { MsgpackReader } from '../../protocol/encoding/reader.js';
 import { encodedBinarySize, encodedUintSize, MsgpackWriter } from '../../protocol/encoding/writer.js';
 import { type FieldsOf, OPERATIONS, type OperationName } from '../../protocol/schema/operations.js';
-import { decoderOf } from '../../protocol/schema/primitives/params.js';
+import type { Argument } from '../../protocol/schema/primitives/params.js';
 
 const reader = new MsgpackReader('the argument');
-const readBytesItem = (): [Buffer] => [reader.view(Number.POSITIVE_INFINITY)];
-const readIntegerItem = (): [number] => [reader.u32()];
+const readBytesItem = () => ({ body: reader.view(Number.POSITIVE_INFINITY) });
+const readIntegerItem = () => ({ wait_ms: reader.u32() });
 
 /** The MessagePack encodings of null, true and false. These buffers are shared, so never modify them. */
 export const NULL_VALUE = encode(null);
@@ -16,21 +16,21 @@ export const FALSE_VALUE = encode(false);
 
 /** Decodes an operation's argument as its handler receives it. Returns undefined if the body is not valid. */
 export function readArgument<N extends OperationName>(name: N, body: Buffer): FieldsOf<N> | undefined {
-  const { argument } = OPERATIONS[name];
+  const argument: Argument = OPERATIONS[name].argument;
   try {
-    return decoderOf(argument)(argument.check(decode(body))) as FieldsOf<N>;
+    return argument.toFields(argument.check(decode(body))) as FieldsOf<N>;
   } catch {
     return undefined;
   }
 }
 
 /** Decodes a body that is exactly [bin], or returns undefined. The result shares memory with the body. */
-export function readBytes(body: Buffer): [Buffer] | undefined {
+export function readBytes(body: Buffer): FieldsOf<'queue.enqueue'> | undefined {
   return reader.tryReadArray(body, 1, readBytesItem);
 }
 
 /** Decodes a body that is exactly [u32], or returns undefined. */
-export function readInteger(body: Buffer): [number] | undefined {
+export function readInteger(body: Buffer): FieldsOf<'queue.take'> | undefined {
   return reader.tryReadArray(body, 1, readIntegerItem);
 }
 

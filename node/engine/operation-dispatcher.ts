@@ -1,7 +1,6 @@
 /** Validates each command and read once against its operation's declaration, then calls the service's handler. */
 import { decode } from '../../protocol/encoding/codec.js';
 import { FieldError } from '../../protocol/encoding/fields.js';
-import { decoderOf } from '../../protocol/schema/primitives/params.js';
 import type { Operation, OperationKind } from '../../protocol/schema/services/service.js';
 import {
   type Command,
@@ -48,7 +47,7 @@ export class OperationDispatcher {
           nameRule: operation.nameRule,
           operation,
           handle: handlers[name] as RegisteredOperation['handle'],
-          toFields: decoderOf(operation.argument),
+          toFields: operation.argument.toFields,
           readArgument: readers[name],
         });
   }
@@ -82,14 +81,14 @@ export class OperationDispatcher {
     const { name, nameRule, operation, readArgument, toFields, handle } = registered;
     if (nameRule !== undefined && !nameRule.isValid(request.name)) return rejection('INVALID', nameRule.rule);
     if (registered.kind !== kind) return WRONG_KIND_REJECTIONS[kind];
-    let argument: unknown;
+    let fields: unknown;
     try {
-      argument = readArgument?.(request.body) ?? operation.argument.check(decode(request.body));
+      fields = readArgument?.(request.body) ?? toFields(operation.argument.check(decode(request.body)));
     } catch (error) {
       const hasSpecificCode = useSpecificCodes && error instanceof FieldError && error.code !== undefined;
       return hasSpecificCode ? rejection(error.code, error.message) : rejectMalformed(name, operation);
     }
-    return handle(toFields(argument), request, at, effects);
+    return handle(fields, request, at, effects);
   }
 }
 

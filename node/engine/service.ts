@@ -6,7 +6,7 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { METRICS, MetricName } from '../../protocol/schema/metrics.js';
 import type { MetricDeclaration } from '../../protocol/schema/primitives/metric.js';
 import type { Decoded } from '../../protocol/schema/primitives/params.js';
-import type { Operation, ServiceDeclaration } from '../../protocol/schema/services/service.js';
+import type { ServiceDeclaration } from '../../protocol/schema/services/service.js';
 import type { ChangeFeed } from './change-feed.js';
 import type { InternalEntry } from './log-entries.js';
 import type { Table } from './tables/table.js';
@@ -190,9 +190,7 @@ export type Handlers<D extends ServiceDeclaration> = {
 
 /** Fast decoders for the arguments of frequent operations. Returning undefined falls back to the general codec. */
 export type ArgumentReaders<D extends ServiceDeclaration> = {
-  readonly [N in keyof D['operations']]?: D['operations'][N] extends Operation<infer A, unknown>
-    ? (body: Buffer) => A | undefined
-    : never;
+  readonly [N in keyof D['operations']]?: (body: Buffer) => Decoded<D['operations'][N]['argument']> | undefined;
 };
 
 /** Operations and their handlers. A handler is called only with an argument that matches its declaration. */

@@ -103,7 +103,7 @@ export class AdmissionControl<C extends AdmittedCommand> {
 /** Clients repeat other commands, such as acks, until they have run, so dropping those would only multiply them. */
 function onlyAddsJobs({ operation, body }: BatchedCommand): boolean {
   if (operation !== OPERATIONS['queue.batch'].number) return traitsOf(operation).addsJobs === true;
-  const [, commands = []] = decodeBatch(body) ?? [];
+  const { commands = [] } = decodeBatch(body) ?? {};
   return commands.every(([, member]) => traitsOf(member).addsJobs || member === VOID_COMMAND.operation);
 }
 

@@ -45,7 +45,7 @@ export function screenBatch(
   batch: Envelope,
   checks: BatchChecks,
 ): { readonly client: Requester; readonly envelope: Buffer } | undefined {
-  const [queues = [], commands = []] = decodeBatch(batch.body) ?? [];
+  const { queues = [], commands = [] } = decodeBatch(batch.body) ?? {};
   let routed: BatchedCommand | undefined;
   const check = (command: BatchedCommand): ConcordError | undefined => {
     const { operation, name, body } = command;

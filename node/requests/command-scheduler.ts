@@ -238,6 +238,6 @@ function closedSessionOf({ operation, body }: Envelope): number {
 function backupSessionOf({ operation, body }: Envelope): number {
   if (operation === LINE_TAKE) return readArgument('line.take', body)?.backup ?? 0;
   if (operation !== LINE_GIVE) return 0;
-  const lines = readArgument('line.give', body) ?? [];
+  const lines = readArgument('line.give', body)?.lines ?? [];
   return lines.reduce((newest, line) => Math.max(newest, GIVEN_LINE.toFields(line).backup), 0);
 }

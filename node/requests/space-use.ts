@@ -58,7 +58,7 @@ const RULES: { readonly [N in OperationName]?: Rule<FieldsOf<N>> } = {
   'queue.reject': () => 'essential',
   'queue.progress': classifyProgress,
   'queue.emit': classifyEvent,
-  'queue.update': (fields, queue, queues) => classifyUpdate(fromPairs(fields), queue, queues),
+  'queue.update': classifyUpdate,
   'bullmq.work': ({ settlements }) => largestOf(['essential', ...settlements.map(classifySettlement)]),
   'bullmq.change': classifyChange,
   'bullmq.stage': ({ jobs }) => (jobs?.length ? 'new' : 'none'),
@@ -68,7 +68,7 @@ const RULES: { readonly [N in OperationName]?: Rule<FieldsOf<N>> } = {
   'line.update': classifyKey,
   'line.bind': classifyKey,
   'transaction.commit': classifyTransaction,
-  'queue.batch': ([names, commands], _name, _queues, machine) =>
+  'queue.batch': ({ queues: names, commands }, _name, _queues, machine) =>
     largestOf(
       commands.map(([queue, operation, body]) => classify({ operation, name: names[queue] ?? '', body }, machine)),
     ),
@@ -109,7 +109,7 @@ function classifyEvent(_: unknown, queue: string, { lifecycle }: ShardQueueServi
 }
 
 function classifyProgress(
-  [id, delivery]: FieldsOf<'queue.progress'>,
+  { id, delivery }: FieldsOf<'queue.progress'>,
   queue: string,
   queues: ShardQueueService,
 ): SpaceUse {

@@ -110,10 +110,10 @@ export class GroupMachine {
   readonly #laneOperations: OperationProvider<typeof LANE_SERVICE> = {
     declaration: LANE_SERVICE,
     // `lane.void` cancels a command, and must never be rejected because of its argument.
-    readers: { 'lane.void': () => [] },
+    readers: { 'lane.void': () => ({}) },
     handlers: {
       'lane.void': () => CANCELLED,
-      'lane.confirm': ([sequences], { session }, at) => this.#confirmOutcomesReceived(session, sequences, at),
+      'lane.confirm': ({ sequences }, { session }, at) => this.#confirmOutcomesReceived(session, sequences, at),
     },
   };
   /** Cluster time of the last applied entry, in ms. */

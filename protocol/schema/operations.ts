@@ -16,7 +16,7 @@ export type OperationName = keyof typeof OPERATIONS;
 /** The argument type of the wire protocol operation `N`. */
 export type ArgumentOf<N extends OperationName> = FieldValue<(typeof OPERATIONS)[N]['argument']>;
 
-/** The argument of the operation `N` as its handler receives it: named fields, if it is declared with `params()`. */
+/** The argument of the operation `N` as its handler receives it: as named fields. */
 export type FieldsOf<N extends OperationName> = Decoded<(typeof OPERATIONS)[N]['argument']>;
 
 export type ResultOf<N extends OperationName> = FieldValue<(typeof OPERATIONS)[N]['result']>;

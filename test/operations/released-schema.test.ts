@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { type Field, flag, list, oneOf, orNull, text, tuple, u32 } from '../../protocol/encoding/fields.js';
 import { clamped, decodableBytes, opaqueBytes, ranged } from '../../protocol/schema/primitives/bounds.js';
 import { namedFields } from '../../protocol/schema/primitives/named-values.js';
-import { param, params } from '../../protocol/schema/primitives/params.js';
+import { param, params, soleParam } from '../../protocol/schema/primitives/params.js';
 import { NO_PERMISSION } from '../../protocol/schema/primitives/permissions.js';
 import { QUEUE_NAMING } from '../../protocol/schema/services/queues/queue-model.js';
 import { command, type Operation } from '../../protocol/schema/services/service.js';
@@ -18,8 +18,12 @@ const [A, B] = [param('a', u32, 'help'), param('b', u32, 'help')];
 const added = (since: number) => param('b', u32, 'help', { default: 0, since });
 
 function declare(argument: Field<unknown>, traits: Traits = {}) {
-  const spec = { since: 2, needs: NO_PERMISSION, argument, result: flag, description: '', text: () => '' };
-  return describeOperation('test', { ...command(999, spec), ...traits }, 'shard');
+  const spec = { since: 2, needs: NO_PERMISSION, result: flag, description: '', text: () => '' };
+  return describeOperation(
+    'test',
+    { ...command(999, { ...spec, argument: soleParam('value', argument) }), ...traits },
+    'shard',
+  );
 }
 
 const BREAKING_ARGUMENTS: ArgumentChanges = {

@@ -13,9 +13,9 @@ export class LastBackup implements GroupService<typeof BACKUP_SERVICE> {
   readonly declaration = BACKUP_SERVICE;
   readonly #table: Table<number, number>;
   readonly handlers: Handlers<typeof BACKUP_SERVICE> = {
-    'backup.done': ([clientTime], _command, { wall = 0 }) => {
+    'backup.done': ({ client_time }, _command, { wall = 0 }) => {
       // Prefer the cluster's clock: a client clock that is ahead would hide missed backups from the alert.
-      const time = Math.min(Math.floor(wall) || clientTime, Number.MAX_SAFE_INTEGER);
+      const time = Math.min(Math.floor(wall) || client_time, Number.MAX_SAFE_INTEGER);
       this.#table.put(BACKUP_TIME_KEY, time);
       return result(encode(time));
     },

@@ -83,14 +83,14 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   /** For each recovery whose cache lines have not all been freed: the key at which to continue. */
   readonly #recoveries: Table<readonly [owner: number, backup: number], string>;
   /** `line.find` has never used its argument, so any body is accepted. */
-  readonly readers: ArgumentReaders<typeof CACHE_SERVICE> = { 'line.find': () => [] };
+  readonly readers: ArgumentReaders<typeof CACHE_SERVICE> = { 'line.find': () => ({}) };
   readonly handlers: Handlers<typeof CACHE_SERVICE> = {
     'line.take': (argument, ...rest) => this.arbiter.request(toLineRequest['line.take'](argument), ...rest),
     'line.peek': (_, ...rest) => this.arbiter.request(toLineRequest['line.peek'](), ...rest),
     'line.write': (argument, ...rest) => this.arbiter.request(toLineRequest['line.write'](argument), ...rest),
     'line.update': (argument, ...rest) => this.arbiter.request(toLineRequest['line.update'](argument), ...rest),
     'line.read': (_, ...rest) => this.arbiter.request(toLineRequest['line.read'](), ...rest),
-    'line.give': (lines, { session }, at, effects) =>
+    'line.give': ({ lines }, { session }, at, effects) =>
       result(encode(lines.map((item) => this.#relinquishLine(session, item, at, effects)))),
     'line.release': (_, { session }, at, effects) => {
       this.#releases.add(session, at);
@@ -109,10 +109,10 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     'line.find': (_, { name }, { date }) => this.#queries.describeLine(name, date),
     'line.list': (argument, _request, now) => this.#queries.listLines(argument, now),
     'line.keys': (argument, _request, now) => this.#queries.listKeys(argument, now),
-    'line.list_scoped': ([patterns, argument], _request, now) =>
-      this.#queries.listLines(argument, now, new PermittedNames(patterns)),
-    'line.keys_scoped': ([patterns, argument], _request, now) =>
-      this.#queries.listKeys(argument, now, new PermittedNames(patterns)),
+    'line.list_scoped': ({ patterns, listing }, _request, now) =>
+      this.#queries.listLines(listing, now, new PermittedNames(patterns)),
+    'line.keys_scoped': ({ patterns, listing }, _request, now) =>
+      this.#queries.listKeys(listing, now, new PermittedNames(patterns)),
   };
 
   constructor(

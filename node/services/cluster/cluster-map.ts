@@ -74,19 +74,19 @@ export class ClusterMap implements GroupService<typeof CLUSTER_SERVICE> {
     'member.leave': ({ id, keep_files }, _command, { index }) => this.#leave(id, keep_files, index),
     'member.list': () =>
       listAllOrReject([...this.#membership.all()].map(toMemberTuple), Number.POSITIVE_INFINITY, 'use member.page'),
-    'member.page': ([after, rows_max]) => {
+    'member.page': ({ after, most }) => {
       const members = [...this.#membership.all()].filter(({ id }) => id > after);
-      const { rows, hasMore } = fillPage(members.map(toMemberTuple), rows_max);
+      const { rows, hasMore } = fillPage(members.map(toMemberTuple), most);
       return result(encode([rows, hasMore]));
     },
-    'member.zone': ([id, zone], _command, { index }) => this.#setZone(id, zone, index),
+    'member.zone': ({ id, zone }, _command, { index }) => this.#setZone(id, zone, index),
     'member.drain': ({ id, drained }, _command, at) =>
       this.#rejectNonMember(id, drained ? 'drain' : 'undo the drain of') ??
       result(encode(this.#avoidances.setDrained(id, drained, at))),
     'member.slow': ({ id, slow, median_ms, tail_ms, others_ms }, _command, at) =>
       this.#rejectNonMember(id, 'change the slow verdict of') ??
       result(encode(this.#avoidances.setSlow(id, slow ? { median_ms, tail_ms, others_ms } : null, at))),
-    'shard.replicas': ([replicas], _command, { index }) => this.#setReplicas(replicas, index),
+    'shard.replicas': ({ replicas }, _command, { index }) => this.#setReplicas(replicas, index),
     'shard.map': () => result(encode([...this.placements()].map(toPlacementTuple))),
   };
 

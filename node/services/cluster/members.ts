@@ -7,7 +7,9 @@ import { encode } from '../../../protocol/encoding/codec.js';
 import { oneOf, text, u53 } from '../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../protocol/limits.js';
 import { isAddress } from '../../../protocol/platform/address.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import {
+  JOINING_NODE,
   MEMBER_STATES,
   type MembershipState,
   NODE_ID_PATTERN,
@@ -80,12 +82,12 @@ export class MemberTable {
   }
 
   bootstrap(nodes: readonly JoiningNode[], index: number): void {
-    for (const node of nodes) this.#admit(node, index);
+    for (const node of nodes) this.#admit(JOINING_NODE.toFields(node), index);
   }
 
   /** Adds a node, cancels its removal or changes its address. Returns a rejection, or undefined on success. */
-  join(node: JoiningNode, index: number): Outcome | undefined {
-    const [id, address] = node;
+  join(node: FieldsOf<'member.join'>, index: number): Outcome | undefined {
+    const { id, address } = node;
     const existing = this.#rows.get(id);
     const rejected = this.#checkJoin(node, existing);
     if (rejected !== undefined) return rejected;
@@ -95,8 +97,8 @@ export class MemberTable {
   }
 
   /** Records the new address of a member, even a leaving one. The result is false if the node is not a member. */
-  changeAddress(node: JoiningNode, index: number): Outcome {
-    const [id, address] = node;
+  changeAddress(node: FieldsOf<'member.join'>, index: number): Outcome {
+    const { id, address } = node;
     const existing = this.#rows.get(id);
     if (existing === undefined || existing.state === 'removed') return result(encode(false));
     const rejected = this.#checkJoin(node, existing);
@@ -136,7 +138,10 @@ export class MemberTable {
     };
   }
 
-  #checkJoin([id, address, incarnation]: JoiningNode, existing: ClusterMember | undefined): Outcome | undefined {
+  #checkJoin(
+    { id, address, incarnation }: FieldsOf<'member.join'>,
+    existing: ClusterMember | undefined,
+  ): Outcome | undefined {
     const { members_max, nodeIds_max } = this.#limits;
     if (!NODE_ID_PATTERN.test(id)) return rejection('INVALID', `a node ID must be ${NODE_ID_RULE}`);
     if (!isPrintable(address) || !isAddress(address))
@@ -156,7 +161,7 @@ export class MemberTable {
     return undefined;
   }
 
-  #admit([id, address, incarnation]: JoiningNode, index: number): void {
+  #admit({ id, address, incarnation }: FieldsOf<'member.join'>, index: number): void {
     this.#put({ id, address, incarnation, state: 'member', since: index }, index);
   }
 

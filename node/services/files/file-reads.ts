@@ -47,11 +47,11 @@ export function createFileReads(source: FileRows) {
     // The node adds the contents, which are not part of the replicated state.
     'file.read': (lookup, _request, now) => find(source, lookup, now, (...found) => [complete(...found), null]),
     'file.list': (page, _request, now) => list(source, page, now, plain),
-    'file.list_scoped': ([patterns, page], _request, now) =>
-      list(source, page, now, plain, new PermittedNames(patterns)),
+    'file.list_scoped': ({ patterns, listing }, _request, now) =>
+      list(source, listing, now, plain, new PermittedNames(patterns)),
     'file.scan': (page, _request, now) => list(source, page, now, dated),
-    'file.scan_scoped': ([patterns, page], _request, now) =>
-      list(source, page, now, dated, new PermittedNames(patterns)),
+    'file.scan_scoped': ({ patterns, listing }, _request, now) =>
+      list(source, listing, now, dated, new PermittedNames(patterns)),
     'file.versions': ({ path }, _request, now) => readFile(source, path, now, listVersions),
   } satisfies Partial<Handlers<typeof FILE_SERVICE>>;
 }

@@ -6,7 +6,7 @@
 import { encode } from '../../../protocol/encoding/codec.js';
 import { findPathProblem } from '../../../protocol/schema/file-path.js';
 import type { RecentFile } from '../../../protocol/schema/node-state.js';
-import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import {
   fileQuorumOf,
   isFileQuorum,
@@ -148,7 +148,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     'file.revert': (argument, _command, at) => this.#revert(argument, at),
     'file.holds': (argument) => this.#recordContentsReport(argument),
     'file.copies': (argument) => this.#correctCopies(argument),
-    'file.purge': ([upTo], _command, at) => this.#purge(upTo, at),
+    'file.purge': ({ up_to }, _command, at) => this.#purge(up_to, at),
     ...createFileReads({
       fileAt: (path) => this.#fileAt(path),
       scan: (from) => this.#fileByPath.scan(from),
@@ -381,7 +381,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     return rejected ?? this.#addVersion(path, row.expiresAt, this.#copyVersion(target, at));
   }
 
-  #recordContentsReport([node, upToVersion, missing]: ArgumentOf<'file.holds'>): Outcome {
+  #recordContentsReport({ node, up_to: upToVersion, missing }: FieldsOf<'file.holds'>): Outcome {
     const members = new Set([...this.#members()].map(({ id }) => id));
     for (const [id] of [...this.#reportByNode.scan()]) if (!members.has(id)) this.#reportByNode.delete(id);
     if (!members.has(node) || upToVersion > this.lastChangeNumber) return result(FALSE_VALUE);

@@ -71,10 +71,10 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     'lock.find': (argument, _query, { time }) => this.#queries.find(argument, time),
     'lock.list': (argument, _query, now) => this.#queries.list(argument, now),
     'lock.waits': (argument, _query, now) => this.#queries.listWaits(argument, now),
-    'lock.list_scoped': ([patterns, argument], _query, now) =>
-      this.#queries.list(argument, now, new PermittedNames(patterns)),
-    'lock.waits_scoped': ([patterns, argument], _query, now) =>
-      this.#queries.listWaits(argument, now, new PermittedNames(patterns)),
+    'lock.list_scoped': ({ patterns, listing }, _query, now) =>
+      this.#queries.list(listing, now, new PermittedNames(patterns)),
+    'lock.waits_scoped': ({ patterns, listing }, _query, now) =>
+      this.#queries.listWaits(listing, now, new PermittedNames(patterns)),
     'lock.fence': (argument) => this.#queries.checkFence(argument),
   };
 

@@ -3,7 +3,7 @@ import { FieldError } from '../../../protocol/encoding/fields.js';
 import { MsgpackReader } from '../../../protocol/encoding/reader.js';
 import { createScratchBuffer, MsgpackWriter } from '../../../protocol/encoding/writer.js';
 import { LIMITS } from '../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import { LOCK_LIMITS, type LockRecord, type RequestItem } from './model.js';
 import type { Mode } from './modes.js';
 
@@ -14,41 +14,44 @@ const scratch = createScratchBuffer();
 const reader = new MsgpackReader('the argument');
 
 /** Decodes the argument of `lock.acquire`. Returns undefined if the body has any other shape. */
-export function decodeAcquire(body: Buffer): ArgumentOf<'lock.acquire'> | undefined {
+export function decodeAcquire(body: Buffer): FieldsOf<'lock.acquire'> | undefined {
   return readAcquire(body, 7) ?? readAcquire(body, 8);
 }
 
-function readAcquire(body: Buffer, itemCount: 7 | 8): ArgumentOf<'lock.acquire'> | undefined {
-  return reader.tryReadArray(body, itemCount, (): ArgumentOf<'lock.acquire'> => {
+function readAcquire(body: Buffer, itemCount: 7 | 8): FieldsOf<'lock.acquire'> | undefined {
+  return reader.tryReadArray(body, itemCount, (): FieldsOf<'lock.acquire'> => {
     const owner = reader.u53();
     const locks: [string, number][] = [];
     for (let remaining = reader.arrayLength(locks_per_request_max); remaining > 0; remaining--) {
       if (reader.arrayLength(2) !== 2) throw new FieldError('expected a lock and its mode');
       locks.push([reader.text(name_length_max), reader.u32()]);
     }
-    const items = [
+    return {
       owner,
       locks,
-      reader.u32(),
-      reader.u32(),
-      reader.u32(),
-      reader.u53(),
-      reader.text(note_length_max),
-    ] as const;
-    return itemCount === 7 ? items : [...items, reader.u32()];
+      wait_ms: reader.u32(),
+      hold_ms: reader.u32(),
+      delay_ms: reader.u32(),
+      birth: reader.u53(),
+      note: reader.text(note_length_max),
+      min_hold_ms: itemCount === 8 ? reader.u32() : 0,
+    };
   });
 }
 
 /** Decodes the argument of `lock.release`. Returns undefined if the body has any other shape. */
-export function decodeRelease(body: Buffer): ArgumentOf<'lock.release'> | undefined {
-  return (
-    reader.tryReadArray(body, 4, readRelease) ??
-    reader.tryReadArray(body, 5, () => [...readRelease(), reader.flag()] as const)
-  );
+export function decodeRelease(body: Buffer): FieldsOf<'lock.release'> | undefined {
+  return readRelease(body, 4) ?? readRelease(body, 5);
 }
 
-function readRelease() {
-  return [reader.u53(), reader.text(name_length_max), reader.u53(), reader.u32()] as const;
+function readRelease(body: Buffer, itemCount: 4 | 5): FieldsOf<'lock.release'> | undefined {
+  return reader.tryReadArray(body, itemCount, () => ({
+    owner: reader.u53(),
+    lock: reader.text(name_length_max),
+    token: reader.u53(),
+    times: reader.u32(),
+    unused: itemCount === 5 && reader.flag(),
+  }));
 }
 
 export function encodeGrant(lock: LockRecord, mode: Mode): Buffer {

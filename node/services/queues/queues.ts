@@ -1,7 +1,7 @@
 /** The queue service of a shard. A queue is only its messages, waiters and settings; without them it stores nothing. */
 
 import { encode } from '../../../protocol/encoding/codec.js';
-import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import type { AccessRequirement } from '../../../protocol/schema/primitives/permissions.js';
 import { SCHEDULE } from '../../../protocol/schema/services/queues/queue-fields.js';
 import { ACK_STATUS, DEFAULT_QUEUE } from '../../../protocol/schema/services/queues/queue-model.js';
@@ -108,7 +108,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
   readonly successors: Successors;
   readonly #waiters: WaitQueues;
   readonly #recentQueues = new RecentNames();
-  readonly #configure = this.wrapHandler((argument: ArgumentOf<'queue.configure'>, context) =>
+  readonly #configure = this.wrapHandler((argument: FieldsOf<'queue.configure'>, context) =>
     this.commands.configure(argument, context),
   );
   readonly readers: ArgumentReaders<typeof QUEUE_SERVICE> = {
@@ -121,7 +121,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.ack': decodeAck,
   };
   readonly handlers: Handlers<typeof QUEUE_SERVICE> = {
-    'queue.enqueue': ([body], command, at, effects) =>
+    'queue.enqueue': ({ body }, command, at, effects) =>
       this.#enqueue(this.#prepareQueue(command, at), body, at, effects),
     'queue.take': ({ wait_ms }, command, at, effects) =>
       this.consumers.deliverOrWait(
@@ -181,8 +181,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     'queue.empty': this.wrapHandler(({ cursor }, context) => emptyPage(this.lifecycle, cursor, context), 'marked'),
     // Reject a newer setting before any side effect, as a replica of an earlier release would reject it as malformed.
     'queue.configure': (argument, command, at, effects) => {
-      const [changes] = argument;
-      const isKnown = changes.every(([name]) => QUEUE_SETTINGS[name].since <= at.rulesVersion);
+      const isKnown = argument.changes.every(([name]) => QUEUE_SETTINGS[name].since <= at.rulesVersion);
       return isKnown ? this.#configure(argument, command, at, effects) : SETTING_NOT_AVAILABLE;
     },
     'queue.settings': withQueueName((_, queue, now) => result(encode(this.lifecycle.settings.list(queue, now)))),
@@ -203,8 +202,8 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
       return result(encode(ids.filter((id) => messages?.find(id) === undefined)));
     }),
     'queue.list': (argument, _query, now) => listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now),
-    'queue.list_scoped': ([patterns, argument], _query, now) =>
-      listQueues(this.lifecycle, this.#waiters, this.schedules, argument, now, new PermittedNames(patterns)),
+    'queue.list_scoped': ({ patterns, listing }, _query, now) =>
+      listQueues(this.lifecycle, this.#waiters, this.schedules, listing, now, new PermittedNames(patterns)),
     'queue.find': withQueueName((_, queue, now) => {
       const { events, rates } = this.lifecycle;
       const row = queueStatsRow(this.lifecycle, this.#waiters, queue, now);
@@ -217,7 +216,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
         ]),
       );
     }),
-    'queue.report': withQueueName(([id], queue, now) => result(encode(getJobStatus(this.lifecycle, queue, id, now)))),
+    'queue.report': withQueueName(({ id }, queue, now) => result(encode(getJobStatus(this.lifecycle, queue, id, now)))),
     'queue.enqueue_many': this.wrapHandler((argument, context) => this.commands.enqueueMany(argument, context)),
     'queue.line': this.wrapHandler((argument, context) => this.commands.produceToGroup(argument, context)),
     'queue.finish': this.wrapHandler((argument, context) => this.commands.acknowledgeWithResult(argument, context)),
@@ -225,7 +224,7 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
       (argument, context) => this.commands.reportProgress(argument, context),
       'marked',
     ),
-    'queue.events': withQueueName(([after], queue, now) => this.lifecycle.events.readAfter(queue, after, now)),
+    'queue.events': withQueueName(({ after }, queue, now) => this.lifecycle.events.readAfter(queue, after, now)),
     'queue.follow': withQueueName((argument, queue, now) => followEvents(this.lifecycle, queue, argument, now)),
     'queue.emit': this.wrapHandler(
       (argument, { queue, at }) => emitEvent(this.lifecycle, queue, argument, at),

@@ -62,8 +62,8 @@ export class SemaphoreService implements GroupService<typeof SEMAPHORE_SERVICE> 
     'sem.find': ({ name }) => this.#queries.find(name),
     'sem.describe': (argument, _query, { time }) => this.#queries.describe(argument, time),
     'sem.list': (argument, _query, now) => this.#queries.list(argument, now),
-    'sem.list_scoped': ([patterns, argument], _query, now) =>
-      this.#queries.list(argument, now, new PermittedNames(patterns)),
+    'sem.list_scoped': ({ patterns, listing }, _query, now) =>
+      this.#queries.list(listing, now, new PermittedNames(patterns)),
   };
 
   constructor(tables: Tables, sessions: SessionLookup, limits: SemaphoreLimits = SEMAPHORE_LIMITS) {

@@ -2,7 +2,7 @@
 import { timingSafeEqual } from 'node:crypto';
 import { encode } from '../../../protocol/encoding/codec.js';
 import { bytes, type Field, list, tuple, u53 } from '../../../protocol/encoding/fields.js';
-import type { ArgumentOf, FieldsOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../protocol/schema/operations.js';
 import type { Permission } from '../../../protocol/schema/primitives/permissions.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import {
@@ -105,7 +105,7 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     'user.set': (argument, _command, at) => this.#set(argument, at),
     'user.secret': (argument) => this.#addSecret(argument),
     'user.authorities': (argument) => this.#listAuthorities(argument),
-    'user.remove': ([name], _command, at) => this.#remove(name, at),
+    'user.remove': ({ name }, _command, at) => this.#remove(name, at),
     'user.list': (argument, _command, { time }) => result(encode(this.#list(argument, time).rows)),
     'user.page': (argument, _command, { time }) => {
       const { rows, hasMore } = this.#list(argument, time);
@@ -159,8 +159,8 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     if (at.rulesVersion >= RULES_V4) this.#sessions.stopRenewals(user, at);
   }
 
-  #list([after, limit]: ArgumentOf<'user.list'>, time: number): ResponsePage {
-    const page = new ResponsePage(Math.min(limit, this.#limits.user_rows_max));
+  #list({ after, most }: FieldsOf<'user.list'>, time: number): ResponsePage {
+    const page = new ResponsePage(Math.min(most, this.#limits.user_rows_max));
     for (const [name, { rights, secretHashes, expiresAt }] of this.#table.scan(after)) {
       if (name === after) continue;
       if (
@@ -244,8 +244,8 @@ export class UserService implements GroupService<typeof USER_SERVICE> {
     return result(encode([packPermissions(user.rights), secrets.length]));
   }
 
-  #listAuthorities([after, limit]: ArgumentOf<'user.authorities'>): Outcome {
-    const page = new ResponsePage(Math.min(limit, this.#limits.user_rows_max));
+  #listAuthorities({ after, most }: FieldsOf<'user.authorities'>): Outcome {
+    const page = new ResponsePage(Math.min(most, this.#limits.user_rows_max));
     for (const [name, user] of this.#table.scan(after)) {
       if (name === after) continue;
       if (!page.add([name, isInvitation(user) ? [] : secretsOf(user).map(({ authority }) => authority)])) break;

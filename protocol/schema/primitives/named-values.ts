@@ -1,6 +1,7 @@
 /** Declares a list of `[name, value]` pairs, in which the name selects the type of the value. */
 
 import { type Field, FieldError, type FieldValue, list, oneOf, tuple } from '../../encoding/fields.js';
+import type { Argument, Param } from './params.js';
 
 type FieldTable = Readonly<Record<string, Field<unknown>>>;
 
@@ -16,11 +17,20 @@ export type ValuesByName<P extends readonly [string, unknown]> = {
 const NAMED_FIELDS_MAX = 64;
 
 /**
- * Declares the argument or result of an operation to which a later release can add names. A node rejects an unknown
+ * Declares a result, or the value of a parameter, to which a later release can add names. A node rejects an unknown
  * name in an argument, and a client ignores one in a result. If a name is repeated, its last value applies.
  */
 export function namedFields<T extends FieldTable>(table: T): Field<NamedValue<T>[]> {
   return namedValues(table, NAMED_FIELDS_MAX);
+}
+
+type PairOf<P extends Param> = P extends Param<infer K, infer T> ? [K, T] : never;
+
+/** Like `params()`, for an argument that is sent as `[name, value]` pairs. A caller can omit any parameter. */
+export function namedParams<const P extends readonly Param[]>(...items: P) {
+  const pairs = namedFields(Object.fromEntries(items.map((item) => [item.key, item]))) as Field<unknown>;
+  const argument = { ...pairs, toFields: fromPairs, toTuple: toPairs };
+  return argument as Argument<PairOf<P[number]>[], ValuesByName<PairOf<P[number]>>>;
 }
 
 /** Runs several times per job, and a loop is much faster than `Object.fromEntries`. */

@@ -1,5 +1,5 @@
 /**
- * Names the positions of a tuple. The wire and the log keep the plain tuple. Handlers read named fields, and the
+ * Declares the parameters of an operation. The wire and the log keep a plain tuple. Handlers read named fields, and the
  * reference, the library's options, CLI flags and gateway schemas derive from the same declaration.
  */
 import { either, type Field, type FieldValue, tuple } from '../../encoding/fields.js';
@@ -36,19 +36,25 @@ type Tuples<P> = P extends readonly [...infer Earlier, { readonly since: number 
 type Fields<P extends Param> = { readonly [Item in P as Item['key']]: FieldValue<Item> };
 export type Options<P extends Param> = { readonly [Item in P as Item['key']]?: FieldValue<Item> | undefined };
 
+/** The argument of an operation, whose value `T` on the wire becomes the named fields `F`. */
+export interface Argument<T = unknown, F = unknown> extends Field<T> {
+  /** `value` must have passed `check`. */
+  toFields(value: T): F;
+  toTuple(fields: F): T;
+}
+
 /** `T` is the tuple, `P` the union of its parameters, and `O` of those that have a default. */
 export interface Params<T = unknown, P extends Param = Param, O extends Param = Param> extends Field<T> {
   readonly params: readonly P[];
   readonly options: readonly O[];
-  /** `value` must have passed `check`. */
   toFields(value: T): Fields<P>;
   toTuple(input: Input<P, O>): T;
 }
 
 export type Input<P extends Param, O extends Param> = Fields<Exclude<P, O>> & Options<O>;
 
-/** What a handler receives for a field: named fields for `params()`, and otherwise the value itself. */
-export type Decoded<F> = F extends { toFields(value: never): infer Named } ? Named : FieldValue<F>;
+/** The named fields of a declaration, as a handler receives them. */
+export type Decoded<F> = F extends { toFields(value: never): infer Named } ? Named : never;
 
 export type OptionsOf<F extends Pick<Params, 'options'>> = Options<F['options'][number]>;
 
@@ -118,9 +124,7 @@ function checkByLength(
   };
 }
 
-export const hasParams = (field: Field<unknown>): field is Params => 'params' in field;
-
-/** Returns the function that converts a checked value of `field` to what a handler receives. */
-export function decoderOf<F extends Field<unknown>>(field: F): (value: unknown) => Decoded<F> {
-  return (hasParams(field) ? field.toFields : (value: unknown) => value) as (value: unknown) => Decoded<F>;
+/** Declares an argument that was released as a list without a tuple around it, and so can get no further parameter. */
+export function soleParam<const K extends string, T>(key: K, field: Field<T>): Argument<T, Readonly<Record<K, T>>> {
+  return { ...field, toFields: (value) => ({ [key]: value }) as Record<K, T>, toTuple: (fields) => fields[key] };
 }

@@ -8,11 +8,11 @@ import { LIMITS } from '../../limits.js';
 import { isPrintable } from '../../util/printable.js';
 import { clamped, identifier, opaqueBytes, quantity, ranged } from '../primitives/bounds.js';
 import { counter, gauge, limitedGauge } from '../primitives/metric.js';
-import { param, params } from '../primitives/params.js';
+import { param, params, soleParam } from '../primitives/params.js';
 import { NO_PERMISSION, OPERATE_ACCESS, READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { formatCounted, formatMsFlag, formatMsgpack } from './command-format.js';
 import { scopedListing } from './scoped.js';
-import { command, limit, type NamingRule, read, scaledLimit } from './service.js';
+import { accessByName, command, limit, type NamingRule, read, scaledLimit } from './service.js';
 
 const limits = {
   value_bytes_max: limit(900_000, 'Encoded size of the value of a key, including its MessagePack header.'),
@@ -49,6 +49,9 @@ export const KEY_NAMING: NamingRule = {
   isValid: (name) => name !== '' && isPrintable(name.replace(ALLOWED_JOINERS, '')),
   rule: 'a key must have 1 to 255 characters, and no control or invisible characters',
 };
+
+export const READS_KEY = accessByName(KEY_NAMING, (name) => readAccess('key', name));
+export const WRITES_KEY = accessByName(KEY_NAMING, (name) => writeAccess('key', name));
 
 /** The modes of `line.take`. S: shared. E: exclusive if no other cache holds the line, else shared. X: exclusive. */
 export const TAKE_MODE = { S: 1, E: 2, X: 3 } as const;
@@ -305,8 +308,7 @@ export const CACHE_SERVICE = {
     'line.peek': command(90, {
       lasting: ['wait'],
       since: 7,
-      needs: { fromName: (name) => readAccess('key', name) },
-      nameRule: KEY_NAMING,
+      ...READS_KEY,
       argument: params(),
       result: tuple(u53, u32, record, session),
       description:
@@ -319,24 +321,24 @@ export const CACHE_SERVICE = {
       isHousekeeping: true,
       since: 2,
       // Relinquishing a cache line affects and reveals only a hold of the caller's own session.
-      needs: (lines) =>
+      needs: ({ lines }) =>
         lines
           .map(GIVEN_LINE.toFields)
           .flatMap(({ key, keep, record }) =>
             record === null && keep !== HELD_LINE_STATE.E ? NO_PERMISSION : writeAccess('key', key),
           ),
-      argument: list(GIVEN_LINE, lines_per_command_max.value),
+      argument: soleParam('lines', list(GIVEN_LINE, lines_per_command_max.value)),
       malformedMessage: 'invalid argument for line.give: expected [[key, grant, state, backup, record]...]',
       result: list(flag, lines_per_command_max.value),
       description:
         "Relinquishes or downgrades the sender's cache lines (its copies of keys), and writes their values back to the shard. The argument has one item per key, all of the same shard. `keep` is the state in which the sender keeps the line. Result: a success flag per item. A record whose last item is `[[0, 0, 0]]` keeps the stored expiry. If that list ends with a further `[0, 0, 2]`, the value is evictable; a grant reports this with `[0, 0, 1]`.",
-      text: (lines) => {
+      text: ({ lines }) => {
         const line = lines.length === 1 && lines[0] && GIVEN_LINE.toFields(lines[0]);
         return line
           ? `give ${line.key}, keep ${stateLetterOf(HELD_LINE_STATE, line.keep)}`
           : `give ${lines.length} lines`;
       },
-      summary: (lines) => summarizeGive(lines.map(GIVEN_LINE.toFields)),
+      summary: ({ lines }) => summarizeGive(lines.map(GIVEN_LINE.toFields)),
     }),
     'line.release': command(153, {
       releasesHold: true,
@@ -398,9 +400,8 @@ export const CACHE_SERVICE = {
     'line.write': command(83, {
       lasting: ['wait'],
       since: 2,
-      needs: { fromName: (name) => writeAccess('key', name) },
+      ...WRITES_KEY,
       grows: writesValue,
-      nameRule: KEY_NAMING,
       argument: params(VALUE, EXPIRY, CONDITION, evictableOrKept(false)),
       malformedMessage: 'invalid argument for line.write: expected [value, expire_ms, condition]',
       result: tuple(u53),
@@ -418,9 +419,8 @@ export const CACHE_SERVICE = {
     'line.update': command(147, {
       lasting: ['wait'],
       since: 4,
-      needs: { fromName: (name) => writeAccess('key', name) },
+      ...WRITES_KEY,
       grows: true,
-      nameRule: KEY_NAMING,
       argument: params(
         NEW_VALUE,
         param('version', version, 'the expected version, or 0 if the key must not exist'),
@@ -439,8 +439,7 @@ export const CACHE_SERVICE = {
       readsValue: true,
       lasting: ['wait'],
       since: 2,
-      nameRule: KEY_NAMING,
-      needs: { fromName: (name) => readAccess('key', name) },
+      ...READS_KEY,
       argument: params(),
       malformedMessage: 'invalid argument for line.read: expected []',
       result: tuple(value, u53),
@@ -461,7 +460,7 @@ export const CACHE_SERVICE = {
     }),
     'line.find': read(86, {
       since: 2,
-      needs: { fromName: (name) => readAccess('key', name) },
+      needs: READS_KEY.needs,
       argument: params(),
       ignoresArgument: true,
       result: orNull(named('[u53, u32, session, session, list of session, u53, u53, u53]', LINE_STATUS)),

@@ -45,6 +45,13 @@ export const SHARD_ROW = params(
   param('isSettled', named('settled', flag), 'true once the shard has reached the placement'),
 );
 
+const NODE_ID = param('id', id, 'the node ID');
+export const JOINING_NODE = params(
+  NODE_ID,
+  param('address', address, 'the address of the node'),
+  param('incarnation', incarnation, "the random ID of the node's data directory"),
+);
+
 export const CLUSTER_SERVICE = {
   home: 'c',
   /** The limits on members and node IDs are in `LIMITS`. */
@@ -61,7 +68,7 @@ export const CLUSTER_SERVICE = {
     'member.join': command(64, {
       since: 1,
       needs: OPERATE_ACCESS,
-      argument: tuple(id, address, incarnation),
+      argument: JOINING_NODE,
       malformedMessage: 'invalid argument for member.join: expected [id, address, incarnation]',
       result: tuple(
         named('cluster', text(LIMITS.name_length_max)),
@@ -71,26 +78,26 @@ export const CLUSTER_SERVICE = {
         index,
       ),
       description:
-        "Adds a node to the cluster. Argument: `[node ID, address, incarnation]`, where the incarnation is the random ID of the node's data directory. Result: `[full cluster name, shard count, initial members, current members, index]`. The log of every Raft group starts with the initial members. `index` is the log entry as of which the member list is current. The command is idempotent. For an existing member, it records a changed address and cancels a removal in progress. A node ID belongs to one incarnation permanently: joining with another fails with `NAME_TAKEN`.",
-      text: ([nodeId, nodeAddress]) => `join ${nodeId} at ${nodeAddress}`,
-      summary: ([nodeId, nodeAddress]) => `${nodeId} joins the cluster at ${nodeAddress}`,
+        'Adds a node to the cluster. Result: `[full cluster name, shard count, initial members, current members, index]`. The log of every Raft group starts with the initial members. `index` is the log entry as of which the member list is current. The command is idempotent. For an existing member, it records a changed address and cancels a removal in progress. A node ID belongs to one incarnation permanently: joining with another fails with `NAME_TAKEN`.',
+      text: ({ id, address }) => `join ${id} at ${address}`,
+      summary: ({ id, address }) => `${id} joins the cluster at ${address}`,
     }),
     'member.move': command(176, {
       since: 4,
       needs: OPERATE_ACCESS,
-      argument: tuple(id, address, incarnation),
+      argument: JOINING_NODE,
       malformedMessage: 'invalid argument for member.move: expected [id, address, incarnation]',
       result: flag,
       description:
-        'Records the new address of a cluster member. A node sends it when its address has changed. Argument: `[node ID, address, incarnation]`. Result: whether the node is a member. Unlike `member.join`, it never admits a node and never cancels a removal.',
-      text: ([nodeId, nodeAddress]) => `move ${nodeId} to ${nodeAddress}`,
-      summary: ([nodeId, nodeAddress]) => `${nodeId} has the new address ${nodeAddress}`,
+        'Records the new address of a cluster member. A node sends it when its address has changed. Result: whether the node is a member. Unlike `member.join`, it never admits a node and never cancels a removal.',
+      text: ({ id, address }) => `move ${id} to ${address}`,
+      summary: ({ id, address }) => `${id} has the new address ${address}`,
     }),
     'member.leave': command(65, {
       since: 1,
       needs: OPERATE_ACCESS,
       argument: params(
-        param('id', id, 'the node ID'),
+        NODE_ID,
         param('keep_files', flag, 'keep the member while it has the only copy of a file, even if it goes down', {
           default: false,
           since: 9,
@@ -106,38 +113,38 @@ export const CLUSTER_SERVICE = {
     'member.list': read(66, {
       since: 1,
       needs: READ_ALL_ACCESS,
-      argument: tuple(),
+      argument: params(),
       malformedMessage: 'invalid argument for member.list: expected []',
       result: MEMBER_ROWS,
       description:
-        'Lists all current and former members of the cluster, in ID order. Argument: `[]`. Result: one row per member, whose state is `"member"`, `"leaving"` or `"removed"`. If the rows do not fit one response, the read fails with `TOO_BIG`: use `member.page`.',
+        'Lists all current and former members of the cluster, in ID order. Result: one row per member, whose state is `"member"`, `"leaving"` or `"removed"`. If the rows do not fit one response, the read fails with `TOO_BIG`: use `member.page`.',
       text: () => 'member.list',
     }),
     'member.page': read(68, {
       since: 4,
       needs: READ_ALL_ACCESS,
-      argument: tuple(id, clamped('most', u32, LIMITS.member_names_max)),
+      argument: params(
+        param('after', id, 'the node ID after which to start'),
+        param('most', clamped('most', u32, LIMITS.member_names_max), 'the page size'),
+      ),
       result: tuple(MEMBER_ROWS, named('more', flag)),
       description:
-        'Lists the current and former members of the cluster, one page at a time. Argument: `[node ID after which to start, page size]`. Result: `[rows as in member.list, whether more members follow]`.',
+        'Lists the current and former members of the cluster, one page at a time. Result: `[rows as in member.list, whether more members follow]`.',
       text: () => 'member.page',
     }),
     'member.zone': command(170, {
       since: 4,
       needs: OPERATE_ACCESS,
-      argument: tuple(id, named('zone', text(ZONE_LENGTH_MAX))),
+      argument: params(NODE_ID, param('zone', named('zone', text(ZONE_LENGTH_MAX)), 'the zone, or `""` for none')),
       result: named('changed', flag),
       description:
-        'Sets the zone (failure domain) of a member. A node sends it whenever the zone that the cluster has recorded differs from its own `zone` setting. Argument: `[node ID, zone or "" for none]`. Result: whether the zone changed. Fails with `UNKNOWN_NODE` if the node is not a member.',
-      text: ([nodeId, zone]) => (zone === '' ? `${nodeId} has no zone` : `${nodeId} is in zone ${zone}`),
+        'Sets the zone (failure domain) of a member. A node sends it whenever the zone that the cluster has recorded differs from its own `zone` setting. Result: whether the zone changed. Fails with `UNKNOWN_NODE` if the node is not a member.',
+      text: ({ id, zone }) => (zone === '' ? `${id} has no zone` : `${id} is in zone ${zone}`),
     }),
     'member.drain': command(172, {
       since: 9,
       needs: OPERATE_ACCESS,
-      argument: params(
-        param('id', id, 'the node ID'),
-        param('drained', flag, 'true to drain the member, false to undo the drain'),
-      ),
+      argument: params(NODE_ID, param('drained', flag, 'true to drain the member, false to undo the drain')),
       result: named('changed', flag),
       description:
         'Drains a member, or undoes the drain. Leaderships, cached keys and file transfers avoid a drained member, which keeps its replicas and its vote. Result: whether the state changed. Fails with `UNKNOWN_NODE` if the node is not a member.',
@@ -147,7 +154,7 @@ export const CLUSTER_SERVICE = {
       since: 9,
       needs: OPERATE_ACCESS,
       argument: params(
-        param('id', id, 'the node ID'),
+        NODE_ID,
         param('slow', flag, 'true to set the verdict, false to clear it'),
         param('median_ms', quantity('median_ms', u32), "the member's median round-trip time to a majority"),
         param('tail_ms', quantity('tail_ms', u32), "the 90th percentile of the member's round-trip time to a majority"),
@@ -161,20 +168,20 @@ export const CLUSTER_SERVICE = {
     'shard.replicas': command(171, {
       since: 4,
       needs: OPERATE_ACCESS,
-      argument: tuple(ranged('replicas', u32, 1, REPLICAS_MAX)),
+      argument: params(param('replicas', ranged('replicas', u32, 1, REPLICAS_MAX), 'the replication factor')),
       result: named('previous', u32),
       description:
-        'Sets the replication factor: the number of replicas of each shard. Argument: `[replication factor]`. Result: the previous replication factor. Each shard then moves in the background to that many members, or to all members if there are fewer. `shard.map` shows the progress.',
-      text: ([replicas]) => `replicas ${replicas}`,
+        'Sets the replication factor: the number of replicas of each shard. Result: the previous replication factor. Each shard then moves in the background to that many members, or to all members if there are fewer. `shard.map` shows the progress.',
+      text: ({ replicas }) => `replicas ${replicas}`,
     }),
     'shard.map': read(67, {
       since: 1,
       needs: READ_ALL_ACCESS,
-      argument: tuple(),
+      argument: params(),
       malformedMessage: 'invalid argument for shard.map: expected []',
       result: list(SHARD_ROW, LIMITS.shards_max),
       description:
-        'Returns the nodes on which each shard should be placed. Argument: `[]`. Result: one row per shard. The epoch increases with every change of the placement.',
+        'Returns the nodes on which each shard should be placed. Result: one row per shard. The epoch increases with every change of the placement.',
       text: () => 'shard.map',
     }),
   },

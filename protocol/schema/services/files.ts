@@ -307,12 +307,17 @@ export const FILE_SERVICE = {
       audit: 'if forbidden',
       since: 2,
       needs: OPERATE_ACCESS,
-      argument: tuple(node, version, list(version, limits.missing_max.value)),
+      argument: params(
+        param('node', node, 'the ID of the node'),
+        param('up_to', version, 'the file version up to which the node has all chunks'),
+        param('missing', list(version, limits.missing_max.value), 'the exceptions: file versions that the node lacks'),
+      ),
       malformedMessage: 'invalid argument for file.holds: expected [node, version, [missing version...]]',
       result: flag,
       description:
-        'Records which file versions a node has on its disk. Only nodes send it. Argument: `[node, version, missing]`: the node has the chunks of all file versions up to `version`, except those in the list `missing`. Result: whether the node is a member.',
-      text: ([id, upTo, missing]) => `${id} has all file versions up to ${upTo}, with ${missing.length} missing`,
+        'Records which file versions a node has on its disk. Only nodes send it. Result: whether the node is a member.',
+      text: ({ node, up_to, missing }) =>
+        `${node} has all file versions up to ${up_to}, with ${missing.length} missing`,
     }),
     'file.copies': command(123, {
       audit: 'if forbidden',
@@ -331,11 +336,11 @@ export const FILE_SERVICE = {
     'file.purge': command(122, {
       since: 5,
       needs: OPERATE_ACCESS,
-      argument: tuple(version),
+      argument: params(param('up_to', version, 'the version up to which removed files are deleted')),
       result: u53,
       description:
-        'Permanently deletes up to 1,000 removed files, oldest first, and makes all uploads that were staged earlier fail with `RESTAGE`. Only nodes send it, for `compact --purge` and after an upload was refused for lack of space. Argument: `[version]`: only files that were removed up to this version are deleted. Result: the number of deleted files.',
-      text: ([upTo]) => `purge the files that were removed up to version ${upTo}`,
+        'Permanently deletes up to 1,000 removed files, oldest first, and makes all uploads that were staged earlier fail with `RESTAGE`. Only nodes send it, for `compact --purge` and after an upload was refused for lack of space. Result: the number of deleted files.',
+      text: ({ up_to }) => `purge the files that were removed up to version ${up_to}`,
     }),
     'file.find': read(117, {
       since: 2,

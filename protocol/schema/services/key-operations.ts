@@ -5,14 +5,13 @@ import { LIMITS } from '../../limits.js';
 import { identifier, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
-import { readAccess, writeAccess } from '../primitives/permissions.js';
-import { CONDITION, EVICTABLE, EXPIRY, formatEvictable, KEY_NAMING, NEW_VALUE, VALUE } from './cache.js';
+import { readAccess } from '../primitives/permissions.js';
+import { CONDITION, EVICTABLE, EXPIRY, formatEvictable, NEW_VALUE, READS_KEY, VALUE, WRITES_KEY } from './cache.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
 import { command, limit, read, scaledLimit } from './service.js';
 
 const SAFE_INTEGER = named('integer', between(Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER));
 const increment = ranged('by', SAFE_INTEGER, Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER);
-const KEY_WRITE_ACCESS = { fromName: (name: string) => writeAccess('key', name) };
 const checked_keys_max = limit(256, 'Keys in one `line.unbound`.');
 const CHECKED_KEYS = list(text(LIMITS.name_length_max), checked_keys_max.value);
 
@@ -35,9 +34,8 @@ export const KEY_SERVICE = {
     'line.increment': command(230, {
       lasting: ['wait'],
       since: 4,
-      needs: KEY_WRITE_ACCESS,
+      ...WRITES_KEY,
       grows: true,
-      nameRule: KEY_NAMING,
       argument: params(param('by', increment, 'the number to add'), EXPIRY, EVICTABLE),
       result: INCREMENT_RESULT,
       description:
@@ -48,8 +46,7 @@ export const KEY_SERVICE = {
     'line.expire': command(231, {
       lasting: ['wait'],
       since: 4,
-      needs: KEY_WRITE_ACCESS,
-      nameRule: KEY_NAMING,
+      ...WRITES_KEY,
       argument: params(EXPIRY),
       result: tuple(u53),
       description:
@@ -59,8 +56,7 @@ export const KEY_SERVICE = {
     'line.ttl': command(232, {
       lasting: ['wait'],
       since: 4,
-      needs: { fromName: (name) => readAccess('key', name) },
-      nameRule: KEY_NAMING,
+      ...READS_KEY,
       argument: params(),
       result: orNull(u53),
       description:
@@ -70,8 +66,7 @@ export const KEY_SERVICE = {
     'line.lookup': read(142, {
       since: 8,
       isUnlogged: true,
-      needs: { fromName: (name: string) => readAccess('key', name) },
-      nameRule: KEY_NAMING,
+      ...READS_KEY,
       argument: params(
         param('no_value', flag, 'return empty bytes in place of a value'),
         param(
@@ -89,9 +84,8 @@ export const KEY_SERVICE = {
       needsKeepalive: true,
       lasting: ['wait', 'hold'],
       since: 4,
-      needs: KEY_WRITE_ACCESS,
+      ...WRITES_KEY,
       grows: true,
-      nameRule: KEY_NAMING,
       argument: params(NEW_VALUE, EXPIRY, CONDITION),
       result: tuple(u53),
       description:
@@ -103,8 +97,7 @@ export const KEY_SERVICE = {
     }),
     'line.binding': read(252, {
       since: 5,
-      needs: { fromName: (name: string) => readAccess('key', name) },
-      nameRule: KEY_NAMING,
+      ...READS_KEY,
       argument: params(),
       result: orNull(u53),
       description:

@@ -1,9 +1,10 @@
 /** Declares lanes: the sequence numbers and cached responses that deduplicate a session's commands in a Raft group. */
 
-import { any, list, named, tuple, u53 } from '../../encoding/fields.js';
+import { any, list, named, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
 import { identifier } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
+import { param, params } from '../primitives/params.js';
 import { NO_PERMISSION } from '../primitives/permissions.js';
 import { formatCounted } from './command-format.js';
 import { command, limit } from './service.js';
@@ -39,11 +40,11 @@ export const LANE_SERVICE = {
       isHousekeeping: true,
       since: 1,
       needs: NO_PERMISSION,
-      argument: tuple(),
+      argument: params(),
       ignoresArgument: true,
       result: named('the reply of the cancelled command', any),
       description:
-        'Cancels an earlier command of the session. Send it with the sequence number of the command to cancel. Argument: `[]`. Result: if that command was already executed, its cached reply. Otherwise `lane.void` fails with `VOID`.',
+        'Cancels an earlier command of the session. Send it with the sequence number of the command to cancel. Result: if that command was already executed, its cached reply. Otherwise `lane.void` fails with `VOID`.',
       text: (_argument, _name, lane) => `void command ${lane}`,
       summary: (_argument, _name, lane) => `cancel the session's command ${lane}, unless it has finished`,
     }),
@@ -53,13 +54,15 @@ export const LANE_SERVICE = {
       since: 1,
       unsequenced: true,
       needs: NO_PERMISSION,
-      argument: tuple(list(identifier('number', u53), LIMITS.window_max)),
+      argument: params(
+        param('sequences', list(identifier('number', u53), LIMITS.window_max), 'the sequence numbers of the commands'),
+      ),
       malformedMessage: 'invalid argument for lane.confirm: expected [[sequence number...]]',
       result: named('nil', any),
       description:
-        'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take`, `queue.consume` or `queue.work`. Argument: `[[sequence number of a command...]]`. Result: nil. Once all members run 0.3.0, it can be sent as an unsequenced command.',
-      text: ([numbers]) => `confirm ${numbers.slice(0, SHOWN_SEQUENCE_NUMBERS_MAX).join(' ')}`,
-      summary: ([numbers]) => `client confirms ${formatCounted(numbers.length, 'response')}`,
+        'Confirms that the client has received the results of commands that had to wait, so that the Raft group can discard its copies. It also confirms the arrival of messages from `queue.take`, `queue.consume` or `queue.work`. Result: nil. Once all members run 0.3.0, it can be sent as an unsequenced command.',
+      text: ({ sequences }) => `confirm ${sequences.slice(0, SHOWN_SEQUENCE_NUMBERS_MAX).join(' ')}`,
+      summary: ({ sequences }) => `client confirms ${formatCounted(sequences.length, 'response')}`,
     }),
   },
 } as const;

@@ -3,9 +3,9 @@
  * variant, which carries the user's permission patterns. The patterns are part of the argument so that every replica
  * computes the same response to a fenced listing, whatever it knows about users.
  */
-import { type Field, list, text } from '../../encoding/fields.js';
+import { list, text } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { decoderOf, param, params } from '../primitives/params.js';
+import { type Argument, type Decoded, param, params } from '../primitives/params.js';
 import { patternReadAccess, type ResourceKind } from '../primitives/permissions.js';
 import { type Operation, read } from './service.js';
 import { USER_SERVICE } from './users.js';
@@ -20,11 +20,11 @@ export interface ListingScope {
 }
 
 /** Declares a variant of `listing`, the operation called `name`, that returns only the names that a user may read. */
-export function scopedListing<A, R, L extends Field<A>>(
+export function scopedListing<A, R, L extends Argument<A>>(
   number: number,
   kind: ResourceKind,
   name: string,
-  listing: Operation<A, R, 'read'> & { readonly argument: L },
+  listing: Operation<A, R, 'read', L>,
 ) {
   const operation = read(number, {
     ...(listing.listsShard && { listsShard: true }),
@@ -40,9 +40,11 @@ export function scopedListing<A, R, L extends Field<A>>(
       `${listing.explain(argument, target, lane)} within ${patterns.join(' ')}`,
   });
   // The handler receives the listing's argument as the unrestricted handler does, so that both can share their code.
-  const decodeListing = decoderOf(listing.argument);
-  const toFields = ([patterns, argument]: readonly [string[], A]) => [patterns, decodeListing(argument)] as const;
-  const argument: Field<readonly [string[], A]> & { toFields: typeof toFields } = { ...operation.argument, toFields };
+  const toFields = ([patterns, argument]: readonly [string[], A]) => ({
+    patterns,
+    listing: listing.argument.toFields(argument) as Decoded<L>,
+  });
+  const argument = { ...operation.argument, toFields };
   const scoping: ListingScope = { replaces: listing.number, kind };
   return { ...operation, argument, scoping };
 }

@@ -15,12 +15,13 @@ import { SESSION_PROCESS } from './sessions.js';
 const name = text(LIMITS.name_length_max);
 const countField = (label: string) => named(label, u32);
 const permitCounts = tuple(countField('limit'), countField('free'), countField('held by the owner'));
-export const PERMIT_HOLDER = params(
-  param('session', named('session', u53), 'the session of the holder'),
+const PERMIT_OWNER = [
+  param('session', named('session', u53), 'the session of the owner'),
   param('client', named('client', name), 'the name of the client'),
   param('owner', named('owner', u53), 'the owner within the session'),
-  param('permits', countField('permits'), 'the number of permits held'),
-);
+  param('permits', countField('permits'), 'the number of permits'),
+] as const;
+export const PERMIT_HOLDER = params(...PERMIT_OWNER);
 
 const NAME = param('name', name, 'the name of the semaphore');
 const PERMITS = param('permits', ranged('permits', u32, 1, 0xffff_ffff), 'the number of permits', { default: 1 });
@@ -45,10 +46,7 @@ export const SEMAPHORE_STATUS = params(
   param('waiters', countField('waiters'), 'the number of waiters'),
 );
 const PARTY_PARAMS = [
-  param('session', named('session', u53), 'the session of the request'),
-  param('client', named('client', name), 'the name of the client'),
-  param('owner', named('owner', u53), 'the owner within the session'),
-  param('permits', countField('permits'), 'the number of permits'),
+  ...PERMIT_OWNER,
   param('limit', countField('limit or 0'), 'the limit that the request has passed, or 0'),
   param('age', orNull(named('age_ms', u53)), 'the time since the grant or request; nil if release 0.8.0 handled it'),
 ] as const;

@@ -6,7 +6,7 @@ import { decode } from '../../encoding/codec.js';
 import type { Field, FieldValue } from '../../encoding/fields.js';
 import { hasNewerPart, versionOfValue } from '../primitives/field-versions.js';
 import type { MetricDeclaration, MetricKind } from '../primitives/metric.js';
-import { type Decoded, decoderOf, hasParams } from '../primitives/params.js';
+import type { Argument, Decoded } from '../primitives/params.js';
 import type { AccessRequirement, AccessRule } from '../primitives/permissions.js';
 import type { OperationTraits } from './traits.js';
 
@@ -19,6 +19,11 @@ export type LastingEffect = 'wait' | 'hold';
 export interface NamingRule {
   isValid(name: string): boolean;
   readonly rule: string;
+}
+
+/** Declares that an operation's envelope names a resource, and the access to it that the caller must have. */
+export function accessByName(nameRule: NamingRule, fromName: (name: string) => AccessRequirement) {
+  return { nameRule, needs: { fromName } };
 }
 
 /** A file whose chunks a client claims to have sent to `nodes`. */
@@ -53,8 +58,7 @@ export interface SubscriptionRules<A, R> {
 }
 
 /** A command or read with the argument type `A` and the result type `R`, each encoded as one MessagePack value. */
-export interface Operation<A, R, F extends OperationKind = OperationKind, L extends Field<A> = Field<A>>
-  extends OperationTraits {
+export interface Operation<A, R, F extends OperationKind = OperationKind, L = Argument<A>> extends OperationTraits {
   readonly number: number;
   readonly kind: F;
   /** The rule for the name in the envelope. Absent if the operation does not use that name. */
@@ -102,8 +106,8 @@ export interface Operation<A, R, F extends OperationKind = OperationKind, L exte
   summarize(argument: unknown, name: string, lane: number): string;
 }
 
-/** The functions of a declaration receive the argument as its handler does: as named fields, if it has `params()`. */
-export interface OperationSpec<L extends Field<unknown>, R>
+/** The functions of a declaration receive the argument as its handler does: as named fields. */
+export interface OperationSpec<L extends Argument, R>
   extends Omit<Operation<Decoded<L>, R>, 'number' | 'kind' | 'argument' | 'needs' | 'grows' | 'explain' | 'summarize'> {
   readonly argument: L;
   /** Whether the operation adds data, and so needs free disk space. Default: false. */
@@ -115,29 +119,24 @@ export interface OperationSpec<L extends Field<unknown>, R>
   readonly summary?: (argument: Decoded<L>, name: string, lane: number) => string;
 }
 
-type Declared<L extends Field<unknown>, R, F extends OperationKind> = Operation<
-  FieldValue<L>,
-  R,
-  F,
-  L & Field<FieldValue<L>>
->;
+type Declared<L extends Argument, R, F extends OperationKind> = Operation<FieldValue<L>, R, F, L>;
 
 /** Declares an operation that goes through the Raft log. */
-export const command = <L extends Field<unknown>, R>(number: number, spec: OperationSpec<L, R>) =>
+export const command = <L extends Argument, R>(number: number, spec: OperationSpec<L, R>) =>
   createOperation(number, 'command', spec) as Declared<L, R, 'command'>;
 
-export const read = <L extends Field<unknown>, R>(number: number, spec: OperationSpec<L, R>) =>
+export const read = <L extends Argument, R>(number: number, spec: OperationSpec<L, R>) =>
   createOperation(number, 'read', spec) as Declared<L, R, 'read'>;
 
-function createOperation<L extends Field<unknown>, R>(
+function createOperation<L extends Argument, R>(
   number: number,
   kind: OperationKind,
   spec: OperationSpec<L, R>,
 ): Operation<unknown, R> {
   const { text, summary = text, grows = false, needs, staged, subscription, argumentSince, ...rest } = spec;
   const { argument } = spec;
-  const toFields = decoderOf(argument);
-  const toWire = (fields: unknown) => (fields && hasParams(argument) ? argument.toTuple(fields as never) : fields);
+  const toFields = argument.toFields as (value: unknown) => Decoded<L>;
+  const toWire = (fields: unknown) => fields && argument.toTuple(fields);
   const sinceOf = (value: unknown) => Math.max(argumentSince?.(toFields(value)) ?? 0, versionOfValue(argument, value));
   return {
     number,

@@ -79,14 +79,14 @@ export const SESSION_SERVICE = {
       isHousekeeping: true,
       since: 1,
       needs: READ_ALL_ACCESS,
-      argument: tuple(),
+      argument: params(),
       malformedMessage: 'invalid argument for session.list: expected []',
       result: list(
         tuple(session, named('client', client), named('ttl_ms', u53), named('opened', u53)),
         limits.session_rows_max.value,
       ),
       description:
-        'Lists the open sessions in ID order. Argument: `[]`. Result: one row `[session ID, client name, ttl_ms, opened]` per session. `opened` is the index of the log entry that opened the session.',
+        'Lists the open sessions in ID order. Result: one row `[session ID, client name, ttl_ms, opened]` per session. `opened` is the index of the log entry that opened the session.',
       text: () => 'session.list',
     }),
   },

@@ -36,7 +36,10 @@ const permission = tuple(
 
 export const PERMISSION_LIST = list(permission, limits.rights_max.value);
 
-const pageSize = clamped('most', u32, limits.user_rows_max.value);
+const USER_PAGE = params(
+  param('after', name, 'the name after which to start'),
+  param('most', clamped('most', u32, limits.user_rows_max.value), 'the page size'),
+);
 export const USER_ROW = params(
   param('name', named('name', name), 'the name of the user'),
   param('permissions', named('rights', PERMISSION_LIST), 'the permissions of the user'),
@@ -97,28 +100,28 @@ export const USER_SERVICE = {
     'user.remove': command(129, {
       since: 3,
       needs: OPERATE_ACCESS,
-      argument: tuple(name),
+      argument: params(NAME),
       result: named('name or null', orNull(name)),
       description:
-        'Removes a user, closes their connections and ends their sessions. Argument: `[name]`. Result: the name, or nil if the user did not exist.',
-      text: ([user]) => `user ${user} remove`,
+        'Removes a user, closes their connections and ends their sessions. Result: the name, or nil if the user did not exist.',
+      text: ({ name }) => `user ${name} remove`,
     }),
     'user.list': read(130, {
       since: 3,
       needs: OPERATE_ACCESS,
-      argument: tuple(name, pageSize),
+      argument: USER_PAGE,
       result: USER_ROWS,
       description:
-        'Lists users and their permissions in name order, one page at a time. Argument: `[name after which to start, page size]`. A page is shorter if its rows do not fit one response, so continue until a page is empty.',
+        'Lists users and their permissions in name order, one page at a time. A page is shorter if its rows do not fit one response, so continue until a page is empty.',
       text: () => 'user.list',
     }),
     'user.page': read(131, {
       since: 4,
       needs: OPERATE_ACCESS,
-      argument: tuple(name, pageSize),
+      argument: USER_PAGE,
       result: tuple(USER_ROWS, named('more', flag)),
       description:
-        'Lists users and their permissions, one page at a time. Argument: `[name after which to start, page size]`. Result: `[rows as in user.list, whether more users follow]`.',
+        'Lists users and their permissions, one page at a time. Result: `[rows as in user.list, whether more users follow]`.',
       text: () => 'user.page',
     }),
     'user.secret': command(166, {
@@ -134,13 +137,13 @@ export const USER_SERVICE = {
     'user.authorities': read(167, {
       since: 4,
       needs: OPERATE_ACCESS,
-      argument: tuple(name, pageSize),
+      argument: USER_PAGE,
       result: tuple(
         list(tuple(named('name', name), named('authorities', SECRET_CA_IDS)), limits.user_rows_max.value),
         named('more', flag),
       ),
       description:
-        "Lists the certificate authority (CA) of each user's secrets (login credentials), one page of users at a time. Argument: `[name after which to start, page size]`. Result: `[[[name, [CA ID...]]...], whether more users follow]`, with the newest secret first. The CA ID is nil for a secret that `user.set` added. The list is empty for an invitation, the temporary user with which a new node joins.",
+        "Lists the certificate authority (CA) of each user's secrets (login credentials), one page of users at a time. Result: `[[[name, [CA ID...]]...], whether more users follow]`, with the newest secret first. The CA ID is nil for a secret that `user.set` added. The list is empty for an invitation, the temporary user with which a new node joins.",
       text: () => 'user.authorities',
     }),
   },

@@ -202,7 +202,7 @@ class MessageChecker {
   }
 
   #recordBatch({ body }: CommandFields, parts: readonly CommandPart[]): void {
-    const [queues = [], commands = []] = decodeBatch(body) ?? [];
+    const { queues = [], commands = [] } = decodeBatch(body) ?? {};
     for (const [i, [queue, operation]] of commands.entries()) {
       const outcome = parts[i]?.outcome;
       if (operation === ENQUEUE_OP && outcome?.form === 'result')

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { encoderOf } from '../../../protocol/client/session/params.js';
-import { flag, orNull, text, u32 } from '../../../protocol/encoding/fields.js';
+import { flag, orNull, text, tuple, u32 } from '../../../protocol/encoding/fields.js';
 import { ranged } from '../../../protocol/schema/primitives/bounds.js';
 import { param, params } from '../../../protocol/schema/primitives/params.js';
 import { command } from '../../../protocol/schema/services/service.js';
@@ -18,6 +18,12 @@ describe('declared parameters', () => {
     expect(PARAMS.toFields(PARAMS.check(['a', 5]))).to.eql({ name: 'a', delay_ms: 5, force: false });
     expect(PARAMS.toFields(PARAMS.check(['a', 5, true]))).to.eql({ name: 'a', delay_ms: 5, force: true });
     expect(() => PARAMS.check(['a'])).to.throw('expected');
+  });
+
+  it('rejects an operation whose argument is a bare tuple', () => {
+    const spec = { since: 2, needs: [], argument: tuple(u32), result: flag, description: '', text: String };
+    // @ts-expect-error: a tuple has no named fields.
+    expect(() => command(1, spec).explain([1], '', 0)).to.throw(TypeError);
   });
 
   it('needs the newer entry version only if an appended parameter differs from its default', () => {

@@ -2,7 +2,7 @@
 
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { ArgumentOf, FieldsOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { BullMQJobState } from '../../../../protocol/schema/services/queues/bullmq.js';
 import { BULLMQ_STATES } from '../../../../protocol/schema/services/queues/bullmq.js';
@@ -31,7 +31,7 @@ const EXAMINED_LOCKS_MAX = 2000;
 export function readJob(
   jobs: StoredJobs,
   queue: string,
-  [job, names]: ArgumentOf<'bullmq.job'>,
+  { job, parts: names }: FieldsOf<'bullmq.job'>,
   now: Instant,
 ): Outcome {
   const id = jobs.find(queue, job);
@@ -63,8 +63,8 @@ function findFailedChild(jobs: StoredJobs, parent: JobKey, reason: string, now: 
   return undefined;
 }
 
-export function readList(jobs: StoredJobs, queue: string, [state, pairs]: ArgumentOf<'bullmq.list'>): Outcome {
-  const { offset = 0, most = PAGE_MAX, reverse = false, cursor = [] } = fromPairs(pairs);
+export function readList(jobs: StoredJobs, queue: string, { state, fields }: FieldsOf<'bullmq.list'>): Outcome {
+  const { offset = 0, most = PAGE_MAX, reverse = false, cursor = [] } = fromPairs(fields);
   const page = new ResponsePage<string>(Math.max(1, Math.min(most, PAGE_MAX)));
   let [last, skipped] =
     cursor.length > 0 ? [cursor as readonly number[], 0] : seekOffset(jobs.lifecycle, queue, state, offset, reverse);
@@ -79,9 +79,13 @@ export function readList(jobs: StoredJobs, queue: string, [state, pairs]: Argume
   return encodeResult([page.rows, 0, []]);
 }
 
-export function readStatus(jobs: StoredJobs, queue: string, pairs: ArgumentOf<'bullmq.status'>, now: Instant): Outcome {
+export function readStatus(
+  jobs: StoredJobs,
+  queue: string,
+  { priorities = [], due_in_ms, dedup }: FieldsOf<'bullmq.status'>,
+  now: Instant,
+): Outcome {
   const { lifecycle } = jobs;
-  const { priorities = [], due_in_ms, dedup } = fromPairs(pairs);
   const { paused, concurrency } = lifecycle.settings.get(queue);
   const countByLevel = new Map(
     [...new Set(priorities)].map((level) => [level, lifecycle.positions.countOf(queue, level)]),
@@ -106,7 +110,7 @@ export function readStatus(jobs: StoredJobs, queue: string, pairs: ArgumentOf<'b
 export function readChildren(
   jobs: StoredJobs,
   queue: string,
-  [job, standings, from, most]: ArgumentOf<'bullmq.children'>,
+  { job, standings, from, most }: FieldsOf<'bullmq.children'>,
   now: Instant,
 ): Outcome {
   const { flows } = jobs.queues;

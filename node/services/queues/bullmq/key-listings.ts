@@ -3,7 +3,7 @@
  * stored: a replica sorts a queue's schedulers in memory when it first lists them, and then follows the writes of keys.
  */
 import { unescapeText } from '../../../../protocol/encoding/key-encoding.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { bullMQKeyOf } from '../../../../protocol/schema/services/queues/bullmq-format.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { isFencedRead, listInSteps } from '../../../engine/listing-steps.js';
@@ -54,7 +54,7 @@ export class KeyListings {
     keys.onWritten((key) => this.#onWritten(key));
   }
 
-  listValues(queue: string, [kind, after]: ArgumentOf<'bullmq.values'>): Outcome {
+  listValues(queue: string, { kind, cursor: after }: FieldsOf<'bullmq.values'>): Outcome {
     const prefix = bullMQKeyOf(queue, kind);
     const page = new ResponsePage<Buffer>(VALUES_PER_STEP);
     let [last, examined] = [after, 0];
@@ -66,7 +66,7 @@ export class KeyListings {
     return encodeResult([page.rows, '']);
   }
 
-  listSchedulers(queue: string, [offset, most, isReverse]: ArgumentOf<'bullmq.schedulers'>, now: Instant): Outcome {
+  listSchedulers(queue: string, { offset, most, reverse }: FieldsOf<'bullmq.schedulers'>, now: Instant): Outcome {
     // Replicas have loaded different queues, so they would not agree on what fits into one log entry.
     if (isFencedRead(now))
       return rejection('INVALID', 'cannot list job schedulers with a fencing token: omit the token');
@@ -74,7 +74,7 @@ export class KeyListings {
       const runs = this.#load(queue, rows_max)?.runs;
       if (runs === undefined) return undefined;
       const end = offset + Math.min(most, PAGE_MAX);
-      const rows = isReverse ? runs.slice(runs.size - end, runs.size - offset).reverse() : runs.slice(offset, end);
+      const rows = reverse ? runs.slice(runs.size - end, runs.size - offset).reverse() : runs.slice(offset, end);
       return encodeResult([runs.size, fillPage(rows, PAGE_MAX).rows]);
     });
   }

@@ -1,6 +1,6 @@
 /** Handles `bullmq.reserve` and `bullmq.inventory`, with which a queue moves between Redis and Concord. */
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
+import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { BULLMQ_SERVICE } from '../../../../protocol/schema/services/queues/bullmq.js';
 import type { Instant, Outcome } from '../../../engine/service.js';
 import { encodeResult } from '../commands/commands.js';
@@ -13,9 +13,9 @@ import type { BullMQContext, JobReference, StoredJobs } from './stored-jobs.js';
 
 const EXAMINED_IDS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 
-export function reserve(jobs: StoredJobs, pairs: ArgumentOf<'bullmq.reserve'>, { queue, at }: BullMQContext): Outcome {
+export function reserve(jobs: StoredJobs, fields: FieldsOf<'bullmq.reserve'>, { queue, at }: BullMQContext): Outcome {
   const { lifecycle, queues } = jobs;
-  const { last_id = 0, window: [count, left_ms] = [0, 0] } = fromPairs(pairs);
+  const { last_id = 0, window: [count, left_ms] = [0, 0] } = fields;
   // The limit on queues with settings then bounds the windows.
   const full = adoptQueue(lifecycle, queue, at);
   if (full !== undefined) return full;
@@ -28,7 +28,7 @@ export function reserve(jobs: StoredJobs, pairs: ArgumentOf<'bullmq.reserve'>, {
 export function readInventory(
   jobs: StoredJobs,
   queue: string,
-  references: ArgumentOf<'bullmq.inventory'>,
+  { references }: FieldsOf<'bullmq.inventory'>,
   now: Instant,
 ): Outcome {
   const { ids, capacity, settings, limits, jobTables, retention } = jobs.lifecycle;

@@ -1,7 +1,7 @@
 /** Handles the queue commands that produce, settle, configure and purge, but not those that consume messages. */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf, FieldsOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { FOLLOW_UP } from '../../../../protocol/schema/services/queues/queue-delivery.js';
 import { NEW_MESSAGE } from '../../../../protocol/schema/services/queues/queue-fields.js';
 import { ACK_STATUS, DEFAULT_QUEUE, QUEUE_NAMING } from '../../../../protocol/schema/services/queues/queue-model.js';
@@ -64,7 +64,7 @@ export class QueueCommands {
   }
 
   /** Enqueues each message that fits. Failing the whole batch would make the client retry it out of order. */
-  enqueueMany([bodies]: ArgumentOf<'queue.enqueue_many'>, { queue, at }: QueueCommandContext): Outcome {
+  enqueueMany({ bodies }: FieldsOf<'queue.enqueue_many'>, { queue, at }: QueueCommandContext): Outcome {
     for (const body of bodies) {
       const tooBig = this.#lifecycle.checkBody(queue, body);
       if (tooBig !== undefined) return tooBig;
@@ -132,7 +132,7 @@ export class QueueCommands {
     return encodeResult([code, currentDelivery]);
   }
 
-  reportProgress([id, delivery, value]: ArgumentOf<'queue.progress'>, { queue, at }: QueueCommandContext): Outcome {
+  reportProgress({ id, delivery, value }: FieldsOf<'queue.progress'>, { queue, at }: QueueCommandContext): Outcome {
     const { events, pressure, sessionless } = this.#lifecycle;
     const receipt = this.#resolveReceipt(queue, id, delivery);
     if ('form' in receipt) return receipt;
@@ -141,7 +141,7 @@ export class QueueCommands {
     return encodeResult(sessionless.setProgress(queue, id, delivery, value) || events.retentionOf(queue) > 0);
   }
 
-  configure([changes]: ArgumentOf<'queue.configure'>, context: QueueCommandContext): Outcome {
+  configure({ changes }: FieldsOf<'queue.configure'>, context: QueueCommandContext): Outcome {
     return (
       this.changeSettings(Object.fromEntries(changes), context) ??
       encodeResult(this.#lifecycle.settings.list(context.queue, context.at))

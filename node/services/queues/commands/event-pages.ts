@@ -1,7 +1,7 @@
 /** Handles `queue.follow` and `queue.emit`. */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
+import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { JOB_EVENTS } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
@@ -15,17 +15,12 @@ const EVENTS_PER_PAGE_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 export function followEvents(
   stores: QueueStores,
   queue: string,
-  argument: ArgumentOf<'queue.follow'>,
+  { job, lifecycle, continues, after: given }: FieldsOf<'queue.follow'>,
   now: Instant,
 ): Outcome {
   const { events } = stores;
   const { firstEventNumber, lastEventNumber } = events.eventRangeOf(queue);
-  const {
-    job,
-    lifecycle,
-    continues,
-    after = job === undefined ? lastEventNumber : firstEventNumber - 1,
-  } = fromPairs(argument);
+  const after = given ?? (job === undefined ? lastEventNumber : firstEventNumber - 1);
   const invalid =
     events.checkCursor(queue, after) ?? (lifecycle && !continues ? checkLifecycleEvents(stores, queue) : undefined);
   if (invalid !== undefined) return invalid;
@@ -47,16 +42,11 @@ export function followEvents(
   return result(encode(toPairs({ last, missed: start - 1 - after, more: last < lastEventNumber, events: page.rows })));
 }
 
-export function emitEvent(
-  stores: QueueStores,
-  queue: string,
-  argument: ArgumentOf<'queue.emit'>,
-  at: Instant,
-): Outcome {
+export function emitEvent(stores: QueueStores, queue: string, { value }: FieldsOf<'queue.emit'>, at: Instant): Outcome {
   const { events } = stores;
   const invalid = checkLifecycleEvents(stores, queue);
   if (invalid !== undefined) return invalid;
-  events.record(queue, 0, 'custom', fromPairs(argument).value ?? null, at);
+  events.record(queue, 0, 'custom', value ?? null, at);
   return result(encode([['number', events.eventRangeOf(queue).lastEventNumber]]));
 }
 

@@ -1,6 +1,6 @@
 /** Handles `queue.clean`, which removes completed jobs, and other jobs by their age. */
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
+import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import type { Outcome } from '../../../engine/service.js';
 import { STATE_MASKS, stateNameAt } from '../core/state-names.js';
 import type { MessageLifecycle } from '../lifecycle/message-lifecycle.js';
@@ -12,11 +12,10 @@ import { purgeSelection } from './purge.js';
 /** The cursor is [the age limit as `Instant.date`, the same as Unix time, the ID below which the purge continues]. */
 export function cleanQueue(
   lifecycle: MessageLifecycle,
-  argument: ArgumentOf<'queue.clean'>,
+  { id, state, older_than_ms = 0, cursor = [] }: FieldsOf<'queue.clean'>,
   context: QueueCommandContext,
 ): Outcome {
   const { queue, at } = context;
-  const { id, state, older_than_ms = 0, cursor = [] } = fromPairs(argument);
   if (id !== undefined) {
     const location = lifecycle.locate(queue, id);
     const isExpected = state === undefined || state === (location === undefined ? 'completed' : stateNameAt(location));

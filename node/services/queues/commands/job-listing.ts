@@ -1,7 +1,7 @@
 /** Serves `queue.jobs` and `queue.counts`. A request examines a bounded number of jobs, and returns a cursor. */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { fromPairs, toPairs, type ValuesByName } from '../../../../protocol/schema/primitives/named-values.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
+import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { MESSAGE_STATES, PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
@@ -17,7 +17,7 @@ import { rejectNoCompletedJobs } from './job-errors.js';
 import { endsWithOmittedBody, getJob, type JobRow } from './job-queries.js';
 import { ALL_STATES_MASK, loadedBytesOf } from './queries.js';
 
-type Selection = ValuesByName<ArgumentOf<'queue.jobs'>[number]>;
+type Selection = FieldsOf<'queue.jobs'>;
 
 /** A job that a listing has examined. A listing that starts at `cursor` continues after this job. */
 interface Candidate {
@@ -169,8 +169,7 @@ function* finishedCandidates(
 }
 
 /** Returns the number of jobs in each state, of one priority or of all. */
-export function countJobs(lifecycle: MessageLifecycle, queue: string, argument: ArgumentOf<'queue.counts'>) {
-  const { priority } = fromPairs(argument);
+export function countJobs(lifecycle: MessageLifecycle, queue: string, { priority }: FieldsOf<'queue.counts'>) {
   const backlogs = backlogsOf(lifecycle, queue, priority);
   return [
     ...MESSAGE_STATES.map((state) => [state, countInBacklogs(backlogs, STATE_MASKS[state])]),

@@ -1,7 +1,7 @@
 /** Serves `queue.get` and `queue.lookup`. */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf, ResultOf } from '../../../../protocol/schema/operations.js';
-import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { FieldsOf, ResultOf } from '../../../../protocol/schema/operations.js';
+import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/queues/job-admin.js';
 import { fillPage } from '../../../engine/paging.js';
 import { RULES_V5 } from '../../../engine/rules.js';
@@ -43,11 +43,10 @@ export function getJob(
 export function lookUpJob(
   lifecycle: MessageLifecycle,
   queue: string,
-  argument: ArgumentOf<'queue.lookup'>,
+  { key, unique, group = '', with_body, ...given }: FieldsOf<'queue.lookup'>,
   now: Instant,
 ): Outcome {
   const { identities, uniqueJobs, retention, messages } = lifecycle;
-  const { key, unique, group = '', with_body, ...given } = fromPairs(argument);
   if ([given.id, key, unique].filter((value) => value !== undefined).length !== 1)
     return rejection('INVALID', 'select the job by exactly one of its ID, its key and its unique key');
   const id =

@@ -1,7 +1,7 @@
 /** Read-only operations that inspect queues, messages and schedules. */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import {
   LEGACY_STATES,
   MESSAGE_STATES,
@@ -36,11 +36,10 @@ export const ALL_STATES_MASK = MESSAGE_STATES.reduce((stateMask, state) => state
 export function peekMessages(
   lifecycle: MessageLifecycle,
   queue: string,
-  argument: ArgumentOf<'queue.peek'>,
+  { state, priority: fromPriority, id, most: limit }: FieldsOf<'queue.peek'>,
   allStates: boolean,
   now: Instant,
 ): unknown[] {
-  const [state, fromPriority, id, limit] = argument;
   const stateMask = state === '' ? ALL_STATES_MASK : (allStates ? STATE_MASKS : LEGACY_STATE_MASKS)[state];
   const responsePage = new ResponsePage(Math.min(limit, RESPONSE_ROWS_MAX));
   let bytes = 0;
@@ -101,13 +100,13 @@ function retainedEventOf(lifecycle: MessageLifecycle, queue: string, id: number,
 export function getJobResult(
   lifecycle: MessageLifecycle,
   queue: string,
-  [id, isWaiting]: ArgumentOf<'queue.result'>,
+  { id, waiting }: FieldsOf<'queue.result'>,
   now: Instant,
 ): Outcome {
   const status = getJobStatus(lifecycle, queue, id, now);
   const [hasEnded] = status;
   if (lifecycle.retention.isEnabled(queue) || lifecycle.retention.willRetain(queue, id)) return result(encode(status));
-  if (!isWaiting || !hasEnded) return rejectNotRetained(queue);
+  if (!waiting || !hasEnded) return rejectNotRetained(queue);
   return result(encode([true, lifecycle.events.lastStoredEventOf(queue, id, now.date)]));
 }
 
@@ -160,11 +159,10 @@ export function listQueues(
   lifecycle: MessageLifecycle,
   waiters: WaitQueues,
   schedules: Schedules,
-  argument: ArgumentOf<'queue.list'>,
+  { glob, after, most: limit }: FieldsOf<'queue.list'>,
   now: Instant,
   scope = PermittedNames.ALL,
 ): Outcome {
-  const [glob, after, limit] = argument;
   const sources: Iterable<string>[] = [
     waiters.names(),
     lifecycle.settings.configuredQueues(),
@@ -222,7 +220,7 @@ function findFirstNames(sources: readonly Iterable<string>[], isMatch: (name: st
 }
 
 /** Returns all requested stack traces or an error, because clients match them to IDs by position. */
-export function getStackTraces(lifecycle: MessageLifecycle, queue: string, [ids]: ArgumentOf<'queue.stacks'>): Outcome {
+export function getStackTraces(lifecycle: MessageLifecycle, queue: string, { ids }: FieldsOf<'queue.stacks'>): Outcome {
   const traces = ids.map((id) => lifecycle.deadLetterReasons.stackOf(queue, id));
   return listAllOrReject(traces, ids.length, 'request fewer stack traces at a time');
 }

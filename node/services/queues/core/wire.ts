@@ -5,7 +5,7 @@ import { FieldError } from '../../../../protocol/encoding/fields.js';
 import { MsgpackReader } from '../../../../protocol/encoding/reader.js';
 import { copyBytes, createScratchBuffer, MsgpackWriter } from '../../../../protocol/encoding/writer.js';
 import { LIMITS } from '../../../../protocol/limits.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { JOB_OPTION_LIST, type JobOptionEntry } from '../../../../protocol/schema/services/queues/job-options.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 
@@ -16,17 +16,17 @@ const scratch = createScratchBuffer();
 const reader = new MsgpackReader('the argument');
 
 /** Returns undefined if `body` is not a `queue.produce` argument. The decoded messages share memory with `body`. */
-export function decodeProduce(body: Buffer): ArgumentOf<'queue.produce'> | undefined {
-  return reader.tryReadArray(body, 2, () => [
-    readTuples(5, () => [
+export function decodeProduce(body: Buffer): FieldsOf<'queue.produce'> | undefined {
+  return reader.tryReadArray(body, 2, () => ({
+    messages: readTuples(5, () => [
       reader.view(body_bytes_max),
       reader.u53(),
       reader.u32(),
       reader.text(name_length_max),
       reader.u53(),
     ]),
-    reader.u53(),
-  ]);
+    every_ms: reader.u53(),
+  }));
 }
 
 /** A producer usually gives all its jobs the same options, which cost more to decode than the rest of a job. */
@@ -38,7 +38,7 @@ const CACHED_OPTIONS_BYTES_MAX = 2048;
  * Returns undefined if `body` is not a `queue.add` argument with one job. The job shares memory with `body`.
  * @throws ConcordError BAD_MESSAGE if the options are malformed MessagePack, as the generic codec does
  */
-export function decodeAdd(body: Buffer): ArgumentOf<'queue.add'> | undefined {
+export function decodeAdd(body: Buffer): FieldsOf<'queue.add'> | undefined {
   return reader.tryReadArray(body, 1, () => {
     const isSingle = reader.length('array') === 1 && reader.length('array') === 2;
     const value = isSingle ? reader.view(body_bytes_max) : undefined;
@@ -49,31 +49,41 @@ export function decodeAdd(body: Buffer): ArgumentOf<'queue.add'> | undefined {
       const bytes = copyBytes(body, start, body.length);
       lastOptions = { bytes, entries: JOB_OPTION_LIST.check(decode(bytes)) };
     }
-    return [[[value, lastOptions.entries]]];
+    return { jobs: [[value, lastOptions.entries]] };
   });
 }
 
 /** Returns undefined if `body` is not a `queue.enqueue_many` argument. The decoded messages share memory with `body`. */
-export function decodeEnqueueMany(body: Buffer): ArgumentOf<'queue.enqueue_many'> | undefined {
+export function decodeEnqueueMany(body: Buffer): FieldsOf<'queue.enqueue_many'> | undefined {
   return reader.tryReadArray(body, 1, () => {
     const bodies: Buffer[] = [];
     for (let remaining = reader.arrayLength(messages_max); remaining > 0; remaining--)
       bodies.push(reader.view(body_bytes_max));
-    return [bodies];
+    return { bodies };
   });
 }
 
 /** Returns undefined if `body` is not a `queue.consume` argument. */
-export function decodeConsume(body: Buffer): ArgumentOf<'queue.consume'> | undefined {
-  return reader.tryReadArray(body, 4, () => [reader.u32(), reader.u32(), reader.u32(), reader.flag()]);
+export function decodeConsume(body: Buffer): FieldsOf<'queue.consume'> | undefined {
+  return reader.tryReadArray(body, 4, () => ({
+    most: reader.u32(),
+    wait_ms: reader.u32(),
+    visibility_ms: reader.u32(),
+    auto_ack: reader.flag(),
+  }));
 }
 
 /** Returns undefined if `body` is not a `queue.ack` argument. The follow-up messages share memory with `body`. */
-export function decodeAck(body: Buffer): ArgumentOf<'queue.ack'> | undefined {
-  return reader.tryReadArray(body, 2, () => [
-    readTuples(2, () => [reader.u53(), reader.u32()]),
-    readTuples(4, () => [reader.text(name_length_max), reader.view(body_bytes_max), reader.u53(), reader.u32()]),
-  ]);
+export function decodeAck(body: Buffer): FieldsOf<'queue.ack'> | undefined {
+  return reader.tryReadArray(body, 2, () => ({
+    receipts: readTuples(2, () => [reader.u53(), reader.u32()]),
+    follow_ups: readTuples(4, () => [
+      reader.text(name_length_max),
+      reader.view(body_bytes_max),
+      reader.u53(),
+      reader.u32(),
+    ]),
+  }));
 }
 
 export function encodeProduceResults(list: readonly (readonly [id: number, duplicate: boolean])[]): Buffer {

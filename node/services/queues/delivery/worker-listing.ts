@@ -1,6 +1,6 @@
 /** Serves `queue.workers`. */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 
 import { fillPage } from '../../../engine/paging.js';
@@ -10,7 +10,7 @@ import type { MessageQueue } from '../../messages/message-queue.js';
 export function listWorkers(
   messages: MessageQueue | undefined,
   waiters: Iterable<{ readonly session: number }>,
-  [after, most]: ArgumentOf<'queue.workers'>,
+  { after, most }: FieldsOf<'queue.workers'>,
 ): Outcome {
   const inFlight = messages?.inFlightBySession() ?? new Map<number, number>();
   const waiting = new Set(Array.from(waiters, ({ session }) => session));

@@ -31,7 +31,7 @@ export class QueueDiagnosisService implements GroupService<typeof QUEUE_DIAGNOSI
   readonly handlers: Handlers<typeof QUEUE_DIAGNOSIS_SERVICE> = {
     'queue.why': withQueueName((argument, queue, now) => {
       const isStalled = (jobId: number) => this.#readBullMQFacts(queue, jobId, now).lock_expired === true;
-      const { id = findRepresentativeId(this.#lifecycle, queue, isStalled), brief = false } = fromPairs(argument);
+      const { id = findRepresentativeId(this.#lifecycle, queue, isStalled), brief = false } = argument;
       const facts = { ...this.#queueFacts(queue, now), ...(id !== undefined && this.#jobFacts(queue, id, brief, now)) };
       if (now.rulesVersion >= RULES_V6)
         Object.assign(

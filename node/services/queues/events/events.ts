@@ -4,6 +4,7 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { u53 } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { encodeIdBitmap, hasIdBitmap } from '../../../../protocol/schema/job-ids.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import {
   JOB_EVENTS,
   type JobEventKind,
@@ -369,7 +370,7 @@ export class JobEvents implements JobFeature {
   listen(
     queue: string,
     command: Command,
-    [after, limit, wait_ms]: readonly [number | null, number, number],
+    { after, most: limit, wait_ms }: FieldsOf<'queue.listen'>,
     at: Position,
     effects: Effects,
   ): Outcome {

@@ -1,8 +1,9 @@
 /** Handles `queue.batch`: passes each command to the queue service, and combines their outcomes into one result. */
+
 import { encode } from '../../../../protocol/encoding/codec.js';
 import {
-  type BatchArgument,
   type BatchFailure,
+  type BatchFields,
   decodeBatch,
   encodeBatchResult,
   findBatchable,
@@ -59,7 +60,7 @@ export class QueueBatchService implements GroupService<typeof QUEUE_BATCH_SERVIC
     return {};
   }
 
-  #runAll([queues, commands]: BatchArgument, batch: Command, at: Position, effects: Effects): CommandPart[] {
+  #runAll({ queues, commands }: BatchFields, batch: Command, at: Position, effects: Effects): CommandPart[] {
     const { session, lane, principal = '' } = batch;
     // Checking the limit on queues can scan all of them, so a queue that could not be created is not checked again.
     const queueLimitErrors = new Map<string, Outcome>();

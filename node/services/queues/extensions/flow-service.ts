@@ -1,7 +1,7 @@
 /** Serves `queue.children`. */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { FLOW_SERVICE } from '../../../../protocol/schema/services/queues/flows.js';
 import { NULL_VALUE } from '../../../engine/fast-codec.js';
 import { fillPage } from '../../../engine/paging.js';
@@ -43,7 +43,7 @@ export class FlowService implements GroupService<typeof FLOW_SERVICE> {
     };
   }
 
-  #listChildren(queue: string, [id, from, limit]: ArgumentOf<'queue.children'>): Outcome {
+  #listChildren(queue: string, { id, from, most: limit }: FieldsOf<'queue.children'>): Outcome {
     if (!this.#queues.lifecycle.hasJob(queue, id)) return result(NULL_VALUE);
     const childCount = this.#flows.childCountOf(queue, id);
     const { rows } = fillPage(this.#childRows([queue, id], from, childCount), limit, RESPONSE_BYTES_MAX);

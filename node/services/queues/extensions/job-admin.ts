@@ -1,7 +1,5 @@
 /** The service that finds, lists and changes the jobs of a shard's queues. */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { fromPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { JOB_ADMIN_SERVICE } from '../../../../protocol/schema/services/queues/job-admin.js';
 import { queueOrDefault } from '../../../../protocol/schema/services/queues/queue-model.js';
 import type { ChangeFeed } from '../../../engine/change-feed.js';
@@ -26,32 +24,23 @@ export class JobAdminService implements GroupService<typeof JOB_ADMIN_SERVICE> {
     this.changes = queues.changes;
     this.#lifecycle = lifecycle;
     this.handlers = {
-      'queue.get': ([id], { name }, now) => result(encode(getJob(lifecycle, queueOrDefault(name), id, now))),
-      'queue.retry': queues.wrapHandler(([id]: ArgumentOf<'queue.retry'>, context) => retryJob(lifecycle, id, context)),
-      'queue.retry_many': queues.wrapHandler(
-        ([jobs]: ArgumentOf<'queue.retry_many'>, { at }) => retryJobs(lifecycle, jobs, at),
-        'marked',
-      ),
-      'queue.discard_many': queues.wrapHandler(
-        ([jobs]: ArgumentOf<'queue.discard_many'>, { at }) => cancelJobs(lifecycle, jobs, at),
-        'marked',
-      ),
-      'queue.reschedule': queues.wrapHandler(([id, delay_ms]: ArgumentOf<'queue.reschedule'>, context) =>
+      'queue.get': ({ id }, { name }, now) => result(encode(getJob(lifecycle, queueOrDefault(name), id, now))),
+      'queue.retry': queues.wrapHandler(({ id }, context) => retryJob(lifecycle, id, context)),
+      'queue.retry_many': queues.wrapHandler(({ jobs }, { at }) => retryJobs(lifecycle, jobs, at), 'marked'),
+      'queue.discard_many': queues.wrapHandler(({ jobs }, { at }) => cancelJobs(lifecycle, jobs, at), 'marked'),
+      'queue.reschedule': queues.wrapHandler(({ id, delay_ms }, context) =>
         rescheduleJob(lifecycle, id, delay_ms, context),
       ),
       'queue.lookup': withQueueName((argument, queue, now) => lookUpJob(lifecycle, queue, argument, now)),
-      'queue.jobs': withQueueName((argument, queue, now) => listJobs(lifecycle, queue, fromPairs(argument), now)),
+      'queue.jobs': withQueueName((argument, queue, now) => listJobs(lifecycle, queue, argument, now)),
       'queue.counts': withQueueName((argument, queue, now) =>
         result(encode([...countJobs(lifecycle, queue, argument), ...Object.entries(queues.activityOf(queue, now))])),
       ),
       'queue.clean': (argument, command, at, effects) => {
-        const { id, state } = fromPairs(argument);
-        const order = id === undefined && state === 'completed' ? 'marked' : 'ownFirst';
+        const order = argument.id === undefined && argument.state === 'completed' ? 'marked' : 'ownFirst';
         return queues.runOnQueue(command, at, effects, order, (context) => cleanQueue(lifecycle, argument, context));
       },
-      'queue.rerun': queues.wrapHandler((argument, context) =>
-        rerunJob(lifecycle, fromPairs(argument).id ?? 0, context),
-      ),
+      'queue.rerun': queues.wrapHandler(({ id = 0 }, context) => rerunJob(lifecycle, id, context)),
       'queue.completed': withQueueName((argument, queue, now) => listCompletedJobs(lifecycle, queue, argument, now)),
       'queue.removals': () => result(encode(lifecycle.inFlightRemovals.count)),
     };

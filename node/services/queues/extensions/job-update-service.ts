@@ -1,6 +1,6 @@
 /** Handles `queue.update`, and the reads of a job's saved state and log. */
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
-import { fromPairs, toPairs } from '../../../../protocol/schema/primitives/named-values.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
+import { toPairs } from '../../../../protocol/schema/primitives/named-values.js';
 import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../../protocol/schema/services/queues/job-updates.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { RULES_V6 } from '../../../engine/rules.js';
@@ -42,15 +42,13 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     this.#records = queues.records;
     this.#flows = queues.flows;
     this.handlers = {
-      'queue.update': queues.wrapHandler((fields, context) => this.#update(fromPairs(fields), context)),
-      'queue.state': withQueueName((fields, queue, now) => {
-        const { id = 0, delivery } = fromPairs(fields);
-        return (
+      'queue.update': queues.wrapHandler((fields, context) => this.#update(fields, context)),
+      'queue.state': withQueueName(
+        ({ id = 0, delivery }, queue, now) =>
           this.#checkJobExists('read the state of', queue, id, now) ??
           this.#checkReceipt(queue, id, { delivery }) ??
-          encodeResult(this.#records.stateOf(queue, id))
-        );
-      }),
+          encodeResult(this.#records.stateOf(queue, id)),
+      ),
       'queue.logs': withQueueName((fields, queue, now) => this.#readLog(fields, queue, now)),
     };
   }
@@ -69,8 +67,8 @@ export class JobUpdateService implements GroupService<typeof JOB_UPDATE_SERVICE>
     return exists ? undefined : rejectMissingJob(this.#lifecycle, verb, queue, id, at);
   }
 
-  #readLog(fields: ArgumentOf<'queue.logs'>, queue: string, now: Instant): Outcome {
-    const { id = 0, offset = 0, most = Number.POSITIVE_INFINITY, reverse } = fromPairs(fields);
+  #readLog(fields: FieldsOf<'queue.logs'>, queue: string, now: Instant): Outcome {
+    const { id = 0, offset = 0, most = Number.POSITIVE_INFINITY, reverse } = fields;
     const missing = this.#checkJobExists('read the log of', queue, id, now);
     if (missing !== undefined) return missing;
     const lines = this.#records.linesOf(queue, id);

@@ -11,7 +11,7 @@ export class ScheduleService implements GroupService<typeof SCHEDULE_SERVICE> {
   readonly declaration = SCHEDULE_SERVICE;
   readonly handlers: Handlers<typeof SCHEDULE_SERVICE> = {
     'schedule.set': (argument, { name }, at) => this.#queues.setSchedule(name || DEFAULT_QUEUE, argument, at),
-    'queue.unschedule': ([schedule], { name }) =>
+    'queue.unschedule': ({ name: schedule }, { name }) =>
       result(encode(this.#queues.schedules.remove(name || DEFAULT_QUEUE, schedule))),
     'schedule.list': (argument, { name }, now) =>
       result(encode(listSchedules(this.#queues.schedules, name || DEFAULT_QUEUE, argument, true, now))),

@@ -32,19 +32,19 @@ export class QueueThrottleService implements GroupService<typeof QUEUE_THROTTLE_
     this.handlers = {
       'queue.throttle': queues.wrapHandler((argument, context) => this.#throttle(argument, context)),
       'queue.pause': queues.wrapHandler(
-        ([group, pause_ms], { queue, at }) =>
+        ({ group, pause_ms }, { queue, at }) =>
           this.#pause(queue, group, pause_ms, at) ?? result(encode(this.#remaining(queue, group, at).paused_ms)),
         'marked',
       ),
-      'queue.resume_group': queues.wrapHandler(([group], { queue, at }) => {
+      'queue.resume_group': queues.wrapHandler(({ group }, { queue, at }) => {
         this.#lifecycle.groupThrottles.resume(queue, group, at.date);
         return result(NULL_VALUE);
       }, 'marked'),
-      'queue.throttling': ([group], { name }, now) => {
+      'queue.throttling': ({ group }, { name }, now) => {
         const { paused_ms, rate_limited_ms } = this.#remaining(name || DEFAULT_QUEUE, group, now);
         return result(encode([paused_ms, rate_limited_ms]));
       },
-      'queue.partition': ([fields], { name }, { date }) => {
+      'queue.partition': ({ fields }, { name }, { date }) => {
         const { partition } = fromPairs(fields);
         if (!partition) return rejection('INVALID', 'cannot read a partition without its name: set `partition`');
         return result(encode(toPairs(this.#lifecycle.partitions.statusOf([name || DEFAULT_QUEUE, partition], date))));

@@ -1,6 +1,6 @@
 /** Lists the schedules of a queue, one page at a time. */
 
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
 import type { Instant } from '../../../engine/service.js';
@@ -12,7 +12,7 @@ import type { Schedules } from './schedules.js';
 export function listSchedules(
   schedules: Schedules,
   queue: string,
-  [after, limit]: ArgumentOf<'queue.schedules'>,
+  { after, most: limit }: FieldsOf<'queue.schedules'>,
   hasAllFields: boolean,
   now: Instant,
 ): unknown[] {

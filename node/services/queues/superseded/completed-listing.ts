@@ -1,6 +1,6 @@
 /** Serves `queue.completed`. */
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { ResponsePage } from '../../../engine/paging.js';
 import { RULES_V5 } from '../../../engine/rules.js';
@@ -20,7 +20,7 @@ const ID_CURSOR_OFFSET = 2 ** 52;
 export function listCompletedJobs(
   lifecycle: MessageLifecycle,
   queue: string,
-  [afterId, cursor, limit]: ArgumentOf<'queue.completed'>,
+  { before: afterId, cursor, most: limit }: FieldsOf<'queue.completed'>,
   now: Instant,
 ): Outcome {
   const { retention } = lifecycle;

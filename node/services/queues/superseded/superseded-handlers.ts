@@ -1,11 +1,14 @@
 /** Handles the operations that newer ones have replaced. Their results are released, and must not change. */
 
 import { encode } from '../../../../protocol/encoding/codec.js';
-import type { ArgumentOf, FieldsOf } from '../../../../protocol/schema/operations.js';
+import type { FieldsOf } from '../../../../protocol/schema/operations.js';
 import { SCHEDULE } from '../../../../protocol/schema/services/queues/queue-fields.js';
 import { DEFAULT_QUEUE } from '../../../../protocol/schema/services/queues/queue-model.js';
-import { fromPositional, toPositional } from '../../../../protocol/schema/services/queues/queue-settings.js';
-import type { SUPERSEDED_OPERATIONS } from '../../../../protocol/schema/services/queues/queue-superseded.js';
+import { toPositional } from '../../../../protocol/schema/services/queues/queue-settings.js';
+import {
+  type SUPERSEDED_OPERATIONS,
+  toSettingsChange,
+} from '../../../../protocol/schema/services/queues/queue-superseded.js';
 import type { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import { RULES_V4 } from '../../../engine/rules.js';
 import {
@@ -54,25 +57,26 @@ export function createSupersededHandlers(service: QueueService): SupersededHandl
     // `queue.set` reapplies the deduplication window even if the argument omits it.
     'queue.set': service.wrapHandler((argument, context) => {
       const { settings } = service.lifecycle;
-      const change = { dedup_window_ms: settings.get(context.queue).dedup_window_ms, ...fromPositional(argument) };
+      const change = { dedup_window_ms: settings.get(context.queue).dedup_window_ms, ...toSettingsChange(argument) };
       return (
         service.commands.changeSettings(change, context) ?? encodeResult(toPositional(settings.get(context.queue)))
       );
     }),
     // `queue.keep` does not serve waiting consumers.
     'queue.keep': service.wrapHandler(
-      ([keep_ms], { queue, at }) => service.lifecycle.settings.update(queue, { keep_ms }, at) ?? encodeResult(keep_ms),
+      ({ keep_ms }, { queue, at }) =>
+        service.lifecycle.settings.update(queue, { keep_ms }, at) ?? encodeResult(keep_ms),
       'marked',
     ),
     'queue.rate': service.wrapHandler(
-      ([rate], context) => service.commands.changeSettings({ rate }, context) ?? encodeResult(rate),
+      ({ rate }, context) => service.commands.changeSettings({ rate }, context) ?? encodeResult(rate),
     ),
     'queue.purge': service.wrapHandler((argument, context) => purge(service.lifecycle, argument, context)),
-    'queue.remove': service.wrapHandler(([id], context) =>
+    'queue.remove': service.wrapHandler(({ id }, context) =>
       cancelJob(service.lifecycle, id, context, { hidesBlocked: true }),
     ),
-    'queue.redrive': service.wrapHandler(([limit], context) => {
-      const page = redrivePage(service.lifecycle, limit, null, context);
+    'queue.redrive': service.wrapHandler(({ most }, context) => {
+      const page = redrivePage(service.lifecycle, most, null, context);
       if ('form' in page) return page;
       return encodeResult([page.count, service.lifecycle.countInStates(context.queue, LEGACY_STATE_MASKS.dead)]);
     }),
@@ -81,7 +85,7 @@ export function createSupersededHandlers(service: QueueService): SupersededHandl
     ),
     'queue.listen': (argument, command, at, effects) =>
       service.lifecycle.events.listen(command.name || DEFAULT_QUEUE, command, argument, at, effects),
-    'queue.recall': withQueueName(([id], queue, now) => {
+    'queue.recall': withQueueName(({ id }, queue, now) => {
       const [, lastEvent] = getJobStatus(service.lifecycle, queue, id, now);
       const [event] = lastEvent ?? [];
       return result(encode(event !== undefined && isLegacyEvent(event) ? lastEvent : null));
@@ -100,7 +104,7 @@ export function createSupersededHandlers(service: QueueService): SupersededHandl
 
 function purge(
   lifecycle: MessageLifecycle,
-  [state]: ArgumentOf<'queue.purge'>,
+  { state }: FieldsOf<'queue.purge'>,
   { queue, at }: QueueCommandContext,
 ): Outcome {
   const stateMask = state === '' ? DEFAULT_PURGE_MASK : LEGACY_STATE_MASKS[state] & ~(1 << STATES.reserved);

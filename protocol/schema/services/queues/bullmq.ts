@@ -15,9 +15,8 @@ import {
 } from '../../../encoding/fields.js';
 import { LIMITS } from '../../../limits.js';
 import { clamped, identifier, opaqueBytes, quantity, ranged } from '../../primitives/bounds.js';
-import type { ValuesByName } from '../../primitives/named-values.js';
-import { fromPairs, namedFields } from '../../primitives/named-values.js';
-import { param, params } from '../../primitives/params.js';
+import { fromPairs, namedFields, namedParams, type ValuesByName } from '../../primitives/named-values.js';
+import { param, params, soleParam } from '../../primitives/params.js';
 import type { AccessRequirement } from '../../primitives/permissions.js';
 import { readAccess, writeAccess } from '../../primitives/permissions.js';
 import { formatCounted } from '../command-format.js';
@@ -41,11 +40,10 @@ import {
 import {
   JOB_KEY_BYTES_MAX,
   QUEUE_LIMIT_DECLARATIONS,
-  QUEUE_NAMING,
-  QUEUE_READ_ACCESS,
-  QUEUE_WRITE_ACCESS,
   queueOrDefault,
   queuePrefix,
+  READS_QUEUE,
+  WRITES_QUEUE,
 } from './queue-model.js';
 
 const limits = {
@@ -105,6 +103,8 @@ const job: Field<number | string> = {
 };
 
 export { job as JOB_REFERENCE };
+
+const PAGE_SIZE = param('most', clamped('most', u32, PAGE_MAX), 'the page size');
 
 const savedEntries = list(
   tuple(
@@ -248,8 +248,8 @@ function accessToList(queue: string, kind: BullMQKeyKind): AccessRequirement[] {
   return [{ level: 'read', kind: 'key', name: bullMQKeyOf(queueOrDefault(queue), kind), isPrefix: true }];
 }
 
-const WRITE = { since: 6, isOrdered: true, nameRule: QUEUE_NAMING, needs: QUEUE_WRITE_ACCESS } as const;
-const READ = { since: 6, isOrdered: true, nameRule: QUEUE_NAMING, needs: QUEUE_READ_ACCESS } as const;
+const WRITE = { since: 6, isOrdered: true, ...WRITES_QUEUE } as const;
+const READ = { since: 6, isOrdered: true, ...READS_QUEUE } as const;
 const REFUSED =
   "If BullMQ's rules refuse the call, it fails with `WRONG_STATE` and the detail `refusal`, which is BullMQ's error code without its sign.";
 const WAITS =
@@ -430,20 +430,20 @@ export const BULLMQ_SERVICE = {
     'bullmq.reserve': command(62, {
       ...WRITE,
       since: 7,
-      argument: namedFields({
-        last_id: ranged('last_id', u53, 0, limits.bullmq_reserved_id_max.value),
-        window: tuple(count, quantity('left_ms', u53)),
-      }),
+      argument: namedParams(
+        param('last_id', ranged('last_id', u53, 0, limits.bullmq_reserved_id_max.value), 'the highest ID to reserve'),
+        param('window', tuple(count, quantity('left_ms', u53)), "`[jobs in the limiter's window, ms until it ends]`"),
+      ),
       result: u53,
       description:
-        "Takes over what another system has used up in a BullMQ queue. New jobs get IDs above `last_id`. `window` is `[jobs in the limiter's window, ms until it ends]`, and applies unless the queue's own window has at least as many jobs. Result: the highest ID that is issued or reserved.",
+        "Takes over what another system has used up in a BullMQ queue. New jobs get IDs above `last_id`. `window` applies unless the queue's own window has at least as many jobs. Result: the highest ID that is issued or reserved.",
       text: (_, queue) => `${queuePrefix(queue)}bullmq reserve`,
       summary: (_, queue) => `${queuePrefix(queue)}reserve the job IDs and rate limit of an imported BullMQ queue`,
     }),
     'bullmq.inventory': read(63, {
       ...READ,
       since: 7,
-      argument: list(job, JOBS_MAX),
+      argument: soleParam('references', list(job, JOBS_MAX)),
       result: INVENTORY_RESULT,
       description:
         'Returns what an import or export must know about a BullMQ queue. Argument: `[job...]`. Result: `[figures, [[Unix time in ms at which the job is due or 0, its number of children, whether it has a successor]...]]`. `last_id` is the highest ID that is issued or reserved, and `issued_id` the highest that BullMQ can have returned as a generated job id. The other figures are `[held, limit]`, for the unfinished jobs of the queue and of its shard, and for the job data and the completed jobs of the shard.',
@@ -451,7 +451,7 @@ export const BULLMQ_SERVICE = {
     }),
     'bullmq.job': read(52, {
       ...READ,
-      argument: tuple(job, list(oneOf('body', 'result', 'saved', 'log'), 4)),
+      argument: params(JOB, param('parts', list(oneOf('body', 'result', 'saved', 'log'), 4), 'the parts to return')),
       result: namedFields({
         state,
         name,
@@ -464,23 +464,27 @@ export const BULLMQ_SERVICE = {
         parts: list(storedValue, 4),
       }),
       description:
-        'Returns a BullMQ job, or no fields if it does not exist. Argument: `[job, [part...]]`. `parts` has as many of the requested parts as fit one response, each encoded or nil.',
-      text: ([reference], queue) => `${queuePrefix(queue)}bullmq job ${JSON.stringify(reference)}`,
+        'Returns a BullMQ job, or no fields if it does not exist. Result: `parts` has as many of the requested parts as fit one response, each encoded or nil.',
+      text: ({ job }, queue) => `${queuePrefix(queue)}bullmq job ${JSON.stringify(job)}`,
     }),
     'bullmq.list': read(53, {
       ...READ,
-      argument: tuple(
-        state,
-        namedFields({ offset: count, most: clamped('most', u32, PAGE_MAX), reverse: flag, cursor }),
+      argument: params(
+        param('state', state, 'the state of the jobs'),
+        param('fields', namedFields({ offset: count, most: PAGE_SIZE, reverse: flag, cursor }), 'the page to return'),
       ),
       result: LIST_RESULT,
       description:
         'Lists the BullMQ jobs of a state, in the order in which they run or have finished. Result: the cursor is empty at the end.',
-      text: ([listed], queue) => `${queuePrefix(queue)}bullmq list ${listed}`,
+      text: ({ state }, queue) => `${queuePrefix(queue)}bullmq list ${state}`,
     }),
     'bullmq.status': read(54, {
       ...READ,
-      argument: namedFields({ priorities: list(priority, JOBS_MAX), due_in_ms: delay_ms, dedup: longText }),
+      argument: namedParams(
+        param('priorities', list(priority, JOBS_MAX), 'the priorities whose jobs are counted'),
+        param('due_in_ms', delay_ms, 'omit the delayed jobs that are due later from `counts`'),
+        param('dedup', longText, 'the deduplication id whose job is returned as `holder`'),
+      ),
       result: namedFields({
         counts: list(u53, BULLMQ_STATES.length),
         priorities: list(u53, JOBS_MAX),
@@ -490,7 +494,7 @@ export const BULLMQ_SERVICE = {
         window: tuple(u53, u53, u53),
         holder: jobId,
       }),
-      description: `Returns the figures of a BullMQ queue. \`counts\` has the states ${BULLMQ_STATES.join(', ')}; with \`due_in_ms\`, it omits the delayed jobs that are due later. \`window\` is \`[jobs in the limiter's window, ms until it ends, global limit or 0]\`. \`holder\` is the job that has the deduplication id \`dedup\`.`,
+      description: `Returns the figures of a BullMQ queue. \`counts\` has the states ${BULLMQ_STATES.join(', ')}. \`window\` is \`[jobs in the limiter's window, ms until it ends, global limit or 0]\`.`,
       text: (_, queue) => `${queuePrefix(queue)}bullmq status`,
     }),
     'bullmq.expiring': read(61, {
@@ -509,33 +513,40 @@ export const BULLMQ_SERVICE = {
     }),
     'bullmq.children': read(55, {
       ...READ,
-      argument: tuple(
-        job,
-        list(oneOf(...CHILD_STANDINGS), CHILD_STANDINGS.length),
-        identifier('from', u53),
-        clamped('most', u32, PAGE_MAX),
+      argument: params(
+        JOB,
+        param('standings', list(oneOf(...CHILD_STANDINGS), CHILD_STANDINGS.length), 'the standings to list'),
+        param('from', identifier('from', u53), 'the position at which to start'),
+        PAGE_SIZE,
       ),
       result: CHILDREN_RESULT,
-      description: `Lists the children of a BullMQ job. Argument: \`[job, [standing...], from, most]\`. Result: \`[the counts of ${CHILD_STANDINGS.join(', ')}, [[standing, queue, job id, result or failure]...], the next position or 0]\`.`,
-      text: ([reference], queue) => `${queuePrefix(queue)}bullmq children ${JSON.stringify(reference)}`,
+      description: `Lists the children of a BullMQ job. Result: \`[the counts of ${CHILD_STANDINGS.join(', ')}, [[standing, queue, job id, result or failure]...], the next position or 0]\`.`,
+      text: ({ job }, queue) => `${queuePrefix(queue)}bullmq children ${JSON.stringify(job)}`,
     }),
     'bullmq.schedulers': read(56, {
       ...READ,
       needs: (_, queue) => accessToList(queue, 'scheduler'),
-      argument: tuple(count, clamped('most', u32, PAGE_MAX), flag),
+      argument: params(
+        param('offset', count, 'the number of schedulers to skip'),
+        PAGE_SIZE,
+        param('reverse', flag, 'reverse the order'),
+      ),
       result: SCHEDULERS_RESULT,
       description:
-        "Counts the job schedulers of a BullMQ queue, and lists them by their next run. Argument: `[offset, most, reverse]`. Result: `[total, [[the escaped or hashed id that ends the scheduler's key, Unix time of the next run in ms]...]]`. Fails with `INVALID` if it has a fencing token.",
+        "Counts the job schedulers of a BullMQ queue, and lists them by their next run. Result: `[total, [[the escaped or hashed id that ends the scheduler's key, Unix time of the next run in ms]...]]`. Fails with `INVALID` if it has a fencing token.",
       text: (_, queue) => `${queuePrefix(queue)}bullmq schedulers`,
     }),
     'bullmq.values': read(57, {
       ...READ,
-      needs: ([kind], queue) => accessToList(queue, kind),
-      argument: tuple(oneOf('scheduler', 'client'), name),
+      needs: ({ kind }, queue) => accessToList(queue, kind),
+      argument: params(
+        param('kind', oneOf('scheduler', 'client'), 'the kind of keys'),
+        param('cursor', name, 'the cursor of the previous result'),
+      ),
       result: tuple(list(body, PAGE_MAX), name),
       description:
-        'Returns the committed values of the cache keys that hold the schedulers or the clients of a BullMQ queue. Argument: `[kind, cursor]`. Result: `[encoded values, cursor]`. The cursor is empty at the start and at the end.',
-      text: ([kind], queue) => `${queuePrefix(queue)}bullmq ${kind} values`,
+        'Returns the committed values of the cache keys that hold the schedulers or the clients of a BullMQ queue. Result: `[encoded values, cursor]`. The cursor is empty at the start and at the end.',
+      text: ({ kind }, queue) => `${queuePrefix(queue)}bullmq ${kind} values`,
     }),
   },
 } as const;

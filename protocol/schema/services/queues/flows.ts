@@ -3,15 +3,14 @@
  * with the job option `parent` on each child.
  */
 
-import { list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../../encoding/fields.js';
+import { list, named, oneOf, orNull, text, tuple, u32 } from '../../../encoding/fields.js';
 import { LIMITS } from '../../../limits.js';
 import { clamped, identifier } from '../../primitives/bounds.js';
 import { limitedGauge } from '../../primitives/metric.js';
 import { param, params } from '../../primitives/params.js';
-import { readAccess } from '../../primitives/permissions.js';
 import { limit, read, scaledLimit } from '../service.js';
-import { storedValue } from './queue-fields.js';
-import { DEFAULT_QUEUE, MESSAGE_STATES, QUEUE_NAMING } from './queue-model.js';
+import { id, JOB_ID, storedValue } from './queue-fields.js';
+import { DEFAULT_QUEUE, MESSAGE_STATES, READS_QUEUE } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
 
 const { messages_per_command_max, reason_length_max } = QUEUE_SERVICE.limits;
@@ -51,7 +50,6 @@ export const PARENT_OPTION = tuple(identifier('parent', u32), oneOf(...DEAD_CHIL
 /** The states of a child as its parent sees them. */
 export const CHILD_STATES = [...MESSAGE_STATES, 'completed', 'removed'] as const;
 
-const id = named('id', identifier('id', u53));
 const PAGE_ROWS_MAX = messages_per_command_max.value;
 export const CHILD_ROW = params(
   param('queue', text(LIMITS.name_length_max), 'the queue of the child'),
@@ -84,13 +82,16 @@ export const FLOW_SERVICE = {
   operations: {
     'queue.children': read(225, {
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: { fromName: (name: string) => readAccess('queue', name || DEFAULT_QUEUE) },
-      argument: tuple(id, identifier('from', u32), clamped('most', u32, PAGE_ROWS_MAX)),
+      ...READS_QUEUE,
+      argument: params(
+        JOB_ID,
+        param('from', identifier('from', u32), 'the position of the first child, counted from 0'),
+        param('most', clamped('most', u32, PAGE_ROWS_MAX), 'the page size'),
+      ),
       result: orNull(CHILD_PAGE),
       description:
-        'Lists the children of a job in the order in which its flow declared them. Argument: `[id, from, most]`, which selects up to `most` children from the position `from`, counted from 0. Result: nil if the queue has no such job. `error` is the reason of a `dead` child, or the reason why the result of a `completed` child was not stored, and otherwise `""`. A `removed` child was removed, purged or expired. Once the parent is no longer waiting, the rows do not change.',
-      text: ([parentId], queue) => `children ${queue || DEFAULT_QUEUE} ${parentId}`,
+        'Lists the children of a job in the order in which its flow declared them. Result: nil if the queue has no such job. `error` is the reason of a `dead` child, or the reason why the result of a `completed` child was not stored, and otherwise `""`. A `removed` child was removed, purged or expired. Once the parent is no longer waiting, the rows do not change.',
+      text: ({ id }, queue) => `children ${queue || DEFAULT_QUEUE} ${id}`,
     }),
   },
 } as const;

@@ -1,36 +1,16 @@
 /** Declares the operations that read and change one job by its ID, and the listing of completed jobs. */
 
-import {
-  any,
-  type Field,
-  type FieldValue,
-  flag,
-  list,
-  named,
-  oneOf,
-  orNull,
-  text,
-  tuple,
-  u32,
-  u53,
-} from '../../../encoding/fields.js';
+import { any, type Field, flag, list, named, oneOf, orNull, text, tuple, u32, u53 } from '../../../encoding/fields.js';
 import { LIMITS } from '../../../limits.js';
 import { clamped, identifier, opaqueBytes, quantity } from '../../primitives/bounds.js';
 import { limitedGauge } from '../../primitives/metric.js';
-import { fromPairs, namedFields } from '../../primitives/named-values.js';
-import { param, params } from '../../primitives/params.js';
+import { namedFields, namedParams } from '../../primitives/named-values.js';
+import { type Decoded, param, params } from '../../primitives/params.js';
 import { writeAccess } from '../../primitives/permissions.js';
 import { formatExactMs, formatMsFlag } from '../command-format.js';
 import { command, limit, read, scaledLimit } from '../service.js';
-import { jobKey, priority } from './queue-fields.js';
-import {
-  MESSAGE_STATES,
-  QUEUE_NAMING,
-  QUEUE_READ_ACCESS,
-  QUEUE_WRITE_ACCESS,
-  queueOrDefault,
-  queuePrefix,
-} from './queue-model.js';
+import { delay_ms, id, JOB_ID, jobKey, name, priority } from './queue-fields.js';
+import { MESSAGE_STATES, QUEUE_NAMING, queueOrDefault, queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 import { FINISHED_JOBS_MAX } from './queue-settings.js';
 import { QUEUE_SERVICE } from './queues.js';
 
@@ -67,8 +47,6 @@ const limits = {
 };
 
 const { messages_per_command_max, job_value_bytes_max, reason_length_max, stack_length_max } = QUEUE_SERVICE.limits;
-const id = named('id', identifier('id', u53));
-const name = text(LIMITS.name_length_max);
 const jobState: Field<JobState> = named('state', oneOf(...JOB_STATES));
 const jobValue = orNull(opaqueBytes('value', job_value_bytes_max.value));
 const unixTime = orNull(u53);
@@ -86,7 +64,7 @@ export const JOB_ERROR = params(
   param('time', unixTime, 'when the job failed'),
 );
 export const JOB_ROW = params(
-  param('id', id, 'the ID of the job'),
+  JOB_ID,
   param('state', jobState, 'the state of the job'),
   param('body', orNull(opaqueBytes('body', LIMITS.body_bytes_max)), 'the body, or nil if it is omitted'),
   param('standing', JOB_STANDING, 'the position and the attempts of the job'),
@@ -103,8 +81,13 @@ export const JOB_ROW = params(
 
 const CURSOR = list(identifier('cursor', u53), 3);
 
-const JOB_LIST = tuple(list(tuple(name, id), messages_per_command_max.value));
-const jobListAccess = ([jobs]: FieldValue<typeof JOB_LIST>, queueName: string) =>
+const PAGE_CURSOR = param('cursor', CURSOR, 'the cursor of the previous result');
+const JOBS_MAX = param('most', clamped('most', u32, messages_per_command_max.value, 1), 'the page size');
+
+const JOB_LIST = params(
+  param('jobs', list(tuple(name, id), messages_per_command_max.value), '`[queue, job ID]` pairs'),
+);
+const jobListAccess = ({ jobs }: Decoded<typeof JOB_LIST>, queueName: string) =>
   [...new Set([queueName, ...jobs.map(([queue]) => queue)])].map((queue) =>
     writeAccess('queue', queueOrDefault(queue)),
   );
@@ -127,58 +110,59 @@ export const JOB_ADMIN_SERVICE = {
   operations: {
     'queue.get': read(201, {
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_READ_ACCESS,
-      argument: tuple(id),
+      ...READS_QUEUE,
+      argument: params(JOB_ID),
       result: orNull(JOB_ROW),
       description:
-        'Returns one job. Argument: `[job ID]`. Result: nil if the queue neither has nor retains the job. Times are Unix times in ms, or nil if they were not recorded. The body is nil if the job has completed and its body is not retained, or if the body has more than 500,000 bytes: read such a body with `queue.lookup`.',
-      text: ([jobId], queue) => `${queuePrefix(queue)}job ${jobId}`,
+        'Returns one job. Result: nil if the queue neither has nor retains the job. Times are Unix times in ms, or nil if they were not recorded. The body is nil if the job has completed and its body is not retained, or if the body has more than 500,000 bytes: read such a body with `queue.lookup`.',
+      text: ({ id }, queue) => `${queuePrefix(queue)}job ${id}`,
     }),
     'queue.retry': command(202, {
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
-      argument: tuple(id),
+      ...WRITES_QUEUE,
+      argument: params(JOB_ID),
       result: jobState,
       description:
-        'Moves one dead letter back to its queue, and resets its failure count. Argument: `[job ID]`. Result: the new state of the job: `ready`, `blocked`, or `dead` for a parent with a child that cannot run. Fails with `WRONG_STATE` if the job is not a dead letter, with `NOT_FOUND` if it is unknown, and with `QUEUE_FULL` if the queue has no capacity.',
-      text: ([jobId], queue) => `${queuePrefix(queue)}job ${jobId} retry`,
+        'Moves one dead letter back to its queue, and resets its failure count. Result: the new state of the job: `ready`, `blocked`, or `dead` for a parent with a child that cannot run. Fails with `WRONG_STATE` if the job is not a dead letter, with `NOT_FOUND` if it is unknown, and with `QUEUE_FULL` if the queue has no capacity.',
+      text: ({ id }, queue) => `${queuePrefix(queue)}job ${id} retry`,
     }),
     'queue.lookup': read(211, {
       since: 5,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_READ_ACCESS,
-      argument: namedFields({ id, key: jobKey, unique: name, group: name, with_body: flag }),
+      ...READS_QUEUE,
+      argument: namedParams(
+        JOB_ID,
+        param('key', jobKey, 'the key of the job'),
+        param('unique', name, 'a unique key, which selects the newest unfinished job that has it'),
+        param('group', name, 'the message group of `unique`'),
+        param('with_body', flag, 'also return the body, whatever its size'),
+      ),
       result: namedFields({ id, body: opaqueBytes('body', LIMITS.body_bytes_max) }),
       description:
-        'Finds a job that the queue has or retains. Argument: one of `id`, `key` and `unique` (with the message group `group`), which selects the newest unfinished job with that unique key. `with_body`: also return the body, whatever its size. Result: `id` and `body`, or no fields if there is no such job.',
+        'Finds a job that the queue has or retains. Argument: set one of `id`, `key` and `unique`. Result: `id` and `body`, or no fields if there is no such job.',
       text: (_, queue) => `${queuePrefix(queue)}job lookup`,
     }),
     'queue.jobs': read(212, {
       since: 5,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_READ_ACCESS,
-      argument: namedFields({
-        state: jobState,
-        priority,
-        by_finish: flag,
-        reverse: flag,
-        brief: flag,
-        offset: quantity('offset', u53),
-        most: clamped('most', u32, messages_per_command_max.value, 1),
-        cursor: CURSOR,
-      }),
+      ...READS_QUEUE,
+      argument: namedParams(
+        param('state', jobState, 'the state of the jobs (default: all except `completed`)'),
+        param('priority', priority, 'the priority of the jobs'),
+        param('by_finish', flag, 'list the most recently finished job first'),
+        param('reverse', flag, 'reverse the order'),
+        param('brief', flag, 'omit details of a job that has not completed'),
+        param('offset', quantity('offset', u53), 'the number of jobs to skip'),
+        JOBS_MAX,
+        PAGE_CURSOR,
+      ),
       result: namedFields({ jobs: list(JOB_ROW, messages_per_command_max.value), cursor: CURSOR, offset: u53 }),
       description:
-        'Lists jobs in delivery order. Argument: `state` (default: all except `completed`) and `priority` select jobs. `by_finish`: list the most recently finished job first, which is possible for `dead` and the only order for `completed`. `reverse`: reverse the order. `offset`: skip this many jobs. `most`: the page size. `brief`: of a job that has not completed, omit the stack trace, the progress and all attributes except `name` and `key`. `cursor`: from the previous result, or `[priority, job ID]` to start after that job, or with `by_finish`, `[job ID]`. Result: `jobs`: each as from `queue.get`. A page can be shorter than `most`, such as on a replica that must read the bodies from disk. If the result has a `cursor`, more jobs can follow, even after an empty page: repeat the read with that `cursor` and the returned `offset`.',
+        'Lists jobs in delivery order. Argument: `by_finish` is possible for `dead`, and the only order for `completed`. `brief` omits the stack trace, the progress and all attributes except `name` and `key`. To start after a job, set `cursor` to `[priority, job ID]`, or with `by_finish` to `[job ID]`. Result: `jobs`: each as from `queue.get`. A page can be shorter than `most`, such as on a replica that must read the bodies from disk. If the result has a `cursor`, more jobs can follow, even after an empty page: repeat the read with that `cursor` and the returned `offset`.',
       text: (_, queue) => `${queuePrefix(queue)}peek`,
     }),
     'queue.counts': read(213, {
       since: 5,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_READ_ACCESS,
-      argument: namedFields({ priority }),
+      ...READS_QUEUE,
+      argument: namedParams(param('priority', priority, 'the only priority to count')),
       result: namedFields({
         ready: u53,
         delayed: u53,
@@ -190,33 +174,35 @@ export const JOB_ADMIN_SERVICE = {
         workers: u53,
       }),
       description:
-        'Counts the jobs of a queue. Argument: `priority`: count only the jobs with this priority. Result: the count of each state, and for the whole queue `oldest_ms` (the age of the oldest ready job) and `workers`.',
+        'Counts the jobs of a queue. Result: the count of each state, and for the whole queue `oldest_ms` (the age of the oldest ready job) and `workers`.',
       text: (_, queue) => `${queuePrefix(queue)}counts`,
     }),
     'queue.clean': command(214, {
       since: 5,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
-      argument: namedFields({ state: jobState, older_than_ms: quantity('older_than_ms', u53), id, cursor: CURSOR }),
+      ...WRITES_QUEUE,
+      argument: namedParams(
+        param('state', jobState, 'the state of the jobs (default without `id`: all except `taken` and `completed`)'),
+        param('older_than_ms', quantity('older_than_ms', u53), 'without `id`, the minimum age of the jobs'),
+        param('id', id, 'the one job to remove, which can be a retained completed job'),
+        PAGE_CURSOR,
+      ),
       result: namedFields({ count: u53, state: jobState, cursor: CURSOR }),
       description:
-        'Removes one job in any state, or a page of jobs by their state and age. Argument: `id`: the one job, which can be a retained completed job; with `state`, the command fails with `WRONG_STATE` if the job is in another state. `state`: without `id`, the state of the jobs (default: all except `taken` and `completed`). `older_than_ms`: without `id`, the minimum age, counted from the end of a completed or dead job and from the creation of another job; a job whose creation time was not recorded stays. `cursor`: from the previous result. Result: `count`; with `id`, the `state` that the job had; and a `cursor` if the command must be repeated. Fails with `NOT_FOUND` if the job `id` is unknown.',
-      text(argument, queue) {
-        const { id: jobId, state, older_than_ms } = fromPairs(argument);
-        if (jobId !== undefined) return `${queuePrefix(queue)}job ${jobId} cancel --completed`;
+        'Removes one job in any state, or a page of jobs by their state and age. The age counts from the end of a completed or dead job, and from the creation of another job; a job whose creation time was not recorded stays. Result: `count`; with `id`, the `state` that the job had; and a `cursor` if the command must be repeated. Fails with `NOT_FOUND` if the job `id` is unknown, and with `WRONG_STATE` if that job is not in the given `state`.',
+      text({ id, state, older_than_ms }, queue) {
+        if (id !== undefined) return `${queuePrefix(queue)}job ${id} cancel --completed`;
         return `${queuePrefix(queue)}purge${state ? ` ${state}` : ''}${formatMsFlag('older-than', older_than_ms ?? 0)}`;
       },
     }),
     'queue.rerun': command(215, {
       since: 5,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
+      ...WRITES_QUEUE,
       grows: true,
-      argument: namedFields({ id }),
+      argument: namedParams(JOB_ID),
       result: namedFields({ state: jobState }),
       description:
-        'Like `queue.retry`, but also returns a retained completed job to its queue, with its ID and without its result. Argument: `id`: the job ID. Result: the new `state` of the job.',
-      text: (argument, queue) => `${queuePrefix(queue)}job ${fromPairs(argument).id ?? 0} retry --completed`,
+        'Like `queue.retry`, but also returns a retained completed job to its queue, with its ID and without its result. Result: the new `state` of the job.',
+      text: ({ id = 0 }, queue) => `${queuePrefix(queue)}job ${id} retry --completed`,
     }),
     'queue.retry_many': command(209, {
       since: 5,
@@ -225,8 +211,8 @@ export const JOB_ADMIN_SERVICE = {
       argument: JOB_LIST,
       result: u53,
       description:
-        'Redrives dead letters of any queues of one shard atomically, in the given order. Argument: `[[[queue, job ID]...]]`. Result: the number of jobs that were dead letters; the others are ignored. To retry a flow, list each child before its parent. Fails with `QUEUE_FULL`, and changes nothing, if a queue has no capacity.',
-      text: ([jobs], queue) => `${queuePrefix(queue)}retry ${jobs.length} jobs`,
+        'Redrives dead letters of any queues of one shard atomically, in the given order. Result: the number of jobs that were dead letters; the others are ignored. To retry a flow, list each child before its parent. Fails with `QUEUE_FULL`, and changes nothing, if a queue has no capacity.',
+      text: ({ jobs }, queue) => `${queuePrefix(queue)}retry ${jobs.length} jobs`,
     }),
     'queue.discard_many': command(210, {
       since: 5,
@@ -235,44 +221,45 @@ export const JOB_ADMIN_SERVICE = {
       argument: JOB_LIST,
       result: u53,
       description:
-        'Removes jobs from any queues of one shard atomically, in the given order. Argument: `[[[queue, job ID]...]]`. Result: the number of jobs that were removed; missing jobs are ignored. To cancel a flow, list each parent before its children.',
-      text: ([jobs], queue) => `${queuePrefix(queue)}cancel ${jobs.length} jobs`,
+        'Removes jobs from any queues of one shard atomically, in the given order. Result: the number of jobs that were removed; missing jobs are ignored. To cancel a flow, list each parent before its children.',
+      text: ({ jobs }, queue) => `${queuePrefix(queue)}cancel ${jobs.length} jobs`,
     }),
     'queue.reschedule': command(203, {
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
-      argument: tuple(id, quantity('delay_ms', u53)),
+      ...WRITES_QUEUE,
+      argument: params(JOB_ID, param('delay_ms', delay_ms, 'the new delay; 0 makes the job ready')),
       result: named('nil', any),
       description:
-        'Replaces the remaining delay of a delayed job. Argument: `[job ID, delay_ms]`, where a delay of 0 makes the job ready. Result: nil. The expiry period of the job moves with its delay. For a recurring message, the command sets the time of the next copy. Fails with `WRONG_STATE` if the job is not delayed or its message group is throttled beyond the new delay, and with `NOT_FOUND` if it is unknown.',
-      text: ([jobId, delay_ms], queue) =>
-        `${queuePrefix(queue)}job ${jobId} ${delay_ms === 0 ? 'promote' : `reschedule ${formatExactMs(delay_ms)}`}`,
+        'Replaces the remaining delay of a delayed job. Result: nil. The expiry period of the job moves with its delay. For a recurring message, the command sets the time of the next copy. Fails with `WRONG_STATE` if the job is not delayed or its message group is throttled beyond the new delay, and with `NOT_FOUND` if it is unknown.',
+      text: ({ id, delay_ms }, queue) =>
+        `${queuePrefix(queue)}job ${id} ${delay_ms === 0 ? 'promote' : `reschedule ${formatExactMs(delay_ms)}`}`,
     }),
     'queue.completed': read(204, {
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_READ_ACCESS,
+      ...READS_QUEUE,
       supersededBy: 'queue.jobs',
-      argument: tuple(id, identifier('cursor', u53), clamped('most', u32, messages_per_command_max.value, 1)),
+      argument: params(
+        param('before', id, 'the job before whose completion to start, or 0'),
+        param('cursor', identifier('cursor', u53), 'the cursor of the previous result, or 0'),
+        JOBS_MAX,
+      ),
       result: tuple(list(JOB_ROW, messages_per_command_max.value), u53),
       description:
-        'Lists the completed jobs that a queue retains, most recently completed first. Argument: `[job ID or 0, cursor or 0, most]`, which selects up to `most` jobs that completed before the job with that ID. Result: `[[job as from queue.get...], next cursor]`. A page can be short or empty: start with the cursor 0, and repeat with each returned cursor until it is 0. Fails with `INVALID` if the queue retains no events.',
+        'Lists the completed jobs that a queue retains, most recently completed first. Result: `[[job as from queue.get...], next cursor]`. A page can be short or empty: start with the cursor 0, and repeat with each returned cursor until it is 0. Fails with `INVALID` if the queue retains no events.',
       text: (_, queue) => `${queuePrefix(queue)}completed`,
     }),
     'queue.removals': read(205, {
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
-      argument: tuple(orNull(identifier('count', u53))),
+      ...WRITES_QUEUE,
+      argument: params(param('known', orNull(identifier('count', u53)), 'the last count received, or nil')),
       result: u53,
       subscription: {
         topic: (_, queue) => ({ name: queueOrDefault(queue), item: REMOVALS_TOPIC_ITEM }),
-        next: (_, count): [number] => [count],
-        isEmpty: ([known], count) => count === known,
+        next: (_, count) => ({ known: count }),
+        isEmpty: ({ known }, count) => count === known,
       },
       description:
-        'Counts the jobs of the whole shard that were removed while in flight. As a subscription, it sends the count after each such removal from the queue, so that a worker can send `queue.missing` immediately. Argument: `[last count received, or nil]`. Result: the count.',
+        'Counts the jobs of the whole shard that were removed while in flight. As a subscription, it sends the count after each such removal from the queue, so that a worker can send `queue.missing` immediately. Result: the count.',
       text: (_, queue) => `${queuePrefix(queue)}queue.removals`,
     }),
   },

@@ -6,7 +6,7 @@ import { limitedGauge } from '../../primitives/metric.js';
 import { param, params } from '../../primitives/params.js';
 import { command, limit, read, scaledLimit } from '../service.js';
 import { JOB_REFERENCE } from './bullmq.js';
-import { QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
+import { queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 
 export const VALUE_ID_LENGTH = 32;
 /** The size of each chunk of a value except the last. */
@@ -51,8 +51,7 @@ export const JOB_CHUNK_SERVICE = {
   operations: {
     'queue.upload': command(143, {
       since: 8,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
+      ...WRITES_QUEUE,
       grows: true,
       argument: params(
         ID,
@@ -68,8 +67,7 @@ export const JOB_CHUNK_SERVICE = {
     }),
     'queue.download': read(145, {
       since: 8,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_READ_ACCESS,
+      ...READS_QUEUE,
       argument: params(ID, INDEX),
       result: orNull(chunk),
       description:
@@ -79,8 +77,7 @@ export const JOB_CHUNK_SERVICE = {
     'queue.release_value': command(146, {
       since: 8,
       isHousekeeping: true,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
+      ...WRITES_QUEUE,
       argument: params(ID),
       result: orNull(u32),
       description:

@@ -3,17 +3,12 @@
 import { type FieldValue, flag, list, orNull, text, tuple, u32, u53 } from '../../../encoding/fields.js';
 import { LIMITS } from '../../../limits.js';
 import { clamped, opaqueBytes, quantity, ranged } from '../../primitives/bounds.js';
-import { fromPairs, namedFields, type ValuesByName } from '../../primitives/named-values.js';
+import { namedFields, namedParams, type ValuesByName } from '../../primitives/named-values.js';
+import { param } from '../../primitives/params.js';
 import { formatExactMs } from '../command-format.js';
 import { command, limit, read } from '../service.js';
 import { body, delay_ms, delivery, id, priority, reason, stackTrace } from './queue-fields.js';
-import {
-  QUEUE_LIMIT_DECLARATIONS,
-  QUEUE_NAMING,
-  QUEUE_READ_ACCESS,
-  QUEUE_WRITE_ACCESS,
-  queuePrefix,
-} from './queue-model.js';
+import { QUEUE_LIMIT_DECLARATIONS, queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 
 const limits = {
   job_state_bytes_max: limit(
@@ -40,21 +35,23 @@ const ENTRIES = list(tuple(entryName, entryValue), ENTRIES_MAX);
 const ENTRY_CHANGES = list(tuple(entryName, orNull(entryValue)), ENTRIES_MAX);
 export const LOG_LINES = list(text(limits.job_log_line_length_max.value), LINES_MAX);
 
-const UPDATE = namedFields({
-  id,
-  delivery,
-  body,
-  priority,
-  free_unique: flag,
-  detach: flag,
-  state: ENTRY_CHANGES,
-  steps: ENTRY_CHANGES,
-  log: LOG_LINES,
-  keep_lines: clamped('keep_lines', u32, LINES_MAX),
-  release_ms: delay_ms,
-  sleeps: list(entryName, ENTRIES_MAX),
-  reject: tuple(reason, stackTrace),
-});
+const JOB = param('id', id, 'the ID of the job (required)');
+const DELIVERY = param('delivery', delivery, 'a delivery number; if the job was redelivered since: `STALE_RECEIPT`');
+const UPDATE = namedParams(
+  JOB,
+  DELIVERY,
+  param('body', body, 'the new body'),
+  param('priority', priority, 'the new priority'),
+  param('free_unique', flag, 'give up the unique key, and no longer wait for or block a job with that key'),
+  param('detach', flag, 'leave the flow; the parent sees the job as `removed`, and stops waiting without failing'),
+  param('state', ENTRY_CHANGES, 'the state entries to set, or with nil to delete'),
+  param('steps', ENTRY_CHANGES, 'the step results to set, or with nil to delete'),
+  param('log', LOG_LINES, 'the lines to append to the log of the job'),
+  param('keep_lines', clamped('keep_lines', u32, LINES_MAX), 'how many of the newest lines the log then keeps'),
+  param('release_ms', delay_ms, 'requeue the job after this delay, without counting a failure'),
+  param('sleeps', list(entryName, ENTRIES_MAX), 'with `release_ms`, the names under which its end is stored'),
+  param('reject', tuple(reason, stackTrace), '`[reason, stack trace]`, to move the job to the dead-letter queue'),
+);
 const SAVED_STATE = namedFields({ state: ENTRIES, steps: ENTRIES, sleeps: list(tuple(entryName, u53), ENTRIES_MAX) });
 
 export type JobUpdateField = FieldValue<typeof UPDATE>[number];
@@ -69,14 +66,12 @@ export const JOB_UPDATE_SERVICE = {
     'queue.update': command(226, {
       handlesJobs: true,
       since: 5,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
+      ...WRITES_QUEUE,
       argument: UPDATE,
       result: namedFields({ log_lines: u32 }),
       description:
-        'Changes one job, all or nothing. Argument: `[[name, value]...]`. `id`: the job ID (required). `delivery`: a delivery number; the command fails with `STALE_RECEIPT` if the job was redelivered since. `body`: the new body. `priority`: the new priority. `free_unique`: the job gives up its unique key, and no longer waits for a job with that key or blocks one. `detach`: the job leaves its flow; its parent sees it as `removed`, and stops waiting for it without failing. `state`: the state entries to set, or with nil to delete. `steps`: the step results to set, or with nil to delete. `log`: lines to append to the log of the job. `keep_lines`: how many of the newest lines the log keeps after that (0 clears it). The following names end the delivery, which must be in flight. `release_ms`: requeues the job after this delay, without counting a failure. `sleeps`: with `release_ms`, the names under which the end of that delay is stored. `reject`: `[reason, stack trace]`, which moves the job to the dead-letter queue. Result: `[[name, value]...]`, with `log_lines`, the new number of lines, if `log` or `keep_lines` was given. Fails with `NOT_FOUND` if the job is unknown, with `TOO_BIG` or `QUEUE_FULL` at a limit, and with `WRONG_STATE` if a job would become too large for a delivery that its worker has not confirmed yet. `queue.work` delivers a job that has state entries, step results or sleeps with the property `state`: the result of `queue.state` encoded as bytes, or nil if it has more than 4,096 bytes.',
-      text: (fields, queue) => {
-        const { id: jobId = 0, delivery: number, release_ms, reject, ...changes } = fromPairs(fields);
+        'Changes one job, all or nothing. Argument: `release_ms`, `sleeps` and `reject` end the delivery, which must be in flight. A `keep_lines` of 0 clears the log. Result: `[[name, value]...]`, with `log_lines`, the new number of lines, if `log` or `keep_lines` was given. Fails with `NOT_FOUND` if the job is unknown, with `TOO_BIG` or `QUEUE_FULL` at a limit, and with `WRONG_STATE` if a job would become too large for a delivery that its worker has not confirmed yet. `queue.work` delivers a job that has state entries, step results or sleeps with the property `state`: the result of `queue.state` encoded as bytes, or nil if it has more than 4,096 bytes.',
+      text: ({ id: jobId = 0, delivery: number, release_ms, reject, ...changes }, queue) => {
         const words = [`update ${jobId}${number === undefined ? '' : `.${number}`}`, ...Object.keys(changes)];
         if (release_ms !== undefined) words.push(`--release ${formatExactMs(release_ms)}`);
         if (reject !== undefined) words.push('--reject');
@@ -85,28 +80,26 @@ export const JOB_UPDATE_SERVICE = {
     }),
     'queue.state': read(227, {
       since: 5,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_READ_ACCESS,
-      argument: namedFields({ id, delivery }),
+      ...READS_QUEUE,
+      argument: namedParams(JOB, DELIVERY),
       result: SAVED_STATE,
       description:
-        'Returns what `queue.update` has saved for a job. Argument: `[[name, value]...]`. `id`: the job ID (required). `delivery`: a delivery number; the read fails with `STALE_RECEIPT` if the job was redelivered since. Result: `[[name, value]...]`, without empty lists. `state`, `steps`: `[[name, value]...]`. `sleeps`: `[[name, wake time as Unix time in ms]...]`. Fails with `NOT_FOUND` if the job is unknown.',
-      text: (fields, queue) => `${queuePrefix(queue)}queue.state ${fromPairs(fields).id ?? 0}`,
+        'Returns what `queue.update` has saved for a job. Result: `[[name, value]...]`, without empty lists. `state`, `steps`: `[[name, value]...]`. `sleeps`: `[[name, wake time as Unix time in ms]...]`. Fails with `NOT_FOUND` if the job is unknown.',
+      text: ({ id = 0 }, queue) => `${queuePrefix(queue)}queue.state ${id}`,
     }),
     'queue.logs': read(228, {
       since: 5,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_READ_ACCESS,
-      argument: namedFields({
-        id,
-        offset: quantity('offset', u32),
-        most: clamped('most', u32, LINES_MAX),
-        reverse: flag,
-      }),
+      ...READS_QUEUE,
+      argument: namedParams(
+        JOB,
+        param('offset', quantity('offset', u32), 'how many lines to skip in the selected order (default: 0)'),
+        param('most', clamped('most', u32, LINES_MAX), 'the maximum number of lines (default: all)'),
+        param('reverse', flag, 'return the newest line first'),
+      ),
       result: namedFields({ lines: LOG_LINES, total: u32 }),
       description:
-        'Returns lines of the log of a job. Argument: `[[name, value]...]`. `id`: the job ID (required). `reverse`: if true, the newest line comes first. `offset`: how many lines to skip in that order (default: 0). `most`: the maximum number of lines (default: all). Result: `[[name, value]...]` with `lines`, and `total`, the number of lines in the log. Fails with `NOT_FOUND` if the job is unknown.',
-      text: (fields, queue) => `${queuePrefix(queue)}job-log ${fromPairs(fields).id ?? 0}`,
+        'Returns lines of the log of a job. Result: `[[name, value]...]` with `lines`, and `total`, the number of lines in the log. Fails with `NOT_FOUND` if the job is unknown.',
+      text: ({ id = 0 }, queue) => `${queuePrefix(queue)}job-log ${id}`,
     }),
   },
 } as const;

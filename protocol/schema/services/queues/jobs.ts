@@ -12,7 +12,7 @@ import { HEADER_LIMITS } from './job-headers.js';
 import { formatJobOptions, JOB_OPTION_LIST } from './job-options.js';
 import { WORK_ACK } from './queue-delivery.js';
 import { BODY, id, RECEIPT, TARGET_QUEUE } from './queue-fields.js';
-import { DEFAULT_QUEUE, QUEUE_NAMING, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
+import { DEFAULT_QUEUE, QUEUE_NAMING, queuePrefix, WRITES_QUEUE } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
 
 const { messages_per_command_max: batchLimit } = QUEUE_SERVICE.limits;
@@ -60,8 +60,7 @@ export const JOB_SERVICE = {
     'queue.add': command(200, {
       addsJobs: true,
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
+      ...WRITES_QUEUE,
       grows: true,
       argument: params(param('jobs', list(params(BODY, OPTIONS), batchLimit.value), 'the jobs to add')),
       result: ADD_RESULTS,

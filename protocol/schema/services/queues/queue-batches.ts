@@ -1,12 +1,12 @@
 /** Declares `queue.batch`: several queue commands in one log entry, each with its own outcome. */
 
 import { encode } from '../../../encoding/codec.js';
-import { any, FieldError, type FieldValue, list, named, text, tuple, u32 } from '../../../encoding/fields.js';
+import { any, FieldError, type FieldValue, list, named, text, u32 } from '../../../encoding/fields.js';
 import { MsgpackReader } from '../../../encoding/reader.js';
 import { createScratchBuffer, MsgpackWriter } from '../../../encoding/writer.js';
 import { LIMITS } from '../../../limits.js';
 import { identifier, opaqueBytes } from '../../primitives/bounds.js';
-import { param, params } from '../../primitives/params.js';
+import { type Decoded, param, params } from '../../primitives/params.js';
 import { NO_PERMISSION, writeAccess } from '../../primitives/permissions.js';
 import { LANE_SERVICE } from '../lanes.js';
 import { command, limit, type Operation } from '../service.js';
@@ -84,9 +84,9 @@ const BATCHED = params(
   param('operation', identifier('operation', u32), 'the operation number'),
   param('argument', opaqueBytes('argument', batch_bytes_max.value), 'the encoded argument'),
 );
-const BATCH_ARGUMENT = tuple(
-  list(text(LIMITS.name_length_max), batch_queues_max.value),
-  list(BATCHED, batch_commands_max.value),
+const BATCH_ARGUMENT = params(
+  param('queues', list(text(LIMITS.name_length_max), batch_queues_max.value), 'the queues of the commands'),
+  param('commands', list(BATCHED, batch_commands_max.value), 'the commands'),
 );
 export const BATCH_FAILURE = params(
   param('position', u32, 'the position of the failed command in the batch'),
@@ -103,7 +103,7 @@ export const BATCH_RESULT = params(
   param('failures', list(BATCH_FAILURE, batch_commands_max.value), 'the errors'),
 );
 
-export type BatchArgument = FieldValue<typeof BATCH_ARGUMENT>;
+export type BatchFields = Decoded<typeof BATCH_ARGUMENT>;
 /** The error of one command: [position in the batch, code, message, details]. */
 export type BatchFailure = FieldValue<typeof BATCH_FAILURE>;
 
@@ -111,12 +111,12 @@ const BATCH_OPERATION = command(195, {
   since: 4,
   needs: NO_PERMISSION,
   grows: (body) =>
-    decodeBatch(body)?.[1]
-      .map(BATCHED.toFields)
+    decodeBatch(body)
+      ?.commands.map(BATCHED.toFields)
       .some(({ operation, argument }) => findBatchable(operation, argument)?.grows(argument)) ?? true,
   argument: BATCH_ARGUMENT,
   result: BATCH_RESULT,
-  description: `Runs several commands for the queues of one shard, in order. Each command succeeds or fails as if it had been sent alone, also if it is invalid or forbidden, or needs disk space. Waiting consumers are served after the last command. Argument: \`[[queue...], [command...]]\`. The operations are ${BATCHABLE_NAMES.map((name) => `\`${name}\``).join(', ')}; an ack must have no follow-up messages. \`lane.void\` with the argument \`[]\` is a placeholder that fails with \`VOID\`. Any other command fails with \`UNKNOWN_COMMAND\`. Result: every error in \`failures\` is definite. Its message can be empty, for example in the response to a retry.`,
+  description: `Runs several commands for the queues of one shard, in order. Each command succeeds or fails as if it had been sent alone, also if it is invalid or forbidden, or needs disk space. Waiting consumers are served after the last command. Argument: The operations are ${BATCHABLE_NAMES.map((name) => `\`${name}\``).join(', ')}; an ack must have no follow-up messages. \`lane.void\` with the argument \`[]\` is a placeholder that fails with \`VOID\`. Any other command fails with \`UNKNOWN_COMMAND\`. Result: every error in \`failures\` is definite. Its message can be empty, for example in the response to a retry.`,
   text: (batch) => formatBatch(batch, (verb = 'void') => verb),
   summary: (batch) => formatBatch(batch, (verb = 'cancelled') => CLI_VERBS[verb] ?? verb),
 });
@@ -157,15 +157,15 @@ export function encodeBatch(commands: readonly BatchedCommand[]): Buffer {
 }
 
 /** Returns undefined if `body` is not a `queue.batch` argument. The commands share memory with `body`. */
-export function decodeBatch(body: Buffer): BatchArgument | undefined {
+export function decodeBatch(body: Buffer): BatchFields | undefined {
   return reader.tryReadArray(body, 2, () => {
     const queues = readQueues();
-    const commands: BatchArgument[1] = [];
+    const commands: BatchFields['commands'] = [];
     for (let remaining = reader.arrayLength(batch_commands_max.value); remaining > 0; remaining--) {
       if (reader.arrayLength(3) !== 3) throw new FieldError('expected a list of 3 items');
       commands.push([reader.u32(), reader.u32(), reader.view(batch_bytes_max.value)]);
     }
-    return [queues, commands];
+    return { queues, commands };
   });
 }
 
@@ -199,7 +199,7 @@ const CLI_VERBS: Readonly<Record<string, string>> = {
 };
 
 /** `labelOf` receives the name of an operation without its service, or undefined for a cancelled command. */
-function formatBatch([queues, commands]: BatchArgument, labelOf: (verb?: string) => string): string {
+function formatBatch({ queues, commands }: BatchFields, labelOf: (verb?: string) => string): string {
   const countsByQueue = new Map<string, Map<string, number>>();
   for (const [position, operation] of commands) {
     const verb = BATCHABLE_BY_NUMBER.get(operation)?.name.slice('queue.'.length);

@@ -9,24 +9,27 @@ import { scopedListing } from '../scoped.js';
 import { command, read } from '../service.js';
 import {
   BLOCKED_COUNT_NOTE,
+  BODY,
   batchLimit,
   body,
   bulkResult,
   every_ms,
   formatSettings,
   id,
-  limits,
   MESSAGE_ID,
-  maxCount,
+  MESSAGE_PAGE,
+  MOVES_MAX,
   messageState,
   messageStateOrAll,
+  NAME_PAGE,
   NEW_MESSAGES,
   name,
+  PAGE_SIZE,
   QUEUE_SUMMARY_FIELDS,
   reason,
   stackTrace,
 } from './queue-fields.js';
-import { PRIORITY, QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
+import { PRIORITY, QUEUE_NAMING, queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 import { NAMED_SETTINGS, SETTING_CHANGES, SETTING_ENTRIES } from './queue-settings.js';
 
 const SETTINGS_HELP_TEXT = SETTING_ENTRIES.map(([name, setting]) => {
@@ -55,10 +58,10 @@ const LIST_QUEUES = read(31, {
   since: 2,
   nameRule: QUEUE_NAMING,
   needs: READ_ALL_ACCESS,
-  argument: tuple(name, name, maxCount),
+  argument: params(param('glob', name, 'the pattern that the names must match'), ...NAME_PAGE),
   result: list(LISTED_QUEUE, batchLimit.value),
-  description: `Lists the queues of one shard in name order. Argument: \`[glob, after, most]\`, which selects up to \`most\` queues whose names match \`glob\` and sort after the name \`after\`. Result: one row per queue. ${BLOCKED_COUNT_NOTE} If the queue has a rate limit or a timed pause, \`blocked\` is followed by \`[rate, rate_period_ms, group_rate, group_rate_period_ms, ms until the pause ends]\`.`,
-  text: ([glob]) => `queues ${glob}`,
+  description: `Lists the queues of one shard in name order. Result: one row per queue. ${BLOCKED_COUNT_NOTE} If the queue has a rate limit or a timed pause, \`blocked\` is followed by \`[rate, rate_period_ms, group_rate, group_rate_period_ms, ms until the pause ends]\`.`,
+  text: ({ glob }) => `queues ${glob}`,
 });
 
 export const REDRIVE_POSITION = params(
@@ -85,34 +88,31 @@ export const CORE_OPERATIONS = {
   'queue.enqueue': command(16, {
     addsJobs: true,
     since: 1,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     grows: true,
-    nameRule: QUEUE_NAMING,
-    argument: tuple(body),
+    argument: params(BODY),
     malformedMessage: 'invalid argument for queue.enqueue: expected [body], with the body as bytes',
     result: u53,
     description:
-      'Appends a message with priority 4 to a queue. Argument: `[body]`, where the body is any MessagePack value, encoded as bytes. Result: the message ID, which is higher than all earlier IDs in this queue.',
-    text: ([value], queue) => `${queuePrefix(queue)}enqueue(${formatMsgpack(value)})`,
+      'Appends a message with priority 4 to a queue. Result: the message ID, which is higher than all earlier IDs in this queue.',
+    text: ({ body }, queue) => `${queuePrefix(queue)}enqueue(${formatMsgpack(body)})`,
   }),
   'queue.enqueue_many': command(109, {
     addsJobs: true,
     since: 4,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     grows: true,
-    argument: tuple(list(body, batchLimit.value)),
+    argument: params(param('bodies', list(body, batchLimit.value), 'the bodies of the messages')),
     result: list(u53, batchLimit.value),
     description:
-      'Appends several messages to a queue, as if by one `queue.enqueue` each, in order. Argument: `[[body...]]`. Result: the ID of each message, or 0 if the queue had no capacity for that message. If no message is accepted, the command fails with the error of the first.',
-    text: ([bodies], queue) => `${queuePrefix(queue)}enqueue ${bodies.length} messages`,
+      'Appends several messages to a queue, as if by one `queue.enqueue` each, in order. Result: the ID of each message, or 0 if the queue had no capacity for that message. If no message is accepted, the command fails with the error of the first.',
+    text: ({ bodies }, queue) => `${queuePrefix(queue)}enqueue ${bodies.length} messages`,
   }),
   'queue.produce': command(20, {
     addsJobs: true,
     since: 2,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     grows: true,
-    nameRule: QUEUE_NAMING,
     argument: params(NEW_MESSAGES, param('every_ms', every_ms, 'the interval at which the messages recur, or 0')),
     result: list(tuple(id, flag), batchLimit.value),
     description:
@@ -130,8 +130,7 @@ export const CORE_OPERATIONS = {
   'queue.line': command(108, {
     addsJobs: true,
     since: 3,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     grows: true,
     argument: params(param('group', name, 'the message group'), NEW_MESSAGES),
     result: list(tuple(id, flag), batchLimit.value),
@@ -143,88 +142,73 @@ export const CORE_OPERATIONS = {
   }),
   'queue.size': read(18, {
     since: 1,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_READ_ACCESS,
-    argument: tuple(),
+    ...READS_QUEUE,
+    argument: params(),
     malformedMessage: 'invalid argument for queue.size: expected []',
     result: u53,
-    description: 'Counts the messages of a queue that are ready for delivery. Argument: `[]`. Result: the count.',
+    description: 'Counts the messages of a queue that are ready for delivery. Result: the count.',
     text: (_, queue) => `${queuePrefix(queue)}queue.size`,
   }),
   'queue.peek': read(138, {
     since: 4,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_READ_ACCESS,
-    argument: tuple(messageStateOrAll, clamped('priority', u32, PRIORITY.highest), id, maxCount),
+    ...READS_QUEUE,
+    argument: params(param('state', messageStateOrAll, 'the state to list, or `""` for all'), ...MESSAGE_PAGE),
     result: list(PEEKED_MESSAGE, batchLimit.value),
     description:
-      'Lists the messages of a queue without taking them. The argument and the result are those of `queue.look`, except for one state: a message that waits for an earlier message of its message group is `blocked` instead of `delayed`.',
-    text: ([filter], queue) => `${queuePrefix(queue)}peek ${filter}`,
+      'Lists the messages of a queue without taking them. It works like `queue.look`, except for one state: a message that waits for an earlier message of its message group is `blocked` instead of `delayed`.',
+    text: ({ state }, queue) => `${queuePrefix(queue)}peek ${state}`,
   }),
   'queue.find': read(98, {
     since: 3,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_READ_ACCESS,
-    argument: tuple(),
+    ...READS_QUEUE,
+    argument: params(),
     result: QUEUE_STATUS,
-    description: `Returns the statistics and settings of one queue. Argument: \`[]\`. Result: ${BLOCKED_COUNT_NOTE}`,
+    description: `Returns the statistics and settings of one queue. Result: ${BLOCKED_COUNT_NOTE}`,
     text: (_, queue) => `${queuePrefix(queue)}queue.find`,
   }),
   'queue.list': LIST_QUEUES,
   'queue.list_scoped': scopedListing(161, 'queue', 'queue.list', LIST_QUEUES),
   'queue.stacks': read(97, {
     since: 3,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_READ_ACCESS,
-    argument: tuple(list(id, batchLimit.value)),
+    ...READS_QUEUE,
+    argument: params(param('ids', list(id, batchLimit.value), 'the IDs of the messages')),
     result: list(stackTrace, batchLimit.value),
     description:
-      'Returns the stack traces that workers reported with the last failures of messages. Argument: `[[message ID...]]`. Result: one stack trace per ID, or `""` where none is stored. Fails with `TOO_BIG` if the traces do not fit one response; those of 170 messages always fit.',
+      'Returns the stack traces that workers reported with the last failures of messages. Result: one stack trace per ID, or `""` where none is stored. Fails with `TOO_BIG` if the traces do not fit one response; those of 170 messages always fit.',
     text: (_, queue) => `${queuePrefix(queue)}queue.stacks`,
   }),
   'queue.workers': read(250, {
     since: 5,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_READ_ACCESS,
-    argument: tuple(identifier('session', u53), clamped('most', u32, batchLimit.value)),
+    ...READS_QUEUE,
+    argument: params(param('after', identifier('session', u53), 'the session ID after which to start'), PAGE_SIZE),
     result: list(tuple(u53, u53, flag), batchLimit.value),
     description:
-      'Lists the sessions that have jobs of a queue in flight or wait for its jobs, in ID order. Argument: `[session ID after which to start, page size]`. Result: `[[session ID, jobs in flight, whether it waits]...]`. Only an empty page is the last.',
+      'Lists the sessions that have jobs of a queue in flight or wait for its jobs, in ID order. Result: `[[session ID, jobs in flight, whether it waits]...]`. Only an empty page is the last.',
     text: (_, queue) => `${queuePrefix(queue)}queue.workers`,
   }),
   'queue.configure': command(183, {
     since: 4,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(SETTING_CHANGES),
+    ...WRITES_QUEUE,
+    argument: params(param('changes', SETTING_CHANGES, 'the settings to change')),
     malformedMessage:
       'invalid argument for queue.configure: expected [[[name, value]...]], with known settings and their types',
     result: NAMED_SETTINGS,
-    description: `Changes any settings of a queue atomically: if one value is rejected, none changes. It replaces \`queue.set\`, \`queue.keep\` and \`queue.rate\`. Argument: \`[[[name, value]...]]\`. ${SETTINGS_HELP_TEXT} Result: all settings, as from \`queue.settings\`.`,
-    text: ([changes], queue) => formatSettings(Object.fromEntries(changes), queue),
+    description: `Changes any settings of a queue atomically: if one value is rejected, none changes. It replaces \`queue.set\`, \`queue.keep\` and \`queue.rate\`. Argument: ${SETTINGS_HELP_TEXT} Result: all settings, as from \`queue.settings\`.`,
+    text: ({ changes }, queue) => formatSettings(Object.fromEntries(changes), queue),
   }),
   'queue.settings': read(184, {
     since: 4,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_READ_ACCESS,
-    argument: tuple(),
+    ...READS_QUEUE,
+    argument: params(),
     result: NAMED_SETTINGS,
     description:
-      'Returns all settings of a queue, which `queue.configure` describes. Argument: `[]`. Result: `[[name, value]...]`. A client must ignore names that it does not know.',
+      'Returns all settings of a queue, which `queue.configure` describes. Result: `[[name, value]...]`. A client must ignore names that it does not know.',
     text: (_, queue) => `${queuePrefix(queue)}queue.settings`,
   }),
   'queue.redrive_page': command(208, {
     since: 5,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
-    argument: params(
-      param(
-        'most',
-        clamped('most', u32, limits.moves_per_command_max.value),
-        'the maximum number to move, or 0 for all',
-      ),
-      param('cursor', REDRIVE_CURSOR, 'the cursor of the previous result, or nil'),
-    ),
+    ...WRITES_QUEUE,
+    argument: params(MOVES_MAX, param('cursor', REDRIVE_CURSOR, 'the cursor of the previous result, or nil')),
     result: tuple(u53, REDRIVE_CURSOR),
     description:
       'Moves dead letters back into their queue, in delivery order and as far as the queue has capacity. They become ready at their original positions, with a failure count of 0. Result: `[number moved, next cursor]`. One command moves as many messages as its work budget allows. Start with the cursor nil, and repeat with each returned cursor until it is nil. The cursor skips the messages that fail again between the commands, and those that were added after the first command. Fails with `QUEUE_FULL` if the next dead letter does not fit.',
@@ -233,8 +217,7 @@ export const CORE_OPERATIONS = {
   'queue.clear': command(139, {
     audit: 'always',
     since: 4,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: params(
       param(
         'state',
@@ -251,8 +234,7 @@ export const CORE_OPERATIONS = {
   'queue.empty': command(207, {
     audit: 'always',
     since: 5,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: params(PURGE_CURSOR),
     result: bulkResult,
     description:
@@ -261,8 +243,7 @@ export const CORE_OPERATIONS = {
   }),
   'queue.discard': command(140, {
     since: 4,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: params(MESSAGE_ID),
     result: messageState,
     description:

@@ -28,7 +28,7 @@ import {
   visibility_ms,
   wait_ms,
 } from './queue-fields.js';
-import { QUEUE_NAMING, QUEUE_WRITE_ACCESS, queueOrDefault, queuePrefix } from './queue-model.js';
+import { QUEUE_NAMING, queueOrDefault, queuePrefix, WRITES_QUEUE } from './queue-model.js';
 
 /**
  * A delivery that its worker has not confirmed within this time is requeued, because a worker that blocks its event
@@ -78,8 +78,7 @@ export const DELIVERY_OPERATIONS = {
     lasting: ['wait'],
     since: 1,
     supersededBy: 'queue.take',
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: params(WAIT),
     malformedMessage: 'invalid argument for queue.dequeue: expected [wait_ms]',
     result: orNull(TAKEN_MESSAGE),
@@ -93,8 +92,7 @@ export const DELIVERY_OPERATIONS = {
     keepsFallback: true,
     lasting: ['wait'],
     since: 2,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: params(WAIT),
     malformedMessage: 'invalid argument for queue.take: expected [wait_ms]',
     result: orNull(TAKEN_MESSAGE),
@@ -108,8 +106,7 @@ export const DELIVERY_OPERATIONS = {
     needsKeepalive: true,
     lasting: ['wait', 'hold'],
     since: 2,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: params(
       param('most', clamped('most', u32, batchLimit.value, 1), 'the maximum number of messages'),
       WAIT,
@@ -129,8 +126,7 @@ export const DELIVERY_OPERATIONS = {
     needsKeepalive: true,
     lasting: ['wait', 'hold'],
     since: 4,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: params(
       param('acks', list(WORK_ACK, batchLimit.value), 'the finished jobs'),
       param('most', maxCount, 'the maximum number of jobs to deliver, which can be 0'),
@@ -153,8 +149,7 @@ export const DELIVERY_OPERATIONS = {
     isHousekeeping: true,
     since: 4,
     unsequenced: true,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: params(RECEIPTS, VISIBILITY),
     result: named('nil', any),
     description:
@@ -183,8 +178,7 @@ export const DELIVERY_OPERATIONS = {
     handlesJobs: true,
     releasesHold: true,
     since: 3,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: WORK_ACK,
     result: tuple(u32, delivery),
     description:
@@ -196,8 +190,7 @@ export const DELIVERY_OPERATIONS = {
     returnsJob: true,
     releasesHold: true,
     since: 2,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: NACK_PARAMS,
     result: RETURN_RESULT,
     description:
@@ -210,8 +203,7 @@ export const DELIVERY_OPERATIONS = {
     returnsJob: true,
     releasesHold: true,
     since: 5,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: params(RECEIPTS),
     result: named('nil', any),
     description:
@@ -224,8 +216,7 @@ export const DELIVERY_OPERATIONS = {
     returnsJob: true,
     releasesHold: true,
     since: 3,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: FAIL_PARAMS,
     result: RETURN_RESULT,
     description:
@@ -236,8 +227,7 @@ export const DELIVERY_OPERATIONS = {
   'queue.extend': command(24, {
     handlesJobs: true,
     since: 2,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: EXTEND_PARAMS,
     result: u53,
     description:
@@ -250,8 +240,7 @@ export const DELIVERY_OPERATIONS = {
     returnsJob: true,
     releasesHold: true,
     since: 2,
-    nameRule: QUEUE_NAMING,
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: REJECT_PARAMS,
     result: legacyState,
     description: 'Moves a delivered message to the dead-letter queue without a retry. Result: the new state, `dead`.',
@@ -260,21 +249,19 @@ export const DELIVERY_OPERATIONS = {
   }),
   'queue.deliverable': read(69, {
     since: 7,
-    nameRule: QUEUE_NAMING,
     // The read replaces a `queue.work`, so it fails for the same users.
-    needs: QUEUE_WRITE_ACCESS,
-    argument: tuple(),
+    ...WRITES_QUEUE,
+    argument: params(),
     result: flag,
     description:
-      'Checks whether a request for jobs could succeed, so that polling an idle queue writes no log entry. Argument: `[]`. Result: false if the queue has no job to deliver, is paused, or is at its concurrency limit.',
+      'Checks whether a request for jobs could succeed, so that polling an idle queue writes no log entry. Result: false if the queue has no job to deliver, is paused, or is at its concurrency limit.',
     text: (_, queue) => `${queuePrefix(queue)}queue.deliverable`,
   }),
   'queue.missing': read(141, {
     keepsFallback: true,
     since: 4,
-    nameRule: QUEUE_NAMING,
     // This read needs write permission, so that a worker that has lost it learns that its messages are lost too.
-    needs: QUEUE_WRITE_ACCESS,
+    ...WRITES_QUEUE,
     argument: params(param('ids', list(id, batchLimit.value), 'the messages to check')),
     result: list(id, batchLimit.value),
     description:

@@ -3,10 +3,11 @@
 import { type FieldValue, flag, oneOf, text, tuple, u53 } from '../../../encoding/fields.js';
 import { LIMITS } from '../../../limits.js';
 import { identifier } from '../../primitives/bounds.js';
-import { fromPairs, namedFields, type ValuesByName } from '../../primitives/named-values.js';
+import { namedFields, namedParams, type ValuesByName } from '../../primitives/named-values.js';
+import { param } from '../../primitives/params.js';
 import { limit, read } from '../service.js';
 import { JOB_STATES } from './job-admin.js';
-import { QUEUE_NAMING, QUEUE_READ_ACCESS, queuePrefix } from './queue-model.js';
+import { queuePrefix, READS_QUEUE } from './queue-model.js';
 
 const name = text(LIMITS.name_length_max);
 const reachedRate = tuple(u53, u53, u53);
@@ -62,13 +63,15 @@ export const QUEUE_DIAGNOSIS_SERVICE = {
   operations: {
     'queue.why': read(223, {
       since: 5,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_READ_ACCESS,
-      argument: namedFields({ id: identifier('id', u53), brief: flag }),
+      ...READS_QUEUE,
+      argument: namedParams(
+        param('id', identifier('id', u53), 'the ID of the job (default: a job that represents the queue)'),
+        param('brief', flag, 'do not examine children'),
+      ),
       result: FACTS,
       description:
-        'Returns the facts that decide whether a job can start. Argument: `id` (default: a job that represents the queue) and `brief` (do not examine children). Result: the named fields that apply. A limit is present only if it is reached, and a rate limit is `[rate, period_ms, ms until it allows a delivery]`. For the queue: `paused`, `paused_ms` (a timed pause), `rate`, `concurrency`, `disk_full` (the disks have no space for another job to finish), the job counts `ready` and `taken`, `waiters` (requests that wait for jobs) and `isolating` (all of those requests are reserved for other, quarantined jobs). For the job, if it exists: `id`, `state`, `session` (of its worker), `chunked` (its body is stored in chunks), `delay_ms` (the rest of its own delay), `failures`, `recurring`, `sleeping`, `quarantine` (`waiting` for an idle worker, or `delayed` before that), `group`, `group_paused_ms`, `group_rate`, `partition`, `partition_concurrency`, `partition_rate`, `blocked_by`, `blocker` (`[queue, job ID]`) and `child_removed` (a child that it needs is gone). For a BullMQ job: `scheduled` (the next job of a scheduler), `limiter` (`[source, ms until its window ends]`), `lock_expired` and `child_failed`. If no job is found: the number of `schedules`, and `other_jobs` (the queue has delayed, blocked or finished jobs).',
-      text: (argument, queue) => `${queuePrefix(queue)}why ${fromPairs(argument).id ?? ''}`.trimEnd(),
+        'Returns the facts that decide whether a job can start. Result: the named fields that apply. A limit is present only if it is reached, and a rate limit is `[rate, period_ms, ms until it allows a delivery]`. For the queue: `paused`, `paused_ms` (a timed pause), `rate`, `concurrency`, `disk_full` (the disks have no space for another job to finish), the job counts `ready` and `taken`, `waiters` (requests that wait for jobs) and `isolating` (all of those requests are reserved for other, quarantined jobs). For the job, if it exists: `id`, `state`, `session` (of its worker), `chunked` (its body is stored in chunks), `delay_ms` (the rest of its own delay), `failures`, `recurring`, `sleeping`, `quarantine` (`waiting` for an idle worker, or `delayed` before that), `group`, `group_paused_ms`, `group_rate`, `partition`, `partition_concurrency`, `partition_rate`, `blocked_by`, `blocker` (`[queue, job ID]`) and `child_removed` (a child that it needs is gone). For a BullMQ job: `scheduled` (the next job of a scheduler), `limiter` (`[source, ms until its window ends]`), `lock_expired` and `child_failed`. If no job is found: the number of `schedules`, and `other_jobs` (the queue has delayed, blocked or finished jobs).',
+      text: ({ id }, queue) => `${queuePrefix(queue)}why ${id ?? ''}`.trimEnd(),
     }),
   },
 } as const;

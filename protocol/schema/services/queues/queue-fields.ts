@@ -78,6 +78,20 @@ export const legacyStateOrAll = named("state or ''", oneOf('', ...LEGACY_STATES)
 export const messageState: Field<MessageState> = named('state', oneOf(...MESSAGE_STATES));
 export const messageStateOrAll = named("state or ''", oneOf('', ...MESSAGE_STATES));
 export const MESSAGE_ID = param('id', id, 'the ID of the message');
+export const JOB_ID = param('id', id, 'the ID of the job');
+export const PAGE_SIZE = param('most', maxCount, 'the page size');
+export const NAME_PAGE = [param('after', name, 'the name after which to start'), PAGE_SIZE] as const;
+export const MESSAGE_PAGE = [
+  param('priority', clamped('priority', u32, PRIORITY.highest), 'the priority of the last message received, or 9'),
+  param('id', id, 'the ID of the last message received, or 0'),
+  PAGE_SIZE,
+] as const;
+export const EVENT_CURSOR = param('after', orNull(identifier('number', u53)), 'the last event read, or nil for now');
+export const MOVES_MAX = param(
+  'most',
+  clamped('most', u32, limits.moves_per_command_max.value),
+  'the maximum number to move, or 0 for all',
+);
 export const RECEIPT = [MESSAGE_ID, param('delivery', delivery, 'the delivery number')] as const;
 export const JOB_RESULT = param('result', jobValue, 'the result of the job, or nil');
 export const TARGET_QUEUE = param('queue', name, 'the queue to add to');

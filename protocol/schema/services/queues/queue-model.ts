@@ -2,7 +2,7 @@
 
 import { isPrintable } from '../../../util/printable.js';
 import { readAccess, writeAccess } from '../../primitives/permissions.js';
-import { limit, type NamingRule, scaledLimit } from '../service.js';
+import { accessByName, limit, type NamingRule, scaledLimit } from '../service.js';
 import { QUEUE_SETTINGS } from './queue-settings.js';
 
 export const DEFAULT_QUEUE = 'default';
@@ -14,8 +14,8 @@ export const QUEUE_NAMING: NamingRule = {
 };
 
 export const queueOrDefault = (name: string) => (name === '' ? DEFAULT_QUEUE : name);
-export const QUEUE_READ_ACCESS = { fromName: (name: string) => readAccess('queue', queueOrDefault(name)) };
-export const QUEUE_WRITE_ACCESS = { fromName: (name: string) => writeAccess('queue', queueOrDefault(name)) };
+export const READS_QUEUE = accessByName(QUEUE_NAMING, (name) => readAccess('queue', queueOrDefault(name)));
+export const WRITES_QUEUE = accessByName(QUEUE_NAMING, (name) => writeAccess('queue', queueOrDefault(name)));
 
 export const JOB_KEY_BYTES_MAX = 1024;
 

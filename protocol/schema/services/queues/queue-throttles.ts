@@ -9,7 +9,7 @@ import { param, params } from '../../primitives/params.js';
 import { formatExactMs } from '../command-format.js';
 import { command, limit, read, scaledLimit } from '../service.js';
 import { RECEIPT, RETURN_RESULT } from './queue-fields.js';
-import { QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
+import { queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 import { RATE_PERIOD_MS } from './queue-settings.js';
 
 const limits = {
@@ -30,6 +30,8 @@ export type PartitionLimit = (typeof PARTITION_LIMITS)[number];
 
 const group = text(LIMITS.name_length_max);
 const pause_ms = ranged('pause_ms', u32, 0, limits.pause_ms_max.value);
+const GROUP_OR_QUEUE = param('group', group, 'the message group, or `""` for the whole queue');
+const PAUSE = param('pause_ms', pause_ms, 'the duration of the pause');
 const formatGroupFlag = (name: string) => (name === '' ? '' : ` --group ${name}`);
 
 export const QUEUE_THROTTLE_SERVICE = {
@@ -52,11 +54,10 @@ export const QUEUE_THROTTLE_SERVICE = {
       handlesJobs: true,
       returnsJob: true,
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
+      ...WRITES_QUEUE,
       argument: params(
         ...RECEIPT,
-        param('pause_ms', pause_ms, 'the duration of the pause'),
+        PAUSE,
         param('only_group', flag, "pause only the message's group, and delay a message without a group alone"),
       ),
       result: RETURN_RESULT,
@@ -67,43 +68,41 @@ export const QUEUE_THROTTLE_SERVICE = {
     }),
     'queue.pause': command(217, {
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
-      argument: tuple(group, pause_ms),
+      ...WRITES_QUEUE,
+      argument: params(GROUP_OR_QUEUE, PAUSE),
       result: u53,
       description:
-        'Stops deliveries for a time, which includes cluster downtime. Argument: `[message group, or "" for the whole queue, pause_ms]`. Result: ms until the pause ends. An existing timed pause is never shortened. The setting `paused` does not change, but setting it to false ends the timed pauses of the queue and its message groups. Fails with `QUEUE_LIMIT` if `queues_max` other queues of the shard have a timed pause or use a `rate_period_ms`.',
-      text: ([name, ms], queue) => `${queuePrefix(queue)}pause ${formatExactMs(ms)}${formatGroupFlag(name)}`,
+        'Stops deliveries for a time, which includes cluster downtime. Result: ms until the pause ends. An existing timed pause is never shortened. The setting `paused` does not change, but setting it to false ends the timed pauses of the queue and its message groups. Fails with `QUEUE_LIMIT` if `queues_max` other queues of the shard have a timed pause or use a `rate_period_ms`.',
+      text: ({ group, pause_ms }, queue) =>
+        `${queuePrefix(queue)}pause ${formatExactMs(pause_ms)}${formatGroupFlag(group)}`,
     }),
     'queue.resume_group': command(218, {
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
-      argument: tuple(group),
+      ...WRITES_QUEUE,
+      argument: params(param('group', group, 'the message group')),
       result: named('nil', any),
-      description:
-        'Ends the timed pause of one message group, if it has one. Argument: `[message group]`. Result: nil. Rate limits still apply.',
-      text: ([name], queue) => `${queuePrefix(queue)}resume${formatGroupFlag(name)}`,
+      description: 'Ends the timed pause of one message group, if it has one. Result: nil. Rate limits still apply.',
+      text: ({ group }, queue) => `${queuePrefix(queue)}resume${formatGroupFlag(group)}`,
     }),
     'queue.throttling': read(219, {
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_READ_ACCESS,
-      argument: tuple(group),
+      ...READS_QUEUE,
+      argument: params(GROUP_OR_QUEUE),
       result: tuple(u53, u53),
       description:
-        'Returns for how long a queue or one message group is throttled. Argument: `[message group, or "" for the whole queue]`. Result: `[ms until its timed pause ends, ms until its rate limit allows a delivery]`.',
-      text: ([name], queue) => `${queuePrefix(queue)}queue.throttling${formatGroupFlag(name)}`,
+        'Returns for how long a queue or one message group is throttled. Result: `[ms until its timed pause ends, ms until its rate limit allows a delivery]`.',
+      text: ({ group }, queue) => `${queuePrefix(queue)}queue.throttling${formatGroupFlag(group)}`,
     }),
     'queue.partition': read(222, {
       since: 5,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_READ_ACCESS,
-      argument: tuple(namedFields({ partition: text(LIMITS.name_length_max) })),
+      ...READS_QUEUE,
+      argument: params(
+        param('fields', namedFields({ partition: text(LIMITS.name_length_max) }), 'the required name `partition`'),
+      ),
       result: namedFields({ ready: u53, taken: u53, limit: oneOf(...PARTITION_LIMITS), rate_limited_ms: u53 }),
       description:
-        'Returns the status of one partition of a queue. Argument: `[named fields]`, with the required name `partition`. Result: the named fields `ready` and `taken` (its numbers of jobs that are ready and in flight), `limit` (`concurrency` or `rate`, absent unless it has reached that limit) and `rate_limited_ms` (the time until its rate limit allows a delivery).',
-      text: ([fields], queue) => `${queuePrefix(queue)}queue.partition ${fromPairs(fields).partition ?? ''}`,
+        'Returns the status of one partition of a queue. Result: the named fields `ready` and `taken` (its numbers of jobs that are ready and in flight), `limit` (`concurrency` or `rate`, absent unless it has reached that limit) and `rate_limited_ms` (the time until its rate limit allows a delivery).',
+      text: ({ fields }, queue) => `${queuePrefix(queue)}queue.partition ${fromPairs(fields).partition ?? ''}`,
     }),
   },
 } as const;

@@ -1,12 +1,12 @@
 /** Declares the operations that set, list and remove schedules. */
 
-import { flag, list, named, oneOf, text, tuple, u53 } from '../../../encoding/fields.js';
+import { flag, list, named, oneOf, text, u53 } from '../../../encoding/fields.js';
 import { LIMITS } from '../../../limits.js';
 import { ranged } from '../../primitives/bounds.js';
 import { param, params } from '../../primitives/params.js';
 import { command, read } from '../service.js';
 import { name, SCHEDULE, SCHEDULE_ROW } from './queue-fields.js';
-import { QUEUE_NAMING, QUEUE_READ_ACCESS, QUEUE_WRITE_ACCESS, queuePrefix } from './queue-model.js';
+import { queuePrefix, READS_QUEUE, WRITES_QUEUE } from './queue-model.js';
 import { QUEUE_SERVICE } from './queues.js';
 
 /** The latest start or end time of a schedule: the end of the year 9999, in ms since 1970. */
@@ -37,8 +37,7 @@ export const SCHEDULE_SERVICE = {
   operations: {
     'schedule.set': command(220, {
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
+      ...WRITES_QUEUE,
       grows: true,
       argument: params(
         param('schedule', SCHEDULE, 'the argument of `queue.schedule`'),
@@ -58,23 +57,20 @@ export const SCHEDULE_SERVICE = {
     }),
     'queue.unschedule': command(105, {
       since: 3,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_WRITE_ACCESS,
-      argument: tuple(name),
+      ...WRITES_QUEUE,
+      argument: params(param('name', name, 'the name of the schedule')),
       result: flag,
-      description:
-        'Removes a schedule from a queue. Argument: `[schedule name]`. Result: whether the schedule existed.',
-      text: ([scheduleName], queue) => `${queuePrefix(queue)}unschedule ${scheduleName}`,
+      description: 'Removes a schedule from a queue. Result: whether the schedule existed.',
+      text: ({ name }, queue) => `${queuePrefix(queue)}unschedule ${name}`,
     }),
     'schedule.list': read(221, {
       since: 4,
-      nameRule: QUEUE_NAMING,
-      needs: QUEUE_READ_ACCESS,
+      ...READS_QUEUE,
       argument: basicListing.argument,
       result: list(LISTED_SCHEDULE, QUEUE_SERVICE.limits.messages_per_command_max.value),
       description:
-        'Lists the schedules of a queue as `queue.schedules` does, with further values. Argument: `[name after which to start, page size]`. Result: one row per schedule. The state is `pending` before `start_at`, `ended` if no further run will happen, and otherwise `active`. The last two values are 0 unless the schedule skips overlapping runs. A page can be short, so continue until a page is empty.',
-      text: basicListing.explain,
+        'Lists the schedules of a queue as `queue.schedules` does, with further values. Result: one row per schedule. The state is `pending` before `start_at`, `ended` if no further run will happen, and otherwise `active`. The last two values are 0 unless the schedule skips overlapping runs. A page can be short, so continue until a page is empty.',
+      text: (_, queue) => `${queuePrefix(queue)}schedules`,
     }),
   },
 } as const;

@@ -27,8 +27,8 @@ describe('fast-path value encoding', () => {
     fc.assert(
       fc.property(fc.nat(2 ** 32 - 1), length, (wait_ms, bytes) => {
         const body = Buffer.alloc(bytes, 3);
-        expect(readInteger(encode([wait_ms]))).to.deep.equal([wait_ms]);
-        expect(readBytes(encode([body]))).to.deep.equal([body]);
+        expect(readInteger(encode([wait_ms]))).to.deep.equal({ wait_ms });
+        expect(readBytes(encode([body]))).to.deep.equal({ body });
       }),
     );
   });
@@ -49,9 +49,9 @@ describe('fast-path value encoding', () => {
           }
         };
         const number = readInteger(bytes);
-        if (number !== undefined) expect(number).to.deep.equal(decodeWithCodec());
+        if (number !== undefined) expect([number.wait_ms]).to.deep.equal(decodeWithCodec());
         const body = readBytes(bytes);
-        if (body !== undefined) expect(body).to.deep.equal(decodeWithCodec());
+        if (body !== undefined) expect([body.body]).to.deep.equal(decodeWithCodec());
       }),
       { numRuns: 2000 },
     );

@@ -13,7 +13,6 @@ import {
 } from '../../../../../node/services/locks/wire.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../../protocol/limits.js';
-import { ACQUIRE_PARAMS, RELEASE_PARAMS } from '../../../../../protocol/schema/services/locks.js';
 import {
   arbitraryBody,
   arbitraryInteger,
@@ -49,9 +48,8 @@ describe('fast-path decoding of lock arguments', () => {
   it('decodes and rejects the same inputs as the general codec', () => {
     fc.assert(
       fc.property(arbitraryBody(anyArgument), (bytes) => {
-        const [acquire, release] = [decodeAcquire(bytes), decodeRelease(bytes)];
-        expect(acquire && ACQUIRE_PARAMS.toFields(acquire)).to.deep.equal(readArgument('lock.acquire', bytes));
-        expect(release && RELEASE_PARAMS.toFields(release)).to.deep.equal(readArgument('lock.release', bytes));
+        expect(decodeAcquire(bytes)).to.deep.equal(readArgument('lock.acquire', bytes));
+        expect(decodeRelease(bytes)).to.deep.equal(readArgument('lock.release', bytes));
       }),
       { numRuns: 1000 },
     );

@@ -12,7 +12,6 @@ import {
 import { writeAccess } from '../../../../../protocol/schema/primitives/permissions.js';
 import {
   BATCHABLE_NAMES,
-  type BatchArgument,
   type BatchedCommand,
   encodeBatch,
   VOID_COMMAND,
@@ -31,7 +30,7 @@ function part<N extends OperationName>(operation: N, argument: ArgumentOf<N>, na
 }
 
 const enqueue = (value: unknown, name?: string) => part('queue.enqueue', [encode(value)], name);
-const batchOf = (...commands: BatchedCommand[]) => decode(encodeBatch(commands)) as BatchArgument;
+const batchOf = (...commands: BatchedCommand[]) => decode(encodeBatch(commands)) as ArgumentOf<'queue.batch'>;
 
 /** Returns each command's result, or its error code. */
 function outcomesOf(response: unknown): unknown[] {

@@ -13,8 +13,7 @@ import {
 } from '../../../../../node/services/queues/core/wire.js';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { LIMITS } from '../../../../../protocol/limits.js';
-import { OPERATIONS, type OperationName } from '../../../../../protocol/schema/operations.js';
-import { decoderOf } from '../../../../../protocol/schema/primitives/params.js';
+import type { OperationName } from '../../../../../protocol/schema/operations.js';
 import {
   arbitraryBody,
   arbitraryInteger,
@@ -38,7 +37,7 @@ const anyQueueArgument = fc.oneof(
 );
 
 function expectSameArgument(name: OperationName, fast: unknown, bytes: Buffer): void {
-  expect(fast && decoderOf(OPERATIONS[name].argument)(fast)).to.deep.equal(readArgument(name, bytes));
+  expect(fast).to.deep.equal(readArgument(name, bytes));
 }
 
 describe('hand-written decoders of queue arguments', () => {
