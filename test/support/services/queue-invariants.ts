@@ -1,4 +1,18 @@
-/** The invariants of a shard's queues, which hold after every log entry. node/docs/design/queues.md lists them. */
+/**
+ * The invariants of a shard's queues, which hold after every log entry:
+ *
+ * - A job has one state: it is in the message store once, or in the list of completed jobs.
+ * - The counts of jobs and bytes per state, session, partition, queue and shard equal the stored jobs.
+ * - A list of finished jobs has only jobs in its state, has its stored length, and is the same in both directions.
+ * - A job table has rows only for jobs that their queue has or retains, unless its rows outlive their jobs.
+ * - A blocked job has a reason, and a job with a reason is blocked or dead.
+ * - A timer fires no later than the due time of each delayed job and of each delivery.
+ * - A job in flight has either a session or a row of its sessionless delivery.
+ * - In a message group, every job that is not dead is blocked, except for the first.
+ * - Only a ready or delayed job is in the position index, and the first job of a listing is delivered next.
+ * - A parent's counts match its child records, and each child that can still run links to its record.
+ * - Each reference in a job or child record has its chunks, and they count towards the limit for the job's state.
+ */
 
 import { RULES_V4 } from '../../../node/engine/rules.js';
 import type { MessageLocation } from '../../../node/services/messages/backlog.js';
