@@ -1,4 +1,4 @@
-/** Runs the library's example service, the getting-started project and the migration guide's example, unmodified. */
+/** Runs the library's example service and the getting-started project, unmodified. */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -6,7 +6,6 @@ import { expect } from 'chai';
 import { decodeRecording } from '../../../tui/screen/recording/recording-file.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { projectRoot } from '../../mutations/project-files.js';
-import { readCodeColumns } from '../../support/docs/doc-pages.js';
 import { createExampleProject, readExamples, withAddresses } from '../../support/docs/example-project.js';
 import { ChildProgram } from '../../support/processes/program.js';
 
@@ -72,32 +71,6 @@ describe('client library examples', function () {
     const test = new ChildProgram('--test', join(project, 'greetings.test.mjs'));
     expect(await test.ended, test.stdout).to.equal(0);
     expect(test.stdout).to.include('handles jobs after a node crash').and.to.include('pass 1');
-  });
-
-  it("runs the migration guide's code, which is never longer than the BullMQ equivalent", async () => {
-    const steps = readCodeColumns('protocol/client/docs/migrating.md');
-    const lines = (text: string) => text.split('\n').length;
-    for (const [bullMqCode, concordCode] of steps)
-      expect(lines(concordCode), concordCode).to.be.at.most(lines(bullMqCode));
-    const concordCode = steps.map(([, text]) =>
-      text.replace("'127.0.0.1:7101'", `'${cluster.addresses.join("', '")}'`),
-    );
-    const usageScript = `
-      for (const name of ['a', 'b', 'a']) {
-        const { views, thumb } = await view(await upload(name, Buffer.alloc(1000, 7)));
-        console.log(name, views, thumb.length);
-      }
-      await cluster.files.remove('img/a');
-      await jobs.produce({ clean: true });
-      await maintain(({ aborted }) => console.log(aborted));
-      while ((await cluster.files.stat('thumb/a')) !== undefined);
-      for await (const { path } of cluster.files.list('thumb/')) console.log(path);
-      process.kill(process.pid, 'SIGTERM');`;
-    const file = join(project, 'migrated.mjs');
-    writeFileSync(file, [...concordCode.slice(0, -1), usageScript, concordCode.at(-1)].join('\n'));
-    const program = new ChildProgram(file);
-    expect(await program.ended, program.stderr).to.equal(0);
-    expect(program.lines).to.deep.equal(['a 1 99', 'b 1 99', 'a 2 99', 'false', 'thumb/b']);
   });
 
   it('loses no upload to the example service during a leader failure, a rolling restart and a killed worker', async () => {

@@ -14,8 +14,8 @@ import { ChildProgram } from '../../support/processes/program.js';
 import { until } from '../../support/until.js';
 
 const GUIDE_DIRECTORY = 'protocol/client/docs';
-/** example.full.test.ts runs the first two, and the API reference has signatures instead of programs. */
-const EXCLUDED_GUIDES = ['getting-started.md', 'migrating.md', 'api.md'];
+/** example.full.test.ts runs the first, and the API reference has signatures instead of programs. */
+const EXCLUDED_GUIDES = ['getting-started.md', 'api.md'];
 const MANUAL_PAGES = [
   'protocol/client/README.md',
   ...readdirSync(join(projectRoot(), GUIDE_DIRECTORY))

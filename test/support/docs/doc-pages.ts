@@ -19,12 +19,3 @@ export function replaceSection(page: string, name: string, text: string): string
   if (!page.includes(begin) || end < 0) throw new Error(`the page has no generated section ${name}`);
   return `${page.slice(0, start)}\n${text}\n${page.slice(end)}`;
 }
-
-/** Returns the [left, right] code samples in each row of the two-column table on a documentation page. */
-export function readCodeColumns(path: string): (readonly [string, string])[] {
-  const page = readFileSync(join(projectRoot(), path), 'utf8');
-  const table = page.slice(page.indexOf('<table>'), page.indexOf('</table>'));
-  return [...table.matchAll(/<tr><td>\n\n```js\n(.*?)\n```\n\n<\/td><td>\n\n```js\n(.*?)\n```/gs)].map(
-    ([, left = '', right = '']) => [left, right],
-  );
-}
