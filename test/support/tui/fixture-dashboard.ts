@@ -29,6 +29,7 @@ view.show({
     ],
   },
   messagesByShard: [['s5', 1200]],
+  noMessagesText: 'all queues are empty',
   cacheLinesByState: [
     ['M', 1],
     ['E', 0],

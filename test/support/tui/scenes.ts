@@ -101,16 +101,13 @@ export function cacheScene(screen: RenderedScreen): RenderedScreen {
 /** Simulates workers on the queue `jobs`, and new dead letters in the queue `mail`. */
 export function queueScene(screen: RenderedScreen): RenderedScreen {
   const emptyQueue = { ready: 0, delayed: 0, taken: 0, dead: 0, came: 0, left: 0, workers: 0, clients: [] };
-  const pushQueues = (jobs: Partial<QueueState>, dead: number) =>
-    screen.observe(
-      { kind: 'status', node: 'n1', whole: false, state: { queues: [{ ...emptyQueue, name: 'jobs', ...jobs }] } },
-      {
-        kind: 'status',
-        node: 'n2',
-        whole: false,
-        state: { queues: [{ ...emptyQueue, name: 'mail', ready: 1, dead }] },
-      },
-    );
+  const pushQueues = (jobs: Partial<QueueState>, dead: number) => {
+    const queues = [
+      { ...emptyQueue, name: 'jobs', ...jobs },
+      { ...emptyQueue, name: 'mail', ready: 1, dead },
+    ];
+    return screen.observe({ kind: 'status', node: 'n1', whole: false, state: { queues } });
+  };
   const workers = { workers: 5, clients: ['w1', 'w2', 'w3'] };
   pushQueues({ ready: 180, taken: 3, came: 1000, left: 817, ...workers }, 0).advance(1000);
   return pushQueues({ ready: 212, taken: 3, came: 1066, left: 851, ...workers }, 2).advance(1000);
@@ -137,7 +134,7 @@ export function traceScene(screen: RenderedScreen): RenderedScreen {
     {
       command: 'jobs: produce({resize: "b.png"})',
       client: 'web-1',
-      group: 's5',
+      group: 's0',
       index: 812,
       ms: 203,
       since_ms: 0,

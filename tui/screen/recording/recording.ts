@@ -6,6 +6,7 @@ import { gunzipSync, gzip } from 'node:zlib';
 import { redactSecretsInJson } from '../../../protocol/secrets/secret-text.js';
 import { AUTO_SELECTION } from '../../connection/selection.js';
 import { upgradeFaultText } from '../../health/fault-text.js';
+import { QUORUM_CAUSE } from '../state/quorum-events.js';
 import { isRecordedAction, type RecordedAction, reduceScreen, type ScreenAction } from '../state/reducer.js';
 import { initialScreenState, type OutputEntry, pickRecordedState, type ScreenState } from '../state/screen-state.js';
 import type { ActionTime } from '../state/store.js';
@@ -91,6 +92,7 @@ export class Recording {
   }
 
   appendChapter(chapter: RecordingChapter): void {
+    this.#addQuorumHistory(chapter);
     const last = chapter.lines?.slice(1).at(-1);
     this.#chapters.push(chapter);
     this.#endTime = last === undefined ? chapter.at : decodeAction(last).at;
@@ -122,6 +124,25 @@ export class Recording {
 
   *actions(): Generator<TimedAction, void, undefined> {
     for (const chapter of this.#chapters) for (const line of readLines(chapter).slice(1)) yield decodeAction(line);
+  }
+
+  /**
+   * Up to release 0.8.0, a snapshot has no events of lost quorums. Derives them by replaying the previous chapter, if
+   * a node was absent or cut off in it.
+   */
+  #addQuorumHistory({ lines }: RecordingChapter): void {
+    const previous = this.#chapters.at(-1);
+    if (previous === undefined || lines?.[0] === undefined || lines[0].includes('"quorumLoss":')) return;
+    const snapshot = JSON.parse(lines[0]) as ChapterSnapshot;
+    const { state: start } = decodeSnapshot(readLines(previous)[0] ?? '', []);
+    const { state: end } = decodeSnapshot(lines[0], []);
+    const isDisturbed = ({ outages, partition, quorumLoss }: ScreenState) =>
+      Object.keys(outages).length > 0 || partition !== '' || quorumLoss !== null;
+    const replayed = [start, end].some(isDisturbed) ? this.#replayChapter(previous).at(-1)?.state : undefined;
+    const { feed, quorumLoss } = replayed ?? start;
+    const added = feed.filter(({ cause, ends = cause }) => ends === QUORUM_CAUSE);
+    const merged = [...end.feed, ...added].sort((a, b) => a.at - b.at);
+    lines[0] = JSON.stringify({ ...snapshot, known: { ...snapshot.known, feed: merged, quorumLoss } });
   }
 
   /** Replays a chapter, and returns its initial state and the state after each action. */

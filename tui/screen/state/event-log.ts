@@ -11,8 +11,9 @@ import { deadlockEvents } from './deadlock-events.js';
 import { deriveEvictions } from './eviction-events.js';
 import { selectGroups, selectModel } from './group-summaries.js';
 import { hasOwnClient, selectLocks } from './lock-rows.js';
-import { outageEvents } from './outage-events.js';
+import { formatDurationRoundedUp, outageEvents } from './outage-events.js';
 import { deadLetterEvents } from './queue-rows.js';
+import { QUORUM_CAUSE, quorumEvents } from './quorum-events.js';
 import { selectNodeLogs } from './raft-logs.js';
 import {
   createEvent,
@@ -36,6 +37,7 @@ export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[
     ...faultEvents(before, after),
     ...partitionEvents(before, after),
     ...outageEvents(before, after),
+    ...quorumEvents(before, after),
     ...leaderEvents(before, after),
     ...deadLetterEvents(before, after),
     ...lockWaiterEvents(before, after),
@@ -179,6 +181,7 @@ function lockWaiterEvents(before: ScreenState, after: ScreenState): NewEvent[] {
             `${formatList([...queue.map(({ label }) => label), ...more])} ${verb} for the lock ${name}, which you hold`,
           ),
           cause: `wait ${name}`,
+          extent: queue.map(({ label }) => label),
         };
       })
   );
@@ -212,8 +215,14 @@ function faultEvents({ faults: previous }: ScreenState, after: ScreenState): New
   return [
     current === ''
       ? { ...createEvent('good', 'all injected faults have ended'), ends: 'faults' }
-      : { ...createEvent('warn', `injected fault: ${current}`), cause: 'faults' },
+      : { ...createEvent('warn', `injected fault: ${current}`), cause: 'faults', extent: listFaults(after) },
   ];
+}
+
+function listFaults(state: ScreenState): string[] {
+  return sortedNodes(state).flatMap((node) =>
+    activeFaults(state, node).map((fault) => `${node.id} ${describeFaults([fault])}`),
+  );
 }
 
 /** Describes all injected faults except partitions, which have the same events as those of a real network. */
@@ -238,10 +247,23 @@ export function describePartition(state: ScreenState): string {
 /** Links fail one by one, so the steps of one partition update one event. */
 function partitionEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.partition === after.partition) return [];
-  if (after.partition !== '') return [{ ...createEvent('warn', after.partition), cause: 'partition' }];
+  if (after.partition !== '')
+    return [{ ...createEvent('warn', after.partition), cause: 'partition', extent: listPartitionEffects(after) }];
   // The cut links also disappear from the model if the nodes at their ends stop.
-  const areAllLive = sortedNodes(after).every((node) => isLive(after, node));
-  return areAllLive ? [{ ...createEvent('good', 'all nodes reach each other again'), ends: 'partition' }] : [];
+  if (!sortedNodes(after).every((node) => isLive(after, node))) return [];
+  const { partitionSince: since, now } = after;
+  const duration = since === null ? '' : ` after ${formatDurationRoundedUp(now - since)}`;
+  return [{ ...createEvent('good', `all nodes reach each other again${duration}`), ends: 'partition' }];
+}
+
+/** Lists the cut links and the Raft groups that have no quorum. */
+function listPartitionEffects(state: ScreenState): string[] {
+  const { network } = selectModel(state);
+  const ids = sortedNodes(state).map(({ id }) => id);
+  return [
+    ...ids.flatMap((a, index) => ids.slice(index + 1).flatMap((b) => (network.isCut(a, b) ? `${a}/${b}` : []))),
+    ...selectGroups(state).flatMap(({ id, level }) => (level === 'lost' ? id : [])),
+  ];
 }
 
 function repairEvents(old: NodeView | undefined, { id, told }: NodeView): NewEvent[] {
@@ -288,7 +310,7 @@ function snapshotEvents(old: NodeView | undefined, { id, groups }: NodeView): Ne
 
 const EVENT_MERGE_WINDOW_MS = 3000;
 
-/** Appends `event` to the event log with the number `id`, or updates a recent event that has the same cause. */
+/** Appends `event` to the event log with the number `id`, or extends a recent event that has the same cause. */
 export function appendEvent(
   events: readonly LoggedEvent[],
   event: NewEvent,
@@ -305,8 +327,8 @@ export function appendEvent(
           (other) =>
             (other.ends ?? other.cause) === cause && (lasting || stamp.wall - other.wall < EVENT_MERGE_WINDOW_MS),
         );
-  if (existing?.cause !== cause)
-    return [...events, { ...event, id, at: stamp.at, wall: stamp.wall }].slice(-SCREEN_LIMITS.feed_events_max);
+  if (existing?.cause !== cause || !canExtend(existing, event))
+    return trimEvents([...events, { ...event, id, at: stamp.at, wall: stamp.wall }]);
   const mergedLeads = leads && { ...existing.leads, ...leads };
   const next = {
     ...event,
@@ -316,6 +338,25 @@ export function appendEvent(
     wall: existing.wall,
   };
   return events.map((other) => (other === existing ? next : other));
+}
+
+/** True if `event` repeats everything that `existing` has recorded, so that replacing `existing` loses nothing. */
+function canExtend(existing: NewEvent, { extent, leads = {} }: NewEvent): boolean {
+  const affected = new Set(extent);
+  return (
+    (existing.extent ?? []).every((item) => affected.has(item)) &&
+    Object.keys(leads).every((group) => existing.leads?.[group] === undefined)
+  );
+}
+
+/** Drops the oldest event of a full log. Outages and recoveries are spared while they fill at most half of it. */
+function trimEvents(events: readonly LoggedEvent[]): readonly LoggedEvent[] {
+  if (events.length <= SCREEN_LIMITS.feed_events_max) return events;
+  const others = events.filter(
+    ({ lasting, cause, ends = cause }) => !lasting && ends !== QUORUM_CAUSE && ends !== 'partition',
+  );
+  const [dropped] = 2 * others.length > events.length ? others : events;
+  return events.filter((event) => event !== dropped);
 }
 
 /** A recurring event belongs to a burst if the previous one with its cause occurred within this time. */
@@ -337,7 +378,7 @@ function appendRecurringEvent(events: readonly LoggedEvent[], event: LoggedEvent
     return events.with(events.indexOf(last), { ...last, text: event.text, occurrences, updatedAt: event.at });
   }
   const dropped = similar.at(-RECURRING_EVENTS_PER_CAUSE_MAX);
-  return [...events.filter((other) => other !== dropped), event].slice(-SCREEN_LIMITS.feed_events_max);
+  return trimEvents([...events.filter((other) => other !== dropped), event]);
 }
 
 /** Describes leader changes: `n2 took over s31`, `n1 took over 11 groups, n2 took over 3 groups`. */

@@ -1,5 +1,5 @@
 /** Builds the cluster model from the screen state, and selects from it. Pure. */
-import { allGroupNames } from '../../../protocol/schema/routing.js';
+import { allGroupNames, routeQueue } from '../../../protocol/schema/routing.js';
 import {
   buildClusterModel,
   type ClusterModel,
@@ -58,6 +58,22 @@ export function selectGroups(state: ScreenState): readonly GroupSummary[] {
 /** Returns the summary of one Raft group; undefined until a node has reported the number of shards. */
 export function selectGroup(state: ScreenState, id: string): GroupSummary | undefined {
   return selectModel(state).groups.get(id);
+}
+
+/** True if the Raft group has a leader and a quorum. Otherwise its figures are only the last known ones. */
+export function isGroupAvailable(state: ScreenState, id: string): boolean {
+  const group = selectGroup(state, id);
+  return group !== undefined && group.leader !== '' && group.level !== 'lost';
+}
+
+/** True if the shard that stores the queue or key `name` is available. */
+export function isShardAvailable(state: ScreenState, name: string): boolean {
+  return isGroupAvailable(state, routeQueue(name, shardCount(state)).group);
+}
+
+/** True if the node's report about the Raft group's contents is current: the node responds, and leads the group. */
+export function isCurrentSource(state: ScreenState, node: NodeView, group: string): boolean {
+  return isLive(state, node) && isGroupAvailable(state, group) && selectGroup(state, group)?.leader === node.id;
 }
 
 /** Returns the live nodes whose disk is stalled or full. */

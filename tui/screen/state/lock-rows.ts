@@ -4,9 +4,8 @@ import type { LockClient } from '../../../protocol/schema/node-state.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { LEASE_SESSION, LOCK_MODE_WORDS, type LockModeWord } from '../../../protocol/schema/services/locks.js';
 import { ownValue } from '../../../protocol/util/records.js';
-import { selectGroup } from './group-summaries.js';
-import type { NodeView, ScreenState } from './screen-state.js';
-import { isLive } from './selectors.js';
+import { isCurrentSource, selectGroup } from './group-summaries.js';
+import type { CoordinationReport, ScreenState } from './screen-state.js';
 
 const NEW_LEADER_REPORT_WAIT_MS = 2000;
 
@@ -28,6 +27,7 @@ export interface LockRow {
   readonly queue: readonly LockPartyView[];
   readonly waiting: number;
   readonly isOwn: boolean;
+  readonly isLastKnown: boolean;
 }
 
 export const OWN_CLIENT_LABEL = 'you';
@@ -47,40 +47,47 @@ export function describeParty({ label, mode }: LockPartyView, impliedMode: LockM
 
 /** Returns the locks with the most waiters first, then those of this client, then the newest. */
 export function selectLocks(state: ScreenState): LockRow[] {
-  const { told, locksTold } = findReportingLeader(state) ?? {};
+  const { told, locksTold, validAt, isLastKnown } = selectCoordinationReport(state, 'locks');
   const toView = (party: LockClient): LockPartyView => ({
     label: clientLabel(state, party),
     mode: party.mode && LOCK_MODE_WORDS[party.mode],
   });
-  return (told?.locks ?? [])
+  return (told.locks ?? [])
     .map((lock) => {
       const [holders, queue] = [lock.holders.map(toView), lock.queue.map(toView)];
-      const heldFor_ms = lock.since_ms + Math.max(0, state.now - (locksTold ?? state.now));
+      const heldFor_ms = lock.since_ms + Math.max(0, validAt - (locksTold ?? validAt));
       return {
         ...lock,
         mode: lock.mode && LOCK_MODE_WORDS[lock.mode],
         holders,
         queue,
         heldFor_ms,
+        isLastKnown,
         isOwn: hasOwnClient(holders) || hasOwnClient(queue),
       };
     })
     .sort((a, b) => b.waiting - a.waiting || Number(b.isOwn) - Number(a.isOwn) || a.heldFor_ms - b.heldFor_ms);
 }
 
-/** Returns the coordination group's leader, or its failed predecessor until the new leader reports `topic`. */
-export function findReportingLeader(state: ScreenState, topic: 'locks' | 'files' = 'locks'): NodeView | undefined {
-  const leader = ownValue(state.nodes, selectGroup(state, COORDINATION_GROUP)?.leader ?? '');
-  if (leader?.told[topic]?.length) return leader;
-  const hasLiveNode = Object.values(state.nodes).some((node) => isLive(state, node));
-  const formerLeader = Object.values(state.nodes).find(({ id, told }) => {
-    const outage = ownValue(state.outages, id);
-    const isDownLeader = outage !== undefined && outage.back === null && outage.led.includes(COORDINATION_GROUP);
-    return (
-      isDownLeader &&
-      told[topic]?.length &&
-      (leader === undefined ? hasLiveNode : state.now - outage.at < NEW_LEADER_REPORT_WAIT_MS)
-    );
+interface DatedReport extends CoordinationReport {
+  /** The last time at which the report is known to have been true. */
+  readonly validAt: number;
+  readonly isLastKnown: boolean;
+}
+
+/** Returns the report of the coordination group's last leader, or of its failed predecessor until it reports `topic`. */
+export function selectCoordinationReport(state: ScreenState, topic: 'locks' | 'files'): DatedReport {
+  const { now, nodes, outages, leaders } = state;
+  const leader = ownValue(nodes, selectGroup(state, COORDINATION_GROUP)?.leader || (leaders[COORDINATION_GROUP] ?? ''));
+  const predecessor = Object.values(nodes).find(({ id, told }) => {
+    const outage = ownValue(outages, id);
+    const isDownLeader = outage?.back === null && outage.led.includes(COORDINATION_GROUP);
+    return isDownLeader && told[topic]?.length && now - outage.at < NEW_LEADER_REPORT_WAIT_MS;
   });
-  return formerLeader ?? leader;
+  const node = leader?.told[topic]?.length ? leader : (predecessor ?? leader);
+  if (node === undefined) return { told: {}, locksTold: null, validAt: now, isLastKnown: false };
+  const { told, locksTold } = node.formerReport ?? node;
+  if (isCurrentSource(state, node, COORDINATION_GROUP)) return { told, locksTold, validAt: now, isLastKnown: false };
+  const validAt = Math.min(ownValue(outages, node.id)?.at ?? now, state.quorumLoss?.since[COORDINATION_GROUP] ?? now);
+  return { told, locksTold, validAt, isLastKnown: true };
 }

@@ -2,9 +2,16 @@
 
 import type { Observation } from '../../../protocol/client/types.js';
 import type { GroupState, MemberState, NodeStateDelta } from '../../../protocol/schema/node-state.js';
+import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import type { LocalNode } from '../../supervisor/types.js';
-import { type Disconnect, type NodeView, type ReplicaView, SCREEN_LIMITS } from './screen-state.js';
+import {
+  type CoordinationReport,
+  type Disconnect,
+  type NodeView,
+  type ReplicaView,
+  SCREEN_LIMITS,
+} from './screen-state.js';
 
 type NodeViews = Readonly<Record<string, NodeView>>;
 
@@ -94,10 +101,19 @@ function applyStatus(node: NodeView, state: NodeStateDelta, isFullState: boolean
     ...((isFullState || changesLinks(node, state)) && { linksTold: at }),
     cacheTold: state.cache === undefined ? node.cacheTold : at,
     locksTold: state.locks === undefined ? node.locksTold : at,
+    formerReport: keepFormerReport(node, groups[COORDINATION_GROUP]),
     started: state.started_ms === undefined ? node.started : at - state.started_ms,
     told: isFullState ? state : { ...node.told, ...state },
     groups,
   };
+}
+
+/** A leader that steps down or restarts reports no locks and files, which must not look as if there were none. */
+function keepFormerReport(node: NodeView, replica: ReplicaView | undefined): CoordinationReport | null {
+  if (replica?.leader !== '') return null;
+  if (node.groups[COORDINATION_GROUP]?.role !== 'leader') return node.formerReport ?? null;
+  const { locks = [], files = [] } = node.told;
+  return { told: { locks, files }, locksTold: node.locksTold };
 }
 
 /** A node also reports its members if only a round-trip time has changed, which happens constantly on a lossy link. */

@@ -4,7 +4,7 @@ import { compareNames } from '../../syntax/names.js';
 import { isIsolated, selectGroup } from './group-summaries.js';
 import { listLaggingGroups } from './rate-samples.js';
 import type { NodeView, Outage, OutageCause, Outages, ReplicaView, ScreenState } from './screen-state.js';
-import { absenceOf, activeFaults } from './selectors.js';
+import { absenceOf, activeFaults, isReachedByPeers } from './selectors.js';
 
 /** An outage is kept for this long after the node has caught up, while leaders are rebalanced. */
 const OUTAGE_RETENTION_MS = 10_000;
@@ -12,6 +12,8 @@ const OUTAGE_RETENTION_MS = 10_000;
 const REPORT_DELAY_MS = 500;
 /** Both ends of a link report a cut within this time, even if only one direction is cut. */
 const CUT_DETECTION_MS = 8000;
+/** The supervisor's and the other nodes' reports about the start of an outage arrive within this time. */
+const OUTAGE_SETTLE_MS = 2000;
 
 export function updateOutages(before: ScreenState, after: ScreenState): Outages {
   const next: Record<string, Outage> = {};
@@ -64,28 +66,48 @@ function startOutage(state: ScreenState, node: NodeView, isSudden: boolean): Out
   return { at: state.now, why: 'connecting', led, taken: null, alone: true, back: null, whole: null };
 }
 
-/** Process states that the supervisor reports. They override any other cause of an outage. */
-const PROCESS_OUTAGE_CAUSES: ReadonlySet<OutageCause> = new Set<OutageCause>(['killed', 'stopped', 'failed', 'paused']);
+/** Process states that the supervisor reports. They are more precise than a lost connection. */
+export const PROCESS_OUTAGE_CAUSES: ReadonlySet<OutageCause> = new Set<OutageCause>([
+  'killed',
+  'stopped',
+  'failed',
+  'paused',
+]);
 
 function advanceOutage(state: ScreenState, node: NodeView, outage: Outage): Outage | undefined {
   const cause = outageCauseOf(state, node);
   const taken = outage.taken ?? findFailover(state, node.id, outage);
+  const isFailoverBlocked =
+    outage.isFailoverBlocked === true ||
+    (outage.taken === null && outage.led.some((group) => selectGroup(state, group)?.level === 'lost'));
   if (cause !== null) {
-    const why = outage.why === 'connecting' || PROCESS_OUTAGE_CAUSES.has(cause) ? cause : outage.why;
+    const why = canRefineCause(state, outage, cause) ? cause : outage.why;
     const alone =
       outage.alone &&
       Object.values(state.nodes).every((other) => other === node || outageCauseOf(state, other) === null);
-    const isInjected = outage.isInjected === true || activeFaults(state, node).some(({ peer }) => peer !== null);
-    const reason = outage.reason || node.reason;
-    return withChanges(outage, { why, reason, isInjected, taken, alone, back: null, whole: null });
+    const isRecent = state.now - outage.at < OUTAGE_SETTLE_MS;
+    const isInjected =
+      outage.isInjected === true || (isRecent && activeFaults(state, node).some(({ peer }) => peer !== null));
+    const isUnreachable =
+      outage.isUnreachable === true || (node.process?.state !== 'running' && !isReachedByPeers(state, node.id));
+    const reason = why === 'failed' && outage.why !== why ? (node.process?.reason ?? '') : outage.reason || node.reason;
+    const evidence = { why, latestCause: cause, reason, isInjected, isUnreachable };
+    return withChanges(outage, { ...evidence, isFailoverBlocked, taken, alone, back: null, whole: null });
   }
   const { why, whole, back, alone } = outage;
   // An isolation also ends if the node's peers stop, but the node is back only when it has a leader.
   if (why === 'cut-off' && back === null && Object.values(node.groups).every(({ leader }) => leader === ''))
-    return withChanges(outage, { why, taken, alone, back, whole });
+    return withChanges(outage, { why, isFailoverBlocked, taken, alone, back, whole });
   if (whole !== null) return state.now - whole < OUTAGE_RETENTION_MS ? outage : undefined;
   const isCaughtUp = back !== null && listLaggingGroups(state, node).length === 0;
   return withChanges(outage, { why, taken, alone, back: back ?? state.now, whole: isCaughtUp ? state.now : null });
+}
+
+/** True if `cause` explains the start of the outage better. Otherwise it is a further fault, with its own event. */
+function canRefineCause({ now }: ScreenState, { why, at }: Outage, cause: OutageCause): boolean {
+  if (why === 'connecting') return true;
+  if (!PROCESS_OUTAGE_CAUSES.has(cause) || PROCESS_OUTAGE_CAUSES.has(why) || why === 'cut-off') return false;
+  return (why !== 'down' && why !== 'silent') || now - at < OUTAGE_SETTLE_MS;
 }
 
 function findFailover(state: ScreenState, id: string, { led, at }: Outage): Outage['taken'] {

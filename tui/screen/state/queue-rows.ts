@@ -3,15 +3,21 @@
 import type { QueueState } from '../../../protocol/schema/node-state.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
 import { ownValue } from '../../../protocol/util/records.js';
-import { selectGroup } from './group-summaries.js';
+import { isCurrentSource } from './group-summaries.js';
 import { SAMPLE_INTERVAL_MS } from './rate-samples.js';
 import { createEvent, type NewEvent, type QueueSample, type ScreenState } from './screen-state.js';
 import { isLive, shardCount, sortedNodes } from './selectors.js';
 
-/** A queue that no node reports keeps its sample for this long, because its shard may soon have a new leader. */
+/** A queue that no node reports keeps its sample for this long, because its shard's new leader may soon report it. */
 const SAMPLE_RETENTION_MS = 10_000;
 
+interface ReportedQueue {
+  readonly queue: QueueState;
+  readonly isLastKnown: boolean;
+}
+
 export interface QueuePanelRow extends QueueState {
+  readonly isLastKnown: boolean;
   readonly incomingPerSecond: number;
   readonly outgoingPerSecond: number;
 }
@@ -19,9 +25,9 @@ export interface QueuePanelRow extends QueueState {
 /** Returns the busiest queues first, then the fullest. */
 export function selectQueues(state: ScreenState): QueuePanelRow[] {
   return reportedQueues(state)
-    .map((queue) => {
+    .map(({ queue, isLastKnown }) => {
       const { in: inRate = 0, out: outgoingPerSecond = 0 } = ownValue(state.queues, queue.name) ?? {};
-      return { ...queue, incomingPerSecond: inRate, outgoingPerSecond };
+      return { ...queue, isLastKnown, incomingPerSecond: inRate, outgoingPerSecond };
     })
     .sort(
       (a, b) =>
@@ -39,25 +45,23 @@ export function countQueues(state: ScreenState): number {
 }
 
 /** Returns the queue states that shard leaders last reported. A leaderless shard keeps its last state. */
-function reportedQueues(state: ScreenState): QueueState[] {
-  const queues = new Map<string, QueueState>();
-  for (const node of sortedNodes(state)) {
-    if (!isLive(state, node)) continue;
+function reportedQueues(state: ScreenState): ReportedQueue[] {
+  const queues = new Map<string, ReportedQueue>();
+  const shardOf = (name: string) => routeQueue(name, shardCount(state)).group;
+  const live = sortedNodes(state).filter((node) => isLive(state, node));
+  for (const node of live)
     for (const queue of node.told.queues ?? []) {
+      const isLastKnown = !isCurrentSource(state, node, shardOf(queue.name));
+      const other = queues.get(queue.name);
       // Just after a leader change, both the old and the new leader can report the queue.
-      if ((queues.get(queue.name)?.came ?? -1) < queue.came) queues.set(queue.name, queue);
+      if (other === undefined || !isLastKnown || (other.isLastKnown && other.queue.came < queue.came))
+        queues.set(queue.name, { queue, isLastKnown });
     }
-  }
+  const hasReport = (shard: string) =>
+    live.some((node) => node.groups[shard]?.role === 'leader' && isCurrentSource(state, node, shard));
   for (const [name, { last }] of Object.entries(state.queues))
-    if (!queues.has(name) && isLeaderless(state, name)) queues.set(name, last);
+    if (!queues.has(name) && !hasReport(shardOf(name))) queues.set(name, { queue: last, isLastKnown: true });
   return [...queues.values()];
-}
-
-/** True if the queue's shard has no leader, or has a new leader that has not yet reported its queues. */
-function isLeaderless(state: ScreenState, queue: string): boolean {
-  const shard = selectGroup(state, routeQueue(queue, shardCount(state)).group);
-  const hasLiveNode = Object.values(state.nodes).some((node) => isLive(state, node));
-  return hasLiveNode && (shard === undefined || shard.leader === '' || shard.leaderSince === null);
 }
 
 function messageCount({ ready, delayed, taken, dead }: QueueState): number {
@@ -68,7 +72,7 @@ export function sampleQueues(state: ScreenState, at: number): Readonly<Record<st
   const queues = reportedQueues(state);
   if (queues.length === 0 && Object.keys(state.queues).length === 0) return state.queues;
   const next = new Map(Object.entries(state.queues).filter(([, sample]) => at - sample.at < SAMPLE_RETENTION_MS));
-  for (const queue of queues) {
+  for (const { queue } of queues) {
     const { name, came, left } = queue;
     const before = ownValue(state.queues, name);
     const seconds = before === undefined ? 0 : (at - before.at) / 1000;

@@ -13,6 +13,7 @@ import { applyObservation, applyProcessList } from './node-views.js';
 import { updateOutages } from './outages.js';
 import { isPending, type OutputAction, reduceOutput } from './output-reducer.js';
 import { sampleQueues } from './queue-rows.js';
+import { updateQuorumLoss } from './quorum-events.js';
 import { sampleCommitProgress, sampleRequestRates } from './rate-samples.js';
 import {
   type NewEvent,
@@ -96,6 +97,7 @@ export function reduceScreen(state: ScreenState, action: ScreenAction, stamp: Ac
   const next = {
     ...applied,
     outages: updateOutages(state, applied),
+    quorumLoss: updateQuorumLoss(applied),
     leaders: updateLeaders(applied),
     nodeLines: updateNodeLines(state, applied),
   };
@@ -188,15 +190,18 @@ function applyAction(state: ScreenState, action: ScreenAction, stamp: ActionTime
       return { ...state, session: action.session, heldLocks: action.heldLocks };
     case 'follow':
       return { ...state, followed: action.followed };
-    case 'tick':
+    case 'tick': {
+      const partition = describePartition({ ...state, now: stamp.at });
       return {
         ...state,
         queues: sampleQueues(state, stamp.at),
         work: sampleRequestRates(state, stamp.at),
         progress: sampleCommitProgress(state, stamp.at),
         faults: describeAllFaults(state),
-        partition: describePartition({ ...state, now: stamp.at }),
+        partition,
+        partitionSince: state.partition === '' && partition !== '' ? stamp.at : state.partitionSince,
       };
+    }
     case 'resize':
       return { ...state, size: { columns: action.columns, rows: action.rows }, scroll: 0 };
     case 'output':

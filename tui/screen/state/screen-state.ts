@@ -59,6 +59,8 @@ export interface NodeView {
   readonly cacheTold: number | null;
   /** When the node last reported its locks. Ages in that report are relative to this time. */
   readonly locksTold: number | null;
+  /** The node's last report as leader of the coordination group, until it follows another leader. */
+  readonly formerReport?: CoordinationReport | null;
   /** When the node's process started, according to its report. */
   readonly started: number | null;
   /** The latest reported value of each status field. */
@@ -66,6 +68,11 @@ export interface NodeView {
   readonly groups: Readonly<Record<string, ReplicaView>>;
   /** The node's process; null unless this client is attached to its supervisor. */
   readonly process: ProcessView | null;
+}
+
+/** What only the leader of the coordination group reports. */
+export interface CoordinationReport extends Pick<NodeView, 'locksTold'> {
+  readonly told: Pick<NodeStateDelta, 'locks' | 'files'>;
 }
 
 export interface ProcessView {
@@ -87,6 +94,8 @@ export interface NewEvent {
   readonly lasting?: boolean;
   /** The cause that this event ends. A later event with that cause updates no event before this one. */
   readonly ends?: string;
+  /** What the event affects, such as Raft groups or links. It replaces no event that affects anything else. */
+  readonly extent?: readonly string[];
   /** Set for an event that a workload can cause constantly: how many it stands for. `text` describes the latest. */
   readonly occurrences?: number;
   /** For a leader change, maps each affected Raft group to its new leader. */
@@ -231,10 +240,14 @@ export interface ScreenState {
   readonly progress: CommitProgress;
   /** The outage of each node that is absent or has only recently recovered. */
   readonly outages: Outages;
+  /** The Raft groups that have lost their quorum and have no leader yet; null if there are none. */
+  readonly quorumLoss: QuorumLoss | null;
   /** The description of all injected faults at the last tick. */
   readonly faults: string;
   /** The description of the partition and the cut links at the last tick. */
   readonly partition: string;
+  /** When `partition` last changed from '' to a description; null if that is unknown. */
+  readonly partitionSince: number | null;
   /** The last known leader of each Raft group, which may since have failed. */
   readonly leaders: Readonly<Record<string, string>>;
   /** The Raft group of the last data command; null before the first. */
@@ -307,8 +320,10 @@ export function initialScreenState(title: string, readonly: boolean, now: number
     work: {},
     progress: { at: Number.MIN_SAFE_INTEGER, newest: {}, earlier: {} },
     outages: {},
+    quorumLoss: null,
     faults: '',
     partition: '',
+    partitionSince: null,
     leaders: {},
     followed: null,
     queues: {},
@@ -338,7 +353,13 @@ export type OutageCause = NodeAbsence | 'cut-off';
 export interface Outage {
   readonly at: number;
   readonly why: OutageCause;
-  /** The first error of this client's connection to the node during the outage. */
+  /** Why the node is absent now, which can differ from `why`, as when a paused node is killed. */
+  readonly latestCause?: OutageCause;
+  /** True if at some time neither the supervisor nor a peer knew the node to run. */
+  readonly isUnreachable?: boolean;
+  /** True if a Raft group that the node led has had no quorum, so that an election could not replace the node. */
+  readonly isFailoverBlocked?: boolean;
+  /** Why the node's process failed, or else the first error of this client's connection to the node. */
   readonly reason?: string;
   /** True if the node has had an injected link fault during the outage. */
   readonly isInjected?: boolean;
@@ -356,6 +377,15 @@ export interface Outage {
 
 /** The latest outage of each node, kept until shortly after its recovery. */
 export type Outages = Readonly<Record<string, Outage>>;
+
+export interface QuorumLoss {
+  /** When each Raft group lost its quorum. */
+  readonly since: Readonly<Record<string, number>>;
+  /** False if the outage began before the TUI connected. */
+  readonly isStartKnown: boolean;
+  /** False while the only evidence is that no node responds to this client. */
+  readonly isConfirmed: boolean;
+}
 
 /** The highest commit index of each Raft group, at the latest sample and one second earlier. */
 export interface CommitProgress {

@@ -1,16 +1,20 @@
 /** Builds the rows of the browser, which takes the whole screen below the header. */
+import { COORDINATION_GROUP, routeQueue } from '../../../protocol/schema/routing.js';
 import { formatCompactCount, formatCount } from '../../format/format.js';
 import { displayWidth, wrapText } from '../../terminal/cells.js';
 import type { CursorPosition } from '../../terminal/frame-writer.js';
+import type { ListAddress } from '../browser/collection.js';
 import { collectionAt, tabsAt } from '../browser/collection-registry.js';
 import type { ScrollRange } from '../state/browser-input.js';
 import type { BrowserState, ListState } from '../state/browser-state.js';
+import { isGroupAvailable, selectGroups } from '../state/group-summaries.js';
 import type { ScreenState } from '../state/screen-state.js';
+import { shardCount } from '../state/selectors.js';
 import { BOX_FRAME_WIDTH, drawBox } from './box.js';
 import { detailRows } from './browser-details.js';
 import { adviceRows, browserFooter, filterText, positionText, statusRows } from './browser-status.js';
 import { browserTableRows } from './browser-table.js';
-import { dim, fadeRow, fitRow, joinSegments, rowWidth, type ScreenRow, span } from './row.js';
+import { dim, fadeRow, fitRow, joinSegments, LAST_KNOWN_MARK, rowWidth, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
 
 /** The screen's header and the two borders. */
@@ -34,13 +38,37 @@ export function browserRows(state: ScreenState, theme: Theme): ScreenRow[] {
       : visibleDetails(browser, width, height);
   const content = Array.from({ length: height }, (_, index) => rows[index] ?? []);
   const title = titleRow(browser, theme);
-  const titleWidthMax = size.columns - 2 * CAPTION_MARGIN - corner.length;
+  const mark = isLastKnown(state) ? [LAST_KNOWN_MARK] : [];
+  const titleWidthMax = size.columns - 2 * CAPTION_MARGIN - corner.length - rowWidth(mark);
   return drawBox([...content, ...status], size.columns, theme, {
-    title: rowWidth(title) > titleWidthMax ? fitRow(title, titleWidthMax, theme) : title,
+    title: [...(rowWidth(title) > titleWidthMax ? fitRow(title, titleWidthMax, theme) : title), ...mark],
     topRightText: corner === '' ? [] : [dim(corner)],
     footer: browserFooter(state, size.columns - CAPTION_MARGIN),
     borderStyle: { tone: 'command' },
   });
+}
+
+/** A refresh fails only after its timeout, so the displayed data is also outdated while its group is unavailable. */
+function isLastKnown(state: ScreenState): boolean {
+  const { list, opened, problem } = state.browser;
+  if (opened === null ? list.window.items.length === 0 : opened.details === null) return false;
+  const isMissed = (id: string) => !isGroupAvailable(state, id) && !list.window.unavailable.includes(id);
+  return problem !== '' || groupsOf(state, list.address).some(isMissed);
+}
+
+const COORDINATED_COLLECTIONS: ReadonlySet<ListAddress['collection']> = new Set([
+  'locks',
+  'files',
+  'elections',
+] as const);
+
+/** Returns the Raft groups that store a list's items. */
+function groupsOf(state: ScreenState, address: ListAddress): string[] {
+  const shards = shardCount(state);
+  if (shards === 0) return [];
+  if ('queue' in address) return [routeQueue(address.queue, shards).group];
+  if (COORDINATED_COLLECTIONS.has(address.collection)) return [COORDINATION_GROUP];
+  return selectGroups(state).flatMap(({ id }) => (id === COORDINATION_GROUP ? [] : id));
 }
 
 export function browserScrollRange(state: ScreenState, theme: Theme): ScrollRange {

@@ -2,7 +2,7 @@
 
 import { displayWidth, truncateEnd } from '../../terminal/cells.js';
 import type { PanelName, ScreenState } from '../state/screen-state.js';
-import { dim, rowWidth, type ScreenRow, type TextSpan } from './row.js';
+import { dim, fadeRow, fitRow, LAST_KNOWN_MARK, rowWidth, type ScreenRow, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
 
 /** A TUI panel whose rows update live. It takes no space on the screen until it has an entry. */
@@ -114,8 +114,15 @@ export function moreText(count: number, shown: number): string {
   return `${count - shown}${count >= REPORTED_ENTRIES_MAX ? '+' : ''} more`;
 }
 
-/** Builds the methods of a panel that lists `selectRows(state)`, as a table or as a one-line summary. */
-export function listPanel<T>(
+function isLastKnown(row: object | undefined): boolean {
+  return row !== undefined && 'isLastKnown' in row && row.isLastKnown === true;
+}
+
+/**
+ * Builds the methods of a panel that lists `selectRows(state)`, as a table or as a one-line summary. A row whose
+ * `isLastKnown` is true is dimmed and marked, and columns give way to the mark.
+ */
+export function listPanel<T extends object>(
   selectRows: (state: ScreenState) => readonly T[],
   getColumns: (width: number, visible: readonly T[], state: ScreenState, theme: Theme) => readonly PanelColumn<T>[],
   summarize: (row: T, state: ScreenState) => ScreenRow,
@@ -124,11 +131,20 @@ export function listPanel<T>(
     count: (state) => selectRows(state).length,
     renderTable(state, { width, offset, rows }, theme) {
       const visible = selectRows(state).slice(offset, offset + rows - 1);
-      return renderColumns(visible, getColumns(width, visible, state, theme), width);
+      const tableWidth = width - (visible.some(isLastKnown) ? rowWidth([LAST_KNOWN_MARK]) : 0);
+      const table = renderColumns(visible, getColumns(tableWidth, visible, state, theme), tableWidth);
+      const markColumn = Math.min(tableWidth, Math.max(...table.map(rowWidth)) + 1);
+      return table.map((row, index) =>
+        isLastKnown(visible[index - 1]) ? [...fadeRow(fitRow(row, markColumn, theme)), LAST_KNOWN_MARK] : row,
+      );
     },
     renderSummary: (state, theme, width = Number.POSITIVE_INFINITY) =>
       joinEntries(
-        selectRows(state).map((row) => summarize(row, state)),
+        selectRows(state).map((row) => {
+          const entry = summarize(row, state);
+          // The mark follows the name, because a narrow summary drops the last spans of an entry.
+          return isLastKnown(row) ? [...entry.slice(0, 1), LAST_KNOWN_MARK, ...fadeRow(entry.slice(1))] : entry;
+        }),
         width,
         theme,
       ),

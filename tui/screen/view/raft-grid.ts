@@ -3,9 +3,10 @@ import { formatCount } from '../../format/format.js';
 import { fitToWidth } from '../../terminal/cells.js';
 import { type NodeLog, termAt } from '../state/raft-logs.js';
 import type { ScreenState } from '../state/screen-state.js';
+import { isLive } from '../state/selectors.js';
 import { OLDER_REPORT_TEXT } from './group-row.js';
 import { describeNode } from './node-display.js';
-import { dim, fadeRow, fitRow, rowWidth, type ScreenRow, span, type TextSpan } from './row.js';
+import { dim, fadeRow, fitRow, LAST_KNOWN_MARK, rowWidth, type ScreenRow, span, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
 
 /** The width of the ellipsis that stands for omitted entries, with its padding. */
@@ -31,7 +32,8 @@ export function raftGridRows(state: ScreenState, logs: readonly NodeLog[], width
   const votes = logs.map((log) => describeVote(log, newestTerm));
   const widthBesideVotes = freeWidth - Math.max(OLDER_REPORT_TEXT.length + 1, ...votes.map(rowWidth));
   const showsVotes = widthBesideVotes >= COLUMNS_BESIDE_VOTES_MIN * cellWidth;
-  const indexes = chooseIndexes(logs, cellWidth, showsVotes ? widthBesideVotes : freeWidth - SHORT_NOTE.length);
+  const noteWidth = logs.every(({ node }) => isLive(state, node)) ? SHORT_NOTE.length : LAST_KNOWN_MARK.text.length;
+  const indexes = chooseIndexes(logs, cellWidth, showsVotes ? widthBesideVotes : freeWidth - noteWidth);
   const cells = (cellAt: (index: number) => TextSpan, last: number): ScreenRow =>
     indexes.flatMap((index, column) => {
       const cell = cellAt(index);
@@ -48,7 +50,7 @@ export function raftGridRows(state: ScreenState, logs: readonly NodeLog[], width
     const entries = cells((index) => entryCell(log, index, theme), log.replica.last);
     const { isStale, olderPart } = describeNode(state, log.node, theme);
     const figures = [...entries, span(' '), ...(commits?.[row] ?? [])];
-    if (isStale) return [...label, divider, ...fadeRow(figures), ...(showsVotes ? [dim(' last known')] : [])];
+    if (isStale) return [...label, divider, ...fadeRow(figures), LAST_KNOWN_MARK];
     const olderNote = span(showsVotes ? ` ${OLDER_REPORT_TEXT}` : SHORT_NOTE, { tone: 'warn' });
     return [...label, divider, ...figures, ...(olderPart === null ? (showsVotes && votes[row]) || [] : [olderNote])];
   });

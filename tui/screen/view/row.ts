@@ -87,6 +87,9 @@ export function fadeRow(row: ScreenRow): ScreenRow {
   return row.map(({ text }) => ({ text, dim: true }));
 }
 
+/** Marks figures that come from a node that no longer responds or leads, or from a Raft group without a quorum. */
+export const LAST_KNOWN_MARK: TextSpan = { text: ' last known', tone: 'warn' };
+
 /** Renders a row with ANSI escape codes. Adjacent spans of the same style share one code. */
 export function paintRow(row: ScreenRow, theme: Theme): string {
   let painted = '';

@@ -3,7 +3,9 @@
 import type { SlowState } from '../../../protocol/schema/node-state.js';
 import { formatLatency } from '../../format/format.js';
 import { describeWaits, takeSlowest } from '../../health/slowest.js';
+import { isGroupAvailable } from '../state/group-summaries.js';
 import type { ScreenState } from '../state/screen-state.js';
+import { isLive } from '../state/selectors.js';
 import { figureColumn, fittedColumn, type LivePanel, listPanel } from './live-panel.js';
 import { maskSessionIds } from './masked-names.js';
 import { dim, span } from './row.js';
@@ -26,6 +28,13 @@ export const SLOWEST_PANEL: LivePanel = {
   ),
 };
 
-function selectSlowest({ nodes }: ScreenState): SlowState[] {
-  return takeSlowest(Object.values(nodes).flatMap(({ told }) => told.slowest ?? []));
+function selectSlowest(state: ScreenState): (SlowState & { readonly isLastKnown: boolean })[] {
+  return takeSlowest(
+    Object.values(state.nodes).flatMap((node) =>
+      (node.told.slowest ?? []).map((slow) => ({
+        ...slow,
+        isLastKnown: !isLive(state, node) || !isGroupAvailable(state, slow.group),
+      })),
+    ),
+  );
 }

@@ -22,9 +22,11 @@ export interface DashboardFrame {
   readonly title: string;
   readonly commits: NodeSeries;
   readonly latencies: NodeSeries;
-  /** The table of nodes. The first cell of each row is the node's name. */
+  /** The table of nodes. The first cell of each row is the node's name, and the last takes the rest of the row. */
   readonly nodes: DashboardTable;
   readonly messagesByShard: readonly ChartBar[];
+  /** Displayed if `messagesByShard` is empty. */
+  readonly noMessagesText: string;
   readonly cacheLinesByState: readonly ChartBar<LineState>[];
   readonly logs: { readonly label: string; readonly lines: readonly string[] };
 }
@@ -136,7 +138,7 @@ export class DashboardCanvas {
       latencies.setData(toChartLines(frame.latencies, colours));
       nodes.setContent(formatTable(frame.nodes, nodesWidth - 2, colours));
       messages.setContent(
-        formatBars(frame.messagesByShard, MESSAGES_BOX_WIDTH - 2, BAR_BLOCK).join('\n') || 'all queues are empty',
+        formatBars(frame.messagesByShard, MESSAGES_BOX_WIDTH - 2, BAR_BLOCK).join('\n') || frame.noMessagesText,
       );
       cacheLines.setContent(formatCacheBars(frame.cacheLinesByState));
       logs.setLabel(` ${frame.logs.label} `);
@@ -192,7 +194,11 @@ function toChartLines(series: NodeSeries, colours: NodeColours) {
 /** Formats the table, giving each node's name the colour of its line in the charts. */
 function formatTable({ columns, rows }: DashboardTable, width: number, colours: NodeColours): string {
   const formatCells = (cells: readonly string[]) =>
-    columns.map(([_header, cellWidth, align], i) => fitToWidth(sanitize(cells[i] ?? ''), cellWidth, align)).join(' ');
+    columns
+      .slice(0, cells.length - 1)
+      .map(([_header, cellWidth, align], i) => fitToWidth(sanitize(cells[i] ?? ''), cellWidth, align))
+      .concat(sanitize(cells.at(-1) ?? ''))
+      .join(' ');
   const formatRow = (cells: readonly string[]) => truncateEnd(formatCells(cells).trimEnd(), width);
   const heading = formatRow(columns.map(([name]) => name));
   const lines = rows.map((cells) => {

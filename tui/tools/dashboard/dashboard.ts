@@ -8,6 +8,7 @@ import type { LineState } from '../../../protocol/schema/services/cache.js';
 import { formatCountOrDash, formatSize } from '../../format/format.js';
 import { tailLog } from '../../health/log-tail.js';
 import { MergedLogView } from '../../health/log-view.js';
+import { isGroupAvailable, selectGroups } from '../../screen/state/group-summaries.js';
 import { summarizeHealth } from '../../screen/state/health-summary.js';
 import { reduceScreen } from '../../screen/state/reducer.js';
 import { initialScreenState, type ScreenState } from '../../screen/state/screen-state.js';
@@ -18,7 +19,7 @@ import type { Theme } from '../../screen/view/theme.js';
 import type { LocalNode, Supervisor } from '../../supervisor/types.js';
 import type { ChartBar, DashboardFrame, DashboardTable } from './canvas.js';
 import { DashboardTerminal } from './dashboard-terminal.js';
-import { CommitRates, MeanLatencies } from './series.js';
+import { CommitRates, MeanLatencies, ShardMessages } from './series.js';
 
 export interface DashboardOptions {
   readonly title: string;
@@ -44,7 +45,7 @@ export async function runDashboard(options: DashboardOptions): Promise<void> {
   const latencies = new MeanLatencies();
   const logs = new MergedLogView();
   const exit = new AbortController();
-  let messagesByShard: readonly ChartBar[] = [];
+  const messages = new ShardMessages();
 
   const view = new DashboardTerminal(
     theme,
@@ -61,7 +62,7 @@ export async function runDashboard(options: DashboardOptions): Promise<void> {
         buildFrame(
           store.get(),
           theme,
-          { commits: commits.series, latencies: latencies.series, messagesByShard, logs },
+          { commits: commits.series, latencies: latencies.series, messagesByShard: messages.toBars(store.get()), logs },
           options.selectedName,
         ),
       );
@@ -99,7 +100,7 @@ export async function runDashboard(options: DashboardOptions): Promise<void> {
         [...metrics].map(([id, rows]) => [id, rows?.filter(([name]) => name.includes('command_seconds')) ?? null]),
       ),
     );
-    messagesByShard = countMessages([...metrics.values()].flatMap((rows) => rows ?? []));
+    messages.addSample(metrics);
   };
   const timers = [setInterval(() => void sample(), SAMPLE_INTERVAL_MS), setInterval(draw, DRAW_INTERVAL_MS)];
   draw();
@@ -127,19 +128,6 @@ async function fetchMetrics(cluster: Cluster, state: ScreenState): Promise<Map<s
     }
   });
   return new Map(await Promise.all(requests));
-}
-
-const SHARD_BARS_MAX = 4;
-
-/** Returns the message counts of the fullest shards, including in-flight messages and dead letters. */
-function countMessages(rows: readonly MetricRow[]): ChartBar[] {
-  const shards = new Map<string, number>();
-  for (const [name, { group = '' }, value] of rows)
-    if (name.endsWith('queue_messages')) shards.set(group, Math.max(value, shards.get(group) ?? 0));
-  return [...shards]
-    .filter(([, value]) => value > 0)
-    .sort(([, a], [, b]) => b - a)
-    .slice(0, SHARD_BARS_MAX);
 }
 
 function countCacheLinesByState(state: ScreenState): ChartBar<LineState>[] {
@@ -176,9 +164,13 @@ export function buildFrame(
     `${node.glyph} ${node.label}`,
     formatCountOrDash(node.term),
     formatCountOrDash(node.commit),
-    formatCountOrDash(node.lag),
-    node.ledCount === null ? '-' : `${node.ledCount}/${node.replicaCount}`,
-    node.faults || node.description,
+    ...(node.isStale && node.term !== null
+      ? [` last known  ${node.faults || node.description}`]
+      : [
+          formatCountOrDash(node.lag),
+          node.ledCount === null ? '-' : `${node.ledCount}/${node.replicaCount}`,
+          node.faults || node.description,
+        ]),
   ]);
   const table: DashboardTable = { columns: NODE_COLUMNS, rows };
   const { label, texts } = summarizeHealth(state);
@@ -188,6 +180,9 @@ export function buildFrame(
     latencies: data.latencies,
     nodes: table,
     messagesByShard: data.messagesByShard,
+    noMessagesText: selectGroups(state).every(({ id }) => isGroupAvailable(state, id))
+      ? 'all queues are empty'
+      : 'empty (last known)',
     cacheLinesByState: countCacheLinesByState(state),
     logs: { label: `${data.logs.label}   l level  n node  q quit`, lines: data.logs.lines() },
   };

@@ -1,5 +1,6 @@
 /** Computes the per-second time series for the dashboard's charts. It performs no I/O. */
 import { type MetricRow, toMetricFields } from '../../../protocol/schema/metrics.js';
+import { isGroupAvailable } from '../../screen/state/group-summaries.js';
 import type { NodeView, ScreenState } from '../../screen/state/screen-state.js';
 import { isLive, sortedNodes } from '../../screen/state/selectors.js';
 
@@ -62,6 +63,32 @@ export class MeanLatencies {
     const count = now.count - before.count;
     // A count that has decreased means that the node restarted.
     return count > 0 ? (1000 * (now.seconds - before.seconds)) / count : null;
+  }
+}
+
+const SHARD_BARS_MAX = 4;
+
+/** Each shard's last reported message count, including in-flight messages and dead letters. */
+export class ShardMessages {
+  readonly #countByShard = new Map<string, number>();
+  #reported = new Map<string, number>();
+
+  /** Takes each node's metrics, or null for a node that did not respond. */
+  addSample(nodes: ReadonlyMap<string, readonly MetricRow[] | null>): void {
+    this.#reported = new Map();
+    for (const [name, { group = '' }, value] of [...nodes.values()].flatMap((rows) => rows ?? []))
+      if (name.endsWith('queue_messages')) this.#reported.set(group, Math.max(value, this.#reported.get(group) ?? 0));
+    for (const [shard, count] of this.#reported) this.#countByShard.set(shard, count);
+  }
+
+  /** Returns the fullest shards. */
+  toBars(state: ScreenState): [label: string, count: number][] {
+    const isCurrent = (shard: string) => this.#reported.has(shard) && isGroupAvailable(state, shard);
+    return [...this.#countByShard]
+      .filter(([, count]) => count > 0)
+      .sort(([, a], [, b]) => b - a)
+      .slice(0, SHARD_BARS_MAX)
+      .map(([shard, count]) => [isCurrent(shard) ? shard : `${shard} last known`, count]);
   }
 }
 

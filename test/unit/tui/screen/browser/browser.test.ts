@@ -213,7 +213,7 @@ describe('the browser', () => {
 
     it('shows a failed refresh below the last known items, until a refresh succeeds', async () => {
       const driver = (await browse(1)).dispatch({ do: 'failed', text: 'NO_LEADER: no leader' });
-      expect(driver.text).to.contain('body-101').and.contain('NO_LEADER');
+      expect(driver.text).to.contain('body-101').and.contain('NO_LEADER').and.contain('last known');
       expect((await driver.refresh()).text).not.to.contain('NO_LEADER');
     });
 

@@ -54,7 +54,7 @@ describe('TUI event log', () => {
     screen.setProcesses(['n1'], ['n2'], ['n3', 'killed']).advance(3000);
     const [n1, n2] = [leaderState('n1', { commit: 9000 }), groupState({ commit: 9000 })];
     screen
-      .observe(statusEvent('n1', { s0: n1 }), statusEvent('n2', { s0: n2 }))
+      .observe(statusEvent('n1', { c: leaderState('n1', { term: 3 }), s0: n1 }), statusEvent('n2', { s0: n2 }))
       .advance(1000)
       .advance(1000);
     screen.setProcesses(['n1'], ['n2'], ['n3', 'starting']).setProcesses(['n1'], ['n2'], ['n3']);
@@ -75,7 +75,11 @@ describe('TUI event log', () => {
   it('logs that the Raft groups have no quorum when too few nodes are left', () => {
     const { screen, newEvents } = createEventLogFixture();
     screen.setProcesses(['n1', 'paused'], ['n2', 'paused'], ['n3']);
-    expect(newEvents()).to.deep.equal(['n1 was paused: 2 of 2 groups have no quorum', 'n2 was paused']);
+    expect(newEvents()).to.deep.equal([
+      'n1 was paused. It led 2 groups',
+      'n2 was paused',
+      'no quorum for all 2 groups without n1 and n2',
+    ]);
   });
 
   it('logs why a node is unreachable, and that a node failed to start', () => {

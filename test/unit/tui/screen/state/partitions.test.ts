@@ -82,7 +82,7 @@ describe('network partitions in the TUI and the status commands', () => {
       screen.observe(...buildReports(splitOff())).advance(1000);
       expect(screen.eventTexts(1)).to.deep.equal([
         'the network is split into n1 n2 | n3 n4 n5: every group has a quorum',
-        'all nodes reach each other again',
+        'all nodes reach each other again after 3.1s',
       ]);
     });
 
@@ -119,7 +119,7 @@ describe('network partitions in the TUI and the status commands', () => {
       screen.observe(...buildInjectedReports(isCut)).advance(1000);
     expect(screen.eventTexts(1).map((text) => text.split(':')[0])).to.deep.equal([
       'the network is split into n1 n2 | n3 n4 n5',
-      'all nodes reach each other again',
+      'all nodes reach each other again after 1.1s',
       'the network is split into n1 n5 | n2 n3 n4',
     ]);
   });
