@@ -6,9 +6,9 @@ import { LIMITS } from '../../protocol/limits.js';
 import type { Scheduler } from '../../protocol/platform/env.js';
 import { CACHE_CLIENT_PREFIX, isCacheClient } from '../../protocol/schema/services/cache.js';
 import { FILE_CLIENT_PREFIX } from '../../protocol/schema/services/files.js';
+import type { BudgetVisitor } from '../../protocol/util/budget-visitor.js';
 import { type Connection, createTrafficCounters } from '../../protocol/wire/connection.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
-import type { BudgetVisitor } from '../stats/budget-visitor.js';
 import {
   type ClientOrigin,
   type Login,

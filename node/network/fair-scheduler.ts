@@ -8,7 +8,7 @@
  */
 
 import type { Scheduler, Timer } from '../../protocol/platform/env.js';
-import type { BudgetVisitor } from '../stats/budget-visitor.js';
+import type { BudgetVisitor } from '../../protocol/util/budget-visitor.js';
 
 /** A user counts as active for this long after their last request has finished. */
 const ACTIVE_WINDOW_MS = 100;

@@ -4,8 +4,8 @@
  */
 
 import type { Scheduler } from '../../protocol/platform/env.js';
+import type { BudgetVisitor } from '../../protocol/util/budget-visitor.js';
 import { addCount } from '../../protocol/util/maps.js';
-import type { BudgetVisitor } from '../stats/budget-visitor.js';
 
 /** After producing such responses for this long, the node continues in the next loop iteration. */
 const PRODUCE_MS_MAX = 5;

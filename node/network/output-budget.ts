@@ -6,8 +6,8 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { Scheduler, Timer } from '../../protocol/platform/env.js';
+import type { BudgetVisitor } from '../../protocol/util/budget-visitor.js';
 import type { Connection } from '../../protocol/wire/connection.js';
-import type { BudgetVisitor } from '../stats/budget-visitor.js';
 
 /** Less unsent output is not counted, because it is below a socket's high-water mark and no drain event follows. */
 const COUNTED_BYTES_MIN = 64 << 10;

@@ -5,8 +5,8 @@
 
 import type { BufferLimits } from '../../protocol/config/buffer-limits.js';
 import { LIMITS } from '../../protocol/limits.js';
+import type { BudgetVisitor } from '../../protocol/util/budget-visitor.js';
 import { FairShare, type Flow } from '../../protocol/util/fair-share.js';
-import type { BudgetVisitor } from '../stats/budget-visitor.js';
 
 /** The connections divide this fraction of the buffer among them, and one gets up to this fraction of its own limit. */
 const GUARANTEED_FRACTION = 1 / 4;

@@ -7,6 +7,7 @@
 import { ConcordError } from '../../protocol/errors.js';
 import { OPERATIONS } from '../../protocol/schema/operations.js';
 import { GIVEN_LINE } from '../../protocol/schema/services/cache.js';
+import type { BudgetVisitor } from '../../protocol/util/budget-visitor.js';
 import { decodeEnvelope, type Envelope } from '../../protocol/wire/envelope.js';
 import { readArgument } from '../engine/fast-codec.js';
 import { isUnsequenced, UNSEQUENCED_SINCE } from '../engine/unsequenced.js';
@@ -14,7 +15,6 @@ import type { Groups } from '../groups/groups.js';
 import type { Requester } from '../network/client.js';
 import type { Replica } from '../replicas/replica.js';
 import { LINE_PEEK } from '../services/cache/line-request.js';
-import type { BudgetVisitor } from '../stats/budget-visitor.js';
 import { AdmissionControl } from './admission.js';
 import { CommandProposer, type ProposerHost } from './command-proposer.js';
 import { HeldCommands } from './held-commands.js';

@@ -2,6 +2,7 @@
 
 import { ConcordError } from '../../protocol/errors.js';
 import type { NodeState } from '../../protocol/schema/node-state.js';
+import type { BudgetVisitor } from '../../protocol/util/budget-visitor.js';
 import type { CloseReason, Connection } from '../../protocol/wire/connection.js';
 import type { WireMessage } from '../../protocol/wire/messages.js';
 import { isCachePeerMessage } from '../cache/backup-replication.js';
@@ -19,7 +20,6 @@ import { EntryBatchError } from '../raft/entry-batch.js';
 import { LostEntriesError, type OutgoingMessage, type PeerMessage } from '../raft/types.js';
 import { replicaStoppedError } from '../replicas/stop.js';
 import { type RequestHandlers, serveRequest } from '../requests/dispatch.js';
-import type { BudgetVisitor } from '../stats/budget-visitor.js';
 import { OlderCopyError, StorageError } from '../storage/errors.js';
 import type { IterationScope, MainLoopHandlers } from './main-loop.js';
 import { type NodeStorage, Subsystems } from './subsystems.js';

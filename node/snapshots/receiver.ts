@@ -6,12 +6,12 @@
  */
 
 import type { IncomingSnapshotState } from '../../protocol/schema/node-state.js';
+import type { BudgetVisitor } from '../../protocol/util/budget-visitor.js';
 import { type MessageOf, SNAPSHOT_STATE, type WireMessage } from '../../protocol/wire/messages.js';
 import type { Callback } from '../environment/environment.js';
 import type { StateStore, StoreTransaction } from '../environment/state-store.js';
 import type { LogStart } from '../raft/raft-log.js';
 import type { GroupId, NodeId } from '../raft/types.js';
-import type { BudgetVisitor } from '../stats/budget-visitor.js';
 import {
   type CheckpointMetadata,
   decodeCheckpointMetadata,

@@ -7,9 +7,9 @@
  * store count as space for rows, but not for the log or for chunks, because the store's file never shrinks.
  */
 
+import type { BudgetVisitor } from '../../protocol/util/budget-visitor.js';
 import type { FileSystem } from '../environment/environment.js';
 import type { StoreUsage } from '../environment/state-store.js';
-import type { BudgetVisitor } from '../stats/budget-visitor.js';
 import { DiskQuota, type DiskSize } from './disk-quota.js';
 import type { ReaderLimits } from './long-readers.js';
 import { SEGMENT_BYTES_MIN } from './segment-preallocator.js';

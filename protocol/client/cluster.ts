@@ -5,6 +5,7 @@ import { ConcordError } from '../errors.js';
 import type { Env } from '../platform/env.js';
 import { type ArgumentOf, DEFAULT_QUEUE, OPERATIONS, type OperationName, type ResultOf } from '../schema/operations.js';
 import { allGroupNames, type RequestDestination, routeOperation } from '../schema/routing.js';
+import type { BudgetVisitor } from '../util/budget-visitor.js';
 import { checkAdminMessage } from '../wire/message-codec.js';
 import { CacheService } from './cache/cache-service.js';
 import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';
@@ -106,6 +107,11 @@ export class Client implements Cluster {
   /** The running queue workers. Used by the simulator to end a killed client, and not part of the public `Cluster`. */
   get workers(): ReadonlySet<WorkerHooks> {
     return this.#queues.inFlight.workers;
+  }
+
+  /** Used by the simulator, and not part of the public `Cluster`. */
+  visitBudgets(visit: BudgetVisitor): void {
+    this.#connection.visitBudgets(visit);
   }
 
   get members(): readonly Member[] {

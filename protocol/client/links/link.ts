@@ -4,6 +4,7 @@ import { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import type { Env } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
+import type { BudgetVisitor } from '../../util/budget-visitor.js';
 import { type CloseReason, type Connection, type ConnectionHandlers, dial } from '../../wire/connection.js';
 import { FEATURE_RESERVE, type MessageOf, type WireMessage } from '../../wire/messages.js';
 import { Dialer, type DialOwner, type DialRoute } from './dialer.js';
@@ -282,6 +283,10 @@ export class Link implements ConnectionHandlers<MessageOf<'welcome'>> {
     const request = this.#requests.take(correlation);
     if (request?.flow !== undefined) this.#countInFlight(request.flow, -1);
     return request;
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    this.#gate?.visitBudgets(visit);
   }
 
   #countInFlight(flow: FlowName, change: 1 | -1): void {

@@ -2,7 +2,9 @@
  * Decides which request a connection sends next. TCP delivers in order, so a request that the node does not read holds
  * up all later ones. Such requests wait here instead, where the flows (the lanes, and the kinds of query) take turns.
  */
+
 import { LIMITS } from '../../limits.js';
+import type { BudgetVisitor } from '../../util/budget-visitor.js';
 import { FairShare, type Flow } from '../../util/fair-share.js';
 import { getOrInsert } from '../../util/maps.js';
 
@@ -74,6 +76,10 @@ export class RequestGate {
   /** Counts a query that begins (1) or ends (-1). Lanes have a window of their own. */
   countInFlight(name: FlowName, change: 1 | -1): void {
     getOrInsert(this.#flows, name, createFlow).inFlight += change;
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    visit("bytes of a connection's share", this.#shareUsed);
   }
 
   onSent(correlation: number, bytes: number): void {

@@ -9,6 +9,7 @@ import type { Env, Random } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../schema/operations.js';
 import { COORDINATION_DESTINATION, COORDINATION_GROUP, type RequestDestination } from '../../schema/routing.js';
+import type { BudgetVisitor } from '../../util/budget-visitor.js';
 import type { CloseReason } from '../../wire/connection.js';
 import type { KeepaliveThread } from '../keepalive/renewer.js';
 import type { Link, PushMessage } from '../links/link.js';
@@ -260,6 +261,10 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     if (resolved.node !== '' && !this.links.isMember(resolved.node))
       throw new ConcordError('UNKNOWN_NODE', `unknown node ${resolved.node}`);
     return resolved;
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    for (const owner of [...this.#laneByGroup.values(), ...this.links.all]) owner.visitBudgets(visit);
   }
 
   lane(group: string): Lane {

@@ -130,9 +130,15 @@ export class SimulatedCluster extends SimulatedNodes {
     return this.#runningReplicas(group).map(({ machine }) => machine.fingerprint());
   }
 
-  /** Runs until no budget of a node is in use. The clients must be idle. @throws InvariantViolation */
+  /** Runs until no budget of a running node or client is in use. The clients must be idle. @throws InvariantViolation */
   async untilBudgetsAreFree(): Promise<void> {
-    const used = () => this.#runningNodes().flatMap(({ id, node }) => listUsedBudgets(id, node));
+    const isRunning = ({ alive, paused }: SimulatedProcess) => alive && !paused;
+    const used = () => [
+      ...this.#runningNodes().flatMap(({ id, node }) => listUsedBudgets(id, node)),
+      ...[...this.#connectedClients].flatMap(([name, client]) =>
+        isRunning(this.processOf(name)) ? listUsedBudgets(name, client) : [],
+      ),
+    ];
     const describe = () => `all budgets of the idle cluster are free: ${used().join(', ')}`;
     await this.until(() => used().length === 0, BUDGET_RELEASE_MS_MAX, describe);
   }
@@ -149,7 +155,10 @@ export class SimulatedCluster extends SimulatedNodes {
       const { name } = process;
       const node = this.machines.get(name)?.node;
       if (node == null) {
-        if (this.#clientProcesses.get(name) === process) this.onClientActivity(name);
+        if (this.#clientProcesses.get(name) !== process) continue;
+        const client = this.#connectedClients.get(name);
+        if (client !== undefined) checkNoBudgetIsNegative(name, client);
+        this.onClientActivity(name);
         continue;
       }
       this.raftChecker.checkNode(name, node);

@@ -37,6 +37,10 @@ export class FlowWindow {
     return this.#bytesInFlight < this.#limit;
   }
 
+  get bytesInFlight(): number {
+    return this.#bytesInFlight;
+  }
+
   /** How long the slowest of the recent commands took, from sending to the response. */
   get latency_ms(): number {
     return this.#latency_ms;

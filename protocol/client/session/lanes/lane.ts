@@ -8,6 +8,7 @@ import type { TimerHeap } from '../../../platform/timer-heap.js';
 import { traitsOf } from '../../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../../schema/routing.js';
 import { hashedPart } from '../../../schema/shards.js';
+import type { BudgetVisitor } from '../../../util/budget-visitor.js';
 import type { MessageOf } from '../../../wire/messages.js';
 import type { Link, NodeResponse } from '../../links/link.js';
 import type { LinkPool } from '../../links/links.js';
@@ -265,6 +266,10 @@ export class Lane implements BatchingLane {
     const { sendQueue, window, pendingBySequence } = this.#pipeline;
     const numbered = Array.from({ length: window.next - window.first }, (_, i) => window.at(window.first + i));
     return [...sendQueue.toArray(), ...numbered, ...pendingBySequence.values()];
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    this.#pipeline.visitBudgets(visit);
   }
 
   /** Ends the backoff and resends immediately, because the cause of the rejections may be gone. */

@@ -3,6 +3,7 @@
 import { ConcordError } from '../../../errors.js';
 import { LIMITS } from '../../../limits.js';
 import { CallbackTimer, type TimerHeap } from '../../../platform/timer-heap.js';
+import type { BudgetVisitor } from '../../../util/budget-visitor.js';
 import type { Link } from '../../links/link.js';
 import type { SendBlocker } from '../../links/links.js';
 import { BatchCall } from '../calls/batch-call.js';
@@ -130,6 +131,11 @@ export class CommandPipeline {
   get canSendAfterBackoff(): boolean {
     if (this.#trialBatch?.stage === 'numbered') return false;
     return this.#leaderProbe === undefined && this.route.leader?.isUp === true && this.#clientSession.canSend();
+  }
+
+  visitBudgets(visit: BudgetVisitor): void {
+    visit('unsent bytes of a lane', this.sendQueue.bytes);
+    visit('bytes in flight of a lane', this.#flow.bytesInFlight);
   }
 
   /** Returns why a call is still unsent, if the cluster has been working on this lane's other commands meanwhile. */
