@@ -138,10 +138,8 @@ export class MemberTable {
     };
   }
 
-  #checkJoin(
-    { id, address, incarnation }: FieldsOf<'member.join'>,
-    existing: ClusterMember | undefined,
-  ): Outcome | undefined {
+  #checkJoin(node: FieldsOf<'member.join'>, existing: ClusterMember | undefined): Outcome | undefined {
+    const { id, address, incarnation } = node;
     const { members_max, nodeIds_max } = this.#limits;
     if (!NODE_ID_PATTERN.test(id)) return rejection('INVALID', `a node ID must be ${NODE_ID_RULE}`);
     if (!isPrintable(address) || !isAddress(address))

@@ -105,7 +105,8 @@ const BIRTH = param(
   '0, except in a retry after `DEADLOCK`: the `birth` detail of that error, with which the owner keeps its seniority in later deadlocks',
   { default: 0 },
 );
-const LIMIT = param('limit', clamped('limit', u32, LOCK_ROWS_MAX), 'the maximum number of rows');
+export const LIMIT = param('limit', clamped('limit', u32, LOCK_ROWS_MAX), 'the maximum number of rows');
+export const GLOB = param('glob', name, 'the pattern that the names must match');
 const tokenArg = identifier('token', u53);
 const skipParam = <const K extends string>(key: K, rows: string) =>
   param(key, quantity('skip', u32), `the number of ${rows} to skip, for a later page`, { default: 0, since: 1 });
@@ -206,7 +207,7 @@ const LIST_LOCKS = read(38, {
   since: 1,
   needs: READ_ALL_ACCESS,
   argument: params(
-    param('glob', name, 'the pattern that the names must match'),
+    GLOB,
     param('session', identifier('session', u53), 'the session whose locks to list, or 0 for all sessions'),
     LIMIT,
     param('after', name, 'the name after which to start', { default: '', since: 1 }),

@@ -2,12 +2,12 @@
 
 import { flag, list, named, orNull, text, tuple, u32, u53 } from '../../encoding/fields.js';
 import { LIMITS } from '../../limits.js';
-import { clamped, identifier, quantity, ranged } from '../primitives/bounds.js';
+import { identifier, quantity, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
 import { READ_ALL_ACCESS, readAccess, writeAccess } from '../primitives/permissions.js';
 import { formatMsFlag, formatOwner } from './command-format.js';
-import { LOCK_SERVICE, OWNER, WAIT } from './locks.js';
+import { GLOB, LIMIT, LOCK_SERVICE, OWNER, WAIT } from './locks.js';
 import { scopedListing } from './scoped.js';
 import { command, limit, read } from './service.js';
 import { SESSION_PROCESS } from './sessions.js';
@@ -61,11 +61,7 @@ const firstClients = (label: string) => list(named(label, name), LOCK_SERVICE.li
 const LIST_SEMAPHORES = read(72, {
   since: 9,
   needs: READ_ALL_ACCESS,
-  argument: params(
-    param('glob', name, 'the pattern that the names must match'),
-    param('limit', clamped('limit', u32, ROWS_MAX), 'the maximum number of rows'),
-    param('after', name, 'the name after which to start'),
-  ),
+  argument: params(GLOB, LIMIT, param('after', name, 'the name after which to start')),
   result: tuple(
     list(tuple(named('name', name), SEMAPHORE_STATUS, firstClients('holder'), firstClients('waiter')), ROWS_MAX),
     named('has more', flag),

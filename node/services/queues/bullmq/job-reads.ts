@@ -79,12 +79,8 @@ export function readList(jobs: StoredJobs, queue: string, { state, fields }: Fie
   return encodeResult([page.rows, 0, []]);
 }
 
-export function readStatus(
-  jobs: StoredJobs,
-  queue: string,
-  { priorities = [], due_in_ms, dedup }: FieldsOf<'bullmq.status'>,
-  now: Instant,
-): Outcome {
+export function readStatus(jobs: StoredJobs, queue: string, fields: FieldsOf<'bullmq.status'>, now: Instant): Outcome {
+  const { priorities = [], due_in_ms, dedup } = fields;
   const { lifecycle } = jobs;
   const { paused, concurrency } = lifecycle.settings.get(queue);
   const countByLevel = new Map(

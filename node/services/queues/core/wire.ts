@@ -73,16 +73,14 @@ export function decodeConsume(body: Buffer): FieldsOf<'queue.consume'> | undefin
   }));
 }
 
+const readFollowUp = () =>
+  [reader.text(name_length_max), reader.view(body_bytes_max), reader.u53(), reader.u32()] as const;
+
 /** Returns undefined if `body` is not a `queue.ack` argument. The follow-up messages share memory with `body`. */
 export function decodeAck(body: Buffer): FieldsOf<'queue.ack'> | undefined {
   return reader.tryReadArray(body, 2, () => ({
     receipts: readTuples(2, () => [reader.u53(), reader.u32()]),
-    follow_ups: readTuples(4, () => [
-      reader.text(name_length_max),
-      reader.view(body_bytes_max),
-      reader.u53(),
-      reader.u32(),
-    ]),
+    follow_ups: readTuples(4, readFollowUp),
   }));
 }
 

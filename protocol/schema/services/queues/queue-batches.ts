@@ -201,9 +201,9 @@ const CLI_VERBS: Readonly<Record<string, string>> = {
 /** `labelOf` receives the name of an operation without its service, or undefined for a cancelled command. */
 function formatBatch({ queues, commands }: BatchFields, labelOf: (verb?: string) => string): string {
   const countsByQueue = new Map<string, Map<string, number>>();
-  for (const [position, operation] of commands) {
+  for (const { queue, operation } of commands.map(BATCHED.toFields)) {
     const verb = BATCHABLE_BY_NUMBER.get(operation)?.name.slice('queue.'.length);
-    const prefix = verb === undefined ? '' : `${queues[position] || DEFAULT_QUEUE}: `;
+    const prefix = verb === undefined ? '' : `${queues[queue] || DEFAULT_QUEUE}: `;
     const counts = countsByQueue.get(prefix) ?? new Map<string, number>();
     countsByQueue.set(prefix, counts.set(labelOf(verb), (counts.get(labelOf(verb)) ?? 0) + 1));
   }

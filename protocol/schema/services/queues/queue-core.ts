@@ -17,14 +17,15 @@ import {
   formatSettings,
   id,
   MESSAGE_ID,
-  MESSAGE_PAGE,
   MOVES_MAX,
   messageState,
   messageStateOrAll,
   NAME_PAGE,
+  NEW_MESSAGE,
   NEW_MESSAGES,
   name,
   PAGE_SIZE,
+  peekParams,
   QUEUE_SUMMARY_FIELDS,
   reason,
   stackTrace,
@@ -120,11 +121,11 @@ export const CORE_OPERATIONS = {
     text: ({ messages, every_ms }, queue) => {
       const [first] = messages;
       if (first === undefined || messages.length > 1) return `${queuePrefix(queue)}produce ${messages.length} messages`;
-      const [value, delay_ms, priority, dedup, expire_ms] = first;
+      const { body, delay_ms, priority, dedup, expire_ms } = NEW_MESSAGE.toFields(first);
       const priorityFlag = priority === PRIORITY.normal ? '' : ` --priority ${priority}`;
       const dedupFlag = dedup === '' ? '' : ` --dedup ${dedup}`;
       const timeFlags = `${formatMsFlag('delay', delay_ms)}${formatMsFlag('expire', expire_ms)}${formatMsFlag('every', every_ms)}`;
-      return `${queuePrefix(queue)}produce ${formatMsgpack(value)}${priorityFlag}${dedupFlag}${timeFlags}`;
+      return `${queuePrefix(queue)}produce ${formatMsgpack(body)}${priorityFlag}${dedupFlag}${timeFlags}`;
     },
   }),
   'queue.line': command(108, {
@@ -152,7 +153,7 @@ export const CORE_OPERATIONS = {
   'queue.peek': read(138, {
     since: 4,
     ...READS_QUEUE,
-    argument: params(param('state', messageStateOrAll, 'the state to list, or `""` for all'), ...MESSAGE_PAGE),
+    argument: peekParams(messageStateOrAll),
     result: list(PEEKED_MESSAGE, batchLimit.value),
     description:
       'Lists the messages of a queue without taking them. It works like `queue.look`, except for one state: a message that waits for an earlier message of its message group is `blocked` instead of `delayed`.',

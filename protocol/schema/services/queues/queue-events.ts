@@ -65,7 +65,7 @@ export const EVENT_OPERATIONS = {
       isEmpty: ({ after }, [last]) => last === after,
     },
     description:
-      "Returns the job events of a queue that follow a cursor. As a subscription, it sends each further event, and continues with the last event number of each result. Result: as from `queue.listen`, with six more kinds of events: `removed`, `purged`, `expired`, `redriven`, `released` and `replaced`, whose value is the ID of the replacing job. A `purged` or `redriven` event that has a value covers several jobs. The value is then a bitmap, in which bit `n % 8` of byte `n / 8` represents the job whose ID is the event's job ID plus n. Fails with `INVALID` if the queue has not reached the event number, or if it retains no events and none follow the cursor.",
+      "Returns the job events of a queue that follow a cursor. As a subscription, it sends each further event, and continues with the last event number of each result. Argument: nil starts at the current event number. Result: as from `queue.listen`, with six more kinds of events: `removed`, `purged`, `expired`, `redriven`, `released` and `replaced`, whose value is the ID of the replacing job. A `purged` or `redriven` event that has a value covers several jobs. The value is then a bitmap, in which bit `n % 8` of byte `n / 8` represents the job whose ID is the event's job ID plus n. Fails with `INVALID` if the queue has not reached the event number, or if it retains no events and none follow the cursor.",
     text: (_, queue) => `${queuePrefix(queue)}listen`,
   }),
   'queue.follow': read(241, {

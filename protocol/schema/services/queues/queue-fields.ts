@@ -81,12 +81,14 @@ export const MESSAGE_ID = param('id', id, 'the ID of the message');
 export const JOB_ID = param('id', id, 'the ID of the job');
 export const PAGE_SIZE = param('most', maxCount, 'the page size');
 export const NAME_PAGE = [param('after', name, 'the name after which to start'), PAGE_SIZE] as const;
-export const MESSAGE_PAGE = [
-  param('priority', clamped('priority', u32, PRIORITY.highest), 'the priority of the last message received, or 9'),
-  param('id', id, 'the ID of the last message received, or 0'),
-  PAGE_SIZE,
-] as const;
-export const EVENT_CURSOR = param('after', orNull(identifier('number', u53)), 'the last event read, or nil for now');
+export const peekParams = <T>(state: Field<T>) =>
+  params(
+    param('state', state, 'the state to list, or `""` for all'),
+    param('priority', clamped('priority', u32, PRIORITY.highest), 'the priority of the last message received, or 9'),
+    param('id', id, 'the ID of the last message received, or 0'),
+    PAGE_SIZE,
+  );
+export const EVENT_CURSOR = param('after', orNull(identifier('number', u53)), 'the number of the last event read');
 export const MOVES_MAX = param(
   'most',
   clamped('most', u32, limits.moves_per_command_max.value),
