@@ -112,10 +112,10 @@ describe('the TUI in a pseudo-terminal', () => {
     expect(listRuns()).to.deep.equal(['run log', 'run kill n1', 'run enqueue(city)', 'run nodes']);
   });
 
-  it('truncates a 1 MB paste and keeps working', async () => {
+  it('rejects a paste of more than 1 MiB and keeps working', async () => {
     const terminal = await startFixture();
-    terminal.sendKeys(`${ESC}[200~${'x'.repeat(1 << 20)}${ESC}[201~`);
-    await terminal.waitForText('Input truncated');
+    terminal.sendKeys(`${ESC}[200~${'x'.repeat((1 << 20) + 1)}${ESC}[201~`);
+    await terminal.waitForText('Input rejected');
     terminal.sendKeys('\u0015log\r');
     await terminal.until('the next command', () => loggedActions().includes('run log'));
   });

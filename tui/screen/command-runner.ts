@@ -16,6 +16,7 @@ import {
   type WaitingLine,
 } from './line-binding.js';
 import type { ScreenContext, TaskControls } from './screen-context.js';
+import { shortenLine } from './state/output-reducer.js';
 import type { ScreenAction } from './state/reducer.js';
 import { type PendingConfirmation, SCREEN_LIMITS, type ScreenState } from './state/screen-state.js';
 import { clusterTitle, isLive } from './state/selectors.js';
@@ -227,7 +228,7 @@ export class CommandRunner {
       if (!isConfirmed) this.#clearQueue(({ id }) => ids.has(id));
       onAnswer(isConfirmed);
     };
-    this.#store.dispatch({ kind: 'question', question });
+    this.#store.dispatch({ kind: 'question', question: { ...question, lines: question.lines.map(shortenLine) } });
   }
 
   #runNext(): void {

@@ -1,17 +1,19 @@
 /** Translates keyboard events into screen actions, according to the key bindings. */
 
 import { findTypedPath } from '../commands/parser/complete.js';
-import { joinLines, LineJoiner } from '../commands/parser/index.js';
+import { type JoinedCommand, joinLines, LineJoiner } from '../commands/parser/line-joiner.js';
 import { formatSize } from '../format/format.js';
 import { listDirectory } from '../platform/directory-listing.js';
 import { formatValue } from '../syntax/format-value.js';
 import { findUnclosed } from '../syntax/lexer.js';
+import { LINE_BYTES_MAX, LONG_LINE_ADVICE } from '../syntax/limits.js';
 import { systemClock } from '../terminal/environment.js';
 import type { FrameClock } from '../terminal/frame-writer.js';
 import type { KeyEvent } from '../terminal/key-event.js';
 import type { CommandRunner, ScreenStore } from './command-runner.js';
 import type { EditorCommand } from './editor/editor.js';
 import { LINE_LENGTH_MAX } from './editor/input-line.js';
+import { type BurstText, KeyBurst } from './key-burst.js';
 import { type RewindStep, timeAfterStep } from './rewind.js';
 import type { ScreenContext } from './screen-context.js';
 import { isPromptEmpty, readAnswer } from './state/answers.js';
@@ -34,6 +36,10 @@ import { TypedAnswer } from './typed-answer.js';
 /** How long the TUI waits for the next key of `yes` before it quits. The shell would run any key that comes later. */
 export const QUIT_ANSWER_WAIT_MS = 1000;
 
+const TOO_LONG = `a line or paste can have at most ${LINE_BYTES_MAX / 2 ** 20} MiB; ${LONG_LINE_ADVICE}`;
+const PASTED_CONTROL =
+  'the paste contains a control character; in a quoted string, write it as an escape such as \\u001b';
+
 export interface InputDependencies {
   readonly context: ScreenContext;
   readonly store: ScreenStore;
@@ -53,6 +59,8 @@ export class InputHandler {
   readonly #clock: FrameClock;
   readonly #joiner = new LineJoiner({ isTyped: true });
   #ctrlCCount = 0;
+  /** Why input was last rejected. */
+  #rejection = TOO_LONG;
   /** True if the open confirmation was displayed before the keys that are being handled arrived. */
   #wasQuestionShown = false;
   /** The answer to the last confirmation, while the next key can still belong to it. */
@@ -69,10 +77,13 @@ export class InputHandler {
   readonly onKeys = (events: readonly KeyEvent[]): void => {
     const { question, help, browser } = this.#state;
     this.#wasQuestionShown = question !== null && !help && !browser.isOpen;
-    for (const event of events) {
+    const burst = new KeyBurst(events);
+    for (let at = 0; at < events.length; ) {
       const hadQuestion = this.#state.question !== null;
-      this.#onKey(event);
-      if (!hadQuestion && event === events.at(-1)) this.#acceptAnswerBy('key');
+      const next = this.#onPastedKeys(burst, at);
+      if (next === null) this.#onKey(events[at] as KeyEvent);
+      at = next ?? at + 1;
+      if (!hadQuestion && at === events.length) this.#acceptAnswerBy('key');
       this.#deps.runner.onInput();
     }
   };
@@ -81,6 +92,37 @@ export class InputHandler {
   pressKey(name: string): void {
     if (this.#isBrowsing) this.#onScreenKeyInBrowser(name);
     else this.#performKeyAction(findKeyAction(name, ['line']), name);
+  }
+
+  /** Handles the keys from `at` that belong to an unbracketed paste. Returns the index after them, or null if none do. */
+  #onPastedKeys(burst: KeyBurst, at: number): number | null {
+    if (this.#state.browser.isOpen || this.#state.editor.search) return null;
+    if (burst.isPastedControl(at)) {
+      this.#rejectInput(PASTED_CONTROL);
+      return at + 1;
+    }
+    const { text, cursor, isIncomplete } = this.#state.editor.line;
+    const line = burst.readLine(at);
+    if (line !== null && !isIncomplete && cursor === text.length && text === this.#continuedText)
+      return this.#continueCommand(burst, line);
+    if (!burst.isPastedTab(at)) return null;
+    const pasted = burst.readText(at);
+    this.#onKey({ kind: 'text', text: pasted.text });
+    return pasted.next;
+  }
+
+  /** Adds lines to the unfinished command, and returns the index after them. Showing each would take quadratic time. */
+  #continueCommand(burst: KeyBurst, first: BurstText): number {
+    let line = first;
+    for (;;) {
+      const commands = this.#joiner.push(line.text);
+      const following = commands.length === 0 ? burst.readLine(line.next) : null;
+      if (following === null) {
+        this.#submitCommands(commands);
+        return line.next;
+      }
+      line = following;
+    }
   }
 
   #onKey(event: KeyEvent): void {
@@ -154,8 +196,7 @@ export class InputHandler {
     } else if (this.#state.past !== null && editor.line.text === '' && findKeyAction(text, ['past']) !== undefined) {
       this.#performKeyAction(findKeyAction(text, ['past']), text);
     } else {
-      this.#edit({ do: 'type', text });
-      this.#refreshCompletions();
+      this.#insert(text);
     }
   }
 
@@ -219,10 +260,20 @@ export class InputHandler {
       this.#resolveConfirmation(answer === 'yes');
       return;
     }
-    const { text } = this.#state.editor.line;
+    const { text, isIncomplete } = this.#state.editor.line;
+    if (isIncomplete) {
+      this.#discardLine(this.#rejection);
+      return;
+    }
     const continued = this.#continuedText;
     if (continued === null) this.#joiner.flush();
-    const commands = this.#joiner.push(text.slice(continued?.length ?? 0));
+    this.#submitCommands(this.#joiner.push(text.slice(continued?.length ?? 0)));
+    if (continued === null && this.#joiner.pending !== null)
+      this.#showNote('The command continues until its brackets close. ^C discards it.', 'plain');
+  }
+
+  /** Runs the finished commands, and leaves the unfinished one in the prompt. */
+  #submitCommands(commands: readonly JoinedCommand[]): void {
     for (const { line } of commands) {
       this.#setLine(line);
       if (line.trim() !== '') this.#deps.context.history.add(line);
@@ -231,10 +282,14 @@ export class InputHandler {
     }
     const { pending } = this.#joiner;
     if (pending === null) return;
-    this.#setLine(`${pending.trimEnd()} `);
-    if (pending.length >= LINE_LENGTH_MAX) this.#warnOfTruncation();
-    else if (continued === null)
-      this.#showNote('The command continues until its brackets close. ^C discards it.', 'plain');
+    if (pending.length < LINE_LENGTH_MAX) this.#setLine(`${pending.trimEnd()} `);
+    else this.#discardLine(TOO_LONG);
+  }
+
+  #discardLine(reason: string): void {
+    this.#joiner.flush();
+    this.#edit({ do: 'clear' });
+    this.#showNote(`The command was not run: ${reason}.`, 'warn');
   }
 
   /** The start of the input line that earlier lines of the same command have left there, or null. */
@@ -365,35 +420,43 @@ export class InputHandler {
     if (this.#isBrowsing) return;
     const lines = text.split('\n');
     while (lines.length > 1 && lines.at(-1)?.trim() === '') lines.pop();
-    if (isTruncated) this.#showNote('The pasted text was too long and has been truncated.', 'warn');
-    if (lines.length === 1) this.#pasteLine(lines[0] ?? '');
+    if (isTruncated) this.#rejectInput(TOO_LONG);
+    else if (lines.length === 1 || this.#state.editor.line.isIncomplete) this.#insert(lines[0] ?? '');
     else this.#pasteLines(lines);
   }
 
-  #pasteLines([first = '', ...rest]: readonly string[]): void {
+  #pasteLines(lines: readonly string[]): void {
     if (this.#state.editor.search) this.#edit({ do: 'search.cancel' });
     const { text, cursor } = this.#state.editor.line;
-    const joinAfter = (typed: string) =>
-      joinLines([typed + first, ...rest]).flatMap(({ line }) => (line.trim() === '' ? [] : [line]));
-    const before = text.slice(0, cursor);
-    const [only = '', ...others] = joinAfter(before);
-    const fitsPrompt = others.length === 0 && only.length + text.length - cursor <= LINE_LENGTH_MAX;
-    if (fitsPrompt) {
-      this.#pasteLine(only.startsWith(before) ? only.slice(cursor) : only);
+    const [before, after] = [text.slice(0, cursor), text.slice(cursor)];
+    const joinBefore = (end: string) =>
+      joinLines(`${before}${lines.join('\n')}${end}`.split('\n')).flatMap(({ line }) =>
+        line.trim() === '' ? [] : line,
+      );
+    const [only = '', ...others] = joinBefore('');
+    if (others.length === 0) {
+      this.#insert(only.startsWith(before) ? only.slice(cursor) : only);
     } else {
       this.#edit({ do: 'clear' });
-      this.#deps.runner.submitPaste({ lines: joinAfter(text), draft: text });
+      this.#deps.runner.submitPaste({ lines: joinBefore(after), draft: text });
     }
   }
 
-  #pasteLine(line: string): void {
-    if (this.#state.editor.line.text.length + line.length > LINE_LENGTH_MAX) this.#warnOfTruncation();
-    this.#edit({ do: 'type', text: line });
+  #insert(text: string): void {
+    const { line, search } = this.#state.editor;
+    if (!search && line.text.length + text.length > LINE_LENGTH_MAX) {
+      this.#rejectInput(TOO_LONG);
+      return;
+    }
+    this.#edit({ do: 'type', text });
     this.#refreshCompletions();
   }
 
-  #warnOfTruncation(): void {
-    this.#showNote(`Input truncated: a line can have at most ${LINE_LENGTH_MAX} characters.`, 'warn');
+  /** The rest of the line would be a different command, so Enter then discards it. */
+  #rejectInput(reason: string): void {
+    this.#rejection = reason;
+    if (!this.#state.editor.line.isIncomplete) this.#showNote(`Input rejected: ${reason}.`, 'warn');
+    this.#edit({ do: 'input.reject' });
   }
 
   /** An answer can begin only on an empty prompt. */

@@ -13,6 +13,7 @@ import { describeDeletion } from './deletion-count.js';
 import { Recording } from './recording/recording.js';
 import { encodeRecording } from './recording/recording-file.js';
 import type { HistoryFile, ScreenContext } from './screen-context.js';
+import { shortenLine } from './state/output-reducer.js';
 import type { Confirmation } from './state/screen-state.js';
 
 export interface ScreenOptions {
@@ -73,7 +74,7 @@ export function createLiveContext(handle: ClusterHandle, options: ScreenOptions)
       const effect =
         (await describeDeletion(command, () => context.cluster()).catch(() => null)) ??
         (await describeLoss(command, context, new AbortController().signal));
-      return effect && `${line.trim()}: ${effect}; ${describeFinality(command)}`;
+      return effect && `${shortenLine(line.trim())}: ${effect}; ${describeFinality(command)}`;
     },
     isQuitCommand: (line) => tryParseCommand(line)?.word === 'exit',
     execute(line, signal, onProgress, selection = {}) {
@@ -129,5 +130,5 @@ function describeFinality(command: ParsedCommand): string {
 function confirmationFor(command: ParsedCommand | null): Confirmation | null {
   if (command === null || !needsConfirmation(command)) return null;
   const effect = command.word === 'drill' ? 'injects real faults into this cluster' : describeFinality(command);
-  return { text: `${command.line.trim()}: ${effect}`, line: addYesFlag(command) };
+  return { text: `${shortenLine(command.line.trim())}: ${effect}`, line: addYesFlag(command) };
 }

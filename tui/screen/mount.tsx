@@ -64,7 +64,10 @@ function Root({ source, out, theme, grammar, commands }: MountOptions & { comman
   return <Screen state={state} theme={theme} hint={hint} commands={commands} />;
 }
 
+/** The hint depends only on the start of the line, and is computed for every frame. */
+const HINTED_LENGTH_MAX = 256;
+
 function usageHintFor(state: ScreenState, grammar: PromptGrammar): string {
   const { text } = state.editor.line;
-  return text === '' || state.editor.search ? '' : grammar.hint(text);
+  return text === '' || state.editor.search ? '' : grammar.hint(text.slice(0, HINTED_LENGTH_MAX));
 }

@@ -16,6 +16,9 @@ export const WAIT_MS_MAX = 2 ** 31 - 1;
 
 export const LINE_BYTES_MAX = 1 << 20;
 
+/** The next step for a command line that is too long. */
+export const LONG_LINE_ADVICE = 'read large data from a file, with `produce QUEUE --file FILE` or `put FILE PATH`';
+
 /** The time that a default timeout gains for the upload of large job data: 1 s per whole MB. */
 export const uploadTimeOf = (bytes: number) => 1000 * Math.floor(bytes / 1_000_000);
 

@@ -20,6 +20,7 @@ import {
 } from './input-line.js';
 
 const CANDIDATES_MAX = 200;
+const QUERY_LENGTH_MAX = 1000;
 
 export interface HistorySearch {
   readonly query: string;
@@ -142,6 +143,7 @@ function runSearch(state: EditorState, query: string, before: number): EditorSta
     const search = { ...state.search, query, at: state.history.length, failed: false };
     return { ...state, search, line: setText(state.line, state.search.draft) };
   }
+  if (query.length > QUERY_LENGTH_MAX) return { ...state, search: { ...state.search, failed: true } };
   const at = searchBack(state.history, query, before);
   if (at === -1) return { ...state, search: { ...state.search, query, failed: true } };
   const line = setText(state.line, state.history[at] ?? '');

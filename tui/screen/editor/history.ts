@@ -2,12 +2,25 @@
 
 export const HISTORY_LINES_MAX = 1000;
 
+/** The total length of the lines in the history, and of those in the undo stack, in UTF-16 units. */
+export const KEPT_LENGTH_MAX = 8 << 20;
+
+/** Returns the last items that fit both `count_max` and `KEPT_LENGTH_MAX`. */
+export function keepNewest<T>(items: readonly T[], count_max: number, lengthOf: (item: T) => number): T[] {
+  let length = 0;
+  const overflowIndex = items.findLastIndex((item) => {
+    length += lengthOf(item);
+    return length > KEPT_LENGTH_MAX;
+  });
+  return items.slice(overflowIndex + 1).slice(-count_max);
+}
+
 export type CommandHistory = readonly string[];
 
 /** Appends a line to the history, unless it is blank or repeats the newest line. */
 export function addToHistory(history: CommandHistory, line: string): CommandHistory {
   if (line.trim() === '' || line === history.at(-1)) return history;
-  return [...history, line].slice(-HISTORY_LINES_MAX);
+  return keepNewest([...history, line], HISTORY_LINES_MAX, ({ length }) => length);
 }
 
 /** Removes blank lines and consecutive duplicates from loaded history lines, and keeps the newest 1,000. */

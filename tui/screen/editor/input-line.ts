@@ -1,14 +1,18 @@
 /** The input line with its cursor, kill buffer and undo stack. Every edit is a pure function from line to line. */
+import { LINE_BYTES_MAX } from '../../syntax/limits.js';
+import { keepNewest } from './history.js';
 import { graphemeAfter, graphemeBefore, tokenStartBefore, wordEndAfter, wordStartBefore } from './text-boundaries.js';
 
-/** The maximum length of the input line, in UTF-16 units. Longer values are passed with `--file`. */
-export const LINE_LENGTH_MAX = 16_384;
+/** The maximum length of the input line, in UTF-16 units. The prompt holds every line that the parser accepts. */
+export const LINE_LENGTH_MAX = LINE_BYTES_MAX;
 const UNDO_STEPS_MAX = 200;
 
 export interface TextWithCursor {
   readonly text: string;
   /** A UTF-16 index on a grapheme boundary, from 0 to `text.length`. */
   readonly cursor: number;
+  /** True if input for this line was rejected. The line must not run, and stays incomplete until it is emptied. */
+  readonly isIncomplete: boolean;
 }
 
 export interface InputLine extends TextWithCursor {
@@ -19,7 +23,7 @@ export interface InputLine extends TextWithCursor {
   readonly last: 'typing' | 'kill' | 'other';
 }
 
-export const EMPTY_LINE: InputLine = { text: '', cursor: 0, cutText: '', undo: [], last: 'other' };
+export const EMPTY_LINE: InputLine = { text: '', cursor: 0, isIncomplete: false, cutText: '', undo: [], last: 'other' };
 
 type LineEditFunction = (line: InputLine) => InputLine;
 
@@ -40,12 +44,13 @@ export const LINE_EDITS = {
   yank: (line) => insert(line, line.cutText),
   transpose,
   undo,
-  clear: (line) => (line.text === '' ? line : { ...pushUndo(line), text: '', cursor: 0, last: 'other' }),
+  clear: (line) => deleteRange(line, 0, line.text.length),
+  'input.reject': rejectInput,
 } as const satisfies Record<string, LineEditFunction>;
 
 export type LineEditName = keyof typeof LINE_EDITS;
 
-/** Inserts `text` at the cursor, truncated to the line's length limit. */
+/** Inserts `text` at the cursor. If it does not fit, inserts nothing and marks the line as incomplete. */
 export function typeText(line: InputLine, text: string): InputLine {
   const next = insert(line, text);
   if (next === line || line.last !== 'typing' || text === ' ') return { ...next, last: 'typing' };
@@ -66,15 +71,18 @@ export function setText(line: InputLine, text: string): InputLine {
 }
 
 function insert(line: InputLine, text: string): InputLine {
-  const capacity = LINE_LENGTH_MAX - line.text.length;
-  const piece = text.length <= capacity ? text : text.slice(0, graphemeBefore(text, capacity + 1));
-  if (piece === '') return line;
+  if (text === '') return line;
+  if (line.text.length + text.length > LINE_LENGTH_MAX) return rejectInput(line);
   const { cursor } = line;
-  const newText = line.text.slice(0, cursor) + piece + line.text.slice(cursor);
+  const newText = line.text.slice(0, cursor) + text + line.text.slice(cursor);
   // A combining mark joins the preceding character, so the cursor moves past the whole grapheme.
-  const position = cursor + piece.length;
+  const position = cursor + text.length;
   const boundary = position === newText.length ? position : graphemeAfter(newText, position - 1);
   return { ...pushUndo(line), text: newText, cursor: boundary, last: 'other' };
+}
+
+function rejectInput(line: InputLine): InputLine {
+  return { ...line, isIncomplete: line.text !== '' };
 }
 
 function moveCursor(line: InputLine, cursor: number): InputLine {
@@ -84,7 +92,7 @@ function moveCursor(line: InputLine, cursor: number): InputLine {
 function deleteRange(line: InputLine, from: number, to: number): InputLine {
   if (from === to) return line;
   const text = line.text.slice(0, from) + line.text.slice(to);
-  return { ...pushUndo(line), text, cursor: from, last: 'other' };
+  return { ...pushUndo(line), text, cursor: from, isIncomplete: line.isIncomplete && text !== '', last: 'other' };
 }
 
 function killRange(line: InputLine, from: number, to: number): InputLine {
@@ -109,10 +117,11 @@ function transpose(line: InputLine): InputLine {
 function undo(line: InputLine): InputLine {
   const before = line.undo.at(-1);
   if (!before) return line;
-  return { ...line, text: before.text, cursor: before.cursor, undo: line.undo.slice(0, -1), last: 'other' };
+  return { ...line, ...before, undo: line.undo.slice(0, -1), last: 'other' };
 }
 
 function pushUndo(line: InputLine): InputLine {
-  const undo = line.undo.length < UNDO_STEPS_MAX ? line.undo : line.undo.slice(1);
-  return { ...line, undo: [...undo, { text: line.text, cursor: line.cursor }] };
+  const { text, cursor, isIncomplete } = line;
+  const steps = [...line.undo, { text, cursor, isIncomplete }];
+  return { ...line, undo: keepNewest(steps, UNDO_STEPS_MAX, (step) => step.text.length) };
 }

@@ -2,41 +2,57 @@
 
 const segmenter = new Intl.Segmenter(undefined, { granularity: 'grapheme' });
 const WORD_CHARACTER = /[\p{L}\p{N}\p{M}_]/u;
+/** A mark belongs to the character before it, so it starts no word. */
+const SEPARATOR = /[^\p{L}\p{N}_]/u;
+/** The segmenter copies its whole input, so it gets only this many UTF-16 units on each side of a position. */
+const CONTEXT_LENGTH = 256;
+
+function findGrapheme(text: string, at: number): { readonly start: number; readonly end: number } {
+  const offset = Math.max(0, at - CONTEXT_LENGTH);
+  const found = segmenter.segment(text.slice(offset, at + CONTEXT_LENGTH)).containing(at - offset);
+  const start = found === undefined ? text.length : offset + found.index;
+  return { start, end: start + (found?.segment.length ?? 0) };
+}
 
 export function graphemeBefore(text: string, at: number): number {
-  if (at <= 0) return 0;
-  return segmenter.segment(text).containing(at - 1)?.index ?? 0;
+  return at <= 0 ? 0 : findGrapheme(text, at - 1).start;
 }
 
 export function graphemeAfter(text: string, at: number): number {
-  const segment = segmenter.segment(text).containing(at);
-  return segment ? segment.index + segment.segment.length : text.length;
+  return findGrapheme(text, at).end;
 }
 
 export function wordStartBefore(text: string, at: number): number {
-  let position = at;
-  while (position > 0 && !isWordCharacterAt(text, graphemeBefore(text, position)))
-    position = graphemeBefore(text, position);
-  while (position > 0 && isWordCharacterAt(text, graphemeBefore(text, position)))
-    position = graphemeBefore(text, position);
-  return position;
+  const start = skipBack(text, skipBack(text, at, SEPARATOR), WORD_CHARACTER);
+  return start === 0 ? 0 : graphemeAfter(text, start - 1);
 }
 
 export function wordEndAfter(text: string, at: number): number {
-  let position = at;
-  while (position < text.length && !isWordCharacterAt(text, position)) position = graphemeAfter(text, position);
-  while (position < text.length && isWordCharacterAt(text, position)) position = graphemeAfter(text, position);
-  return position;
+  const end = skipForward(text, skipForward(text, at, SEPARATOR), WORD_CHARACTER);
+  return end === 0 ? 0 : graphemeAfter(text, end - 1);
 }
 
 /** Returns the start of the space-delimited token before `at`, which is what ^W cuts. */
 export function tokenStartBefore(text: string, at: number): number {
-  let position = at;
-  while (position > 0 && /\s/.test(text[position - 1] ?? '')) position--;
-  while (position > 0 && /\S/.test(text[position - 1] ?? '')) position--;
-  return position;
+  return skipBack(text, skipBack(text, at, /\s/), /\S/);
 }
 
-function isWordCharacterAt(text: string, at: number): boolean {
-  return WORD_CHARACTER.test(String.fromCodePoint(text.codePointAt(at) ?? 0x20));
+function skipBack(text: string, from: number, pattern: RegExp): number {
+  let at = from;
+  while (at > 0) {
+    const start = (text.codePointAt(at - 2) ?? 0) > 0xffff ? at - 2 : at - 1;
+    if (!pattern.test(text.slice(start, at))) break;
+    at = start;
+  }
+  return at;
+}
+
+function skipForward(text: string, from: number, pattern: RegExp): number {
+  let at = from;
+  while (at < text.length) {
+    const end = (text.codePointAt(at) ?? 0) > 0xffff ? at + 2 : at + 1;
+    if (!pattern.test(text.slice(at, end))) break;
+    at = end;
+  }
+  return at;
 }

@@ -20,7 +20,7 @@ export function reduceOutput(state: ScreenState, change: OutputAction, at: numbe
   switch (change.do) {
     case 'queued': {
       const { do: form, ...fields } = change;
-      return { ...addEntry(state, { form, ...fields, asked: false }), scroll: 0 };
+      return { ...addEntry(state, { form, ...fields, line: shortenLine(fields.line), asked: false }), scroll: 0 };
     }
     case 'note': {
       const note = { form: 'note', id: state.nextId, text: change.text, tone: change.tone } as const;
@@ -54,6 +54,13 @@ export function reduceOutput(state: ScreenState, change: OutputAction, at: numbe
     case 'dropped':
       return dropLines(state, change.ids);
   }
+}
+
+/** The output shows a command line in one row, which is measured for every frame. */
+const SHOWN_LINE_LENGTH_MAX = 1000;
+
+export function shortenLine(line: string): string {
+  return line.length > SHOWN_LINE_LENGTH_MAX ? `${line.slice(0, SHOWN_LINE_LENGTH_MAX)}…` : line;
 }
 
 /** Maximum number of dropped commands that are listed. The rest share one note, to keep the last reply visible. */
@@ -99,7 +106,7 @@ function trimToEntryLimit(output: readonly OutputEntry[]): readonly OutputEntry[
 }
 
 function applyReply(state: ScreenState, id: number, reply: Reply): ScreenState {
-  const weight = estimateBytes(reply.result);
+  const weight = estimateBytes(reply.result) + 2 * reply.command.length;
   const next = updateEntry(state, id, (entry) =>
     'line' in entry ? { form: 'done', id: entry.id, line: entry.line, reply, weight } : entry,
   );

@@ -14,12 +14,15 @@ export interface PromptRow {
 }
 
 const CURSOR_MARGIN = 2;
+/** Only this many UTF-16 units on each side of the cursor are rendered, so that a frame costs the same for any line. */
+const RENDERED_LENGTH_MAX = 4096;
 
 /** Renders the prompt. `use` is the node that the user has selected to receive commands, or 'auto'. */
 export function promptRow(editor: EditorState, use: string, hint: string, width: number, theme: Theme): PromptRow {
   const prefix = promptPrefix(editor, use, theme);
-  const { line } = editor;
-  return inputRow(prefix, line.text.slice(0, line.cursor), line.text.slice(line.cursor), hint, width, theme);
+  const { text, cursor } = editor.line;
+  const before = text.slice(Math.max(0, cursor - RENDERED_LENGTH_MAX), cursor);
+  return inputRow(prefix, before, text.slice(cursor, cursor + RENDERED_LENGTH_MAX), hint, width, theme);
 }
 
 function promptPrefix(editor: EditorState, use: string, theme: Theme): ScreenRow {
@@ -28,6 +31,7 @@ function promptPrefix(editor: EditorState, use: string, theme: Theme): ScreenRow
     const style = search.failed ? ({ tone: 'bad' } as const) : ({ tone: 'command' } as const);
     return [span(`${search.failed ? 'not found' : 'search'} "${search.query}" `, style)];
   }
+  if (editor.line.isIncomplete) return [span(`incomplete ${theme.glyphs.prompt} `, { tone: 'bad', bold: true })];
   const node: readonly TextSpan[] = use === AUTO_SELECTION ? [] : [span(use, { tone: 'command' })];
   return [...node, span(`${theme.glyphs.prompt} `, { tone: 'good', bold: true })];
 }

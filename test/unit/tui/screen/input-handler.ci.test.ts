@@ -314,8 +314,8 @@ describe('pasting', () => {
     expect(tui.executedLines).to.deep.equal(['log', `write k ${ORDER_LINE}`, 'nodes']);
   });
 
-  it('runs pasted JSON that exceeds the prompt without truncating it, after confirmation', async () => {
-    const tui = await new TuiDriver().type(bracketedPaste(`enqueue [\n${'1,\n'.repeat(10_000)}1]`), 'y');
+  it('runs long pasted JSON without truncating it', async () => {
+    const tui = await new TuiDriver().type(bracketedPaste(`enqueue [\n${'1,\n'.repeat(10_000)}1]`), ENTER);
     expect(tui.executedLines).to.deep.equal([`enqueue [ ${'1, '.repeat(10_000)}1]`]);
   });
 
@@ -337,10 +337,49 @@ describe('pasting', () => {
     expect([rowText(row, THEME), cursor]).to.deep.equal([shown, shown.length]);
   });
 
-  it('truncates a paste of one megabyte', async () => {
-    const tui = await new TuiDriver().type(bracketedPaste('x'.repeat(1_000_000)));
-    expect(tui.line).to.have.lengthOf(16_384);
-    expect(tui.output.at(-1)).to.match(/^Input truncated/);
+  const LONG_WRITE = `write k ${'x'.repeat(1_000_000)} --expire 1h`;
+  const inReads = (text: string) => text.match(/.{1,4096}/gs) ?? [];
+
+  it('runs a long line whole, whether it is pasted, typed or recalled', async () => {
+    const tui = await new TuiDriver().type(bracketedPaste(LONG_WRITE), ENTER, ...inReads(LONG_WRITE), ENTER);
+    await tui.type(`${ESC}[A`, ENTER);
+    expect(tui.executedLines.map((line) => line === LONG_WRITE)).to.deep.equal([true, true, true]);
+  });
+
+  for (const [kind, input] of Object.entries({
+    'a paste': [bracketedPaste('x'.repeat(2 << 20))],
+    'a paste of several lines': [bracketedPaste('1\nwrite k 2\n'.repeat(100_000))],
+    'typed text': inReads('x'.repeat((1 << 20) + 5000)),
+  }))
+    it(`runs no part of a command with ${kind} beyond the limit, and names the limit and an alternative`, async () => {
+      const tui = await new TuiDriver().type('write k ', ...input, ' --expire 1h', ENTER, 'log', ENTER);
+      expect(tui.executedLines).to.deep.equal(['log']);
+      expect(tui.output.at(-2)).to.match(/^The command was not run: .* at most 1 MiB.*--file/);
+    });
+
+  it('does not let a tab in an unbracketed paste complete a word', async () => {
+    const tui = await new TuiDriver().type('enq\t5\r');
+    expect(tui.executedLines).to.deep.equal(['enq\t5']);
+  });
+
+  it('does not let a control character in a long unbracketed paste edit the command', async () => {
+    const tui = await new TuiDriver().type(`write k ${'x'.repeat(300)}\u0017y --expire 1h\r`);
+    expect(tui.executedLines).to.deep.equal([]);
+    expect(tui.output.at(-1)).to.contain('control character');
+  });
+
+  it('updates the screen once for the lines of a command that arrive together', async () => {
+    const tui = new TuiDriver();
+    let updates = 0;
+    tui.store.subscribe(() => updates++);
+    await tui.type(`enqueue [\r${'\t1,\r'.repeat(1000)}1]\r`);
+    expect(tui.executedLines).to.deep.equal([`enqueue [ ${'1, '.repeat(1000)}1]`]);
+    expect(updates).to.be.below(20);
+  });
+
+  it('keeps the text after the cursor behind a paste of several commands', async () => {
+    const tui = await new TuiDriver().type(' --expire 1h', '\u0001', bracketedPaste('log\nwrite k 1'), 'y');
+    expect(tui.executedLines).to.deep.equal(['log', 'write k 1 --expire 1h']);
   });
 });
 

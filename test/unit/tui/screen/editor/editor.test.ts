@@ -110,10 +110,18 @@ describe('line editor', () => {
   it('restores a cleared line on undo', () =>
     expect(lineWithCursor(applyCommands(editorWith('enqueue(1)|'), 'clear', 'undo'))).to.equal('enqueue(1)|'));
 
-  it('limits the line length without splitting a grapheme', () => {
-    const state = applyCommands(emptyEditor(), typeText('x'.repeat(LINE_LENGTH_MAX - 1)), typeText('👩‍👧'));
-    expect(state.line.text).to.have.lengthOf(LINE_LENGTH_MAX - 1);
-    expect(applyCommands(state, typeText('yz')).line.text).to.have.lengthOf(LINE_LENGTH_MAX);
+  it('inserts nothing of a text that does not fit, and marks the line as incomplete until it is cleared', () => {
+    const state = applyCommands(emptyEditor(), typeText('x'.repeat(LINE_LENGTH_MAX - 1)), typeText('yz'));
+    expect([state.line.text.length, state.line.isIncomplete]).to.deep.equal([LINE_LENGTH_MAX - 1, true]);
+    expect(applyCommands(state, 'delete.left').line.isIncomplete).to.equal(true);
+    expect(applyCommands(state, 'clear').line.isIncomplete).to.equal(false);
+    expect(applyCommands(state, 'clear', 'undo').line.isIncomplete).to.equal(true);
+  });
+
+  it('limits the total length of the undo steps of a long line', () => {
+    const edits = Array<LineEditName>(30).fill('delete.left');
+    const state = applyCommands(emptyEditor(), typeText('x'.repeat(LINE_LENGTH_MAX)), ...edits);
+    expect(state.line.undo).to.have.lengthOf(8);
   });
 
   it('keeps the cursor on a grapheme boundary after any sequence of edits', () => {
