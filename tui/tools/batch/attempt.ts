@@ -87,7 +87,11 @@ async function runOnce(
     return { reply: errorReply(line, error, null, context.place), isWrite: false };
   }
   const isWrite = command.effect === 'changes' || command.effect === 'destroys';
-  return { reply: await execute(command, context, signal), isWrite };
+  const reply = await execute(command, context, signal);
+  const ignored = (['json', 'raw'] as const).find((name) => command.flags[name] === true);
+  if (ignored === undefined) return { reply, isWrite };
+  const note = `--${ignored} does not change the report of a batch: for JSON, use \`concord run FILE --json\` in a shell`;
+  return { reply: { ...reply, notes: [...(reply.notes ?? []), note] }, isWrite };
 }
 
 /** Returns the context with its command timeout capped at the remaining time. */

@@ -103,7 +103,7 @@ class StepCompiler {
     this.#stepNumber++;
     const repeat = this.#compileRepeat(raw, path);
     const inRepeat = scope.inRepeat || repeat !== null;
-    const expect: Expectation | null = raw.expect === undefined ? null : (raw.expect as Expectation);
+    const expect: Expectation | null = raw.expect ?? null;
     // A step that is written as a plain string has no `run` key.
     const commandPath = source.has([...path, 'run']) ? [...path, 'run'] : path;
     const step: RunStep = {

@@ -11,7 +11,7 @@ import { coerceToNumber } from './yaml-numbers.js';
 export interface Expectation {
   /** The command must fail with this error code, or with one of these codes. */
   readonly error?: ErrorCode | readonly ErrorCode[] | undefined;
-  /** Whether the reply must be empty: nothing was found (as in an empty queue), or the list has no rows. */
+  /** Whether `field` must be empty: nothing was found, the field is null or absent, or a list has no rows. */
   readonly empty?: boolean | undefined;
   /** Path of the reply field that the comparisons apply to. Default: `result`. */
   readonly field?: string | undefined;
@@ -88,14 +88,14 @@ function checkHealth(reply: Reply): ReplyDifference | null {
 
 function checkConditions(expectation: Expectation, reply: Reply): ReplyDifference | null {
   const { empty, field = 'result', all = [] } = expectation;
-  const isEmpty = reply.found === false || (Array.isArray(reply.result) && reply.result.length === 0);
-  if (empty !== undefined && empty !== isEmpty)
-    return {
-      field: 'result',
-      expected: new ValueDescription(empty ? 'nothing' : 'something'),
-      actual: describeResult(reply),
-    };
   const actual = field === 'result' ? resultToJson(reply) : getReplyField(reply, field);
+  const isAbsent = field === 'result' ? reply.found === false : actual == null;
+  if (empty !== undefined && empty !== (isAbsent || (Array.isArray(actual) && actual.length === 0)))
+    return {
+      field,
+      expected: new ValueDescription(empty ? 'nothing' : 'something'),
+      actual: isAbsent ? new ValueDescription('nothing') : actual,
+    };
   for (const name of OPERATORS) {
     if (!Object.hasOwn(expectation, name)) continue;
     const operand = expectation[name];
@@ -103,8 +103,13 @@ function checkConditions(expectation: Expectation, reply: Reply): ReplyDifferenc
     const expected = name === 'equals' ? operand : new ValueDescription(describeCondition(name, operand));
     return { field, expected, actual: actual === undefined ? new ValueDescription('(no such field)') : actual };
   }
+  // A `field` that has no condition of its own is the default for the conditions in `all`.
+  const isFieldUsed = empty !== undefined || OPERATORS.some((name) => Object.hasOwn(expectation, name));
   for (const item of all) {
-    const difference = findDifference({ ...item, error: item.error ?? expectation.error }, reply);
+    const difference = findDifference(
+      { ...(!isFieldUsed && { field }), ...item, error: item.error ?? expectation.error },
+      reply,
+    );
     if (difference !== null) return difference;
   }
   return null;
@@ -161,10 +166,6 @@ function describeExpectation(expectation: Expectation | null): unknown {
 
 function describeError({ error }: Reply): ValueDescription {
   return new ValueDescription(`error ${error?.code}: ${error?.message.replace(/\.$/, '')}. ${error?.hint}`);
-}
-
-function describeResult(reply: Reply): unknown {
-  return reply.found === false ? new ValueDescription('nothing') : resultToJson(reply);
 }
 
 /** Substitutes variables in every string of a value, and converts `hex:` strings to the JSON form of bytes. */

@@ -4,7 +4,10 @@ import type { Reply } from '../../commands/runtime/reply.js';
 import { findClosestName } from '../../syntax/closest-name.js';
 import { toJson } from '../../syntax/format-value.js';
 
-const TOP_LEVEL_REPLY_FIELDS = ['command', 'ok', 'result', 'error', 'node', 'group', 'term', 'index', 'ms', 'found'];
+const TOP_LEVEL_REPLY_FIELDS = [
+  ...['command', 'ok', 'result', 'error', 'node', 'group', 'term', 'index', 'ms'],
+  ...['found', 'truncated', 'unavailable'],
+];
 
 export function findFieldPathError(path: string): string | null {
   const [root = '', ...rest] = path.split('.');

@@ -4,7 +4,7 @@ import { adviseQuotes } from '../../../protocol/config/setting-text.js';
 import { CODES, isErrorCode } from '../../../protocol/errors.js';
 import { REPLICAS_MAX } from '../../../protocol/schema/primitives/replication.js';
 import { findClosestName } from '../../syntax/closest-name.js';
-import { isRegexLiteral, parsePattern } from './expectation.js';
+import { type Expectation, isRegexLiteral, parsePattern } from './expectation.js';
 import { BATCH_LIMITS } from './limits.js';
 import { findFieldPathError } from './reply-fields.js';
 import { didYouMean } from './source.js';
@@ -72,13 +72,10 @@ const conditionFields = {
 };
 
 const emptyFlagSchema = z.boolean({ error: 'expected true or false' }).optional();
-const MISSING_CONDITION_ERROR = '`field` needs a condition: equals, not, match, in, above or below';
+const MISSING_CONDITION_ERROR = '`field` needs a condition: equals, not, match, in, above, below, empty or all';
 const hasCondition = (input: object) =>
-  !('field' in input) || Object.keys(input).some((key) => key !== 'field' && key in conditionFields);
+  !('field' in input) || Object.keys(input).some((key) => key !== 'field' && key !== 'error');
 
-const conditionSchema = z
-  .strictObject({ ...conditionFields, empty: emptyFlagSchema })
-  .refine(hasCondition, { error: MISSING_CONDITION_ERROR });
 const expectationSchema = z
   .strictObject({
     ...conditionFields,
@@ -89,11 +86,19 @@ const expectationSchema = z
       })
       .optional(),
     all: z
-      .array(conditionSchema, { error: 'expected a list of conditions' })
+      .array(
+        z.lazy((): z.ZodType<Expectation> => expectSchema),
+        { error: 'expected a list of conditions' },
+      )
       .min(1, { error: '`all` needs at least one condition' })
       .optional(),
   })
-  .refine(hasCondition, { error: MISSING_CONDITION_ERROR });
+  .refine(hasCondition, { error: MISSING_CONDITION_ERROR })
+  // A failure that one condition of `all` expects is expected by all of them.
+  .transform((input) => {
+    const error = input.error ?? input.all?.find((item) => item.error !== undefined)?.error;
+    return (error === undefined ? input : { ...input, error }) as Expectation;
+  });
 
 /** Schema of `expect`: a map of conditions, a `/.../` pattern, or any other value, which the result must equal. */
 const expectSchema = z.unknown().transform((input, context) => {

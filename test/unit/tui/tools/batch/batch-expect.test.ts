@@ -15,6 +15,7 @@ import {
   ValueDescription,
 } from '../../../../../tui/tools/batch/expectation.js';
 import { findFieldPathError, getReplyField } from '../../../../../tui/tools/batch/reply-fields.js';
+import { batchSchema, type RawRunStep } from '../../../../../tui/tools/batch/schema.js';
 import {
   fillCommand,
   interpolateText,
@@ -340,4 +341,23 @@ describe('the diff between an expectation and a reply', () => {
     ]);
     expect(formatDiff({ field: '', expected: new ValueDescription('\u001b'), actual: 1 })[0]?.text).to.equal('\\u001b');
   });
+});
+
+describe('combined expectations in batch files', () => {
+  const reply = createReply({ id: 5, rows: [], owner: null });
+  const cases: readonly [expectation: unknown, reply: Reply, isMet: boolean][] = [
+    [{ field: 'result.rows', empty: true }, reply, true],
+    [{ field: 'result.owner', empty: true }, reply, true],
+    [{ field: 'result.id', empty: true }, reply, false],
+    [{ all: [{ field: 'result.rows', empty: false }] }, reply, false],
+    [{ field: 'result.id', all: [5, '/^5$/', { all: [{ above: 4 }] }] }, reply, true],
+    [{ field: 'result.id', all: [{ not: 5 }] }, reply, false],
+    [{ all: [{ error: 'NO_LEADER' }, { field: 'error.details.group', equals: 's0' }] }, noLeaderReply, true],
+    [{ field: 'truncated', equals: true }, createReply([], { truncated: true }), true],
+  ];
+  for (const [written, actual, isMet] of cases)
+    it(`${isMet ? 'meets' : 'misses'} ${JSON.stringify(written)}`, () => {
+      const { steps = [] } = batchSchema.parse({ version: 1, steps: [{ run: 'size', expect: written }] });
+      expect(findDifference((steps[0] as RawRunStep).expect ?? null, actual) === null).to.equal(isMet);
+    });
 });

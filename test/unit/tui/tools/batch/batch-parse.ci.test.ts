@@ -411,7 +411,7 @@ describe('batch file errors', () => {
     [
       'a field without a condition',
       batchWithSteps('- run: size', '  expect: {field: node}'),
-      '4:13 `field` needs a condition: equals, not, match, in, above or below',
+      '4:13 `field` needs a condition: equals, not, match, in, above, below, empty or all',
     ],
     [
       'an invalid regular expression',
