@@ -14,7 +14,8 @@ import { hasFullScreenTerminal } from './terminal/environment.js';
 
 /** Opens the TUI if both stdin and stdout are a TTY, and line mode otherwise. */
 async function runInteractive(options: GlobalOptions): Promise<number> {
-  if (options.plain || options.json || !hasFullScreenTerminal()) return runStdin(options);
+  const { plain, json, raw, stopOnError } = options;
+  if (plain || json || raw || stopOnError || !hasFullScreenTerminal()) return runStdin(options);
   // Suppress login warnings, because text on stderr would garble the TUI.
   onLoginWarning(() => {});
   // Set `NODE_ENV` only for the TUI. A child of `with-lock` must not inherit it, or npm skips dev dependencies.

@@ -25,6 +25,8 @@ import { watchMochaTimeout } from './platform/mocha-timeout.js';
 import { attachTempCluster, awaitNodesSettled } from './supervisor/attach.js';
 import { type FaultMode, LOCAL_NODES_MAX, type NodeAction, type Supervisor } from './supervisor/types.js';
 import { findClosestName } from './syntax/closest-name.js';
+import { DURATION_MS_MAX } from './syntax/limits.js';
+import { parseDuration } from './syntax/value.js';
 
 /** Options of `startTestCluster()`. */
 export interface TestClusterOptions {
@@ -42,7 +44,7 @@ export interface TestClusterOptions {
   readonly settings?: { readonly [Name in NumericSettingName]?: number };
 }
 
-/** Options of a test cluster's `leaderOfQueue()` and `leaderOfLock()`. */
+/** Options of a test cluster's `leaderOfQueue()`, `leaderOfKey()` and `leaderOfLock()`. */
 export interface TestLeaderOptions {
   /** How long to wait for a leader, in milliseconds. Default: 30,000. */
   readonly timeout_ms?: number;
@@ -80,9 +82,9 @@ export interface TestCluster extends AsyncDisposable {
   kill(node: string): Promise<void>;
   /** Shuts a node down gracefully. */
   stop(node: string): Promise<void>;
-  /** Restarts a killed or stopped node with its existing data. */
+  /** Restarts a killed or stopped node with its existing data, and waits until it has replayed its log. */
   start(node: string): Promise<void>;
-  /** Shuts a node down gracefully if it is running, and starts it with its existing data. */
+  /** Shuts a node down gracefully if it is running, and starts it as `start()` does. */
   restart(node: string): Promise<void>;
   /** Suspends a node's process: its connections stay open, but it does not respond. */
   pause(node: string): Promise<void>;
@@ -99,6 +101,12 @@ export interface TestCluster extends AsyncDisposable {
    */
   leaderOfQueue(queue: string, options?: TestLeaderOptions): Promise<string>;
   /**
+   * Returns the id of the node that leads the shard of the cache key, and waits for an election if necessary. A
+   * majority confirms the leader during the call. Another node's cache can own the key.
+   * @throws ConcordError NO_LEADER after `timeout_ms`
+   */
+  leaderOfKey(key: string, options?: TestLeaderOptions): Promise<string>;
+  /**
    * Returns the id of the node that leads the Raft group of the lock, and waits for an election if necessary. A
    * majority confirms the leader during the call, so it is never a former leader that is down or cut off.
    * @throws ConcordError NO_LEADER after `timeout_ms`
@@ -110,15 +118,16 @@ export interface TestCluster extends AsyncDisposable {
    */
   partition(side: string | readonly string[], options?: TestPartitionOptions): Promise<void>;
   /**
-   * Delays each message that a node sends to other nodes by `delay_ms`, until `heal()`.
+   * Delays each message that a node sends to other nodes until `heal()`. `delay_ms` is a number of
+   * milliseconds, or a duration such as `'200ms'`.
    * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if the node is down
    */
-  slow(node: string, delay_ms: number, options?: TestSlowOptions): Promise<void>;
+  slow(node: string, delay_ms: number | string, options?: TestSlowOptions): Promise<void>;
   /**
-   * Drops `percent` (0 to 100) of the packets that a node sends to other nodes, until `heal()`.
+   * Drops `percent` (0 to 100, or a text such as `'10%'`) of the packets that a node sends to other nodes, until `heal()`.
    * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if the node is down
    */
-  lose(node: string, percent: number): Promise<void>;
+  lose(node: string, percent: number | string): Promise<void>;
   /**
    * Simulates a full disk on a node, until `heal()`.
    * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if the node is down
@@ -271,6 +280,14 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
   const nodeAction = (verb: NodeAction) => async (node: string) => {
     await supervisor.control(verb, checkNode(node));
   };
+  const startAction = (verb: NodeAction) => async (node: string) => {
+    await nodeAction(verb)(node);
+    // The node has started, so a failure only ends the wait.
+    await runCommand(async (call) => {
+      await call.awaitConnection(node);
+      await call.awaitReplay(node);
+    }).catch(() => {});
+  };
   const cluster: TestCluster = {
     folder: dirname(supervisor.nodes[0]?.data ?? ''),
     get nodes() {
@@ -287,8 +304,8 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
     },
     kill: nodeAction('kill'),
     stop: nodeAction('stop'),
-    start: nodeAction('start'),
-    restart: nodeAction('restart'),
+    start: startAction('start'),
+    restart: startAction('restart'),
     pause: nodeAction('pause'),
     resume: nodeAction('resume'),
     add: async () => (await runCommand((call) => addNode('', call))).result.node,
@@ -302,6 +319,14 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
         const handle = client.queue(queue);
         return awaitConfirmedLeader(client.groupOf(queue), (read) => handle.size(read), call);
       }, checkLeaderTimeout(options)),
+    async leaderOfKey(key, options) {
+      checkName('the key', key);
+      return runCommand((call, client) => {
+        // A queue of the same name is in the same shard. Unlike a cached key, its size is read from the leader.
+        const handle = client.queue(key);
+        return awaitConfirmedLeader(client.groupOf(key), (read) => handle.size(read), call);
+      }, checkLeaderTimeout(options));
+    },
     async leaderOfLock(lock, options) {
       checkName('the lock name', lock);
       return runCommand(
@@ -321,19 +346,19 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
     },
     async slow(node, delay_ms, options) {
       const flags = checkFlag('disk', SLOW_OPTION_NAMES.checkExact(options ?? {}).disk) ? { disk: true as const } : {};
-      const input = { arguments: { node: checkNode(node), time: delay_ms }, flags };
+      const input = { arguments: { node: checkNode(node), time: checkDelay(delay_ms) }, flags };
       await runFaultCommand((call) => FAULT_COMMANDS.slow.run(input, call));
     },
     async lose(node, percent) {
-      const input = { arguments: { node: checkNode(node), part: percent }, flags: {} };
+      const input = { arguments: { node: checkNode(node), part: checkPercent(percent) }, flags: {} };
       await runFaultCommand((call) => FAULT_COMMANDS.lose.run(input, call));
     },
     async fill(node) {
-      const input = { arguments: { node: checkNode(node) }, flags: {} };
+      const input = { arguments: { node: checkNode(node), nodes: undefined }, flags: {} };
       await runFaultCommand((call) => FAULT_COMMANDS.fill.run(input, call));
     },
     async heal(node) {
-      const input = { arguments: { node: node === undefined ? node : checkNode(node) }, flags: {} };
+      const input = { arguments: { node: node === undefined ? node : checkNode(node), nodes: undefined }, flags: {} };
       await runFaultCommand((call) => FAULT_COMMANDS.heal.run(input, call));
     },
     async close() {
@@ -344,6 +369,22 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
     [Symbol.asyncDispose]: () => cluster.close(),
   };
   return cluster;
+}
+
+function checkDelay(delay: unknown): number {
+  const ms = typeof delay === 'string' ? parseDuration(delay) : delay;
+  if (typeof ms === 'number' && Number.isInteger(ms) && ms >= 0 && ms <= DURATION_MS_MAX) return ms;
+  return throwInvalid(
+    `\`delay_ms\` must be a whole number of milliseconds or a duration such as "200ms", got ${describeValue(delay)}`,
+  );
+}
+
+function checkPercent(percent: unknown): number {
+  const number = typeof percent === 'string' && /^\d+(?:\.\d+)?%$/.test(percent) ? Number.parseFloat(percent) : percent;
+  if (typeof number === 'number' && number >= 0 && number <= 100) return number;
+  return throwInvalid(
+    `\`percent\` must be a number from 0 to 100 or a text such as "10%", got ${describeValue(percent)}`,
+  );
 }
 
 function checkLeaderTimeout(options: TestLeaderOptions | undefined): number {

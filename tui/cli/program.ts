@@ -154,7 +154,12 @@ export function createProgram(
   }
   addSubcommand(
     new PassthroughCommand('exec', 'run several commands, each given as one quoted argument', () => EXEC_HELP),
-    (args, options) => actions.runLines(toExecLines(args), options),
+    (args, options) => {
+      // In a single command, `--raw` is that command's flag.
+      const lines = toExecLines(args);
+      const commands = lines.filter((line) => line !== '--raw');
+      return actions.runLines(commands, commands.length < lines.length ? { ...options, raw: true } : options);
+    },
   );
   const createSubcommand = (name: string, description: string) =>
     addGlobalOptions(new Command(name).description(description));

@@ -1,8 +1,11 @@
 /** The `concord up` and `concord down` subcommands, which start and stop the local cluster in the background. */
+import { connect } from '../../protocol/client/index.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { faultModeOf, type GlobalOptions } from '../config/global-options.js';
+import { waitForReplay } from '../connection/replay-wait.js';
 import { formatTable } from '../format/table.js';
 import type { OutputWriter } from '../line-mode/output-writer.js';
+import { standardError } from '../line-mode/standard-streams.js';
 import { attachOrStartSupervisor, awaitNodesSettled, stopLocalCluster } from '../supervisor/attach.js';
 import { noNodeRunningError } from '../supervisor/no-node-running.js';
 import type { LocalNode, Supervisor } from '../supervisor/types.js';
@@ -10,7 +13,7 @@ import { AdviceError, advice, suggestInShell } from '../syntax/advice.js';
 import { formatList } from '../syntax/names.js';
 import { runAndReport } from './run-and-report.js';
 
-/** Starts the local cluster and leaves it running. Prints its nodes once each has started or failed. */
+/** Starts the local cluster and leaves it running. Prints its nodes once each has replayed its log or failed. */
 export function up(options: GlobalOptions, out: OutputWriter): Promise<number> {
   const { config, data, temp } = options;
   const start = async () => {
@@ -23,11 +26,20 @@ export function up(options: GlobalOptions, out: OutputWriter): Promise<number> {
       faults: faultModeOf(options) ?? 'off',
     });
     const nodes = await awaitNodesStarted(supervisor);
+    if (nodes.some(({ state }) => state === 'running')) await awaitReplay(supervisor);
     await supervisor.detach();
     throwUnlessStarted(nodes);
     return nodes.map(({ id, address, state, pid, reason }) => ({ id, address, state, pid, reason }));
   };
   return runAndReport('up', options, out, start, formatTable);
+}
+
+/** The nodes are running, so a connection error only ends the wait. */
+async function awaitReplay(supervisor: Supervisor): Promise<void> {
+  const cluster = await connect({ nodes: supervisor.nodes.map(({ address }) => address) }).catch(() => null);
+  if (cluster === null) return;
+  await waitForReplay(cluster, supervisor, { onProgress: (text) => void standardError().writeLine(text) });
+  await cluster.close();
 }
 
 /** Restarts failed nodes, in case the cause has been fixed, and resolves once no node is still starting. */

@@ -8,6 +8,7 @@ import type { GlobalOptions } from '../config/global-options.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
 import { isLocalFallback, LOCAL_FALLBACK_WARNING } from '../connection/local-fallback.js';
 import { describeLockEvent } from '../connection/own-locks.js';
+import { waitForReplay } from '../connection/replay-wait.js';
 import { formatRetryNotice } from '../format/retry-notice.js';
 import { EXIT } from '../line-mode/exit-code.js';
 import { createClusterHandle, onInterrupt } from '../line-mode/line-mode.js';
@@ -74,6 +75,7 @@ async function acquireLock(
   const cancelled = new Promise<null>((resolve) => cancellation.signal.addEventListener('abort', () => resolve(null)));
   const acquire = async (): Promise<AcquiredLock> => {
     const cluster = await handle.context.cluster();
+    if (handle.supervisor) await waitForReplay(cluster, handle.supervisor, { signal: cancellation.signal });
     const lockOptions = {
       mode,
       wait_ms: wait,

@@ -1,5 +1,6 @@
 /** What a running CLI command can use: the cluster, the supervisor of local nodes, a timeout and cancellation. */
 import type { Readable } from 'node:stream';
+import { Client } from '../../protocol/client/cluster.js';
 import { gateDownloads } from '../../protocol/client/session/chunked/download-gate.js';
 import type { CallOptions, Cluster, Receipt, Trace, TraceReport } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
@@ -15,10 +16,14 @@ import { compareNames } from '../syntax/names.js';
 import { waitForBootstrap } from './bootstrap-wait.js';
 import { CONNECTION_WAIT_MS, waitForConnection } from './connection-wait.js';
 import type { OwnLocks } from './own-locks.js';
+import { waitForReplay } from './replay-wait.js';
 import { AUTO_SELECTION, type TargetSelection } from './selection.js';
 
 /** After this delay, a blocked command reports what it is waiting for. */
 const WAIT_NOTICE_DELAY_MS = 250;
+
+/** The process IDs of the local nodes for whose replay a client has last waited. */
+const replayedProcesses = new WeakMap<Cluster, string>();
 
 export interface CommandContext {
   /** Resolves when the cluster is connected. @throws ConcordError if it cannot be reached or started */
@@ -264,6 +269,23 @@ export class CommandCall {
     const timeout_ms = supervisor === null ? this.explicit_timeout_ms : undefined;
     if (cluster !== undefined)
       await this.awaitOrCancel(waitForBootstrap(cluster, onSlow, this.#signal, timeout_ms), true);
+  }
+
+  /** Waits until `node` or the local cluster has replayed its log. The cluster's start does not count as a timeout. */
+  async awaitReplay(node?: string): Promise<void> {
+    const supervisor = await this.supervisor();
+    if (!supervisor?.nodes.some(({ state }) => state === 'running' || state === 'starting')) return;
+    // A connection error is ignored here, because the command that needs the cluster reports it.
+    const cluster = await this.cluster().catch(() => undefined);
+    const processes = supervisor.nodes.map(({ pid }) => pid).join();
+    if (!(cluster instanceof Client) || (node === undefined && replayedProcesses.get(cluster) === processes)) return;
+    const timeout_ms = node === undefined ? undefined : this.explicit_timeout_ms;
+    const signal =
+      timeout_ms === undefined ? this.#signal : AbortSignal.any([this.#signal, AbortSignal.timeout(timeout_ms)]);
+    const onProgress = (text: string) => this.reportProgress(text);
+    await this.awaitOrCancel(waitForReplay(cluster, supervisor, { node, signal, onProgress }), true);
+    if (node === undefined) replayedProcesses.set(cluster, processes);
+    this.updateMeter('');
   }
 
   /** Waits up to 2 s for a connection to a node that is probably running. The client may be backing off or dialing. */

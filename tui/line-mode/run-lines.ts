@@ -3,7 +3,7 @@ import { ConcordError } from '../../protocol/errors.js';
 import type { TextDecodingError } from '../../protocol/util/text-decoding.js';
 import { getCommandDefinition, type ParsedCommand } from '../commands/parser/command-lookup.js';
 import { LineJoiner } from '../commands/parser/line-joiner.js';
-import { parseCommand } from '../commands/parser/parse.js';
+import { parseCommand, RAW_WITH_JSON_MESSAGE } from '../commands/parser/parse.js';
 import { errorReply, executeCommand } from '../commands/runtime/execute.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { isReplyOnlyCopy, rawValuesOf } from '../commands/runtime/reply-presentation.js';
@@ -13,6 +13,7 @@ import { CELL_LENGTH_MAX } from '../format/table.js';
 import { formatTrace } from '../format/trace-lines.js';
 import { escapeHidden } from '../syntax/format-value.js';
 import { isBlankLine } from '../syntax/lexer.js';
+import { LONG_LINE_ADVICE } from '../syntax/limits.js';
 import { EXIT, exitCodeOf } from './exit-code.js';
 import type { OutputWriter } from './output-writer.js';
 import { renderJson, renderMetadata, renderRaw, renderRawText, renderText } from './render.js';
@@ -142,12 +143,13 @@ function createProgressLine(notes: OutputWriter): (text: string) => void {
 
 const READING_STOPPED = Symbol('left');
 
-async function* readCommands(options: LineModeOptions): AsyncGenerator<string | TextDecodingError, void> {
+async function* readCommands(options: LineModeOptions): AsyncGenerator<string | ConcordError, void> {
   const { lines, interactive, messageWriter } = options;
   if (!(Symbol.asyncIterator in lines)) return yield* lines;
   const joiner = new LineJoiner({ isTyped: interactive });
-  for await (const input of lines) {
-    // A command must not run without one of its lines, so an undecodable line ends it.
+  for await (const read of lines) {
+    const input = checkLine(read, interactive);
+    // A command must not run without one of its lines, so a rejected line ends it.
     const commands = typeof input === 'string' ? joiner.push(input) : joiner.flush();
     for (const { line } of commands) yield line;
     if (typeof input !== 'string') yield input;
@@ -156,25 +158,26 @@ async function* readCommands(options: LineModeOptions): AsyncGenerator<string | 
   for (const { line } of joiner.flush()) yield line;
 }
 
-function parseLine(line: string | TextDecodingError, options: LineModeOptions): ParsedCommand | Reply {
-  if (typeof line !== 'string') {
-    const { message, line: lineNumber, column } = line;
-    return errorReply(
-      '',
-      new ConcordError('USAGE', message, { details: { line: lineNumber, column } }),
-      null,
-      options.context.place,
-    );
-  }
+/** A Linux terminal that edits the line itself drops the input beyond this size, and still delivers the line. */
+const TERMINAL_LINE_BYTES = 4095;
+
+function checkLine(line: string | TextDecodingError, isFromTerminal: boolean): string | ConcordError {
+  if (typeof line !== 'string')
+    return new ConcordError('USAGE', line.message, { details: { line: line.line, column: line.column } });
+  if (!isFromTerminal || Buffer.byteLength(line) < TERMINAL_LINE_BYTES) return line;
+  return new ConcordError(
+    'USAGE',
+    `the command was not run, because a terminal cuts off lines of ${TERMINAL_LINE_BYTES} bytes or more: pipe the command to \`concord\`, or ${LONG_LINE_ADVICE}`,
+  );
+}
+
+function parseLine(line: string | ConcordError, options: LineModeOptions): ParsedCommand | Reply {
+  if (typeof line !== 'string') return errorReply('', line, null, options.context.place);
   try {
     const command = parseCommand(line);
     const raw = command.flags.raw || (options.raw && getCommandDefinition(command.word).rawValues !== undefined);
     if (!raw) return command;
-    if (options.json || command.flags.json)
-      throw new ConcordError(
-        'USAGE',
-        '--raw and --json cannot be combined: use --raw for the value alone, or --json for the full response',
-      );
+    if (options.json || command.flags.json) throw new ConcordError('USAGE', RAW_WITH_JSON_MESSAGE);
     return { ...command, flags: { ...command.flags, raw } } as ParsedCommand;
   } catch (error) {
     return errorReply(line, error, null, options.context.place);

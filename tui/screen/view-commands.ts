@@ -55,7 +55,8 @@ export class ViewCommands {
   /** Returns null unless `line` is a valid view command. */
   parse(line: string): ParsedCommand | null {
     const command = tryParseCommand(line);
-    return command !== null && VIEW_COMMANDS.includes(command.word) ? command : null;
+    // `tail --json` returns the latest lines, instead of opening the panes.
+    return command !== null && VIEW_COMMANDS.includes(command.word) && !command.flags.json ? command : null;
   }
 
   /** Resolves with the reply if the command fails, and otherwise with null. */

@@ -13,6 +13,8 @@ export interface ArgumentKinds {
   /** The rest of the line, parsed as another command. Calling the function runs that command. */
   command: () => Promise<{ readonly result: unknown }>;
   node: string;
+  /** All remaining tokens: the nodes after the first. */
+  nodes: readonly string[];
   /** The ID of a new node, or the host:port on which it will listen. */
   newcomer: string;
   /** A Raft group such as `c` or `s0`, or a queue name that selects its shard. */
@@ -80,7 +82,7 @@ export interface MessageArgument {
 }
 
 export function isVariadic(kind: ArgumentKind): boolean {
-  return kind === 'sides' || kind === 'locks' || kind === 'receipts' || kind === 'texts';
+  return kind === 'nodes' || kind === 'sides' || kind === 'locks' || kind === 'receipts' || kind === 'texts';
 }
 
 export function countValueTokens(kind: ArgumentKind): number {
@@ -151,6 +153,8 @@ export interface CliCommandSpec {
   readonly flags: readonly FlagSpec[];
   /** True if a Raft group serves the command, so that `--fence` can guard it. */
   readonly supportsFence?: true;
+  /** The TUI runs the command itself. Everywhere else, `run` rejects it. */
+  readonly isScreenOnly?: true;
   readonly effect: CommandEffect;
   readonly returns: string;
   /** Returns the values that `--raw` prints; null if they are already printed. Without it, `--raw` is rejected. */

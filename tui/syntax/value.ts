@@ -43,6 +43,8 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
       return readFolderPath(token, parameter.name);
     case 'node':
       return requireMaxLength(readText(token, parameter.name), LIMITS.id_length_max, token);
+    case 'nodes':
+      return [readValue(token, { ...parameter, kind: 'node' })];
     case 'newcomer':
       return readNewNode(token, parameter.name);
     case 'group':

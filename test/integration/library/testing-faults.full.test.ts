@@ -40,6 +40,20 @@ describe('a test cluster with fault injection', function () {
     ]);
   });
 
+  it('accepts a duration and a percentage as text, and names an invalid argument', async () => {
+    await cluster.slow('n1', '5ms', { disk: true });
+    await cluster.lose('n2', '1%');
+    expect([await listFaults('n1'), await listFaults('n2')]).to.deep.equal([['slow 5'], ['lose n1 1', 'lose n3 1']]);
+    await expectError(cluster.slow('n1', 'soon'), 'INVALID', '`delay_ms`');
+    await expectError(cluster.lose('n1', 101), 'INVALID', '`percent`');
+  });
+
+  it("finds the new leader of a key's shard after a partition", async () => {
+    const oldLeader = await cluster.leaderOfKey('{user}:1');
+    await cluster.partition(oldLeader);
+    expect(await cluster.leaderOfKey('{user}:1')).to.be.oneOf(cluster.nodes.filter((id) => id !== oldLeader));
+  });
+
   it('injects latency, loss and a full disk, and heals only the given node', async () => {
     await cluster.slow('n1', 5, { disk: true });
     await cluster.fill('n1');

@@ -120,7 +120,8 @@ function renderIndex(program: Command): string {
     'These options of `concord` can come before or after the command.',
     renderTable(['Option', 'Description'], program.options.map(optionRow)),
     '## Common flags',
-    'Every command at the prompt accepts `--json` and `--timeout`. The entry of a command names the others that apply.',
+    'A command at the prompt accepts `--json` and `--timeout`, unless it works only in the TUI. The entry of a command',
+    'names the others that apply.',
     renderTable(
       ['Flag', 'Description'],
       GLOBAL_FLAGS.map((flag) => [`\`${formatFlag(flag)}\``, flag.help]),

@@ -48,8 +48,6 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   screenResult?(result: NonNullable<R>): unknown;
   /** Captures the MESI letters in the TUI's success message or table cells, which get the colours of their states. */
   readonly cacheStatePattern?: RegExp;
-  /** The TUI runs the command itself. Everywhere else, `run` rejects it. */
-  readonly isScreenOnly?: true;
   /** The command changes only what the TUI displays or selects, so it does not wait for a running command. */
   readonly changesOnlyView?: true;
   /** The command can block. If it is cancelled, anything granted to it is released, so it has no effect. */

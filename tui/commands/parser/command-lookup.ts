@@ -3,7 +3,7 @@
 import type { CliCommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from '../../syntax/command-spec.js';
 import { type AnyCommandDefinition, CLI_COMMANDS } from '../definitions/all-commands.js';
 
-/** Flags that all commands accept. `--fence` needs `supportsFence` in the command's spec, `--raw` `rawValues`. */
+/** Flags that commands share. `getSupportedFlags` selects those that have an effect on a command. */
 export const GLOBAL_FLAGS = [
   { name: 'json', kind: 'switch', help: 'print the reply as one JSON object' },
   { name: 'raw', kind: 'switch', help: 'print only the returned value, without field names, for scripts' },
@@ -50,11 +50,14 @@ export function getCommandDefinition(name: CommandName): AnyCommandDefinition {
 }
 
 export function getSupportedFlags(spec: CliCommandSpec): readonly FlagSpec[] {
-  const unsupported = { fence: spec.supportsFence !== true, raw: spec.rawValues === undefined };
-  return [
-    ...spec.flags,
-    ...GLOBAL_FLAGS.filter(({ name }) => !(name in unsupported && unsupported[name as 'fence' | 'raw'])),
-  ];
+  const isSupported = {
+    json: !spec.isScreenOnly,
+    raw: spec.rawValues !== undefined,
+    timeout: !spec.isScreenOnly,
+    fence: spec.supportsFence === true,
+    yes: true,
+  };
+  return [...spec.flags, ...GLOBAL_FLAGS.filter(({ name }) => isSupported[name])];
 }
 
 export function resolveCommandName(text: string): CommandName | undefined {

@@ -229,6 +229,8 @@ function completeByKind(
       ];
     case 'node':
       return completeNode(names, 'a node', command);
+    case 'nodes':
+      return completeNode(names);
     case 'group':
       return names.groups.map((text) => ({ text, help: 'a Raft group' }));
     case 'lock':

@@ -1,7 +1,6 @@
 /** Parses a command line into its command name, arguments, flags and target node. */
 
 import { advice } from '../../syntax/advice.js';
-import { findClosestName } from '../../syntax/closest-name.js';
 import {
   type ArgumentKind,
   type ArgumentSpec,
@@ -13,7 +12,7 @@ import {
 } from '../../syntax/command-spec.js';
 import { TYPOGRAPHIC_QUOTE, TYPOGRAPHIC_QUOTE_MESSAGE } from '../../syntax/json.js';
 import { isBlankLine, type LexedLine, lex, lexArgument, type Token, textOf } from '../../syntax/lexer.js';
-import { LINE_BYTES_MAX } from '../../syntax/limits.js';
+import { LINE_BYTES_MAX, LONG_LINE_ADVICE } from '../../syntax/limits.js';
 import { readLockNames } from '../../syntax/locks.js';
 import { findMisreadNotes, type TokenUse } from '../../syntax/misread-notes.js';
 import { readPartitionSides } from '../../syntax/partition-sides.js';
@@ -27,15 +26,20 @@ import {
   resolveCommandName,
 } from './command-lookup.js';
 import { formatUsage } from './help.js';
+import { explainSurplusNode, readFurtherNodes } from './node-arguments.js';
 import { blankOutPrefixCommand, blankOutTokens, isPrefixCommand } from './prefix-commands.js';
 import { explainUnknownCommand } from './unknown-command.js';
+import { explainUnknownFlag } from './unknown-flag.js';
 
 export { joinShellArguments } from './shell-arguments.js';
+
+export const RAW_WITH_JSON_MESSAGE =
+  '--raw and --json cannot be combined: use --raw for the value alone, or --json for the full response';
 
 /** @throws ConcordError UNKNOWN_WORD or USAGE, with `position` and optional `suggestion` and `usage` details */
 export function parseCommand(line: string): ParsedCommand {
   if (line.length > LINE_BYTES_MAX || Buffer.byteLength(line) > LINE_BYTES_MAX)
-    throw usageError(`the command line is too long (maximum: ${LINE_BYTES_MAX} bytes)`, 0);
+    throw usageError(`the command line is too long (maximum: ${LINE_BYTES_MAX} bytes): ${LONG_LINE_ADVICE}`, 0);
   const lexed = lex(line);
   if (isBlankLine(line) || lexed.nameToken === null) throw lexed.error ?? usageError('the line contains no command', 0);
   const name = resolveCommandName(lexed.nameToken.text);
@@ -45,6 +49,9 @@ export function parseCommand(line: string): ParsedCommand {
   if (lexed.error !== null) throw lexed.error;
   const parts = classifyTokens(lexed, spec, formatUsage(name));
   const args = readArguments(parts, spec, formatUsage(name), line.length);
+  if (parts.flags['json'] && parts.flags['raw']) throw usageError(RAW_WITH_JSON_MESSAGE, line.lastIndexOf('--raw'));
+  if (parts.node !== null && spec.isScreenOnly)
+    throw usageError(`${name} runs in the TUI, so it cannot be sent to a node`, line.lastIndexOf('@'));
   const command = {
     word: name,
     line,
@@ -159,24 +166,9 @@ function readFlag(
   flags: Record<string, unknown>,
   uses: TokenUse[],
 ): number {
-  const knownFlags = getSupportedFlags(spec);
   const [name = '', ...rest] = token.text.slice(2).split('=');
-  const flag = knownFlags.find((item) => item.name === name);
-  if (flag === undefined) {
-    if (name === 'fence') throw usageError('this command does not support --fence', token.start);
-    if (name === 'raw')
-      throw usageError(
-        'this command does not support --raw, because its result is not a plain value: use --json',
-        token.start,
-      );
-    const suggestion = findClosestName(
-      name,
-      knownFlags.map((item) => item.name),
-    );
-    throw usageError(`unknown flag --${name}`, token.start, {
-      suggestion: suggestion === undefined ? undefined : `--${suggestion}`,
-    });
-  }
+  const flag = getSupportedFlags(spec).find((item) => item.name === name);
+  if (flag === undefined) throw explainUnknownFlag(name, token.start, spec);
   if (Object.hasOwn(flags, name) && flag.kind !== 'pairs')
     throw usageError(`--${name} is specified twice`, token.start);
   if (flag.kind === 'switch') {
@@ -226,11 +218,12 @@ function readArguments(
     const token = positionals[used++];
     if (token !== undefined && isVariadic(argument.kind)) {
       const rest = positionals.slice(used - 1);
-      parsed[argument.name] = readVariadic(argument.kind, rest, end);
+      parsed[argument.name] =
+        argument.kind === 'nodes' ? readFurtherNodes(positionals, argument) : readVariadic(argument.kind, rest, end);
       for (const item of rest) parts.uses.push({ token: item, parameter: argument });
       used = positionals.length;
     } else if (token !== undefined) {
-      parsed[argument.name] = readArgument(token, resolveArgument(argument, flags));
+      parsed[argument.name] = readArgument(token, resolveArgument(argument, flags), spec);
       parts.uses.push({ token, parameter: argument });
       // Check now that a choice such as `remove` has its argument, before the user is asked to confirm the command.
       const needs = argument.choices?.[token.text]?.needs;
@@ -259,9 +252,13 @@ function readArguments(
       throw usageError('a flag starts with two hyphens', start, { suggestion: `--${flag.name}`, usage: usageLine });
     if (text === '#') throw usageError('a comment must be on a line of its own', start, { usage: usageLine });
   }
-  throw usageError(spec.tooManyArgumentsMessage ?? `too many arguments; usage: ${usageLine}`, extra.start, {
-    usage: usageLine,
-  });
+  const surplusNode = extra === positionals.at(-1) ? explainSurplusNode(extra, spec, 'too many arguments') : undefined;
+  throw (
+    surplusNode ??
+    usageError(spec.tooManyArgumentsMessage ?? `too many arguments; usage: ${usageLine}`, extra.start, {
+      usage: usageLine,
+    })
+  );
 }
 
 /** True if a number is in the place of an optional choice that a count follows, as in `peek jobs 50`. */
@@ -274,11 +271,13 @@ function isChoiceOmitted(argument: ArgumentSpec, next: ArgumentSpec | undefined,
   );
 }
 
-function readArgument(token: Token, argument: ArgumentSpec): unknown {
+function readArgument(token: Token, argument: ArgumentSpec, spec: CliCommandSpec): unknown {
   try {
     return readValue(token, argument);
   } catch (error) {
-    if (argument.adviceIfInvalid === undefined) throw error;
+    const isOptional = canOmit(argument, {}) && !spec.arguments.some(({ kind }) => kind === 'node');
+    const surplusNode = isOptional ? explainSurplusNode(token, spec, (error as Error).message) : undefined;
+    if (surplusNode !== undefined || argument.adviceIfInvalid === undefined) throw surplusNode ?? error;
     throw usageError(advice`${(error as Error).message}. ${argument.adviceIfInvalid}`, token.start);
   }
 }

@@ -1,12 +1,13 @@
-/** Runs a command whose node is `all`. */
+/** Runs a command whose node is `all`, or that lists several nodes. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ConcordError } from '../../../protocol/errors.js';
-import type { CommandCall, CommandOutcome } from '../../connection/command-call.js';
+import { ConcordError, type ErrorCode } from '../../../protocol/errors.js';
+import { type CommandCall, type CommandOutcome, requireNode } from '../../connection/command-call.js';
 import { fetchClusterStatus } from '../../health/cluster-status.js';
 import type { LocalNode, NodeAction } from '../../supervisor/types.js';
-import { AdviceError, advice, errorTextOf, joinText } from '../../syntax/advice.js';
+import { AdviceError, advice, errorTextOf, joinText, suggest } from '../../syntax/advice.js';
 import { formatList } from '../../syntax/names.js';
 import { getCommandDefinition, type ParsedCommand } from '../parser/command-lookup.js';
+import { listSeveralNodes, UNDO_COMMANDS } from './node-resolver.js';
 
 const POLL_INTERVAL_MS = 100;
 const CATCH_UP_TIMEOUT_MS = 60_000;
@@ -22,12 +23,15 @@ const APPLIES_TO: Readonly<Partial<Record<string, (node: LocalNode) => boolean>>
 } satisfies Record<NodeAction, (node: LocalNode) => boolean>;
 
 /** A process command returns one row per node, and a fault the list of faults. @throws ConcordError */
-export async function runOnAllNodes(command: ParsedCommand, call: CommandCall): Promise<CommandOutcome> {
+export async function runOnSeveralNodes(command: ParsedCommand, call: CommandCall): Promise<CommandOutcome> {
   const { word, flags } = command;
   const definition = getCommandDefinition(word);
   const run = (node?: string) => definition.run({ arguments: { ...command.arguments, node }, flags }, call);
-  if (definition.arguments.some(({ kind, optional }) => kind === 'node' && optional)) return run();
-  const ids = await listTargets(command, call);
+  const listed = listSeveralNodes(command);
+  if (listed === undefined && definition.arguments.some(({ kind, optional }) => kind === 'node' && optional))
+    return run();
+  if (listed !== undefined) await checkTargets(command, listed, call);
+  const ids = listed ?? (await listTargets(command, call));
   const outcomes = new Map<string, CommandOutcome>();
   const runOn = async (id: string) => {
     outcomes.set(id, await run(id));
@@ -41,16 +45,43 @@ export async function runOnAllNodes(command: ParsedCommand, call: CommandCall): 
     const text = advice`${word} took effect on ${formatList([...outcomes.keys()])}, and then failed: ${errorTextOf(error)}`;
     throw new AdviceError(error.code, text, { details: error.details, definite: false });
   }
-  if (word === 'start' && (await call.supervisor())?.nodes.some(({ state }) => state === 'paused'))
+  if (
+    listed === undefined &&
+    word === 'start' &&
+    (await call.supervisor())?.nodes.some(({ state }) => state === 'paused')
+  )
     call.notes.add('a paused node needs `resume`, not `start`');
   if (ids.length === 0) return { result: [], summary: `there is no node to ${word}` };
-  call.notes.add(`\`all\` is ${formatList(ids)}`);
+  if (listed === undefined) call.notes.add(`\`all\` is ${formatList(ids)}`);
   const ordered = ids.flatMap((id) => outcomes.get(id) ?? []);
   if (!(word in APPLIES_TO)) return ordered.at(-1) as CommandOutcome;
   const result = ordered.map((outcome) => outcome.result as Pick<LocalNode, 'state'>);
   const problems = ordered.flatMap(({ unwell, summary }) => (unwell && summary ? [summary] : []));
   if (problems.length > 0) return { result, unwell: true, summary: joinText(problems, '; ') };
-  return { result, summary: `${formatList(ids)} ${ids.length === 1 ? 'is' : 'are'} ${result[0]?.state}` };
+  const undo = listed && UNDO_COMMANDS[word];
+  const nextStep = undo === undefined ? '' : advice` until ${suggest(`${undo} ${ids.join(' ')}`)}`;
+  return {
+    result,
+    summary: advice`${formatList(ids)} ${ids.length === 1 ? 'is' : 'are'} ${result[0]?.state ?? ''}${nextStep}`,
+  };
+}
+
+/** @throws ConcordError if the command would fail on one of the nodes, so that it changes none of them */
+async function checkTargets({ word }: ParsedCommand, ids: readonly string[], call: CommandCall): Promise<void> {
+  const [supervisor, applies] = [await call.supervisor(), APPLIES_TO[word]];
+  const known = supervisor?.nodes ?? (await call.cluster()).members;
+  for (const id of ids) requireNode(id, known);
+  if (word === 'restart' || word === 'heal') return;
+  if (word !== 'start' && word !== 'resume') await call.awaitBootstrap();
+  const refuse = (code: ErrorCode, node: string, state: string) =>
+    new ConcordError(code, `nothing was done, because ${node} is ${state}`, { details: { node }, definite: true });
+  if (applies === undefined) {
+    const down = (await fetchClusterStatus(call)).members.find(({ id, state }) => ids.includes(id) && state === null);
+    if (down !== undefined) throw refuse('UNREACHABLE', down.id, down.condition);
+    return;
+  }
+  const unfit = supervisor?.nodes.find((node) => ids.includes(node.id) && !applies(node));
+  if (unfit !== undefined) throw refuse(hasProcess(unfit) ? 'ALREADY' : 'NOT_RUNNING', unfit.id, unfit.state);
 }
 
 /** A fault skips the nodes that are already down, and a repair the nodes that do not need it. */

@@ -5,6 +5,7 @@ import type { ArgumentKind } from '../../syntax/command-spec.js';
 import { formatName } from '../../syntax/format-value.js';
 import { lex } from '../../syntax/lexer.js';
 import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '../parser/command-lookup.js';
+import { blankOutPrefixCommand } from '../parser/prefix-commands.js';
 
 const LIST_COMMANDS_HINT = advice`Run ${suggest('help')} to list the commands.`;
 
@@ -26,18 +27,19 @@ const CLI_HINTS: Partial<Record<ErrorCode, Text | ((names: ReturnType<typeof fin
   QUEUE_FULL: advice`Run ${suggest('health')} to see the limit and the command that changes it.`,
   NO_SPACE: advice`Purge finished or waiting jobs, delete keys, remove files and run ${suggest('compact --purge')}, or enlarge the disks. Writes then resume automatically.`,
   NOT_FOUND: ({ queue }) => advice`Run ${suggest(`peek ${queue}`)} to list the remaining messages.`,
-  WOULD_BLOCK: ({ lock }) => advice`Use --wait to wait for it. To see its holders, run ${suggest(`lock ${lock}`)}.`,
-  LOCK_TIMEOUT: ({ lock }) =>
-    advice`Increase --wait. ${suggest(`lock ${lock}`)} shows the holders of the lock, and ${suggest(`revoke ${lock}`)} revokes it.`,
+  WOULD_BLOCK: ({ lock, canWait, waitingCommand }) =>
+    advice`${canWait ? 'Use --wait to wait for it.' : advice`To wait for it, run ${suggest(waitingCommand)}.`} To see its holders, run ${suggest(`lock ${lock}`)}.`,
+  LOCK_TIMEOUT: ({ lock, canWait }) =>
+    advice`${canWait ? 'Increase --wait. ' : ''}${suggest(`lock ${lock}`)} shows the holders of the lock, and ${suggest(`revoke ${lock}`)} revokes it.`,
   NOT_HOLDER: ({ lock }) =>
     advice`Your lock may have expired. To see the current holders, run ${suggest(`lock ${lock}`)}.`,
   NO_SUCH_SEMAPHORE: ({ semaphore }) =>
-    advice`Create the semaphore with ${suggest(`sem ${semaphore} set 3`)}, where 3 is the number of permits, or pass --limit to acquire. Without a stored limit, a semaphore exists only while permits are held.`,
+    advice`Create the semaphore with ${suggest(`sem ${semaphore} set 3`)}, where 3 is the number of permits, or run ${suggest(`sem ${semaphore} acquire --limit 3`)}. Without a stored limit, a semaphore exists only while permits are held.`,
   NO_SUCH_FILE: ({ path }) =>
     advice`Run ${suggest('ls')} to list files, or ${suggest(`versions ${path}`)} for earlier versions. To read a cache key, use ${suggest(`read ${path}`)}.`,
   FILE_LIMIT: advice`Erase files with ${suggest('rm PATH --purge')}, or all removed files with ${suggest('compact --purge')}.`,
   NO_COPY: advice`Start the nodes that are down, then retry. If all are up, run ${suggest('lost')} to list lost files.`,
-  TOO_FEW_COPIES: advice`Run ${suggest('nodes')}: a majority of the nodes must be up and have free disk space, or every node with --w all.`,
+  TOO_FEW_COPIES: advice`Run ${suggest('nodes')}: a majority of the nodes must be up and have free disk space, or every node if the upload requires a copy on all of them.`,
   TRANSFER_FAILED: advice`Run ${suggest('nodes')}: the target node must be up and caught up.`,
   FAULTS_OFF: advice`In a shell, restart the local cluster with ${suggestInShell('down')} and then ${suggestInShell('up --faults')}, or use \`concord --temp\`.`,
   // In BullMQ, `drain` empties a queue.
@@ -49,7 +51,7 @@ const CLI_HINTS: Partial<Record<ErrorCode, Text | ((names: ReturnType<typeof fin
 
 /** These errors also occur for a semaphore, which has other commands than a lock. */
 const SEMAPHORE_HINTS: typeof CLI_HINTS = {
-  LOCK_LIMIT: advice`Run ${suggest('sems')} to find unused semaphores and permits. With --limit, acquire needs no stored limit.`,
+  LOCK_LIMIT: advice`Run ${suggest('sems')} to find unused semaphores and permits. With --limit, the action acquire needs no stored limit.`,
   WOULD_BLOCK: ({ semaphore }) =>
     advice`Use --wait to wait for permits. To see their holders, run ${suggest(`sem ${semaphore}`)}.`,
   LOCK_TIMEOUT: ({ semaphore }) =>
@@ -75,14 +77,23 @@ export function cliHint(
   const hints = { ...CLI_HINTS, ...(place.isRemote && REMOTE_HINTS), ...(command?.word === 'sem' && SEMAPHORE_HINTS) };
   const selected = hints[code] ?? hint;
   // Of several requested locks, the error names the one that is unavailable.
-  const lock = error.details?.['lock'];
+  const { lock, node } = error.details ?? {};
   const names = { ...findNames(command), ...(typeof lock === 'string' && { lock: formatName(lock) }) };
+  // Of several listed nodes too.
+  if (typeof node === 'string') names.node = formatName(node);
   return place.render(typeof selected === 'function' ? selected(names) : selected);
 }
 
 export function usageHint(line: string): Text {
   const name = resolveCommandName(lex(line).nameToken?.text ?? '');
   return name === undefined ? LIST_COMMANDS_HINT : advice`Run ${suggest(`help ${name}`)} for usage.`;
+}
+
+/** Turns `try` into the `acquire` with the same locks and flags. */
+function formatWaitingCommand(command: ParsedCommand | undefined): string {
+  if (command?.word !== 'try') return 'acquire LOCK';
+  const line = blankOutPrefixCommand(command.line);
+  return `acquire${line.slice(lex(line).nameToken?.end).trimEnd()}`;
 }
 
 /** Returns the quoted names in a command, with a placeholder for each name that it lacks. */
@@ -102,5 +113,7 @@ function findNames(command: ParsedCommand | undefined) {
     semaphore: formatName(nameOf('semaphore') ?? 'SEMAPHORE'),
     path: formatName(nameOf('file') ?? 'PATH'),
     node: formatName(command?.node ?? nameOf('node') ?? 'NODE'),
+    canWait: command === undefined || getCommandDefinition(command.word).flags.some(({ name }) => name === 'wait'),
+    waitingCommand: formatWaitingCommand(command),
   };
 }

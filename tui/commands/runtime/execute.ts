@@ -5,16 +5,21 @@ import { CommandCall, type CommandContext, type CommandOutcome } from '../../con
 import { AdviceError, DEFAULT_PLACE, errorTextOf } from '../../syntax/advice.js';
 import type { CliCommandSpec } from '../../syntax/command-spec.js';
 import { withQuorumHint } from '../definitions/cluster/quorum-hint.js';
-import { getCommandDefinition, type ParsedCommand, resolveCommandName } from '../parser/command-lookup.js';
+import {
+  type CommandName,
+  getCommandDefinition,
+  type ParsedCommand,
+  resolveCommandName,
+} from '../parser/command-lookup.js';
 import { needsConfirmation } from '../parser/confirm.js';
 import { formatOverview, formatUsage, help } from '../parser/help.js';
 import { parseCommand } from '../parser/parse.js';
-import { runOnAllNodes } from './all-nodes.js';
+import { runOnSeveralNodes } from './all-nodes.js';
 import { runWithBullMQNames } from './bullmq-names.js';
 import { isDataCommand, runInGroup } from './command-group.js';
 import { cliHint, usageHint } from './error-hints.js';
 import { rewordError } from './error-wording.js';
-import { resolveNodeWords } from './node-resolver.js';
+import { listSeveralNodes, resolveNodeWords } from './node-resolver.js';
 import type { Reply } from './reply.js';
 import { rawValuesOf } from './reply-presentation.js';
 import { withStoredUnicodeForms } from './stored-names.js';
@@ -54,10 +59,11 @@ export async function executeCommand(
     if (command.node !== null) call = new CommandCall(command, context, signal, getHelp);
     const definition = getCommandDefinition(command.word);
     if (!SECTIONS_SKIPPING_BOOTSTRAP.has(definition.section)) await call.awaitBootstrap();
+    if (isDataCommand(command) || CLUSTER_COMMANDS_AWAITING_REPLAY.has(command.word)) await call.awaitReplay();
     if (call.node !== undefined && isDataCommand(command)) await call.awaitConnection(call.node);
     const invoke = () =>
-      resolved.namesAll
-        ? runOnAllNodes(command, call)
+      resolved.namesAll || listSeveralNodes(command) !== undefined
+        ? runOnSeveralNodes(command, call)
         : runInGroup(command, call, async () => runWithBullMQNames(await withStoredUnicodeForms(command, call), call));
     const { ahead } = command;
     const outcome =
@@ -129,6 +135,12 @@ const SECTIONS_SKIPPING_BOOTSTRAP: ReadonlySet<string> = new Set<CliCommandSpec[
   'nodes',
   'cluster',
   'terminal',
+]);
+
+/** These need the replicated state. The other cluster commands report on the nodes, also during a replay. */
+const CLUSTER_COMMANDS_AWAITING_REPLAY: ReadonlySet<CommandName> = new Set<CommandName>([
+  ...(['sessions', 'session', 'users', 'user', 'backup', 'compare', 'compact'] as const),
+  ...(['transfer', 'add', 'remove', 'drain', 'undrain', 'replicas'] as const),
 ]);
 
 function helpResult(commandName: string | undefined, { place = DEFAULT_PLACE, view }: CommandContext): object {

@@ -189,11 +189,18 @@ async function findOwner(_: ParsedCommand, call: CommandCall): Promise<NamedNode
   return { id: owner.id, role: `the owner of the key ${key}` };
 }
 
+/** Returns the distinct nodes of a command such as `kill n1 n2`, or undefined if it lists at most one. */
+export function listSeveralNodes(command: ParsedCommand): string[] | undefined {
+  const { node, nodes } = command.arguments as { readonly node: string; readonly nodes?: readonly string[] };
+  return nodes && [...new Set([node, ...nodes])];
+}
+
 export function mapNodes(command: ParsedCommand, map: (node: string) => string): ParsedCommand {
   const mapValues = (values: object, parameters: readonly (ArgumentSpec | FlagSpec)[]) =>
     Object.fromEntries(
       Object.entries(values).map(([name, value]) => {
         const kind = parameters.find((parameter) => parameter.name === name)?.kind;
+        if (kind === 'nodes') return [name, (value as readonly string[]).map(map)];
         if (kind !== 'sides') return [name, kind === 'node' ? map(value as string) : value];
         const { left, right } = value as PartitionSides;
         return [name, { left: left.map(map), right: right.map(map) }];

@@ -60,6 +60,7 @@ export async function openDrillCluster(session: CommandContext, interrupt: Abort
   const startup = createCall(statusCommand, context, interrupt);
   await startup
     .awaitBootstrap()
+    .then(() => startup.awaitReplay())
     .then(() => fetchClusterStatus(startup))
     .catch(ignoreClusterError);
   return {

@@ -1,7 +1,7 @@
 /** Classifies the commands of a drill, and derives the faults that the nodes list after each of them. */
 import type { Fault } from '../../../protocol/schema/node-state.js';
 import type { CommandName, ParsedCommand } from '../../commands/parser/command-lookup.js';
-import { isRepair } from '../../commands/runtime/node-resolver.js';
+import { isRepair, listSeveralNodes } from '../../commands/runtime/node-resolver.js';
 import { type ClusterObservation, listNodeIds, listStates, stateOf } from './drill-cluster.js';
 
 const FAULT_WORDS = [
@@ -26,7 +26,7 @@ export function isFault(command: ParsedCommand): command is FaultCommand {
 export function listTargets(command: ParsedCommand): readonly string[] {
   if (command.word === 'partition') return command.arguments.sides.left;
   const { node } = command.arguments as { readonly node?: string };
-  return node === undefined ? [] : [node];
+  return listSeveralNodes(command) ?? (node === undefined ? [] : [node]);
 }
 
 export function listOtherSide(

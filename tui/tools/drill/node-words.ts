@@ -6,6 +6,7 @@ import {
   isRepair,
   listFollowers,
   listNodeWords,
+  listSeveralNodes,
   mapNodes,
   UNDO_COMMANDS,
 } from '../../commands/runtime/node-resolver.js';
@@ -19,7 +20,7 @@ const POLL_INTERVAL_MS = 20;
 const REMEMBERED_FAULTS_MAX = 64;
 
 export interface ResolvedCommand {
-  /** One command, or one for each node if the step names `all`. */
+  /** One command, or one for each node if the step names `all` or several nodes. */
   readonly commands: readonly ParsedCommand[];
   readonly idsByWord: ReadonlyMap<string, readonly string[]>;
 }
@@ -57,7 +58,7 @@ export class NodeWords {
       idsByWord.set(word, ids);
       commands = commands.flatMap((each) => ids.map((id) => mapNodes(each, (node) => (node === word ? id : node))));
     }
-    return { commands, idsByWord };
+    return { commands: commands.flatMap(splitByNode), idsByWord };
   }
 
   /** Call after the command has succeeded, so that `start leader` finds the node that `kill leader` has killed. */
@@ -104,6 +105,10 @@ export class NodeWords {
     const owner = await this.#cluster.findOwner(signal);
     return listStates(observation).flatMap(({ node }) => (node === owner ? [node] : []));
   }
+}
+
+function splitByNode(command: ParsedCommand): ParsedCommand[] {
+  return listSeveralNodes(command)?.map((node) => ({ ...command, arguments: { node } }) as ParsedCommand) ?? [command];
 }
 
 function describePart(word: NodeWord, { group }: DrillCluster): string {

@@ -463,3 +463,13 @@ describe('line mode', () => {
     expect(await running).to.deep.equal({ code: EXIT.failed, stdout: '', stderr: 'cannot read the input: EIO\n' });
   });
 });
+
+describe('line mode on a terminal', () => {
+  it('rejects a line that the terminal may have cut off', async () => {
+    const cluster = new FakeCluster({ 'queue.enqueue': 1 });
+    const lines = Readable.from([`enqueue ${'x'.repeat(4087)}`]);
+    const { stderr } = await runLineMode(cluster, lines, { interactive: true });
+    expect(cluster.requests).to.deep.equal([]);
+    expect(stderr).to.contain('4095 bytes');
+  });
+});

@@ -10,6 +10,7 @@ import { AdviceError, advice, suggest, type Text } from '../../../syntax/advice.
 import { formatList } from '../../../syntax/names.js';
 import type { PartitionSides } from '../../../syntax/partition-sides.js';
 import { defineCommand } from '../define-command.js';
+import { FURTHER_NODES_ARGUMENT } from './further-nodes.js';
 
 const NODE_ARGUMENT = { name: 'node', kind: 'node', help: 'the node ID, or a word such as `leader`' } as const;
 
@@ -100,7 +101,7 @@ export const FAULT_COMMANDS = {
   }),
   fill: defineCommand({
     section: 'nodes',
-    arguments: [NODE_ARGUMENT],
+    arguments: [NODE_ARGUMENT, FURTHER_NODES_ARGUMENT],
     effect: 'changes',
     returns: '{faults}',
     help: 'simulate a full disk on a node',
@@ -143,6 +144,7 @@ export const FAULT_COMMANDS = {
         help: 'remove only the faults of this node and of the links to it (default: all nodes)',
         optional: true,
       },
+      FURTHER_NODES_ARGUMENT,
     ],
     effect: 'changes',
     returns: '{faults}',

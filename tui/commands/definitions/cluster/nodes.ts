@@ -6,12 +6,13 @@ import type { NodeAction } from '../../../supervisor/types.js';
 import { advice, suggest, type Text } from '../../../syntax/advice.js';
 import type { CliCommandSpec } from '../../../syntax/command-spec.js';
 import { defineCommand } from '../define-command.js';
+import { FURTHER_NODES_ARGUMENT } from './further-nodes.js';
 
 export const NODE_COMMANDS = {
   start: defineNodeCommand('start', {
     help: 'start a local node',
     details:
-      'Returns when the node is ready to serve requests. `start leader` starts the node that `kill leader` or `stop leader` ended in the same session.',
+      'Returns when the node has replayed its log. `start leader` starts the node that `kill leader` or `stop leader` ended in the same session.',
     successText: ({ node }) => `started ${node}`,
   }),
   stop: defineNodeCommand('stop', {
@@ -29,7 +30,7 @@ export const NODE_COMMANDS = {
   }),
   restart: defineNodeCommand('restart', {
     help: 'stop a local node and start it again',
-    details: '',
+    details: 'Several nodes restart one at a time, each after the previous one has caught up.',
     successText: ({ node }) => `restarted ${node}`,
   }),
   pause: defineNodeCommand('pause', {
@@ -55,10 +56,13 @@ function defineNodeCommand(
 ) {
   return defineCommand({
     section: 'nodes',
-    arguments: [{ name: 'node', kind: 'node', help: 'the node ID, or a word such as `leader`' }],
+    arguments: [
+      { name: 'node', kind: 'node', help: 'the node ID, or a word such as `leader`' },
+      FURTHER_NODES_ARGUMENT,
+    ],
     effect: 'changes',
-    returns: '{node, state, pid}',
-    examples: [`${verb} n2`],
+    returns: '{node, state, pid}, or a list of them for several nodes',
+    examples: [`${verb} n2`, `${verb} n1 n2`],
     format: 'record',
     run: ({ arguments: { node } }, call) => controlNode(verb, node, call),
     ...texts,
@@ -85,6 +89,11 @@ function remoteNodeError(verb: NodeAction, node: string): ConcordError {
 /** Node actions that first wait for a new cluster to bootstrap, because bootstrapping needs all of its nodes. */
 const ACTIONS_AWAITING_BOOTSTRAP: ReadonlySet<NodeAction> = new Set(['stop', 'kill', 'restart', 'pause']);
 
+async function awaitStarted(node: string, call: CommandCall): Promise<void> {
+  await call.awaitConnection(node);
+  await call.awaitReplay(node);
+}
+
 /** Sends the command to the supervisor and waits for it to finish. There is no timeout unless `--timeout` is set. */
 async function controlNode(verb: NodeAction, node: string, call: CommandCall) {
   const supervisor = await call.supervisor();
@@ -100,7 +109,7 @@ async function controlNode(verb: NodeAction, node: string, call: CommandCall) {
     ? pending
     : withTimeout(pending, explicit_timeout_ms, throwTimeout));
   // The node has started, so a cancellation only ends the wait.
-  if (verb === 'start' || verb === 'restart') await call.awaitConnection(id).catch(() => {});
+  if (verb === 'start' || verb === 'restart') await awaitStarted(id, call).catch(() => {});
   const result = { node: id, state, pid };
   if (verb !== 'stop' || state !== 'killed') return { result };
   return {

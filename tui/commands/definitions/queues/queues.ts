@@ -98,7 +98,7 @@ export const QUEUE_COMMANDS = {
     details:
       'Like `consume default --auto-ack`, but returns only the value. The message needs no acknowledgement. If the queue is empty, the result is null and the JSON reply has "found": false. The time of --wait is added to the --timeout of the command.',
     examples: ['dequeue', 'dequeue --wait 5s'],
-    tooManyArgumentsMessage: 'dequeue reads only the queue `default`. For another queue: consume jobs --auto-ack',
+    tooManyArgumentsMessage: 'dequeue reads only the queue `default`. For another queue: `consume jobs --auto-ack`',
     format: 'value',
     async run({ flags: { wait = 0 } }, call) {
       // The notice must not appear while the CLI is still connecting.

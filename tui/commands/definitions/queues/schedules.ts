@@ -49,7 +49,7 @@ export const SCHEDULE_COMMANDS = {
       '[{schedule, until, cron, timezone, every, missed, priority, body, problem, state, overlap, skipped, start, end}]',
     help: 'list the schedules of a queue',
     details:
-      '`until`: milliseconds until the next run; null if the schedule has ended, and briefly after it is created or has run.\n`problem`: why the schedule cannot run, or may run at unintended times; otherwise null.\n`state`: pending (before its start), active or ended.\n`skipped`: with --overlap skip, the number of runs that were skipped because the previous job was unfinished.',
+      '`until`: milliseconds until the next run; null if the schedule has ended, and briefly after it is created or has run.\n`problem`: why the schedule cannot run, or may run at unintended times; otherwise null.\n`state`: pending (before its start), active or ended.\n`skipped`: with `schedule --overlap skip`, the number of runs that were skipped because the previous job was unfinished.',
     examples: ['schedules jobs'],
     format: 'rows',
     async run({ arguments: { queue } }, call) {

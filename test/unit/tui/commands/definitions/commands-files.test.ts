@@ -204,6 +204,14 @@ describe('CLI file commands', () => {
     expect(await notes(version(2, 0, null), version(1, 5)), 'the file had been deleted').to.equal(undefined);
   });
 
+  it('passes the expiry of `mv --expire` to the library', async () => {
+    const expiries: unknown[] = [];
+    const move: Files['move'] = async (_from, _to, options) => expiries.push(options?.expire_ms);
+    const context = createCommandContext(Object.assign(new FakeCluster(), { files: stub<Files>({ move }) }));
+    await executeLine('mv a b --expire 1h', context, NEVER_ABORTED);
+    expect(expiries).to.deep.equal([3_600_000]);
+  });
+
   it('follows a dangling symlink as the destination of `get`', async () => {
     symlinkSync('later', localPath('link'));
     const { run } = createCli(helloContent);

@@ -49,7 +49,7 @@ describe('command completion', () => {
     expect(completionsFor('focus ')).to.deep.equal(['c', 's0', 'auto']);
     expect(completionsFor('session 4 ')).to.deep.equal(['kill']);
     expect(completionsFor('session(4, k')).to.deep.equal(['kill']);
-    expect(completionsFor('start n1 ')).to.deep.equal([]);
+    expect(completionsFor('start n1 n')).to.deep.equal(['n2', 'n3']);
     expect(completionsFor('transfer(n1 ')).to.deep.equal([]);
   });
 
