@@ -2,12 +2,12 @@
 import { once } from 'node:events';
 import { ConcordError } from '../../protocol/errors.js';
 import { errorReply } from '../commands/runtime/execute.js';
+import { renderText } from '../commands/runtime/render.js';
 import { createPlace } from '../commands/runtime/suggestions.js';
 import { type GlobalOptions, resolveAddresses } from '../config/global-options.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
 import { EXIT, exitCodeOf } from '../line-mode/exit-code.js';
 import { onInterrupt } from '../line-mode/line-mode.js';
-import { renderText } from '../line-mode/render.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
 import { delay } from '../platform/control-flow.js';
 import type { CommandPlace } from '../syntax/advice.js';

@@ -1,10 +1,10 @@
 /** Runs a shell-only subcommand and prints its result or error. */
 
 import { errorReply, successReply } from '../commands/runtime/execute.js';
+import { renderJson, renderText } from '../commands/runtime/render.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import { EXIT, exitCodeOf } from '../line-mode/exit-code.js';
 import type { OutputWriter } from '../line-mode/output-writer.js';
-import { renderJson, renderText } from '../line-mode/render.js';
 import { standardError } from '../line-mode/standard-streams.js';
 import type { CommandPlace, Text } from '../syntax/advice.js';
 

@@ -5,6 +5,7 @@ import { getCommandDefinition, type ParsedCommand } from '../commands/parser/com
 import { LineJoiner } from '../commands/parser/line-joiner.js';
 import { parseCommand, RAW_WITH_JSON_MESSAGE } from '../commands/parser/parse.js';
 import { errorReply, executeCommand } from '../commands/runtime/execute.js';
+import { renderJson, renderMetadata, renderRaw, renderRawText, renderText } from '../commands/runtime/render.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { isReplyOnlyCopy, rawValuesOf } from '../commands/runtime/reply-presentation.js';
 import type { CommandContext } from '../connection/command-call.js';
@@ -16,7 +17,6 @@ import { isBlankLine } from '../syntax/lexer.js';
 import { LONG_LINE_ADVICE } from '../syntax/limits.js';
 import { EXIT, exitCodeOf } from './exit-code.js';
 import type { OutputWriter } from './output-writer.js';
-import { renderJson, renderMetadata, renderRaw, renderRawText, renderText } from './render.js';
 
 export interface LineModeOptions {
   /** A list of commands, or a stream of lines, in which a command continues while its brackets are open. */

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { Cluster } from '../../../protocol/client/types.js';
 import type { CommandName } from '../../../tui/commands/parser/command-lookup.js';
-import { renderText } from '../../../tui/line-mode/render.js';
+import { renderText } from '../../../tui/commands/runtime/render.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { createCommandContext, runLine } from '../../support/tui/command-fakes.js';
 

@@ -1,7 +1,7 @@
 /** The JSON report of a batch: one object per step, always with the same keys, and a final one with the totals. */
 import { redactSecretsDeep } from '../../../protocol/secrets/secret-text.js';
+import { jsonFields } from '../../commands/runtime/render.js';
 import type { Reply } from '../../commands/runtime/reply.js';
-import { jsonFields } from '../../line-mode/render.js';
 import { formatJson } from '../../syntax/format-value.js';
 import type { Batch } from './batch.js';
 import type { BatchTotals, StepResult } from './step-result.js';

@@ -1,10 +1,10 @@
 /** The human-readable report of a batch: one line per step, a diff for each failure, and a summary. */
 
 import { redactSecrets } from '../../../protocol/secrets/secret-text.js';
+import { renderText } from '../../commands/runtime/render.js';
 import type { Reply } from '../../commands/runtime/reply.js';
 import { isReplyOnlyCopy } from '../../commands/runtime/reply-presentation.js';
 import { truncate } from '../../format/format.js';
-import { renderText } from '../../line-mode/render.js';
 import { escapeHidden, formatValue } from '../../syntax/format-value.js';
 import { wrapText } from '../../terminal/cells.js';
 import { formatElapsed } from './attempt.js';

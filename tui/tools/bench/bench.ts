@@ -1,11 +1,11 @@
 /** `concord bench`: opens a cluster, runs a benchmark on it and prints the results. */
 import type { Cluster } from '../../../protocol/client/types.js';
 import { errorReply, successReply } from '../../commands/runtime/execute.js';
+import { renderJson, renderText } from '../../commands/runtime/render.js';
 import type { GlobalOptions } from '../../config/global-options.js';
 import { createLoginEnv } from '../../config/login.js';
 import { EXIT, exitCodeOf } from '../../line-mode/exit-code.js';
 import type { OutputWriter } from '../../line-mode/output-writer.js';
-import { renderJson, renderText } from '../../line-mode/render.js';
 import { benchCache } from './cache.js';
 import { benchCompare } from './compare/compare.js';
 import { benchFailover } from './failover.js';

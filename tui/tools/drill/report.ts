@@ -1,6 +1,6 @@
 /** Formats the result of a drill as text, JSON and JUnit XML. It performs no I/O. */
 
-import { renderJson } from '../../line-mode/render.js';
+import { renderJson } from '../../commands/runtime/render.js';
 import { escapeHidden } from '../../syntax/format-value.js';
 import { formatList } from '../../syntax/names.js';
 import { joinShellWords } from '../../syntax/shell-command.js';

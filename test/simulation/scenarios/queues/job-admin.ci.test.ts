@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import type { Cluster, Queue, Task } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { renderJson, renderText } from '../../../../tui/line-mode/render.js';
+import { renderJson, renderText } from '../../../../tui/commands/runtime/render.js';
 import { createCommandContext, runForErrorCode, runForResult, runLine } from '../../../support/tui/command-fakes.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { expectFailure, leaderOf, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';

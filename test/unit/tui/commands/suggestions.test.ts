@@ -14,9 +14,9 @@ import { joinShellArguments, parseCommand } from '../../../../tui/commands/parse
 import { hasShellForm } from '../../../../tui/commands/parser/topics.js';
 import { cliHint } from '../../../../tui/commands/runtime/error-hints.js';
 import { errorReply, successReply } from '../../../../tui/commands/runtime/execute.js';
+import { renderText } from '../../../../tui/commands/runtime/render.js';
 import { summarizeReply } from '../../../../tui/commands/runtime/reply-presentation.js';
 import { adaptExample, createPlace } from '../../../../tui/commands/runtime/suggestions.js';
-import { renderText } from '../../../../tui/line-mode/render.js';
 import {
   AdviceError,
   advice,

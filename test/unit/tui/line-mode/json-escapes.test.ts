@@ -1,6 +1,6 @@
 /** Tests that JSON output is safe to print on a terminal. */
 import { expect } from 'chai';
-import { renderJson } from '../../../../tui/line-mode/render.js';
+import { renderJson } from '../../../../tui/commands/runtime/render.js';
 import { formatSummaryJson } from '../../../../tui/tools/batch/report-json.js';
 import { createSyntheticReply } from '../../../../tui/tools/batch/step-result.js';
 

@@ -8,11 +8,11 @@ import { encode } from '../../../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../../../protocol/errors.js';
 import { TextDecodingError } from '../../../../protocol/util/text-decoding.js';
 import { errorReply, successReply } from '../../../../tui/commands/runtime/execute.js';
+import { renderJson, renderMetadata, renderText } from '../../../../tui/commands/runtime/render.js';
 import type { Reply } from '../../../../tui/commands/runtime/reply.js';
 import { EXIT, exitCodeOf } from '../../../../tui/line-mode/exit-code.js';
 import { splitLines } from '../../../../tui/line-mode/line-splitter.js';
 import { OutputWriter } from '../../../../tui/line-mode/output-writer.js';
-import { renderJson, renderMetadata, renderText } from '../../../../tui/line-mode/render.js';
 import { type LineModeOptions, runLines } from '../../../../tui/line-mode/run-lines.js';
 import {
   bodyOf,

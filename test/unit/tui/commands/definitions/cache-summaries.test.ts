@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import type { Cache } from '../../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
+import { renderJson, renderText } from '../../../../../tui/commands/runtime/render.js';
 import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
-import { renderJson, renderText } from '../../../../../tui/line-mode/render.js';
 import { stub } from '../../../../support/stub.js';
 import { createCommandContext, FakeCluster, runLine } from '../../../../support/tui/command-fakes.js';
 

@@ -1,8 +1,8 @@
 /** Tests the cache commands of the CLI, and the library calls that they make. */
 import { expect } from 'chai';
 import type { Cache, WriteOptions } from '../../../../../protocol/client/types.js';
+import { renderJson } from '../../../../../tui/commands/runtime/render.js';
 import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
-import { renderJson } from '../../../../../tui/line-mode/render.js';
 import { stub } from '../../../../support/stub.js';
 import { createCommandContext, FakeCluster, runForResult, runLine } from '../../../../support/tui/command-fakes.js';
 

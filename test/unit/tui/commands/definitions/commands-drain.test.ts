@@ -3,9 +3,9 @@ import { expect } from 'chai';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import type { Avoidance, NodeState } from '../../../../../protocol/schema/node-state.js';
 import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
+import { renderText } from '../../../../../tui/commands/runtime/render.js';
 import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
 import type { ClusterStatus } from '../../../../../tui/health/cluster-status.js';
-import { renderText } from '../../../../../tui/line-mode/render.js';
 import { describeDrainedNodes, diagnoseCluster } from '../../../../../tui/tools/doctor/findings.js';
 import {
   createCommandContext,

@@ -3,9 +3,9 @@ import { expect } from 'chai';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import type { Fault } from '../../../../../protocol/schema/node-state.js';
 import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
+import { renderText } from '../../../../../tui/commands/runtime/render.js';
 import type { Reply } from '../../../../../tui/commands/runtime/reply.js';
 import { describeFaults } from '../../../../../tui/health/fault-text.js';
-import { renderText } from '../../../../../tui/line-mode/render.js';
 import type { Supervisor } from '../../../../../tui/supervisor/types.js';
 import {
   createCommandContext,

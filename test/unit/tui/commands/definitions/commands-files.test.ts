@@ -27,8 +27,8 @@ import type {
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { ProgressMeter } from '../../../../../tui/commands/definitions/progress-meter.js';
 import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
+import { renderText } from '../../../../../tui/commands/runtime/render.js';
 import type { CommandContext, RawStreams } from '../../../../../tui/connection/command-call.js';
-import { renderText } from '../../../../../tui/line-mode/render.js';
 import { stub } from '../../../../support/stub.js';
 import { createCommandContext, FakeCluster } from '../../../../support/tui/command-fakes.js';
 

@@ -11,8 +11,8 @@ import {
   LISTED_PROBLEMS_MAX,
 } from '../../../../../tui/commands/definitions/files/folders/folder-run.js';
 import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
+import { renderText } from '../../../../../tui/commands/runtime/render.js';
 import { exitCodeOf } from '../../../../../tui/line-mode/exit-code.js';
-import { renderText } from '../../../../../tui/line-mode/render.js';
 import { createLiveContext } from '../../../../../tui/screen/live-context.js';
 import { stub } from '../../../../support/stub.js';
 import { createCommandContext, FakeCluster } from '../../../../support/tui/command-fakes.js';

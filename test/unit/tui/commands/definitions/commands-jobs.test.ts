@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
-import { renderText } from '../../../../../tui/line-mode/render.js';
+import { renderText } from '../../../../../tui/commands/runtime/render.js';
 import { replyRows } from '../../../../../tui/screen/view/output-rows.js';
 import { rowText } from '../../../../../tui/screen/view/row.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';

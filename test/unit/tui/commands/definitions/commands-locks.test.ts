@@ -5,11 +5,11 @@
 import { PassThrough, Writable } from 'node:stream';
 import { expect } from 'chai';
 import { ConcordError } from '../../../../../protocol/errors.js';
+import { renderJson, renderText } from '../../../../../tui/commands/runtime/render.js';
 import type { Reply } from '../../../../../tui/commands/runtime/reply.js';
 import { describeLockEvent } from '../../../../../tui/connection/own-locks.js';
 import { exitCodeOf } from '../../../../../tui/line-mode/exit-code.js';
 import { OutputWriter } from '../../../../../tui/line-mode/output-writer.js';
-import { renderJson, renderText } from '../../../../../tui/line-mode/render.js';
 import { runLines } from '../../../../../tui/line-mode/run-lines.js';
 import { replyRows } from '../../../../../tui/screen/view/output-rows.js';
 import { rowText } from '../../../../../tui/screen/view/row.js';

@@ -2,8 +2,8 @@
 import { expect } from 'chai';
 import { encode } from '../../../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../../../protocol/errors.js';
+import { renderText } from '../../../../../tui/commands/runtime/render.js';
 import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
-import { renderText } from '../../../../../tui/line-mode/render.js';
 import {
   createCommandContext,
   FakeCluster,

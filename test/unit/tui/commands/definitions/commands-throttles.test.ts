@@ -1,7 +1,7 @@
 /** Tests the rate limits and timed pauses of the CLI: the requests that it sends and the results that it shows. */
 import { expect } from 'chai';
 import { ConcordError } from '../../../../../protocol/errors.js';
-import { renderText } from '../../../../../tui/line-mode/render.js';
+import { renderText } from '../../../../../tui/commands/runtime/render.js';
 import {
   createCommandContext,
   FakeCluster,

@@ -1,7 +1,7 @@
 /** Tests how the `user` command shows a new secret. */
 import { expect } from 'chai';
 import { parseSecret } from '../../../../../protocol/secrets/secret.js';
-import { renderText } from '../../../../../tui/line-mode/render.js';
+import { renderText } from '../../../../../tui/commands/runtime/render.js';
 import { replyRows } from '../../../../../tui/screen/view/output-rows.js';
 import { rowText } from '../../../../../tui/screen/view/row.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';

@@ -4,8 +4,8 @@ import { listKeys } from '../../../../../protocol/client/cache/key-listing.js';
 import type { KeysOptions } from '../../../../../protocol/client/types.js';
 import { ConcordError, type ErrorCode } from '../../../../../protocol/errors.js';
 import type { ArgumentOf } from '../../../../../protocol/schema/operations.js';
+import { renderJson } from '../../../../../tui/commands/runtime/render.js';
 import { exitCodeOf } from '../../../../../tui/line-mode/exit-code.js';
-import { renderJson } from '../../../../../tui/line-mode/render.js';
 import { stubConnection } from '../../../../support/protocol/stub-connection.js';
 import { stub } from '../../../../support/stub.js';
 import {

@@ -8,8 +8,8 @@ import { complete, NO_COMPLETION_NAMES } from '../../../../../tui/commands/parse
 import { addYesFlag } from '../../../../../tui/commands/parser/confirm.js';
 import { usageForLine } from '../../../../../tui/commands/parser/help.js';
 import { parseCommand } from '../../../../../tui/commands/parser/parse.js';
+import { renderJson } from '../../../../../tui/commands/runtime/render.js';
 import { formatTrace } from '../../../../../tui/format/trace-lines.js';
-import { renderJson } from '../../../../../tui/line-mode/render.js';
 import { failureOf } from '../../../../support/failure.js';
 import {
   createCommandContext,

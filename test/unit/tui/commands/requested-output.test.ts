@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { parseCommand } from '../../../../tui/commands/parser/parse.js';
 import { errorReply, successReply } from '../../../../tui/commands/runtime/execute.js';
-import { formatRequestedOutput } from '../../../../tui/screen/requested-output.js';
+import { formatRequestedOutput } from '../../../../tui/commands/runtime/render.js';
 
 describe('the output that a flag requests at the prompt', () => {
   const format = (line: string, result: unknown) =>

@@ -1,12 +1,12 @@
 /** Renders command replies as human-readable text, raw values or one JSON object per line. */
 
-import type { ResultFormat } from '../commands/definitions/define-command.js';
-import { type CommandName, getCommandDefinition } from '../commands/parser/command-lookup.js';
-import type { Reply } from '../commands/runtime/reply.js';
-import { summarizeReply } from '../commands/runtime/reply-presentation.js';
-import { formatRecord, formatTableOrNone, type TableRow } from '../format/table.js';
-import { DEFAULT_PLACE } from '../syntax/advice.js';
-import { escapeHidden, formatJson, formatValue, toJson } from '../syntax/format-value.js';
+import { formatRecord, formatTableOrNone, type TableRow } from '../../format/table.js';
+import { DEFAULT_PLACE } from '../../syntax/advice.js';
+import { escapeHidden, formatJson, formatValue, toJson } from '../../syntax/format-value.js';
+import type { ResultFormat } from '../definitions/define-command.js';
+import { type CommandName, getCommandDefinition } from '../parser/command-lookup.js';
+import type { Reply } from './reply.js';
+import { rawValuesOf, summarizeReply } from './reply-presentation.js';
 
 /** Renders a reply as one line of JSON, with keys in a fixed order and bytes as {"$bytes": base64}. */
 export function renderJson(reply: Reply): string {
@@ -88,3 +88,11 @@ const RENDERERS: Readonly<Record<Extract<ResultFormat, string>, Renderer>> = {
   rows: renderRows,
   text: renderTextField,
 };
+
+/** Returns the lines that `--json` or `--raw` shows in the TUI. Null without either flag, or if `--raw` has no value. */
+export function formatRequestedOutput(reply: Reply): string[] | null {
+  const { parsed } = reply;
+  if (parsed?.flags.json === true) return [renderJson(reply)];
+  const values = parsed !== undefined && reply.ok ? rawValuesOf(parsed, reply) : null;
+  return values === null || values.length === 0 ? null : renderRawText(values).split(/\r?\n/);
+}
