@@ -7,12 +7,13 @@ import { createEvent, type NewEvent, type QuorumLoss, type ScreenState } from '.
 import { absenceOf, isLive, sortedNodes } from './selectors.js';
 
 export const QUORUM_CAUSE = 'quorum';
+const STOP_WAIT_MS = 500;
 
 export function updateQuorumLoss(state: ScreenState): QuorumLoss | null {
   const { quorumLoss: previous, now, leaders } = state;
   const groups = selectGroups(state);
   const lost = groups.filter(({ id, level }) => level === 'lost' && (id in leaders || isFaultEvident(state)));
-  if (previous === null && lost.length === 0) return null;
+  if (previous === null && (lost.length === 0 || isNodeAboutToStop(state))) return null;
   const affected = groups.filter((group) => lost.includes(group) || previous?.since[group.id] !== undefined);
   // Groups elect their leaders one by one, and one event reports them all.
   const isElecting = affected.some((group) => !lost.includes(group) && group.leader === '');
@@ -25,6 +26,13 @@ export function updateQuorumLoss(state: ScreenState): QuorumLoss | null {
     isConfirmed: wasConfirmed || (lost.length > 0 && canObserveQuorums(state)),
   };
   return JSON.stringify(next) === JSON.stringify(previous) ? previous : next;
+}
+
+/** A stopping node gets its event when its process has ended. That event is the cause, so it must come first. */
+function isNodeAboutToStop({ nodes, now }: ScreenState): boolean {
+  return Object.values(nodes).some(
+    ({ process }) => process?.state === 'stopping' && now - process.since < STOP_WAIT_MS,
+  );
 }
 
 /** Distinguishes an outage that began before the TUI connected from a cluster that is starting. */

@@ -4,7 +4,7 @@ import { fitToWidth } from '../../terminal/cells.js';
 import { ledGroupsRow, syncStatusSpan } from './group-row.js';
 import { Lines } from './Lines.js';
 import type { NodeDisplay } from './node-display.js';
-import { dim, rowWidth, type ScreenRow, span } from './row.js';
+import { dim, LAST_KNOWN_MARK, rowWidth, type ScreenRow, span } from './row.js';
 import type { Theme } from './theme.js';
 
 export function NodeTable(props: { nodes: readonly NodeDisplay[]; hidden: number; width: number; theme: Theme }) {
@@ -50,8 +50,11 @@ function nodeRow(node: NodeDisplay, widths: ColumnWidths, width: number, theme: 
     dim(`  ${commitLabel}`),
     span(formatCountOrDash(commit).padEnd(commitWidth), { dim: isStale }),
   ];
-  if (isStale)
-    return [...prefix, ...indexes, span('  '), ...remedyRow(node), dim(node.failoverTexts.at(-1) ?? node.description)];
+  if (isStale) {
+    const advice = [span('  '), ...remedyRow(node), dim(node.failoverTexts.at(-1) ?? node.description)];
+    const marked = [...prefix, ...indexes, dim(LAST_KNOWN_MARK.text), ...advice];
+    return rowWidth(marked) <= width ? marked : [...prefix, ...indexes, ...advice];
+  }
   if (node.olderPart === 'role') return [...prefix, ...indexes, span('  '), syncStatusSpan(node)];
   const rateRow: ScreenRow = [span(`${formatRate(rates.at(-1) ?? 0).padStart(6)}`), dim('/s  ')];
   const cacheRow = cache?.lines ?? [dim('-')];

@@ -132,8 +132,9 @@ function computeBands(state: ScreenState, mode: 'cards' | 'lines'): PanelBand[] 
   }
   const isLarge = columns >= 2 * PANEL_WIDTH_MIN.lines && rows >= 24;
   if (!isLarge) return summaryBands(state);
-  const [first, second, ...others] = nonEmpty;
-  const tables = [first, second].filter((panel) => panel !== undefined);
+  // In two narrow tables, the mark `last known` would displace the main figures.
+  const tableCount = state.quorumLoss !== null && columns < 2 * PANEL_WIDTH_MIN.cards ? 1 : 2;
+  const [tables, others] = [nonEmpty.slice(0, tableCount), nonEmpty.slice(tableCount)];
   const entriesMax = rows < 34 ? 3 : 8;
   // A further row counts the hidden entries.
   const frameRows = tables.some((panel) => panel !== PANELS.queues && panel.count(state) > entriesMax) ? 2 : 1;

@@ -34,6 +34,12 @@ describe('outages in the TUI event log', () => {
     expect(loseAndRegainQuorum().eventTexts()).to.include.members(['n1 was killed. It led 2 groups', LOSS, RECOVERY]);
   });
 
+  it('logs the lost quorum after the kill that caused it', () => {
+    const screen = localScreen().setProcesses(['n1'], ['n2', 'killed'], ['n3', 'stopping']).advance(50);
+    screen.setProcesses(['n1'], ['n2', 'killed'], ['n3', 'killed']);
+    expect(screen.eventTexts(-2)).to.deep.equal(['n3 was killed', 'no quorum for all 2 groups without n2 and n3']);
+  });
+
   it('keeps an outage when other events overflow the log', () => {
     const screen = loseAndRegainQuorum();
     for (let i = 0; i < SCREEN_LIMITS.feed_events_max; i++)
