@@ -44,4 +44,24 @@ export const OVERLOAD_MUTATIONS: readonly Mutation[] = [
     ],
     caughtBy: { workload: 'overload', seed: 6 },
   },
+  {
+    name: 'held-commands-not-uncounted',
+    description: 'The leader keeps counting the confirmations that it has proposed, until it can hold no further one.',
+    source: "Concord's checklist: every budget returns to zero",
+    edits: [{ file: 'node/requests/held-commands.ts', before: '    this.#bytes -= list.bytes;\n', after: '' }],
+    caughtBy: { workload: 'workers', seed: 1 },
+  },
+  {
+    name: 'flow-window-released-twice',
+    description: 'A lane subtracts each command twice from its bytes in flight, so that its window never closes.',
+    source: "Concord's checklist: no budget goes negative",
+    edits: [
+      {
+        file: FIXED_FLOW_WINDOW.file,
+        before: 'this.#bytesInFlight -= bytes;',
+        after: 'this.#bytesInFlight -= 2 * bytes;',
+      },
+    ],
+    caughtBy: { workload: 'queue', seed: 1 },
+  },
 ];
