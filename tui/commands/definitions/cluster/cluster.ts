@@ -400,6 +400,7 @@ async function transferLeadership(
     const group = await resolveGroupOrFocus(groupName, call);
     return { ...(await transferGroup(group)), group, ...notes };
   }
+  if (groupName !== undefined) call.notes.add('--group does not limit --all, which transfers every group');
   const results: LeaderTransferResult[] = [];
   for (const group of status.groups) {
     const { id = to, state } = findLeader(status, group) ?? {};
