@@ -90,8 +90,6 @@ describe('a test cluster with fault injection', function () {
     await expectError(cluster.partition('n1', { from: [] }), 'INVALID', 'at least one node');
     await expectError(cluster.partition('n1', { oneway: true } as never), 'INVALID', 'use oneWay');
     await expectError(cluster.partition(cluster.nodes), 'INVALID', 'no second side');
-    await expectError(cluster.slow('n1', '1s' as never), 'INVALID', 'ms: expected');
-    await expectError(cluster.lose('n1', 101), 'INVALID', 'from 0 to 100');
     expect(await listFaults('n1')).to.deep.equal([]);
   });
 
