@@ -25,12 +25,12 @@ export function readArgument<N extends OperationName>(name: N, body: Buffer): Fi
 }
 
 /** Decodes a body that is exactly [bin], or returns undefined. The result shares memory with the body. */
-export function readBytes(body: Buffer): FieldsOf<'queue.enqueue'> | undefined {
+export function decodeEnqueue(body: Buffer): FieldsOf<'queue.enqueue'> | undefined {
   return reader.tryReadArray(body, 1, readBytesItem);
 }
 
 /** Decodes a body that is exactly [u32], or returns undefined. */
-export function readInteger(body: Buffer): FieldsOf<'queue.take'> | undefined {
+export function decodeWait(body: Buffer): FieldsOf<'queue.take'> | undefined {
   return reader.tryReadArray(body, 1, readIntegerItem);
 }
 

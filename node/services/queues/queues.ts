@@ -9,7 +9,7 @@ import { QUEUE_SETTINGS } from '../../../protocol/schema/services/queues/queue-s
 import { QUEUE_SERVICE } from '../../../protocol/schema/services/queues/queues.js';
 import type { ChangeFeed } from '../../engine/change-feed.js';
 import type { HoldClaim, HoldScan } from '../../engine/claims.js';
-import { NULL_VALUE, readBytes, readInteger, TRUE_VALUE, writeInteger } from '../../engine/fast-codec.js';
+import { decodeEnqueue, decodeWait, NULL_VALUE, TRUE_VALUE, writeInteger } from '../../engine/fast-codec.js';
 import { PermittedNames } from '../../engine/listing-scope.js';
 import type { InternalEntry } from '../../engine/log-entries.js';
 import { rejectMalformed } from '../../engine/operation-dispatcher.js';
@@ -112,9 +112,9 @@ export class ShardQueueService implements GroupService<typeof QUEUE_SERVICE> {
     this.commands.configure(argument, context),
   );
   readonly readers: ArgumentReaders<typeof QUEUE_SERVICE> = {
-    'queue.enqueue': readBytes,
-    'queue.take': readInteger,
-    'queue.dequeue': readInteger,
+    'queue.enqueue': decodeEnqueue,
+    'queue.take': decodeWait,
+    'queue.dequeue': decodeWait,
     'queue.consume': decodeConsume,
     'queue.produce': decodeProduce,
     'queue.enqueue_many': decodeEnqueueMany,

@@ -44,7 +44,9 @@ export function scopedListing<A, R, L extends Argument<A>>(
     patterns,
     listing: listing.argument.toFields(argument) as Decoded<L>,
   });
-  const argument = { ...operation.argument, toFields };
+  const toTuple = (fields: ReturnType<typeof toFields>) =>
+    operation.argument.toTuple({ patterns: fields.patterns, argument: listing.argument.toTuple(fields.listing) as A });
+  const argument = { ...operation.argument, toFields, toTuple };
   const scoping: ListingScope = { replaces: listing.number, kind };
   return { ...operation, argument, scoping };
 }

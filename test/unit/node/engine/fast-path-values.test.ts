@@ -1,7 +1,7 @@
 /** Tests that the hand-written value encoders and decoders agree with the general codec. */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { readBytes, readInteger, writeInteger, writeMessage } from '../../../../node/engine/fast-codec.js';
+import { decodeEnqueue, decodeWait, writeInteger, writeMessage } from '../../../../node/engine/fast-codec.js';
 import { decode, encode } from '../../../../protocol/encoding/codec.js';
 import { anyValue } from '../../../support/services/test-replica.js';
 
@@ -27,8 +27,8 @@ describe('fast-path value encoding', () => {
     fc.assert(
       fc.property(fc.nat(2 ** 32 - 1), length, (wait_ms, bytes) => {
         const body = Buffer.alloc(bytes, 3);
-        expect(readInteger(encode([wait_ms]))).to.deep.equal({ wait_ms });
-        expect(readBytes(encode([body]))).to.deep.equal({ body });
+        expect(decodeWait(encode([wait_ms]))).to.deep.equal({ wait_ms });
+        expect(decodeEnqueue(encode([body]))).to.deep.equal({ body });
       }),
     );
   });
@@ -48,9 +48,9 @@ describe('fast-path value encoding', () => {
             return undefined;
           }
         };
-        const number = readInteger(bytes);
+        const number = decodeWait(bytes);
         if (number !== undefined) expect([number.wait_ms]).to.deep.equal(decodeWithCodec());
-        const body = readBytes(bytes);
+        const body = decodeEnqueue(bytes);
         if (body !== undefined) expect([body.body]).to.deep.equal(decodeWithCodec());
       }),
       { numRuns: 2000 },
