@@ -57,11 +57,11 @@ log_budget: 536870912
 cache_flush_ms: 5000
 
 # Maximum number of keys in each node's cache. Range: 1 to 10000000. Default: 50000. Beyond that, the least recently
-# used keys are evicted. No data is lost: the next read fetches the key again.
+# used copies are dropped. No data is lost: the next read fetches the key again.
 cache_lines: 50000
 
 # Maximum size of the keys and values in each node's cache, in bytes. Range: 1048576 to 68719476736. Default: 67108864
-# (64 MiB), or less under a memory limit. Beyond that, the least recently used keys are evicted.
+# (64 MiB), or less under a memory limit. Beyond that, the least recently used copies are dropped.
 #cache_bytes: 67108864
 
 # Maximum size of the keys that were written as evictable, in bytes per node. Range: 1048576 to 1099511627776. Default:

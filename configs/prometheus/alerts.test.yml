@@ -397,6 +397,20 @@ tests:
           - { labels: '{alertname="ConcordBackupOld", cluster="a"}', value: 1 }
           - { labels: '{alertname="ConcordBackupMissing", cluster="b"}', value: 1 }
 
+  - name: a loss of memory writes alerts for an hour, and a later restart does not repeat the alert
+    interval: 1m
+    input_series:
+      - { series: 'concord_cache_last_loss_time_seconds{job="concord", cluster="a", node="n1", instance="a1"}', values: "0x9 600x80 0x2 600x30" }
+      - { series: 'concord_cache_last_loss_time_seconds{job="concord", cluster="b", node="n1", instance="b1"}', values: "0x120" }
+    promql_expr_test:
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="ConcordCacheWritesLost", cluster="a"}', value: 1 }
+      - expr: 'count by (alertname, cluster) (ALERTS{alertstate="firing"})'
+        eval_time: 100m
+        exp_samples: []
+
   - name: versions stay mixed within a cluster, also with release 0.2.0
     interval: 4m
     input_series:

@@ -185,6 +185,17 @@ groups:
             Run concord health to see which nodes have the only copies, and why the others lack them. Do not stop,
             remove or reset those nodes until the others have fetched the files.
 
+      # A restart resets concord_cache_losses_total, and a replay of the log raises it again, so the rule uses the time.
+      - alert: ConcordCacheWritesLost
+        expr: time() - (max by (cluster) (concord_cache_last_loss_time_seconds{job="concord"}) > 0) < 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "Keys of {{ $labels.cluster }} may have lost writes with memory durability"
+          description: >-
+            Two nodes failed before a flush, so keys reverted to their last flushed values. Run concord doctor to see
+            how many, and some of their names. Use quorum durability for data that must not be lost. See
+            node/docs/troubleshooting.md.
+
       - alert: ConcordReplicaStopped
         expr: count by (cluster) (concord_replica_stopped{job="concord"} == 1)
         for: 1m

@@ -1,7 +1,7 @@
 /** The admin requests for this node's cache: `cache`, `lines` and `evict`. */
 import type { EvictionPolicyName } from '../../protocol/coherence/actions.js';
 import type { CacheController } from '../../protocol/coherence/controller.js';
-import { FieldError, oneOf, text, u53 } from '../../protocol/encoding/fields.js';
+import { FieldError, list, oneOf, text, u53 } from '../../protocol/encoding/fields.js';
 import { LIMITS } from '../../protocol/limits.js';
 import type { CacheLine, CacheState } from '../../protocol/schema/node-state.js';
 import type { LineState, ReportedCacheLine } from '../../protocol/schema/services/cache.js';
@@ -9,6 +9,7 @@ import type { LineState, ReportedCacheLine } from '../../protocol/schema/service
 const LISTED_LINES_MAX = 1000;
 
 const keyField = text(LIMITS.name_length_max);
+const keysField = list(keyField, LISTED_LINES_MAX);
 const lineStateField = oneOf('M', 'E', 'S', 'I');
 const policyField = oneOf('lru', 'sieve');
 
@@ -34,6 +35,14 @@ export interface CacheAdminRequest<R> {
 
 export function isCacheAdminRequest(command: string): boolean {
   return command === 'cache' || command === 'lines' || command === 'evict';
+}
+
+/** Returns the keys to which a `lines` request is restricted, or none if it is unrestricted or invalid. */
+export function keysOfLinesRequest(argument: unknown): readonly string[] {
+  const { key, keys } = (argument ?? {}) as Readonly<Record<string, unknown>>;
+  const names = key === undefined ? keys : [key];
+  if (!Array.isArray(names) || names.length > LISTED_LINES_MAX) return [];
+  return names.every((name) => typeof name === 'string' && name !== '') ? names : [];
 }
 
 /** @throws FieldError */
@@ -83,6 +92,8 @@ function createLinesRequest<R>(argument: Readonly<Record<string, unknown>>): Cac
   const stateFilter =
     argument['state'] === undefined ? undefined : (lineStateField.check(argument['state']) as LineState);
   const key = argument['key'] === undefined ? undefined : keyField.check(argument['key']);
+  // The permission of a request with `key` covers that key only.
+  const keys = key !== undefined || argument['keys'] === undefined ? undefined : keysField.check(argument['keys']);
   const limit = Math.min(
     LISTED_LINES_MAX,
     argument['limit'] === undefined ? LISTED_LINES_MAX : u53.check(argument['limit']),
@@ -94,7 +105,7 @@ function createLinesRequest<R>(argument: Readonly<Record<string, unknown>>): Cac
       const rows: CacheLineRow[] = [];
       // Return the first keys by name, so that a client that queries several nodes gets the same keys from each.
       let cutoffKey: string | undefined;
-      for (const row of controller.list(key)) {
+      for (const row of keys?.flatMap((name) => [...controller.list(name)]) ?? controller.list(key)) {
         const [name, lineState] = row;
         if ((stateFilter !== undefined && lineState !== stateFilter) || (cutoffKey !== undefined && name >= cutoffKey))
           continue;
@@ -106,7 +117,7 @@ function createLinesRequest<R>(argument: Readonly<Record<string, unknown>>): Cac
       return rows
         .sort(compareByKey)
         .slice(0, limit)
-        .map((row) => [...row, controller.hasLease]);
+        .map((row) => [...row, controller.hasLease, controller.isEvictable(row[0])]);
     },
   };
 }
@@ -117,10 +128,12 @@ function compareByKey([a]: CacheLineRow, [b]: CacheLineRow): number {
   return a < b ? -1 : 1;
 }
 
-export function buildCacheState<R>({ history, hasLease }: CacheController<R>, now_ms: number): CacheState {
+export function buildCacheState<R>(controller: CacheController<R>, now_ms: number): CacheState {
+  const { history, hasLease } = controller;
   const { counts, linesByState, invalidatedKeys: invalidKeys } = history;
   const changes: CacheLine[] = history.recentChanges.map(({ at_ms, ...change }) => ({
     ...change,
+    ...(controller.isEvictable(change.key) && { evictable: true }),
     since_ms: Math.round(now_ms - at_ms),
   }));
   const { M: modified, E: exclusive, S: shared } = linesByState;

@@ -66,6 +66,7 @@ export class KeyEvictor {
   #checkedMarginBytes = 0;
   #isOverBudget = false;
   #isOverruled = false;
+  #latest: EvictableKeysState['latest'];
 
   constructor(groups: KeyEvictorGroups, host: KeyEvictorHost) {
     this.#groups = groups;
@@ -82,6 +83,7 @@ export class KeyEvictor {
       bytes,
       bytes_max: this.#byteBudget(bytes),
       evictions: this.#groups.serviceCounts.cacheLines.evictedKeys,
+      ...(this.#latest && { latest: this.#latest }),
     };
   }
 
@@ -181,6 +183,10 @@ export class KeyEvictor {
     const plan = planEviction(order, budget, readAgeOf, isUrgent);
     this.#sparedByGroup.set(id, sparedCount + plan.spared.length);
     this.#groupsInFlight.add(id);
+    // Every replica applies an eviction, also when it replays its log, but only one node must report it.
+    arbiter.onEvicted = (key) => {
+      if (replica.raft.isLeader) this.#latest = { key, count: (this.#latest?.count ?? 0) + 1 };
+    };
     this.#host.evict(id, plan, () => this.#groupsInFlight.delete(id));
   }
 

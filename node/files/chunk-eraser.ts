@@ -3,7 +3,9 @@
  * know which chunks those were, so every chunk that is unreferenced after a purge becomes a suspect. The eraser records
  * each use of a suspect exactly, and deletes it after a grace period without one. It voids no promise to an upload.
  */
+
 import { CallbackTimer, type TimerHeap } from '../../protocol/platform/timer-heap.js';
+import type { ErasureDelay } from '../../protocol/schema/node-state.js';
 import type { ChunkHash } from './chunks.js';
 import type { ErasureFile } from './erasure-file.js';
 import type { GarbageCollector } from './garbage-collector.js';
@@ -54,6 +56,8 @@ export class ChunkEraser {
   #firstRemovalAt = Number.POSITIVE_INFINITY;
   /** The time of the oldest purge that is known not to be erased; Infinity if there is none. */
   #pendingSince = Number.POSITIVE_INFINITY;
+  /** Why the last pass failed, or null. */
+  #problem: string | null = null;
   /** The purge in `#file`, or 0. */
   #savedPurge = 0;
   /** The pause after the next failed pass, as a fraction of the grace period. */
@@ -85,6 +89,12 @@ export class ChunkEraser {
   get pending_ms(): number {
     const since = Math.min(this.#pendingSince, this.#hasNewPurge ? this.#lastPurge : Number.POSITIVE_INFINITY);
     return since === Number.POSITIVE_INFINITY ? 0 : Math.max(1000, this.#host.clusterTime() - since);
+  }
+
+  get delay(): ErasureDelay | null {
+    const since_ms = this.pending_ms;
+    const isOverdue = since_ms > (ERASURE_GRACE_PERIODS_MAX + PASS_INTERVAL) * this.#keep_ms;
+    return isOverdue || (since_ms > 0 && this.#problem !== null) ? { since_ms, error: this.#problem } : null;
   }
 
   onChunkUsed(chunk: ChunkHash): void {
@@ -189,6 +199,7 @@ export class ChunkEraser {
         return true;
       };
       const finish: ProblemCallback = (problem) => {
+        this.#problem = problem;
         this.#pendingSince = problem === null ? this.#keptSince : oldest;
         if (!this.#needsPass) this.#suspects.clear();
         done(problem);

@@ -56,6 +56,7 @@ const WARNING_EVENTS: ReadonlySet<NodeEvent> = new Set([
   'snapshot failed',
   'snapshot unreadable',
   'state not copied',
+  'unflushed writes lost',
 ]);
 
 /** Creates the data directory and opens the log. @throws ConcordError BAD_CONFIG if the log cannot be opened */

@@ -70,6 +70,7 @@ export function createNodeMetrics(sources: MetricSources): MetricsRegistry {
   addQuorumMetrics(metrics, sources.groups, (id) => sources.network.peers.isUp(id));
   addCacheMetrics(metrics, sources.cache.host.controller.history);
   addCacheLineMetrics(metrics, sources.groups);
+  metrics.add('cache_last_loss_time_seconds', {}, () => sources.cacheLosses.lastLossAt / 1000);
   addEvictionMetrics(metrics, sources);
   addFileMetrics(metrics, sources);
   addDiskMetrics(metrics, sources);

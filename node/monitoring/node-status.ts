@@ -17,6 +17,7 @@ import { fromPairs } from '../../protocol/schema/primitives/named-values.js';
 import { lockModeName } from '../../protocol/schema/services/locks.js';
 import { SESSION_SERVICE } from '../../protocol/schema/services/sessions.js';
 import type { KeyEvictor } from '../cache/key-evictor.js';
+import type { LossReporter } from '../cache/loss-reporter.js';
 import type { NodeCache } from '../cache/node-cache.js';
 import type { PressureController } from '../checkpoints/pressure-controller.js';
 import type { StateStorage } from '../checkpoints/state-storage.js';
@@ -38,10 +39,12 @@ import type { SessionService } from '../services/sessions/sessions.js';
 import type { WriteAheadLog } from '../storage/write-ahead-log.js';
 import type { DiskWatchdog } from './disk-watchdog.js';
 import { findConnectionWarnings, findLimitWarnings } from './limit-usage.js';
+import { reportLoads } from './load-report.js';
 
 /** The node's status lists at most this many queues, and names at most `LISTED_WORKERS_MAX` workers for each. */
 const LISTED_QUEUES_MAX = 8;
 const LISTED_WORKERS_MAX = 3;
+const LISTED_LOADS_MAX = 8;
 
 /** The node's status reports its certificate if the certificate expires within this time. */
 const CERTIFICATE_WARNING_MS = 7 * 86_400_000;
@@ -60,6 +63,7 @@ export interface StatusSources {
   readonly integrity: IntegrityManager;
   readonly cache: NodeCache;
   readonly evictor: KeyEvictor;
+  readonly cacheLosses: LossReporter;
   readonly files: NodeFiles;
   readonly startedAt: number;
   now(): number;
@@ -165,15 +169,17 @@ export function buildNodeState(sources: StatusSources): NodeState {
     stall: sources.diskWatchdog.stall,
     bytes: { log: log.usedBytes(), base: stateStorage.store.bytes() },
     repair: stateStorage.repair,
-    cache: cache.state,
+    cache: { ...cache.state, loads: reportLoads(groups, LISTED_LOADS_MAX) },
     ...(evictable.keys + evictable.evictions > 0 && { evictable }),
     evictions: cache.host.controller.history.latestEvictions,
+    cache_losses: sources.cacheLosses.recentLosses,
     queues,
     unlisted_queues: Math.max(0, countQueues(ledReplicas) - queues.length),
     locks: leadsCoordination ? recentLocks(groups) : [],
     deadlocks: leadsCoordination ? deadlocksOfTerm(groups) : [],
     files: leadsCoordination ? groups.files.recentFiles() : [],
     file_copies: sources.files.copies,
+    erasure_delay: sources.files.eraser.delay,
     served: groups.commandCounts.applicationTotal + groups.readCounts.applicationTotal + cache.servedCount,
     clocks: network.members.clocks.findWrongClocks(network.members.allIds()),
     certificate_ends: expiresAt - env.wall() < CERTIFICATE_WARNING_MS ? expiresAt : null,

@@ -404,12 +404,17 @@ export class Node {
 
   /** Runs the maintenance tasks that can propose entries. Returns true if the cluster's members have changed. */
   #maintainBeforeProposing(now: number): boolean {
-    const { network, placement, recallLimit, evictor, renewalGate } = this.#subsystems;
+    const { network, placement, recallLimit, evictor, cacheLosses, renewalGate } = this.#subsystems;
     this.#maintainedAt = now;
     network.members.clocks.onIterationEnd(now);
     this.#subsystems.slowMembers.onIterationEnd(now);
     const haveMembersChanged = placement.onIterationEnd(now);
-    this.#maintenanceDueAt = Math.min(recallLimit.poll(now), evictor.poll(now), renewalGate.expireReports(now));
+    this.#maintenanceDueAt = Math.min(
+      recallLimit.poll(now),
+      evictor.poll(now),
+      cacheLosses.poll(now),
+      renewalGate.expireReports(now),
+    );
     return haveMembersChanged;
   }
 

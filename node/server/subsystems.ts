@@ -6,6 +6,7 @@ import type { ConcordError } from '../../protocol/errors.js';
 import { FILE_SERVICE } from '../../protocol/schema/services/files.js';
 import { shardGroupName, shardOf } from '../../protocol/schema/shards.js';
 import { KeyEvictor } from '../cache/key-evictor.js';
+import { LossReporter } from '../cache/loss-reporter.js';
 import { DEFAULT_CACHE_SETTINGS, NodeCache, type NodeCacheHost } from '../cache/node-cache.js';
 import { RecallLimit } from '../cache/recall-limit.js';
 import { RenewalGate } from '../cache/renewal-gate.js';
@@ -26,6 +27,7 @@ import { IntegrityManager } from '../integrity/integrity-manager.js';
 import { SkippedEntries } from '../integrity/skipped-entries.js';
 import { createStateCopier } from '../integrity/state-copy.js';
 import { DiskWatchdog } from '../monitoring/disk-watchdog.js';
+import { reportLoads } from '../monitoring/load-report.js';
 import type { MetricsRegistry } from '../monitoring/metrics.js';
 import { createNodeMetrics } from '../monitoring/node-metrics.js';
 import { buildNodeState, listSessions } from '../monitoring/node-status.js';
@@ -68,6 +70,8 @@ const FILE_COPIES_OPERATION = FILE_SERVICE.operations['file.copies'].number;
 const FILE_PURGE_OPERATION = FILE_SERVICE.operations['file.purge'].number;
 /** Maximum time that an admin request waits for this node to apply the entries committed before the request. */
 const READ_INDEX_WAIT_MS_MAX = 1000;
+/** Maximum number of loads in a response to the admin request `lines`. */
+const LISTED_LOADS_MAX = 100;
 
 export interface NodeStorage extends RecoveredStorage {
   /** Tracks the writes of the node's file system, including those of `log`. */
@@ -120,6 +124,7 @@ export class Subsystems {
   readonly renewalGate = new RenewalGate();
   readonly recallLimit: RecallLimit;
   readonly evictor: KeyEvictor;
+  readonly cacheLosses: LossReporter;
   readonly files: NodeFiles;
   readonly network: NodeNetwork;
   readonly addressReporter: AddressReporter;
@@ -199,6 +204,7 @@ export class Subsystems {
     this.cache = this.#createCache();
     this.recallLimit = this.#createRecallLimit();
     this.evictor = this.#createEvictor();
+    this.cacheLosses = new LossReporter(this.groups, () => env.wall(), handlers.event);
     this.files = this.#createFiles();
     this.network = this.#createNetwork(input);
     this.addressReporter = new AddressReporter(options, this.network, this.groups, this.cache.host);
@@ -385,9 +391,14 @@ export class Subsystems {
       metrics: (pattern, from) => (from === null ? this.metrics.rows(pattern) : this.metrics.page(pattern, from)),
       describePlacement: (name) => buildRingReport(groups.clusterMap, name),
       handleCache: (command, argument, deadline_ms, done) =>
-        this.cache.runAdminRequest(command, argument, deadline_ms, (value) =>
-          done(command === 'cache' ? { ...(value as object), evictable: this.evictor.state } : value),
-        ),
+        this.cache.runAdminRequest(command, argument, deadline_ms, (value) => {
+          if (command === 'cache') {
+            const { longest: _, ...loads } = reportLoads(groups, 0);
+            done({ ...(value as object), evictable: this.evictor.state, loads });
+          } else if (command === 'lines' && argument['loads'] === true && !('key' in argument || 'keys' in argument))
+            done({ lines: value, loads: reportLoads(groups, LISTED_LOADS_MAX) });
+          else done(value);
+        }),
       // Wait until earlier file commits are applied on this node. Without a leader, the request uses the local state.
       handleFiles: (command, argument, done) =>
         groups.coordination.confirmRead(now() + READ_INDEX_WAIT_MS_MAX, () =>

@@ -62,4 +62,5 @@ export type NodeEvent =
   | 'state copied'
   | 'state not copied'
   | 'stopped'
-  | 'stopping';
+  | 'stopping'
+  | 'unflushed writes lost';

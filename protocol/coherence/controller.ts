@@ -414,8 +414,15 @@ export class CacheController<R> {
     const lines = key === undefined ? this.#lines.values() : match === undefined ? [] : [match];
     for (const line of lines)
       if (line.state !== 'I') yield [line.key, line.state, line.safeRecord.version, line.backupSession];
-    for (const invalidatedKey of this.history.invalidatedKeys)
-      if (key === undefined || invalidatedKey === key) yield [invalidatedKey, 'I', 0, 0];
+    const { invalidatedKeys } = this.history;
+    for (const name of key === undefined ? invalidatedKeys : invalidatedKeys.has(key) ? [key] : [])
+      yield [name, 'I', 0, 0];
+  }
+
+  /** False if the key is not cached. */
+  isEvictable(key: string): boolean {
+    const line = this.#lines.get(key);
+    return line !== undefined && line.state !== 'I' && line.safeRecord.isEvictable === true;
   }
 
   // ---- processing of a single cache line

@@ -311,7 +311,7 @@ export const METRICS = {
   message_memory_bytes: limitedGauge(
     'bytes',
     [],
-    'Memory used by message bodies, cache values and their index. The limit is their share of memory_budget. The index, and bodies that are not yet checkpointed, cannot be evicted.',
+    'Memory used by message bodies, cache values and their index. The limit is their share of memory_budget. The index, and bodies that are not yet checkpointed, must stay in memory.',
   ),
   message_bodies_bytes: gauge(
     'bytes',

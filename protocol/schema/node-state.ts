@@ -327,23 +327,25 @@ export interface CacheLine {
   readonly version: number;
   /**
    * Why the state changed. `read`, `write`: an access through this cache. `share`, `invalidate`: another cache read or
-   * wrote the key. `flush`: the value was written to the Raft log. `evict`: the key was evicted. `expire`: the copy
+   * wrote the key. `flush`: the value was written to the Raft log. `evict`: the copy was dropped. `expire`: the copy
    * expired. `end`: the cache's session ended.
    */
   readonly cause: LineChangeCause;
+  /** True if the cached value is evictable. Otherwise absent, as in releases up to 0.8.0. */
+  readonly evictable?: true;
   /** The time since the change, in milliseconds. */
   readonly since_ms: number;
 }
 
-/** The eviction of a key from a node's cache. */
+/** A copy that a node has dropped from its cache. The key keeps its value. */
 export interface CacheEviction {
   /** The cache key. */
   readonly key: string;
-  /** The state of the evicted cache line. Only the value of an `M` (modified) cache line is written back. */
+  /** The state of the dropped cache line. Only the value of an `M` (modified) cache line is written back. */
   readonly state: LineState;
   /** `capacity`: the cache was full. `request`: a client sent the admin request `evict`. */
   readonly reason: 'capacity' | 'request';
-  /** The number of evictions since the node started that, like this one, had a write-back or had none. */
+  /** The number of copies dropped since the node started that, like this one, had a write-back or had none. */
   readonly count: number;
 }
 
@@ -359,6 +361,59 @@ export interface EvictableKeysState {
   readonly bytes_max: number;
   /** The number of keys that were deleted to make room since the node started. */
   readonly evictions: number;
+  /** The last key that this node evicted as its shard's leader. Absent before the first, and up to 0.8.0. */
+  readonly latest?: {
+    /** The deleted key. */
+    readonly key: string;
+    /** The number of keys that the node has evicted as a leader since it started. */
+    readonly count: number;
+  };
+}
+
+/** A key that a client is loading in `getOrSet()`. */
+export interface KeyLoad {
+  /** The key, which does not exist yet. */
+  readonly key: string;
+  /** The session id of the loading client. */
+  readonly session: number;
+  /** The name of the loading client (its `clientId`). */
+  readonly client: string;
+  /** The time since the load began, in milliseconds. Null if a replica ran release 0.8.0 at that moment. */
+  readonly since_ms: number | null;
+  /** The number of requests that wait for the load. Concurrent calls of one client share a request. */
+  readonly waiting: number;
+}
+
+/** The `getOrSet()` loads in the shards that a node leads. */
+export interface KeyLoadsState {
+  /** The number of keys that are being loaded. */
+  readonly keys: number;
+  /** The number of requests that wait for a load. */
+  readonly waiting: number;
+  /** Up to 8 of the loads that are closest to their timeouts, longest first. */
+  readonly longest: readonly KeyLoad[];
+}
+
+/** Keys of a shard that reverted to their last flushed values, because both nodes with their `memory` writes failed. */
+export interface CacheLoss {
+  /** The shard that stores the keys. */
+  readonly group: string;
+  /** When the first key reverted, in Unix ms. */
+  readonly at: number;
+  /** The number of keys. It includes keys without an unflushed write, because the shard cannot tell them apart. */
+  readonly count: number;
+  /** The first three keys. */
+  readonly keys: readonly string[];
+  /** True if the keys reverted after the reporting node started. */
+  readonly since_start: boolean;
+}
+
+/** An erasure of purged file contents that is failing or overdue. */
+export interface ErasureDelay {
+  /** The time since the oldest purge that is not erased yet, in milliseconds. */
+  readonly since_ms: number;
+  /** Why the last attempt failed, or null if it did not fail. */
+  readonly error: string | null;
 }
 
 /** Statistics of one node's cache. */
@@ -382,6 +437,8 @@ export interface CacheState {
   readonly has_lease?: boolean;
   /** The 30 most recently changed cache lines, newest first. */
   readonly changes: readonly CacheLine[];
+  /** The `getOrSet()` loads in the shards that the node leads. Absent up to 0.8.0. */
+  readonly loads?: KeyLoadsState;
 }
 
 /** The state of a queue, as the leader of its shard reports it. */
@@ -602,8 +659,10 @@ export interface NodeState {
   readonly cache?: CacheState;
   /** The use and the budget of evictable keys. Absent up to 0.7.0, and until the node has had such a key. */
   readonly evictable?: EvictableKeysState;
-  /** The cache's latest eviction with a write-back and its latest without, oldest first. Absent up to 0.6.0. */
+  /** The latest copy that the cache dropped with a write-back and the latest without, oldest first. Absent up to 0.6.0. */
   readonly evictions?: readonly CacheEviction[];
+  /** The latest loss of `memory` writes in each of the node's shards, if within 24 hours. Absent up to 0.8.0. */
+  readonly cache_losses?: readonly CacheLoss[];
   /** Up to 8 most recently used queues of the shards that the node leads. Absent in releases without work queues. */
   readonly queues?: readonly QueueState[];
   /** The number of queues with messages or workers that `queues` omits. Absent before release 0.4.0. */
@@ -616,6 +675,8 @@ export interface NodeState {
   readonly files?: readonly RecentFile[];
   /** The copies of files on this node and in the cluster. Absent up to 0.8.0. */
   readonly file_copies?: FileCopiesState;
+  /** Null unless the node's erasure of purged file contents is failing or overdue. Absent up to 0.8.0. */
+  readonly erasure_delay?: ErasureDelay | null;
   /** The number of commands and reads, including cached ones, served since node start. Absent in older releases. */
   readonly served?: number;
   /** The members whose wall clocks are wrong, or null if the node knows of none. Absent in older releases. */

@@ -49,6 +49,6 @@ describe('locks and the cache on the screen at 80x24', function () {
     await run('write city Rome @n1', /invalidated the copy on n2/);
     await run('cache capacity 1 @n2', /set the cache capacity to 1 on n2/);
     await run('read city @n2', /"Rome" cache miss/);
-    await run('read seat @n2', /n2 evicted clean key city \(S\), no write-back: cache full/);
+    await run('read seat @n2', /n2 dropped its clean copy of city \(S\), no write-back: cache full/);
   });
 });

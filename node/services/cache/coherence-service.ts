@@ -55,6 +55,7 @@ import {
   TRANSACTION_OPERATION,
   toLineRequest,
 } from './line-request.js';
+import { LossRecord } from './loss-record.js';
 import { holdOf, type LastWrites, type LineRow, NO_WRITERS, RECALL_LEVEL } from './rows.js';
 
 /** How many versions a key skips if its owning cache and backup replica are lost, as clients may have seen some. */
@@ -73,6 +74,7 @@ export class CacheLineCounts {
 export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   readonly declaration = CACHE_SERVICE;
   readonly arbiter: LineArbiter;
+  readonly losses: LossRecord;
   readonly #counts: CacheLineCounts;
   readonly #limits: CacheLineLimits;
   readonly #directory: CoherenceDirectory;
@@ -125,6 +127,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
     this.#limits = limits;
     this.#directory = new CoherenceDirectory(tables, values, limits);
     this.arbiter = new LineArbiter(this.#directory, limits, counts);
+    this.losses = new LossRecord(tables);
     this.#keys = this.#directory.keys;
     this.#lines = this.#directory.lines;
     this.#queries = new CacheLineQueries(this.#directory);
@@ -311,6 +314,7 @@ export class CoherenceService implements GroupService<typeof CACHE_SERVICE> {
   /** Resets a cache line to its last flushed value, because its owner and its backup replica are both gone. */
   #resetLostLine(key: string, line: LineRow, at: Position, effects: Effects): void {
     this.#counts.lostLines++;
+    this.losses.add(key, at);
     this.#keys.skipVersions(key, VERSIONS_SKIPPED_ON_LOSS);
     this.#freeHold(key, line.owner, at, effects);
   }

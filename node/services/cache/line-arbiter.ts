@@ -73,6 +73,8 @@ export class LineArbiter {
   tryTransaction: WaitingTransactionHook = () => [];
   /** True if a queue stores this value for its own use. */
   isQueueKey: (key: string, value: Buffer | null) => boolean = () => false;
+  /** Called when an evictable key is deleted to make room. Must not change replicated state. */
+  onEvicted: ((key: string) => void) | undefined;
   readonly #counts: ArbiterCounts;
   readonly #keys: KeyStore;
   readonly #lines: Table<string, LineRow>;
@@ -184,6 +186,7 @@ export class LineArbiter {
       if (request !== undefined && 'expiry' in request) {
         const isEvicted = this.#keys.isBeingEvicted(key);
         if (isEvicted) this.#counts.evictedKeys++;
+        if (isEvicted) this.onEvicted?.(key);
         if (isEvicted || this.directory.bindings.isAbandoned(key))
           this.applyChange(key, { value: null, expire_ms: 0 }, at);
         else this.expireIfDue(key, at, effects);

@@ -1,11 +1,13 @@
 /** Stores which session is loading each missing key, and the commands that wait for those loads. */
 
 import { encode } from '../../../protocol/encoding/codec.js';
-import { u32, u53 } from '../../../protocol/encoding/fields.js';
+import { either, tuple, u32, u53 } from '../../../protocol/encoding/fields.js';
+import type { KeyLoad } from '../../../protocol/schema/node-state.js';
 import type { AwaitedLoad, LoadVerdict } from '../../../protocol/schema/services/loads.js';
+import { RULES_V9 } from '../../engine/rules.js';
 import { type Outcome, type Position, rejection, result } from '../../engine/service.js';
 import { indexBy } from '../../engine/tables/indexes.js';
-import { numberRow, recordRow } from '../../engine/tables/stored-table.js';
+import { numberRow, type RowCodec, recordRow } from '../../engine/tables/stored-table.js';
 import type { ReadonlyIndex, Table } from '../../engine/tables/table.js';
 import { stringKey, tupleKey } from '../../engine/tables/table-keys.js';
 import type { Tables } from '../../engine/tables/tables.js';
@@ -18,6 +20,8 @@ interface LoadLease {
   readonly id: number;
   /** When the lease ends, in ms of cluster time. */
   readonly deadline: number;
+  /** The cluster time of the grant, in ms. Never set before `RULES_V9`. */
+  readonly grantedAt?: number | undefined;
 }
 
 /** Its `deadline` is unused: every lease ahead of the waiter ends, and its client cancels the command at a timeout. */
@@ -32,7 +36,16 @@ export function toVerdict(verdict: LoadVerdict, lease: number, awaited?: Awaited
 
 export const NOT_FILLED = result(encode([0]));
 
-const LEASE_ROW = { ...recordRow({ session: u53, id: u53, deadline: u53 }), since: 9 };
+const LEASE_FIELDS = either(tuple(u53, u53, u53), tuple(u53, u53, u53, u53));
+const LEASE_ROW: RowCodec<string, LoadLease> = {
+  since: 9,
+  pack: ({ session, id, deadline, grantedAt }) =>
+    grantedAt === undefined ? [session, id, deadline] : [session, id, deadline, grantedAt],
+  unpack(packed) {
+    const [session, id, deadline, grantedAt] = LEASE_FIELDS.check(packed);
+    return { session, id, deadline, grantedAt };
+  },
+};
 const WAITER_ROW = { ...recordRow({ session: u53, lane: u53, deadline: u53, ttl_ms: u32 }, waiterKeyFields), since: 9 };
 const INDEX_KEY = tupleKey('number', 'string');
 
@@ -67,6 +80,19 @@ export class LoadLeases {
     return this.#leases.size + this.waiters.size + this.oneLoadWaiters.size;
   }
 
+  get leaseCount(): number {
+    return this.#leases.size;
+  }
+
+  /** Returns undefined if the key has no lease. `time` is the current cluster time. */
+  describe(key: string, time: number): Pick<KeyLoad, 'session' | 'since_ms' | 'waiting'> | undefined {
+    const lease = this.#leases.get(key);
+    if (lease === undefined) return undefined;
+    const { session, grantedAt } = lease;
+    const waiting = this.waiters.lengthOf(key) + this.oneLoadWaiters.lengthOf(key);
+    return { session, since_ms: grantedAt === undefined ? null : Math.max(0, Math.round(time - grantedAt)), waiting };
+  }
+
   /** Returns the ID of the key's lease, which is the log index of its grant, or 0. */
   idOf(key: string): number {
     return this.#leases.get(key)?.id ?? 0;
@@ -96,7 +122,8 @@ export class LoadLeases {
   }
 
   grant(key: string, session: number, ttl_ms: number, at: Position, awaited?: AwaitedLoad): Outcome {
-    this.#leases.put(key, { session, id: at.index, deadline: at.time + ttl_ms });
+    const grantedAt = at.rulesVersion >= RULES_V9 ? at.time : undefined;
+    this.#leases.put(key, { session, id: at.index, deadline: at.time + ttl_ms, grantedAt });
     return toVerdict('granted', at.index, awaited);
   }
 

@@ -1,7 +1,7 @@
 /** Handles load leases. Their waiters are not in the key's wait queue, so they delay no read or write of the key. */
 
 import { encode } from '../../../protocol/encoding/codec.js';
-import type { FieldsOf } from '../../../protocol/schema/operations.js';
+import type { FieldsOf, ResultOf } from '../../../protocol/schema/operations.js';
 import { type AccessRequirement, writeAccess } from '../../../protocol/schema/primitives/permissions.js';
 import { LOAD_SERVICE } from '../../../protocol/schema/services/loads.js';
 import type { HoldClaim, HoldScan } from '../../engine/claims.js';
@@ -48,6 +48,7 @@ export class LoadService implements GroupService<typeof LOAD_SERVICE> {
       this.#serveWaiters(name, at, effects);
       return result(encode(isHeld));
     },
+    'line.inspect': ({ keys }, _request, { time }) => result(encode(keys.map((key) => this.#inspect(key, time)))),
   };
   readonly #arbiter: LineArbiter;
   readonly #loads: LoadLeases;
@@ -102,6 +103,13 @@ export class LoadService implements GroupService<typeof LOAD_SERVICE> {
 
   resourceUsage(): GroupResourceUsage {
     return { cache_loads: { held: this.#loads.size, limit: this.#arbiter.limits.loads_max } };
+  }
+
+  #inspect(key: string, time: number): ResultOf<'line.inspect'>[number] {
+    const { keys, lines } = this.#arbiter.directory;
+    const isOwned = (lines.get(key)?.owner ?? 0) > 0;
+    const { session = 0, since_ms = null, waiting = 0 } = this.#loads.describe(key, time) ?? {};
+    return [isOwned ? null : keys.find(key)?.rank !== undefined, session, since_ms, waiting];
   }
 
   #requestLease(

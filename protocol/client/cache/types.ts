@@ -238,7 +238,7 @@ export interface Cache<T = unknown> {
   onInvalidate(listener: (key: string) => void): () => void;
 }
 
-/** The size limits of the near cache. At either limit, the least recently used keys are evicted. */
+/** The size limits of the near cache. At either limit, the least recently used copies are dropped. */
 export interface NearCacheOptions {
   /** The maximum number of keys. Default: 10,000. */
   readonly lines?: number;

@@ -72,6 +72,8 @@ export type ReportedCacheLine = readonly [
   version: number,
   backup: number,
   hasLease?: boolean,
+  /** Absent up to 0.8.0. */
+  isEvictable?: boolean,
 ];
 
 /** An event on a cache line. `share`: another cache wants to read the key. `invalidate`: it wants to write it. */
@@ -79,8 +81,8 @@ export type LineEvent = 'read' | 'write' | 'share' | 'invalidate' | 'flush' | 'e
 
 /**
  * Why a cache line changed its state. `read`, `write`: this cache accessed the key. `share`, `invalidate`: another
- * cache wants to read or write the key. `flush`: the value was written back to its shard. `evict`: the line was
- * evicted. `expire`: the copy had expired and was requested again. `end`: the cache's session ended.
+ * cache wants to read or write the key. `flush`: the value was written back to its shard. `evict`: the copy was
+ * dropped. `expire`: the copy had expired and was requested again. `end`: the cache's session ended.
  */
 export type LineChangeCause = LineEvent | 'expire' | 'end';
 
@@ -249,7 +251,7 @@ export const CACHE_SERVICE = {
     cache_evictions_total: counter(
       'lines',
       [],
-      "Cache lines evicted from this node's cache, to free space or on request.",
+      "Copies dropped from this node's cache, to free space or on request. No key is deleted.",
     ),
     cache_transitions_total: counter(
       'changes',
@@ -287,6 +289,11 @@ export const CACHE_SERVICE = {
       'lines',
       [],
       'Cache lines reset to their last flushed value because both the owner and the backup replica were lost. Writes acknowledged in the preceding second may be lost.',
+    ),
+    cache_last_loss_time_seconds: gauge(
+      'seconds',
+      [],
+      "Unix time at which keys of this node's shards last reverted because their owner and its backup replica failed, or 0 if none has.",
     ),
   },
   operations: {

@@ -72,7 +72,7 @@ export const KEY_SERVICE = {
         param(
           'evicted_grant',
           identifier('grant', u53),
-          'a grant of the key that the sender has evicted with all its writes flushed, or 0; it does not count as ownership',
+          'a grant of the key that the sender has dropped with all its writes flushed, or 0; it does not count as ownership',
         ),
       ),
       result: orNull(tuple({ ...VALUE, help: 'the value, or nil if the key does not exist' }, u53, u53)),

@@ -1,17 +1,18 @@
 /** Declares load leases, with which one client computes the value of a missing key while the others wait. */
 
-import { either, type FieldValue, flag, oneOf, tuple, u32, u53 } from '../../encoding/fields.js';
+import { either, type FieldValue, flag, list, oneOf, orNull, tuple, u32, u53 } from '../../encoding/fields.js';
 import { identifier, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
-import { NO_PERMISSION, writeAccess } from '../primitives/permissions.js';
-import { EVICTABLE, EXPIRY, formatEvictable, KEY_NAMING, NEW_VALUE } from './cache.js';
-import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
-import { command, limit } from './service.js';
+import { NO_PERMISSION, readAccess, writeAccess } from '../primitives/permissions.js';
+import { EVICTABLE, EXPIRY, formatEvictable, KEY, KEY_NAMING, NEW_VALUE } from './cache.js';
+import { formatCounted, formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
+import { command, limit, read } from './service.js';
 
 const limits = {
   loads_max: limit(100_000, 'Load leases of a shard, plus the commands that wait for one. At the limit: `WAIT_LIMIT`.'),
   load_ms_max: limit(3_600_000, 'Duration of a load lease.'),
+  inspected_keys_max: limit(256, 'Keys in one `line.inspect`.'),
 };
 
 const KEY_WRITE_ACCESS = { fromName: (name: string) => writeAccess('key', name) };
@@ -23,6 +24,13 @@ const LEASE_TTL = param(
 );
 const VERDICT = oneOf('granted', 'retry', 'bypass', 'passed');
 const AWAITED_LOAD = oneOf('ended', 'failed');
+
+export const KEY_INSPECTION = params(
+  param('evictable', orNull(flag), 'whether the key is evictable, or nil if only the cache that owns it knows'),
+  param('loader', u53, 'the session that has the load lease, or 0'),
+  param('since_ms', orNull(u53), 'the age of the lease, or nil if it is unknown'),
+  param('waiting', u53, 'the number of commands that wait for the lease'),
+);
 
 export type LoadVerdict = FieldValue<typeof VERDICT>;
 /** How the load ended for which a `line.load` has waited. */
@@ -92,6 +100,16 @@ export const LOAD_SERVICE = {
       description:
         "Ends a load lease of the sender's session without a write. The first waiting request for the lease is granted, or with `bypass`, all of them get that verdict. Result: false if the lease had already ended.",
       text: (_, name) => `abandon the load of ${name}`,
+    }),
+    'line.inspect': read(243, {
+      since: 9,
+      isUnlogged: true,
+      needs: ({ keys }) => keys.map((key) => readAccess('key', key)),
+      argument: params(param('keys', list(KEY, limits.inspected_keys_max.value), 'keys of one shard')),
+      result: list(KEY_INSPECTION, limits.inspected_keys_max.value),
+      description:
+        'Returns whether cache keys are evictable, and their load leases. Result: one row `[evictable, loader, since_ms, waiting]` per key. `evictable` is nil if a cache owns the key, because only that cache knows. `loader` is the session that has the lease, or 0. `since_ms` is the age of the lease, or nil if a replica ran 0.8.0 at the grant. `waiting` counts the commands that wait for the lease. Nodes up to 0.8.0 fail with `UNKNOWN_COMMAND`, and so does a request with a fencing token.',
+      text: ({ keys }) => `inspect ${formatCounted(keys.length, 'key')}`,
     }),
   },
 } as const;

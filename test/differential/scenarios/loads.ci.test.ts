@@ -1,7 +1,7 @@
 /** Random arguments rarely name a current load lease, so these tests drive leases on a replica that keeps restarting. */
 import { expect } from 'chai';
-import { encode } from '../../../protocol/encoding/codec.js';
-import type { ResultOf } from '../../../protocol/schema/operations.js';
+import { decode, encode } from '../../../protocol/encoding/codec.js';
+import { OPERATIONS, type ResultOf } from '../../../protocol/schema/operations.js';
 import { TAKE_MODE } from '../../../protocol/schema/services/cache.js';
 import { RestartingGroup } from '../restarting-group.js';
 
@@ -56,6 +56,17 @@ describe('a load lease', () => {
     shard.run(other, 'line.take', [TAKE_MODE.E, 0], 'k');
     shard.endSessions([sharer]);
     expect(verdicts().at(-1)).to.equal('retry');
+  });
+
+  it('is reported with its age and its waiters', () => {
+    shard.addWaiters(2, request, 1);
+    const outcome = shard.machine.read(
+      OPERATIONS['line.inspect'].number,
+      encode([['k']]),
+      '',
+      shard.machine.time + 300,
+    );
+    expect(outcome.form === 'result' && decode(outcome.bytes)).to.eql([[false, loader, 300, 2]]);
   });
 
   it('passes to one waiter at its time limit', () => {

@@ -82,9 +82,9 @@ export class FakeCluster implements Cluster {
     return this.#respond({ name, argument, options }, 's0');
   }
 
-  /** Without a preset response to a `describe` read, the fake acts as release 0.8.0, which has only `find`. */
+  /** Without a preset response to a `describe` or `inspect` read, the fake acts as release 0.8.0, which has neither. */
   read(name: string, argument: unknown, options?: OperationOptions): Promise<Receipt> {
-    if (name.endsWith('.describe') && !(name in this.#responses))
+    if (/\.(describe|inspect)$/.test(name) && !(name in this.#responses))
       return Promise.reject(new ConcordError('UNKNOWN_COMMAND'));
     return this.#respond({ name, argument, options }, 's0');
   }

@@ -12,7 +12,7 @@ const EVENT_LABELS: Readonly<Record<LineEvent, string>> = {
   share: 'Another cache reads',
   invalidate: 'Another cache writes',
   flush: 'Flush',
-  evict: 'Eviction',
+  evict: 'Drop (`evict`)',
 };
 const ACTION_LABELS: Readonly<Record<TransitionAction, string>> = {
   take_s: 'Request a copy from the shard',

@@ -7,6 +7,8 @@ import { unlessCode } from '../../../protocol/client/admin/bullmq-detection.js';
 import { decodeCacheValue } from '../../../protocol/coherence/wire.js';
 import type { ResultOf } from '../../../protocol/schema/operations.js';
 import { LINE_OWNERSHIP, LINE_STATUS, type ReportedCacheLine } from '../../../protocol/schema/services/cache.js';
+import { inspectKeys, type KeyFacts, UNKNOWN_KEY_FACTS } from '../../connection/key-inspection.js';
+import { describeLoader } from '../../format/cache-text.js';
 import { formatAge, formatSize, pluralize } from '../../format/format.js';
 import type { ClusterRequest, Collection, ItemDetails, ListItem } from './collection.js';
 import { createClientLookup } from './optional-reads.js';
@@ -28,23 +30,52 @@ export const KEY_COLLECTION: Collection = {
     { header: 'SIZE', kind: 'number' },
     { header: 'EXPIRES' },
     { header: 'CACHED', isOptional: true },
+    { header: 'EVICTABLE', isOptional: true },
   ],
   emptyText: 'No keys that you can read.',
   example: 'write city Oslo',
   orders: [{ label: 'largest first', rank: 'bytes' }],
   async *list(request) {
     const { cluster, options, pageRows } = request;
-    const readPage = async (group: string, after: string) =>
-      (await cluster.read('line.keys', ['', after, pageRows], { ...options, group })).value as KeyRow[];
+    const readPage = async (group: string, after: string) => {
+      const withLoading = cluster.read('line.keys', ['', after, pageRows, true], { ...options, group });
+      // Releases up to 0.8.0 cannot list the keys that are being loaded.
+      const { value } =
+        (await unlessCode(withLoading, 'INVALID', 'UNKNOWN_COMMAND')) ??
+        (await cluster.read('line.keys', ['', after, pageRows], { ...options, group }));
+      return value as KeyRow[];
+    };
     for await (const rows of matchingShardPages(request, readPage)) {
       const names = rows.flatMap(([key, hasValue]) => (hasValue === false ? [] : [key]));
-      const keys = await Promise.all(names.map((key) => findKey(request, key)));
-      // A cache can hold the line of a key that has no value.
-      yield keys.flatMap((stored) => (stored !== null && stored.bytes > 0 ? [toItem(stored)] : []));
+      const [keys, factsByKey] = await Promise.all([
+        Promise.all(names.map((key) => findKey(request, key))),
+        inspectKeys(cluster, names, options),
+      ]);
+      yield names.flatMap((key, i) => {
+        const [stored, facts = UNKNOWN_KEY_FACTS] = [keys[i], factsByKey.get(key)];
+        // A cache can hold the line of a key that has no value.
+        if (stored != null && stored.bytes > 0) return toItem(stored, facts);
+        return facts.load === null
+          ? []
+          : { id: key, cursor: key, cells: [key, '', '', 'loading', '', ''], ranks: { bytes: 0 } };
+      });
     }
   },
   async describe(request, key, previous) {
-    const [stored, reported] = await Promise.all([findKey(request, key), findCopies(request, key)]);
+    const [stored, reported, facts] = await Promise.all([
+      findKey(request, key),
+      findCopies(request, key),
+      inspectKeys(request.cluster, [key], request.options),
+    ]);
+    const { evictable, load } = facts.get(key) ?? UNKNOWN_KEY_FACTS;
+    if (load !== null)
+      return {
+        blocks: [],
+        fields: [
+          ['loaded by', describeLoader(load)],
+          ['session', String(load.session)],
+        ],
+      };
     const copies = reported.filter(({ hasLease }) => hasLease);
     const withoutLease = reported.flatMap(({ node, hasLease }) => (hasLease ? [] : node)).join(', ');
     if (stored === null || (stored.bytes === 0 && copies.length === 0)) return null;
@@ -61,6 +92,7 @@ export const KEY_COLLECTION: Collection = {
         ['version', String(content.version)],
         ['size', isFlushed ? formatSize(stored.bytes) : UNFLUSHED_TEXT],
         ['expires', isFlushed ? expiryText(stored) : UNFLUSHED_TEXT],
+        ['evictable', evictable ? 'yes: the cluster can delete it to make room' : ''],
         ['ephemeral', session ? `bound to session ${session} ${await createClientLookup(request)(session)}` : ''],
         [
           'cached',
@@ -117,9 +149,16 @@ async function readThroughLog({ cluster, options }: ClusterRequest, key: string)
   return bytes === null ? undefined : { value: decodeCacheValue(bytes), version };
 }
 
-function toItem(stored: StoredKey): ListItem {
+function toItem(stored: StoredKey, { evictable }: KeyFacts): ListItem {
   const { key, version, bytes } = stored;
-  const cells = [key, String(version), formatSize(bytes), expiryText(stored), ownershipText(stored)];
+  const cells = [
+    key,
+    String(version),
+    formatSize(bytes),
+    expiryText(stored),
+    ownershipText(stored),
+    evictable ? 'yes' : '',
+  ];
   return { id: key, cursor: key, cells, ranks: { bytes } };
 }
 

@@ -1,5 +1,6 @@
 /** Merges the cache reports of all nodes into the state of each key on each node. Pure. */
 import type { CacheLine } from '../../../protocol/schema/node-state.js';
+import { type LoadField, toLoadField } from '../../format/cache-text.js';
 import type { ScreenState } from './screen-state.js';
 import { isLive, sortedNodes } from './selectors.js';
 
@@ -13,6 +14,9 @@ export interface CacheKeyView {
   readonly withoutLease: readonly string[];
   readonly at: number;
   readonly last: string;
+  readonly isEvictable: boolean;
+  /** Set while a client is loading the key in `getOrSet()`. */
+  readonly load?: LoadField;
 }
 
 interface CacheLineChange extends CacheLine {
@@ -40,6 +44,22 @@ export function selectCacheKeys(state: ScreenState): CacheKeyView[] {
   return [...keys].map(([key, changes]) => toKeyView(key, changes)).sort((a, b) => b.at - a.at);
 }
 
+/** Returns the keys that are being loaded, longest load first, and then the other recently changed keys. */
+export function selectKeysWithLoads(state: ScreenState): CacheKeyView[] {
+  const views = new Map(selectCacheKeys(state).map((view) => [view.key, view]));
+  const loads = sortedNodes(state).flatMap((node) => {
+    const elapsed_ms = state.now - (node.cacheTold ?? state.now);
+    const reported = isLive(state, node) ? (node.told.cache?.loads?.longest ?? []) : [];
+    return reported.map((load) => ({ ...load, since_ms: load.since_ms === null ? null : load.since_ms + elapsed_ms }));
+  });
+  loads.sort((a, b) => (b.since_ms ?? 0) - (a.since_ms ?? 0));
+  // During a failover, two leaders can report one load.
+  const loading = new Map(
+    loads.map(({ key, ...load }) => [key, { ...(views.get(key) ?? toKeyView(key, [])), load: toLoadField(load) }]),
+  );
+  return [...loading.values(), ...[...views.values()].filter(({ key }) => !loading.has(key))];
+}
+
 function toKeyView(key: string, reported: readonly CacheLineChange[]): CacheKeyView {
   const withoutLease = reported.filter(({ isSuspended }) => isSuspended).map(({ node }) => node);
   const changes = reported.filter(
@@ -51,7 +71,14 @@ function toKeyView(key: string, reported: readonly CacheLineChange[]): CacheKeyV
   const at = Math.max(...reported.map(({ changedAt }) => changedAt));
   const notes = withoutLease.length === 0 ? [] : [`${NO_LEASE_TEXT} on ${withoutLease.join(' ')}`];
   if (notes.length === 0 || changes.some(({ state }) => state !== 'I')) notes.push(describeLastAccess(changes));
-  return { key, copies, withoutLease, at, last: notes.join('; ') };
+  return {
+    key,
+    copies,
+    withoutLease,
+    at,
+    last: notes.join('; '),
+    isEvictable: changes.some(({ evictable }) => evictable),
+  };
 }
 
 /**
@@ -82,8 +109,8 @@ function describeLastAccess(changes: readonly CacheLineChange[]): string {
   const [latest] = newest;
   if (latest?.cause === 'evict' && latest.previous !== undefined)
     return latest.previous === 'M'
-      ? `written back and evicted by ${latest.node}`
-      : `evicted by ${latest.node}, no write-back`;
+      ? `written back and dropped by ${latest.node}`
+      : `dropped by ${latest.node}, no write-back`;
   const reader = newest.find(({ cause }) => cause === 'read');
   const formerOwner = newest.find(({ cause, previous }) => cause === 'share' && previous === 'M');
   if (reader !== undefined)

@@ -1,23 +1,33 @@
-/** Derives the events of a node's cache evictions from two consecutive reports of the node. Pure. */
+/** Derives the events of dropped copies and evicted keys from two consecutive reports of a node. Pure. */
 import type { CacheEviction, NodeStateDelta } from '../../../protocol/schema/node-state.js';
 import type { NewEvent } from './screen-state.js';
 
-type EvictionReport = Pick<NodeStateDelta, 'evictions'>;
+type EvictionReport = Pick<NodeStateDelta, 'evictions' | 'evictable'>;
 
 /**
- * Returns at most two events: the node's latest new eviction with a write-back, and its latest without. A node's first
- * report yields none. The text omits the node, as in `wrote back and evicted city (M): cache full`.
+ * Returns at most three events: the latest copy that the node has dropped with a write-back, the latest without, and
+ * the latest key that it has evicted. A node's first report yields none. The text omits the node.
  */
 export function deriveEvictions(previous: EvictionReport, next: EvictionReport): NewEvent[] {
   const known = previous.evictions;
   if (known === undefined) return [];
-  return (next.evictions ?? []).flatMap((eviction) => {
+  const drops = (next.evictions ?? []).flatMap((eviction): NewEvent | [] => {
     const cause = causeOf(eviction);
-    const knownCount = known.find((other) => causeOf(other) === cause)?.count ?? 0;
-    // The count starts again if the node has restarted.
-    const occurrences = eviction.count - (eviction.count < knownCount ? 0 : knownCount);
+    const occurrences = countSince(known.find((other) => causeOf(other) === cause)?.count, eviction.count);
     return occurrences === 0 ? [] : { kind: 'process', text: describeEviction(eviction), cause, occurrences };
   });
+  const { key, count = 0 } = next.evictable?.latest ?? {};
+  const occurrences = countSince(previous.evictable?.latest?.count, count);
+  if (occurrences === 0) return drops;
+  return [
+    ...drops,
+    { kind: 'process', text: `evicted (deleted) key ${key}: over budget`, cause: 'evicted key', occurrences },
+  ];
+}
+
+/** A count starts again if the node has restarted. */
+function countSince(known: number | undefined, count: number): number {
+  return known === undefined || count < known ? count : count - known;
 }
 
 function causeOf({ state }: CacheEviction): string {
@@ -27,6 +37,8 @@ function causeOf({ state }: CacheEviction): string {
 /** A key can be so long that the rest of the text is truncated, so the words before it already imply the outcome. */
 function describeEviction({ key, state, reason }: CacheEviction): string {
   const action =
-    state === 'M' ? `wrote back and evicted ${key} (M)` : `evicted clean key ${key} (${state}), no write-back`;
+    state === 'M'
+      ? `wrote back and dropped its copy of ${key} (M)`
+      : `dropped its clean copy of ${key} (${state}), no write-back`;
   return `${action}${reason === 'capacity' ? ': cache full' : ''}`;
 }

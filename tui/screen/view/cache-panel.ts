@@ -1,7 +1,8 @@
-/** The cache panel: the budget of evictable keys, and recently changed keys with their state on each node. */
+/** The cache panel: the budget of evictable keys, keys being loaded, and recently changed keys with their states. */
 
+import { describeLoader } from '../../format/cache-text.js';
 import { describeEvictableUsage } from '../../format/evictable-usage.js';
-import { type CacheKeyView, NO_LEASE_TEXT, selectCacheKeys } from '../state/cache-keys.js';
+import { type CacheKeyView, NO_LEASE_TEXT, selectKeysWithLoads } from '../state/cache-keys.js';
 import type { NodeView, ScreenState } from '../state/screen-state.js';
 import { isLive, sortedNodes } from '../state/selectors.js';
 import { cacheStateStyle, styleCacheStates } from './cache-states.js';
@@ -14,7 +15,7 @@ const CHANGE_HIGHLIGHT_MS = 1500;
 /** The cells that a summary needs for one key and the count of the others. */
 const KEY_SUMMARY_WIDTH_MIN = 20;
 
-const KEY_LIST = listPanel(selectCacheKeys, cacheColumns, keySummaryRow);
+const KEY_LIST = listPanel(selectKeysWithLoads, cacheColumns, keySummaryRow);
 
 /** If the cluster has evictable keys, their budget is the first entry. */
 export const CACHE_PANEL: LivePanel = {
@@ -53,16 +54,22 @@ function cacheColumns(width: number, _: unknown, state: ScreenState, theme: Them
   return [
     fittedColumn('KEY', width < 50 ? 12 : 32, ({ key }) => span(maskSessionIds(key))),
     ...sortedNodes(state).map(copyColumn),
-    { header: 'LAST ACCESS', width: 0, cell: ({ last }) => dim(last) },
+    { header: 'LAST ACCESS', width: 0, cell: lastAccessSpan },
   ];
 }
 
-function keySummaryRow({ key, copies, withoutLease }: CacheKeyView, { now }: ScreenState): ScreenRow {
+function lastAccessSpan({ last, isEvictable, load }: CacheKeyView): TextSpan {
+  if (load !== undefined) return span(`loading: ${describeLoader(load)}`);
+  return dim(isEvictable ? `evictable, ${last}` : last);
+}
+
+function keySummaryRow({ key, copies, withoutLease, load }: CacheKeyView, { now }: ScreenState): ScreenRow {
   const copySpans = [...copies].map(([id, { state, at }]) =>
     span(` ${id}:${state}`, { ...cacheStateStyle(state), inverse: now - at < CHANGE_HIGHLIGHT_MS }),
   );
   const leaseSpans = withoutLease.map((id) => span(` ${id}:${NO_LEASE_TEXT}`, { tone: 'warn' }));
-  return [span(` ${maskSessionIds(key)}`, { bold: true }), ...copySpans, ...leaseSpans, span(' ')];
+  const loadSpans = load === undefined ? [] : [span(' loading'), dim(` by ${describeLoader(load)}`)];
+  return [span(` ${maskSessionIds(key)}`, { bold: true }), ...loadSpans, ...copySpans, ...leaseSpans, span(' ')];
 }
 
 function lineStateSpan(view: CacheKeyView, node: string, now: number, theme: Theme): TextSpan {

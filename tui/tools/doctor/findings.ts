@@ -1,7 +1,9 @@
 /** Derives the problems of a machine or cluster, and their remedies, from collected facts. Pure. */
 
 import { memoryNeededFor } from '../../../protocol/config/memory-settings.js';
-import { formatLatency, formatSize } from '../../format/format.js';
+import { LOSS_REMEDY, summarizeLatestLoss } from '../../../protocol/schema/cache-losses.js';
+import { describeLoss } from '../../format/cache-text.js';
+import { formatAge, formatLatency, formatSize } from '../../format/format.js';
 import { avoidancesOf, describeAvoidance, describeSlowness, slownessRemedy } from '../../health/avoided-members.js';
 import type { ClusterStatus } from '../../health/cluster-status.js';
 import { CERT_RENEWAL_ADVICE, findProblems } from '../../health/problems.js';
@@ -155,6 +157,8 @@ export function diagnoseCluster(
     ...[...avoidancesOf(status)].flatMap(([id, { drained, slow }]) =>
       drained || slow === null ? [] : [warningFinding(describeSlowness(id, slow), place.render(slownessRemedy(id)))],
     ),
+    ...checkCacheLosses(status),
+    ...checkErasures(status),
     ...checkVersions(status),
     ...[...p99SyncSeconds]
       .filter(([, seconds]) => seconds > P99_SYNC_SECONDS_MAX)
@@ -172,6 +176,26 @@ export function describeDrainedNodes(status: ClusterStatus, place = DEFAULT_PLAC
   return [...avoidancesOf(status)].flatMap(([id, avoidance]) =>
     avoidance.drained ? [place.render(describeAvoidance(status, id, avoidance))] : [],
   );
+}
+
+/** A past loss does not fail `health`, because no action would make the cluster healthy again. */
+function checkCacheLosses({ members }: ClusterStatus): DoctorFinding[] {
+  const loss = summarizeLatestLoss(members.flatMap(({ state }) => state?.cache_losses ?? []));
+  if (loss === undefined) return [];
+  const time = `${new Date(loss.at).toISOString().slice(0, 19)}Z`;
+  const what = `${describeLoss(loss)} at ${time}: both nodes that had their \`memory\` writes failed before a flush`;
+  return [warningFinding(what, LOSS_REMEDY)];
+}
+
+function checkErasures({ members }: ClusterStatus): DoctorFinding[] {
+  return members.flatMap(({ id, state }) => {
+    if (!state?.erasure_delay) return [];
+    const { since_ms, error } = state.erasure_delay;
+    const what = `${id} has not erased the contents of a file that was purged ${formatAge(since_ms)} ago`;
+    return error === null
+      ? warningFinding(what, 'run `concord compact --purge` to erase them without pauses')
+      : warningFinding(`${what}: ${error}`, `fix that cause, and ${id} retries automatically`);
+  });
 }
 
 function checkVersions({ members }: ClusterStatus): DoctorFinding[] {

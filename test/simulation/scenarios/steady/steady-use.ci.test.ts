@@ -31,6 +31,7 @@ const UNUSED_TABLES_BY_REASON: Readonly<Record<string, readonly string[]>> = {
     'queues.stacks',
   ],
   'needs a node that stops or fails, or a full disk': [
+    'cache.losses',
     'cache.recoveries',
     'cache.releases',
     'cache.saved',

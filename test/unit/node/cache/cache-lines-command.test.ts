@@ -12,6 +12,7 @@ function createLinesHandler(keys: readonly string[]) {
     parseCacheAdminRequest('lines', argument).response(
       stub({
         hasLease: true,
+        isEvictable: () => false,
         *list() {
           yield* rows;
         },

@@ -116,12 +116,14 @@ class Fixture {
   expectErasedAfter(ms: number): void {
     this.time.advance(ms);
     expect([this.has(SECRET), this.eraser.pending_ms]).to.deep.equal([false, 0]);
+    expect(this.eraser.delay).to.equal(null);
   }
 
   expectFailure(problem: RegExp): void {
     this.time.advance(BOUND_MS);
     expect(this.problems.at(-1)).to.match(problem);
     expect([this.has(SECRET), this.eraser.pending_ms]).to.deep.equal([true, BOUND_MS]);
+    expect(this.eraser.delay?.error).to.match(problem);
   }
 }
 

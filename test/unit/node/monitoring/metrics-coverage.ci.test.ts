@@ -395,6 +395,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
       'cache_waited_for',
       'cache_recalls_total',
       'cache_losses_total',
+      'cache_last_loss_time_seconds',
     ],
   },
   'a file is written while a node is down, a chunk is corrupted or collected, and all copies are lost': {

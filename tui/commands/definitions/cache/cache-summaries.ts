@@ -1,9 +1,9 @@
-/** Explains what a read, a write or an eviction did to the caches. These facts are no part of a command's result. */
+/** Explains what a read, a write or `evict` did to the caches. These facts are no part of a command's result. */
 import type { CacheEntry, CallOptions, Cluster } from '../../../../protocol/client/index.js';
-import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { LINE_STATUS, type LineState, nodeOfCache } from '../../../../protocol/schema/services/cache.js';
 import type { CommandCall, CommandOutcome } from '../../../connection/command-call.js';
+import { fetchClientName, tryQuery } from '../../../connection/key-inspection.js';
 import { compareNames, formatList } from '../../../syntax/names.js';
 
 /** The longest time by which one query for an explanation delays a write, which can succeed without a leader. */
@@ -15,11 +15,11 @@ export function describeRead({ source, state, node }: CacheEntry<unknown>, shard
   return `cache miss: ${node} fetched it from shard ${shard}${state === 'I' ? '' : `, now in state ${state}`}`;
 }
 
-/** `previous` is the state of the cache line before the eviction. */
+/** `previous` is the state of the cache line before `evict` dropped it. */
 export function describeEviction(key: string, node: string, previous: LineState): string {
-  if (previous === 'I') return `${node} has no copy of ${key}: nothing was evicted`;
+  if (previous === 'I') return `${node} has no copy of ${key}: nothing was dropped`;
   const writeBack = previous === 'M' ? 'modified, so it was written back to the Raft log' : 'clean, so no write-back';
-  return `evicted ${key} (${previous}) from the cache of ${node}: ${writeBack}`;
+  return `dropped the copy of ${key} (${previous}) from the cache of ${node}: ${writeBack}`;
 }
 
 /**
@@ -59,16 +59,6 @@ async function findHolders(cluster: Cluster, key: string, options: CallOptions) 
 }
 
 async function fetchCacheName(cluster: Cluster, session: number, options: CallOptions): Promise<string> {
-  const { value } = await cluster.admin('sessions', { after: session - 1 }, options);
-  const client = (value as { id: number; client: string }[]).find(({ id }) => id === session)?.client;
+  const client = await fetchClientName(cluster, session, options);
   return client === undefined ? `session ${session}` : (nodeOfCache(client) ?? client);
-}
-
-async function tryQuery<T>(query: Promise<T>): Promise<T | undefined> {
-  try {
-    return await query;
-  } catch (error) {
-    if (error instanceof ConcordError) return undefined;
-    throw error;
-  }
 }

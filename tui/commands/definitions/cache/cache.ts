@@ -1,6 +1,6 @@
 /** CLI commands for keys and the cache. Each node caches the keys that clients request, and no copy is ever stale. */
 import { ConcordError } from '../../../../protocol/errors.js';
-import type { NodeState } from '../../../../protocol/schema/node-state.js';
+import type { CacheState, KeyLoadsState, NodeState } from '../../../../protocol/schema/node-state.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { routeOperation } from '../../../../protocol/schema/routing.js';
 import {
@@ -10,7 +10,10 @@ import {
   type ReportedCacheLine,
 } from '../../../../protocol/schema/services/cache.js';
 import { type CommandOutcome, outcomeOf, runWithReceipt } from '../../../connection/command-call.js';
+import { inspectKey } from '../../../connection/key-inspection.js';
+import { describeLoad, describeLoader, type LoadField, toLoadField } from '../../../format/cache-text.js';
 import { describeEvictableUsage } from '../../../format/evictable-usage.js';
+import { pluralize } from '../../../format/format.js';
 import { adminQuery, type MemberResponse, queryMembers } from '../../../health/cluster-status.js';
 import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
 import { formatList } from '../../../syntax/names.js';
@@ -18,7 +21,7 @@ import { fetchClientNames } from '../cluster/list-sessions.js';
 import { defineCommand } from '../define-command.js';
 import { markFailedNodes, PARTIAL_HELP } from '../partial-results.js';
 import { describeEviction, describeRead, withInvalidatedCopies } from './cache-summaries.js';
-import { DURABILITY_FLAG, EVICTABLE_FLAG, KEY_ARGUMENT, VALUE_ARGUMENT } from './key-parameters.js';
+import { DURABILITY_FLAG, EVICTABLE_FLAG, EVICTABLE_HELP, KEY_ARGUMENT, VALUE_ARGUMENT } from './key-parameters.js';
 
 const IF_VERSION_FLAG = {
   name: 'if-version',
@@ -38,6 +41,9 @@ const MESI_HELP = Object.entries(MESI_STATES)
   .map(([mesiState, { help }]) => `${mesiState}: ${help}.`)
   .join(' ');
 
+const LOAD_HELP =
+  '`load`: null, or `{client, session, age, waiting}` while a client loads the key in `getOrSet()`: the time since the load began in milliseconds, and the number of requests that wait for it.';
+
 /** Maximum number of cache lines that `lines` requests from each node. Nodes return them sorted by key. */
 const LISTED_LINES_MAX = 500;
 
@@ -49,25 +55,26 @@ export const CACHE_COMMANDS = {
       {
         name: 'full',
         kind: 'switch',
-        help: "also return the key's version, its cache state, and whether the read was a cache hit or miss",
+        help: "also return the key's version, its cache state, whether the read was a cache hit or miss, and whether the key is evictable",
       },
     ],
     supportsFence: true,
     effect: 'reads',
-    returns: 'the value; with --full {value, version, state, source}',
+    returns: 'the value; with --full {value, version, state, source, evictable}',
     help: 'get the value of a key',
-    details:
-      'On a cache hit, the node replies from its own copy. On a miss, it fetches the value and caches it. If the key does not exist, the result is null and the JSON reply has "found": false.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).\n`source`: whether the read was a cache `hit` or `miss`.',
+    details: `On a cache hit, the node replies from its own copy. On a miss, it fetches the value and caches it. If the key does not exist, the result is null and the JSON reply has "found": false. With --full, a note then names the client that is loading the key, if any.\n\`state\`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).\n\`source\`: whether the read was a cache \`hit\` or \`miss\`.\n${EVICTABLE_HELP}`,
     examples: ['read city', 'read city @n2', 'read city --full'],
     format: 'value',
     async run({ arguments: { key }, flags }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.cache().entry(key, options),
       );
-      if (entry === undefined) return { ...toOutcome(null), found: false };
+      const facts = flags.full ? await inspectKey(await call.cluster(), key, call.callOptions(undefined)) : undefined;
+      if (entry === undefined)
+        return { ...toOutcome(null), found: false, ...(facts?.load && { notes: [describeLoad(key, facts.load)] }) };
       const { value, version, state, source } = entry;
       const summary = describeRead(entry, (await call.groups()).groupOf(key));
-      return { ...toOutcome(flags.full ? { value, version, state, source } : value), summary };
+      return { ...toOutcome(facts ? { value, version, state, source, evictable: facts.evictable } : value), summary };
     },
     cacheStatePattern: /(?<= in state )([MESI])$/,
     rawValues: (result, { full }) => [full ? (result as { readonly value: unknown }).value : result],
@@ -191,9 +198,9 @@ export const CACHE_COMMANDS = {
     arguments: [KEY_ARGUMENT],
     effect: 'changes',
     returns: '{key, state}',
-    help: "evict a key from one node's cache",
+    help: "drop a key's copy from one node's cache; the key is not deleted",
     details:
-      'No data is lost: a value that is only in memory is first written to the Raft log.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
+      'Unlike the eviction of an evictable key, this loses no data: a value that is only in memory is first written to the Raft log.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
     examples: ['evict city @n1'],
     format: 'record',
     async run({ arguments: { key } }, call) {
@@ -205,7 +212,7 @@ export const CACHE_COMMANDS = {
       return { ...outcomeOf(receipt, { key, state }), summary: describeEviction(key, receipt.node, previous) };
     },
     cacheStatePattern: /([MES])(?=\) from the cache of [^()]*$)/,
-    successText: ({ key }, _, node) => `evicted ${key} from the cache of ${node}`,
+    successText: ({ key }, _, node) => `dropped the copy of ${key} from the cache of ${node}`,
   }),
   lines: defineCommand({
     section: 'cache',
@@ -219,30 +226,34 @@ export const CACHE_COMMANDS = {
       },
     ],
     effect: 'reads',
-    returns: '[{key, group, version, states: {n1: "M", n2: "I"}}]',
-    help: 'list cached keys and their cache state on each node',
-    details: `Each node reports at most ${LISTED_LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node whose cache has a lease.`,
+    returns: '[{key, group, version, states: {n1: "M", n2: "I"}, load}]',
+    help: 'list cached keys with their state on each node, and keys that are being loaded',
+    details: `Each node reports at most ${LISTED_LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node whose cache has a lease.\n${LOAD_HELP}`,
     failsIf: PARTIAL_HELP,
     examples: ['lines', 'lines M'],
     format: 'rows',
     async run({ arguments: { state } }, call) {
       const responses = await queryMembers(
         call,
-        adminQuery('lines', { limit: LISTED_LINES_MAX, ...(state === undefined ? {} : { state }) }),
+        adminQuery('lines', { limit: LISTED_LINES_MAX, ...(state === undefined ? { loads: true } : { state }) }),
       );
       const cluster = await call.cluster();
       const outcome = toCacheLineListing(responses, cluster.groups.length - 1);
       return markFailedNodes(noteOmittedCopies(outcome, responses), responses);
     },
+    screenResult: (rows) =>
+      rows.some(({ load }) => load)
+        ? rows.map(({ load, ...row }) => ({ ...row, 'loaded by': load && describeLoader(load) }))
+        : rows.map(({ load: _, ...row }) => row),
     cacheStatePattern: /(?<=^ +\{.*")([MESI])(?=")/,
   }),
   line: defineCommand({
     section: 'cache',
     arguments: [KEY_ARGUMENT],
     effect: 'reads',
-    returns: '{key, group, owner, backup, sharers, version, waiting, states}',
-    help: 'show which nodes cache a key or have requested a copy',
-    details: `A client with a near cache is listed as near:<client name>. The cache states are: ${MESI_HELP}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.\n\`waiting\`: the number of requests that are waiting for the key.\n\`group\`: the shard that stores the key.`,
+    returns: '{key, group, owner, backup, sharers, version, waiting, states, evictable, load}',
+    help: 'show which nodes cache a key, and which client is loading it',
+    details: `A client with a near cache is listed as near:<client name>. The cache states are: ${MESI_HELP}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.\n\`waiting\`: the number of requests that are waiting for the key.\n\`group\`: the shard that stores the key.\n${EVICTABLE_HELP}\n${LOAD_HELP}`,
     examples: ['line city'],
     format: 'record',
     async run({ arguments: { key } }, call) {
@@ -252,10 +263,20 @@ export const CACHE_COMMANDS = {
         queryMembers(call, adminQuery('lines', { key, limit: 1 })),
       ]);
       const states = mergeCacheLines(responses).get(key)?.states ?? {};
-      if (receipt.value === null)
-        return noteOmittedCopies({ ...outcomeOf(receipt, { key, version: 0, states }), found: false }, responses);
-      const line = receipt.value as NonNullable<ResultOf<'line.find'>>;
-      const { version, owner, backup, sharers, waiting } = LINE_STATUS.toFields(line);
+      const facts = await inspectKey(cluster, key, call.callOptions(undefined));
+      const line = receipt.value as ResultOf<'line.find'>;
+      if (line === null && facts.load === null)
+        return noteOmittedCopies(
+          { ...outcomeOf(receipt, { key, version: 0, states, ...facts }), found: false },
+          responses,
+        );
+      const {
+        version = 0,
+        owner = 0,
+        backup = 0,
+        sharers = [],
+        waiting = 0,
+      } = line === null ? {} : LINE_STATUS.toFields(line);
       const clients = await fetchClientNames(call);
       const cacheNameOf = (session: number) => {
         const client = clients.get(session) ?? `session ${session}`;
@@ -270,13 +291,16 @@ export const CACHE_COMMANDS = {
         version,
         waiting,
         states,
+        ...facts,
       });
       return noteOmittedCopies(outcome, responses);
     },
     cacheStatePattern: /(?<=^cache state of .* )([MESI])(?= on [^:]*$)/,
-    successText({ key, states }) {
+    successText({ key, states, evictable, load }) {
+      if (load) return describeLoad(key, load);
+      const name = evictable ? `${key} (evictable)` : key;
       const copies = Object.entries(states).map(([node, mesiState]) => `${mesiState} on ${node}`);
-      return copies.length === 0 ? `no node has ${key} in its cache` : `cache state of ${key}: ${formatList(copies)}`;
+      return copies.length === 0 ? `no node has ${name} in its cache` : `cache state of ${name}: ${formatList(copies)}`;
     },
     notFoundText: ({ arguments: { key } }) => `key ${key} does not exist`,
   }),
@@ -291,7 +315,7 @@ export const CACHE_COMMANDS = {
         choices: {
           flush: { help: 'persist one key, or all values that are only in memory, to the Raft log', effect: 'changes' },
           policy: {
-            help: 'set the cache eviction policy: lru (least recently used) or sieve (the SIEVE algorithm)',
+            help: 'set which copies a full cache drops: lru (least recently used) or sieve (the SIEVE algorithm)',
             effect: 'changes',
           },
           capacity: { help: 'set the maximum number of keys in each cache', effect: 'changes' },
@@ -306,10 +330,10 @@ export const CACHE_COMMANDS = {
     ],
     effect: 'reads',
     returns:
-      '[{node, hits, misses, invalidations, lines, dirty, backup, lease, evictable_bytes, budget_bytes, evicted}]',
+      '[{node, hits, misses, invalidations, lines, dirty, backup, lease, evictable_bytes, budget_bytes, evicted, loading, load_waiters}]',
     help: 'show cache statistics for each node, or tune the caches',
     details:
-      'A change of policy or capacity lasts until the node restarts.\n`lines`: the number of cached keys.\n`dirty`: keys whose newest value is not yet in the Raft log.\n`backup`: the node that keeps a second in-memory copy of the dirty keys.\n`lease`: false while the cache cannot renew its session, and therefore serves none of its keys.\n`evictable_bytes`: the size of the evictable keys in the shards of the node.\n`budget_bytes`: the size above which evictable keys are deleted.\n`evicted`: the number of keys deleted for that reason since the node started.',
+      'A change of policy or capacity lasts until the node restarts.\n`lines`: the number of cached keys.\n`dirty`: keys whose newest value is not yet in the Raft log.\n`backup`: the node that keeps a second in-memory copy of the dirty keys.\n`lease`: false while the cache cannot renew its session, and therefore serves none of its keys.\n`evictable_bytes`: the size of the evictable keys in the shards of the node.\n`budget_bytes`: the size above which evictable keys are deleted.\n`evicted`: the number of keys deleted for that reason since the node started.\n`loading`: the number of keys that clients are loading in `getOrSet()`, in the shards that the node leads.\n`load_waiters`: the number of requests that wait for those loads.',
     failsIf: PARTIAL_HELP,
     examples: ['cache', 'cache flush', 'cache capacity 1000 @n1'],
     format: 'rows',
@@ -329,16 +353,10 @@ export const CACHE_COMMANDS = {
     successText: (rows, { arguments: { action, value } }) =>
       action === 'capacity' || action === 'policy'
         ? `set the cache ${action} to ${value} on ${formatList(rows.map(({ node }) => node))}`
-        : describeEvictableUsage(
-            rows.map(({ node, evictable_bytes, budget_bytes, evicted }) => ({
-              node,
-              bytes: evictable_bytes ?? 0,
-              bytes_max: budget_bytes ?? 0,
-              evictions: evicted ?? 0,
-            })),
-          ),
+        : describeCacheStats(rows),
     showsResultRows: true,
-    screenResult: (rows) => rows.map(({ evictable_bytes: _, budget_bytes: __, evicted: ___, ...row }) => row),
+    screenResult: (rows) =>
+      rows.map(({ evictable_bytes: _b, budget_bytes: _m, evicted: _e, loading: _l, load_waiters: _w, ...row }) => row),
   }),
 } as const;
 
@@ -346,9 +364,21 @@ function describeWrite(_: unknown, __: unknown, node: string | null): string {
   return `written on ${node}; other cached copies are invalidated`;
 }
 
+function describeCacheStats(rows: readonly ReturnType<typeof toCacheStatsRow>[]): string {
+  const usages = rows.map(({ node, evictable_bytes, budget_bytes, evicted }) => ({
+    node,
+    bytes: evictable_bytes ?? 0,
+    bytes_max: budget_bytes ?? 0,
+    evictions: evicted ?? 0,
+  }));
+  const sumOf = (column: 'loading' | 'load_waiters') => rows.reduce((sum, row) => sum + (row[column] ?? 0), 0);
+  const loads = `loading ${pluralize(sumOf('loading'), 'key')}, ${sumOf('load_waiters')} waiting`;
+  return [sumOf('loading') > 0 ? loads : '', describeEvictableUsage(usages)].filter((text) => text !== '').join('; ');
+}
+
 function toCacheStatsRow(node: string, stats: unknown) {
   const { hits, misses, invalidations, lines, dirty, backup, has_lease } = stats as Readonly<Record<string, unknown>>;
-  const { evictable } = stats as Pick<NodeState, 'evictable'>;
+  const { evictable, loads } = stats as Pick<NodeState, 'evictable'> & Pick<CacheState, 'loads'>;
   return {
     node,
     hits,
@@ -361,6 +391,8 @@ function toCacheStatsRow(node: string, stats: unknown) {
     evictable_bytes: evictable?.bytes ?? null,
     budget_bytes: evictable?.bytes_max ?? null,
     evicted: evictable?.evictions ?? null,
+    loading: loads?.keys ?? null,
+    load_waiters: loads?.waiting ?? null,
   };
 }
 
@@ -387,11 +419,22 @@ function toCacheRequest(action: string | undefined, value: string | undefined): 
 interface MergedCacheLine {
   version: number;
   readonly states: Record<string, MesiState>;
+  load: LoadField | null;
 }
 
-function reportedLinesOf({ response }: MemberResponse) {
-  const rows = response instanceof ConcordError ? [] : (response as readonly ReportedCacheLine[]);
-  return rows.map(([name, mesiState, version, _backup, hasLease = true]) => ({ name, mesiState, version, hasLease }));
+/** Nodes up to 0.8.0 ignore the argument `loads`, and respond with the cache lines alone. */
+function toLinesReport({ response }: MemberResponse): { lines: readonly ReportedCacheLine[]; loads?: KeyLoadsState } {
+  if (response instanceof ConcordError) return { lines: [] };
+  return Array.isArray(response) ? { lines: response } : (response as ReturnType<typeof toLinesReport>);
+}
+
+function reportedLinesOf(response: MemberResponse) {
+  return toLinesReport(response).lines.map(([name, mesiState, version, _backup, hasLease = true]) => ({
+    name,
+    mesiState,
+    version,
+    hasLease,
+  }));
 }
 
 function noteOmittedCopies<R>(outcome: CommandOutcome<R>, responses: readonly MemberResponse[]): CommandOutcome<R> {
@@ -409,16 +452,21 @@ function mergeCacheLines(responses: readonly MemberResponse[]): Map<string, Merg
   for (const response of responses) {
     for (const { name, mesiState, version, hasLease } of reportedLinesOf(response)) {
       if (!hasLease) continue;
-      const line = lines.get(name) ?? { version, states: {} };
+      const line = lines.get(name) ?? { version, states: {}, load: null };
       line.version = Math.max(line.version, version);
       line.states[response.id] = mesiState;
       lines.set(name, line);
     }
+    for (const load of toLinesReport(response).loads?.longest ?? [])
+      lines.set(load.key, { version: 0, states: {}, ...lines.get(load.key), load: toLoadField(load) });
   }
   return lines;
 }
 
-function toCacheLineListing(responses: readonly MemberResponse[], shards: number): CommandOutcome<object[]> {
+function toCacheLineListing(
+  responses: readonly MemberResponse[],
+  shards: number,
+): CommandOutcome<(MergedCacheLine & { key: string; group: string })[]> {
   // A node that returned a full page may have more keys, so results after the page's last key are incomplete.
   const [lastCompleteKey] = responses
     .flatMap((response) => {
@@ -427,10 +475,12 @@ function toCacheLineListing(responses: readonly MemberResponse[], shards: number
     })
     .sort();
   const result = [...mergeCacheLines(responses)]
-    .filter(([name]) => lastCompleteKey === undefined || name <= lastCompleteKey)
+    .filter(([name, { load }]) => load !== null || lastCompleteKey === undefined || name <= lastCompleteKey)
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .map(([name, line]) => ({ key: name, group: routeOperation('line.find', name, shards).group, ...line }));
-  if (lastCompleteKey === undefined) return { result, truncated: false };
+  const omitsLoads = responses.map(toLinesReport).some(({ loads }) => loads && loads.keys > loads.longest.length);
+  const loadNotes = omitsLoads ? [advice`more keys are being loaded: count them with ${suggest('cache')}`] : [];
+  if (lastCompleteKey === undefined) return { result, truncated: omitsLoads, ...(omitsLoads && { notes: loadNotes }) };
   const note = advice`a node lists at most ${String(LISTED_LINES_MAX)} keys, so more can be cached: look one up with ${suggest('line <key>')}`;
-  return { result, truncated: true, notes: [note] };
+  return { result, truncated: true, notes: [note, ...loadNotes] };
 }

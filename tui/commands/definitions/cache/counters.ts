@@ -1,9 +1,10 @@
 /** CLI commands for counters and for the expiry of keys. */
 import { ConcordError } from '../../../../protocol/errors.js';
 import { type CommandOutcome, runWithReceipt } from '../../../connection/command-call.js';
+import { inspectKey } from '../../../connection/key-inspection.js';
 import { formatRoundedDuration } from '../../../format/table.js';
 import { defineCommand } from '../define-command.js';
-import { DURABILITY_FLAG, EVICTABLE_FLAG, KEY_ARGUMENT } from './key-parameters.js';
+import { DURABILITY_FLAG, EVICTABLE_FLAG, EVICTABLE_HELP, KEY_ARGUMENT } from './key-parameters.js';
 
 const NEVER = 'never';
 const TTL_HELP = '`ttl`: the time until the key expires, in milliseconds, or null if the key has no expiry.';
@@ -11,6 +12,7 @@ const TTL_HELP = '`ttl`: the time until the key expires, in milliseconds, or nul
 interface KeyExpiry {
   readonly key: string;
   readonly ttl: number | null;
+  readonly evictable?: boolean | null;
 }
 
 export const COUNTER_COMMANDS = {
@@ -53,14 +55,16 @@ export const COUNTER_COMMANDS = {
     arguments: [KEY_ARGUMENT],
     supportsFence: true,
     effect: 'reads',
-    returns: '{key, ttl}',
+    returns: '{key, ttl, evictable}',
     help: 'show the time until a key expires',
-    details: `If the key does not exist, the result is null and the JSON reply has "found": false. --raw prints the milliseconds, or \`${NEVER}\`.\n${TTL_HELP}`,
+    details: `If the key does not exist, the result is null and the JSON reply has "found": false. --raw prints the milliseconds, or \`${NEVER}\`.\n${TTL_HELP}\n${EVICTABLE_HELP}`,
     examples: ['ttl seat'],
     format: 'record',
     async run({ arguments: { key } }, call): Promise<CommandOutcome<KeyExpiry | null>> {
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) => cluster.cache().ttl(key, options));
-      return entry === undefined ? { ...toOutcome(null), found: false } : toOutcome({ key, ttl: toTtlField(entry) });
+      if (entry === undefined) return { ...toOutcome(null), found: false };
+      const { evictable } = await inspectKey(await call.cluster(), key, call.callOptions(undefined));
+      return toOutcome({ key, ttl: toTtlField(entry), evictable });
     },
     rawValues: (result) => [result?.ttl ?? NEVER],
     successText: describeExpiry,
@@ -114,8 +118,8 @@ function toTtlField(ttl_ms: number): number | null {
   return Number.isFinite(ttl_ms) ? ttl_ms : null;
 }
 
-function describeExpiry({ key, ttl }: KeyExpiry): string {
-  return `key ${key} ${describeTtl(ttl)}`;
+function describeExpiry({ key, ttl, evictable }: KeyExpiry): string {
+  return `key ${key} ${describeTtl(ttl)}${evictable ? '; it is evictable, so the cluster can delete it to make room' : ''}`;
 }
 
 function describeTtl(ttl: number | null): string {

@@ -1,5 +1,8 @@
 /** The arguments and flags that several commands for keys share. */
 
+export const EVICTABLE_HELP =
+  '`evictable`: true if the cluster can delete the key to make room; null if that could not be determined.';
+
 export const KEY_ARGUMENT = { name: 'key', kind: 'key', help: 'the name of the key' } as const;
 export const VALUE_ARGUMENT = { name: 'value', kind: 'value', help: 'the value to store under the key' } as const;
 export const EVICTABLE_FLAG = {

@@ -68,10 +68,13 @@ describe('CLI cache commands', () => {
     };
     const context = createCommandContext(Object.assign(new FakeCluster(), { cache: () => cache }));
     const first = await runLine(context, 'keys user: --n 2');
-    expect(first.result).to.deep.equal([{ key: 'user:1' }, { key: 'user:2' }]);
+    expect(first.result).to.deep.equal([
+      { key: 'user:1', evictable: null },
+      { key: 'user:2', evictable: null },
+    ]);
     expect(first.notes).to.deep.equal(['more keys exist: continue with `keys user: --after user:2`']);
     const rest = await runLine(context, 'keys user: --after user:2');
-    expect([rest.result, rest.notes]).to.deep.equal([[{ key: 'user:30' }], undefined]);
+    expect([rest.result, rest.notes]).to.deep.equal([[{ key: 'user:30', evictable: null }], undefined]);
     expect([first, rest].map((reply) => JSON.parse(renderJson(reply)).truncated)).to.deep.equal([true, false]);
   });
 

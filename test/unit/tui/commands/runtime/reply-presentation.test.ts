@@ -42,7 +42,7 @@ describe('success message of a command', () => {
     ],
     ['get img/logo.png', { size: 12_300, from: 'n2', to: 'logo.png' }, 'downloaded 12.3 kB to logo.png from n2'],
     ['rm img/logo.png', { path: 'img/logo.png', version: 7 }, FILE_DELETED_MESSAGE],
-    ['evict never', { key: 'never', state: 'I' }, 'evicted never from the cache of n1'],
+    ['evict never', { key: 'never', state: 'I' }, 'dropped the copy of never from the cache of n1'],
     ['kill n1', { node: 'n1', state: 'killed', pid: null }, 'killed n1: `start n1` restarts it'],
     ['transfer n2 --all', [{}, {}], 'transferred the leadership of 2 groups to n2'],
     ['heal', { faults: [] }, 'no active faults'],

@@ -54,15 +54,15 @@ describe('eviction events', () => {
     report({ evictions: [eviction('city', 'M', 1)] });
     report({ evictions: [eviction('city', 'M', 1), eviction('seat', 'S', 1)] });
     expect(texts()).to.deep.equal([
-      'n1 wrote back and evicted city (M): cache full',
-      'n1 evicted clean key seat (S), no write-back: cache full',
+      'n1 wrote back and dropped its copy of city (M): cache full',
+      'n1 dropped its clean copy of seat (S), no write-back: cache full',
     ]);
   });
 
   it('ignore the evictions before the first report, and count anew after a restart', () => {
     const { report, texts } = createFixture({ evictions: [eviction('old', 'M', 70)] });
     report({ evictions: [eviction('new', 'M', 2)] });
-    expect(texts()).to.deep.equal(['n1 wrote back and evicted new (M): cache full (and 1 more)']);
+    expect(texts()).to.deep.equal(['n1 wrote back and dropped its copy of new (M): cache full (and 1 more)']);
   });
 
   it('mask a session ID in a key', () => {
@@ -78,7 +78,7 @@ describe('eviction events', () => {
       report({ evictions: [eviction(`k${i}`, 'M', i)] });
     }
     expect(texts()).to.have.lengthOf(3);
-    expect(texts()[2]).to.equal('n1 wrote back and evicted k100 (M): cache full (and 97 more)');
+    expect(texts()[2]).to.equal('n1 wrote back and dropped its copy of k100 (M): cache full (and 97 more)');
   });
 
   it('do not displace other events if they recur slowly', () => {

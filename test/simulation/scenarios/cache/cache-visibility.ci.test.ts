@@ -1,0 +1,129 @@
+/** Tests what nodes and commands report about loads, evictable keys and lost `memory` writes. */
+import { expect } from 'chai';
+import { DEFAULT_CACHE_SETTINGS } from '../../../../node/cache/node-cache.js';
+import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
+import type { Cluster } from '../../../../protocol/client/types.js';
+import { hashSecret } from '../../../../protocol/secrets/secret.js';
+import { summarizeReply } from '../../../../tui/commands/runtime/reply-presentation.js';
+import { createCommandContext, runLine } from '../../../support/tui/command-fakes.js';
+import { SimulatedCluster } from '../../cluster/cluster.js';
+import { expectFailure, makeLeader, STEP_TIMEOUT_MS } from '../scenario-helpers.js';
+
+describe('the reports about the cache', () => {
+  let cluster: SimulatedCluster;
+  let client: Cluster;
+
+  async function start(cache = {}, versionOfN3 = NEWEST_ENTRY_VERSION): Promise<void> {
+    cluster = new SimulatedCluster(1, { shards: 1, cache: { ...DEFAULT_CACHE_SETTINGS, flush_ms: 60_000, ...cache } });
+    cluster.network.hasCertificates = true;
+    cluster.machine('n3').entriesVersion = versionOfN3;
+    cluster.start(...cluster.ids);
+    await makeLeader(cluster, 'n1', 'c', 's0');
+    client = await cluster.result(cluster.client('operator'));
+    await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
+    await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), STEP_TIMEOUT_MS);
+  }
+
+  const run = (line: string, user = client) => cluster.result(runLine(createCommandContext(user), line));
+  const resultOf = async <T>(line: string, user = client) => (await run(line, user)).result as T;
+  const states = () => cluster.ids.map((id) => cluster.node(id).state());
+
+  async function startLoads(key: string, ...names: string[]): Promise<void> {
+    for (const name of names) {
+      const cache = (await cluster.result(cluster.client(name, { timeout_ms: 80_000 }))).cache();
+      cache.getOrSet(key, () => new Promise(() => {}), { load_timeout_ms: 80_000 }).catch(() => {});
+      await cluster.advance(1000);
+    }
+  }
+
+  it('name the loader of a missing key, its duration and its waiters, also after a failover', async () => {
+    await start();
+    await startLoads('report', 'web-1', 'web-2', 'web-3');
+    await makeLeader(cluster, 'n2', 's0');
+    const { load } = await resultOf<{ load: { age: number } }>('line report');
+    expect(load).to.include({ client: 'web-1', waiting: 2 });
+    expect(load.age).to.be.at.least(2900);
+    const text = /^key report is being loaded by web-1 for .*s, 2 waiting$/;
+    expect(summarizeReply(await run('line report'))).to.match(text);
+    expect((await run('read report --full')).notes?.[0]).to.match(text);
+    expect((await resultOf<object[]>('lines'))[0]).to.nested.include({ key: 'report', 'load.client': 'web-1' });
+    expect((await resultOf<object[]>('cache'))[1]).to.include({ loading: 1, load_waiters: 2 });
+    expect(states().map(({ cache }) => cache?.loads?.longest.length)).to.eql([0, 1, 0]);
+    await run('write report 1');
+    expect(await resultOf('line report')).to.include({ load: null });
+  });
+
+  it('omit the duration of a load while a member runs 0.8.0', async () => {
+    await start({}, NEWEST_ENTRY_VERSION - 1);
+    await startLoads('report', 'web-1');
+    expect(await resultOf('line report')).to.nested.include({ 'load.client': 'web-1', 'load.age': null });
+  });
+
+  it('bound the listed loads, and count all of them', async () => {
+    await start();
+    for (let i = 0; i < 120; i++) await cluster.result(client.command('line.load', [60_000, true], { key: `k${i}` }));
+    const { result, truncated } = await run('lines');
+    expect([(result as object[]).length, truncated]).to.eql([100, true]);
+    expect(states()[0]?.cache?.loads).to.nested.include({ keys: 120, 'longest.length': 8, 'longest[0].key': 'k0' });
+  });
+
+  it('show the evictable mark of an unflushed write, and leave the write unflushed', async () => {
+    await start();
+    for (const evictable of [true, false]) {
+      await cluster.result(client.cache().set('page', 1, { evictable: !evictable, durability: 'quorum' }));
+      await cluster.result(client.cache().set('page', 2, { evictable }));
+      for (const line of ['read page --full', 'ttl page', 'line page'])
+        expect(await resultOf(line), line).to.include({ evictable });
+      expect(await resultOf('keys')).to.eql([{ key: 'page', evictable }]);
+      expect(states()[0]?.cache?.modified).to.equal(1);
+      expect(states()[0]?.cache?.changes[0]?.evictable ?? false).to.equal(evictable);
+    }
+  });
+
+  it('show a restricted user the evictable mark of their own keys only', async () => {
+    await start();
+    const secret = `ann@sim/${'x'.repeat(43)}`;
+    await cluster.result(client.command('user.set', ['ann', [['read', 'key', 'own*']], 0, hashSecret(secret), 0]));
+    await cluster.advance(200);
+    const ann = await cluster.result(
+      cluster.client('ann', {}, { user: 'ann', secret: () => Buffer.from(secret), trust: null }),
+    );
+    await run('write own 1 --evictable');
+    expect(await resultOf('ttl own', ann)).to.include({ evictable: true });
+    await run('write other 1');
+    const lines = await cluster.result(
+      ann.admin('lines', { key: 'own', keys: ['other'], loads: true }, { node: 'n1' }),
+    );
+    expect((lines.value as string[][]).map(([key]) => key)).to.eql(['own']);
+    expect((await expectFailure(cluster, ann.admin('lines', { keys: ['other'] }))).code).to.equal('FORBIDDEN');
+    const inspection = ann.read('line.inspect', [['own', 'other']], { group: 's0' });
+    expect((await expectFailure(cluster, inspection)).code).to.equal('FORBIDDEN');
+  });
+
+  it('attribute each eviction to one node', async () => {
+    await start({ flush_ms: 50, evictable_bytes: 50_000 });
+    for (let i = 0; i < 20; i++)
+      await cluster.result(client.cache().set(`p${i}`, Buffer.alloc(10_000), { evictable: true }));
+    await cluster.advance(1000);
+    const evicted = 20 - (await resultOf<object[]>('keys')).length;
+    expect(evicted).to.be.above(0);
+    expect(states().map(({ evictable }) => evictable?.latest?.count)).to.eql([evicted, undefined, undefined]);
+  });
+
+  it('log a loss of writes once per node, and keep it in the status after a further restart', async () => {
+    await start();
+    const restartAll = async () => {
+      for (const id of cluster.ids) cluster.kill(id);
+      await cluster.advance(30_000);
+      cluster.start(...cluster.ids);
+      await cluster.advance(15_000);
+    };
+    const records = () => [...cluster.faultCounts].filter(([name]) => name.startsWith('unflushed writes lost'));
+    for (const key of ['a', 'b', 'c', 'd', 'e']) await run(`write ${key} 1`);
+    await restartAll();
+    expect(records()).to.eql([['unflushed writes lost: 5 a,b,c', 3]]);
+    await restartAll();
+    expect(records()).to.eql([['unflushed writes lost: 5 a,b,c', 3]]);
+    for (const { cache_losses } of states()) expect(cache_losses?.[0]).to.include({ count: 5, since_start: false });
+  });
+});
