@@ -128,8 +128,12 @@ function applyUserAction(state: BrowserState, action: UserAction, screen: Browse
       return { ...state, isEditingFilter: false };
     case 'filter.clear':
       return { ...setFilter(state, ''), isEditingFilter: false };
-    case 'filter.type':
-      return setFilter(state, (list.filter + action.text.replace(/\p{Cc}/gu, '')).slice(0, FILTER_LENGTH_MAX));
+    case 'filter.type': {
+      const filter = list.filter + action.text.replace(/\p{Cc}/gu, '');
+      if (filter.length <= FILTER_LENGTH_MAX) return setFilter(state, filter);
+      const text = `input rejected: a filter can have at most ${FILTER_LENGTH_MAX} characters`;
+      return { ...state, notice: { text, isGood: false } };
+    }
     case 'filter.shorten':
       return setFilter(state, action.extent === 'all' ? '' : [...list.filter].slice(0, -1).join(''));
     case 'sort': {
