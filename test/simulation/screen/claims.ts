@@ -7,7 +7,16 @@ import { NodeCard } from '../../../tui/screen/view/NodeCard.js';
 import { describeNode } from '../../../tui/screen/view/node-display.js';
 import { rowText, type ScreenRow } from '../../../tui/screen/view/row.js';
 import { createTheme } from '../../../tui/screen/view/theme.js';
-import { CACHED_KEYS, findSides, hasConnectedMajority, type NodeTruth, type Truth } from './ground-truth.js';
+import {
+  CACHED_KEYS,
+  findSides,
+  hasConnectedMajority,
+  lostGroups,
+  type NodeTruth,
+  type Truth,
+} from './ground-truth.js';
+import { type EventHistory, outageClaims } from './history-claims.js';
+import { panelClaims } from './panel-claims.js';
 import type { CommandResults } from './simulated-screen.js';
 
 const theme = createTheme({ ascii: true, colour: false });
@@ -24,9 +33,9 @@ export interface SettledStep extends Truth {
   readonly history: readonly Truth[];
 }
 
-type Claim = readonly [subject: string, displayed: unknown, actual: unknown];
+export type Claim = readonly [subject: string, displayed: unknown, actual: unknown];
 
-export function findFalseClaims(step: SettledStep, frame: string): string[] {
+export function findFalseClaims(step: SettledStep, frame: string, events: EventHistory): string[] {
   return [
     ...step.groups.map(
       (group): Claim => [`${group.id} commits`, group.leader !== null, hasConnectedMajority(step, group)],
@@ -35,6 +44,9 @@ export function findFalseClaims(step: SettledStep, frame: string): string[] {
     ...sideClaims(step, frame),
     ...step.nodes.flatMap((node) => [...cardClaims(step, node), ...nodeRowClaims(step, node)]),
     ...eventClaims(step),
+    ...events.takeClaims(step),
+    ...outageClaims(step),
+    ...panelClaims(step),
     ...healthClaims(step),
     ...cacheClaims(step),
   ]
@@ -45,7 +57,6 @@ export function findFalseClaims(step: SettledStep, frame: string): string[] {
 const idsOf = (items: readonly { readonly id: string }[]) => items.map(({ id }) => id);
 const namesIn = (text = ''): string[] => text.match(/\b(?:c|[ns]\d)\b/g) ?? [];
 const textOf = (rows: readonly ScreenRow[]) => rows.map((row) => rowText(row, theme)).join('\n');
-const lostGroups = ({ groups }: Truth) => idsOf(groups.filter(({ leader }) => leader === null));
 const groupsLedBy = ({ groups }: Truth, id: string) => idsOf(groups.filter(({ leader }) => leader === id));
 const isRunning = ({ nodes }: Truth, id: string) => nodes.some((node) => node.id === id && node.process === 'running');
 const peersOf = ({ nodes }: Truth, id: string) => nodes.find((node) => node.id === id)?.peers ?? [];
@@ -129,6 +140,7 @@ function* nodeRowClaims(step: SettledStep, { id, process, peers }: NodeTruth): G
 function* eventClaims(step: SettledStep): Generator<Claim> {
   const previous = step.history.at(-1) ?? step;
   const texts = eventsOf(step);
+  const lastPartition = texts.findLast((text) => text.includes('have no quorum'));
   for (const text of texts) {
     const event = `event "${text}"`;
     const [id = ''] = namesIn(text);
@@ -137,7 +149,8 @@ function* eventClaims(step: SettledStep): Generator<Claim> {
     if (/^n\d is isolated/.test(text)) yield [`${event}, peers`, [], peersOf(step, id)];
     if (/^n\d is back/.test(text)) yield [`${event}, running`, true, isRunning(step, id)];
     const lost = /(\d+) of \d+ groups ha(?:ve|s) no quorum/.exec(text);
-    if (lost !== null) yield [`${event}, lost groups`, Number(lost[1]), lostGroups(step).length];
+    if (lost !== null && text === lastPartition)
+      yield [`${event}, lost groups`, Number(lost[1]), lostGroups(step).length];
     const taken = /took over its (\d+ )?group/.exec(text);
     if (taken !== null) yield [`${event}, led groups`, Number(taken[1] ?? 1), groupsLedBy(previous, id).length];
     yield [`${event}, election in progress`, text.includes('Electing'), false];

@@ -33,6 +33,10 @@ export interface Truth {
   readonly groups: readonly GroupTruth[];
 }
 
+export function lostGroups({ groups }: Truth): string[] {
+  return groups.flatMap(({ id, leader }) => (leader === null ? id : []));
+}
+
 export function runningNodes(cluster: SimulatedCluster): string[] {
   return cluster.ids.filter((id) => cluster.machine(id).process?.paused === false);
 }

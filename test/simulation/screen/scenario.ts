@@ -8,6 +8,7 @@ import { SimulatedCluster } from '../cluster/cluster.js';
 import { waitForLeader } from '../scenarios/scenario-helpers.js';
 import { findFalseClaims, type SettledStep } from './claims.js';
 import { CACHED_KEYS, inspectNodes, probeGroups, queueIn, runningNodes, type Truth } from './ground-truth.js';
+import { EventHistory } from './history-claims.js';
 import { RandomFaults } from './random-faults.js';
 import { SimulatedScreen } from './simulated-screen.js';
 
@@ -24,6 +25,8 @@ const isServed = ({ leader }: Truth['groups'][number]) => leader !== null;
 /** The situations in which a wrong model would make a false claim. */
 const SITUATIONS: Readonly<Record<string, (step: SettledStep) => boolean>> = {
   'a healed cluster': ({ nodes }) => nodes.every(({ peers }) => peers.length === nodes.length - 1),
+  'a recovery from an outage': ({ groups, history }) =>
+    groups.every(isServed) && history.some((truth) => !truth.groups.every(isServed)),
   'no available group': ({ groups }) => !groups.some(isServed),
   'some unavailable groups': ({ groups }) => groups.some(isServed) && !groups.every(isServed),
   'a leader on the smaller side': ({ nodes }) =>
@@ -55,6 +58,9 @@ export async function checkScreenSeed(seed: number): Promise<string[]> {
   const [prober, user] = [await connect('prober'), await connect('user')];
   const faults = new RandomFaults(cluster, isInjected ? user : null);
   const observe = () => observeSettled(cluster, faults, screen, prober);
+  const events = new EventHistory();
+  screen.onAction = () => events.observe(screen.store.get().feed);
+  await fillPanels(cluster, user);
   await accessKeys(cluster, user);
   const history: Truth[] = [await observe()];
   const changes: string[] = [];
@@ -70,7 +76,7 @@ export async function checkScreenSeed(seed: number): Promise<string[]> {
     if (cluster.randomBelow(2) === 0) await accessKeys(cluster, user);
     const step = { ...(await observe()), isLocal, startedAt, history: [...history] };
     stopLoad();
-    const claims = findFalseClaims(step, await renderState(step.state));
+    const claims = findFalseClaims(step, await renderState(step.state), events);
     if (claims.length > 0) failures.push(`after ${changes.join('; ')}`, describeGroups(step), ...claims);
     reached.push(...SITUATION_NAMES.filter((name) => SITUATIONS[name]?.(step)));
     history.push(step);
@@ -105,6 +111,11 @@ async function observeSettled(
 
 function describeGroups({ groups }: Truth): string {
   return groups.map(({ id, voters, leader }) => `${id} (${voters.join(' ')}): ${leader ?? 'unavailable'}`).join(', ');
+}
+
+async function fillPanels(cluster: SimulatedCluster, client: Cluster): Promise<void> {
+  await cluster.result(client.lock('deploy').acquire());
+  await cluster.result(client.files.put('readme', Buffer.from('text')));
 }
 
 /** Reads or writes each key on a random node. */

@@ -29,6 +29,8 @@ export interface CommandResults {
 
 export class SimulatedScreen {
   readonly store: ScreenStore;
+  /** Called before each action, and thus once in each state of the screen. */
+  onAction = () => {};
   readonly #cluster: SimulatedCluster;
   readonly #isLocal: boolean;
   readonly #context: CommandContext;
@@ -40,7 +42,9 @@ export class SimulatedScreen {
       wall: () => cluster.wallTime,
       after: (ms, task) => cluster.time.schedule(ms, task, null),
     };
-    this.store = new ReducerStore(initialScreenState('sim', false, clock.now()), reduceScreen, clock);
+    this.store = new ReducerStore(initialScreenState('sim', false, clock.now()), reduceScreen, clock, () =>
+      this.onAction(),
+    );
     this.store.dispatch({ kind: 'resize', columns: 160, rows: 50 });
     this.#cluster = cluster;
     this.#isLocal = isLocal;
