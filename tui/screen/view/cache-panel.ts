@@ -3,19 +3,24 @@
 import { describeLoader } from '../../format/cache-text.js';
 import { describeEvictableUsage } from '../../format/evictable-usage.js';
 import { type CacheKeyView, NO_LEASE_TEXT, selectKeysWithLoads } from '../state/cache-keys.js';
+import { isGroupAvailable, isShardAvailable, selectGroups } from '../state/group-summaries.js';
 import type { NodeView, ScreenState } from '../state/screen-state.js';
 import { isLive, sortedNodes } from '../state/selectors.js';
 import { cacheStateStyle, styleCacheStates } from './cache-states.js';
 import { fittedColumn, type LivePanel, listPanel, type PanelColumn } from './live-panel.js';
 import { maskSessionIds } from './masked-names.js';
-import { dim, type ScreenRow, span, type TextSpan } from './row.js';
+import { dim, LAST_KNOWN_MARK, type ScreenRow, span, type TextSpan } from './row.js';
 import type { Theme } from './theme.js';
 
 const CHANGE_HIGHLIGHT_MS = 1500;
 /** The cells that a summary needs for one key and the count of the others. */
 const KEY_SUMMARY_WIDTH_MIN = 20;
 
-const KEY_LIST = listPanel(selectKeysWithLoads, cacheColumns, keySummaryRow);
+const KEY_LIST = listPanel<CacheKeyView>(
+  (state) => selectKeysWithLoads(state).map((view) => ({ ...view, isLastKnown: !isShardAvailable(state, view.key) })),
+  cacheColumns,
+  keySummaryRow,
+);
 
 /** If the cluster has evictable keys, their budget is the first entry. */
 export const CACHE_PANEL: LivePanel = {
@@ -38,11 +43,13 @@ export const CACHE_PANEL: LivePanel = {
   },
 };
 
-function budgetText(state: ScreenState, width?: number): string {
+function budgetText(state: ScreenState, width = Number.POSITIVE_INFINITY): string {
   const usages = sortedNodes(state)
     .filter((node) => isLive(state, node))
     .flatMap(({ id, told }) => (told.evictable ? { ...told.evictable, node: id } : []));
-  return describeEvictableUsage(usages, width);
+  const mark = selectGroups(state).every(({ id }) => isGroupAvailable(state, id)) ? '' : LAST_KNOWN_MARK.text;
+  const text = describeEvictableUsage(usages, width - mark.length);
+  return text && text + mark;
 }
 
 function cacheColumns(width: number, _: unknown, state: ScreenState, theme: Theme): PanelColumn<CacheKeyView>[] {
