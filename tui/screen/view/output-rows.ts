@@ -1,5 +1,6 @@
 /** Renders the TUI's output as rows: each command line, its reply, and the responding node with the latency. */
 
+import { formatRequestedOutput } from '../../commands/runtime/render.js';
 import type { Reply } from '../../commands/runtime/reply.js';
 import {
   cacheStatePatternOf,
@@ -135,10 +136,12 @@ function runningRow(entry: Extract<OutputEntry, { form: 'running' }>, theme: The
 /** Renders a reply: its result at the left, the responding node at the right or below, then any trace and notes. */
 export function replyRows(reply: Reply, width: number, theme: Theme): ScreenRow[] {
   const notes = (reply.notes ?? []).flatMap((note) => noteRows(note, 'warn', width - INDENT * 2)).map(indentRow);
+  const requested = formatRequestedOutput(reply)?.flatMap((line) => wholeTextRows(line, width - INDENT * 2));
   const trace = (reply.trace === undefined ? [] : formatTrace(reply.trace)).flatMap((line) =>
     wrapRow([span(line)], width - INDENT * 2, theme),
   );
-  return [...(reply.ok ? successRows : errorRows)(reply, width, theme), ...trace.map(indentRow), ...notes];
+  const rows = requested?.map(indentRow) ?? (reply.ok ? successRows : errorRows)(reply, width, theme);
+  return [...rows, ...trace.map(indentRow), ...notes];
 }
 
 function successRows(original: Reply, width: number, theme: Theme): ScreenRow[] {
@@ -323,8 +326,13 @@ function formatValueSize(value: unknown): string {
 
 /** Renders a value in input syntax. It is never truncated, because a dequeued message may exist nowhere else. */
 function wholeValueRows(value: unknown, width: number): ScreenRow[] {
+  return wholeTextRows(formatValue(value), width);
+}
+
+function wholeTextRows(whole: string, width: number): ScreenRow[] {
+  if (whole === '') return [[span('')]];
   // Sanitize in pieces, because `sanitize` truncates long texts.
-  const text = (formatValue(value).match(/.{1,16384}/gsu) ?? []).map(sanitize).join('');
+  const text = (whole.match(/.{1,16384}/gsu) ?? []).map(sanitize).join('');
   return wrapWholeText(text, Math.max(1, width)).map((line): ScreenRow => [span(line)]);
 }
 
