@@ -7,6 +7,7 @@ import { describeFaults, describeRepair } from '../../health/fault-text.js';
 import { describeStopReason } from '../../health/integrity-problems.js';
 import { describeNetwork, isSingleIsolation } from '../../health/partition-text.js';
 import { compareNames, formatList } from '../../syntax/names.js';
+import { cacheLossEvents } from './cache-loss-events.js';
 import { deadlockEvents } from './deadlock-events.js';
 import { deriveEvictions } from './eviction-events.js';
 import { selectGroups, selectModel } from './group-summaries.js';
@@ -39,6 +40,7 @@ export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[
     ...outageEvents(before, after),
     ...quorumEvents(before, after),
     ...leaderEvents(before, after),
+    ...cacheLossEvents(before, after),
     ...deadLetterEvents(before, after),
     ...lockWaiterEvents(before, after),
   ];
