@@ -1,6 +1,7 @@
 /** Tests how the TUI and `doctor` present lost `memory` writes, evicted keys, loads and delayed erasures. */
 import { expect } from 'chai';
 import type { CacheLoss, NodeState, NodeStateDelta } from '../../../../../protocol/schema/node-state.js';
+import type { MemberStatus } from '../../../../../tui/health/cluster-status.js';
 import { selectKeysWithLoads } from '../../../../../tui/screen/state/cache-keys.js';
 import { cacheLossEvents } from '../../../../../tui/screen/state/cache-loss-events.js';
 import { deriveEvictions } from '../../../../../tui/screen/state/eviction-events.js';
@@ -29,7 +30,9 @@ function createScreen() {
 
 function findingsOf(state: Partial<NodeState>): string[] {
   const diagnose = (fields: Partial<NodeState>) => {
-    const members = ['n1', 'n2'].map((id) => ({ id, address: '', local: undefined, state: nodeState(id, fields) }));
+    const members = ['n1', 'n2'].map(
+      (id): MemberStatus => ({ id, address: '', condition: 'up', reason: '', state: nodeState(id, fields) }),
+    );
     return diagnoseCluster({ cluster: '', members, groups: [] }, new Map()).map(({ what }) => what);
   };
   const others = diagnose({});
