@@ -13,6 +13,7 @@ import {
 import { ORDER_FENCE } from '../../protocol/schema/services/queues/bullmq-format.js';
 import { decodeEnvelope } from '../../protocol/wire/envelope.js';
 import type { MessageOf, WireMessage } from '../../protocol/wire/messages.js';
+import { keysOfLinesRequest } from '../cache/admin-requests.js';
 import type { RequestDescription } from '../network/client.js';
 
 /** Chunks belong to no file name, so a user who can read any file can read every chunk whose hash they know. */
@@ -103,9 +104,8 @@ function operationAccess(operation: number, body: Buffer, name: string, fence: s
 }
 
 function adminPermissions({ word: command, argument }: MessageOf<'admin'>): readonly AccessRequirement[] {
-  // If `lines` names a key, the response is about that key only.
-  const key = command === 'lines' ? (argument as { key?: unknown } | null)?.key : undefined;
-  if (typeof key === 'string' && key !== '') return [readAccess('key', key)];
+  const keys = command === 'lines' ? keysOfLinesRequest(argument) : [];
+  if (keys.length > 0) return keys.map((key) => readAccess('key', key));
   if (command === INVITED_COMMAND) return [{ level: 'join' }];
   if (command === 'backup' || (command === 'cache' && isFullFlush(argument))) return BACKUP_ACCESS;
   // A trace reveals only the timings of the user's own requests and of log entries, not their contents.

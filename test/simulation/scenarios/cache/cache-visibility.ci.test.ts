@@ -90,7 +90,9 @@ describe('the reports about the cache', () => {
     );
     await run('write own 1 --evictable');
     expect(await resultOf('ttl own', ann)).to.include({ evictable: true });
+    await run('write own2 1');
     await run('write other 1');
+    expect((await resultOf<{ evictable: boolean }[]>('keys', ann)).map((row) => row.evictable)).to.eql([true, false]);
     const lines = await cluster.result(
       ann.admin('lines', { key: 'own', keys: ['other'], loads: true }, { node: 'n1' }),
     );
