@@ -1,4 +1,20 @@
-/** Tests that data directories on which release 0.2.0 could not start now open with all their data. */
+/**
+ * Tests that data directories on which release 0.2.0 could not start now open with all their data. Each fixture in
+ * `test/unstartable/` comes from a cluster with three nodes and two shards, and contains the queue `other`, the key
+ * `city`, the semaphore `pool` and the file `notes.txt`.
+ *
+ * - `listen.tar.gz`: Queue `jobs` retained 14,000 events, and a client requested 20,000 with the operation
+ *   `queue.listen`. Every node crashed, and crashed again at its next start.
+ * - `rows.tar.gz`: A schedule with priority 10 produced a message. User `forever` got a TTL of 2^53 - 1 ms. Keys `huge`
+ *   and `deleted` got version 2^53 - 1 through `line.give`, the operation with which a cache writes a key back; then
+ *   `huge` was written and `deleted` was deleted. After a checkpoint, one more message was enqueued and the nodes were
+ *   stopped.
+ * - `rows.backup`: A backup of the cluster in `rows.tar.gz`, taken before the last message was enqueued.
+ * - `store-quarantined.tar.gz`: The cluster in `rows.tar.gz` after two more starts. Every node has quarantined its
+ *   state store as `base.damaged-1`, and waits to resync from the others.
+ * - `log-quarantined.tar.gz`: Made like `store-quarantined.tar.gz`, but with 64 KiB log segments. The log no longer
+ *   began at the first entry, so every node has also quarantined its log as `log.damaged-1`.
+ */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

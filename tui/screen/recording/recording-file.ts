@@ -1,4 +1,13 @@
-/** Reads and writes recording files: gzipped JSON Lines, in the format that tui/README.md documents. */
+/**
+ * Reads and writes recording files, which are gzipped JSON Lines. `ms` is a monotonic time, and `date` Unix time in ms.
+ *
+ * - `{"recording":1,"opens":ms,"focus":"auto"}` is the first line: the format version, the moment at which the replay
+ *   opens (null for the end), and the selected Raft group.
+ * - `{"entry":...}` is an output entry with its `id`: a command line and its response.
+ * - `{"at":ms,"wall":date,"known":...}` is the complete state of the TUI, every 5 s. A reader can start at any of them.
+ * - `[ms, date, update]` is one update. One of kind `observation` holds an event of the library's `cluster.observe`.
+ * - `{"end":true}` is the last line. A file without it is truncated.
+ */
 import { readFileSync } from 'node:fs';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { ConcordError } from '../../../protocol/errors.js';
