@@ -4,8 +4,8 @@ import { either, type FieldValue, flag, list, oneOf, orNull, tuple, u32, u53 } f
 import { identifier, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
-import { NO_PERMISSION, readAccess, writeAccess } from '../primitives/permissions.js';
-import { EVICTABLE, EXPIRY, formatEvictable, KEY, KEY_NAMING, NEW_VALUE } from './cache.js';
+import { NO_PERMISSION, readAccess } from '../primitives/permissions.js';
+import { EVICTABLE, EXPIRY, formatEvictable, KEY, KEY_NAMING, NEW_VALUE, WRITES_KEY } from './cache.js';
 import { formatCounted, formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
 import { command, limit, read } from './service.js';
 
@@ -15,7 +15,6 @@ const limits = {
   inspected_keys_max: limit(256, 'Keys in one `line.inspect`.'),
 };
 
-const KEY_WRITE_ACCESS = { fromName: (name: string) => writeAccess('key', name) };
 const LEASE = param('lease', identifier('lease', u53), 'the ID from `line.lease`');
 const LEASE_TTL = param(
   'ttl_ms',
@@ -51,8 +50,7 @@ export const LOAD_SERVICE = {
       needsKeepalive: true,
       lasting: ['wait', 'hold'],
       since: 8,
-      needs: KEY_WRITE_ACCESS,
-      nameRule: KEY_NAMING,
+      ...WRITES_KEY,
       supersededBy: 'line.load',
       argument: params(LEASE_TTL),
       result: tuple(oneOf('granted', 'retry', 'bypass'), u53),
@@ -64,8 +62,7 @@ export const LOAD_SERVICE = {
       needsKeepalive: true,
       lasting: ['wait', 'hold'],
       since: 9,
-      needs: KEY_WRITE_ACCESS,
-      nameRule: KEY_NAMING,
+      ...WRITES_KEY,
       argument: params(LEASE_TTL, param('waits', flag, 'wait for the end of a lease that the key has')),
       result: either(tuple(VERDICT, u53), tuple(VERDICT, u53, AWAITED_LOAD)),
       description:
@@ -75,9 +72,8 @@ export const LOAD_SERVICE = {
     'line.fill': command(150, {
       lasting: ['wait'],
       since: 8,
-      needs: KEY_WRITE_ACCESS,
+      ...WRITES_KEY,
       grows: true,
-      nameRule: KEY_NAMING,
       argument: params(LEASE, NEW_VALUE, EXPIRY, EVICTABLE),
       result: tuple(u53),
       description:
