@@ -11,7 +11,10 @@ import { coerceToNumber } from './yaml-numbers.js';
 export interface Expectation {
   /** The command must fail with this error code, or with one of these codes. */
   readonly error?: ErrorCode | readonly ErrorCode[] | undefined;
-  /** Whether `field` must be empty: nothing was found, the field is null or absent, or a list has no rows. */
+  /**
+   * Whether `field` must be empty: nothing was found, the field is null or absent, or a list has no rows. Beside an
+   * operator such as `equals`, it tests the result instead, as released batch files expect.
+   */
   readonly empty?: boolean | undefined;
   /** Path of the reply field that the comparisons apply to. Default: `result`. */
   readonly field?: string | undefined;
@@ -86,16 +89,27 @@ function checkHealth(reply: Reply): ReplyDifference | null {
   return { field: 'result', expected: { healthy: true, problems: [] }, actual: result };
 }
 
+function readField(reply: Reply, field: string): unknown {
+  return field === 'result' ? resultToJson(reply) : getReplyField(reply, field);
+}
+
+function checkEmpty(empty: boolean, field: string, reply: Reply): ReplyDifference | null {
+  const actual = readField(reply, field);
+  const isAbsent = field === 'result' ? reply.found === false : actual == null;
+  if (empty === (isAbsent || (Array.isArray(actual) && actual.length === 0))) return null;
+  return {
+    field,
+    expected: new ValueDescription(empty ? 'nothing' : 'something'),
+    actual: isAbsent ? new ValueDescription('nothing') : actual,
+  };
+}
+
 function checkConditions(expectation: Expectation, reply: Reply): ReplyDifference | null {
   const { empty, field = 'result', all = [] } = expectation;
-  const actual = field === 'result' ? resultToJson(reply) : getReplyField(reply, field);
-  const isAbsent = field === 'result' ? reply.found === false : actual == null;
-  if (empty !== undefined && empty !== (isAbsent || (Array.isArray(actual) && actual.length === 0)))
-    return {
-      field,
-      expected: new ValueDescription(empty ? 'nothing' : 'something'),
-      actual: isAbsent ? new ValueDescription('nothing') : actual,
-    };
+  const hasOperator = OPERATORS.some((name) => Object.hasOwn(expectation, name));
+  const emptiness = empty === undefined ? null : checkEmpty(empty, hasOperator ? 'result' : field, reply);
+  if (emptiness !== null) return emptiness;
+  const actual = readField(reply, field);
   for (const name of OPERATORS) {
     if (!Object.hasOwn(expectation, name)) continue;
     const operand = expectation[name];
@@ -104,7 +118,7 @@ function checkConditions(expectation: Expectation, reply: Reply): ReplyDifferenc
     return { field, expected, actual: actual === undefined ? new ValueDescription('(no such field)') : actual };
   }
   // A `field` that has no condition of its own is the default for the conditions in `all`.
-  const isFieldUsed = empty !== undefined || OPERATORS.some((name) => Object.hasOwn(expectation, name));
+  const isFieldUsed = empty !== undefined || hasOperator;
   for (const item of all) {
     const difference = findDifference(
       { ...(!isFieldUsed && { field }), ...item, error: item.error ?? expectation.error },

@@ -351,6 +351,9 @@ describe('combined expectations in batch files', () => {
     [{ field: 'result.id', empty: true }, reply, false],
     [{ all: [{ field: 'result.rows', empty: false }] }, reply, false],
     [{ field: 'result.id', all: [5, '/^5$/', { all: [{ above: 4 }] }] }, reply, true],
+    // Up to release 0.8.0, `field` always had an operator, and `empty` tested the result.
+    [{ field: 'ok', equals: true, empty: true }, createReply([]), true],
+    [{ field: 'result.owner', equals: null, empty: false }, reply, true],
     [{ field: 'result.id', all: [{ not: 5 }] }, reply, false],
     [{ all: [{ error: 'NO_LEADER' }, { field: 'error.details.group', equals: 's0' }] }, noLeaderReply, true],
     [{ field: 'truncated', equals: true }, createReply([], { truncated: true }), true],
