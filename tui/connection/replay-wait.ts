@@ -9,6 +9,8 @@ import { fetchNodeState } from './bootstrap-wait.js';
 
 /** A replay can take any time. The wait ends only if no node applies an entry for this long. */
 export const REPLAY_STALL_MS = 10_000;
+/** A node that has not connected to a majority after this long is cut off, and cannot finish its replay. */
+const CUT_OFF_MS = 2000;
 /** Most starts are over sooner, and report no progress. */
 const NOTICE_DELAY_MS = 500;
 const POLL_INTERVAL_MS = 100;
@@ -36,6 +38,7 @@ export async function waitForReplay(
   const progress = new ReplayProgress();
   const startedAt = clock.now();
   let [advancedAt, applied, shown] = [startedAt, 0, ''];
+  let cutOffSince: number | null = null;
   while (!signal?.aborted) {
     const alive = supervisor.nodes.filter(isAlive).map(({ id }) => id);
     const ids = alive.filter((id) => node === undefined || id === node);
@@ -44,6 +47,8 @@ export async function waitForReplay(
     for (const state of states) progress.update(state, alive);
     const pending = progress.listPending(ids);
     if (pending.length === 0) return;
+    cutOffSince = pending.every((id) => progress.isCutOff(id)) ? (cutOffSince ?? clock.now()) : null;
+    if (cutOffSince !== null && clock.now() - cutOffSince >= CUT_OFF_MS) return;
     if (progress.applied > applied) [advancedAt, applied] = [clock.now(), progress.applied];
     if (clock.now() - advancedAt >= REPLAY_STALL_MS) {
       onProgress?.(`no progress for ${REPLAY_STALL_MS / 1000} s: no longer waiting for ${formatList(pending)}`);
@@ -77,6 +82,8 @@ interface NodeProgress {
   readonly applied: number;
   readonly total: number;
   readonly isDone: boolean;
+  /** True if the node's remaining entries need a majority to which it is not connected. */
+  readonly isCutOff: boolean;
 }
 
 class ReplayProgress {
@@ -92,19 +99,25 @@ class ReplayProgress {
     return total === 0 ? 0 : (100 * this.applied) / total;
   }
 
-  update({ node, groups, starting = false }: NodeState, alive: readonly string[]): void {
+  update({ node, groups, members, starting = false }: NodeState, alive: readonly string[]): void {
     this.#hasSeenStart ||= starting;
     const replicas = Object.entries(groups).filter(([, { stopped, installing }]) => !stopped && !installing);
     const ends = this.#nodes.get(node)?.ends ?? new Map(replicas.map(([group, { last }]) => [group, last]));
-    let [applied, total] = [0, 0];
+    const connected = members.flatMap(({ id, connected }) => (connected ? id : []));
+    let [applied, total, isCutOff] = [0, 0, true];
     for (const [group, replica] of replicas) {
       const end = Math.min(ends.get(group) ?? 0, canCommit(replica, alive) ? replica.last : replica.commit);
       // A checkpoint covers the entries before `first`.
       const countUpTo = (index: number) => Math.max(0, index - replica.first + 1);
       applied += countUpTo(Math.min(replica.applied, end));
       total += countUpTo(end);
+      isCutOff &&= replica.applied >= end || (replica.applied >= replica.commit && !canCommit(replica, connected));
     }
-    this.#nodes.set(node, { ends, applied, total, isDone: !starting || applied === total });
+    this.#nodes.set(node, { ends, applied, total, isDone: !starting || applied === total, isCutOff });
+  }
+
+  isCutOff(id: string): boolean {
+    return this.#nodes.get(id)?.isCutOff === true;
   }
 
   /** A node that has not responded yet is awaited only while the cluster is known to be starting. */

@@ -4,7 +4,7 @@ import { REPLAY_STALL_MS, waitForReplay } from '../../../../tui/connection/repla
 import { FakeCluster, FakeSupervisor, type RecordedRequest } from '../../../support/tui/command-fakes.js';
 
 describe('waiting for the replay of the log', () => {
-  type Report = { applied: number; commit?: number; last?: number; starting?: boolean };
+  type Report = { applied: number; commit?: number; last?: number; starting?: boolean; connected?: boolean };
 
   /** Each poll takes one second. `report` returns a node's progress in a log of 100 entries. */
   async function wait(report: (poll: number, node: string) => Report, supervisor = new FakeSupervisor(), abortAt = -1) {
@@ -13,9 +13,10 @@ describe('waiting for the replay of the log', () => {
     const controller = new AbortController();
     const status = ({ options }: RecordedRequest) => {
       const node = options?.node ?? '';
-      const { starting = true, ...indexes } = report(polls, node);
+      const { starting = true, connected = true, ...indexes } = report(polls, node);
       const c = { first: 1, commit: 100, last: 100, voters: ['n1', 'n2', 'n3'], ...indexes };
-      return { node, starting, groups: { c } };
+      const members = c.voters.map((id) => ({ id, connected: connected || id === node }));
+      return { node, starting, members, groups: { c } };
     };
     const sleep = async () => {
       if (++polls === abortAt) controller.abort();
@@ -49,6 +50,14 @@ describe('waiting for the replay of the log', () => {
 
   it('does not wait for a minority', async () => {
     expect((await wait((_, node) => ({ applied: 0, starting: node === 'n3' }))).polls).to.equal(0);
+  });
+
+  it('waits only briefly for nodes that a partition keeps from committing', async () => {
+    expect((await wait(() => ({ applied: 50, commit: 50, connected: false }))).polls).to.equal(2);
+  });
+
+  it('waits for disconnected nodes while they have committed entries to apply', async () => {
+    expect((await wait((poll) => ({ applied: 10 * poll, connected: false }))).polls).to.equal(10);
   });
 
   it('does not wait for entries that cannot be committed without a quorum', async () => {
