@@ -58,6 +58,8 @@ export class InputHandler {
   readonly #deps: InputDependencies;
   readonly #clock: FrameClock;
   readonly #joiner = new LineJoiner({ isTyped: true });
+  /** The joiner's unfinished command as the prompt shows it. */
+  #pendingText = '';
   #ctrlCCount = 0;
   /** Why input was last rejected. */
   #rejection = TOO_LONG;
@@ -282,7 +284,8 @@ export class InputHandler {
     }
     const { pending } = this.#joiner;
     if (pending === null) return;
-    if (pending.length < LINE_LENGTH_MAX) this.#setLine(`${pending.trimEnd()} `);
+    this.#pendingText = `${pending.trimEnd()} `;
+    if (pending.length < LINE_LENGTH_MAX) this.#setLine(this.#pendingText);
     else this.#discardLine(TOO_LONG);
   }
 
@@ -294,9 +297,10 @@ export class InputHandler {
 
   /** The start of the input line that earlier lines of the same command have left there, or null. */
   get #continuedText(): string | null {
-    const { pending } = this.#joiner;
-    const text = pending === null ? null : `${pending.trimEnd()} `;
-    return text !== null && this.#state.editor.line.text.startsWith(text) ? text : null;
+    if (this.#joiner.pending === null) return null;
+    // This runs for each read of a paste, and `startsWith` is far slower than `===` on a long line.
+    const start = this.#state.editor.line.text.slice(0, this.#pendingText.length);
+    return start === this.#pendingText ? start : null;
   }
 
   #setLine(text: string): void {
