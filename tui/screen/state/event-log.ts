@@ -1,7 +1,7 @@
 /** Derives the entries of the TUI's event log by comparing two consecutive screen states. */
 
 import { ownValue } from '../../../protocol/util/records.js';
-import { formatDuration, formatSize, pluralize } from '../../format/format.js';
+import { pluralize } from '../../format/format.js';
 import { describeSlowness, nameAvoidance } from '../../health/avoided-members.js';
 import { describeFaults, describeRepair } from '../../health/fault-text.js';
 import { describeStopReason } from '../../health/integrity-problems.js';
@@ -25,6 +25,7 @@ import {
   type ScreenState,
 } from './screen-state.js';
 import { activeFaults, isLeaving, isLive, selectAvoidances, sortedNodes } from './selectors.js';
+import { mergeSnapshotEvents, snapshotEvents } from './snapshot-events.js';
 import type { ActionTime } from './store.js';
 
 export function deriveEvents(before: ScreenState, after: ScreenState): NewEvent[] {
@@ -165,6 +166,7 @@ function leaderEvents(before: ScreenState, after: ScreenState): NewEvent[] {
 }
 
 const STARTUP_REBALANCE_MS = 10_000;
+const WAITER_BURST_MS = 15_000;
 
 function lockWaiterEvents(before: ScreenState, after: ScreenState): NewEvent[] {
   if (before.nodes === after.nodes || !selectLocks(after).some(({ waiting }) => waiting > 0)) return [];
@@ -177,13 +179,16 @@ function lockWaiterEvents(before: ScreenState, after: ScreenState): NewEvent[] {
       .map(({ name, queue, waiting }) => {
         const more = waiting > queue.length ? [`${waiting - queue.length} more`] : [];
         const verb = waiting === 1 ? 'is waiting' : 'are waiting';
+        const cause = `wait ${name}`;
+        // Clients that poll for the lock would flood the log, so the later events of a burst replace each other.
+        const recent = after.feed.filter((event) => event.cause === cause && after.now - event.at < WAITER_BURST_MS);
         return {
           ...createEvent(
             'warn',
             `${formatList([...queue.map(({ label }) => label), ...more])} ${verb} for the lock ${name}, which you hold`,
           ),
-          cause: `wait ${name}`,
-          extent: queue.map(({ label }) => label),
+          cause,
+          ...(recent.length < SEPARATE_EVENTS_PER_BURST && { extent: queue.map(({ label }) => label) }),
         };
       })
   );
@@ -288,28 +293,6 @@ function replicaStopEvents(old: NodeView | undefined, { id, groups }: NodeView):
   });
 }
 
-/** Reports snapshots that a node receives. An installation that ended before the TUI connected is ignored. */
-function snapshotEvents(old: NodeView | undefined, { id, groups }: NodeView): NewEvent[] {
-  const known = old?.groups ?? {};
-  const ids = Object.keys(groups);
-  const cause = `copies ${id}`;
-  const newlyInstalled = ids.flatMap((group) => {
-    const installed = groups[group]?.installed ?? null;
-    const before = known[group];
-    return installed !== null && before !== undefined && before.installed?.index !== installed.index ? [installed] : [];
-  });
-  if (newlyInstalled.length > 0) {
-    const bytes = newlyInstalled.reduce((sum, snapshot) => sum + snapshot.bytes, 0);
-    const cost = `${formatSize(bytes)} in ${formatDuration(Math.max(...newlyInstalled.map(({ ms }) => ms)))}`;
-    const text = `${id} was far behind and installed a snapshot of ${pluralize(newlyInstalled.length, 'group')}: ${cost}`;
-    return [{ ...createEvent('good', text), cause }];
-  }
-  const receiving = ids.filter((group) => groups[group]?.installing && !known[group]?.installing);
-  if (receiving.length === 0) return [];
-  const text = `${id} is far behind and is receiving a snapshot of ${pluralize(receiving.length, 'group')}`;
-  return [{ ...createEvent('process', text), cause }];
-}
-
 const EVENT_MERGE_WINDOW_MS = 3000;
 
 /** Appends `event` to the event log with the number `id`, or extends a recent event that has the same cause. */
@@ -334,6 +317,7 @@ export function appendEvent(
   const mergedLeads = leads && { ...existing.leads, ...leads };
   const next = {
     ...event,
+    ...(existing.snapshots && event.snapshots && mergeSnapshotEvents(existing.snapshots, event.snapshots)),
     ...(mergedLeads && { leads: mergedLeads, text: describeLeaderChanges(mergedLeads, event.reason) }),
     id: existing.id,
     at: existing.at,
@@ -343,11 +327,12 @@ export function appendEvent(
 }
 
 /** True if `event` repeats everything that `existing` has recorded, so that replacing `existing` loses nothing. */
-function canExtend(existing: NewEvent, { extent, leads = {} }: NewEvent): boolean {
+function canExtend(existing: NewEvent, { extent, leads = {}, snapshots }: NewEvent): boolean {
   const affected = new Set(extent);
   return (
     (existing.extent ?? []).every((item) => affected.has(item)) &&
-    Object.keys(leads).every((group) => existing.leads?.[group] === undefined)
+    Object.keys(leads).every((group) => existing.leads?.[group] === undefined) &&
+    Object.keys(snapshots?.costs ?? {}).every((group) => !existing.snapshots?.costs[group])
   );
 }
 

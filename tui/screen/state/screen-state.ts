@@ -102,6 +102,13 @@ export interface NewEvent {
   readonly leads?: Readonly<Record<string, string>>;
   /** For a leader change, why the previous leader gave the groups up, as in `n1 is slow`. */
   readonly reason?: string;
+  readonly snapshots?: ReceivedSnapshots;
+}
+
+export interface ReceivedSnapshots {
+  readonly node: string;
+  /** The size and duration of each Raft group's snapshot; null while the node is receiving it. */
+  readonly costs: Readonly<Record<string, { readonly bytes: number; readonly ms: number } | null>>;
 }
 
 export function createEvent(kind: EventKind, text: string): NewEvent {

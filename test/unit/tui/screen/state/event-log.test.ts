@@ -137,6 +137,16 @@ describe('TUI event log', () => {
     expect(first.eventTexts(), 'a snapshot that completed before the TUI started is not logged').to.deep.equal([]);
   });
 
+  it('adds up the snapshots that a node installs in quick succession', () => {
+    const { screen, newEvents } = createEventLogFixture();
+    const installed = groupState({ installed: { index: 8881, bytes: 1_000_000, ms: 412 } });
+    screen.observe(statusEvent('n3', { c: groupState(), s0: installed }));
+    screen.observe(statusEvent('n3', { c: groupState({ installing: true }), s0: installed }));
+    expect(screen.eventTexts(-1)[0]).to.match(/snapshot of 1 group: 1.* MB in 0.4s. It is receiving 1 more$/);
+    screen.observe(statusEvent('n3', { c: installed, s0: installed }));
+    expect(newEvents().join()).to.match(/^n3 was far behind and installed a snapshot of 2 groups: 2.* MB in 0.4s$/);
+  });
+
   it('logs a node that is isolated by an injected partition, and the resulting failover', () => {
     const { screen, newEvents } = createEventLogFixture();
     const partition = (node: string, ...peers: string[]) => {
@@ -188,6 +198,19 @@ describe('TUI event log', () => {
       'the disk of n2 is full: commands that need disk space are rejected',
       'n2 has free disk space again',
     ]);
+  });
+
+  it('logs few events for clients that take turns waiting for a lock that this TUI holds', () => {
+    const { screen, newEvents } = createEventLogFixture();
+    const own = { name: 'deploy', mode: 'x', since_ms: 0, held: 1, holders: [{ session: 12, client: 'me' }] } as const;
+    screen.store.dispatch({ kind: 'session', session: { id: 12, state: 'open' }, heldLocks: ['deploy'] });
+    for (let turn = 0; turn < 40; turn++)
+      for (const queue of [[{ session: 20 + turn, client: `w${turn}` }], []]) {
+        const locks = [{ ...own, waiting: queue.length, queue }];
+        screen.observe({ kind: 'status', node: 'n1', whole: false, state: { locks } }).advance(100);
+      }
+    const events = newEvents();
+    expect([events.length <= 6, events[0]?.split(' ')[0]], events.join()).to.deep.equal([true, 'w0']);
   });
 
   it('logs the clients that wait for a lock that this TUI holds', () => {
