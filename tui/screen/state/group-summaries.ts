@@ -1,12 +1,14 @@
 /** Builds the cluster model from the screen state, and selects from it. Pure. */
+
 import { allGroupNames, routeQueue } from '../../../protocol/schema/routing.js';
+import { ownValue } from '../../../protocol/util/records.js';
 import {
   buildClusterModel,
   type ClusterModel,
   type GroupSummary,
   type NodeReport,
 } from '../../health/cluster-model.js';
-import { diskFailureOf } from '../../health/quorum-health.js';
+import { confirmsPeerUp, diskFailureOf } from '../../health/quorum-health.js';
 import { NODE_CONNECT_GRACE_MS } from '../../health/reachability.js';
 import { trackDisconnects } from './node-views.js';
 import type { NodeView, ScreenState } from './screen-state.js';
@@ -60,10 +62,47 @@ export function selectGroup(state: ScreenState, id: string): GroupSummary | unde
   return selectModel(state).groups.get(id);
 }
 
-/** True if the Raft group has a leader and a quorum. Otherwise its figures are only the last known ones. */
+/** True if the node is working in the cluster, or is connecting for the first time. */
+export function isNodePresent(state: ScreenState, node: NodeView): boolean {
+  const absence = absenceOf(state, node);
+  // A failure of this client's own connection does not affect the cluster's health.
+  if ((absence === 'down' || absence === 'connecting') && isUpViaPeers(state, node.id)) return true;
+  return (absence === null && !isIsolated(state, node)) || (absence === 'connecting' && node.heard === null);
+}
+
+function isUpViaPeers(state: ScreenState, id: string): boolean {
+  return sortedNodes(state).some((node) => isLive(state, node) && confirmsPeerUp(node.told, node.groups, id));
+}
+
+/** A leadership transfer for rebalancing leaves a group without a leader for up to this long. */
+const LEADER_TRANSFER_MS = 1000;
+
+/** True if a group has only just lost its leader and that node is still up, as in a leadership transfer. */
+export function isTransferringLeader(state: ScreenState, group: string): boolean {
+  const last = ownValue(state.nodes, state.leaders[group] ?? '');
+  if (last === undefined || !isNodePresent(state, last)) return false;
+  return Object.values(state.nodes).every(
+    ({ groups }) => state.now - (groups[group]?.alone ?? state.now) < LEADER_TRANSFER_MS,
+  );
+}
+
+/** True if the Raft group has a quorum, and a leader or a transfer. Otherwise its figures are the last known ones. */
 export function isGroupAvailable(state: ScreenState, id: string): boolean {
   const group = selectGroup(state, id);
-  return group !== undefined && group.leader !== '' && group.level !== 'lost';
+  return group !== undefined && group.level !== 'lost' && (group.leader !== '' || isTransferringLeader(state, id));
+}
+
+/** True while a working leader hands the Raft group over, so that its last report is about to be replaced. */
+export function isHandingOver(state: ScreenState, id: string): boolean {
+  const { leader, leaderSince = null } = selectGroup(state, id) ?? {};
+  const node = ownValue(state.nodes, leader || (state.leaders[id] ?? ''));
+  return (
+    node !== undefined &&
+    isLive(state, node) &&
+    isGroupAvailable(state, id) &&
+    (leaderSince === null || state.now - leaderSince < LEADER_TRANSFER_MS) &&
+    Object.values(state.outages).every(({ back, led }) => back !== null || !led.includes(id))
+  );
 }
 
 /** True if the shard that stores the queue or key `name` is available. */

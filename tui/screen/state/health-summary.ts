@@ -2,13 +2,12 @@
 
 import type { FileSafety } from '../../../protocol/schema/file-safety.js';
 import type { GroupState } from '../../../protocol/schema/node-state.js';
-import { ownValue } from '../../../protocol/util/records.js';
 import { summarizeAvoidance } from '../../health/avoided-members.js';
 import { assessFileReports, countFiles, describeLack, describeLostFiles } from '../../health/file-copies.js';
 import { areAllReplicasStopped } from '../../health/integrity-problems.js';
 import { collectConnectionWarnings, collectLimitWarnings, summarizeLimit } from '../../health/limit-problems.js';
 import { describeNetwork, formatSides, isSingleIsolation } from '../../health/partition-text.js';
-import { confirmsPeerUp, diskFailureOf } from '../../health/quorum-health.js';
+import { diskFailureOf } from '../../health/quorum-health.js';
 import { formatList, formatNames } from '../../syntax/names.js';
 import {
   type ClusterSafety,
@@ -18,9 +17,9 @@ import {
   describeTolerance,
   selectSafety,
 } from './cluster-safety.js';
-import { isIsolated, selectGroups, selectModel, unwritableNodes } from './group-summaries.js';
+import { isNodePresent, isTransferringLeader, selectGroups, selectModel, unwritableNodes } from './group-summaries.js';
 import type { NodeView, ScreenState } from './screen-state.js';
-import { absenceOf, activeFaults, isLive, selectAvoidances, sortedNodes } from './selectors.js';
+import { activeFaults, isLive, selectAvoidances, sortedNodes } from './selectors.js';
 
 export interface HealthSummary {
   readonly level: 'unknown' | 'good' | 'warn' | 'bad';
@@ -74,18 +73,6 @@ const CONNECTING_SUMMARY = { level: 'unknown', texts: [''], remedyCommand: '' } 
 
 const isStarting = ({ process }: NodeView) => process?.state === 'starting';
 
-/** True if the node is working in the cluster, or is connecting for the first time. */
-function isNodePresent(state: ScreenState, node: NodeView): boolean {
-  const absence = absenceOf(state, node);
-  // A failure of this client's own connection does not affect the cluster's health.
-  if ((absence === 'down' || absence === 'connecting') && isUpViaPeers(state, node.id)) return true;
-  return (absence === null && !isIsolated(state, node)) || (absence === 'connecting' && node.heard === null);
-}
-
-function isUpViaPeers(state: ScreenState, id: string): boolean {
-  return sortedNodes(state).some((node) => isLive(state, node) && confirmsPeerUp(node.told, node.groups, id));
-}
-
 function noResponseSummary(state: ScreenState, nodes: readonly NodeView[]): HealthSummary {
   const reason = nodes.find((node) => node.reason !== '')?.reason ?? '';
   const texts = [` from any node${reason === '' ? '' : `: ${reason}`}`, ' from any node', ''] as const;
@@ -122,18 +109,6 @@ function integritySummary(state: ScreenState): HealthSummary | undefined {
   }
   const texts = [`, but a replica of ${formatNames([...faulty])} is faulty`, ', with a faulty replica', ''] as const;
   return { level: 'warn', label: 'AVAILABLE', texts, remedyCommand: 'health' };
-}
-
-/** A leadership transfer for rebalancing leaves a group without a leader for up to this long. */
-const LEADER_TRANSFER_MS = 1000;
-
-/** True if a group has only just lost its leader and that node is still up, as in a leadership transfer. */
-function isTransferringLeader(state: ScreenState, group: string): boolean {
-  const last = ownValue(state.nodes, state.leaders[group] ?? '');
-  if (last === undefined || !isNodePresent(state, last)) return false;
-  return Object.values(state.nodes).every(
-    ({ groups }) => state.now - (groups[group]?.alone ?? state.now) < LEADER_TRANSFER_MS,
-  );
 }
 
 function electionSummary(state: ScreenState, leaderless: number): HealthSummary {

@@ -4,7 +4,7 @@ import type { LockClient } from '../../../protocol/schema/node-state.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { LEASE_SESSION, LOCK_MODE_WORDS, type LockModeWord } from '../../../protocol/schema/services/locks.js';
 import { ownValue } from '../../../protocol/util/records.js';
-import { isCurrentSource, selectGroup } from './group-summaries.js';
+import { isCurrentSource, isHandingOver, selectGroup } from './group-summaries.js';
 import type { CoordinationReport, ScreenState } from './screen-state.js';
 
 const NEW_LEADER_REPORT_WAIT_MS = 2000;
@@ -87,7 +87,8 @@ export function selectCoordinationReport(state: ScreenState, topic: 'locks' | 'f
   const node = leader?.told[topic]?.length ? leader : (predecessor ?? leader);
   if (node === undefined) return { told: {}, locksTold: null, validAt: now, isLastKnown: false };
   const { told, locksTold } = node.formerReport ?? node;
-  if (isCurrentSource(state, node, COORDINATION_GROUP)) return { told, locksTold, validAt: now, isLastKnown: false };
+  if (isCurrentSource(state, node, COORDINATION_GROUP) || isHandingOver(state, COORDINATION_GROUP))
+    return { told, locksTold, validAt: now, isLastKnown: false };
   const validAt = Math.min(ownValue(outages, node.id)?.at ?? now, state.quorumLoss?.since[COORDINATION_GROUP] ?? now);
   return { told, locksTold, validAt, isLastKnown: true };
 }

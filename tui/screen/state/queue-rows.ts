@@ -3,7 +3,7 @@
 import type { QueueState } from '../../../protocol/schema/node-state.js';
 import { routeQueue } from '../../../protocol/schema/routing.js';
 import { ownValue } from '../../../protocol/util/records.js';
-import { isCurrentSource } from './group-summaries.js';
+import { isCurrentSource, isHandingOver } from './group-summaries.js';
 import { SAMPLE_INTERVAL_MS } from './rate-samples.js';
 import { createEvent, type NewEvent, type QueueSample, type ScreenState } from './screen-state.js';
 import { isLive, shardCount, sortedNodes } from './selectors.js';
@@ -61,7 +61,10 @@ function reportedQueues(state: ScreenState): ReportedQueue[] {
     live.some((node) => node.groups[shard]?.role === 'leader' && isCurrentSource(state, node, shard));
   for (const [name, { last }] of Object.entries(state.queues))
     if (!queues.has(name) && !hasReport(shardOf(name))) queues.set(name, { queue: last, isLastKnown: true });
-  return [...queues.values()];
+  return [...queues.values()].map(({ queue, isLastKnown }) => ({
+    queue,
+    isLastKnown: isLastKnown && !isHandingOver(state, shardOf(queue.name)),
+  }));
 }
 
 function messageCount({ ready, delayed, taken, dead }: QueueState): number {

@@ -1,16 +1,22 @@
 /** Tests that the event log keeps outages, and that the panels mark figures that an outage has outdated. */
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { expect } from 'chai';
+import { MergedLogView } from '../../../../../tui/health/log-view.js';
 import { decodeRecording, encodeRecording } from '../../../../../tui/screen/recording/recording-file.js';
+import { isGroupAvailable } from '../../../../../tui/screen/state/group-summaries.js';
+import { selectLocks } from '../../../../../tui/screen/state/lock-rows.js';
+import { selectQueues } from '../../../../../tui/screen/state/queue-rows.js';
 import { createEvent, SCREEN_LIMITS } from '../../../../../tui/screen/state/screen-state.js';
 import { browserRows } from '../../../../../tui/screen/view/browser-rows.js';
 import { LOCK_PANEL } from '../../../../../tui/screen/view/lock-panel.js';
 import { rowText } from '../../../../../tui/screen/view/row.js';
 import { createTheme } from '../../../../../tui/screen/view/theme.js';
+import { buildFrame } from '../../../../../tui/tools/dashboard/dashboard.js';
 import { ShardMessages } from '../../../../../tui/tools/dashboard/series.js';
 import { BrowserDriver, deadJob } from '../../../../support/tui/browser-driver.js';
 import { downEvent, groupState, healthyEvents, statusEvent, upEvent } from '../../../../support/tui/fake-cluster.js';
 import { HeadlessScreen, healthyScreen } from '../../../../support/tui/headless-screen.js';
+import { panelLines } from '../../../../support/tui/watched-group.js';
 
 const THEME = createTheme({ ascii: false, colour: false });
 const LOSS = 'no quorum for all 2 groups without n1 and n2';
@@ -112,6 +118,35 @@ describe('figures without a quorum', () => {
     expect(title()).not.to.include('last known');
     screen.setProcesses(['n1'], ['n2', 'killed'], ['n3', 'killed']);
     expect(title()).to.include('last known');
+  });
+
+  it('marks nothing during a leadership transfer, unless it takes a second', () => {
+    const holders = [{ session: 5, client: 'w1' }];
+    const locks = [{ name: 'deploy', mode: 'x', since_ms: 4000, held: 1, holders, waiting: 0, queue: [] }] as const;
+    const queues = [
+      { name: 'jobs', ready: 1, delayed: 0, taken: 0, dead: 0, came: 1, left: 0, workers: 0, clients: [] },
+    ];
+    const screen = localScreen().observe({ kind: 'status', node: 'n1', whole: false, state: { locks, queues } });
+    const marks = ({ state }: HeadlessScreen) => [
+      ...[...selectLocks(state), ...selectQueues(state)].map(({ isLastKnown }) => isLastKnown),
+      !isGroupAvailable(state, 's0'),
+    ];
+    screen.advance(1000).observe(...['n1', 'n2', 'n3'].map((id) => statusEvent(id, LEADERLESS)));
+    expect(marks(screen)).to.deep.equal([false, false, false]);
+    expect(marks(screen.advance(1000))).to.deep.equal([true, true, true]);
+  });
+
+  it("marks a killed node's row in the dashboard", () => {
+    const { state } = localScreen().setProcesses(['n1'], ['n2'], ['n3', 'killed']);
+    const data = { commits: new Map(), latencies: new Map(), messagesByShard: [], logs: new MergedLogView() };
+    const { rows } = buildFrame(state, THEME, data).nodes;
+    expect(rows.map((cells) => cells.join().includes('last known'))).to.deep.equal([false, false, true]);
+  });
+
+  it("marks a killed node's row in a narrow Raft panel", () => {
+    const { state } = localScreen().setProcesses(['n1'], ['n2'], ['n3', 'killed']);
+    const rows = panelLines(state, 60).filter((line) => /^n\d .*│/.test(line));
+    expect(rows.map((line) => line.endsWith('last known'))).to.deep.equal([false, false, true]);
   });
 
   it("keeps and marks the dashboard's message count of a shard that no node reports", () => {
