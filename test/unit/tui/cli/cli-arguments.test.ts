@@ -144,6 +144,11 @@ describe('concord command line', () => {
     expect(toExecLines(['status', 'nonsense('])).to.deep.equal(['status', 'nonsense(']);
   });
 
+  it('applies `exec --raw` to all of several commands', async () => {
+    const { commandLines, options } = await runCli('exec', 'read a', 'read b', '--raw');
+    expect([commandLines, options.raw]).to.deep.equal([['read a', 'read b'], true]);
+  });
+
   it('accepts global options for `exec`, `up` and `down`', async () => {
     const exec = await runCli('exec', 'dequeue', '--wait', '5s', '--json');
     expect([exec.commandLines, exec.options.json]).to.deep.equal([['dequeue --wait 5s'], true]);

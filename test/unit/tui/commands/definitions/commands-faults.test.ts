@@ -109,6 +109,17 @@ describe('CLI fault injection commands', () => {
     expect(await sentRequests('fill n3')).to.deep.equal([['n3', 'fill', {}]]);
   });
 
+  it('sends `fill` and `heal` for each of several nodes', async () => {
+    expect(await sentRequests('fill n1 n3')).to.deep.equal(['n1', 'n3'].map((id) => [id, 'fill', {}]));
+    const separately = [...(await sentRequests('heal n1')), ...(await sentRequests('heal n3'))];
+    expect(await sentRequests('heal n1 n3')).to.have.deep.members(separately);
+  });
+
+  it('fills no disk if one of several nodes is down', async () => {
+    activeFaults['n3'] = 'down';
+    expect(await rejectionOf('fill n1 n3')).to.match(/^UNREACHABLE: nothing was done, because n3/);
+  });
+
   it('clears all faults with `heal`, or only those of one node and of the links to it', async () => {
     expect(await sentRequests('heal')).to.deep.equal(['n1', 'n2', 'n3'].map((id) => [id, 'heal', { peers: null }]));
     expect(await sentRequests('heal n2')).to.deep.equal([

@@ -137,6 +137,11 @@ describe('the browser', () => {
       expect(driver.state.browser.requested).to.equal(null);
     });
 
+    it('rejects input that would make it too long', async () => {
+      const driver = await (await browse(3)).press('/', ...'z'.repeat(256));
+      expect(driver.text).to.contain('input rejected: a filter can have at most 255 characters');
+    });
+
     it('is kept when the job state changes, and is cleared by Esc before Esc leaves the list', async () => {
       const driver = await (await browse(3)).press('/', 'z', 'enter', 'left', 'left');
       expect(driver.text).to.contain('[dead]').and.contain('No job matches the filter.');

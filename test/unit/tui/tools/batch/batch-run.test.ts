@@ -48,6 +48,12 @@ describe('step execution in batch files', () => {
     );
   });
 
+  it('notes that --json and --raw in a step do not change the report', async () => {
+    const { stepResults } = await runBatchText(batchWithSteps('- size --json', '- size --raw', '- size'));
+    const flags = stepResults.map(({ reply }) => /^--\w+(?= does not change)/.exec(reply?.notes?.[0] ?? '')?.[0]);
+    expect(flags).to.deep.equal(['--json', '--raw', undefined]);
+  });
+
   it('captures fields of a reply for later steps', async () => {
     const cluster = createQueueCluster();
     const batchRun = await runBatchText(
