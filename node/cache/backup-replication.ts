@@ -24,8 +24,12 @@ type BackupReplicationHost = ShutdownHost &
     CacheHost<unknown>,
     'session' | 'hasLease' | 'watchAllShards' | 'recoverOrphanedLines' | 'saveBackedUpRecords'
   > & {
+    readonly controller: Pick<CacheController<unknown>, 'formerBackups'>;
     withController(
-      action: (controller: Pick<CacheController<unknown>, 'setBackupReplica' | 'onBackupAck'>, now_ms: number) => void,
+      action: (
+        controller: Pick<CacheController<unknown>, 'setBackupReplica' | 'onBackupEnded' | 'onBackupAck'>,
+        now_ms: number,
+      ) => void,
     ): void;
   };
 
@@ -129,14 +133,20 @@ export class BackupReplication {
     const next = this.#pickBestBackup([this.#backupNode, ...candidates].filter(isEligible));
     this.#timedOutNode = '';
     const backup = this.#cacheSessionByNode.get(next) ?? 0;
-    if (backup === this.#backupSession) return;
+    if (backup !== this.#backupSession) this.#switchBackup(backup, next);
+    for (const session of this.#host.controller.formerBackups)
+      if (!this.#peers.isSessionOpen(session))
+        this.#host.withController((controller, now_ms) => controller.onBackupEnded(session, now_ms));
+  }
+
+  #switchBackup(backup: number, node: string): void {
     if (this.#backupSession !== 0) this.#formerBackups.set(this.#backupSession, this.#backupNode);
     this.#formerBackups.delete(backup);
     for (const session of this.#formerBackups.keys())
       if (!this.#peers.isSessionOpen(session)) this.#formerBackups.delete(session);
     this.#backupSession = backup;
-    this.#backupNode = next;
-    timers.clear(this.#responseTimer);
+    this.#backupNode = node;
+    this.#host.timers.clear(this.#responseTimer);
     this.#host.withController((controller, now_ms) => controller.setBackupReplica(backup, now_ms));
   }
 

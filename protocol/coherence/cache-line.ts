@@ -47,8 +47,8 @@ export class CacheLine<R = unknown> {
   backupSession = 0;
   /** The monotonic time until which a shared copy stays valid once ownership ends. Infinity after a local write. */
   sharedUntil_ms = Number.POSITIVE_INFINITY;
-  /** The version whose flush to the shard is in flight, or 0 for none. */
-  flushingVersion = 0;
+  /** True while a flush to the shard is in flight. The flush of a clean cache line only names a backup replica. */
+  isFlushing = false;
   /** The monotonic time since which the shard's value has been out of date. */
   dirtySince_ms = 0;
   /** The pending request to the shard: its mode ('' for none), its time, and how many reads were waiting then. */

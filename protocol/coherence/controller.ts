@@ -23,6 +23,9 @@ const EARLY_FLUSH_BYTES_MAX = 1 << 20;
 /** With fewer dirty cache lines, an eviction writes back only its own line, as the MESI table specifies. */
 const EVICTION_FLUSH_LINES_MIN = 32;
 const EXPIRY_SCAN_INTERVAL_MS = 1000;
+/** Clean cache lines get a new backup replica at this pace, so that a full cache does not flood the shards' logs. */
+const REASSIGN_BATCH_MAX = 1000;
+const REASSIGN_INTERVAL_MS = 50;
 
 export class CacheController<R> {
   readonly history = new CacheHistory();
@@ -36,6 +39,10 @@ export class CacheController<R> {
   #hasLease = false;
   /** The session of the cache that shards should record as backup replica, or 0 if there is none. */
   #backupSession = 0;
+  readonly #formerBackups = new Set<number>();
+  /** Owned cache lines whose recorded backup replica has lost its session. */
+  readonly #linesToReassign = new Set<CacheLine<R>>();
+  #reassignDue_ms = Number.POSITIVE_INFINITY;
   /** Grants, by key, of evicted clean cache lines that have not been relinquished to their shards yet. */
   readonly #evictedGrantByKey = new Map<string, { readonly id: number; readonly wasOwned: boolean }>();
   #relinquishDue_ms = Number.POSITIVE_INFINITY;
@@ -189,8 +196,8 @@ export class CacheController<R> {
       expire_left_ms === 0 ? record : { ...record, latest_ms: now_ms + expire_left_ms };
     line.flushedVersion = version;
     line.backedUpVersion = 0;
-    line.backupSession = backup;
-    line.flushingVersion = 0;
+    this.#setRecordedBackup(line, backup);
+    line.isFlushing = false;
     line.isEvicting = false;
     line.evictionReason = undefined;
     this.#transition(line, state, cause, now_ms);
@@ -248,9 +255,9 @@ export class CacheController<R> {
     const line = this.#lines.get(key);
     if (line === undefined || line.grantId !== grant || !line.isOwned) return;
     line.flushedVersion = Math.max(line.flushedVersion, version);
-    line.flushingVersion = 0;
+    line.isFlushing = false;
     const isNewBackup = line.backupSession !== backup;
-    line.backupSession = backup;
+    this.#setRecordedBackup(line, backup);
     if (line.flushedVersion < line.newestRecord.version) {
       this.#markDirty(line, now_ms);
       // The new backup replica does not have the writes that were made since the flush was sent.
@@ -313,8 +320,47 @@ export class CacheController<R> {
 
   /** Sets the backup replica (0: none). A shard learns of the change with the next flush of each cache line. */
   setBackupReplica(session: number, now_ms: number): void {
+    this.#formerBackups.add(this.#backupSession);
     this.#backupSession = session;
     for (const line of [...this.#dirtyLines]) this.#advanceLine(line, now_ms);
+  }
+
+  /** The sessions of earlier backup replicas that the shards may still have recorded for some cache lines. */
+  get formerBackups(): number[] {
+    return [...this.#formerBackups].filter((session) => session !== 0);
+  }
+
+  /**
+   * Names the current backup replica for the cache lines whose recorded one has ended. A shard cannot know that a cache
+   * line is clean, so it would otherwise report lost writes whenever this cache fails, however much later.
+   */
+  onBackupEnded(session: number, now_ms: number): void {
+    this.#formerBackups.delete(session);
+    for (const line of this.#lines.values())
+      if (line.isOwned && line.backupSession === session) this.#linesToReassign.add(line);
+    this.#relinquishAllEvicted();
+    this.#reassignBatch(now_ms);
+  }
+
+  #reassignBatch(now_ms: number): void {
+    let count = 0;
+    for (const line of this.#linesToReassign) {
+      if (++count > REASSIGN_BATCH_MAX) break;
+      this.#linesToReassign.delete(line);
+      // A modified cache line names the current backup replica with its flush.
+      if (line.state !== 'E' || line.isFlushing || line.backupSession === this.#backupSession) continue;
+      // As in any flush that changes the backup replica, no ack counts until the shard responds.
+      line.backupSession = 0;
+      line.isFlushing = true;
+      this.#emitGive(line, 'E', this.#backupSession);
+    }
+    this.#reassignDue_ms = this.#linesToReassign.size > 0 ? now_ms + REASSIGN_INTERVAL_MS : Number.POSITIVE_INFINITY;
+  }
+
+  /** The backup replica can have changed while the request or flush that named `backup` was in flight. */
+  #setRecordedBackup(line: CacheLine<R>, backup: number): void {
+    line.backupSession = backup;
+    if (backup !== this.#backupSession) this.#formerBackups.add(backup);
   }
 
   // ---- timers and status
@@ -323,11 +369,12 @@ export class CacheController<R> {
   deadline(): number {
     const [oldest] = this.#dirtyLines;
     const flush_ms = oldest === undefined ? Number.POSITIVE_INFINITY : oldest.dirtySince_ms + this.#flush_ms;
-    return Math.min(flush_ms, this.#relinquishDue_ms, this.#expiryScanDue_ms);
+    return Math.min(flush_ms, this.#relinquishDue_ms, this.#expiryScanDue_ms, this.#reassignDue_ms);
   }
 
   tick(now_ms: number): void {
     if (now_ms >= this.#relinquishDue_ms) this.#relinquishAllEvicted();
+    if (now_ms >= this.#reassignDue_ms) this.#reassignBatch(now_ms);
     const dirtyCount = this.#dirtyLines.size;
     for (const line of [...this.#dirtyLines]) {
       if (now_ms < line.dirtySince_ms + this.#flush_ms) break;
@@ -512,7 +559,7 @@ export class CacheController<R> {
     line.unconfirmedWrites.push({ record, request, isConflict: false });
     this.#trackExpiry(line, now_ms);
     if (line.state === 'E') this.#transition(line, 'M', 'write', now_ms);
-    if (line.flushingVersion === 0 && !this.#dirtyLines.has(line)) this.#markDirty(line, now_ms);
+    if (!line.isFlushing && !this.#dirtyLines.has(line)) this.#markDirty(line, now_ms);
     if (line.backupSession !== 0)
       this.#actions.push({ kind: 'record', key: line.key, backup: line.backupSession, record });
   }
@@ -563,12 +610,12 @@ export class CacheController<R> {
 
   /** Flushes a modified cache line after `flush_ms`, or immediately if it does not use the current backup replica. */
   #flushIfDue(line: CacheLine<R>, now_ms: number): void {
-    if (TRANSITIONS[line.state].flush.does !== 'write_back' || line.flushingVersion > 0) return;
+    if (TRANSITIONS[line.state].flush.does !== 'write_back' || line.isFlushing) return;
     const hasBackup = line.backupSession !== 0 && line.backupSession === this.#backupSession;
     if (hasBackup && now_ms < line.dirtySince_ms + this.#flush_ms) return;
     // Until the shard responds, it may have recorded the old or the new backup replica, so ignore acks from both.
     if (!hasBackup) line.backupSession = 0;
-    line.flushingVersion = line.newestRecord.version;
+    line.isFlushing = true;
     // After this flush, the shard times the value's expiry with its own clock, so allow for clock drift.
     line.sharedUntil_ms = now_ms + discountClockDrift(line.newestRecord.expiresAt_ms - now_ms);
     this.#dirtyLines.delete(line);
@@ -599,7 +646,7 @@ export class CacheController<R> {
       this.#emitGive(line, 'S', 0);
       line.flushedVersion = line.newestRecord.version;
       line.backupSession = 0;
-      line.flushingVersion = 0;
+      line.isFlushing = false;
       const { expiresAt_ms, ...record } = line.newestRecord;
       const left_ms = discountClockDrift(expiresAt_ms - now_ms);
       if (record.latest_ms === undefined)

@@ -218,6 +218,11 @@ export class CacheHost<R> implements ClientService {
     return this.#isClosing ? !this.hasUnflushedWrites : this.controller.isBackedUp;
   }
 
+  /** True while a command that flushes or relinquishes the key's cache line is in flight. */
+  isGiving(key: string): boolean {
+    return this.#giveCountByKey.has(key);
+  }
+
   /** Returns a predicate that is true once all write-backs that are currently in flight have finished. */
   trackPendingFlushes(): () => boolean {
     const gives = [...this.#givesInFlight].filter(([, { hasValues }]) => hasValues);
@@ -571,7 +576,7 @@ export class CacheHost<R> implements ClientService {
       name: key,
       body: encodeTake(mode, backup),
       // A read need not wait for the flushes of other keys. A write does, which slows down the writers.
-      isUrgent: mode !== 'X' && !this.#giveCountByKey.has(key),
+      isUrgent: mode !== 'X' && !this.isGiving(key),
       fence: '',
       tracer: this.#handlers.traceFor?.(key),
       toResult: ({ value }) => {
@@ -635,9 +640,9 @@ export class CacheHost<R> implements ClientService {
   #onGiveResponse(gives: readonly GiveAction[], accepted: readonly boolean[]): void {
     this.withController((controller, now_ms) => {
       for (const [i, { key, grant, keep, backupSession, record }] of gives.entries()) {
-        if (record === null || !accepted[i]) continue;
-        if (keep === 'E') controller.onFlushed(key, grant, record.version, backupSession, now_ms);
-        this.#handlers.onFlushed?.(key, record.version);
+        if (!accepted[i]) continue;
+        if (keep === 'E') controller.onFlushed(key, grant, record?.version ?? 0, backupSession, now_ms);
+        if (record !== null) this.#handlers.onFlushed?.(key, record.version);
       }
     });
   }

@@ -7,11 +7,13 @@ import { decodeEntry } from '../../../node/engine/log-entries.js';
 import { numberRow } from '../../../node/engine/tables/stored-table.js';
 import { numberKey, stringKey } from '../../../node/engine/tables/table-keys.js';
 import { Tables } from '../../../node/engine/tables/tables.js';
+import type { Node } from '../../../node/server/node.js';
 import { ValueStore } from '../../../node/services/cache/key-store.js';
 import { KEY_ROW, LINE_ROW } from '../../../node/services/cache/rows.js';
 import { counterIndexOf } from '../../../node/services/messages/message-ids.js';
 import { MessageStore } from '../../../node/services/messages/message-store.js';
 import { createShardMachine, ServiceCounts } from '../../../node/state-machine/create-machines.js';
+import { InvariantViolation } from './invariant-violation.js';
 import type { CommittedEntry } from './log-replay.js';
 
 /** Log entries with a lower kind byte belong to the Raft core, not to the state machine. */
@@ -59,6 +61,47 @@ export function findCacheLosses(group: string, entries: readonly CommittedEntry[
       losses.push(...owned.filter(({ key, version }) => versionOf(key) >= version + VERSION_JUMP_AFTER_LOSS));
   }
   return losses;
+}
+
+/** An owner has outlived a backup replica after this many samples. Counting them excludes the time of a pause. */
+const OUTLIVED_SAMPLES = 8;
+const SAMPLE_INTERVAL_MS = 250;
+
+/** Detects reports of a loss although the owner had flushed the key and outlived the backup replica. */
+export class FalseLossChecker {
+  readonly #keys: readonly string[];
+  readonly #cacheSessions = new Set<number>();
+  /** `counts` has the consecutive samples in which a key was clean and a cache had ended, by `owner/backup/key`. */
+  readonly #samples = new WeakMap<Node, { readonly at: number; readonly counts: Map<string, number> }>();
+  readonly #outlived = new Set<string>();
+
+  constructor(keys: readonly string[]) {
+    this.#keys = keys;
+  }
+
+  sample(node: Node, now: number): void {
+    const last = this.#samples.get(node);
+    if (last !== undefined && now - last.at < SAMPLE_INTERVAL_MS) return;
+    const { host } = node.cache;
+    const open = [...node.groups.sessions.all()];
+    for (const { id, client } of open) if (client.startsWith('cache:')) this.#cacheSessions.add(id);
+    // A lagging node has not seen the newest sessions open.
+    const newest = Math.max(0, ...open.map(({ id }) => id));
+    const ended = [...this.#cacheSessions].filter((id) => id < newest && !open.some((session) => session.id === id));
+    const clean = this.#keys.filter((key) => host.controller.stateOf(key) === 'E' && !host.isGiving(key));
+    const names = clean.flatMap((key) => ended.map((backup) => `${host.session.id}/${backup}/${key}`));
+    const counts = new Map(
+      host.controller.hasLease ? names.map((name) => [name, (last?.counts.get(name) ?? 0) + 1]) : [],
+    );
+    for (const [name, count] of counts) if (count >= OUTLIVED_SAMPLES) this.#outlived.add(name);
+    this.#samples.set(node, { at: now, counts });
+  }
+
+  /** @throws InvariantViolation */
+  check({ key, owner, backup }: CacheLoss): void {
+    if (this.#outlived.has(`${owner}/${backup}/${key}`))
+      throw new InvariantViolation(`${key} was reported lost, but its owner ${owner} had outlived backup ${backup}`);
+  }
 }
 
 /** Returns a copy of a stored value, because the store keeps changing. Skips the key that precedes the value. */

@@ -8,7 +8,12 @@ import { withDecodedValue } from '../../../protocol/coherence/wire.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import { ConcordError } from '../../../protocol/errors.js';
 import { LINE_OWNERSHIP, TAKE_MODE } from '../../../protocol/schema/services/cache.js';
-import { type CacheLoss, findCacheLosses, VERSION_JUMP_AFTER_LOSS } from '../checkers/cache-losses.js';
+import {
+  type CacheLoss,
+  FalseLossChecker,
+  findCacheLosses,
+  VERSION_JUMP_AFTER_LOSS,
+} from '../checkers/cache-losses.js';
 import { CallChecker } from '../checkers/call-checker.js';
 import { checkLinearizable } from '../checkers/history/check.js';
 import {
@@ -75,12 +80,14 @@ export class CacheWorkload implements ClientWorkload {
    */
   readonly #lossCountByNode = new WeakMap<Node, number>();
   readonly #dataLossEvents: { readonly moment: HistoryPoint; readonly applied: ReadonlyMap<string, number> }[] = [];
+  readonly #falseLosses: FalseLossChecker;
 
   constructor(cluster: SimulatedCluster, config: SeedConfig, dice: Dice, calls = new CallChecker(cluster)) {
     this.#cluster = cluster;
     this.#config = config;
     this.#dice = dice;
     this.calls = calls;
+    this.#falseLosses = new FalseLossChecker(config.caches.keys);
   }
 
   runRandomAction(client: Cluster): Promise<unknown> {
@@ -123,6 +130,7 @@ export class CacheWorkload implements ClientWorkload {
 
   onNodeActivity(node: Node): void {
     const { coordination, serviceCounts, sessions } = node.groups;
+    this.#falseLosses.sample(node, this.#cluster.time.now());
     const now = () => this.#recorder.moment(this.#cluster.time.now());
     if (coordination.applied > this.#checkedCoordinationIndex) {
       this.#checkedCoordinationIndex = coordination.applied;
@@ -138,11 +146,14 @@ export class CacheWorkload implements ClientWorkload {
     });
   }
 
+  /** A lost write that no shard has reported makes the history non-linearizable. */
   check(): void {
     const history = [...this.#recorder.history()];
     for (const group of this.#cluster.groups.slice(1))
-      for (const loss of findCacheLosses(group, this.#cluster.raftChecker.entries(group)))
+      for (const loss of findCacheLosses(group, this.#cluster.raftChecker.entries(group))) {
+        this.#falseLosses.check(loss);
         if (this.#config.caches.keys.includes(loss.key)) history.push(this.#lossToOperation(group, loss));
+      }
     history.sort((a, b) => a.called - b.called);
     const { verdict, explanation } = checkLinearizable(versionedKeyModel, history);
     if (verdict !== 'ok') throw new InvariantViolation(`Linearizable: ${explanation}`);

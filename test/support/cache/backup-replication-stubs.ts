@@ -8,6 +8,7 @@ type ReplicationHostArgument = ConstructorParameters<typeof BackupReplication>[0
 type ReplicationPeersArgument = ConstructorParameters<typeof BackupReplication>[1];
 
 export const STUB_HOST: Omit<ReplicationHostArgument, 'timers' | 'session'> = {
+  controller: { formerBackups: [] },
   hasLease: () => true,
   areWritesSafe: true,
   trackPendingFlushes: () => () => true,

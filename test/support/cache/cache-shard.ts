@@ -76,8 +76,8 @@ export class CacheShard {
     const { key, grant, keep, backupSession: backup, record } = action;
     const { outcome } = this.#run(session, 'line.give', key, encodeGive([action], sentAt_ms));
     const [isAccepted] = decodeResult('line.give', outcome);
-    if (isAccepted && keep === 'E' && record !== null)
-      this.#notify(session, { kind: 'flushed', key, grant, version: record.version, backup });
+    if (isAccepted && keep === 'E')
+      this.#notify(session, { kind: 'flushed', key, grant, version: record?.version ?? 0, backup });
   }
 
   /** Sends the recalls for a request early, before the request is committed to the log. */

@@ -282,6 +282,9 @@ export class CacheSimulation {
   #chooseBackupReplica(cache: SimulatedCache): void {
     const other = this.#pickRandom(this.caches.filter((item) => item !== cache));
     this.#runAndExecute(cache, () => cache.controller.setBackupReplica(other?.session ?? 0, this.#localTime(cache)));
+    // Reassigning the cache lines must be safe even if the former backup replica is alive.
+    const former = this.#pickRandom([0, ...cache.controller.formerBackups]);
+    if (former) this.#runAndExecute(cache, () => cache.controller.onBackupEnded(former, this.#localTime(cache)));
   }
 
   /** Delivers one message between an owner and a backup replica, or recovers the cache lines of a lost owner. */

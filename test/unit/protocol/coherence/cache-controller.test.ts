@@ -62,6 +62,38 @@ describe('the cache controller with a single cache line', () => {
     expect(controller.history.counts.write_backs).to.equal(9);
   });
 
+  it('reassigns the clean cache lines of an ended backup replica in batches', () => {
+    const controller = controllerInState('I');
+    controller.resize(2000, 0);
+    controller.setBackupReplica(5, 0);
+    for (let i = 0; i < 1500; i++) {
+      controller.read(`k${i}`, 'reader', 0);
+      controller.onGrant(`k${i}`, { ...createGrant('E'), backup: 9 }, 0);
+    }
+    controller.drainActions();
+    expect(controller.formerBackups).to.eql([9]);
+    controller.onBackupEnded(9, 0);
+    expect(controller.drainActions()).to.have.lengthOf(1000);
+    controller.tick(controller.deadline());
+    expect(controller.drainActions()).to.have.lengthOf(500);
+    expect([controller.formerBackups, controller.deadline()]).to.eql([[], Number.POSITIVE_INFINITY]);
+  });
+
+  it('acknowledges no write until the shard has recorded the reassigned backup replica', () => {
+    const controller = controllerInState('I');
+    controller.setBackupReplica(5, 0);
+    controller.read('k', 'reader', 0);
+    controller.onGrant('k', { ...createGrant('E'), backup: 9 }, 0);
+    controller.onBackupEnded(9, 0);
+    controller.drainActions();
+    controller.write('k', change, 'writer', 0);
+    for (const backup of [9, 5]) controller.onBackupAck('k', backup, 8, 0);
+    expect(controller.drainActions()).to.eql([]);
+    controller.onFlushed('k', 1, 0, 5, 0);
+    controller.onBackupAck('k', 5, 8, 0);
+    expect(actionKinds(controller.drainActions())).to.eql(['record', 'respond']);
+  });
+
   it('names no evicted grant in a lookup while the write-back of a recall can be in flight', () => {
     const controller = controllerInState('I');
     controller.setBackupReplica(9, 0);
