@@ -1,6 +1,6 @@
 /** Runs a command whose node is `all`, or that lists several nodes. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ConcordError, type ErrorCode } from '../../../protocol/errors.js';
+import { ConcordError } from '../../../protocol/errors.js';
 import { type CommandCall, type CommandOutcome, requireNode } from '../../connection/command-call.js';
 import { fetchClusterStatus } from '../../health/cluster-status.js';
 import type { LocalNode, NodeAction } from '../../supervisor/types.js';
@@ -8,6 +8,7 @@ import { AdviceError, advice, errorTextOf, joinText, suggest } from '../../synta
 import { formatList } from '../../syntax/names.js';
 import { getCommandDefinition, type ParsedCommand } from '../parser/command-lookup.js';
 import { listSeveralNodes, UNDO_COMMANDS } from './node-resolver.js';
+import { type ProcessCondition, selectProcessTargets } from './process-targets.js';
 
 const POLL_INTERVAL_MS = 100;
 const CATCH_UP_TIMEOUT_MS = 60_000;
@@ -30,8 +31,7 @@ export async function runOnSeveralNodes(command: ParsedCommand, call: CommandCal
   const listed = listSeveralNodes(command);
   if (listed === undefined && definition.arguments.some(({ kind, optional }) => kind === 'node' && optional))
     return run();
-  if (listed !== undefined) await checkTargets(command, listed, call);
-  const ids = listed ?? (await listTargets(command, call));
+  const ids = await (listed === undefined ? listTargets(command, call) : selectTargets(command, listed, call));
   const outcomes = new Map<string, CommandOutcome>();
   const runOn = async (id: string) => {
     outcomes.set(id, await run(id));
@@ -66,22 +66,38 @@ export async function runOnSeveralNodes(command: ParsedCommand, call: CommandCal
   };
 }
 
-/** @throws ConcordError if the command would fail on one of the nodes, so that it changes none of them */
-async function checkTargets({ word }: ParsedCommand, ids: readonly string[], call: CommandCall): Promise<void> {
-  const [supervisor, applies] = [await call.supervisor(), APPLIES_TO[word]];
+/**
+ * Returns the listed nodes that need the command.
+ * @throws ConcordError if the command would fail on one of the nodes, so that it changes none of them
+ */
+async function selectTargets(
+  { word }: ParsedCommand,
+  listed: readonly string[],
+  call: CommandCall,
+): Promise<readonly string[]> {
+  const supervisor = await call.supervisor();
   const known = supervisor?.nodes ?? (await call.cluster()).members;
-  for (const id of ids) requireNode(id, known);
-  if (word === 'restart' || word === 'heal') return;
+  for (const id of listed) requireNode(id, known);
+  if (word === 'restart' || word === 'heal') return listed;
   if (word !== 'start' && word !== 'resume') await call.awaitBootstrap();
-  const refuse = (code: ErrorCode, node: string, state: string) =>
-    new ConcordError(code, `nothing was done, because ${node} is ${state}`, { details: { node }, definite: true });
-  if (applies === undefined) {
-    const down = (await fetchClusterStatus(call)).members.find(({ id, state }) => ids.includes(id) && state === null);
-    if (down !== undefined) throw refuse('UNREACHABLE', down.id, down.condition);
-    return;
+  if (!(word in APPLIES_TO)) {
+    const { members } = await fetchClusterStatus(call);
+    const down = members.find(({ id, state }) => listed.includes(id) && state === null);
+    if (down === undefined) return listed;
+    const options = { details: { node: down.id }, definite: true };
+    throw new ConcordError('UNREACHABLE', `nothing was done, because ${down.id} is ${down.condition}`, options);
   }
-  const unfit = supervisor?.nodes.find((node) => ids.includes(node.id) && !applies(node));
-  if (unfit !== undefined) throw refuse(hasProcess(unfit) ? 'ALREADY' : 'NOT_RUNNING', unfit.id, unfit.state);
+  if (supervisor === null) return listed;
+  const conditionOf = (id: string): ProcessCondition => {
+    const node = supervisor.nodes.find((each) => each.id === id);
+    if (node === undefined || !hasProcess(node)) return 'down';
+    if (node.state === 'paused') return 'paused';
+    // `start` waits for a process that is starting or stopping.
+    return word === 'start' && node.state !== 'running' ? 'down' : 'running';
+  };
+  const { ids, note } = selectProcessTargets(word, listed, conditionOf);
+  if (note !== '') call.notes.add(note);
+  return ids;
 }
 
 /** A fault skips the nodes that are already down, and a repair the nodes that do not need it. */

@@ -74,6 +74,8 @@ export function cliHint(
   const { code, hint } = error;
   // A hint that differs from the default of its error code is more specific, so it takes precedence.
   if (hint !== CODES[code].hint) return place.render((error instanceof AdviceError && error.hintText) || hint);
+  const separatorHint = code === 'UNKNOWN_NODE' ? explainCommas(error.details?.['node'], command) : undefined;
+  if (separatorHint !== undefined) return place.render(separatorHint);
   const hints = { ...CLI_HINTS, ...(place.isRemote && REMOTE_HINTS), ...(command?.word === 'sem' && SEMAPHORE_HINTS) };
   const selected = hints[code] ?? hint;
   // Of several requested locks, the error names the one that is unavailable.
@@ -82,6 +84,19 @@ export function cliHint(
   // Of several listed nodes too.
   if (typeof node === 'string') names.node = formatName(node);
   return place.render(typeof selected === 'function' ? selected(names) : selected);
+}
+
+/** Returns undefined unless the unknown node is a list such as `n1,n2`. */
+function explainCommas(unknown: unknown, command: ParsedCommand | undefined): Text | undefined {
+  if (typeof unknown !== 'string' || !unknown.includes(',') || command === undefined) return undefined;
+  const takes = (kind: ArgumentKind) => getCommandDefinition(command.word).arguments.some((each) => each.kind === kind);
+  if (command.node === unknown || !(takes('nodes') || takes('sides')))
+    return 'Name one node, and run the command once for each.';
+  const { node = '', nodes = [] } = command.arguments as { readonly node?: string; readonly nodes?: readonly string[] };
+  const ids = [...new Set([node, ...nodes].flatMap((each) => each.split(',')))]
+    .filter(Boolean)
+    .map((id) => formatName(id));
+  return advice`Separate the nodes with spaces${ids.length === 0 ? '' : advice`: ${suggest(`${command.word} ${ids.join(' ')}`)}`}.`;
 }
 
 export function usageHint(line: string): Text {

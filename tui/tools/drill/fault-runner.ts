@@ -2,8 +2,10 @@
 import { ConcordError } from '../../../protocol/errors.js';
 import type { ParsedCommand } from '../../commands/parser/command-lookup.js';
 import { errorReply } from '../../commands/runtime/execute.js';
-import { isRepair, listNodeWords } from '../../commands/runtime/node-resolver.js';
+import { isRepair, listNodeWords, listSeveralNodes } from '../../commands/runtime/node-resolver.js';
+import { selectProcessTargets } from '../../commands/runtime/process-targets.js';
 import type { CommandContext } from '../../connection/command-call.js';
+import { requireNode } from '../../connection/command-call.js';
 import { AUTO_SELECTION } from '../../connection/selection.js';
 import type { BatchClock, StepExecutor } from '../batch/attempt.js';
 import type { StepReply } from '../batch/step-result.js';
@@ -90,7 +92,8 @@ export class FaultRunner {
     context: CommandContext,
     signal: AbortSignal,
   ): Promise<StepReply> {
-    const { commands, idsByWord } = resolved;
+    const { idsByWord } = resolved;
+    const { commands, note } = selectNeededCommands(typed, resolved.commands, before);
     const replies =
       typed.word === 'restart' && commands.length > 1
         ? await this.#restartInTurn(commands, context, signal)
@@ -104,7 +107,11 @@ export class FaultRunner {
     const losses = this.#witnesses.flatMap((witness) =>
       commands.includes(witness.command) ? witness.lostQuorums : [],
     );
-    const clauses = [describeFaultStep(resolved, reply, before, group), describeLostQuorums(losses, group)];
+    const clauses = [
+      describeFaultStep({ commands, idsByWord }, reply, before, group),
+      note,
+      describeLostQuorums(losses, group),
+    ];
     return { ...reply, resolvedLine, sentence: clauses.filter(Boolean).join('; ') };
   }
 
@@ -192,6 +199,23 @@ export class FaultRunner {
   #elapsed_ms(): number {
     return this.#clock.now() - this.#startedAt;
   }
+}
+
+/** Of several listed nodes, a step skips those that are already in the requested condition, as the prompt does. */
+function selectNeededCommands(
+  typed: ParsedCommand,
+  commands: readonly ParsedCommand[],
+  before: ClusterObservation,
+): { readonly commands: readonly ParsedCommand[]; readonly note: string } {
+  const { processes } = before;
+  if (!processes || listSeveralNodes(typed) === undefined) return { commands, note: '' };
+  const listed = commands.flatMap(listTargets);
+  const known = listNodeIds(before).map((id) => ({ id }));
+  for (const id of listed) requireNode(id, known);
+  const { ids, note } = selectProcessTargets(typed.word, listed, (id) =>
+    processes.get(id)?.isPaused ? 'paused' : processes.has(id) ? 'running' : 'down',
+  );
+  return { commands: commands.filter((command) => listTargets(command).some((id) => ids.includes(id))), note };
 }
 
 function hasSucceeded({ ok, contradiction }: StepReply): boolean {

@@ -115,6 +115,15 @@ describe('node words in a drill', () => {
   });
 });
 
+describe('a drill step with several nodes', () => {
+  it('skips the nodes that are already in the requested state', async () => {
+    const cluster = new FakeDrillCluster(5);
+    await cluster.runTimeline(toDrill(['kill n2', 'kill n2 n3', 'start n1 n2 n3']));
+    expect(cluster.problems).to.deep.equal([]);
+    expect(cluster.executed.map((line) => line.split(' ')[0])).to.deep.equal(['kill', 'kill', 'start', 'start']);
+  });
+});
+
 describe('drill cleanup', () => {
   it('undoes every kind of fault after a failed step, and after the `finally` steps', async () => {
     const cluster = new FakeDrillCluster(5);
