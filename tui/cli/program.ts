@@ -5,7 +5,8 @@ import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import { listCommands } from '../commands/parser/command-lookup.js';
 import { help } from '../commands/parser/help.js';
 import { joinShellArguments, tryParseCommand } from '../commands/parser/parse.js';
-import { hasShellForm } from '../commands/parser/topics.js';
+import { hasShellForm, isShellOnly } from '../commands/parser/topics.js';
+import { successReply } from '../commands/runtime/execute.js';
 import { adaptExample, createPlace } from '../commands/runtime/suggestions.js';
 import { addGlobalOptions, DEFAULT_OPTIONS, type GlobalOptions, resolveAddresses } from '../config/global-options.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
@@ -147,6 +148,7 @@ export function createProgram(
     );
     const aliases = (spec.aliases ?? []).filter((alias) => !alias.startsWith('-'));
     addSubcommand(command.aliases(aliases), (args, options) => {
+      if (name === 'help' && isShellOnly(args[0] ?? '')) return printSubcommandHelp(program, args, options);
       const { timeout } = command.optsWithGlobals<{ timeout?: number }>();
       const timedOptions = timeout === undefined ? options : { ...options, explicitTimeout: timeout };
       return actions.runLines([joinShellArguments([name, ...args])], timedOptions);
@@ -213,6 +215,18 @@ export function createProgram(
     if (hasShellForm(name)) command.addHelpText('after', `\n${formatExamples(name)}`);
   }
   return { program, exitCode: () => code };
+}
+
+/** Prints what `--help` prints for the subcommand that `path` names, such as `certs renew`. */
+function printSubcommandHelp(program: Command, path: readonly string[], { json }: GlobalOptions): Promise<number> {
+  let command = program;
+  for (const name of path) command = command.commands.find((each) => each.name() === name) ?? command;
+  let output = '';
+  command.configureOutput({ writeOut: (part) => (output += part) }).outputHelp();
+  const text = output.trimEnd();
+  const word = getCommandPath(command).join(' ');
+  const result = { word, usage: `${word} ${command.usage()}`, text };
+  return print(json ? JSON.stringify(successReply(joinShellArguments(['help', ...path]), { result }, null)) : text);
 }
 
 function getCommandPath(command: Command): string[] {

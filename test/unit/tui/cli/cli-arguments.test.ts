@@ -1,6 +1,8 @@
 /**
  * Tests the `concord` command line: options before and after a command, and arguments that reach the parser unchanged.
  */
+import { execFileSync } from 'node:child_process';
+import { fileURLToPath } from 'node:url';
 import { expect } from 'chai';
 import { CommanderError } from 'commander';
 import { runProgram, toExecLines } from '../../../../tui/cli/program.js';
@@ -59,6 +61,13 @@ async function runCli(...args: string[]): Promise<ActionInvocation> {
 }
 
 describe('concord command line', () => {
+  it('prints the help of a subcommand that exists only in a shell for `help`', function () {
+    this.timeout(20_000);
+    const main = fileURLToPath(new URL('../../../../tui/main.js', import.meta.url));
+    const text = execFileSync(process.execPath, [main, 'help', 'doctor'], { encoding: 'utf8' });
+    expect(text).to.include('Usage: concord doctor').and.include('Exit codes').and.include('Examples:');
+  });
+
   it('passes the place of suggested commands to the action', async () => {
     await runCli('health', '--connect', 'a:1');
     expect(place).to.deep.include({ kind: 'shell', clusterOptions: ['--connect', 'a:1'], isRemote: true });
