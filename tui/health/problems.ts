@@ -31,12 +31,13 @@ export function findProblems(status: ClusterStatus, place = DEFAULT_PLACE) {
   const groupIssues = awaitsBootstrap(status) ? [BOOTSTRAP_PROBLEM] : groupProblems(status);
   const unchecked = uncheckedGroupProblems(status);
   const hasQuorum = unchecked.length === 0 && !groupIssues.some(({ isOutage }) => isOutage);
+  const lackingSpace = status.members.filter(lacksSpace).map(({ id }) => id);
   return [
     ...partitionProblems(status),
     ...status.members.flatMap((member) =>
       isUp(member) ? nodeProblems(status, member) : absentMemberProblem(status, member, hasQuorum),
     ),
-    ...status.groups.flatMap((group) => snapshotProblems(group, replicasOf(status, group))),
+    ...status.groups.flatMap((group) => snapshotProblems(group, replicasOf(status, group), lackingSpace)),
     ...clockProblems(status),
     ...certificateProblems(status),
     ...limitProblems(status.members.map(({ state }) => state)),
@@ -49,6 +50,12 @@ export function findProblems(status: ClusterStatus, place = DEFAULT_PLACE) {
     description: place.render(problem.description),
     remedy: place.render(problem.remedy),
   }));
+}
+
+function lacksSpace({ state }: MemberStatus): boolean {
+  return (
+    state?.space === 'full' || Object.values(state?.groups ?? {}).some(({ incoming }) => incoming?.problem === 'space')
+  );
 }
 
 const BOOTSTRAP_PROBLEM: HealthProblem = {
@@ -166,14 +173,15 @@ function groupProblems(status: ClusterStatus): HealthProblem[] {
     if (level === 'edge' && (alive < voters || network.hasCuts)) fragile.push({ id: group, criticalVoters });
   }
   const risk = describeRisk(fragile, working, status.groups.length);
+  const riskRemedy = status.members.every(isUp)
+    ? 'fix the other problems before you stop or restart any node'
+    : 'restore the failed nodes before you stop or restart any other node';
   return [
     ...[...groupsByProblem].map(([description, groups]) => ({
       description: `${formatNames(groups)}: ${description}`,
       remedy: quorumAdvice(status),
       isOutage: true as const,
     })),
-    ...(risk === ''
-      ? []
-      : [{ description: risk, remedy: 'restore the failed nodes before you stop or restart any other node' }]),
+    ...(risk === '' ? [] : [{ description: risk, remedy: riskRemedy }]),
   ];
 }

@@ -45,7 +45,12 @@ export function describeTransfer(id: string, replicas: ReportedReplicas): string
     : `${formatSize(bytes)} of at most ${formatSize(store_bytes)} sent, ${rate}`;
 }
 
-export function snapshotProblems(group: string, replicas: ReportedReplicas): HealthProblem[] {
+/** `lackingSpace` lists the nodes that cannot catch up until they get disk space. */
+export function snapshotProblems(
+  group: string,
+  replicas: ReportedReplicas,
+  lackingSpace: readonly string[] = [],
+): HealthProblem[] {
   const leader = replicas.find(({ state }) => state.role === 'leader')?.state;
   return replicas.flatMap(({ id, state }): HealthProblem[] => {
     const problem = problemOf(state);
@@ -57,7 +62,9 @@ export function snapshotProblems(group: string, replicas: ReportedReplicas): Hea
     }
     // A snapshot is the normal way to fill a new replica, which has no vote yet.
     if (!isVoter) return [];
-    const remedy = `no action needed: ${id} catches up automatically`;
+    const remedy = lackingSpace.includes(id)
+      ? PROBLEM_TEXTS.space.remedy(id)
+      : `no action needed: ${id} catches up automatically`;
     const transfer = describeTransfer(id, replicas);
     if (state.installing)
       return [

@@ -199,7 +199,8 @@ function diskSpaceEvents(old: NodeView | undefined, { id, told }: NodeView): New
   const current = told.space ?? 'ok';
   if (previous === current) return [];
   if (current === 'ok') return [createEvent('good', `${id} has free disk space again`)];
-  const description = current === 'low' ? 'nearly full' : 'full: commands that need disk space are rejected';
+  const description =
+    current === 'low' ? 'nearly full' : 'full: writes succeed only where a majority of the replicas has space';
   return [createEvent('warn', `the disk of ${id} is ${description}`)];
 }
 

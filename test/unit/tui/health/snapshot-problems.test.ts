@@ -1,7 +1,10 @@
 /** Tests what `health` reports about replicas that need a snapshot. */
 import { expect } from 'chai';
 import type { GroupState, IncomingSnapshotState } from '../../../../protocol/schema/node-state.js';
+import type { ClusterStatus } from '../../../../tui/health/cluster-status.js';
+import { findProblems } from '../../../../tui/health/problems.js';
 import { snapshotProblems } from '../../../../tui/health/snapshot-problems.js';
+import { nodeState } from '../../../support/tui/command-fakes.js';
 import { groupState, leaderState } from '../../../support/tui/fake-cluster.js';
 
 function describeReplica(follower: Partial<GroupState>, leader: Partial<GroupState> = {}): string[] {
@@ -39,6 +42,19 @@ describe('health of a replica that needs a snapshot', () => {
     ).to.deep.equal([
       'n3 is not catching up in s0: its snapshot does not fit on the disk',
       'n3 is not catching up in s0: its snapshot transfers keep failing',
+    ]);
+  });
+
+  it('promises no automatic recovery and names no failed node while a disk is full', () => {
+    const groups = { n1: leaderState('n1'), n2: groupState(), n3: groupState(afterFailures(0, null)) };
+    const members = Object.entries(groups).map(([id, s0]) => {
+      const state = nodeState(id, { groups: { s0 }, space: id === 'n3' ? 'full' : 'ok' });
+      return { id, address: '', condition: 'up', state };
+    });
+    const problems = findProblems({ cluster: 'local', groups: ['s0'], members } as unknown as ClusterStatus);
+    expect(problems.slice(-2).map(({ remedy }) => remedy)).to.deep.equal([
+      'add disk space on n3, or delete data from the cluster: n3 then retries automatically',
+      'fix the other problems before you stop or restart any node',
     ]);
   });
 

@@ -246,7 +246,7 @@ describe('TUI rendering', () => {
       expectGolden(`snapshot-${name}`, text);
       expect(text)
         .to.match(/n3 +⇣ installing/)
-        .and.include('n3 is far behind and is receiving a snapshot of 1 group');
+        .and.include('n3 is far behind and is receiving a snapshot of s0');
     });
   }
 

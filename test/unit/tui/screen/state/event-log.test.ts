@@ -128,13 +128,29 @@ describe('TUI event log', () => {
     const { screen, newEvents } = createEventLogFixture();
     screen.observe(statusEvent('n3', { s0: groupState({ installing: true }) }));
     expect(screen.condition('n3')).to.equal('installing');
-    expect(newEvents()).to.deep.equal(['n3 is far behind and is receiving a snapshot of 1 group']);
+    expect(newEvents()).to.deep.equal(['n3 is far behind and is receiving a snapshot of s0']);
     const installed = { index: 8881, bytes: 1_234_567, ms: 412 };
     for (let times = 0; times < 2; times++)
       screen.observe(statusEvent('n3', { s0: groupState({ installed }) })).advance(4000);
-    expect(newEvents()).to.deep.equal(['n3 was far behind and installed a snapshot of 1 group: 1.2 MB in 0.4s']);
+    expect(newEvents()).to.deep.equal(['n3 was far behind and installed a snapshot of s0: 1.2 MB in 0.4s']);
     const first = new HeadlessScreen().observe(upEvent('n3'), statusEvent('n3', { s0: groupState({ installed }) }));
     expect(first.eventTexts(), 'a snapshot that completed before the TUI started is not logged').to.deep.equal([]);
+  });
+
+  it('logs a snapshot that keeps failing once, with its cause', () => {
+    const { screen, newEvents } = createEventLogFixture();
+    const report = (installing: boolean, failures: number) => {
+      const incoming = { from: 'n1', bytes: 0, failures, problem: failures === 0 ? null : ('space' as const) };
+      screen.observe(statusEvent('n3', { s0: groupState({ installing, incoming }) })).advance(4000);
+    };
+    for (let failures = 0; failures < 5; failures++) {
+      report(true, failures);
+      report(false, failures + 1);
+    }
+    expect(newEvents()).to.deep.equal([
+      'n3 is far behind and is receiving a snapshot of s0',
+      'n3 is not catching up in s0: its snapshot does not fit on the disk',
+    ]);
   });
 
   it('adds up the snapshots that a node installs in quick succession', () => {
@@ -142,9 +158,9 @@ describe('TUI event log', () => {
     const installed = groupState({ installed: { index: 8881, bytes: 1_000_000, ms: 412 } });
     screen.observe(statusEvent('n3', { c: groupState(), s0: installed }));
     screen.observe(statusEvent('n3', { c: groupState({ installing: true }), s0: installed }));
-    expect(screen.eventTexts(-1)[0]).to.match(/snapshot of 1 group: 1.* MB in 0.4s. It is receiving 1 more$/);
+    expect(screen.eventTexts(-1)[0]).to.match(/snapshot of s0: 1.* MB in 0.4s. It is still receiving c$/);
     screen.observe(statusEvent('n3', { c: installed, s0: installed }));
-    expect(newEvents().join()).to.match(/^n3 was far behind and installed a snapshot of 2 groups: 2.* MB in 0.4s$/);
+    expect(newEvents().join()).to.match(/^n3 was far behind and installed a snapshot of c and s0: 2.* MB in 0.4s$/);
   });
 
   it('logs a node that is isolated by an injected partition, and the resulting failover', () => {
@@ -195,7 +211,7 @@ describe('TUI event log', () => {
       screen.observe({ kind: 'status', node: 'n2', whole: false, state: { space } });
     expect(newEvents()).to.deep.equal([
       'the disk of n2 is nearly full',
-      'the disk of n2 is full: commands that need disk space are rejected',
+      'the disk of n2 is full: writes succeed only where a majority of the replicas has space',
       'n2 has free disk space again',
     ]);
   });
