@@ -63,6 +63,17 @@ export async function waitForReplay(
   }
 }
 
+type ReplayReport = Pick<NodeState, 'node' | 'groups' | 'members' | 'starting'>;
+
+/** Returns the percentage of a replay for which `waitForReplay` would wait in a cluster of `size` nodes, or null. */
+export function measureReplay(reports: readonly ReplayReport[], size: number): number | null {
+  if (reports.filter(({ starting }) => starting !== true).length >= majorityOf(size)) return null;
+  const progress = new ReplayProgress();
+  const ids = reports.map(({ node }) => node);
+  for (const report of reports) progress.update(report, ids);
+  return progress.listPending(ids).every((id) => progress.isCutOff(id)) ? null : Math.floor(progress.percent);
+}
+
 /** Resolves with null as soon as `enough` nodes have caught up, so that an unresponsive node delays no command. */
 function fetchStates(cluster: Cluster, ids: readonly string[], enough: number): Promise<NodeState[] | null> {
   return new Promise((resolve) => {
@@ -99,7 +110,7 @@ class ReplayProgress {
     return total === 0 ? 0 : (100 * this.applied) / total;
   }
 
-  update({ node, groups, members, starting = false }: NodeState, alive: readonly string[]): void {
+  update({ node, groups, members, starting = false }: ReplayReport, alive: readonly string[]): void {
     this.#hasSeenStart ||= starting;
     const replicas = Object.entries(groups).filter(([, { stopped, installing }]) => !stopped && !installing);
     const ends = this.#nodes.get(node)?.ends ?? new Map(replicas.map(([group, { last }]) => [group, last]));

@@ -2,6 +2,7 @@
 
 import type { FileSafety } from '../../../protocol/schema/file-safety.js';
 import type { GroupState } from '../../../protocol/schema/node-state.js';
+import { measureReplay } from '../../connection/replay-wait.js';
 import { summarizeAvoidance } from '../../health/avoided-members.js';
 import { assessFileReports, countFiles, describeLack, describeLostFiles } from '../../health/file-copies.js';
 import { areAllReplicasStopped } from '../../health/integrity-problems.js';
@@ -40,6 +41,8 @@ export function summarizeHealth(state: ScreenState): HealthSummary {
   if (safety.level === 'lost') return noQuorumSummary(state, safety, missing);
   const integrity = integritySummary(state);
   if (integrity !== undefined) return integrity;
+  const replay = replaySummary(state, nodes);
+  if (replay !== undefined) return replay;
   const leaderless = selectGroups(state).filter(
     ({ id, leader }) => leader === '' && !isTransferringLeader(state, id),
   ).length;
@@ -109,6 +112,27 @@ function integritySummary(state: ScreenState): HealthSummary | undefined {
   }
   const texts = [`, but a replica of ${formatNames([...faulty])} is faulty`, ', with a faulty replica', ''] as const;
   return { level: 'warn', label: 'AVAILABLE', texts, remedyCommand: 'health' };
+}
+
+function replaySummary(state: ScreenState, nodes: readonly NodeView[]): HealthSummary | undefined {
+  if (nodes.every(({ replayEnds }) => replayEnds == null)) return undefined;
+  const reports = nodes
+    .filter((node) => isLive(state, node))
+    .map(({ id, groups, told, replayEnds }) => ({
+      node: id,
+      groups,
+      members: told.members ?? [],
+      starting: replayEnds != null,
+    }));
+  const percent = measureReplay(reports, nodes.length);
+  if (percent === null) return undefined;
+  const text = `: replaying the log, ${percent}%`;
+  return {
+    level: 'warn',
+    label: 'STARTING',
+    texts: [`${text}. Commands wait`, text, ` ${percent}%`],
+    remedyCommand: '',
+  };
 }
 
 function electionSummary(state: ScreenState, leaderless: number): HealthSummary {
@@ -191,8 +215,15 @@ function describeFileWarnings(state: ScreenState, hasTooFewCopies: boolean): str
     const lacking = told.file_copies?.lacking;
     return lacking ? [`${id} ${describeLack(lacking)}`] : [];
   });
-  if (lacks.length === 0) return hasTooFewCopies ? ['files have too few copies'] : [];
-  return [lacks.join(', '), `${formatNodeIds(behind)} ${behind.length === 1 ? 'lacks' : 'lack'} files`];
+  if (lacks.length > 0)
+    return [lacks.join(', '), `${formatNodeIds(behind)} ${behind.length === 1 ? 'lacks' : 'lack'} files`];
+  if (!hasTooFewCopies) return [];
+  // A copy does not count until its node has checked it.
+  const isChecking = ({ told: { file_copies: copies } }: NodeView) =>
+    copies?.confirmed === false || copies?.census === null;
+  const checking = sortedNodes(state).filter((node) => isLive(state, node) && isChecking(node));
+  if (checking.length === 0) return ['files have too few copies'];
+  return [`${formatNodeIds(checking)} ${checking.length === 1 ? 'is' : 'are'} checking files`];
 }
 
 function describeCertificateExpiry(nodes: readonly NodeView[]): string[] {

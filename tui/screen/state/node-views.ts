@@ -103,9 +103,26 @@ function applyStatus(node: NodeView, state: NodeStateDelta, isFullState: boolean
     locksTold: state.locks === undefined ? node.locksTold : at,
     formerReport: keepFormerReport(node, groups[COORDINATION_GROUP]),
     started: state.started_ms === undefined ? node.started : at - state.started_ms,
+    replayEnds: trackReplay(isFullState ? findReplayEnds(state, groups) : node.replayEnds, groups),
     told: isFullState ? state : { ...node.told, ...state },
     groups,
   };
+}
+
+function findReplayEnds({ starting }: NodeStateDelta, groups: NodeView['groups']): Record<string, number> | null {
+  return starting ? Object.fromEntries(Object.entries(groups).map(([id, { last }]) => [id, last])) : null;
+}
+
+/** An update never withdraws `starting`, so only the applied entries show that a replay has ended. */
+function trackReplay(
+  ends: NodeView['replayEnds'],
+  groups: NodeView['groups'],
+): Readonly<Record<string, number>> | null {
+  if (ends == null) return null;
+  const isReplaying = Object.entries(groups).some(
+    ([id, { applied, last, stopped }]) => !stopped && applied < Math.min(ends[id] ?? 0, last),
+  );
+  return isReplaying ? ends : null;
 }
 
 /** A leader that steps down or restarts reports no locks and files, which must not look as if there were none. */

@@ -63,6 +63,8 @@ export interface NodeView {
   readonly formerReport?: CoordinationReport | null;
   /** When the node's process started, according to its report. */
   readonly started: number | null;
+  /** While the node replays its log after a start: where each Raft group's replay ends. Otherwise null or absent. */
+  readonly replayEnds?: Readonly<Record<string, number>> | null;
   /** The latest reported value of each status field. */
   readonly told: NodeStateDelta;
   readonly groups: Readonly<Record<string, ReplicaView>>;

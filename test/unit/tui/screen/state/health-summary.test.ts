@@ -35,6 +35,35 @@ describe('cluster health summary', () => {
     expect(formatSummary(screen.advance(1000))).to.equal('ELECTING new leaders for 1 of 2 groups');
   });
 
+  it('shows the progress of the log replay until a majority of the nodes has caught up', () => {
+    const screen = localClusterScreen();
+    const report = (node: string, applied: number, last = 1000) => {
+      const log = { first: 1, last, commit: last, applied };
+      const replica = node === 'n1' ? leaderState('n1', log) : groupState(log);
+      const groups = { c: replica, s0: replica };
+      // A node sends `starting` only in its first report, and never withdraws it.
+      const state = applied === 0 ? { ...screen.state.nodes[node]?.told, starting: true, groups } : { groups };
+      screen.observe({ kind: 'status', node, whole: applied === 0, state });
+    };
+    for (const node of ['n1', 'n2', 'n3']) report(node, 0);
+    expect(formatSummary(screen)).to.equal('STARTING: replaying the log, 0%. Commands wait');
+    report('n1', 1000);
+    report('n2', 500);
+    expect(formatSummary(screen)).to.equal('STARTING: replaying the log, 50%. Commands wait');
+    report('n2', 1000);
+    expect(formatSummary(screen)).to.match(/^AVAILABLE/);
+    for (const node of ['n1', 'n2']) report(node, 1001, 1100);
+    expect(formatSummary(screen), 'later entries are no replay').to.match(/^AVAILABLE/);
+  });
+
+  it('does not report too few copies while the nodes check their files', () => {
+    const screen = localClusterScreen();
+    const file_copies = { census: null, confirmed: false, lacking: null, unreadable: false };
+    for (const node of ['n1', 'n2', 'n3'])
+      screen.observe({ kind: 'status', node, whole: false, state: { file_copies } });
+    expect(formatSummary(screen)).to.equal('AVAILABLE, but n1, n2 and n3 are checking files');
+  });
+
   it('reports the stages of cluster startup', () => {
     const screen = new HeadlessScreen();
     expect(formatSummary(screen)).to.equal('CONNECTING');
