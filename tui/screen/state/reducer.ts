@@ -3,6 +3,7 @@
 import type { Observation, SessionInfo } from '../../../protocol/client/types.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import type { LogLine } from '../../health/log-tail.js';
+import { describeSnapshotFailure } from '../../health/snapshot-problems.js';
 import type { LocalNode } from '../../supervisor/types.js';
 import { type EditorCommand, reduceEditor } from '../editor/editor.js';
 import { type BrowserAction, reduceBrowser } from './browser-reducer.js';
@@ -140,7 +141,10 @@ function isRoutineUpdate({ nodes, outages }: ScreenState, observation: Observati
   return Object.entries(observation.state.groups ?? {}).every(([id, group]) => {
     const old = node.groups[id];
     return (
-      group !== null && old !== undefined && EVENT_TRIGGERING_FIELDS.every((key) => isDeepEqual(group[key], old[key]))
+      group !== null &&
+      old !== undefined &&
+      EVENT_TRIGGERING_FIELDS.every((key) => isDeepEqual(group[key], old[key])) &&
+      describeSnapshotFailure(group) === describeSnapshotFailure(old)
     );
   });
 }

@@ -153,6 +153,14 @@ describe('TUI event log', () => {
     ]);
   });
 
+  it('logs a failed snapshot if nothing else in the status has changed', () => {
+    const { screen, newEvents } = createEventLogFixture();
+    const s0 = screen.state.nodes['n3']?.groups['s0'] as GroupState;
+    const incoming = { from: 'n1', bytes: 0, failures: 1, problem: 'space' } as const;
+    screen.observe({ kind: 'status', node: 'n3', whole: false, state: { groups: { s0: { ...s0, incoming } } } });
+    expect(newEvents()).to.deep.equal(['n3 is not catching up in s0: its snapshot does not fit on the disk']);
+  });
+
   it('adds up the snapshots that a node installs in quick succession', () => {
     const { screen, newEvents } = createEventLogFixture();
     const installed = groupState({ installed: { index: 8881, bytes: 1_000_000, ms: 412 } });
