@@ -5,18 +5,19 @@ import { formatAge, pluralize, truncate } from './format.js';
 
 const LOST_KEY_LENGTH_MAX = 40;
 
-/** A load as commands return it. `age` is in ms, or null if it is unknown. */
-export interface LoadField extends Pick<KeyLoad, 'client' | 'session' | 'waiting'> {
-  readonly age: number | null;
+/** A load as commands return it. `age_ms` is null if it is unknown. */
+export interface LoadField extends Pick<KeyLoad, 'client' | 'session'> {
+  readonly age_ms: number | null;
+  readonly waiters: number;
 }
 
 export function toLoadField({ client, session, since_ms, waiting }: Omit<KeyLoad, 'key'>): LoadField {
-  return { client, session, age: since_ms, waiting };
+  return { client, session, age_ms: since_ms, waiters: waiting };
 }
 
 /** Returns a text such as `web-1 for 3s, 2 waiting`. */
-export function describeLoader({ client, session, age, waiting }: LoadField): string {
-  return `${client || `session ${session}`}${age === null ? '' : ` for ${formatAge(age)}`}, ${waiting} waiting`;
+export function describeLoader({ client, session, age_ms, waiters }: LoadField): string {
+  return `${client || `session ${session}`}${age_ms === null ? '' : ` for ${formatAge(age_ms)}`}, ${waiters} waiting`;
 }
 
 export function describeLoad(key: string, load: LoadField): string {

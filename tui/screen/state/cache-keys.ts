@@ -1,8 +1,9 @@
 /** Merges the cache reports of all nodes into the state of each key on each node. Pure. */
 import type { CacheLine } from '../../../protocol/schema/node-state.js';
 import { type LoadField, toLoadField } from '../../format/cache-text.js';
-import type { ScreenState } from './screen-state.js';
-import { isLive, sortedNodes } from './selectors.js';
+import { isShardAvailable } from './group-summaries.js';
+import type { NodeView, ScreenState } from './screen-state.js';
+import { isLive, sortedNodes, staleDuration } from './selectors.js';
 
 export const NO_LEASE_TEXT = 'no lease';
 
@@ -26,10 +27,27 @@ interface CacheLineChange extends CacheLine {
 }
 
 export function selectCacheKeys(state: ScreenState): CacheKeyView[] {
+  return mergeReports(
+    state,
+    sortedNodes(state).filter((node) => isLive(state, node)),
+  );
+}
+
+/** Returns the keys of unavailable shards that absent nodes last reported. Those nodes serve no copies. */
+function selectLastKnownKeys(state: ScreenState): CacheKeyView[] {
+  return mergeReports(
+    state,
+    sortedNodes(state).filter((node) => !isLive(state, node)),
+  )
+    .filter(({ key }) => !isShardAvailable(state, key))
+    .map((view) => ({ ...view, copies: new Map(), withoutLease: [] }));
+}
+
+function mergeReports(state: ScreenState, nodes: readonly NodeView[]): CacheKeyView[] {
   const keys = new Map<string, CacheLineChange[]>();
-  for (const node of sortedNodes(state)) {
+  for (const node of nodes) {
     const { cache } = node.told;
-    if (!cache || !isLive(state, node)) continue;
+    if (!cache) continue;
     for (const line of cache.changes) {
       const changedAt = (node.cacheTold ?? state.now) - line.since_ms;
       const change = {
@@ -47,9 +65,11 @@ export function selectCacheKeys(state: ScreenState): CacheKeyView[] {
 /** Returns the keys that are being loaded, longest load first, and then the other recently changed keys. */
 export function selectKeysWithLoads(state: ScreenState): CacheKeyView[] {
   const views = new Map(selectCacheKeys(state).map((view) => [view.key, view]));
+  for (const view of selectLastKnownKeys(state)) if (!views.has(view.key)) views.set(view.key, view);
   const loads = sortedNodes(state).flatMap((node) => {
-    const elapsed_ms = state.now - (node.cacheTold ?? state.now);
-    const reported = isLive(state, node) ? (node.told.cache?.loads?.longest ?? []) : [];
+    const elapsed_ms = Math.max(0, state.now - (staleDuration(state, node) ?? 0) - (node.cacheTold ?? state.now));
+    const { longest = [] } = node.told.cache?.loads ?? {};
+    const reported = longest.filter(({ key }) => isLive(state, node) || !isShardAvailable(state, key));
     return reported.map((load) => ({ ...load, since_ms: load.since_ms === null ? null : load.since_ms + elapsed_ms }));
   });
   loads.sort((a, b) => (b.since_ms ?? 0) - (a.since_ms ?? 0));

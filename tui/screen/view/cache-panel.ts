@@ -44,10 +44,11 @@ export const CACHE_PANEL: LivePanel = {
 };
 
 function budgetText(state: ScreenState, width = Number.POSITIVE_INFINITY): string {
+  const isCurrent = selectGroups(state).every(({ id }) => isGroupAvailable(state, id));
   const usages = sortedNodes(state)
-    .filter((node) => isLive(state, node))
+    .filter((node) => !isCurrent || isLive(state, node))
     .flatMap(({ id, told }) => (told.evictable ? { ...told.evictable, node: id } : []));
-  const mark = selectGroups(state).every(({ id }) => isGroupAvailable(state, id)) ? '' : LAST_KNOWN_MARK.text;
+  const mark = isCurrent ? '' : LAST_KNOWN_MARK.text;
   const text = describeEvictableUsage(usages, width - mark.length);
   return text && text + mark;
 }

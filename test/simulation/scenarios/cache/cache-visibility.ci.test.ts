@@ -3,7 +3,9 @@ import { expect } from 'chai';
 import { DEFAULT_CACHE_SETTINGS } from '../../../../node/cache/node-cache.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
+import { ConcordError } from '../../../../protocol/errors.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
+import { renderText } from '../../../../tui/commands/runtime/render.js';
 import { summarizeReply } from '../../../../tui/commands/runtime/reply-presentation.js';
 import { createCommandContext, runLine } from '../../../support/tui/command-fakes.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
@@ -40,11 +42,15 @@ describe('the reports about the cache', () => {
     await start();
     await startLoads('report', 'web-1', 'web-2', 'web-3');
     await makeLeader(cluster, 'n2', 's0');
-    const { load } = await resultOf<{ load: { age: number } }>('line report');
-    expect(load).to.include({ client: 'web-1', waiting: 2 });
-    expect(load.age).to.be.at.least(2900);
+    const { load } = await resultOf<{ load: { age_ms: number } }>('line report');
+    expect(load).to.include({ client: 'web-1', waiters: 2 });
+    expect(load.age_ms).to.be.at.least(2900);
     const text = /^key report is being loaded by web-1 for .*s, 2 waiting$/;
     expect(summarizeReply(await run('line report'))).to.match(text);
+    for (const word of ['line', 'lines'] as const)
+      expect(renderText(await run(word === 'line' ? 'line report' : word), word)).to.match(
+        /web-1 for .*s, 2 waiting for the load/,
+      );
     expect((await run('read report --full')).notes?.[0]).to.match(text);
     expect((await resultOf<object[]>('lines'))[0]).to.nested.include({ key: 'report', 'load.client': 'web-1' });
     expect((await resultOf<object[]>('cache'))[1]).to.include({ loading: 1, load_waiters: 2 });
@@ -56,7 +62,20 @@ describe('the reports about the cache', () => {
   it('omit the duration of a load while a member runs 0.8.0', async () => {
     await start({}, NEWEST_ENTRY_VERSION - 1);
     await startLoads('report', 'web-1');
-    expect(await resultOf('line report')).to.nested.include({ 'load.client': 'web-1', 'load.age': null });
+    expect(await resultOf('line report')).to.nested.include({ 'load.client': 'web-1', 'load.age_ms': null });
+  });
+
+  it('note that a missing key may be loading if its shard cannot report loads', async () => {
+    await start();
+    await run('write city Oslo --durability quorum');
+    const notesOf = async (line: string) => (await run(line)).notes ?? [];
+    expect(await notesOf('line report')).to.eql([]);
+    const read = client.read.bind(client);
+    client.read = (name, ...rest) =>
+      name === 'line.inspect' ? Promise.reject(new ConcordError('UNKNOWN_COMMAND')) : read(name, ...rest);
+    for (const line of ['line report', 'read report --full', 'line report'])
+      expect((await notesOf(line))[0], line).to.match(/0\.8\.0 .* cannot report/);
+    expect(await notesOf('line city')).to.eql([]);
   });
 
   it('bound the listed loads, and count all of them', async () => {

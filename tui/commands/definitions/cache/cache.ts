@@ -10,7 +10,7 @@ import {
   type ReportedCacheLine,
 } from '../../../../protocol/schema/services/cache.js';
 import { type CommandOutcome, outcomeOf, runWithReceipt } from '../../../connection/command-call.js';
-import { inspectKey } from '../../../connection/key-inspection.js';
+import { inspectKey, type KeyFacts } from '../../../connection/key-inspection.js';
 import { describeLoad, describeLoader, type LoadField, toLoadField } from '../../../format/cache-text.js';
 import { describeEvictableUsage } from '../../../format/evictable-usage.js';
 import { pluralize } from '../../../format/format.js';
@@ -42,7 +42,7 @@ const MESI_HELP = Object.entries(MESI_STATES)
   .join(' ');
 
 const LOAD_HELP =
-  '`load`: null, or `{client, session, age, waiting}` while a client loads the key in `getOrSet()`: the time since the load began in milliseconds, and the number of requests that wait for it.';
+  '`load`: null, or `{client, session, age_ms, waiters}` while a client loads the key in `getOrSet()`: the time since the load began, and the number of requests that wait for the load.';
 
 /** Maximum number of cache lines that `lines` requests from each node. Nodes return them sorted by key. */
 const LISTED_LINES_MAX = 500;
@@ -71,7 +71,11 @@ export const CACHE_COMMANDS = {
       );
       const facts = flags.full ? await inspectKey(await call.cluster(), key, call.callOptions(undefined)) : undefined;
       if (entry === undefined)
-        return { ...toOutcome(null), found: false, ...(facts?.load && { notes: [describeLoad(key, facts.load)] }) };
+        return {
+          ...toOutcome(null),
+          found: false,
+          ...(facts?.load ? { notes: [describeLoad(key, facts.load)] } : noteUnknownLoad(facts)),
+        };
       const { value, version, state, source } = entry;
       const summary = describeRead(entry, (await call.groups()).groupOf(key));
       return { ...toOutcome(facts ? { value, version, state, source, evictable: facts.evictable } : value), summary };
@@ -241,6 +245,7 @@ export const CACHE_COMMANDS = {
       const outcome = toCacheLineListing(responses, cluster.groups.length - 1);
       return markFailedNodes(noteOmittedCopies(outcome, responses), responses);
     },
+    plainResult: (rows) => rows.map(withLoadText),
     screenResult: (rows) =>
       rows.some(({ load }) => load)
         ? rows.map(({ load, ...row }) => ({ ...row, 'loaded by': load && describeLoader(load) }))
@@ -253,7 +258,7 @@ export const CACHE_COMMANDS = {
     effect: 'reads',
     returns: '{key, group, owner, backup, sharers, version, waiting, states, evictable, load}',
     help: 'show which nodes cache a key, and which client is loading it',
-    details: `A client with a near cache is listed as near:<client name>. The cache states are: ${MESI_HELP}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.\n\`waiting\`: the number of requests that are waiting for the key.\n\`group\`: the shard that stores the key.\n${EVICTABLE_HELP}\n${LOAD_HELP}`,
+    details: `A client with a near cache is listed as near:<client name>. The cache states are: ${MESI_HELP}\n\`owner\`: the cache that has the key exclusively.\n\`backup\`: the node that keeps a second copy of the owner's unflushed writes.\n\`sharers\`: the caches that have a shared copy.\n\`waiting\`: the number of requests that are waiting for a cache to relinquish the key.\n\`group\`: the shard that stores the key.\n${EVICTABLE_HELP}\n${LOAD_HELP}`,
     examples: ['line city'],
     format: 'record',
     async run({ arguments: { key } }, call) {
@@ -265,9 +270,14 @@ export const CACHE_COMMANDS = {
       const states = mergeCacheLines(responses).get(key)?.states ?? {};
       const facts = await inspectKey(cluster, key, call.callOptions(undefined));
       const line = receipt.value as ResultOf<'line.find'>;
-      if (line === null && facts.load === null)
+      const { evictable, load } = facts;
+      if (line === null && load === null)
         return noteOmittedCopies(
-          { ...outcomeOf(receipt, { key, version: 0, states, ...facts }), found: false },
+          {
+            ...outcomeOf(receipt, { key, version: 0, states, evictable, load }),
+            found: false,
+            ...noteUnknownLoad(facts),
+          },
           responses,
         );
       const {
@@ -276,6 +286,7 @@ export const CACHE_COMMANDS = {
         backup = 0,
         sharers = [],
         waiting = 0,
+        bytes = 0,
       } = line === null ? {} : LINE_STATUS.toFields(line);
       const clients = await fetchClientNames(call);
       const cacheNameOf = (session: number) => {
@@ -291,10 +302,13 @@ export const CACHE_COMMANDS = {
         version,
         waiting,
         states,
-        ...facts,
+        evictable,
+        load,
       });
-      return noteOmittedCopies(outcome, responses);
+      // Only a key without a value or an owner can have a load.
+      return noteOmittedCopies({ ...outcome, ...(bytes === 0 && owner === 0 && noteUnknownLoad(facts)) }, responses);
     },
+    plainResult: withLoadText,
     cacheStatePattern: /(?<=^cache state of .* )([MESI])(?= on [^:]*$)/,
     successText({ key, states, evictable, load }) {
       if (load) return describeLoad(key, load);
@@ -359,6 +373,16 @@ export const CACHE_COMMANDS = {
       rows.map(({ evictable_bytes: _b, budget_bytes: _m, evicted: _e, loading: _l, load_waiters: _w, ...row }) => row),
   }),
 } as const;
+
+function withLoadText<R extends { readonly load: LoadField | null }>(row: R) {
+  return { ...row, load: row.load && `by ${describeLoader(row.load)} for the load` };
+}
+
+function noteUnknownLoad(facts: KeyFacts | undefined): Pick<CommandOutcome, 'notes'> {
+  const note =
+    'a client may be loading this key in `getOrSet()`: nodes of release 0.8.0 or earlier cannot report loads';
+  return facts?.isUnsupported ? { notes: [note] } : {};
+}
 
 function describeWrite(_: unknown, __: unknown, node: string | null): string {
   return `written on ${node}; other cached copies are invalidated`;

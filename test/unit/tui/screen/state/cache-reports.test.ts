@@ -5,8 +5,12 @@ import type { MemberStatus } from '../../../../../tui/health/cluster-status.js';
 import { selectKeysWithLoads } from '../../../../../tui/screen/state/cache-keys.js';
 import { cacheLossEvents } from '../../../../../tui/screen/state/cache-loss-events.js';
 import { deriveEvictions } from '../../../../../tui/screen/state/eviction-events.js';
+import { CACHE_PANEL } from '../../../../../tui/screen/view/cache-panel.js';
+import { rowText } from '../../../../../tui/screen/view/row.js';
+import { createTheme } from '../../../../../tui/screen/view/theme.js';
 import { diagnoseCluster } from '../../../../../tui/tools/doctor/findings.js';
 import { nodeState } from '../../../../support/tui/command-fakes.js';
+import { downEvent } from '../../../../support/tui/fake-cluster.js';
 import { healthyScreen } from '../../../../support/tui/headless-screen.js';
 
 const loss = (group: string, keys: string[], fields: Partial<CacheLoss> = {}): CacheLoss => ({
@@ -69,6 +73,12 @@ describe('a delayed erasure', () => {
       /^n1 has not .*disk full$/,
     );
   });
+
+  it('is a finding of `doctor` if it is overdue without an error', () => {
+    expect(findingsOf({ erasure_delay: { since_ms: 120_000, error: null } })).to.eql(
+      ['n1', 'n2'].map((id) => `${id} has not erased the contents of a file that was purged 2m 00s ago`),
+    );
+  });
 });
 
 describe('evicted keys', () => {
@@ -86,6 +96,35 @@ describe('evicted keys', () => {
   });
 });
 
+describe('the cache panel without a quorum', () => {
+  const theme = createTheme({ ascii: true, colour: false });
+  const counts = { modified: 0, exclusive: 0, shared: 0, invalid: 0, hits: 0, misses: 0 };
+
+  function rowsAfterFailureOf(...ids: string[]): string[] {
+    const { screen, report } = createScreen();
+    const changes = [{ key: 'city', state: 'M', cause: 'write', version: 1, since_ms: 0 } as const];
+    const longest = [{ key: 'report', session: 7, client: 'web-1', since_ms: 1000, waiting: 2 }];
+    const evictable = { keys: 1, keys_max: 9, bytes: 1, bytes_max: 9, evictions: 0 };
+    report('n1', { evictable, cache: { ...counts, changes, loads: { keys: 1, waiting: 2, longest } } });
+    const members = ['n1', 'n2', 'n3'].map((id) => ({ id, address: '', connected: id === 'n3', leaving: false }));
+    report('n3', { members });
+    screen.observe(...ids.map((id) => downEvent(id, 'connection refused'))).advance(60_000);
+    const rows = CACHE_PANEL.renderTable(screen.state, { width: 120, offset: 0, rows: 9 }, theme);
+    return rows.map((row) => rowText(row, theme).replace(/ +/g, ' '));
+  }
+
+  for (const ids of [
+    ['n1', 'n2'],
+    ['n1', 'n2', 'n3'],
+  ])
+    it(`marks the rows of failed nodes as last known after the failure of ${ids.join(', ')}`, () => {
+      const [budget, _header, load, key] = rowsAfterFailureOf(...ids);
+      expect(budget).to.match(/^evictable.* last known$/);
+      expect(load).to.match(/^report .* web-1 for 1(\.0)?s, 2 waiting last known$/);
+      expect(key).to.match(/^city [^M]* written by n1 last known$/);
+    });
+});
+
 describe('a load in the cache panel', () => {
   it('ages between two reports', () => {
     const { screen, report } = createScreen();
@@ -93,6 +132,6 @@ describe('a load in the cache panel', () => {
     const counts = { modified: 0, exclusive: 0, shared: 0, invalid: 0, hits: 0, misses: 0 };
     report('n1', { cache: { ...counts, changes: [], loads: { keys: 1, waiting: 2, longest } } });
     const [view] = selectKeysWithLoads({ ...screen.state, now: screen.state.now + 500 });
-    expect(view?.load).to.eql({ client: 'web-1', session: 7, age: 1500, waiting: 2 });
+    expect(view?.load).to.eql({ client: 'web-1', session: 7, age_ms: 1500, waiters: 2 });
   });
 });
