@@ -66,6 +66,7 @@ export class KeyEvictor {
   #checkedMarginBytes = 0;
   #isOverBudget = false;
   #isOverruled = false;
+  #hasHadKeys = false;
   #latest: EvictableKeysState['latest'];
 
   constructor(groups: KeyEvictorGroups, host: KeyEvictorHost) {
@@ -85,6 +86,13 @@ export class KeyEvictor {
       evictions: this.#groups.serviceCounts.cacheLines.evictedKeys,
       ...(this.#latest && { latest: this.#latest }),
     };
+  }
+
+  /** Undefined only until the node has had an evictable key, so that subscribers see the last key disappear. */
+  get reportedState(): EvictableKeysState | undefined {
+    const { state } = this;
+    this.#hasHadKeys ||= state.keys + state.evictions > 0;
+    return this.#hasHadKeys ? state : undefined;
   }
 
   /** Hot path. Counts a read at this node's cache as a use of the key. */

@@ -132,7 +132,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     };
   }
   const queues = busiestQueues(ledReplicas, groups.sessions);
-  const evictable = sources.evictor.state;
+  const evictable = sources.evictor.reportedState;
   const pressure = sources.pressure.status;
   const leadsCoordination = groups.coordination.raft.isLeader;
   const isResponsive = (id: string) =>
@@ -170,7 +170,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
     bytes: { log: log.usedBytes(), base: stateStorage.store.bytes() },
     repair: stateStorage.repair,
     cache: { ...cache.state, loads: reportLoads(groups, LISTED_LOADS_MAX) },
-    ...(evictable.keys + evictable.evictions > 0 && { evictable }),
+    ...(evictable && { evictable }),
     evictions: cache.host.controller.history.latestEvictions,
     cache_losses: sources.cacheLosses.recentLosses,
     queues,

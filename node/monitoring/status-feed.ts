@@ -22,6 +22,13 @@ interface Subscriber {
 /** Keys whose values change with time alone. They are sent with a changed Raft group, but never trigger a push. */
 const TIME_KEYS = new Set(['started_ms', 'since_ms']);
 
+/** A delta cannot remove a key, so a field that the status omits again is sent with the value that means the same. */
+const ABSENT_VALUES: Readonly<Record<string, unknown>> = {
+  starting: false,
+  refused: [],
+  pressure: { stopped: [], dropped: 0 },
+} satisfies NodeStateDelta;
+
 /** Marks a status field as not sent. It differs from the JSON of every value, so the next push includes the field. */
 const UNSENT_FIELD_MARKER = '?';
 
@@ -139,9 +146,10 @@ function computeDelta(fields: readonly StateField[], sent: Map<string, string>):
   const groups: Record<string, unknown> = {};
   const currentKeys = new Set(fields.map(({ key }) => key));
   for (const key of sent.keys()) {
-    if (currentKeys.has(key) || !key.startsWith(GROUP_KEY_PREFIX)) continue;
+    if (currentKeys.has(key)) continue;
     sent.delete(key);
-    groups[key.slice(GROUP_KEY_PREFIX.length)] = null;
+    if (key.startsWith(GROUP_KEY_PREFIX)) groups[key.slice(GROUP_KEY_PREFIX.length)] = null;
+    else if (key in ABSENT_VALUES) delta[key] = ABSENT_VALUES[key];
   }
   for (const { key, group, value, json } of fields) {
     if (sent.get(key) === json) continue;

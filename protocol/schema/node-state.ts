@@ -732,7 +732,7 @@ export interface ClockSkew {
   readonly ahead_ms: Readonly<Record<string, number>>;
 }
 
-/** The fields of a `NodeState` that have changed since the previous update. */
+/** The fields of a `NodeState` that have changed since the previous update. A field that is gone is empty or false. */
 export type NodeStateDelta = Partial<Omit<NodeState, 'groups'>> & {
   /** The complete state of each Raft group replica that has changed, or null if the node no longer has that replica. */
   readonly groups?: Readonly<Record<string, GroupState | null>>;

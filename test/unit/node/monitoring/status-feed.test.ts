@@ -117,6 +117,19 @@ describe('status feed', () => {
     expect(subscriber.last?.state).to.deep.equal({ groups: { s0: INITIAL_NODE_STATE.groups['s0'] } });
   });
 
+  it('reports once that a start, a refusal of data or a lack of space has ended', () => {
+    change({ starting: true, refused: ['files'], pressure: { stopped: ['s0'], dropped: 7 } });
+    state = INITIAL_NODE_STATE;
+    change({});
+    expect(subscriber.last?.state).to.deep.equal({
+      starting: false,
+      refused: [],
+      pressure: { stopped: [], dropped: 0 },
+    });
+    change({ sessions: 2 });
+    expect(subscriber.last?.state).to.deep.equal({ sessions: 2 });
+  });
+
   it('sends nothing if only elapsed times have changed', () => {
     change({ started_ms: 5000, groups: { c: groupState({ since_ms: 5000 }), s0: groupState({ since_ms: 5000 }) } });
     expect(subscriber.received).to.have.length(1);
