@@ -270,11 +270,11 @@ export const CACHE_COMMANDS = {
       const states = mergeCacheLines(responses).get(key)?.states ?? {};
       const facts = await inspectKey(cluster, key, call.callOptions(undefined));
       const line = receipt.value as ResultOf<'line.find'>;
-      const { evictable, load } = facts;
-      if (line === null && load === null)
+      const shown = { evictable: facts.evictable, load: facts.load };
+      if (line === null && facts.load === null)
         return noteOmittedCopies(
           {
-            ...outcomeOf(receipt, { key, version: 0, states, evictable, load }),
+            ...outcomeOf(receipt, { key, version: 0, states, ...shown }),
             found: false,
             ...noteUnknownLoad(facts),
           },
@@ -302,8 +302,7 @@ export const CACHE_COMMANDS = {
         version,
         waiting,
         states,
-        evictable,
-        load,
+        ...shown,
       });
       // Only a key without a value or an owner can have a load.
       return noteOmittedCopies({ ...outcome, ...(bytes === 0 && owner === 0 && noteUnknownLoad(facts)) }, responses);
