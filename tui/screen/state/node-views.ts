@@ -113,7 +113,7 @@ function findReplayEnds({ starting }: NodeStateDelta, groups: NodeView['groups']
   return starting ? Object.fromEntries(Object.entries(groups).map(([id, { last }]) => [id, last])) : null;
 }
 
-/** An update never withdraws `starting`, so only the applied entries show that a replay has ended. */
+/** Nodes up to 0.8.0 never withdraw `starting`, so only the applied entries show that their replay has ended. */
 function trackReplay(
   ends: NodeView['replayEnds'],
   groups: NodeView['groups'],
