@@ -119,6 +119,7 @@ function load<Exports>(cluster: SimulatedCluster, client: Cluster, entry: string
     'node:perf_hooks': { performance },
     'node:timers/promises': { setTimeout: sleep },
     'node:crypto': {
+      randomFillSync: (words: Uint32Array) => words.set(words.map(() => random.uint32())),
       randomInt: (limit: number) => random.uint32() % limit,
       randomUUID: () => String(random.uint32()).padStart(36, '0'),
     },
