@@ -1,7 +1,6 @@
 /** Tests what `health` reports about replicas that need a snapshot. */
 import { expect } from 'chai';
 import type { GroupState, IncomingSnapshotState } from '../../../../protocol/schema/node-state.js';
-import type { ClusterStatus } from '../../../../tui/health/cluster-status.js';
 import { findProblems } from '../../../../tui/health/problems.js';
 import { snapshotProblems } from '../../../../tui/health/snapshot-problems.js';
 import { nodeState } from '../../../support/tui/command-fakes.js';
@@ -49,9 +48,9 @@ describe('health of a replica that needs a snapshot', () => {
     const groups = { n1: leaderState('n1'), n2: groupState(), n3: groupState(afterFailures(0, null)) };
     const members = Object.entries(groups).map(([id, s0]) => {
       const state = nodeState(id, { groups: { s0 }, space: id === 'n3' ? 'full' : 'ok' });
-      return { id, address: '', condition: 'up', state };
+      return { id, address: '', condition: 'up', reason: '', state };
     });
-    const problems = findProblems({ cluster: 'local', groups: ['s0'], members } as unknown as ClusterStatus);
+    const problems = findProblems({ cluster: 'local', groups: ['s0'], members });
     expect(problems.slice(-2).map(({ remedy }) => remedy)).to.deep.equal([
       'add disk space on n3, or delete data from the cluster: n3 then retries automatically',
       'fix the other problems before you stop or restart any node',
