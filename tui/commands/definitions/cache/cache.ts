@@ -231,7 +231,7 @@ export const CACHE_COMMANDS = {
     ],
     effect: 'reads',
     returns: '[{key, group, version, states: {n1: "M", n2: "I"}, load}]',
-    help: 'list cached keys with their state on each node, and keys that are being loaded',
+    help: 'list cached keys with their state on each node, and running loads',
     details: `Each node reports at most ${LISTED_LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node whose cache has a lease.\n${LOAD_HELP}`,
     failsIf: PARTIAL_HELP,
     examples: ['lines', 'lines M'],
