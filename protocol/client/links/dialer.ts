@@ -330,8 +330,9 @@ export class Dialer {
     if (connection === this.#hedge?.connection) this.#promoteHedge(connection, this.#hedge.route);
     if (connection !== this.connection) return false;
     this.#stopHedging();
-    // The node may have started just after it refused the direct connection. The link would stay relayed for a minute.
-    if (this.#directFailure?.isPortClosed && !this.#wasRelayed) {
+    // The node may have become ready just after the direct connection failed. The link would stay relayed for a minute.
+    const wasStarting = this.#directFailure?.isPortClosed || this.#directFailure?.error?.code === 'NOT_FOUNDED';
+    if (wasStarting && !this.#wasRelayed) {
       this.#wasRelayed = true;
       this.#restartAttempt();
       return false;

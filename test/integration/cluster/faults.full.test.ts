@@ -75,11 +75,7 @@ describe('fault injection', function () {
     };
     try {
       await executeLine('enqueue 1', handle.context, new AbortController().signal);
-      // A connection that the CLI opened before its node was listening may be proxied by the other node. The partition
-      // then breaks that connection, so retry the command.
-      const partition = () => executeLine('partition n1 | n2', handle.context, new AbortController().signal);
-      await until('n1 and n2 are partitioned', async () => (await partition()).ok);
-      const lines = ['slow n1 5ms', 'slow n2 1ms --disk', 'lose n3 1%', 'fill n3'];
+      const lines = ['partition n1 | n2', 'slow n1 5ms', 'slow n2 1ms --disk', 'lose n3 1%', 'fill n3'];
       for (const line of lines) await run(line);
       const summary = (await run('faults')).map(({ node, fault }) => `${node} ${fault}`);
       const expected = ['n1 partition', 'n1 slow', 'n2 partition', 'n2 slow', 'n3 fill', 'n3 lose'];

@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import { ClientProxy } from '../../../../node/network/client-proxy.js';
 import { NodeNetwork } from '../../../../node/network/network.js';
+import { LinkPool } from '../../../../protocol/client/links/links.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import type { Socket, SocketHandlers } from '../../../../protocol/platform/env.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
@@ -72,6 +73,30 @@ describe('a client that cannot reach the leader', () => {
     await cluster.advance(STEP_TIMEOUT_MS);
     expect(client.members.find(({ id }) => id === 'n3')?.connected).to.equal(true);
     expect(held.map(([proxy]) => proxy.size)).to.deep.equal([0]);
+  });
+
+  it('connects directly to a node that was bootstrapped between the direct connection and the proxied one', async () => {
+    const { checkWelcome } = LinkPool.prototype;
+    const { forward } = ClientProxy.prototype;
+    const proxies: ClientProxy[] = [];
+    ClientProxy.prototype.forward = function (...args) {
+      proxies.push(this);
+      forward.apply(this, args);
+    };
+    LinkPool.prototype.checkWelcome = function (welcome) {
+      // Until the bootstrap, a node's cluster name lacks its random suffix.
+      const isEarly = welcome.id === 'n3' && proxies.length === 0;
+      return checkWelcome.call(this, isEarly ? { ...welcome, cluster: welcome.cluster.replace(/#.*/, '') } : welcome);
+    };
+    try {
+      client = await cluster.result(cluster.client('client', { nodes: [cluster.address('n1')] }));
+      await cluster.advance(STEP_TIMEOUT_MS);
+    } finally {
+      LinkPool.prototype.checkWelcome = checkWelcome;
+      ClientProxy.prototype.forward = forward;
+    }
+    expect(client.members.find(({ id }) => id === 'n3')?.connected).to.equal(true);
+    expect(proxies.map(({ size }) => size)).to.deep.equal([0]);
   });
 
   /** Opens a tunnel to a node and returns its address, which belongs to no member. */
