@@ -17,6 +17,8 @@ import { createFaultyNetwork } from './faulty-network.js';
 import { createVolatileFiles } from './volatile-files.js';
 
 const INJECTED_DELAY_MS_MAX = 600_000;
+/** A proxy holds a request for only a second after its client has given up, so only recent IDs can arrive again. */
+const REQUEST_IDS_MAX = 256;
 
 export const FAULT_COMMANDS = ['partition', 'slow', 'lose', 'fill', 'throw', 'heal', 'faults', 'flip'] as const;
 export type FaultCommand = (typeof FAULT_COMMANDS)[number];
@@ -69,6 +71,7 @@ export class FaultInjection {
   readonly #files: FileSystem;
   readonly #dataDirectory: string;
   #throwingOperation: DeclaredOperation | undefined;
+  readonly #appliedRequestIds: string[] = [];
 
   /** State machine hook: throws after the chosen operation's handler has changed the state, as a bug might. */
   readonly afterOperation = (number: number): void => {
@@ -94,6 +97,19 @@ export class FaultInjection {
 
   /** Responds with `{faults}` or the flipped byte. @throws ConcordError or FieldError, before changing anything */
   runAdminRequest(command: FaultCommand, argument: FaultArgument, respond: FaultResponseCallback): void {
+    if (command === 'flip') {
+      this.#injectBitFlip(argument, respond);
+      return;
+    }
+    const id = argument['request_id'] == null ? null : readField('request_id', text(LIMITS.name_length_max), argument);
+    if (id === null || !this.#appliedRequestIds.includes(id)) {
+      this.#apply(command, argument);
+      if (id !== null && this.#appliedRequestIds.push(id) > REQUEST_IDS_MAX) this.#appliedRequestIds.shift();
+    }
+    respond(null, { faults: this.activeFaults() });
+  }
+
+  #apply(command: Exclude<FaultCommand, 'flip'>, argument: FaultArgument): void {
     switch (command) {
       case 'partition':
         this.#partition(argument);
@@ -115,11 +131,7 @@ export class FaultInjection {
         break;
       case 'faults':
         break;
-      case 'flip':
-        this.#injectBitFlip(argument, respond);
-        return;
     }
-    respond(null, { faults: this.activeFaults() });
   }
 
   #partition(argument: FaultArgument): void {

@@ -109,6 +109,16 @@ describe('fault injection', () => {
     expect(activeFaultsAfter('faults')).to.deep.equal([]);
   });
 
+  it('does not inject a healed fault again when a delayed copy of its request arrives', () => {
+    const request = { peers: ['n2'], way: 'both', request_id: 'first' };
+    const faults = [partitionFault('n2', 'both')];
+    expect(activeFaultsAfter('partition', request)).to.deep.equal(faults);
+    expect(activeFaultsAfter('partition', request)).to.deep.equal(faults);
+    sendRequest('heal');
+    expect(activeFaultsAfter('partition', request)).to.deep.equal([]);
+    expect(activeFaultsAfter('partition', { ...request, request_id: 'second' })).to.deep.equal(faults);
+  });
+
   it('partitions links in one or both directions, and combines successive partitions', () => {
     expect(activeFaultsAfter('partition', { peers: ['n2'], way: 'out' })).to.deep.equal([partitionFault('n2', 'out')]);
     expect(injection.links.faultsOf('n2')).to.include({ dropsOutgoing: true, dropsIncoming: false });

@@ -1,4 +1,5 @@
 /** CLI commands that inject and remove faults in nodes and network links. */
+import { randomUUID } from 'node:crypto';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { Fault } from '../../../../protocol/schema/node-state.js';
 import { type CommandCall, type CommandOutcome, requireNode } from '../../../connection/command-call.js';
@@ -300,9 +301,10 @@ async function sendFaultRequests(
   const cluster = await call.cluster();
   const faultsByNode = new Map<string, readonly Fault[]>();
   const send = async ({ node, argument }: FaultRequest) => {
-    const request = () => cluster.admin(command, argument, call.callOptions(node));
-    // A partition cuts this client's connection to a node if another node proxies it. The client
-    // then connects directly, and a fault request is idempotent.
+    // A partition cuts this client's connection to a node if another node proxies it, and the client then connects
+    // directly. The proxy can still deliver the first copy after `heal`, which the node recognizes by its ID.
+    const identified = { ...argument, request_id: randomUUID() };
+    const request = () => cluster.admin(command, identified, call.callOptions(node));
     const { value } = await request().catch(async (error: unknown) => {
       if (!(error instanceof ConcordError) || error.code !== 'UNREACHABLE') throw error;
       await waitForConnection(cluster, node, CONNECTION_WAIT_MS);

@@ -68,9 +68,11 @@ describe('CLI fault injection commands', () => {
     cluster.requests.splice(0);
     const { error } = await run(line);
     expect(error, error?.message).to.equal(null);
-    return cluster.requests.flatMap(({ name, argument, options }) =>
-      name === 'status' ? [] : [[options?.node, name, argument]],
-    );
+    return cluster.requests.flatMap(({ name, argument, options }) => {
+      if (name === 'status') return [];
+      const { request_id: _, ...fault } = argument as Record<string, unknown>;
+      return [[options?.node, name, fault]];
+    });
   }
 
   async function rejectionOf(line: string): Promise<string> {
@@ -86,6 +88,16 @@ describe('CLI fault injection commands', () => {
     expect((await sentRequests('partition n1 | n2 n3')).slice(2)).to.deep.equal(
       Array(2).fill(['n3', 'partition', { peers: ['n1'], way: 'both' }]),
     );
+  });
+
+  it('gives a repeated request the ID of its first copy, and every other request an ID of its own', async () => {
+    proxiedNodes.add('n2');
+    for (const line of ['fill n2', 'fill n2']) await run(line);
+    const [first, repeated, second] = cluster.requests
+      .filter(({ name }) => name === 'fill')
+      .map(({ argument }) => (argument as { request_id: string }).request_id);
+    expect(first).to.be.a('string').and.equal(repeated);
+    expect(second).to.be.a('string').and.not.equal(first);
   });
 
   it('sends `partition` to both sides, each with the peers of the other side', async () => {
