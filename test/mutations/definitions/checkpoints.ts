@@ -2,6 +2,7 @@
  * Checkpoint mutations: which state is written and as of which index, what is restored, and when the log is compacted.
  */
 import type { Mutation } from '../mutation.js';
+import { SEQUENCE_TEST } from './determinism.js';
 
 const CHECKPOINTS_FILE = 'node/checkpoints/checkpoints.ts';
 const MESSAGE_PAGE_FILE = 'node/services/messages/message-page.ts';
@@ -190,10 +191,7 @@ export const CHECKPOINT_MUTATIONS: readonly Mutation[] = [
       'Lane rows are restored but their derived state is not, so a command that was waiting before the restart is reported as unknown.',
     source: "Concord's checklist: derived state must be rebuilt after a restore",
     edits: [{ file: GROUP_MACHINE_FILE, before: '    this.#lanes.onRestored();\n', after: '' }],
-    caughtBy: {
-      file: 'test/unit/node/state-machine/checkpoint-restore.ci.test.ts',
-      title: 'behaves like the original for sessions, locks, semaphores, fences and lock events',
-    },
+    caughtBy: SEQUENCE_TEST,
   },
   {
     name: 'fencing-token-order-not-restored',

@@ -2,7 +2,7 @@
 import type { DirectedTest, Mutation } from '../mutation.js';
 
 const DIFFERENTIAL_TEST_FILE = 'test/differential/differential.ci.test.ts';
-const SEQUENCE_TEST: DirectedTest = {
+export const SEQUENCE_TEST: DirectedTest = {
   file: DIFFERENTIAL_TEST_FILE,
   title: 'matches a replica that only replays the log, for random sequences in which every operation succeeds',
 };
@@ -23,7 +23,9 @@ export const DETERMINISM_MUTATIONS: readonly Mutation[] = [
     description:
       'The rate limiter reads a clock that is not stored in any row, so a restarted replica delivers different jobs.',
     source: BUG_SOURCE,
-    caughtBy: SEQUENCE_TEST,
+    caughtBy: regressionTest(
+      'uses the time of the log entry under the v4 rules, whether or not the replica was restarted',
+    ),
     edits: [
       {
         file: 'node/services/queues/lifecycle/message-lifecycle.ts',
