@@ -443,8 +443,10 @@ export class SimulatedNodes extends SimulatedEnvironment {
     else if (eventName === 'refusing new data' || eventName === 'accepting new data') this.note(`${id} ${eventName}`);
     else if (eventName === 'eviction budget overruled' || eventName === 'connection limit reached')
       this.count(`${id} ${eventName}`);
-    else if (eventName === 'unflushed writes lost') this.count(`${eventName}: ${fields['count']} ${fields['keys']}`);
-    else if (eventName === 'member slow' || eventName === 'member no longer slow') {
+    else if (eventName === 'unflushed writes lost') {
+      this.note(`${id} reports ${eventName}: ${fields['count']} ${fields['keys']}`);
+      this.count(eventName);
+    } else if (eventName === 'member slow' || eventName === 'member no longer slow') {
       this.note(`${id} reports ${eventName}: ${Object.values(fields).join(' ')}`);
       this.count(eventName);
     } else if (eventName === 'member') {

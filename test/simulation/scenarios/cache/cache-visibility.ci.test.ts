@@ -139,12 +139,14 @@ describe('the reports about the cache', () => {
       cluster.start(...cluster.ids);
       await cluster.advance(15_000);
     };
-    const records = () => [...cluster.faultCounts].filter(([name]) => name.startsWith('unflushed writes lost'));
+    const records = () =>
+      cluster.trace.flatMap((line) => /n\d reports unflushed writes lost.*/.exec(line) ?? []).sort();
+    const expected = cluster.ids.map((id) => `${id} reports unflushed writes lost: 5 a,b,c`);
     for (const key of ['a', 'b', 'c', 'd', 'e']) await run(`write ${key} 1`);
     await restartAll();
-    expect(records()).to.eql([['unflushed writes lost: 5 a,b,c', 3]]);
+    expect(records()).to.eql(expected);
     await restartAll();
-    expect(records()).to.eql([['unflushed writes lost: 5 a,b,c', 3]]);
+    expect(records()).to.eql(expected);
     for (const { cache_losses } of states()) expect(cache_losses?.[0]).to.include({ count: 5, since_start: false });
   });
 });
