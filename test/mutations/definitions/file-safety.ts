@@ -71,12 +71,15 @@ export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
   },
   {
     name: 'erasure-skips-grace-period',
-    description: 'After the purge of a path, a node deletes chunks that an upload, a download or a backup still needs.',
+    description: 'After the purge of a path, a node deletes chunks that an upload or a download still needs.',
     source: "Concord's checklist: garbage collection keeps every chunk that a reader needs",
     edits: [
       { file: 'node/files/chunk-eraser.ts', before: 'if (!this.#isRecent(suspect.usedAt, 1))', after: 'if (time > 0)' },
     ],
-    caughtBy: { workload: 'file-safety', seed: 8 },
+    caughtBy: {
+      file: 'test/simulation/scenarios/files/erasure.ci.test.ts',
+      title: 'stay while a reader keeps using them after a purge',
+    },
   },
   {
     name: 'path-purge-fails-other-uploads',
