@@ -19,8 +19,8 @@ type PresenceResult = readonly [time: number, flags: readonly boolean[], purged_
 
 interface Probe {
   readonly hash: Buffer;
-  /** The number of further nodes that must have the chunk. */
-  needed: number;
+  /** The number of nodes that have reported the chunk so far. */
+  copies: number;
   readonly resolve: (isReplicated: boolean) => void;
 }
 
@@ -50,7 +50,7 @@ export class ChunkPresence {
   /** True if a majority of the nodes has the chunk, so that it survives a node failure or a partition. */
   isReplicated(hash: Buffer): Promise<boolean> {
     return new Promise((resolve) => {
-      const count = this.#probes.push({ hash, needed: majorityOf(this.#links.members.length), resolve });
+      const count = this.#probes.push({ hash, copies: 0, resolve });
       if (count === HASHES_PER_MESSAGE_MAX) this.#sendProbes();
       else if (count === 1) this.#timers.defer(() => this.#sendProbes());
     });
@@ -70,15 +70,19 @@ export class ChunkPresence {
     if (probes.length === 0) return;
     this.#probes = [];
     const nodes = this.#connectedNodes;
+    // A channel that has just opened learns the members from its first link.
+    const memberCount = this.#links.members.length;
+    const majority = memberCount === 0 ? Number.POSITIVE_INFINITY : majorityOf(memberCount);
     let pending = nodes.length;
     const settle = (flags: readonly boolean[]) => {
       for (const [i, probe] of probes.entries()) {
-        if (flags[i] === true) probe.needed--;
-        if (probe.needed === 0 || pending < probe.needed) probe.resolve(probe.needed === 0);
+        if (flags[i] === true) probe.copies++;
+        if (probe.copies >= majority) probe.resolve(true);
+        else if (probe.copies + pending < majority) probe.resolve(false);
       }
     };
     settle([]);
-    if (pending < majorityOf(this.#links.members.length)) return;
+    if (pending < majority) return;
     const hashes = probes.map(({ hash }) => hash);
     for (const node of nodes)
       void this.#ask(node, hashes, PROBE_TIMEOUT_MS).then(([_time, flags = []] = [0, []]) => {
