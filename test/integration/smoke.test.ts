@@ -69,7 +69,7 @@ describe('a cluster of three real nodes', () => {
   it("keeps a queue's messages in order after its leader is killed", async () => {
     const orders = ann.queue('orders');
     await orders.enqueue(1);
-    await cluster.kill(ann.leaderOf(ann.groupOf('orders')));
+    await cluster.kill(await cluster.leaderOfQueue('orders'));
     await orders.enqueue(2);
     expect((await orders.peek({ n: 5 })).map(({ body }) => body)).to.deep.equal([1, 2]);
   });

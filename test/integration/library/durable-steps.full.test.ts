@@ -84,7 +84,7 @@ describe('durable steps with killed workers and nodes', function () {
       const target = lines().length + ORDERS_PER_BATCH / 2;
       await addOrders();
       await waitFor('the workers are busy with the batch', () => lines().length >= target);
-      const leader = client.leaderOf(client.groupOf('orders'));
+      const leader = await cluster.leaderOfQueue('orders');
       workers[faults]?.process.kill('SIGKILL');
       await cluster.kill(leader);
       startWorker();

@@ -76,7 +76,7 @@ describe('startTestCluster', function () {
       const many = await jobs.produceMany(Array.from({ length: count / 10 }, (_, i) => i));
       produced.push(...many.map(({ id }) => id));
       if (part !== 3 && part !== 6) continue;
-      const node = client.leaderOf(client.groupOf(`heard-${count}`));
+      const node = await cluster.leaderOfQueue(`heard-${count}`);
       await cluster.kill(node);
       await cluster.start(node);
     }

@@ -86,7 +86,7 @@ describe('an order workflow with killed workers and nodes', function () {
       const target = countRuns() + ORDERS_PER_BATCH / 4;
       flows.push(...(await addOrders()));
       await waitFor('the workers are busy with the batch', async () => countRuns() >= target);
-      const leader = client.leaderOf(client.groupOf('ship{shop}'));
+      const leader = await cluster.leaderOfQueue('ship{shop}');
       workers[faults]?.process.kill('SIGKILL');
       await cluster.kill(leader);
       startWorker();
