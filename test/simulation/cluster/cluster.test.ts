@@ -36,3 +36,15 @@ describe('workers of a simulated client', () => {
     expect(observe()).to.deep.equal(STOPPED);
   });
 });
+
+describe('a retired node', () => {
+  it('stays down if it is retired again while an impostor has its name', async () => {
+    const cluster = await startCluster();
+    cluster.retire('n1');
+    cluster.startImpostor('n1');
+    expect(cluster.isUp('n1')).to.equal(true);
+    cluster.retire('n1');
+    cluster.start('n1');
+    expect(cluster.isUp('n1')).to.equal(false);
+  });
+});

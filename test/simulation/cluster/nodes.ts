@@ -235,9 +235,11 @@ export class SimulatedNodes extends SimulatedEnvironment {
     this.#discardListeners.push(action);
   }
 
-  /** Kills a node and prevents its restart, to simulate its permanent loss. */
+  /** Kills a node or its impostor and prevents its restart, to simulate its permanent loss. */
   retire(id: string): void {
-    if (this.#retiredNodes.has(id)) return;
+    const machine = this.machine(id);
+    if (this.#retiredNodes.has(id) && !machine.isImpostor) return;
+    machine.isImpostor = false;
     this.note(`${id} is permanently lost`);
     this.count('node lost for good');
     this.#retiredNodes.add(id);
