@@ -15,8 +15,8 @@ export class StorageError extends Error implements FileError {
   readonly path: string;
   readonly offset: number;
 
-  constructor(code: StorageErrorCode, path: string, offset: number, problem: string) {
-    super(`${path}, byte ${offset}: ${problem}. ${ADVICE_BY_CODE[code]}`);
+  constructor(code: StorageErrorCode, path: string, offset: number, problem: string, advice = ADVICE_BY_CODE[code]) {
+    super(`${path}, byte ${offset}: ${problem}. ${advice}`);
     this.code = code;
     this.path = path;
     this.offset = offset;

@@ -44,6 +44,10 @@ export const FORMAT_VERSION = 4;
 const IDENTITY_BYTES_MAX = 128 << 10;
 const BOOT_ID_LENGTH_MAX = 32;
 
+const CORRUPT_IDENTITY_ADVICE =
+  'A node cannot repair this file. Run `concord remove ID --force` on another node, and add this node again as a new ' +
+  'member with an empty data directory. A single node must be restored from a backup.';
+
 const NODE_ID_FIELD = text(LIMITS.id_length_max);
 const INITIAL_MEMBERS_FIELD = list(NODE_ID_FIELD, LIMITS.members_max);
 const GROUPS_FIELD = list(text(LIMITS.group_length_max), LIMITS.shards_max + 1);
@@ -125,7 +129,7 @@ function writeNewFile(files: FileSystem, path: string, bytes: Buffer, done: Call
 }
 
 function decodeIdentity(bytes: Buffer, path: string): Identity | StorageError {
-  const corrupt = (problem: string) => new StorageError('ROT', path, 0, problem);
+  const corrupt = (problem: string) => new StorageError('ROT', path, 0, problem, CORRUPT_IDENTITY_ADVICE);
   if (bytes.length > IDENTITY_BYTES_MAX) return corrupt('the identity file is too large');
   let value: RawIdentity;
   try {

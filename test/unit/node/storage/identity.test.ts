@@ -176,6 +176,11 @@ describe('node identity file', () => {
     }
   });
 
+  it('advises replacing the node if the file is corrupt, because no restart repairs it', () => {
+    writeRaw('{');
+    expect(readError().message).to.include('concord remove').and.not.include('resyncs from them');
+  });
+
   it('survives a power failure after the write completes', () => {
     write(updatedIdentity);
     disk.crash({ random: xorshiftRandom(1), fate: 'lost' });
