@@ -43,6 +43,12 @@ export interface RecordedRequest {
   readonly options: OperationOptions | undefined;
 }
 
+/** Returns the argument of a fault request without its random ID. */
+export function withoutRequestId(argument: unknown): Record<string, unknown> {
+  const { request_id: _, ...fault } = argument as Record<string, unknown>;
+  return fault;
+}
+
 /** Responses by operation or admin request name: a value, an error, or a function of the request. */
 export type PresetResponses = Record<string, unknown>;
 

@@ -13,6 +13,7 @@ import {
   FakeSupervisor,
   nodeState,
   type RecordedRequest,
+  withoutRequestId,
 } from '../../../../support/tui/command-fakes.js';
 
 const EMPTY_FAULT_FIELDS = { peer: null, way: null, ms: null, percent: null } as const;
@@ -68,11 +69,9 @@ describe('CLI fault injection commands', () => {
     cluster.requests.splice(0);
     const { error } = await run(line);
     expect(error, error?.message).to.equal(null);
-    return cluster.requests.flatMap(({ name, argument, options }) => {
-      if (name === 'status') return [];
-      const { request_id: _, ...fault } = argument as Record<string, unknown>;
-      return [[options?.node, name, fault]];
-    });
+    return cluster.requests.flatMap(({ name, argument, options }) =>
+      name === 'status' ? [] : [[options?.node, name, withoutRequestId(argument)]],
+    );
   }
 
   async function rejectionOf(line: string): Promise<string> {

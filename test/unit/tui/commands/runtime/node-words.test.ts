@@ -9,6 +9,7 @@ import {
   nodeState,
   type RecordedRequest,
   runLine,
+  withoutRequestId,
 } from '../../../../support/tui/command-fakes.js';
 
 /** n1 leads `c`. The nodes in `claims.s0` report that they lead `s0`. */
@@ -26,7 +27,7 @@ function createFixture() {
   const sent = (name: string) =>
     cluster.requests
       .filter((request) => request.name === name)
-      .map(({ options, argument }) => [options?.node, argument]);
+      .map(({ options, argument }) => [options?.node, withoutRequestId(argument)]);
   return { claims, supervisor, context, sent, run: (line: string) => runLine(context, line) };
 }
 
