@@ -2,6 +2,7 @@
 # accepts writes, so the isolated cache must not serve its copy. The partition heals when the drill ends.
 version: 1
 temp: true
+drill: { durability: memory }
 steps:
   - partition owner
   - sleep: 8s

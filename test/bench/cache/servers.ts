@@ -14,7 +14,9 @@ import type { CacheClient } from './loads.js';
 const INSTANCE_COUNT = 20;
 /** An overloaded system must show as latency, not as failed requests. */
 const TIMEOUT_MS = 60_000;
-/** The closest equivalent of Concord's default durability for keys. */
+/** Each call passes the durability, because the client of an older baseline has no option for a whole cache. */
+const durability = 'memory';
+/** The closest equivalent of Concord's `memory` durability. */
 const SYNC_EVERY_SECOND = ['--appendonly', 'yes', '--appendfsync', 'everysec'];
 
 export interface CacheSystem {
@@ -67,9 +69,9 @@ function adaptConcord(cluster: Cluster): CacheClient {
   return {
     get: (key) => cache.get(key),
     getNear: async (key) => nearCache.get(key),
-    set: (key, value, expire_ms) => cache.set(key, value, { expire_ms }),
-    expire: (key, expire_ms) => cache.expire(key, expire_ms),
-    increment: (key, expire_ms) => cache.incrementWithTtl(key, 1, { expire_ms }),
+    set: (key, value, expire_ms) => cache.set(key, value, { expire_ms, durability }),
+    expire: (key, expire_ms) => cache.expire(key, expire_ms, { durability }),
+    increment: (key, expire_ms) => cache.incrementWithTtl(key, 1, { expire_ms, durability }),
   };
 }
 

@@ -42,7 +42,8 @@ export async function benchCache(
     return [() => run(BENCH_KEYS[next++ % BENCH_KEYS.length] ?? '')];
   };
   const entries = BENCH_KEYS.map((key) => [key, value] as const);
-  const takeOwnership = () => firstClient.cache().setMany(entries, { node: n1 });
+  const inMemory = { node: n1, durability: 'memory' } as const;
+  const takeOwnership = () => firstClient.cache().setMany(entries, inMemory);
   const quorumWrites = cycleKeys((key) => firstClient.cache().set(key, value, { durability: 'quorum' }));
   const steps: readonly (() => Promise<StepMeasurement>)[] = [
     async () => {
@@ -53,7 +54,7 @@ export async function benchCache(
     async () => {
       // Invalidate the near cache's copies of the keys first, or a slow machine would measure only their recalls.
       await takeOwnership();
-      const writes = cycleKeys((key) => firstClient.cache().set(key, value, { node: n1 }));
+      const writes = cycleKeys((key) => firstClient.cache().set(key, value, inMemory));
       return measurePipelined('writes, memory', CONNECTION_COUNT, writes, ms);
     },
     () => measurePipelined('writes, quorum', CONNECTION_COUNT, quorumWrites, ms),
@@ -178,7 +179,7 @@ async function measureMisses(
   const deadline = performance.now() + ms;
   for (let i = 0; performance.now() < deadline; i++) {
     const key = BENCH_KEYS[i % BENCH_KEYS.length] ?? '';
-    await firstClient.cache().set(key, value, { node: n1 });
+    await firstClient.cache().set(key, value, { node: n1, durability: 'memory' });
     const started = performance.now();
     await secondClient.cache().get(key, { node: n2 });
     latencies.record(performance.now() - started);
