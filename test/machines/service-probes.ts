@@ -35,7 +35,7 @@ const SHARD_PROBES: Readonly<Record<string, Probe>> = {
     return entry?.node;
   },
   async 'key write'(client, name, value, options) {
-    await client.cache().set(name, value, options);
+    await client.cache().set(name, value, { ...options, durability: 'memory' });
     equal(await client.cache().get(name), value, `the write of ${name} is lost`);
   },
 };

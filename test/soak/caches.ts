@@ -145,11 +145,11 @@ class CacheFaultRound {
     }
   }
 
-  /** Writes a unique value. Resolves with true if the write was acknowledged. */
+  /** Writes a unique value in memory, so that the key has an owner. Resolves with true if the write was acknowledged. */
   write(cache: NearCache<string> | ReturnType<Cluster['cache']>, name: string, key: string): Promise<boolean> {
     const value = `${++this.#lastValue}`;
     return this.#recordCall(name, key, { op: 'write', value }, async () => {
-      await cache.set(key, value);
+      await cache.set(key, value, { durability: 'memory' });
       return null;
     });
   }

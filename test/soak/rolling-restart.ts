@@ -38,6 +38,8 @@ const LOAD_CALLS: Readonly<
   lock: async (client, n) => (await client.lock(`lock-${n % 9}`).acquire()).release(),
   'cache, read': (client, n) => client.cache().get(`key-${(n * 7919) % 10_000}`),
   'cache, write': (client, n) => client.cache().set(`key-${(n * 7907) % 10_000}`, n),
+  'cache, write in memory': (client, n) =>
+    client.cache().set(`key-${(n * 7901) % 10_000}`, n, { durability: 'memory' }),
   'file, put': (client, n) => client.files.put(`new/${n % 100}`, Buffer.from(`${n}`)),
   'file, get': (client, n, { files }) => buffer(client.files.get(`some/${n % Math.min(files, 100)}`)),
 };

@@ -277,7 +277,7 @@ describe('the browser in a pseudo-terminal', function () {
 
   it('shows locks, keys and files, and changes no cache line', async () => {
     const lock = await cluster.lock('deploy').acquire({ note: 'release 7' });
-    await cluster.cache().set('city', 'Oslo', { expire_ms: 600_000 });
+    await cluster.cache().set('city', 'Oslo', { expire_ms: 600_000, durability: 'memory' });
     await cluster.cache().set('country', 'Norway', { durability: 'quorum' });
     await cluster.files.put('docs/a.txt', Buffer.from('hello'));
     const findOwnership = async (key: string) => ((await cluster.read('line.find', [], { key })).value as number[])[1];

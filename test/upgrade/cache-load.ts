@@ -45,9 +45,10 @@ export class CacheLoad {
   async #runRound(round: number): Promise<void> {
     const key = `shared-${round % KEY_COUNT}`;
     const writer = round % 2 === 0 ? this.#oldClient : this.#newClient;
-    await this.#timer.measure(`set() of ${writer.clientId}`, () => writer.cache().set(key, round));
+    const options = { durability: round % 4 < 2 ? 'memory' : 'quorum' } as const;
+    await this.#timer.measure(`set() of ${writer.clientId}`, () => writer.cache().set(key, round, options));
     await this.#expectEverywhere(key, round);
-    await this.#timer.measure(`delete() of ${writer.clientId}`, () => writer.cache().delete(key));
+    await this.#timer.measure(`delete() of ${writer.clientId}`, () => writer.cache().delete(key, options));
     await this.#expectEverywhere(key, undefined);
 
     // Until all nodes are upgraded, getOrSet() reports that it cannot store its value.
@@ -57,7 +58,7 @@ export class CacheLoad {
     };
     const getOrSet = (load: () => Promise<string>) => this.#newClient.cache().getOrSet(key, load, { onError });
     await getOrSet(async () => {
-      await writer.cache().delete(key);
+      await writer.cache().delete(key, options);
       return 'invalidated';
     });
     await this.#expectEverywhere(key, undefined);

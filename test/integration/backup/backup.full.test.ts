@@ -35,7 +35,7 @@ describe('backup and restore', function () {
     await cluster.start();
     const oldClient = await cluster.client();
     await oldClient.queue('jobs').produce('the first');
-    const { version } = await oldClient.cache<string>().set('key', 'value');
+    const { version } = await oldClient.cache<string>().set('key', 'value', { durability: 'memory' });
     const large = Buffer.alloc(3_000_000, 'large');
     await oldClient.files.put('docs/large.bin', large);
     await oldClient.files.put('docs/empty.txt', Buffer.alloc(0));

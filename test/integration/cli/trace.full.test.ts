@@ -15,6 +15,8 @@ const INJECTED_DELAY_MS = 400;
 
 type TracedCall = (client: Cluster, options: CallOptions) => Promise<unknown>;
 
+const IN_MEMORY = { node: 'n1', durability: 'memory' } as const;
+
 /** Commands that wait for a disk sync on a majority of nodes. */
 const DISK_BOUND_CALLS: Record<string, TracedCall> = {
   enqueue: (client, options) => client.queue().enqueue(5, options),
@@ -22,8 +24,9 @@ const DISK_BOUND_CALLS: Record<string, TracedCall> = {
   produce: (client, options) => client.queue('jobs').produce(5, options),
   consume: (client, options) => client.queue('jobs').consume(options),
   acquire: (client, options) => client.lock('deploy').acquire(options),
-  'write a new key': (client, options) => client.cache().set('city', 'Oslo', { ...options, node: 'n1' }),
-  cas: (client, options) => client.cache().cas('town', undefined, 'Ulm', { ...options, node: 'n1' }),
+  'write a key durably': (client, options) => client.cache().set('country', 'Norway', options),
+  'write a new key': (client, options) => client.cache().set('city', 'Oslo', { ...options, ...IN_MEMORY }),
+  cas: (client, options) => client.cache().cas('town', undefined, 'Ulm', { ...options, ...IN_MEMORY }),
 };
 
 /** Requests that wait only for a network round trip to other nodes. */
@@ -31,7 +34,7 @@ const NETWORK_BOUND_CALLS: Record<string, TracedCall> = {
   size: (client, options) => client.queue().size(options),
   peek: (client, options) => client.queue('jobs').peek(options),
   'find a lock': (client, options) => client.read('lock.find', ['deploy'], options),
-  'write a key again': (client, options) => client.cache().set('city', 'Bonn', { ...options, node: 'n1' }),
+  'write a key again': (client, options) => client.cache().set('city', 'Bonn', { ...options, ...IN_MEMORY }),
   ls: (client, options) => client.files.stat('none', options),
 };
 
@@ -111,9 +114,9 @@ describe('request traces on real nodes', function () {
     const { client } = shared();
     const cache = client.cache();
     await cache.set('bound', 1, { ephemeral: true });
-    await cache.set('bound', 2, { node: 'n1' });
+    await cache.set('bound', 2, IN_MEMORY);
     const trace = client.trace();
-    expect(await cache.set('bound', 3, { node: 'n1', trace })).to.include({ durability: 'quorum' });
+    expect(await cache.set('bound', 3, { ...IN_MEMORY, trace })).to.include({ durability: 'quorum' });
     const { spans } = await trace.report();
     expect(spans.findLast(({ where, waited }) => where === 'n1' && waited)).to.include({ what: 'work' });
   });

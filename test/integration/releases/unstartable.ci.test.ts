@@ -134,8 +134,10 @@ describe('data on which release 0.2.0 could not start', () => {
     for (const key of ['huge', 'deleted']) await waitForRulesSwitch(cluster, key);
     expect(await cluster.cache().get('huge')).to.equal(2);
     for (const key of ['huge', 'deleted']) {
-      await cluster.cache().set(key, 3);
+      await cluster.cache().set(key, 3, { durability: 'memory' });
       expect(await cluster.cache().get(key)).to.equal(3);
+      await cluster.cache().set(key, 4);
+      expect(await cluster.cache().get(key)).to.equal(4);
     }
   }
 

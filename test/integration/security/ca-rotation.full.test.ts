@@ -43,7 +43,7 @@ class MixedLoad {
       cache: (round) =>
         client
           .cache()
-          .set('key', round)
+          .set('key', round, { durability: 'memory' })
           .then(() => client.cache().get('key')),
       file: (round) => client.files.put('file', Buffer.from(`${round}`)).then(() => buffer(client.files.get('file'))),
       async connect() {

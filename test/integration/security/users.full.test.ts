@@ -62,11 +62,13 @@ describe('user authentication and permissions', () => {
     await client.queue('jobs').produce({ resize: 'a.png' });
     expect((await client.queue('jobs').dequeue())?.body).to.deep.equal({ resize: 'a.png' });
     await client.cache().set('img:1', 'small');
+    await client.cache().set('img:2', 'small', { durability: 'memory' });
     await client.files.put('img/a.png', Buffer.from('picture'));
     expect(await client.cache().get('conf:size')).to.equal(undefined);
     const error = await expectRejection(client.queue('mail').produce('spam'), 'FORBIDDEN');
     expect(error.message).to.contain('user resizer lacks the permission `write queue=mail`');
-    await expectRejection(client.cache().set('conf:size', 5), 'FORBIDDEN');
+    for (const durability of ['quorum', 'memory'] as const)
+      await expectRejection(client.cache().set('conf:size', 5, { durability }), 'FORBIDDEN');
     await expectRejection(client.lock('deploy').acquire(), 'FORBIDDEN');
     await expectRejection(client.admin('status', {}), 'FORBIDDEN');
     await expectRejection(client.command('user.set', ['resizer', [['operate', '', '']], 2, null, 0]), 'FORBIDDEN');
