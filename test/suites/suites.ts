@@ -8,7 +8,7 @@ import { isInstalled } from '../support/processes/reverse-proxy.js';
 import { CAN_MOUNT_SMALL_DISK } from '../support/processes/small-disk.js';
 import type { Requirement, Suite } from './runner.js';
 
-/** Both builds of 0.1.0, and then 0.2.0 to 0.8.0. */
+/** Both builds of 0.1.0, and then 0.2.0 to 0.9.0. */
 const RELEASED_COMMITS = [
   'b0681a1',
   'bb9b011',
@@ -19,6 +19,7 @@ const RELEASED_COMMITS = [
   '49d5bfd0',
   'dd4cb750',
   '7f0f4a0f',
+  '0d57e965',
 ];
 
 const DAY_MS = 86_400_000;

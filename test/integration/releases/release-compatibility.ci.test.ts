@@ -20,6 +20,7 @@ import { testContentsOfRelease050 } from '../../support/released/contents-0.5.0.
 import { testArchiveOfRelease060, testBackupOfRelease060 } from '../../support/released/contents-0.6.0.js';
 import { testArchiveOfRelease070, testBackupOfRelease070 } from '../../support/released/contents-0.7.0.js';
 import { testContentsOfRelease080 } from '../../support/released/contents-0.8.0.js';
+import { testContentsOfRelease090 } from '../../support/released/contents-0.9.0.js';
 import { PseudoTerminal } from '../../support/tui/pseudo-terminal.js';
 
 const [LEFT_ARROW, CTRL_D] = ['\u001b[D', '\u0004'];
@@ -125,6 +126,10 @@ describe('the data directories of release 0.7.0', () => {
   testArchiveOfRelease070(useArchivedCluster('dd4cb750'));
 });
 
+describe('the data directories of release 0.8.0', () => {
+  testContentsOfRelease080(useArchivedCluster('7f0f4a0f'));
+});
+
 for (const { version, commit, testContents } of [
   { version: '0.2.0', commit: '1c86feaa', testContents: testContentsOfRelease020 },
   { version: '0.3.0', commit: '9ab543ee', testContents: testContentsOfRelease030 },
@@ -133,6 +138,7 @@ for (const { version, commit, testContents } of [
   { version: '0.6.0', commit: '49d5bfd0', testContents: testBackupOfRelease060 },
   { version: '0.7.0', commit: 'dd4cb750', testContents: testBackupOfRelease070 },
   { version: '0.8.0', commit: '7f0f4a0f', testContents: testContentsOfRelease080 },
+  { version: '0.9.0', commit: '0d57e965', testContents: testContentsOfRelease090 },
 ]) {
   describe(`the backup of release ${version}`, () => {
     testContents(useRestoredCluster(commit));
@@ -177,6 +183,12 @@ describe('the recording of release 0.7.0', () => {
 describe('the recording of release 0.8.0', () => {
   it('replays a failover with its nodes and command output, and rewinds', async () => {
     await replayRecording('7f0f4a0f', ['n1 ★', 'n2 ✖', 'n3 ●', 'term 2', 'dequeue'], '› save');
+  });
+});
+
+describe('the recording of release 0.9.0', () => {
+  it('replays a failover with its nodes and command output, and rewinds', async () => {
+    await replayRecording('0d57e965', ['n1 ★', 'n2 ✖', 'n3 ●', 'term 2', 'dequeue'], '› size');
   });
 });
 

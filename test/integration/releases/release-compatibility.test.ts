@@ -3,8 +3,8 @@
  * `test/released` are in `release-compatibility.ci.test.ts`.
  */
 import { useArchivedCluster } from '../../support/released/clusters.js';
-import { testContentsOfRelease080 } from '../../support/released/contents-0.8.0.js';
+import { testArchiveOfRelease090 } from '../../support/released/contents-0.9.0.js';
 
-describe('the data directories of release 0.8.0', () => {
-  testContentsOfRelease080(useArchivedCluster('7f0f4a0f'));
+describe('the data directories of release 0.9.0', () => {
+  testArchiveOfRelease090(useArchivedCluster('0d57e965'));
 });

@@ -1,4 +1,4 @@
-/** Pins the order of the columns that releases up to 0.8.0 printed, because scripts select columns by position. */
+/** Pins the order of the columns that releases up to 0.9.0 printed, because scripts select columns by position. */
 import { expect } from 'chai';
 import type { Cluster } from '../../../protocol/client/types.js';
 import type { CommandName } from '../../../tui/commands/parser/command-lookup.js';
@@ -44,14 +44,15 @@ const RELEASED_COLUMNS = {
   'write k 1': 'key version state durability',
   'cas k 1 2': 'key version',
   'increment k': 'key value ttl',
-  cache: 'node hits misses invalidations lines dirty backup lease evictable_bytes budget_bytes evicted',
-  lines: 'key group version states',
-  'line k': 'key group owner backup sharers version waiting states',
+  cache:
+    'node hits misses invalidations lines dirty backup lease evictable_bytes budget_bytes evicted loading load_waiters',
+  lines: 'key group version states load',
+  'line k': 'key group owner backup sharers version waiting states evictable load',
   'del k': 'key version',
   'transaction {set: [{key: "k", value: 1}]}': 'action name version id duplicate',
   'put package.json f': 'path version size sha256 on missing',
-  ls: FILE,
-  'stat f': `${FILE} contentType metadata`,
+  ls: `${FILE} expires`,
+  'stat f': `${FILE} contentType metadata expires`,
   'versions f': 'version size sha256 at',
   'mv f g': 'path version',
   verify: 'node checked bad repaired bytes',
@@ -60,7 +61,7 @@ const RELEASED_COLUMNS = {
   groups: 'group replicas learners leader term commit applied bytes doing',
   ring: 'id share replicas leads',
   log: 'index term kind session command bytes on',
-  sessions: 'id client user address node ttl age locks inflight',
+  sessions: 'id client user address node ttl age locks inflight host pid',
 };
 
 describe('the text output of CLI commands', () => {
@@ -79,7 +80,7 @@ describe('the text output of CLI commands', () => {
     return (await cluster.queue('jobs').consume())[0]?.receipt ?? '';
   }
 
-  it('starts with the columns of release 0.8.0, in their order', async () => {
+  it('starts with the columns of release 0.9.0, in their order', async () => {
     const context = createCommandContext(cluster);
     const printed: Record<string, string> = {};
     for (const [line, columns] of Object.entries(RELEASED_COLUMNS)) {
