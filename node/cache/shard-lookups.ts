@@ -34,15 +34,13 @@ export class ShardLookups<R extends { readonly client: Requester; readonly key: 
   readonly #host: CacheHost<R>;
   readonly #shards: LocalShards;
   readonly #handlers: LookupHandlers<R>;
-  readonly #existingKeys: RecentReads;
-  /** Kept apart, so that a flood of absent keys does not keep existing ones out of the cache. */
+  /** Kept apart from `LineAdmission`, so that a flood of absent keys does not keep existing ones out of the cache. */
   readonly #absentKeys: RecentReads;
 
   constructor(host: CacheHost<R>, shards: LocalShards, handlers: LookupHandlers<R>) {
     this.#host = host;
     this.#shards = shards;
     this.#handlers = handlers;
-    this.#existingKeys = new RecentReads(host.controller.limits);
     this.#absentKeys = new RecentReads(host.controller.limits);
   }
 
@@ -51,8 +49,10 @@ export class ShardLookups<R extends { readonly client: Requester; readonly key: 
     const { key, flags } = read;
     const { controller, links } = this.#host;
     const group = links.shards === 0 ? '' : shardGroupName(shardOf(key, links.shards));
-    const prefersLine = !(flags & READ_FLAGS.ttl) && (controller.isRequesting(key) || this.#isRepeated(key));
+    const prefersLine = !(flags & READ_FLAGS.ttl) && (controller.isRequesting(key) || this.#isOftenAbsent(key));
     if (prefersLine || !this.#host.hasLease() || !this.#shards.has(group)) {
+      // If a write invalidates the cache line, the earlier reads must not make the next miss take it again.
+      this.#absentKeys.delete(key);
       this.#fallBack(request, read);
       return;
     }
@@ -63,7 +63,7 @@ export class ShardLookups<R extends { readonly client: Requester; readonly key: 
     requester.respond = (response) => {
       if (this.inFlight.delete(request)) this.#onResponse(request, read, response);
     };
-    const no_value = (flags & (READ_FLAGS.noValue | READ_FLAGS.ttl | READ_FLAGS.takeExisting)) !== 0;
+    const no_value = (flags & (READ_FLAGS.noValue | READ_FLAGS.ttl)) !== 0;
     this.inFlight.add(request);
     this.#shards.read(
       requester,
@@ -76,9 +76,16 @@ export class ShardLookups<R extends { readonly client: Requester; readonly key: 
     return [...this.inFlight].filter((request) => (keys?.has(request.key) ?? true) && this.inFlight.delete(request));
   }
 
-  #isRepeated(key: string): boolean {
-    const now_ms = this.#host.timers.now();
-    return this.#existingKeys.countOf(key, now_ms) > 0 || this.#absentKeys.countOf(key, now_ms) >= ABSENT_LOOKUPS_MAX;
+  #isOftenAbsent(key: string): boolean {
+    return this.#absentKeys.countOf(key, this.#host.timers.now()) >= ABSENT_LOOKUPS_MAX;
+  }
+
+  /** Counts a read that a lookup can serve. Returns true if it should take the cache line instead. */
+  #admit({ key, flags }: CacheRead, value: Buffer | null, version: number): boolean {
+    const { controller, timers } = this.#host;
+    if (flags & (READ_FLAGS.ttl | READ_FLAGS.forWrite)) return false;
+    if (value === null) this.#absentKeys.add(key, 0, timers.now());
+    return value !== null && controller.admission.admit(key, version, value.length, timers.now());
   }
 
   #onResponse(request: R, read: CacheRead, response: WireMessage): void {
@@ -90,16 +97,15 @@ export class ShardLookups<R extends { readonly client: Requester; readonly key: 
     const { key, flags } = read;
     const found =
       response.kind === 'reply' && response.ok ? (decode(response.result) as ResultOf<'line.lookup'>) : null;
-    const [value = null, version, ttl_ms] = found ?? [];
-    if (found === null || (value !== null && flags & READ_FLAGS.takeExisting)) {
+    const [value = null, version = 0, ttl_ms = 0] = found ?? [];
+    if (found === null || this.#admit(read, value, version)) {
       this.#fallBack(request, read);
       return;
     }
-    const { controller, timers } = this.#host;
+    const { controller } = this.#host;
     const reply = [value, version, controller.stateOf(key) ?? 'I', 'miss'];
     controller.history.counts.misses++;
     if (flags & READ_FLAGS.ttl) reply.push(ttl_ms);
-    else (value === null ? this.#absentKeys : this.#existingKeys).add(key, value?.length ?? 0, timers.now());
     this.#handlers.onLookedUp(request, reply);
   }
 

@@ -8,7 +8,7 @@ import { allGroupNames, type RequestDestination, routeOperation } from '../schem
 import type { BudgetVisitor } from '../util/budget-visitor.js';
 import { checkAdminMessage } from '../wire/message-codec.js';
 import { CacheService } from './cache/cache-service.js';
-import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';
+import type { Cache, CacheOptions, NearCache, NearCacheOptions } from './cache/types.js';
 import { RemoteFiles } from './files/remote-files.js';
 import type { Files } from './files/types.js';
 import type { KeepaliveThread } from './keepalive/renewer.js';
@@ -326,9 +326,8 @@ export class Client implements Cluster {
     return this.#locks.addListener(listener);
   }
 
-  cache<T = unknown>(...unused: unknown[]): Cache<T> {
-    CLUSTER_OPTIONS.cache.checkSurplusArgument(...unused);
-    return this.#caches.cache<T>();
+  cache<T = unknown>(options?: CacheOptions): Cache<T> {
+    return this.#caches.cache<T>(options);
   }
 
   nearCache<T = unknown>(options?: NearCacheOptions): NearCache<T> {

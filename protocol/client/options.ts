@@ -46,7 +46,6 @@ export const CLUSTER_OPTIONS = {
   queue: noOptions('cluster.queue'),
   lock: noOptions('cluster.lock'),
   semaphore: noOptions('cluster.semaphore'),
-  cache: noOptions('cluster.cache'),
   lockContext: noOptions('cluster.lockContext'),
   trace: noOptions('cluster.trace'),
   onLockNews: noOptions('cluster.onLockNews'),

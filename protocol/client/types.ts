@@ -1,7 +1,7 @@
 /** The public types of a cluster connection. Queues, locks, the cache and files have their own `types.ts`. */
 import type { Env } from '../platform/env.js';
 import type { ArgumentOf, OperationName } from '../schema/operations.js';
-import type { Cache, NearCache, NearCacheOptions } from './cache/types.js';
+import type { Cache, CacheOptions, NearCache, NearCacheOptions } from './cache/types.js';
 import type { Files } from './files/types.js';
 import type { KeepaliveThread } from './keepalive/renewer.js';
 import type { Member } from './links/member.js';
@@ -227,13 +227,13 @@ export interface Cluster extends AsyncDisposable {
    */
   election<Value = unknown>(name: string): Election<Value>;
   /**
-   * Returns a handle for the cluster's key-value cache. Each call goes to the cache of one node, which the `node`
-   * option can select.
+   * Returns a handle for the cluster's key-value cache. Its writes are durable, unless the handle or the call has
+   * `durability: 'memory'`.
    */
-  cache<T = unknown>(): Cache<T>;
+  cache<T = unknown>(options?: CacheOptions): Cache<T>;
   /**
    * Returns a handle for the same keys as `cache()` that also keeps the values it reads in this process. A client has
-   * one near cache: later calls return the same one, and resize it if they pass options.
+   * one near cache, which all its handles share. A call with `lines` or `bytes` resizes it.
    */
   nearCache<T = unknown>(options?: NearCacheOptions): NearCache<T>;
   /** The cluster's replicated file storage. */

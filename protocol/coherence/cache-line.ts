@@ -62,6 +62,8 @@ export class CacheLine<R = unknown> {
   isEvicting = false;
   /** Why the cache line is being evicted. Undefined if it is dropped for an expiry or a shutdown, which is routine. */
   evictionReason: CacheEviction['reason'] | undefined;
+  /** The number of reads that the current grant has served. */
+  readCount = 0;
   reads: R[] = [];
   writes: { readonly change: CacheWrite; readonly request: R }[] = [];
   unconfirmedWrites: UnconfirmedWrite<R>[] = [];

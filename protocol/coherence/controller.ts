@@ -11,6 +11,7 @@ import { CacheLine, type LineRecord, withEvictable } from './cache-line.js';
 import { type CacheWrite, isEvictableAfter, type KeyChange, readsValue, resolveWrite } from './cache-write.js';
 import { CacheCapacity } from './capacity.js';
 import { CacheHistory } from './history.js';
+import { LineAdmission } from './line-admission.js';
 import type { CacheLimits } from './recent-reads.js';
 import { TRANSITIONS } from './transitions.js';
 
@@ -29,6 +30,7 @@ const REASSIGN_INTERVAL_MS = 50;
 
 export class CacheController<R> {
   readonly history = new CacheHistory();
+  readonly admission: LineAdmission;
   readonly #lines = new Map<string, CacheLine<R>>();
   readonly #canOwn: boolean;
   readonly #isWriteThrough: (key: string) => boolean;
@@ -56,6 +58,7 @@ export class CacheController<R> {
     this.#isWriteThrough = settings.isWriteThrough ?? (() => false);
     this.#flush_ms = settings.flush_ms;
     this.#capacity = new CacheCapacity(settings.lines_max, settings.bytes_max, settings.policy);
+    this.admission = new LineAdmission(this.#capacity);
   }
 
   // ---- client requests
@@ -66,6 +69,7 @@ export class CacheController<R> {
     if (line === undefined || line.state === 'I' || now_ms >= line.safeRecord.expiresAt_ms || !this.#hasLease)
       return undefined;
     this.history.counts.hits++;
+    line.readCount++;
     this.#capacity.touch(line);
     return line;
   }
@@ -192,6 +196,7 @@ export class CacheController<R> {
     this.#untrackLine(line);
     line.takeMode = '';
     line.grantId = grant;
+    line.readCount = 0;
     line.safeRecord = line.newestRecord =
       expire_left_ms === 0 ? record : { ...record, latest_ms: now_ms + expire_left_ms };
     line.flushedVersion = version;
@@ -418,11 +423,11 @@ export class CacheController<R> {
     return Boolean(this.#lines.get(key)?.takeMode);
   }
 
-  /** The grant of an evicted cache line that is not relinquished yet, if the shard has all its writes; otherwise 0. */
+  /** The grant of a dropped cache line that the shard may still list, if the shard has all its writes; otherwise 0. */
   evictedGrantOf(key: string): number {
     const grant = this.#evictedGrantByKey.get(key);
     // A line becomes shared as soon as its write-back is sent, before the shard has stored it.
-    return grant?.wasOwned ? grant.id : 0;
+    return grant?.wasOwned ? grant.id : this.admission.recalledGrantOf(key);
   }
 
   get isAwaitingGrant(): boolean {
@@ -512,6 +517,7 @@ export class CacheController<R> {
   }
 
   #serveReads(line: CacheLine<R>, count: number): void {
+    line.readCount += count;
     for (const request of line.reads.splice(0, count))
       this.#actions.push({ kind: 'respond', request, record: line.safeRecord, state: line.state });
   }
@@ -661,6 +667,7 @@ export class CacheController<R> {
     if (event === 'evict' && isClean)
       this.#evictedGrantByKey.set(line.key, { id: line.grantId, wasOwned: line.isOwned });
     else this.#emitGive(line, 'I', 0);
+    if (event === 'invalidate') this.admission.onInvalidated(line, isClean);
     this.#untrackLine(line);
     this.#transition(line, 'I', event, now_ms);
     line.grantId = 0;

@@ -18,14 +18,13 @@ export interface RecentRead {
   count: number;
   firstRead_ms: number;
   bytes: number;
-  /** For a near cache: the key's version when a lookup found it absent. */
-  absentVersion?: number | undefined;
 }
 
-export class RecentReads {
+/** `T` can add optional fields to what is remembered of a key. */
+export class RecentReads<T extends RecentRead = RecentRead> {
   readonly #limits: CacheLimits;
   /** The least recently read key comes first. */
-  readonly #readByKey = new Map<string, RecentRead>();
+  readonly #readByKey = new Map<string, T>();
   /** Kept between calls, because a new iterator must skip all deleted slots of the map. */
   #oldestKeys = this.#readByKey.keys();
   #iteratorAge = 0;
@@ -40,10 +39,20 @@ export class RecentReads {
     return read !== undefined && now_ms < read.firstRead_ms + REPEAT_WINDOW_MS ? read.count : 0;
   }
 
-  add(key: string, valueBytes: number, now_ms: number): RecentRead {
-    const read = this.#readByKey.get(key) ?? { count: 0, firstRead_ms: 0, bytes: 0 };
+  get(key: string): T | undefined {
+    return this.#readByKey.get(key);
+  }
+
+  add(key: string, valueBytes: number, now_ms: number): T {
+    const read = this.touch(key, valueBytes);
     read.count = this.countOf(key, now_ms) + 1;
     if (read.count === 1) read.firstRead_ms = now_ms;
+    return read;
+  }
+
+  /** Makes the key the most recent one, without counting a read. */
+  touch(key: string, valueBytes: number): T {
+    const read = this.#readByKey.get(key) ?? ({ count: 0, firstRead_ms: 0, bytes: 0 } as T);
     this.delete(key);
     read.bytes = LINE_OVERHEAD_BYTES + key.length + valueBytes;
     this.#readByKey.set(key, read);
@@ -57,7 +66,7 @@ export class RecentReads {
     this.#readByKey.delete(key);
   }
 
-  entries(): Iterable<readonly [string, RecentRead]> {
+  entries(): Iterable<readonly [string, T]> {
     return this.#readByKey;
   }
 

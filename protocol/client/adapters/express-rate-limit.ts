@@ -141,7 +141,7 @@ export class ConcordRateLimitStore {
     const changes = typeof last === 'object' && last.surplus > 0 ? last : undefined;
     if (changes) changes.surplus--;
     await this.#order.run(id, changes ?? 'decrement', async () => {
-      if (!changes && ((await cache.get<number>(key, readOptions)) ?? 0) <= 0) return;
+      if (!changes && ((await cache.readForWrite<number>(key, readOptions))?.value ?? 0) <= 0) return;
       // A conditional write would keep failing during a burst. If the counter has expired or reached 0 since the read,
       // undo the subtraction, which would otherwise admit an extra request.
       if ((await this.#add(key, -1)).value < 0) await this.#add(key, 1);

@@ -112,7 +112,7 @@ export class ConcordSessionStore extends Store {
 
   async #touch(id: string, touch: Touch): Promise<void> {
     touch.hasStarted = true;
-    const stored = await this.#sessions.read(id);
+    const stored = await this.#sessions.read(id, 'readForWrite');
     if (stored === undefined) return;
     // Extending only the key's expiry would leave an old date in the cookie, and a later `save()` would then delete
     // the session. A conflict needs no retry: a concurrent request has just renewed or destroyed the session.

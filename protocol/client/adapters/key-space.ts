@@ -5,8 +5,9 @@ import { escapeText, hashIfLonger, isHash, unescapeText } from '../../encoding/k
 import type { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { isPrintable } from '../../util/printable.js';
-import { readVersioned } from '../cache/remote-cache.js';
-import type { Cache, Durability, KeysOptions } from '../cache/types.js';
+import type { CacheHandle } from '../cache/cache-handle.js';
+import { checkDurability } from '../cache/options.js';
+import type { Durability, KeysOptions } from '../cache/types.js';
 import {
   checkDuration,
   checkFlag,
@@ -47,12 +48,12 @@ export interface VersionedValue<T> {
 
 /** Stores values by id under a key prefix. An id can be any string. */
 export class KeySpace<T> {
-  readonly cache: Cache;
+  readonly cache: CacheHandle<unknown>;
   readonly prefix: string;
   readonly readOptions: { readonly timeout_ms?: number };
   readonly writeOptions: { readonly timeout_ms?: number; readonly durability: Durability };
 
-  private constructor(cache: Cache, prefix: string, writeOptions: KeySpace<T>['writeOptions']) {
+  private constructor(cache: CacheHandle<unknown>, prefix: string, writeOptions: KeySpace<T>['writeOptions']) {
     const { durability: _, ...readOptions } = writeOptions;
     this.cache = cache;
     this.prefix = prefix;
@@ -67,8 +68,8 @@ export class KeySpace<T> {
         `the first argument of a store must be the result of \`await connect()\`, got ${describeValue(cluster)}`,
       );
     const { prefix, durability, timeout_ms } = checkOptions(options);
-    return new KeySpace(cluster.cache(), checkPrefix(prefix ?? defaultPrefix), {
-      durability: checkDurability(durability ?? 'memory'),
+    return new KeySpace(cluster.cache() as CacheHandle<unknown>, checkPrefix(prefix ?? defaultPrefix), {
+      durability: checkDurability(durability ?? undefined),
       ...((timeout_ms ?? undefined) !== undefined && { timeout_ms: checkTimeout(timeout_ms, 0) }),
     });
   }
@@ -84,9 +85,10 @@ export class KeySpace<T> {
     return this.prefix + hashIfLonger(escapeText(String(id)), LIMITS.name_length_max - this.prefix.length);
   }
 
-  async read(id: string): Promise<VersionedValue<T> | undefined> {
+  /** `method` is `readForWrite` if a write of the key follows. */
+  async read(id: string, method: 'entry' | 'readForWrite' = 'entry'): Promise<VersionedValue<T> | undefined> {
     const key = this.keyOf(id);
-    const entry = await readVersioned(this.cache, key, this.readOptions);
+    const entry = await this.cache[method](key, this.readOptions);
     return entry && { value: this.#decode(key, entry.value)[1], version: entry.version };
   }
 
@@ -212,9 +214,4 @@ function checkPrefix(prefix: unknown): string {
   return throwInvalid(
     `\`prefix\` must have 1 to ${PREFIX_LENGTH_MAX} characters, and no control or invisible characters, got ${describeValue(prefix)}`,
   );
-}
-
-function checkDurability(durability: unknown): Durability {
-  if (durability === 'memory' || durability === 'quorum') return durability;
-  return throwInvalid(`\`durability\` must be "memory" or "quorum", got ${describeValue(durability)}`);
 }

@@ -205,14 +205,14 @@ function exists(entry: Entry | undefined): entry is Entry {
 }
 
 async function deleteExisting(keys: KeySpace<unknown>, id: string): Promise<boolean> {
-  const stored = await keys.read(id);
+  const stored = await keys.read(id, 'readForWrite');
   if (stored === undefined) {
     // The deletion of a missing key cancels a `getOrSet()` that is loading it.
     await keys.delete(id);
     return false;
   }
   if (await tryConditionalWrite(keys.delete(id, { ifVersion: stored.version }))) return true;
-  if ((await keys.read(id)) === undefined) return false;
+  if ((await keys.read(id, 'readForWrite')) === undefined) return false;
   // Another client is writing the key, and could make every further conditional deletion fail.
   await keys.delete(id);
   return true;

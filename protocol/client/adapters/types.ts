@@ -9,8 +9,8 @@ export interface StoreOptions {
    */
   readonly prefix?: string;
   /**
-   * When a write is acknowledged. `memory`: once two nodes have it in memory. `quorum`: once it is durable on a
-   * majority of replicas. Default: `memory`.
+   * When a write is acknowledged. `quorum`: once it is durable on a majority of replicas. `memory`: once two nodes have
+   * it in memory. Default: `quorum`.
    */
   readonly durability?: Durability;
   /** The timeout of each request to the cluster, in milliseconds. Default: the `timeout_ms` of `connect()`. */

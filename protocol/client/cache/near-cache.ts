@@ -1,6 +1,6 @@
 /**
- * The near cache keeps read-only copies of keys in the application's process, so a hit is a Map lookup. Writes go to a
- * node's cache, which first invalidates the copy here.
+ * The near cache keeps read-only copies of keys in the application's process, so a hit is a Map lookup. Every write
+ * first invalidates the copy here.
  */
 
 import { types } from 'node:util';
@@ -24,24 +24,12 @@ import { abandonedQueryError, explainKeyOutage } from '../session/calls/call-err
 import type { ClusterConnection } from '../session/connection.js';
 import { registerListener } from '../session/listeners.js';
 import type { CallOptions } from '../session/types.js';
-import { AbsentKeys } from './absent-keys.js';
 import { CacheHost, type CacheHostHandlers } from './host.js';
 import { forEachConcurrent } from './key-listing.js';
+import { NearLookups } from './near-lookups.js';
 import { CACHE_OPTIONS } from './options.js';
-import { checkKeys, type NearReads, type RemoteCache } from './remote-cache.js';
-import type {
-  CacheEntry,
-  Counter,
-  GetOrSetOptions,
-  IncrementOptions,
-  KeysOptions,
-  NearCache,
-  NearCacheOptions,
-  SetOptions,
-  WriteOptions,
-  WriteResult,
-} from './types.js';
-import type { KeyRegistration, KeyWatch, RegisterOptions, WatchOptions } from './watch-types.js';
+import { type CacheReads, checkKeys, type NearReads, type RemoteCache } from './remote-cache.js';
+import type { CacheEntry, GetOrSetOptions, NearCacheOptions } from './types.js';
 
 const DEFAULT_LINES_MAX = 10_000;
 const DEFAULT_BYTES_MAX = 64 << 20;
@@ -66,7 +54,7 @@ class NearCacheRead implements HeapTimer {
   }
 }
 
-export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCacheRead> {
+export class LocalNearCache<T> implements CacheReads<T>, CacheHostHandlers<NearCacheRead> {
   readonly #connection: ClusterConnection;
   readonly #host: CacheHost<NearCacheRead>;
   readonly #remote: RemoteCache<T>;
@@ -74,7 +62,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
   readonly #listeners = new Set<(key: string) => void>();
   /** The number of `#listeners` that belong to `getMany` calls, not to the application. */
   #internalListenerCount = 0;
-  readonly #absentKeys: AbsentKeys;
+  readonly #lookups: NearLookups<NearCacheRead>;
   /** The reads that `cluster.cache()` uses. Each returns a private copy of the value, not the shared frozen object. */
   readonly copyingReads: NearReads<T> = {
     get: async <V extends T = T>(key: string, options?: CallOptions) =>
@@ -84,7 +72,6 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     onInvalidate: (listener) => this.onInvalidate(listener),
   };
 
-  /** `remote` is shared with `cache()`, so that updates through both are batched together. */
   constructor(connection: ClusterConnection, remote: RemoteCache<T>, options: NearCacheOptions | undefined) {
     const { env, links, settings } = connection;
     const { lines = DEFAULT_LINES_MAX, bytes = DEFAULT_BYTES_MAX } = parseSizeLimits(options);
@@ -108,11 +95,10 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
       this,
     );
     const hasListeners = () => this.#listeners.size > this.#internalListenerCount;
-    this.#absentKeys = new AbsentKeys(connection, this.#host.controller.limits, hasListeners);
+    this.#lookups = new NearLookups(connection, this.#host.controller, hasListeners);
   }
 
-  peek<V extends T = T>(key: string, ...unused: unknown[]): V | undefined {
-    if (unused.length > 0) CACHE_OPTIONS.peek.checkSurplusArgument(...unused);
+  peek<V extends T = T>(key: string): V | undefined {
     const line = this.#host.tryHit(key);
     return line === undefined ? undefined : (sharedValueOf(line) as V | undefined);
   }
@@ -136,50 +122,6 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
       load,
       options,
     );
-  }
-
-  set(key: string, value: T, options?: SetOptions): Promise<WriteResult> {
-    return this.#remote.set(key, value, options);
-  }
-
-  cas(key: string, expected: T | undefined, value: T, options?: WriteOptions): Promise<WriteResult> {
-    return this.#remote.cas(key, expected, value, options);
-  }
-
-  update<V extends T = T>(key: string, change: (value: V | undefined) => V, options?: WriteOptions): Promise<V> {
-    return this.#remote.update<V>(key, change, options);
-  }
-
-  increment(key: string, by?: number, options?: IncrementOptions): Promise<number> {
-    return this.#remote.increment(key, by, options);
-  }
-
-  incrementWithTtl(key: string, by?: number, options?: IncrementOptions): Promise<Counter> {
-    return this.#remote.incrementWithTtl(key, by, options);
-  }
-
-  ttl(key: string, options?: CallOptions): Promise<number | undefined> {
-    return this.#remote.ttl(key, options);
-  }
-
-  expire(key: string, expire_ms: number, options?: WriteOptions): Promise<boolean> {
-    return this.#remote.expire(key, expire_ms, options);
-  }
-
-  register(key: string, value: T, options?: RegisterOptions): Promise<KeyRegistration<T>> {
-    return this.#remote.register(key, value, options);
-  }
-
-  watch<V extends T = T>(key: string, options?: WatchOptions): KeyWatch<V> {
-    return this.#remote.watch<V>(key, options);
-  }
-
-  watchPrefix<V extends T = T>(prefix: string, options?: WatchOptions): KeyWatch<V> {
-    return this.#remote.watchPrefix<V>(prefix, options);
-  }
-
-  delete(key: string, options?: WriteOptions): Promise<WriteResult> {
-    return this.#remote.delete(key, options);
   }
 
   getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>> {
@@ -215,20 +157,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     return values;
   }
 
-  setMany(entries: Iterable<readonly [string, T]>, options?: SetOptions): Promise<void> {
-    return this.#remote.setMany(entries, options);
-  }
-
-  deleteMany(keys: Iterable<string>, options?: WriteOptions): Promise<void> {
-    return this.#remote.deleteMany(keys, options);
-  }
-
-  keys(prefix?: string, options?: KeysOptions): AsyncIterable<string> {
-    return this.#remote.keys(prefix, options);
-  }
-
-  onInvalidate(listener: (key: string) => void, unused?: unknown): () => void {
-    CACHE_OPTIONS.onInvalidate.checkSurplusArgument(unused);
+  onInvalidate(listener: (key: string) => void): () => void {
     const unregister = registerListener('onInvalidate', this.#listeners, listener);
     const call = this.#connection.longRunningCalls.open({
       subject: 'an onInvalidate listener',
@@ -239,20 +168,20 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
         call.report(error, 'receives no invalidations');
       },
     });
-    for (const [key, version] of this.#absentKeys.drain()) this.#watchAbsentKey(key, version);
+    for (const [key, version] of this.#lookups.drain()) this.#watchUncachedKey(key, version);
     return () => {
       call.close();
       unregister();
     };
   }
 
-  /** Takes the cache line of a key that was read as absent without one, and reports any change since that read. */
-  #watchAbsentKey(key: string, version: number): void {
+  /** Takes the cache line of a key that was read without one, and reports any change since that read. */
+  #watchUncachedKey(key: string, version: number): void {
     const pending = new NearCacheRead(key, () => {});
     pending.reject = () => this.onLineDropped(key);
     pending.resolve = (record, state) => {
       if (state === 'I') this.onLineDropped(key);
-      else if (record.value !== null || record.version !== version)
+      else if (record.version !== version)
         this.#host.withController((controller, now_ms) => controller.evict(key, now_ms));
     };
     this.#pendingReads.add(pending);
@@ -271,7 +200,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
   }
 
   onResult(pending: NearCacheRead, record: LineRecord, state?: LineState): void {
-    this.#absentKeys.forget(pending.key);
+    this.#lookups.forget(pending.key);
     if (this.#removePending(pending)) pending.resolve(record, state);
   }
 
@@ -302,7 +231,8 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
     const record = line?.safeRecord ?? (await this.#loadRecord(key, options));
     if (record.value === null) return undefined;
     const source = line === undefined ? 'miss' : 'hit';
-    return { value: decode(record) as V, version: record.version, state: 'S', source, node: '' };
+    const state = this.#host.controller.stateOf(key) ?? 'I';
+    return { value: decode(record) as V, version: record.version, state, source, node: '' };
   }
 
   /** Handles a cache miss. The `await` keeps the caller in the stack trace of an error. */
@@ -344,14 +274,12 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
 
   #startRead(pending: NearCacheRead, options: ResolvedOptions): void {
     const { key } = pending;
-    const onLookedUp = (absent?: LineRecord) => {
-      if (absent !== undefined && this.#removePending(pending)) pending.resolve(absent);
+    const onLookedUp = (record?: LineRecord) => {
+      if (record !== undefined && this.#removePending(pending)) pending.resolve(record);
       else if (this.#pendingReads.has(pending)) this.#host.read(key, pending);
     };
     this.#host.ensureSession();
-    // A key that is cached, requested or recently invalidated probably exists, so a lookup would only add a round trip.
-    if (this.#host.controller.stateOf(key) === undefined) this.#absentKeys.lookUp(key, options, onLookedUp);
-    else this.#host.read(key, pending);
+    this.#lookups.lookUp(key, options, onLookedUp);
   }
 
   /** Removes a pending read and clears its timeout. Returns false if the read was no longer pending. */
@@ -362,7 +290,7 @@ export class LocalNearCache<T> implements NearCache<T>, CacheHostHandlers<NearCa
 }
 
 function parseSizeLimits(options: NearCacheOptions | undefined) {
-  const { lines, bytes } = checkOptions(CACHE_OPTIONS.nearCache.check(options));
+  const { lines, bytes } = checkOptions(options);
   const sizes = { lines, bytes };
   for (const [name, size] of Object.entries(sizes))
     if (size !== undefined && !(Number.isSafeInteger(size) && size > 0))

@@ -1,4 +1,5 @@
-/** The option names of cache calls, and the names that ioredis and the Redis commands use for them. */
+/** The options of cache calls, and the names that ioredis and the Redis commands use for them. */
+import { describeValue, throwInvalid } from '../session/arguments.js';
 import {
   CALL_KEYS,
   callOptionNames,
@@ -8,7 +9,15 @@ import {
   noOptions,
   OptionNames,
 } from '../session/option-names.js';
-import type { GetOrSetOptions, KeysOptions, NearCacheOptions, SetOptions, WriteOptions } from './types.js';
+import type {
+  CacheOptions,
+  Durability,
+  GetOrSetOptions,
+  KeysOptions,
+  NearCacheOptions,
+  SetOptions,
+  WriteOptions,
+} from './types.js';
 import type { RegisterOptions, WatchOptions } from './watch-types.js';
 
 const UPDATE_KEYS: KeysOf<Omit<WriteOptions, 'ifVersion'>> = {
@@ -27,7 +36,8 @@ const DELETE_KEYS: KeysOf<Omit<WriteOptions, 'expire_ms' | 'evictable'>> = {
   ...CALL_KEYS,
 };
 const LIST_KEYS: KeysOf<KeysOptions> = { after: true, includeLoading: true, onUnavailable: true, ...CALL_KEYS };
-const NEAR_KEYS: KeysOf<NearCacheOptions> = { lines: true, bytes: true };
+const HANDLE_KEYS: KeysOf<CacheOptions> = { durability: true };
+const NEAR_KEYS: KeysOf<NearCacheOptions> = { lines: true, bytes: true, ...HANDLE_KEYS };
 
 const CONDITION_ALIASES = { version: 'ifVersion', condition: 'ifVersion', ifMatch: 'ifVersion' };
 /** `cas` and `update` set their own write condition, so they do not accept `ifVersion`. */
@@ -76,5 +86,12 @@ export const CACHE_OPTIONS = {
   }),
   peek: noOptions('cache.peek'),
   onInvalidate: noOptions('cache.onInvalidate'),
+  cache: new OptionNames('cluster.cache', HANDLE_KEYS),
   nearCache: new OptionNames('cluster.nearCache', NEAR_KEYS, { max: 'lines', maxSize: 'bytes' }),
 };
+
+/** Returns the durability that an option selects. @throws ConcordError INVALID */
+export function checkDurability(durability: unknown = 'quorum'): Durability {
+  if (durability === 'memory' || durability === 'quorum') return durability;
+  return throwInvalid(`\`durability\` must be "memory" or "quorum", got ${describeValue(durability)}`);
+}

@@ -1,4 +1,4 @@
-/** Implements `cluster.cache()`, which sends each call to the cache of one node. */
+/** Implements the calls of `cluster.cache()`, which go to the cache of one node or to the key's shard. */
 
 import type { WriteCondition } from '../../coherence/cache-write.js';
 import {
@@ -41,7 +41,7 @@ import { KeyLoader, type KeyReader } from './key-loader.js';
 import { KeyExistenceProbe } from './key-probe.js';
 import { type RegisteredKey, Registration } from './key-registration.js';
 import { BufferedKeyWatch, type StreamedWatch, type WatchQuota } from './key-watch.js';
-import { CACHE_OPTIONS } from './options.js';
+import { CACHE_OPTIONS, checkDurability } from './options.js';
 import { RegistrationMonitor } from './registration-monitor.js';
 import type { ShardWatchOwner } from './shard-watch.js';
 import type {
@@ -52,7 +52,6 @@ import type {
   GetOrSetOptions,
   IncrementOptions,
   KeysOptions,
-  NearCache,
   SetOptions,
   WriteOptions,
   WriteResult,
@@ -60,10 +59,14 @@ import type {
 import { type StoredValue, UpdateBatcher, type UpdateTarget } from './update-batcher.js';
 import type { KeyRegistration, KeyWatch, RegisterOptions, WatchOptions } from './watch-types.js';
 
-/** The near cache's read methods, which `cluster.cache()` uses while it has `onInvalidate` listeners. */
-export type NearReads<T> = Pick<NearCache<T>, 'get' | 'entry' | 'getMany' | 'onInvalidate'>;
+/** The methods that differ between `cluster.cache()` and a near cache. */
+export type CacheReads<T> = Pick<Cache<T>, 'get' | 'entry' | 'getMany' | 'getOrSet' | 'onInvalidate'>;
 
-export class RemoteCache<T> implements Cache<T> {
+/** The near cache's read methods, which `cluster.cache()` uses while it has `onInvalidate` listeners. */
+export type NearReads<T> = Omit<CacheReads<T>, 'getOrSet'>;
+
+/** Each write takes a `fallback`: the durability of the caller's cache object, which its options can override. */
+export class RemoteCache<T> implements CacheReads<T> {
   readonly #connection: ClusterConnection;
   readonly #nearReads: () => NearReads<T>;
   readonly #homes: HomeRouter;
@@ -94,20 +97,24 @@ export class RemoteCache<T> implements Cache<T> {
 
   async get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined> {
     if (this.#usesNearCache(options)) return this.#nearReads().get<V>(key, options);
-    return (await this.readEntry<V>(key, options, READ_FLAGS.lookup))?.value;
+    return (await this.#readEntry<V>(key, options, READ_FLAGS.lookup))?.value;
   }
 
   entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
-    return this.readEntry<V>(key, options, READ_FLAGS.lookup | READ_FLAGS.takeExisting);
+    if (this.#usesNearCache(options)) return this.#nearReads().entry<V>(key, options);
+    return this.#readEntry<V>(key, options, READ_FLAGS.lookup);
+  }
+
+  readForWrite<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
+    return this.#readEntry<V>(key, options, READ_FLAGS.lookup | READ_FLAGS.forWrite);
   }
 
   /** `flags` is a sum of `READ_FLAGS`. */
-  async readEntry<V extends T = T>(
+  async #readEntry<V extends T = T>(
     key: string,
     options: CallOptions | undefined,
     flags: number,
   ): Promise<CacheEntry<V> | undefined> {
-    if (this.#usesNearCache(options)) return this.#nearReads().entry<V>(key, options);
     checkName('the key', key);
     return decodeEntry<V>(await this.#read(key, this.#connection.checkCall(CACHE_OPTIONS.get.check(options)), flags));
   }
@@ -133,30 +140,47 @@ export class RemoteCache<T> implements Cache<T> {
     return (await this.#loader.run(reader, key, { load, expire_ms, evictable }, options ?? {})) as V;
   }
 
-  set(key: string, value: T, options?: SetOptions): Promise<WriteResult> {
-    return this.#write(key, () => encodeCacheValue(value), CACHE_OPTIONS.set, options);
+  set(key: string, value: T, options: SetOptions | undefined, fallback: Durability): Promise<WriteResult> {
+    return this.#write(key, () => encodeCacheValue(value), CACHE_OPTIONS.set, options, fallback);
   }
 
-  cas(key: string, expected: T | undefined, value: T, options?: WriteOptions): Promise<WriteResult> {
+  cas(
+    key: string,
+    expected: T | undefined,
+    value: T,
+    options: WriteOptions | undefined,
+    fallback: Durability,
+  ): Promise<WriteResult> {
     const condition = (): WriteCondition => ['value', expected === undefined ? null : encodeCacheValue(expected)];
-    return this.#write(key, () => encodeCacheValue(value), CACHE_OPTIONS.cas, options, condition);
+    return this.#write(key, () => encodeCacheValue(value), CACHE_OPTIONS.cas, options, fallback, condition);
   }
 
-  async update<V extends T = T>(key: string, change: (value: V | undefined) => V, options?: WriteOptions): Promise<V> {
+  async update<V extends T = T>(
+    key: string,
+    change: (value: V | undefined) => V,
+    options: WriteOptions | undefined,
+    fallback: Durability,
+  ): Promise<V> {
     checkFunction('the second argument of update()', change);
     checkName('the key', key);
     const resolved = this.#connection.checkCall(CACHE_OPTIONS.update.check(options));
-    const { durability, expire_ms } = parseWriteOptions(options);
+    const { durability, expire_ms } = parseWriteOptions(options, fallback);
     const evictable = this.#parseEvictable(options);
     return (await this.#updates.run(key, durability, { change, expire_ms, evictable, options: resolved })) as V;
   }
 
-  async increment(key: string, by?: number, options?: IncrementOptions): Promise<number> {
-    return (await this.#increment(key, by, options)).value;
-  }
-
-  async incrementWithTtl(key: string, by?: number, options?: IncrementOptions): Promise<Counter> {
-    return await this.#increment(key, by, options);
+  increment(key: string, by = 1, options: IncrementOptions | undefined, fallback: Durability): Promise<Counter> {
+    checkName('the key', key);
+    if (!Number.isSafeInteger(by))
+      throwInvalid(`increment() takes (key, by, options), and \`by\` must be an integer, got ${describeValue(by)}`);
+    const resolved = this.#connection.checkCall(CACHE_OPTIONS.increment.check(options));
+    const { durability, expire_ms = 0 } = parseWriteOptions(options, fallback);
+    const { timeout_ms, signal, node, fence, onReceipt, tracer } = resolved;
+    // A batch has one timeout, one route and one receipt.
+    const canBatch =
+      timeout_ms === this.#connection.settings.timeout_ms && !signal && !node && !fence && !onReceipt && !tracer;
+    const settings = { expire_ms, evictable: this.#parseEvictable(options) ?? false, durability };
+    return canBatch ? this.#increments.add(key, by, settings) : this.#sendIncrement(key, by, settings, resolved);
   }
 
   async ttl(key: string, rawOptions?: CallOptions): Promise<number | undefined> {
@@ -172,10 +196,15 @@ export class RemoteCache<T> implements Cache<T> {
     return ttl_ms === null ? undefined : ttl_ms || Number.POSITIVE_INFINITY;
   }
 
-  async expire(key: string, expire_ms: number, options?: WriteOptions): Promise<boolean> {
+  async expire(
+    key: string,
+    expire_ms: number,
+    options: WriteOptions | undefined,
+    fallback: Durability,
+  ): Promise<boolean> {
     checkName('the key', key);
     const resolved = this.#connection.checkCall(CACHE_OPTIONS.expire.check(options));
-    const { durability } = parseWriteOptions(options);
+    const { durability } = parseWriteOptions(options, fallback);
     const { value } = await this.#sendWrite(key, 'line.expire', [encodeNewExpiry(expire_ms)], durability, resolved);
     const [version] = value as ResultOf<'line.expire'>;
     return version > 0;
@@ -226,7 +255,6 @@ export class RemoteCache<T> implements Cache<T> {
     );
   }
 
-  /** For the HTTP gateway, which must bound the memory of all its watches. */
   streamWatch(name: string, isPrefix: boolean, options: WatchOptions, quota: WatchQuota): StreamedWatch {
     return new BufferedKeyWatch(
       this.#connection,
@@ -237,8 +265,8 @@ export class RemoteCache<T> implements Cache<T> {
     );
   }
 
-  delete(key: string, options?: WriteOptions): Promise<WriteResult> {
-    return this.#write(key, () => null, CACHE_OPTIONS.delete, options);
+  delete(key: string, options: WriteOptions | undefined, fallback: Durability): Promise<WriteResult> {
+    return this.#write(key, () => null, CACHE_OPTIONS.delete, options, fallback);
   }
 
   async getMany<V extends T = T>(keys: Iterable<string>, rawOptions?: CallOptions): Promise<Map<string, V>> {
@@ -252,7 +280,11 @@ export class RemoteCache<T> implements Cache<T> {
     return values;
   }
 
-  async setMany(entries: Iterable<readonly [string, T]>, rawOptions?: SetOptions): Promise<void> {
+  async setMany(
+    entries: Iterable<readonly [string, T]>,
+    rawOptions: SetOptions | undefined,
+    fallback: Durability,
+  ): Promise<void> {
     if (!isIterableObject(entries))
       throwInvalid(
         `\`entries\` must be an iterable of [key, value] pairs, such as Object.entries(object), got ${describeValue(entries)}`,
@@ -264,13 +296,13 @@ export class RemoteCache<T> implements Cache<T> {
     for (const [, value] of writes)
       if (Object(value) === value && !bytesByObject.has(value)) bytesByObject.set(value, encodeCacheValue(value));
     await forEachConcurrent(writes, ([key, value]) =>
-      this.#write(key, () => bytesByObject.get(value) ?? encodeCacheValue(value), CACHE_OPTIONS.set, options),
+      this.#write(key, () => bytesByObject.get(value) ?? encodeCacheValue(value), CACHE_OPTIONS.set, options, fallback),
     );
   }
 
-  async deleteMany(keys: Iterable<string>, rawOptions?: WriteOptions): Promise<void> {
+  async deleteMany(keys: Iterable<string>, rawOptions: WriteOptions | undefined, fallback: Durability): Promise<void> {
     const options = CACHE_OPTIONS.delete.check(rawOptions);
-    await forEachConcurrent(new Set(checkKeys(keys)), (key) => this.delete(key, options));
+    await forEachConcurrent(new Set(checkKeys(keys)), (key) => this.delete(key, options, fallback));
   }
 
   keys(prefix = '', rawOptions?: KeysOptions): AsyncIterable<string> {
@@ -284,8 +316,7 @@ export class RemoteCache<T> implements Cache<T> {
     return listKeys(this.#connection, prefix, options, filterExisting);
   }
 
-  onInvalidate(listener: (key: string) => void, unused?: unknown): () => void {
-    CACHE_OPTIONS.onInvalidate.checkSurplusArgument(unused);
+  onInvalidate(listener: (key: string) => void): () => void {
     const stop = this.#nearReads().onInvalidate(listener);
     let isRemoved = false;
     this.#listenerCount++;
@@ -324,11 +355,12 @@ export class RemoteCache<T> implements Cache<T> {
     value: () => Buffer | null,
     names: OptionNames,
     options: SetOptions | undefined,
+    fallback: Durability,
     condition?: () => WriteCondition,
   ): Promise<WriteResult> {
     checkName('the key', key);
     const resolved = this.#connection.checkCall(names.check(options));
-    const { durability, expire_ms = 0 } = parseWriteOptions(options);
+    const { durability, expire_ms = 0 } = parseWriteOptions(options, fallback);
     const evictable = names !== CACHE_OPTIONS.delete && this.#parseEvictable(options);
     const change = OPERATIONS['line.write'].argument.toTuple({
       value: value(),
@@ -357,20 +389,6 @@ export class RemoteCache<T> implements Cache<T> {
     const evictable = checkFlag('evictable', options?.evictable);
     if (evictable) this.#connection.compatibility.checkOption(EVICTABLE);
     return evictable;
-  }
-
-  #increment(key: string, by = 1, options: IncrementOptions | undefined): Promise<Counter> {
-    checkName('the key', key);
-    if (!Number.isSafeInteger(by))
-      throwInvalid(`increment() takes (key, by, options), and \`by\` must be an integer, got ${describeValue(by)}`);
-    const resolved = this.#connection.checkCall(CACHE_OPTIONS.increment.check(options));
-    const { durability, expire_ms = 0 } = parseWriteOptions(options);
-    const { timeout_ms, signal, node, fence, onReceipt, tracer } = resolved;
-    // A batch has one timeout, one route and one receipt.
-    const canBatch =
-      timeout_ms === this.#connection.settings.timeout_ms && !signal && !node && !fence && !onReceipt && !tracer;
-    const settings = { expire_ms, evictable: this.#parseEvictable(options) ?? false, durability };
-    return canBatch ? this.#increments.add(key, by, settings) : this.#sendIncrement(key, by, settings, resolved);
   }
 
   async #sendIncrement(
@@ -505,7 +523,8 @@ export class RemoteCache<T> implements Cache<T> {
       read: async (resolved) => {
         connection.checkCall(undefined);
         // A write in memory needs the cache line anyway, and a write through the log would have to recall it.
-        return decodeRead(await this.#read(key, resolved, durability === 'memory' ? 0 : READ_FLAGS.lookup));
+        const flags = durability === 'memory' ? 0 : READ_FLAGS.lookup | READ_FLAGS.forWrite;
+        return decodeRead(await this.#read(key, resolved, flags));
       },
       write: async (value, version, { expire_ms, evictable }, resolved) => {
         connection.checkCall(undefined);
@@ -594,15 +613,6 @@ export class RemoteCache<T> implements Cache<T> {
   }
 }
 
-/** Reads a key's value and version at the cost of `get()`. Unlike `entry()`, a first read takes no cache line. */
-export function readVersioned<T>(
-  cache: Cache<T>,
-  key: string,
-  options?: CallOptions,
-): Promise<CacheEntry<T> | undefined> {
-  return cache instanceof RemoteCache ? cache.readEntry(key, options, READ_FLAGS.lookup) : cache.entry(key, options);
-}
-
 /** Rejects a string, which would otherwise be iterated as characters. @throws ConcordError INVALID */
 export function checkKeys(keys: Iterable<string>): Iterable<string> {
   return isIterableObject(keys)
@@ -614,13 +624,15 @@ function isIterableObject(value: unknown): boolean {
   return typeof value === 'object' && value !== null && Symbol.iterator in value;
 }
 
-function parseWriteOptions(options: WriteOptions | undefined): {
+function parseWriteOptions(
+  options: WriteOptions | undefined,
+  fallback?: Durability,
+): {
   durability: Durability;
   expire_ms: number | undefined;
 } {
-  const { durability = 'memory', expire_ms: rawExpiry } = checkOptions(options);
-  if (durability !== 'memory' && durability !== 'quorum')
-    throwInvalid(`\`durability\` must be "memory" or "quorum", got ${describeValue(durability)}`);
+  const { durability: rawDurability = fallback, expire_ms: rawExpiry } = checkOptions(options);
+  const durability = checkDurability(rawDurability);
   return { durability, expire_ms: rawExpiry === undefined || rawExpiry === null ? undefined : checkExpiry(rawExpiry) };
 }
 

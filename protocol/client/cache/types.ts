@@ -5,11 +5,17 @@ import type { CallOptions } from '../session/types.js';
 import type { KeyRegistration, KeyWatch, RegisterOptions, WatchOptions } from './watch-types.js';
 
 /**
- * When a cache write is acknowledged. `memory`: once it is in the memory of two nodes; it becomes durable on a majority
- * about a second later, or before the acknowledgement if no second node is available. `quorum`: once it is durable on a
- * majority of replicas.
+ * When a cache write is acknowledged. `quorum`: once it is durable on a majority of replicas. `memory`: once it is in
+ * the memory of two nodes, so it is lost if both fail. It becomes durable on a majority about a second later, or before
+ * the acknowledgement if no second node is available.
  */
 export type Durability = 'memory' | 'quorum';
+
+/** Options of `cluster.cache()`. */
+export interface CacheOptions {
+  /** The durability of the returned object's writes, unless a call has its own `durability`. Default: `quorum`. */
+  readonly durability?: Durability;
+}
 
 /** Options of cache writes. */
 export interface WriteOptions extends CallOptions {
@@ -24,8 +30,8 @@ export interface WriteOptions extends CallOptions {
    */
   readonly ifVersion?: number;
   /**
-   * When the write is acknowledged. `memory`: once two nodes have it in memory. `quorum`: once it is durable on a
-   * majority of replicas. A fenced write always uses `quorum`. Default: `memory`.
+   * When the write is acknowledged. `quorum`: once it is durable on a majority of replicas. `memory`: once two nodes
+   * have it in memory. A fenced write always uses `quorum`. Default: the `durability` of the cache object (`quorum`).
    */
   readonly durability?: Durability;
   /**
@@ -50,7 +56,7 @@ export interface GetOrSetOptions extends Omit<WriteOptions, 'ifVersion'> {
   readonly expire_ms?: number;
   /** If the call stores a value: whether the cluster can delete the key to make room. Default: false. */
   readonly evictable?: boolean;
-  /** The minimum durability. A loaded value is always stored with `quorum`. Default: `memory`. */
+  /** The minimum durability. A loaded value is always stored with `quorum`, the default. */
   readonly durability?: Durability;
   /**
    * How long `load` can run, from 1 to 3,600,000 milliseconds. After that, its signal is aborted, its call fails with
@@ -238,8 +244,8 @@ export interface Cache<T = unknown> {
   onInvalidate(listener: (key: string) => void): () => void;
 }
 
-/** The size limits of the near cache. At either limit, the least recently used copies are dropped. */
-export interface NearCacheOptions {
+/** Options of `cluster.nearCache()`. At either size limit, the least recently used copies are dropped. */
+export interface NearCacheOptions extends CacheOptions {
   /** The maximum number of keys. Default: 10,000. */
   readonly lines?: number;
   /** The approximate maximum size of all keys and values, in bytes. Default: 67,108,864 (64 MiB). */

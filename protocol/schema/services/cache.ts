@@ -115,13 +115,13 @@ export const READ_FLAGS = {
   heldOnly: 2,
   /** A miss takes a cache line only if the key is read repeatedly. Nodes up to 0.7.0 ignore this bit and higher ones. */
   lookup: 4,
-  /** With `lookup`: a miss always takes the cache line of a key that exists. */
-  takeExisting: 8,
   /**
    * The reply has the remaining TTL in ms (0: none) as its fifth item, or is nil if only `line.ttl` can determine it.
    * The node takes no cache line, and ignores `heldOnly`. Implies `noValue`.
    */
   ttl: 16,
+  /** With `lookup`: a write of the key follows, so the read does not count towards taking a cache line. */
+  forWrite: 32,
 } as const;
 
 /**

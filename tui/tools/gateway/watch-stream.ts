@@ -1,6 +1,7 @@
 /** Sends a watch as server-sent events, at the pace of its caller. */
+
+import type { CacheHandle } from '../../../protocol/client/cache/cache-handle.js';
 import type { StreamedWatch, WatchQuota } from '../../../protocol/client/cache/key-watch.js';
-import type { RemoteCache } from '../../../protocol/client/cache/remote-cache.js';
 import { stringify } from './bodies.js';
 import { GATEWAY_LIMITS } from './limits.js';
 import { overloaded, stopping, toProblem } from './problems.js';
@@ -41,7 +42,7 @@ export async function openWatchStream(
         onError(overloaded(watched_key_bytes_max, 'bytes for the names of watched keys'));
     },
   };
-  const cache = cluster.cache() as RemoteCache<unknown>;
+  const cache = cluster.cache() as CacheHandle<unknown>;
   const watch = cache.streamWatch(name, isPrefix, { ...options, signal, onError }, quota);
   await watch.ready.catch((error) => Promise.reject(outage ?? error));
   return new RawResponse(200, HEADERS, (write) => sendEvents(watch, () => outage ?? stopping(), write));

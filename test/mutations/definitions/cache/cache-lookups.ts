@@ -75,9 +75,7 @@ export const CACHE_LOOKUP_MUTATIONS: readonly Mutation[] = [
     name: 'lookup-hides-creation-from-later-listener',
     description: 'A new listener misses the creation of a key that was read as absent.',
     source: 'the design of lookups',
-    edits: [
-      { file: 'protocol/client/cache/near-cache.ts', before: 'of this.#absentKeys.drain()', after: 'of new Map()' },
-    ],
+    edits: [{ file: 'protocol/client/cache/near-cache.ts', before: 'of this.#lookups.drain()', after: 'of new Map()' }],
     caughtBy: { file: CLUSTER_TESTS, title: 'to a listener registered' },
   },
   {
@@ -86,9 +84,9 @@ export const CACHE_LOOKUP_MUTATIONS: readonly Mutation[] = [
     source: 'the design of lookups',
     edits: [
       {
-        file: 'protocol/client/cache/absent-keys.ts',
-        before: 'value !== null || this.#hasListeners()',
-        after: 'value !== null',
+        file: 'protocol/client/cache/near-lookups.ts',
+        before: 'found === null || this.#hasListeners()',
+        after: 'found === null',
       },
     ],
     caughtBy: { file: CLUSTER_TESTS, title: 'to a listener registered' },

@@ -1,6 +1,5 @@
 /** Tests the reads that need no log entry, and which reads take a cache line. */
 import { expect } from 'chai';
-import { readVersioned } from '../../../../protocol/client/cache/remote-cache.js';
 import type { Cache, Cluster } from '../../../../protocol/client/types.js';
 import { ABSENT_LOOKUPS_MAX } from '../../../../protocol/coherence/recent-reads.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
@@ -59,12 +58,10 @@ describe('cache lookups', () => {
       ['E', 'miss'],
       ['E', 'hit'],
     ])
-      expect(await run(readVersioned(cache, 'k'))).to.include({ value: 1, version, state, source });
+      expect(await run(cache.entry('k'))).to.include({ value: 1, version, state, source });
   });
 
-  it('takes a cache line at the first entry(), and at the first read that names a node', async () => {
-    await run(cache.set('k', 1, QUORUM));
-    for (const source of ['miss', 'hit']) expect(await run(cache.entry('k'))).to.include({ value: 1, source });
+  it('takes a cache line at the first read that names a node', async () => {
     await run(cache.get('absent', { node: 'n1' }));
     expect(home().controller.stateOf('absent')).to.equal('E');
   });
@@ -88,7 +85,7 @@ describe('cache lookups', () => {
     await run(cache.set('k', 1));
     await wait(2000);
     home().withController((controller, now_ms) => controller.evict('k', now_ms));
-    expect(await run(readVersioned(cache, 'k'))).to.include({ value: 1, state: 'I' });
+    expect(await run(cache.entry('k'))).to.include({ value: 1, state: 'I' });
   });
 
   it('returns the unflushed writes of another owner', async () => {

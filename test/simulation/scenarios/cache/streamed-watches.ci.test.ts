@@ -1,14 +1,14 @@
 /** Tests the watches of the HTTP gateway, whose memory has a quota, through simulated nodes. */
 import { expect } from 'chai';
+import type { CacheHandle } from '../../../../protocol/client/cache/cache-handle.js';
 import type { WatchQuota } from '../../../../protocol/client/cache/key-watch.js';
-import type { RemoteCache } from '../../../../protocol/client/cache/remote-cache.js';
 import { STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
 
 const KEYS = Array.from({ length: 20 }, (_, i) => `c/${i + 10}`);
 
 async function start(valueBytes: number, overrides: Partial<WatchQuota> = {}) {
   const cluster = await startCluster({ shards: 2 });
-  const cache = (await cluster.result(cluster.client('watcher'))).cache() as RemoteCache<unknown>;
+  const cache = (await cluster.result(cluster.client('watcher'))).cache() as CacheHandle<unknown>;
   for (const key of KEYS) await cluster.result(cache.set(key, Buffer.alloc(valueBytes)));
   const memory = { peak: 0, events: 0, keys: 0 };
   const report = (events: number, keys: number) =>

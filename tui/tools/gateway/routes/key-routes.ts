@@ -1,6 +1,6 @@
 /** The routes of the cache. */
 import * as z from 'zod';
-import { readVersioned } from '../../../../protocol/client/cache/remote-cache.js';
+import type { CacheHandle } from '../../../../protocol/client/cache/cache-handle.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 import { BYTES_TYPE, JSON_TYPE, stringify } from '../bodies.js';
 import {
@@ -35,7 +35,7 @@ export const KEY_ROUTES = [
     summary: "Read a key's value",
     result: 'value',
     async run({ cluster, name, request: { headers }, options }) {
-      const entry = await readVersioned(cluster.cache(), name, options);
+      const entry = await cluster.cache().entry(name, options);
       if (entry === undefined)
         throw new HttpError(404, 'NOT_FOUND', `key ${name} does not exist`, 'Check the key, which may have expired.');
       const { value, version } = entry;
@@ -64,7 +64,7 @@ export const KEY_ROUTES = [
       const { cluster, client, name, query, body, options } = call;
       const { version } = await writeConditionally(
         call,
-        () => readVersioned(cluster.cache(), name, options),
+        () => (cluster.cache() as CacheHandle<unknown>).readForWrite(name, options),
         (condition) =>
           client.writes.run(query.durability, () =>
             cluster.cache().set(name, body['value'], { ...options, ...query, ...condition }),
@@ -84,7 +84,7 @@ export const KEY_ROUTES = [
       const { cluster, client, name, query, options } = call;
       const { version } = await writeConditionally(
         call,
-        () => readVersioned(cluster.cache(), name, options),
+        () => (cluster.cache() as CacheHandle<unknown>).readForWrite(name, options),
         (condition) =>
           client.writes.run(query.durability, () =>
             cluster.cache().delete(name, { ...options, ...query, ...condition }),

@@ -1,0 +1,138 @@
+/** The objects that `cluster.cache()` and `cluster.nearCache()` return: a way to read, and a default durability. */
+import type { CallOptions } from '../session/types.js';
+import type { StreamedWatch, WatchQuota } from './key-watch.js';
+import type { LocalNearCache } from './near-cache.js';
+import { CACHE_OPTIONS } from './options.js';
+import type { CacheReads, RemoteCache } from './remote-cache.js';
+import type {
+  Cache,
+  CacheEntry,
+  Counter,
+  Durability,
+  GetOrSetOptions,
+  IncrementOptions,
+  KeysOptions,
+  NearCache,
+  SetOptions,
+  WriteOptions,
+  WriteResult,
+} from './types.js';
+import type { KeyRegistration, KeyWatch, RegisterOptions, WatchOptions } from './watch-types.js';
+
+export class CacheHandle<T> implements Cache<T> {
+  readonly #reads: CacheReads<T>;
+  /** Shared by all handles of a client, so that their writes are batched and ordered together. */
+  readonly #remote: RemoteCache<T>;
+  readonly #durability: Durability;
+
+  constructor(reads: CacheReads<T>, remote: RemoteCache<T>, durability: Durability) {
+    this.#reads = reads;
+    this.#remote = remote;
+    this.#durability = durability;
+  }
+
+  get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined> {
+    return this.#reads.get<V>(key, options);
+  }
+
+  entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
+    return this.#reads.entry<V>(key, options);
+  }
+
+  getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>> {
+    return this.#reads.getMany<V>(keys, options);
+  }
+
+  getOrSet<V extends T | undefined = T>(
+    key: string,
+    load: (signal: AbortSignal) => V | PromiseLike<V>,
+    options?: GetOrSetOptions,
+  ): Promise<V> {
+    return this.#reads.getOrSet(key, load, options);
+  }
+
+  onInvalidate(listener: (key: string) => void, unused?: unknown): () => void {
+    CACHE_OPTIONS.onInvalidate.checkSurplusArgument(unused);
+    return this.#reads.onInvalidate(listener);
+  }
+
+  set(key: string, value: T, options?: SetOptions): Promise<WriteResult> {
+    return this.#remote.set(key, value, options, this.#durability);
+  }
+
+  cas(key: string, expected: T | undefined, value: T, options?: WriteOptions): Promise<WriteResult> {
+    return this.#remote.cas(key, expected, value, options, this.#durability);
+  }
+
+  update<V extends T = T>(key: string, change: (value: V | undefined) => V, options?: WriteOptions): Promise<V> {
+    return this.#remote.update<V>(key, change, options, this.#durability);
+  }
+
+  async increment(key: string, by?: number, options?: IncrementOptions): Promise<number> {
+    return (await this.#remote.increment(key, by, options, this.#durability)).value;
+  }
+
+  async incrementWithTtl(key: string, by?: number, options?: IncrementOptions): Promise<Counter> {
+    return await this.#remote.increment(key, by, options, this.#durability);
+  }
+
+  expire(key: string, expire_ms: number, options?: WriteOptions): Promise<boolean> {
+    return this.#remote.expire(key, expire_ms, options, this.#durability);
+  }
+
+  delete(key: string, options?: WriteOptions): Promise<WriteResult> {
+    return this.#remote.delete(key, options, this.#durability);
+  }
+
+  setMany(entries: Iterable<readonly [string, T]>, options?: SetOptions): Promise<void> {
+    return this.#remote.setMany(entries, options, this.#durability);
+  }
+
+  deleteMany(keys: Iterable<string>, options?: WriteOptions): Promise<void> {
+    return this.#remote.deleteMany(keys, options, this.#durability);
+  }
+
+  ttl(key: string, options?: CallOptions): Promise<number | undefined> {
+    return this.#remote.ttl(key, options);
+  }
+
+  keys(prefix?: string, options?: KeysOptions): AsyncIterable<string> {
+    return this.#remote.keys(prefix, options);
+  }
+
+  register(key: string, value: T, options?: RegisterOptions): Promise<KeyRegistration<T>> {
+    return this.#remote.register(key, value, options);
+  }
+
+  watch<V extends T = T>(key: string, options?: WatchOptions): KeyWatch<V> {
+    return this.#remote.watch<V>(key, options);
+  }
+
+  watchPrefix<V extends T = T>(prefix: string, options?: WatchOptions): KeyWatch<V> {
+    return this.#remote.watchPrefix<V>(prefix, options);
+  }
+
+  /** For the HTTP gateway, which must bound the memory of all its watches. */
+  streamWatch(name: string, isPrefix: boolean, options: WatchOptions, quota: WatchQuota): StreamedWatch {
+    return this.#remote.streamWatch(name, isPrefix, options, quota);
+  }
+
+  /** For the adapters and the HTTP gateway: like `entry()`, but caches nothing that the next write would recall. */
+  readForWrite<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
+    return this.#remote.readForWrite<V>(key, options);
+  }
+}
+
+export class NearCacheHandle<T> extends CacheHandle<T> implements NearCache<T> {
+  readonly #near: LocalNearCache<T>;
+
+  constructor(near: LocalNearCache<T>, remote: RemoteCache<T>, durability: Durability) {
+    super(near, remote, durability);
+    this.#near = near;
+  }
+
+  peek<V extends T = T>(key: string, ...unused: unknown[]): V | undefined {
+    if (unused.length > 0) CACHE_OPTIONS.peek.checkSurplusArgument(...unused);
+    return this.#near.peek<V>(key);
+  }
+}
