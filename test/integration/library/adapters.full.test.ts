@@ -51,18 +51,20 @@ describe('adapters', () => {
   });
   after(() => nodes?.close());
 
-  /** Returns a cluster whose cache runs `interfere` once, between the first call of `method` and its result. */
-  function withInterference(method: 'get' | 'entry', interfere: () => Promise<unknown>): Cluster {
-    let pending: typeof interfere | undefined = interfere;
+  let pendingInterference: (() => Promise<unknown>) | undefined;
+  afterEach(() => expect(pendingInterference, 'an interference that never ran').to.equal(undefined));
+
+  /** Returns a cluster whose cache runs `interfere` once, between the first read that precedes a write and its result. */
+  function withInterference(interfere: () => Promise<unknown>): Cluster {
+    pendingInterference = interfere;
     const intercepted = async (key: string) => {
-      const [result, run] = [await cache[method](key), pending];
-      pending = undefined;
+      const [result, run] = [await cache.entry(key), pendingInterference];
+      pendingInterference = undefined;
       await run?.();
       return result;
     };
-    // The stores read entries through the internal method `readEntry`, which takes no cache line.
-    const target: string = method === 'entry' ? 'readEntry' : method;
-    const get = (_: unknown, name: keyof Cache) => (name === target ? intercepted : cache[name].bind(cache));
+    const get = (_: unknown, name: string) =>
+      name === 'readForWrite' ? intercepted : cache[name as keyof Cache].bind(cache);
     return { cache: () => new Proxy(cache, { get }) } as Cluster;
   }
 
@@ -215,7 +217,7 @@ describe('adapters', () => {
       await keyv.set('key', 1);
       const racing = createKeyv(
         'overwritten',
-        withInterference('entry', () => keyv.set('key', 2)),
+        withInterference(() => keyv.set('key', 2)),
       );
       expect([await racing.delete('key'), await keyv.has('key')]).to.deep.equal([true, false]);
     });
@@ -261,7 +263,7 @@ describe('adapters', () => {
       await sessions.set('destroyed', sessionOf('ada'));
       const racing = createSessions(
         {},
-        withInterference('entry', () => sessions.destroy('destroyed')),
+        withInterference(() => sessions.destroy('destroyed')),
       );
       await racing.touch('destroyed', sessionOf('ada'));
       await sessions.touch('destroyed', sessionOf('ada'));
@@ -320,7 +322,7 @@ describe('adapters', () => {
       await createCounters(
         'race:',
         HOUR_MS,
-        withInterference('get', () => store.resetKey('ada')),
+        withInterference(() => store.resetKey('ada')),
       ).decrement('ada');
       expect([await cache.get('race:ada'), await hoursLeft('race:ada')]).to.deep.equal([0, 1]);
     });
