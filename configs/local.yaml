@@ -50,10 +50,10 @@ stop_grace_ms: 5000
 # that has missed less than half of this amount catches up from the log; otherwise it receives a full snapshot.
 log_budget: 536870912
 
-# Delay before a cache write is flushed to the Raft log, in ms. Range: 10 to 60000. Default: 1000; this file uses 5000
-# so that you can watch the flush. Until then, the key is in state M and its newest value is in memory on two nodes. The
-# log gets one entry per interval, however often the key is written. Unflushed writes are lost only if both nodes fail
-# together.
+# Delay before a write with `memory` durability is flushed to the Raft log, in ms. Range: 10 to 60000. Default: 1000;
+# this file uses 5000 so that you can watch the flush. Until then, the key is in state M and its newest value is in
+# memory on two nodes. The log gets one entry per interval, however often the key is written. Unflushed writes are lost
+# only if both nodes fail together.
 cache_flush_ms: 5000
 
 # Maximum number of keys in each node's cache. Range: 1 to 10000000. Default: 50000. Beyond that, the least recently

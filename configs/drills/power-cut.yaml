@@ -1,9 +1,9 @@
-# Simulates a power failure on all nodes at the same time, which loses all unsynced writes. Only writes that are on disk
-# on a majority survive, so the drill writes its key with quorum durability.
+# Simulates a power failure on all nodes at the same time, which loses all unsynced writes. With the default
+# durability, every acknowledged write is on the disks of a majority, and survives.
 version: 1
 temp: true
 faults: hold-writes
-drill: { outage: 20s, durability: quorum }
+drill: { outage: 20s }
 steps:
   - sleep: 1s
   - kill all

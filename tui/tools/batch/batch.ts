@@ -25,7 +25,7 @@ export interface DrillSettings {
 
 export const DEFAULT_DRILL_SETTINGS: DrillSettings = {
   allowedOutage_ms: 10_000,
-  cacheDurability: 'memory',
+  cacheDurability: 'quorum',
   messageBytes: 0,
 };
 

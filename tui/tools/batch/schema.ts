@@ -20,7 +20,7 @@ const NODES_MAX = BATCH_LIMITS.temp_nodes_max;
 const TEMP_CLUSTER_ERROR = `expected true, or { nodes: N } with N from 1 to ${NODES_MAX}`;
 const STEP_ERROR = 'expected a command, or a step with one of the keys run, do, barrier, sleep or vanish';
 const FAULTS_ERROR = 'expected hold-writes, which makes a killed node lose its unsynced writes, as in a power failure';
-const DRILL_SETTINGS_ERROR = 'expected drill settings, such as { outage: 5s, durability: quorum }';
+const DRILL_SETTINGS_ERROR = 'expected drill settings, such as { outage: 5s, durability: memory }';
 const ADDRESS_ERROR = 'expected node addresses, as host:port,host:port or as a list';
 
 const textSchema = (rule: string) => z.string({ error: ({ input }) => rule + adviseQuotes(input) });

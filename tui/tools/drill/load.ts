@@ -63,7 +63,7 @@ export class DrillLoad {
     const [first] = this.#clients;
     if (first === undefined) return;
     while ((await first.queue(RESOURCE_NAME).dequeue()) !== undefined);
-    await first.cache().set(RESOURCE_NAME, 0, { durability: 'quorum' });
+    await first.cache().set(RESOURCE_NAME, 0);
     await (await first.lock(RESOURCE_NAME).acquire()).release();
     this.#loopsFinished = Promise.all([
       this.#runWriter(first),

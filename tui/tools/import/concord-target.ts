@@ -25,7 +25,6 @@ import { mapInBatches, toCount } from './queue-ends.js';
 /** An item of `bullmq.add`, and the key of the job that it belongs to. */
 type Addition = readonly [key: string, item: BullMQJob];
 
-const WRITE_OPTIONS = { ...CALL_OPTIONS, durability: 'quorum' } as const;
 const JOBS_MAX = BULLMQ_SERVICE.limits.bullmq_jobs_per_command_max.value;
 const COMMAND_BYTES_MAX = 256 << 10;
 /** A command's timeout includes the upload of its values, so it allows for this rate. */
@@ -95,12 +94,12 @@ export class ConcordTarget extends ConcordSource implements Target {
   }
 
   async writeScheduler(scheduler: StoredScheduler): Promise<void> {
-    await this.cache.set(bullMQKeyOf(this.label, 'scheduler', scheduler.id), scheduler, WRITE_OPTIONS);
+    await this.cache.set(bullMQKeyOf(this.label, 'scheduler', scheduler.id), scheduler, CALL_OPTIONS);
   }
 
   async addDedupId(id: string, jobId: string, expire_ms: number): Promise<void> {
     if ((await this.findDedupHolder(id)) === undefined)
-      await this.cache.set(bullMQKeyOf(this.label, 'deduplication', id), jobId, { ...WRITE_OPTIONS, expire_ms });
+      await this.cache.set(bullMQKeyOf(this.label, 'deduplication', id), jobId, { ...CALL_OPTIONS, expire_ms });
   }
 
   async writeLimit(name: LimitName, { concurrency, max, duration }: Hash = {}): Promise<void> {
@@ -138,30 +137,30 @@ export class ConcordTarget extends ConcordSource implements Target {
   }
 
   async removeDedupId(id: string): Promise<void> {
-    await this.cache.delete(bullMQKeyOf(this.label, 'deduplication', id), WRITE_OPTIONS);
+    await this.cache.delete(bullMQKeyOf(this.label, 'deduplication', id), CALL_OPTIONS);
   }
 
   async writeMarker(marker: SourceMarker): Promise<void> {
-    await this.cache.set(this.markerKey, marker, WRITE_OPTIONS);
+    await this.cache.set(this.markerKey, marker, CALL_OPTIONS);
   }
 
   async removeLedger(): Promise<void> {
-    await this.cache.deleteMany(await this.keysFrom(`${this.recordKey}:`), WRITE_OPTIONS);
+    await this.cache.deleteMany(await this.keysFrom(`${this.recordKey}:`), CALL_OPTIONS);
   }
 
   async writeRecord(record: CopyRecord): Promise<void> {
-    await this.cache.set(this.recordKey, record, WRITE_OPTIONS);
+    await this.cache.set(this.recordKey, record, CALL_OPTIONS);
   }
 
   async appendToLedger(entries: readonly string[]): Promise<void> {
-    await this.cache.set(`${this.recordKey}:${randomUUID()}`, entries, WRITE_OPTIONS);
+    await this.cache.set(`${this.recordKey}:${randomUUID()}`, entries, CALL_OPTIONS);
   }
 
   async #changeMetadata(change: (fields: Readonly<Record<string, string>>) => Record<string, string>): Promise<void> {
     await this.cache.update<{ fields?: Record<string, string> }>(
       bullMQKeyOf(this.label, 'meta'),
       (meta) => ({ ...meta, fields: change(meta?.fields ?? {}) }),
-      WRITE_OPTIONS,
+      CALL_OPTIONS,
     );
   }
 

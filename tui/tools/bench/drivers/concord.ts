@@ -8,7 +8,7 @@ export function createQuorumWriter(client: Pick<Cluster, 'cache'>, size: number)
   const value = Buffer.alloc(size, 'x');
   return {
     async write(key) {
-      await cache.set(key, value, { durability: 'quorum' });
+      await cache.set(key, value);
     },
   };
 }

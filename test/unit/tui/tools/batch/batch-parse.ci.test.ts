@@ -157,13 +157,13 @@ steps:
 
   it('reads the drill settings and the fault mode of a temporary cluster', () => {
     const batch = parseText(
-      `temp: true\nfaults: hold-writes\ndrill: {outage: 5s, durability: quorum, size: 100}\n${batchWithSteps('- size')}`,
+      `temp: true\nfaults: hold-writes\ndrill: {outage: 5s, durability: memory, size: 100}\n${batchWithSteps('- size')}`,
     );
-    expect(batch.drill).to.deep.equal({ allowedOutage_ms: 5000, cacheDurability: 'quorum', messageBytes: 100 });
+    expect(batch.drill).to.deep.equal({ allowedOutage_ms: 5000, cacheDurability: 'memory', messageBytes: 100 });
     expect(batch.target).to.deep.equal({ kind: 'temp', nodes: 3, faults: 'hold-writes' });
     expect(parseText(batchWithSteps('- size')).drill).to.deep.equal({
       allowedOutage_ms: 10_000,
-      cacheDurability: 'memory',
+      cacheDurability: 'quorum',
       messageBytes: 0,
     });
     expect(parseErrors(`faults: hold-writes\n${batchWithSteps('- size')}`)).to.deep.equal([

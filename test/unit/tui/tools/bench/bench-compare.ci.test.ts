@@ -200,7 +200,7 @@ describe('the write workload for other servers', () => {
 });
 
 describe('the put workload for Concord', () => {
-  it('writes 1,000 keys with quorum durability, and starts each connection on its own share of them', async () => {
+  it('writes 1,000 keys with the default durability, and starts each connection on its own share of them', async () => {
     const writes = new Map<string, unknown>();
     const set = async (key: string, ...rest: unknown[]) => {
       writes.set(key, rest);
@@ -209,7 +209,7 @@ describe('the put workload for Concord', () => {
     const writer = createQuorumWriter(stub({ cache: () => stub({ set }) }), 4);
     for (const call of new WriteWorkload([writer, writer], 4).createCalls()) for (let i = 0; i < 500; i++) await call();
     expect(writes.size).to.equal(1000);
-    expect(writes.get('bench:999')).to.deep.equal([Buffer.from('xxxx'), { durability: 'quorum' }]);
+    expect(writes.get('bench:999')).to.deep.equal([Buffer.from('xxxx')]);
   });
 });
 
