@@ -101,13 +101,20 @@ class Traffic {
 
 describe('an Express application with sessions, a rate limit and Keyv in three processes', function () {
   this.timeout(180_000);
+  describe('with the default durability', () => testApplication([], 0));
+  // A `memory` write that was in flight to a killed node is not resent, and each browser has at most one.
+  describe('with memory durability', () => testApplication(['--memory'], BROWSER_COUNT));
+});
+
+/** `interruptedMax` is the number of requests that can fail when a node is killed. */
+function testApplication(flags: readonly string[], interruptedMax: number): void {
   let nodes: TestCluster;
   let programs: ChildProgram[] = [];
   let traffic: Traffic;
 
   before(async () => {
     nodes = await startTestCluster();
-    programs = [1, 2, 3].map(() => new ChildProgram(APP_PATH, ...nodes.addresses));
+    programs = [1, 2, 3].map(() => new ChildProgram(APP_PATH, ...flags, ...nodes.addresses));
     await Promise.all(programs.map((program) => program.waitForOutput('\n')));
   });
   beforeEach(() => {
@@ -138,11 +145,10 @@ describe('an Express application with sessions, a rate limit and Keyv in three p
     await nodes.kill(await nodes.leaderOfQueue('pages:127.0.0.1'));
     await traffic.waitForPages();
     await traffic.stop();
-    // A `memory` write that was in flight to the killed node is not resent, and each browser had at most one.
     const interrupted = traffic.failures.splice(0);
-    expect(interrupted, interrupted.join('\n')).to.have.lengthOf.at.most(BROWSER_COUNT);
+    expect(interrupted, interrupted.join('\n')).to.have.lengthOf.at.most(interruptedMax);
     await traffic.revisit();
     expect([...traffic.failures, ...traffic.wrongResponses]).to.deep.equal([]);
     expect(new Set(traffic.remainders).size).to.equal(traffic.remainders.length);
   });
-});
+}

@@ -5,7 +5,7 @@ import { statfsSync, writeFileSync } from 'node:fs';
 import { buffer } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
-import type { Cluster } from '../../../protocol/client/index.js';
+import type { Cluster, Durability } from '../../../protocol/client/index.js';
 import type { ConcordError } from '../../../protocol/errors.js';
 import { runFullDisk } from '../../soak/full-disk.js';
 import { itIf } from '../../support/conditional-tests.js';
@@ -77,8 +77,8 @@ describe('full disks', function () {
     await waitUntilAccepted(() => client.queue().enqueue(BODY));
   }
 
-  async function fillWithKeysAndDelete(): Promise<void> {
-    const cache = client.cache<Buffer>();
+  async function fillWithKeysAndDelete(durability: Durability): Promise<void> {
+    const cache = client.cache<Buffer>({ durability });
     await waitUntilAccepted(() => cache.set('first', BODY));
     const stored = await fill((n) => cache.set(`k${n}`, BODY));
     expect(stored.length * BODY.length).to.be.above(DISK_BYTES / 2);
@@ -119,7 +119,8 @@ describe('full disks', function () {
       async () => {
         await start(nodes);
         await fillWithMessagesAndPurge();
-        await fillWithKeysAndDelete();
+        await fillWithKeysAndDelete('memory');
+        await fillWithKeysAndDelete('quorum');
         await fillWithFilesAndRemove();
       },
     );

@@ -1,5 +1,9 @@
-/** An Express application with Concord's session, rate limit and Keyv stores. Takes node addresses, prints its URL. */
+/**
+ * An Express application with Concord's session, rate limit and Keyv stores. Takes node addresses, prints its URL. With
+ * `--memory`, the stores use `memory` durability.
+ */
 import type { AddressInfo } from 'node:net';
+import { parseArgs } from 'node:util';
 import express, { type ErrorRequestHandler } from 'express';
 import { rateLimit } from 'express-rate-limit';
 import session from 'express-session';
@@ -16,12 +20,14 @@ declare module 'express-session' {
 }
 
 const WINDOW_MS = 600_000;
-const cluster = await connect({ nodes: process.argv.slice(2), timeout_ms: 30_000 });
+const { values, positionals } = parseArgs({ options: { memory: { type: 'boolean' } }, allowPositionals: true });
+const options = values.memory ? ({ durability: 'memory' } as const) : {};
+const cluster = await connect({ nodes: positionals, timeout_ms: 30_000 });
 const app = express();
 
 const createLimiter = (prefix: string, limit: number, skipFailedRequests: boolean) =>
   rateLimit({
-    store: new ConcordRateLimitStore(cluster, { prefix }),
+    store: new ConcordRateLimitStore(cluster, { ...options, prefix }),
     windowMs: WINDOW_MS,
     limit,
     skipFailedRequests,
@@ -32,7 +38,7 @@ app.get('/status/:code', createLimiter('successful:', 2, true), (request, respon
   response.sendStatus(Number(request.params['code'])),
 );
 
-const store = new ConcordSessionStore(cluster, { prefix: 'app-session:' });
+const store = new ConcordSessionStore(cluster, { ...options, prefix: 'app-session:' });
 app.use(session({ store, secret: 'test', resave: false, saveUninitialized: false, cookie: { maxAge: WINDOW_MS } }));
 app.get('/login/:user', (request, response, next) =>
   request.session.regenerate((error) => {
@@ -49,7 +55,7 @@ app.get('/logout', (request, response, next) =>
   request.session.destroy((error) => (error ? next(error) : response.end())),
 );
 
-const pages = new Keyv<number>(new ConcordKeyvStore(cluster), { namespace: 'pages', throwOnErrors: true });
+const pages = new Keyv<number>(new ConcordKeyvStore(cluster, options), { namespace: 'pages', throwOnErrors: true });
 // Uses all three stores. Responds with the user's previous page, and stores the current one.
 app.get('/page/:page', createLimiter('pages:', 1_000_000, false), async ({ session: { user }, params }, response) => {
   const previousPage = await pages.get(`${user}`);
