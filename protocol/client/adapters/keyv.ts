@@ -110,7 +110,11 @@ export class ConcordKeyvStore extends EventEmitter {
   /** Resolves to an array with `true` for each entry. If the call fails, some entries may have been written. */
   // biome-ignore lint/suspicious/noExplicitAny: Keyv 5 declares this result as void, but returns it as boolean[].
   async setMany(entries: { key: string; value: unknown; ttl?: number }[]): Promise<any> {
-    return this.#mapMany(entries, ({ key, value, ttl }) => this.set(key, value, ttl));
+    return this.#mapMany(
+      entries,
+      ({ key, value, ttl }) => this.set(key, value, ttl),
+      ({ value }) => value,
+    );
   }
 
   /** Resolves to true if the key existed. Of several concurrent deletions of one value, only one resolves to true. */
@@ -135,15 +139,20 @@ export class ConcordKeyvStore extends EventEmitter {
   }
 
   /** `call` uses the public method for one key, which a subclass can override. */
-  #mapMany<I, R>(items: readonly I[], call: (item: I) => Promise<R>): Promise<R[]> {
-    return mapInBatches(items, (item, previousBatch) => {
+  #mapMany<I, R>(
+    items: readonly I[],
+    call: (item: I) => Promise<R>,
+    writtenValueOf?: (item: I) => unknown,
+  ): Promise<R[]> {
+    const callInBatch = (item: I, previousBatch: Promise<unknown> | undefined) => {
       this.#previousBatch = previousBatch;
       try {
         return call(item);
       } finally {
         this.#previousBatch = undefined;
       }
-    });
+    };
+    return mapInBatches(items, callInBatch, writtenValueOf);
   }
 
   async #read(key: string): Promise<{ readonly value: unknown } | undefined> {

@@ -94,6 +94,9 @@ async function* mergeSorted(
 }
 
 const CONCURRENT_KEYS_MAX = 256;
+/** Few longer values are written at a time, because a client rejects commands once 64 MiB of them wait for a shard. */
+export const SMALL_VALUE_LENGTH_MAX = 64 << 10;
+export const CONCURRENT_LARGE_WRITES_MAX = 16;
 
 /** Calls `action` with bounded concurrency, so a timeout excludes queueing. Rejects and stops at the first failure. */
 export async function forEachConcurrent<I>(

@@ -36,7 +36,7 @@ import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { HomeRouter } from './home-router.js';
 import { IncrementBatcher, type IncrementSettings } from './increment-batcher.js';
-import { forEachConcurrent, listKeys } from './key-listing.js';
+import { CONCURRENT_LARGE_WRITES_MAX, forEachConcurrent, listKeys, SMALL_VALUE_LENGTH_MAX } from './key-listing.js';
 import { KeyLoader, type KeyReader } from './key-loader.js';
 import { KeyExistenceProbe } from './key-probe.js';
 import { type RegisteredKey, Registration } from './key-registration.js';
@@ -295,9 +295,15 @@ export class RemoteCache<T> implements CacheReads<T> {
     const writes = [...new Map(entries)];
     for (const [, value] of writes)
       if (Object(value) === value && !bytesByObject.has(value)) bytesByObject.set(value, encodeCacheValue(value));
-    await forEachConcurrent(writes, ([key, value]) =>
-      this.#write(key, () => bytesByObject.get(value) ?? encodeCacheValue(value), CACHE_OPTIONS.set, options, fallback),
+    const write = ([key, value]: [string, T]) =>
+      this.#write(key, () => bytesByObject.get(value) ?? encodeCacheValue(value), CACHE_OPTIONS.set, options, fallback);
+    const isLarge = ([, value]: [string, T]) =>
+      (typeof value === 'string' ? value : (bytesByObject.get(value) ?? '')).length > SMALL_VALUE_LENGTH_MAX;
+    await forEachConcurrent(
+      writes.filter((entry) => !isLarge(entry)),
+      write,
     );
+    await forEachConcurrent(writes.filter(isLarge), write, CONCURRENT_LARGE_WRITES_MAX);
   }
 
   async deleteMany(keys: Iterable<string>, rawOptions: WriteOptions | undefined, fallback: Durability): Promise<void> {
