@@ -359,7 +359,7 @@ const METRIC_SCENARIOS: Record<string, MetricScenario> = {
     run: async (cluster) => {
       const client = await cluster.result(cluster.client('a'));
       await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
-      const cache = client.cache<string>();
+      const cache = client.cache<string>({ durability: 'memory' });
       const set = (value: string, node: string) => cluster.result(cache.set('city', value, { node }));
       const get = (node: string) => cluster.result(cache.get('city', { node }));
       await set('first', 'n2');

@@ -95,7 +95,7 @@ describe('client errors', () => {
     expect(await errorMessageOf(cluster.cache().get('user:7', { timeout_ms }))).to.equal(
       'key user:7: no response within 100 ms',
     );
-    expect(await errorMessageOf(cluster.cache().set('user:7', 1, { timeout_ms }))).to.equal(
+    expect(await errorMessageOf(cluster.cache({ durability: 'memory' }).set('user:7', 1, { timeout_ms }))).to.equal(
       'key user:7: no response within 100 ms; it may have taken effect',
     );
     for (const node of fake.nodes) node.intercept = () => false;

@@ -45,7 +45,7 @@ describe('the client with nodes of the first release', () => {
   it('fails cache calls immediately with UNKNOWN_COMMAND, and keeps its connections', async () => {
     const calls = {
       get: () => cluster.cache().get('city'),
-      set: () => cluster.cache().set('city', 'Oslo'),
+      set: () => cluster.cache({ durability: 'memory' }).set('city', 'Oslo'),
       'get at a node': () => cluster.cache().get('city', { node: 'n2' }),
     };
     for (const [name, call] of Object.entries(calls)) {

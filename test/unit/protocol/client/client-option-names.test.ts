@@ -217,12 +217,12 @@ describe('unknown options in client calls', () => {
     expect(warnings).to.have.length(1);
   });
 
-  it('warns about options passed to `cache()`, which takes none, but not about the index that Array.map passes to `queue()`', async () => {
+  it('warns about an unknown option of `cache()`, but not about the index that Array.map passes to `queue()`', async () => {
     const warnings = await captureWarnings(() => [
       ['a', 'b'].map(cluster.queue, cluster),
       Reflect.apply(cluster.cache, cluster, [{ keyPrefix: 'p:' }]),
     ]);
-    expect(warnings).to.deep.equal(['cluster.cache ignores the unknown option "keyPrefix". It accepts: no options']);
+    expect(warnings).to.deep.equal(['cluster.cache ignores the unknown option "keyPrefix". It accepts: durability']);
   });
 
   it('rejects a BullMQ-style call with a job name instead of dropping the job data', async () => {

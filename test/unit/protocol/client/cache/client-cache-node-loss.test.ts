@@ -27,7 +27,7 @@ describe('a client cache write to a node that dies', () => {
     for (const node of fake.nodes) node.intercept = (message) => message.kind === 'cache_write';
     const start_ms = env.scheduler.now();
     const settled = cluster
-      .cache()
+      .cache({ durability: 'memory' })
       .set('k', 1, { timeout_ms: 60_000 })
       .then(
         () => expect.fail('the write succeeded without a response'),
@@ -77,7 +77,7 @@ describe('a client cache write to a node that dies', () => {
     await env.pass(100);
     const start_ms = env.scheduler.now();
     void cluster
-      .cache()
+      .cache({ durability: 'memory' })
       .set('k', 1)
       .catch(() => {});
     env.resumeClient();

@@ -6,6 +6,8 @@ import type { ErrorCode } from '../../../../../protocol/errors.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 
+const MEMORY = { durability: 'memory' } as const;
+
 describe('routing of cache calls', () => {
   let env: FakeEnv;
   let fake: FakeCluster;
@@ -110,7 +112,7 @@ describe('routing of cache calls', () => {
       };
       let hasEnded = false;
       client
-        .cache()
+        .cache(MEMORY)
         [call]('k')
         .catch(() => {})
         .finally(() => (hasEnded = true));
@@ -122,7 +124,7 @@ describe('routing of cache calls', () => {
 
   it("holds a key's writes for its new home until the previous home has responded", async () => {
     homeMode = 'hold';
-    const cache = client.cache();
+    const cache = client.cache(MEMORY);
     const calls: Promise<unknown>[] = [cache.set('k', 1), cache.set('k', 2)];
     await elect('n3');
     const expiring = cache.set('k', 3, { timeout_ms: 100 }).catch((error: unknown) => error);
@@ -136,7 +138,7 @@ describe('routing of cache calls', () => {
   });
 
   it('lets a small write pass a burst of large writes, unless the burst has its key', async () => {
-    const cache = client.cache();
+    const cache = client.cache(MEMORY);
     const burst = Array.from({ length: 20 }, (_, i) => cache.set(`large${i}`, Buffer.alloc(500_000)));
     await env.result(Promise.all([...burst, cache.set('large19', 21), cache.set('small', 22)]));
     expect(writes.slice(-2)).to.deep.equal(['20 n2', '21 n2']);
@@ -144,10 +146,10 @@ describe('routing of cache calls', () => {
 
   it('does not hold a write behind one that is stuck at a node that is cut off', async () => {
     homeMode = 'hold';
-    const stuck = client.cache().set('k', 1, { timeout_ms: 60_000 });
+    const stuck = client.cache(MEMORY).set('k', 1, { timeout_ms: 60_000 });
     FAILURES['is cut off']();
     await elect('n3');
-    await env.result(client.cache().set('k', 2));
+    await env.result(client.cache(MEMORY).set('k', 2));
     for (const respond of heldResponses) respond();
     await env.result(stuck);
     expect(writes).to.deep.equal(['1 n2', '2 n3']);

@@ -42,7 +42,7 @@ describe('individual client calls', () => {
       admin: () => cluster.admin('status', null, { timeout_ms: 50 }),
       stat: () => cluster.files.stat('a', { timeout_ms: 50 }),
       get: () => cluster.cache().get('k', { timeout_ms: 50 }),
-      set: () => cluster.cache().set('k', 1, { timeout_ms: 50 }),
+      set: () => cluster.cache({ durability: 'memory' }).set('k', 1, { timeout_ms: 50 }),
       near: () => cluster.nearCache().get('k', { timeout_ms: 50 }),
     };
     for (const [name, call] of Object.entries(callsByName)) {
