@@ -24,6 +24,6 @@ export function cacheLossEvents(before: ScreenState, after: ScreenState): NewEve
   });
   const loss = hasNewLoss ? summarizeLatestLoss(lossesOf(after)) : undefined;
   if (loss === undefined) return [];
-  const text = `${describeLoss(loss)}: nodes failed before a flush. Prevent this with --durability quorum`;
+  const text = `${describeLoss(loss)}: nodes failed before a flush. To prevent this, omit --durability memory`;
   return [{ ...createEvent('warn', text), cause: 'cache loss' }];
 }

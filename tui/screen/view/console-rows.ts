@@ -61,14 +61,16 @@ function welcomeExamples({ nodes, readonly }: ScreenState): (readonly [string, s
   if (readonly) return [['queues', 'health', 'list the queues, check the cluster']];
   return [
     ['enqueue 5', 'dequeue', 'send and receive a value'],
-    nodes['n2'] === undefined
-      ? ['write city Oslo', 'read city', 'write a key, then read it']
-      : ['write city Oslo', 'read city @n2', 'write a key, read it on another node'],
+    // Only a `memory` write shows state M, and it needs a second node.
+    ...(nodes['n2'] === undefined
+      ? [['write city Oslo', 'read city', 'write a key, then read it'] as const]
+      : ([
+          ['write city Oslo --durability memory', '', 'cache a key in state M (modified)'],
+          ['read city @n2', 'write city Rome', 'share it (S), then invalidate it (I)'],
+        ] as const)),
     // Only the supervisor of a local cluster can restart a node.
-    ...(nodes['n1']?.process
-      ? [['kill leader', 'start leader', 'watch an election, then restart the node'] as const]
-      : []),
-    ['tail', 'panel raft', 'follow each node, compare the Raft logs'],
+    ...(nodes['n1']?.process ? [['kill leader', 'start leader', 'watch an election, restart the node'] as const] : []),
+    ['tail', 'panel raft', 'follow each node, compare Raft logs'],
   ];
 }
 
@@ -76,14 +78,12 @@ function welcomeRows(state: ScreenState, height: number, isRewound: boolean): Sc
   if (isRewound) return height < REWIND_BINDINGS.length ? [] : rewindHelpRows();
   const examples = welcomeExamples(state).slice(0, Math.max(0, height - 1));
   if (examples.length === 0) return [];
-  const commandSpan = (text: string, width: number) => span(text.padEnd(width), { tone: 'command' });
   return [
     [span('Try these commands, or type '), span('help', { tone: 'command' }), span(' for more:')],
     ...examples.map(
       ([first, second, description]): ScreenRow => [
         span('  '),
-        commandSpan(first, 17),
-        commandSpan(second, 15),
+        span(`${first.padEnd(20)}${second}`.padEnd(37), { tone: 'command' }),
         span(description),
       ],
     ),

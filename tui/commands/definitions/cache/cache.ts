@@ -1,4 +1,5 @@
 /** CLI commands for keys and the cache. Each node caches the keys that clients request, and no copy is ever stale. */
+import type { CallOptions, Cluster } from '../../../../protocol/client/index.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { CacheState, KeyLoadsState, NodeState } from '../../../../protocol/schema/node-state.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
@@ -20,7 +21,7 @@ import { formatList } from '../../../syntax/names.js';
 import { fetchClientNames } from '../cluster/list-sessions.js';
 import { defineCommand } from '../define-command.js';
 import { markFailedNodes, PARTIAL_HELP } from '../partial-results.js';
-import { describeEviction, describeRead, withInvalidatedCopies } from './cache-summaries.js';
+import { describeEviction, describeRead, runWrite, UNNAMED_COPIES_TEXT } from './cache-summaries.js';
 import { DURABILITY_FLAG, EVICTABLE_FLAG, EVICTABLE_HELP, KEY_ARGUMENT, VALUE_ARGUMENT } from './key-parameters.js';
 
 const IF_VERSION_FLAG = {
@@ -40,6 +41,8 @@ type MesiState = keyof typeof MESI_STATES;
 const MESI_HELP = Object.entries(MESI_STATES)
   .map(([mesiState, { help }]) => `${mesiState}: ${help}.`)
   .join(' ');
+
+const WRITE_STATE_PATTERN = /(?<=now in state )([MES])(?= on )/;
 
 const LOAD_HELP =
   '`load`: null, or `{client, session, age_ms, waiters}` while a client loads the key in `getOrSet()`: the time since the load began, and the number of requests that wait for the load.';
@@ -103,10 +106,11 @@ export const CACHE_COMMANDS = {
     returns: '{key, version, state, durability}',
     help: 'set the value of a key',
     details:
-      'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards.\nIn a shell, the session ends when `concord` exits, which deletes a key that was written with --ephemeral. To keep such a key until Ctrl-C, use `register`.\n`version`: the new version of the key, for use with --if-version.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
+      'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards. By default, the value is on disk when the command replies, and the addressed node then caches it in state E. With --durability memory, the key is in state M until its write-back.\nIn a shell, the session ends when `concord` exits, which deletes a key that was written with --ephemeral. To keep such a key until Ctrl-C, use `register`.\n`version`: the new version of the key, for use with --if-version.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
     examples: [
       'write city Oslo',
       'write(city, "Oslo") @n2',
+      'write city Oslo --durability memory @n1',
       'write stock {a: 5} --if-version 3',
       'write seat 12 --expire 5m',
       'write services/web-1 {port: 8080} --ephemeral',
@@ -115,25 +119,26 @@ export const CACHE_COMMANDS = {
       '`write` takes one key and one value. Quote a string that contains spaces. To set an expiry, add --expire 60s',
     format: 'record',
     async run({ arguments: { key, value }, flags }, call) {
-      const write = async () => {
-        const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-          cluster.cache().set(key, value, {
-            ...options,
-            ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
-            ...(flags.durability === undefined ? {} : { durability: flags.durability }),
-            ...(flags.expire === undefined ? {} : { expire_ms: flags.expire }),
-            ...(flags.ephemeral && { ephemeral: true }),
-            ...(flags.evictable && { evictable: true }),
-          }),
-        );
-        return toOutcome({ key, ...entry });
-      };
-      // An ephemeral key is written through the Raft log, and has a summary of its own.
-      const outcome = await (flags.ephemeral ? write() : withInvalidatedCopies(key, call, write));
+      const write = (options: CallOptions, cluster: Cluster) =>
+        cluster.cache().set(key, value, {
+          ...options,
+          ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
+          ...(flags.durability && { durability: flags.durability }),
+          ...(flags.expire === undefined ? {} : { expire_ms: flags.expire }),
+          ...(flags.ephemeral && { ephemeral: true }),
+          ...(flags.evictable && { evictable: true }),
+        });
+      if (!flags.ephemeral) {
+        const outcome = await runWrite(key, call, write);
+        return { ...outcome, result: { key, ...outcome.result } };
+      }
+      // No cache can own an ephemeral key, which has a summary of its own.
+      const { entry, toOutcome } = await runWithReceipt(call, write);
       const isInShell = call.printLine !== undefined;
       const note = `key ${key} is deleted when this process exits: to keep it until Ctrl-C, use \`register\``;
-      return flags.ephemeral && isInShell ? { ...outcome, notes: [note] } : outcome;
+      return { ...toOutcome({ key, ...entry }), ...(isInShell && { notes: [note] }) };
     },
+    cacheStatePattern: WRITE_STATE_PATTERN,
     successText: (result, command, node) =>
       command.flags.ephemeral
         ? 'written; the key is deleted when this session ends'
@@ -150,7 +155,7 @@ export const CACHE_COMMANDS = {
       },
       { name: 'new', kind: 'value', help: 'the value to store under the key' },
     ],
-    flags: [EVICTABLE_FLAG],
+    flags: [DURABILITY_FLAG, EVICTABLE_FLAG],
     supportsFence: true,
     effect: 'changes',
     returns: '{key, version}',
@@ -159,19 +164,20 @@ export const CACHE_COMMANDS = {
       'If the key has a different value, nothing is written, and the command fails with CONFLICT and reports the current value.\n`version`: the new version of the key.',
     examples: ['cas seat null 11', 'cas seat 11 12'],
     format: 'record',
-    run: ({ arguments: { key, old, new: next }, flags }, call) =>
-      withInvalidatedCopies(key, call, async () => {
-        const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-          cluster.cache().cas(key, old ?? undefined, next, { ...options, ...(flags.evictable && { evictable: true }) }),
-        );
-        return toOutcome({ key, version: entry.version });
-      }),
+    async run({ arguments: { key, old, new: next }, flags: { durability, evictable } }, call) {
+      const settings = { ...(durability && { durability }), ...(evictable && { evictable }) };
+      const outcome = await runWrite(key, call, (options, cluster) =>
+        cluster.cache().cas(key, old ?? undefined, next, { ...options, ...settings }),
+      );
+      return { ...outcome, result: { key, version: outcome.result.version } };
+    },
+    cacheStatePattern: WRITE_STATE_PATTERN,
     successText: describeWrite,
   }),
   del: defineCommand({
     section: 'cache',
     arguments: [KEY_ARGUMENT],
-    flags: [IF_VERSION_FLAG],
+    flags: [IF_VERSION_FLAG, DURABILITY_FLAG],
     supportsFence: true,
     effect: 'changes',
     returns: '{key, version}',
@@ -189,6 +195,7 @@ export const CACHE_COMMANDS = {
         cluster.cache().delete(key, {
           ...options,
           ...(flags['if-version'] === undefined ? {} : { ifVersion: flags['if-version'] }),
+          ...(flags.durability && { durability: flags.durability }),
         }),
       );
       if (read !== undefined && read.entry === undefined) return { ...toOutcome({ key, version: 0 }), found: false };
@@ -384,7 +391,7 @@ function noteUnknownLoad(facts: KeyFacts | undefined): Pick<CommandOutcome, 'not
 }
 
 function describeWrite(_: unknown, __: unknown, node: string | null): string {
-  return `written on ${node}; other cached copies are invalidated`;
+  return `written on ${node}; ${UNNAMED_COPIES_TEXT}`;
 }
 
 function describeCacheStats(rows: readonly ReturnType<typeof toCacheStatsRow>[]): string {

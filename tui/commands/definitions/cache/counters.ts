@@ -5,6 +5,7 @@ import { inspectKey } from '../../../connection/key-inspection.js';
 import { formatRoundedDuration } from '../../../format/table.js';
 import { defineCommand } from '../define-command.js';
 import { DURABILITY_FLAG, EVICTABLE_FLAG, EVICTABLE_HELP, KEY_ARGUMENT } from './key-parameters.js';
+import { fetchLine } from './line-fetch.js';
 
 const NEVER = 'never';
 const TTL_HELP = '`ttl`: the time until the key expires, in milliseconds, or null if the key has no expiry.';
@@ -38,12 +39,16 @@ export const COUNTER_COMMANDS = {
     details: `A key that does not exist counts as 0. An existing key keeps its expiry. If the value of the key is not an integer, nothing changes and the command fails with INVALID.\n\`value\`: the new value of the key.\n${TTL_HELP}`,
     examples: ['increment visits', 'increment stock -5', 'increment requests:alice --expire 1m'],
     format: 'record',
-    async run({ arguments: { key, by }, flags: { expire = 0, durability = 'memory', evictable } }, call) {
+    async run({ arguments: { key, by }, flags: { expire = 0, durability, evictable } }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-        cluster
-          .cache()
-          .incrementWithTtl(key, by, { ...options, expire_ms: expire, durability, ...(evictable && { evictable }) }),
+        cluster.cache().incrementWithTtl(key, by, {
+          ...options,
+          expire_ms: expire,
+          ...(durability && { durability }),
+          ...(evictable && { evictable }),
+        }),
       );
+      if (durability !== 'memory') await fetchLine(key, call);
       return toOutcome({ key, value: entry.value, ttl: toTtlField(entry.ttl_ms) });
     },
     rawValues: ({ value }) => [value],
@@ -91,10 +96,7 @@ export const COUNTER_COMMANDS = {
     details: `The key keeps its value, and gets a new version. If the key does not exist, the result is null and the JSON reply has "found": false.\n${TTL_HELP}`,
     examples: ['expire seat 10m', 'expire seat never'],
     format: 'record',
-    async run(
-      { arguments: { key, time }, flags: { durability = 'memory' } },
-      call,
-    ): Promise<CommandOutcome<KeyExpiry | null>> {
+    async run({ arguments: { key, time }, flags: { durability } }, call): Promise<CommandOutcome<KeyExpiry | null>> {
       // 0 deletes the key in Redis, and means "no expiry" in a write, so either meaning would surprise some users.
       if (time === 0)
         throw new ConcordError(
@@ -103,8 +105,9 @@ export const COUNTER_COMMANDS = {
         );
       const ttl = typeof time === 'number' ? time : null;
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
-        cluster.cache().expire(key, ttl ?? Number.POSITIVE_INFINITY, { ...options, durability }),
+        cluster.cache().expire(key, ttl ?? Number.POSITIVE_INFINITY, { ...options, ...(durability && { durability }) }),
       );
+      if (entry && durability !== 'memory') await fetchLine(key, call);
       return entry ? toOutcome({ key, ttl }) : { ...toOutcome(null), found: false };
     },
     successText: describeExpiry,

@@ -13,5 +13,5 @@ export const EVICTABLE_FLAG = {
 export const DURABILITY_FLAG = {
   name: 'durability',
   kind: 'durability',
-  help: 'when the write is acknowledged. memory: reply when two nodes have the value in memory, and persist it after the node setting cache_flush_ms; quorum: reply when a majority has it on disk (default: memory; always quorum with --fence)',
+  help: 'when the write is acknowledged. quorum: when a majority has it on disk; memory: when two nodes have it in memory, so it is lost if both fail within the node setting cache_flush_ms (default: quorum; always quorum with --fence)',
 } as const;

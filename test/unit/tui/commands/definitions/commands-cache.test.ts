@@ -1,6 +1,7 @@
 /** Tests the cache commands of the CLI, and the library calls that they make. */
 import { expect } from 'chai';
-import type { Cache, WriteOptions } from '../../../../../protocol/client/types.js';
+import type { Cache, CacheEntry, CallOptions, WriteOptions } from '../../../../../protocol/client/types.js';
+import { ConcordError } from '../../../../../protocol/errors.js';
 import { renderJson } from '../../../../../tui/commands/runtime/render.js';
 import { summarizeReply } from '../../../../../tui/commands/runtime/reply-presentation.js';
 import { stub } from '../../../../support/stub.js';
@@ -31,6 +32,71 @@ describe('CLI cache commands', () => {
       ['seat', 0],
       ['seat', undefined],
     ]);
+  });
+
+  describe('after a write', () => {
+    const LINES = ['write seat 12', 'cas seat 11 12', 'increment seat', 'expire seat 1m'];
+
+    /** Returns the reply, and the options of each write and each read of the key. */
+    async function run(line: string, fetch: () => CacheEntry<never> = () => CACHE_ENTRY) {
+      const [writes, reads]: [WriteOptions[], CallOptions[]] = [[], []];
+      const write = async (...parameters: unknown[]) => {
+        const options = parameters.at(-1) as WriteOptions;
+        writes.push(options);
+        const { durability = 'quorum' } = options;
+        return { version: 3, state: durability === 'memory' ? 'M' : 'I', durability } as const;
+      };
+      const cache = stub<Cache>({
+        set: write,
+        cas: write,
+        delete: write,
+        incrementWithTtl: (...parameters) => write(...parameters).then(() => ({ value: 12, ttl_ms: 1 })),
+        expire: (...parameters) => write(...parameters).then(() => true),
+        entry: async (_key, options = {}) => {
+          reads.push(options);
+          return fetch();
+        },
+      });
+      const context = createCommandContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+      return { reply: await runLine(context, line), writes, reads };
+    }
+
+    it('fetches the cache line on the addressed node, without the fencing token', async () => {
+      for (const line of LINES) {
+        const { writes, reads } = await run(`${line} --fence build:7 @n1`);
+        expect(
+          writes.map(({ durability }) => durability),
+          line,
+        ).to.deep.equal([undefined]);
+        expect(
+          reads.map(({ node, fence }) => [node, fence]),
+          line,
+        ).to.deep.equal([['n1', undefined]]);
+      }
+      const { reply } = await run('write seat 12 @n1');
+      expect(reply.result).to.deep.equal({ key: 'seat', version: 3, state: 'E', durability: 'quorum' });
+      expect(summarizeReply(reply)).to.match(/^written to disk, now in state E on n1; /);
+    });
+
+    it('passes on --durability memory, and then fetches nothing', async () => {
+      for (const line of [...LINES, 'del seat --if-version 3']) {
+        const { writes, reads } = await run(`${line} --durability memory`);
+        expect([writes.map(({ durability }) => durability), reads], line).to.deep.equal([['memory'], []]);
+      }
+    });
+
+    it('succeeds if the fetch fails', async () => {
+      const fail = () => {
+        throw new ConcordError('FORBIDDEN');
+      };
+      for (const line of LINES) expect((await run(line, fail)).reply.error, line).to.equal(null);
+      expect((await run('write seat 12', fail)).reply.result).to.include({ state: 'I', durability: 'quorum' });
+    });
+
+    it("does not report the state of another client's later write", async () => {
+      const { reply } = await run('write seat 12', () => ({ ...CACHE_ENTRY, version: 4, state: 'M' }));
+      expect(reply.result).to.include({ version: 3, state: 'I' });
+    });
   });
 
   it('explains that `keys` takes a prefix if a pattern matches nothing', async () => {

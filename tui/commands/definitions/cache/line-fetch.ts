@@ -1,0 +1,15 @@
+/** A durable write bypasses the caches. The CLI then fetches the cache line, so that the TUI shows MESI at work. */
+import type { CacheEntry } from '../../../../protocol/client/index.js';
+import type { CommandCall } from '../../../connection/command-call.js';
+import { tryQuery } from '../../../connection/key-inspection.js';
+
+/** The longest time by which the fetch delays the reply to a write that has already succeeded. */
+const FETCH_TIMEOUT_MS = 2000;
+
+/** Reads `key` on the node that the command addresses. Returns undefined if that fails, or if the key has no value. */
+export async function fetchLine(key: string, call: CommandCall): Promise<CacheEntry<unknown> | undefined> {
+  // With the fencing token, the read would bypass the cache too.
+  const { fence: _, trace: __, ...options } = call.callOptions(call.node);
+  const timeout_ms = Math.min(call.timeout_ms, FETCH_TIMEOUT_MS);
+  return tryQuery(call.cluster().then((cluster) => cluster.cache().entry(key, { ...options, timeout_ms })));
+}
