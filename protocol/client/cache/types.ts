@@ -56,7 +56,7 @@ export interface GetOrSetOptions extends Omit<WriteOptions, 'ifVersion'> {
   readonly expire_ms?: number;
   /** If the call stores a value: whether the cluster can delete the key to make room. Default: false. */
   readonly evictable?: boolean;
-  /** The minimum durability. A loaded value is always stored with `quorum`, the default. */
+  /** The minimum durability. A loaded value is always stored with `quorum`. Default: `quorum`. */
   readonly durability?: Durability;
   /**
    * How long `load` can run, from 1 to 3,600,000 milliseconds. After that, its signal is aborted, its call fails with
