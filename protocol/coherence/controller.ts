@@ -352,14 +352,18 @@ export class CacheController<R> {
     for (const line of this.#linesToReassign) {
       if (++count > REASSIGN_BATCH_MAX) break;
       this.#linesToReassign.delete(line);
-      // A modified cache line names the current backup replica with its flush.
-      if (line.state !== 'E' || line.isFlushing || line.backupSession === this.#backupSession) continue;
-      // As in any flush that changes the backup replica, no ack counts until the shard responds.
-      line.backupSession = 0;
-      line.isFlushing = true;
-      this.#emitGive(line, 'E', this.#backupSession);
+      this.#nameBackup(line);
     }
     this.#reassignDue_ms = this.#linesToReassign.size > 0 ? now_ms + REASSIGN_INTERVAL_MS : Number.POSITIVE_INFINITY;
+  }
+
+  /** Records the current backup replica for a clean cache line. A modified one names the replica with its flush. */
+  #nameBackup(line: CacheLine<R>): void {
+    if (line.state !== 'E' || line.isFlushing || line.backupSession === this.#backupSession) return;
+    // As in any flush that changes the backup replica, no ack counts until the shard responds.
+    line.backupSession = 0;
+    line.isFlushing = true;
+    this.#emitGive(line, 'E', this.#backupSession);
   }
 
   /** The backup replica can have changed while the request or flush that named `backup` was in flight. */
@@ -551,6 +555,7 @@ export class CacheController<R> {
   }
 
   #setValue(line: CacheLine<R>, change: KeyChange, request: R | undefined, now_ms: number): void {
+    if (line.backupSession === 0) this.#nameBackup(line);
     const { value, expire_ms } = change;
     const version = line.newestRecord.version + 1;
     const record = withEvictable(
@@ -701,7 +706,8 @@ export class CacheController<R> {
     // Relinquish an evicted grant of this key first, or the shard would wait for a grant that this cache has dropped.
     if (this.#evictedGrantByKey.has(line.key)) this.#relinquishAllEvicted();
     const mode = needsWrite ? 'X' : this.#canOwn ? 'E' : 'S';
-    this.#actions.push({ kind: 'take', key: line.key, mode, backup: mode === 'S' ? 0 : this.#backupSession });
+    // Without a backup replica, a line can hold no unflushed write, so the shard reports no loss if this cache fails.
+    this.#actions.push({ kind: 'take', key: line.key, mode, backup: needsWrite ? this.#backupSession : 0 });
   }
 
   #forwardWrites(line: CacheLine<R>): void {

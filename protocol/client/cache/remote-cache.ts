@@ -528,9 +528,7 @@ export class RemoteCache<T> implements CacheReads<T> {
     return {
       read: async (resolved) => {
         connection.checkCall(undefined);
-        // A write in memory needs the cache line anyway, and a write through the log would have to recall it.
-        const flags = durability === 'memory' ? 0 : READ_FLAGS.lookup | READ_FLAGS.forWrite;
-        return decodeRead(await this.#read(key, resolved, flags));
+        return decodeRead(await this.#read(key, resolved, READ_FLAGS.lookup | READ_FLAGS.forWrite));
       },
       write: async (value, version, { expire_ms, evictable }, resolved) => {
         connection.checkCall(undefined);

@@ -58,6 +58,19 @@ describe('the durability of key writes', () => {
     expect(client.nearCache().peek('k')).to.equal(1);
   });
 
+  it('reports no loss of a durable write whose cached copy was exclusive when all nodes failed', async () => {
+    const cache = client.cache();
+    const { version } = await cluster.result(cache.set('durable', 1));
+    for (const key of ['durable', 'volatile']) await cluster.result(cache.get(key, { node: 'n1' }));
+    expect(await cluster.result(cache.set('volatile', 1, { ...MEMORY, node: 'n1' }))).to.include({ state: 'M' });
+    for (const id of cluster.ids) cluster.kill(id);
+    for (const id of cluster.ids) cluster.start(id);
+    const entries = ['durable', 'volatile'].map((key) => cache.entry(key, { timeout_ms: 30_000 }));
+    const [durable, volatile] = await cluster.result(Promise.all(entries));
+    expect(durable).to.include({ value: 1, version });
+    expect(volatile).to.equal(undefined);
+  });
+
   it('completes a burst of writes in call order while their recalls wait for a silent node', async () => {
     const keys = Array.from({ length: 500 }, (_, i) => `key:${i}`);
     const cache = client.cache();

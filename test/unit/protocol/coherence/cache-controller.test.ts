@@ -94,6 +94,21 @@ describe('the cache controller with a single cache line', () => {
     expect(actionKinds(controller.drainActions())).to.eql(['record', 'respond']);
   });
 
+  it('names a backup replica for a cache line that a read has fetched only at its first write', () => {
+    const controller = controllerInState('I');
+    controller.setBackupReplica(5, 0);
+    controller.read('k', 'reader', 0);
+    expect(controller.drainActions()).to.eql([{ kind: 'take', key: 'k', mode: 'E', backup: 0 }]);
+    controller.onGrant('k', createGrant('E'), 0);
+    controller.drainActions();
+    controller.write('k', change, 'writer', 0);
+    const naming = { kind: 'give', key: 'k', grant: 1, keep: 'E', backupSession: 5, record: null };
+    expect(controller.drainActions()).to.eql([naming]);
+    controller.onFlushed('k', 1, 0, 5, 0);
+    controller.onBackupAck('k', 5, 8, 0);
+    expect([actionKinds(controller.drainActions()), controller.stateOf('k')]).to.eql([['record', 'respond'], 'M']);
+  });
+
   it('names no evicted grant in a lookup while the write-back of a recall can be in flight', () => {
     const controller = controllerInState('I');
     controller.setBackupReplica(9, 0);
