@@ -7,7 +7,7 @@ import { basename, dirname, join, relative, sep } from 'node:path';
 import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { isatty } from 'node:tty';
-import { hasBackupMagic, INCOMPLETE_SUFFIX } from '../../protocol/backup/backup-format.js';
+import { checkSameCluster, hasBackupMagic, INCOMPLETE_SUFFIX } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { syncSavedFile } from '../../protocol/platform/durable-directory.js';
 import { isStandardOutput } from '../../protocol/platform/standard-paths.js';
@@ -15,7 +15,7 @@ import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { usageError } from '../startup/load-identity.js';
 import { identityPath } from '../storage/identity.js';
 
-const MAGIC_PROBE_BYTES = 16;
+const HEADER_READ_BYTES = 4096;
 
 export class ArchiveOutput {
   readonly isStandardOutput: boolean;
@@ -53,9 +53,14 @@ export class ArchiveOutput {
   /**
    * `scratch` must be a directory in `scratchParent`. `isIncomplete` is called after the archive's last piece. Returns
    * the path of an incomplete archive that was set aside to keep an existing backup, and otherwise null.
-   * @throws ConcordError LOCAL_FILE
+   * @throws ConcordError LOCAL_FILE, also if the file to replace is a backup of another cluster than `cluster`
    */
-  async write(archive: AsyncIterable<Buffer>, scratch: string, isIncomplete: () => boolean): Promise<string | null> {
+  async write(
+    archive: AsyncIterable<Buffer>,
+    cluster: string,
+    scratch: string,
+    isIncomplete: () => boolean,
+  ): Promise<string | null> {
     const partialPath = join(scratch, 'archive');
     try {
       await pipeline(archive, await this.#open(partialPath));
@@ -64,6 +69,7 @@ export class ArchiveOutput {
       const path = isSetAside ? this.file + INCOMPLETE_SUFFIX : this.file;
       if (isSetAside && (await classifyFile(path)) === 'other')
         throw usageError(`the backup lacks files, and ${path} exists and is not a backup: choose another --output`);
+      checkSameCluster(path, await readHeader(path), cluster);
       await rename(partialPath, path);
       syncSavedFile(path);
       return isSetAside ? path : null;
@@ -89,11 +95,16 @@ export class ArchiveOutput {
 
 /** A file that does not exist counts as empty. */
 async function classifyFile(file: string): Promise<'empty' | 'backup' | 'other'> {
-  if (!existsSync(file)) return 'empty';
+  const header = await readHeader(file);
+  if (header.length === 0) return 'empty';
+  return hasBackupMagic(header) ? 'backup' : 'other';
+}
+
+async function readHeader(file: string): Promise<Buffer> {
+  if (!existsSync(file)) return Buffer.alloc(0);
   const handle = await open(file);
-  const { buffer, bytesRead } = await handle.read(Buffer.alloc(MAGIC_PROBE_BYTES)).finally(() => handle.close());
-  if (bytesRead === 0) return 'empty';
-  return hasBackupMagic(buffer) ? 'backup' : 'other';
+  const { buffer, bytesRead } = await handle.read(Buffer.alloc(HEADER_READ_BYTES)).finally(() => handle.close());
+  return buffer.subarray(0, bytesRead);
 }
 
 function terminalError(): ConcordError {

@@ -58,6 +58,11 @@ export class ClusterRecovery {
     return this.#collector.missing;
   }
 
+  /** The identity of the cluster to which the directories belong. Valid after `prepare`. */
+  get cluster(): string {
+    return this.#survivors[0]?.identity.cluster ?? '';
+  }
+
   /** Replays every group, so that an impossible recovery fails before it writes output. @throws ConcordError */
   async prepare(): Promise<void> {
     const { directories, scratch, allowMissingShards, warn } = this.#options;
@@ -92,7 +97,7 @@ export class ClusterRecovery {
   async *archive(): AsyncGenerator<Buffer, void, undefined> {
     const writer = new BackupWriter();
     const [coordination, ...shards] = this.groups as [ReplayedGroup, ...ReplayedGroup[]];
-    yield writer.begin('concord', shards.length + this.missingShards.length);
+    yield writer.begin(this.cluster, shards.length + this.missingShards.length);
     for (const shard of this.missingShards) yield writer.addMissingShard(shard);
     for (const { group, survivor, metadata } of [...shards, coordination]) {
       yield writer.add(RECORD_KIND.group, encode([group, encodeCheckpointMetadata(metadata)]));

@@ -47,7 +47,7 @@ async function recoverCluster(args: readonly string[]): Promise<void> {
   let setAsidePath: string | null;
   try {
     await recovery.prepare();
-    setAsidePath = await output.write(recovery.archive(), scratch, () => recovery.missing.files > 0);
+    setAsidePath = await output.write(recovery.archive(), recovery.cluster, scratch, () => recovery.missing.files > 0);
   } catch (error) {
     if (!isOutOfSpace(error as FileError)) throw error;
     throw new ConcordError(

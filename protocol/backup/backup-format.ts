@@ -17,7 +17,7 @@ import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
 
 export const RECORD_KIND = {
-  /** MessagePack of [cluster name, number of shards]. */
+  /** MessagePack of [cluster identity, number of shards]. Releases up to 0.9.0 wrote `concord` for every cluster. */
   cluster: 1,
   /** MessagePack of [Raft group name, checkpoint metadata]. */
   group: 2,
@@ -162,6 +162,32 @@ export function decodeClusterRecord({ kind, body }: BackupRecord): {
   if (kind !== RECORD_KIND.cluster) throw invalidArchive('is corrupt: its first record does not describe a cluster');
   const [cluster, shards] = CLUSTER_RECORD_SCHEMA.check(decode(body));
   return { cluster, shards };
+}
+
+/**
+ * Protects `file`, whose first 4 KiB are `header`, from a backup of `cluster`. An identity is the cluster's name, `#`
+ * and a digest. A file without one passes.
+ * @throws ConcordError LOCAL_FILE if the file is a backup of another cluster
+ */
+export function checkSameCluster(file: string, header: Buffer, cluster: string): void {
+  const other = readClusterName(header);
+  if (other.includes('#') && other !== cluster)
+    throw new ArchiveError(
+      `${file} is a backup of another cluster (${other}, not ${cluster}), and is unchanged: move that file away, or choose another name`,
+      'No backup was saved. Check that the command selects the cluster that you meant. A restored cluster counts as another cluster.',
+    );
+}
+
+/** Returns '' unless `header` is the start of a backup with a readable first record. */
+function readClusterName(header: Buffer): string {
+  if (!hasBackupMagic(header)) return '';
+  try {
+    const record = header.subarray(HEADER_BYTES);
+    const body = record.subarray(RECORD_HEADER_BYTES, RECORD_HEADER_BYTES + record.readUInt32BE(1));
+    return decodeClusterRecord({ kind: record.readUInt8(0), body }).cluster;
+  } catch {
+    return '';
+  }
 }
 
 export function decodeStartTimeMs({ body }: BackupRecord): number {

@@ -12,6 +12,7 @@ import type { Cache, CacheOptions, NearCache, NearCacheOptions } from './cache/t
 import { RemoteFiles } from './files/remote-files.js';
 import type { Files } from './files/types.js';
 import type { KeepaliveThread } from './keepalive/renewer.js';
+import { isBootstrapped } from './links/links.js';
 import type { Member } from './links/member.js';
 import { QuorumMonitor } from './links/quorum-monitor.js';
 import type { Election } from './locks/election-types.js';
@@ -124,6 +125,12 @@ export class Client implements Cluster {
 
   leaderOf(group: string): string {
     return this.#connection.links.leaderOf(group);
+  }
+
+  /** The cluster's name and digest; null until a bootstrapped node has sent them. Not part of the public `Cluster`. */
+  get clusterIdentity(): string | null {
+    const { cluster } = this.#connection.links.buildHello('');
+    return isBootstrapped(cluster) ? cluster : null;
   }
 
   /** Why no command can be sent to a Raft group now. Used by the BullMQ backend, and not part of the public `Cluster`. */

@@ -2,7 +2,7 @@
 import { open } from 'node:fs/promises';
 import type { Readable } from 'node:stream';
 import { constants, gunzipSync } from 'node:zlib';
-import { hasBackupMagic } from '../../protocol/backup/backup-format.js';
+import { checkSameCluster, hasBackupMagic } from '../../protocol/backup/backup-format.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
 import { type LocalDestination, saveToDestination } from './local-file.js';
@@ -30,6 +30,8 @@ export const RECORDING_FILE: FileKind = {
 interface PrivateFileOptions {
   readonly kind: FileKind;
   readonly force: boolean;
+  /** The identity of the cluster that a backup is of. Not even `force` replaces a backup of another cluster. */
+  readonly cluster?: string;
   /** The advice in the error if the existing file is of another kind. Default: rename, or pass `--force`. */
   readonly advice?: string;
   readonly signal?: AbortSignal | undefined;
@@ -46,7 +48,7 @@ export async function savePrivateFile(
   options: PrivateFileOptions,
 ): Promise<void> {
   const check = async (path: string) => {
-    if (!options.force && !destination.isStream) await checkReplaceable(path, options);
+    if (!destination.isStream) await checkReplaceable(path, options);
     return path;
   };
   await check(destination.file);
@@ -56,17 +58,21 @@ export async function savePrivateFile(
 }
 
 async function checkReplaceable(file: string, options: PrivateFileOptions): Promise<void> {
-  const { kind, advice = 'choose another name, or replace it with --force' } = options;
-  let problem = `is not a ${kind.name}`;
+  const { kind, force, cluster, advice = 'choose another name, or replace it with --force' } = options;
+  if (force && cluster === undefined) return;
+  let header: Buffer;
   try {
-    const header = await readHeader(file);
-    // An empty file, such as `mktemp` creates, is safe to replace.
-    if (header.length === 0 || kind.matches(header)) return;
+    header = await readHeader(file);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return;
-    problem = `could not be read to check that it is a ${kind.name} (${describeSystemError(error)})`;
+    const problem = `could not be read to check that it is a ${kind.name} (${describeSystemError(error)})`;
+    const remedy = cluster === undefined ? advice : 'move that file away, or choose another name';
+    throw new ConcordError('LOCAL_FILE', `${file} exists and ${problem}: ${remedy}`);
   }
-  throw new ConcordError('LOCAL_FILE', `${file} exists and ${problem}: ${advice}`);
+  if (cluster !== undefined) checkSameCluster(file, header, cluster);
+  // An empty file, such as `mktemp` creates, is safe to replace.
+  if (force || header.length === 0 || kind.matches(header)) return;
+  throw new ConcordError('LOCAL_FILE', `${file} exists and is not a ${kind.name}: ${advice}`);
 }
 
 async function readHeader(file: string): Promise<Buffer> {

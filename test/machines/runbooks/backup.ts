@@ -37,9 +37,13 @@ async function restore(operator: Operator, section: Section): Promise<void> {
     await operator.checkIsReset(machine);
     if (machine !== m3) section.rewind(2);
   }
-  const output = await section.run(m1);
+  const output = await section.run(m1, 1);
   verifyRestored(output);
   operator.storedRounds = backedUpRounds;
+  const refusal = await operator.run(m1, '! sudo concord backup monday.backup 2>&1');
+  verify(refusal.includes('move that file away'), "the restored cluster does not replace the old cluster's backup");
+  await section.run(m1);
+  await operator.run(m1, 'sudo concord backup monday.backup');
   await awaitSafety(operator, [m2, m3], () => operator.join(output, m2, m3));
   await survive(operator, m1, [m2, m3]);
 }

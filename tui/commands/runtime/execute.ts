@@ -137,9 +137,12 @@ const SECTIONS_SKIPPING_BOOTSTRAP: ReadonlySet<string> = new Set<CliCommandSpec[
   'terminal',
 ]);
 
-/** These need the replicated state. The other cluster commands report on the nodes, also during a replay. */
+/**
+ * These need the replicated state. `backup` waits by itself, because `--verify` needs no cluster. The other cluster
+ * commands report on the nodes, also during a replay.
+ */
 const CLUSTER_COMMANDS_AWAITING_REPLAY: ReadonlySet<CommandName> = new Set<CommandName>([
-  ...(['sessions', 'session', 'users', 'user', 'backup', 'compare', 'compact'] as const),
+  ...(['sessions', 'session', 'users', 'user', 'compare', 'compact'] as const),
   ...(['transfer', 'add', 'remove', 'drain', 'undrain', 'replicas'] as const),
 ]);
 

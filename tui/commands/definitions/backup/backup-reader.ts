@@ -60,8 +60,11 @@ export class ClusterBackupReader {
     return this.#collector.missing;
   }
 
-  /** Flushes caches and probes all Raft groups concurrently, before any output. @throws ConcordError NO_LEADER */
-  async prepare(): Promise<void> {
+  /**
+   * Flushes caches and probes all Raft groups concurrently, before any output. Returns the cluster's identity.
+   * @throws ConcordError NO_LEADER
+   */
+  async prepare(): Promise<string> {
     const { groups, members } = this.#cluster;
     const leaders = Promise.all(groups.map((group) => this.#requester.findLeader(group)));
     const isServing = leaders.then((found) => !found.includes(null));
@@ -72,11 +75,12 @@ export class ClusterBackupReader {
     ]);
     this.unflushedNodes.push(...members.flatMap(({ id }, i) => (isFlushed[i] ? [] : [id])).sort());
     this.#omitGroups(groups.filter((_, i) => found[i] === null));
+    return this.#requester.waitForIdentity();
   }
 
-  async *readArchive(): AsyncGenerator<Buffer, void, undefined> {
+  async *readArchive(identity: string): AsyncGenerator<Buffer, void, undefined> {
     const shards = this.#cluster.groups.filter((group) => group !== COORDINATION_GROUP);
-    yield this.#count(this.#writer.begin('concord', shards.length));
+    yield this.#count(this.#writer.begin(identity, shards.length));
     yield this.#count(this.#writer.addDate(this.#takenAt));
     for (const shard of shards) {
       for await (const record of this.#readGroup(shard, [])) yield this.#count(this.#writer.add(...record));

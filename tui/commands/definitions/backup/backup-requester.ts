@@ -6,6 +6,7 @@ import { createHash } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ProbeResponse } from '../../../../protocol/backup/backup-requests.js';
+import { Client } from '../../../../protocol/client/cluster.js';
 import type { Cluster, Receipt } from '../../../../protocol/client/index.js';
 import { problemOf } from '../../../../protocol/client/session/calls/call-errors.js';
 import { ConcordError, isUnavailable } from '../../../../protocol/errors.js';
@@ -54,6 +55,22 @@ export class BackupRequester {
   /** Returns null if the Raft group is unavailable. @throws ConcordError if it is unknown whether it is available */
   findLeader(group: string): Promise<Leader | null> {
     return this.#withNotices(`the leader of ${group}`, this.#probeUntilCertain(group));
+  }
+
+  /** A client that connected before the bootstrap learns the cluster's identity only from its next handshake. */
+  async waitForIdentity(): Promise<string> {
+    const deadline = new Deadline(Math.max(this.#call.timeout_ms, RESPONSE_WAIT_MS_MAX));
+    for (;;) {
+      const identity = this.#cluster instanceof Client ? this.#cluster.clusterIdentity : null;
+      if (identity !== null) return identity;
+      if (deadline.hasPassedAfterFailure())
+        throw new BackupError(
+          'DEADLINE',
+          "cannot back up, because no node has sent the cluster's identity",
+          SLOW_CLUSTER_HINT,
+        );
+      await this.#call.awaitOrCancel(sleep(RETRY_DELAY_MS), true);
+    }
   }
 
   /** Makes the leader write a checkpoint and start an export. Returns null if the Raft group is unavailable. */

@@ -38,8 +38,11 @@ interface BackupTarget {
   readonly file: string;
   /** What the destination contains if the backup fails after it has begun. */
   readonly stateAfterFailure: string;
-  /** Returns where the backup was saved. `mustSetAside` is called after the last piece, and selects another name. */
-  write(pieces: AsyncIterable<Buffer>, mustSetAside: () => boolean): Promise<string>;
+  /**
+   * Returns where the backup was saved. `mustSetAside` is called after the last piece, and selects another name.
+   * `cluster` is the identity in the backup.
+   */
+  write(pieces: AsyncIterable<Buffer>, mustSetAside: () => boolean, cluster: string): Promise<string>;
   /** True if the destination is a file with contents, which a backup replaces. */
   isOccupied(): boolean;
   /** Cleans up after a failed backup, even if `write` was not called. Never rejects. */
@@ -79,7 +82,7 @@ export const BACKUP_COMMANDS = {
       '{file, bytes, groups, chunks, missing, missing_shards}; with --verify {file, date, bytes, shards, queues, messages, keys, files, users, missing_shards, missing_chunks, missing_files}',
     help: 'back up all cluster data to a file, or verify a backup',
     details:
-      'The cluster keeps serving requests during the backup, which waits for slow shards even beyond --timeout. A node aborts a backup that is so slow that it takes too much disk space. If no node has the contents of a file, the command fails, and saves the rest as `file.incomplete`. To restore it into a new cluster, run `concord-node setup --from file`. The backup does not contain the private key of the cluster. Only its owner can read the file (mode 0600). If the file is -, the reply goes to standard error. --verify needs no cluster.\n`missing`: the number of file chunks that no node could supply, including those of earlier versions and removed files.\n`bytes`: the size of the backup.',
+      'The cluster keeps serving requests during the backup, which waits for slow shards even beyond --timeout. A node aborts a backup that is so slow that it takes too much disk space. If no node has the contents of a file, the command fails, and saves the rest as `file.incomplete`. To restore it into a new cluster, run `concord-node setup --from file`. The backup does not contain the private key of the cluster. Only its owner can read the file (mode 0600). A backup of another cluster is never replaced, even with --force: move it away first. If the file is -, the reply goes to standard error. --verify needs no cluster.\n`missing`: the number of file chunks that no node could supply, including those of earlier versions and removed files.\n`bytes`: the size of the backup.',
     examples: ['backup monday.backup', 'backup --verify monday.backup'],
     format: 'record',
     ownsOutput: ({ arguments: { file }, flags }) => flags.verify !== true && isStandardOutput(file),
@@ -111,14 +114,15 @@ async function runBackup(
   allowsMissingShards: boolean,
   call: CommandCall,
 ): Promise<CommandOutcome<BackupResult>> {
+  await call.awaitReplay();
   const cluster = await call.cluster();
   const reader = new ClusterBackupReader(cluster, call, allowsMissingShards);
-  await reader.prepare();
+  const identity = await reader.prepare();
   // A backup without some shards is partial on request, so it keeps its name unless it would replace a file.
   const mustSetAside = () => reader.missing.files > 0 && (reader.missingShards.length === 0 || target.isOccupied());
   let file: string;
   try {
-    file = await target.write(reader.readArchive(), mustSetAside);
+    file = await target.write(reader.readArchive(identity), mustSetAside, identity);
   } catch (error) {
     throw explainFailure(error, target.stateAfterFailure);
   } finally {
@@ -229,14 +233,14 @@ async function createFileTarget(file: string, force: boolean, call: CommandCall)
       ? INCOMPLETE_STREAM
       : `No backup file was written${destination.existing === undefined ? '' : `, and ${destination.file} is unchanged`}`,
     isOccupied: () => !destination.isStream && (statSync(destination.file, { throwIfNoEntry: false })?.size ?? 0) > 0,
-    async write(pieces, mustSetAside) {
+    async write(pieces, mustSetAside, cluster) {
       let path = destination.file;
       const choosePath = () => {
         if (mustSetAside()) path += INCOMPLETE_SUFFIX;
         return path;
       };
       const read = () => Readable.from(pieces, { objectMode: false });
-      await savePrivateFile(read, destination, { ...options, choosePath }).catch((error: unknown) => {
+      await savePrivateFile(read, destination, { ...options, cluster, choosePath }).catch((error: unknown) => {
         throw error instanceof ConcordError && error.details['system_code'] === 'EPIPE'
           ? new ArchiveError(error.message, CLOSED_PIPE_HINT)
           : error;
