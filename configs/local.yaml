@@ -1,4 +1,4 @@
-# The local cluster, which `concord` starts by default. This file lists every option with its default. Unknown options
+# The local cluster, which `concord up` starts. This file lists every option with its default. Unknown options
 # are errors. A size or a duration can have a unit, as in 512Mi or 2s. A plain number is bytes or milliseconds.
 
 # Version of the file format. Required, so that later releases can read old files correctly.

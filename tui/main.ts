@@ -13,7 +13,9 @@ import { tryOr } from './platform/control-flow.js';
 import { hasFullScreenTerminal } from './terminal/environment.js';
 
 /** Opens the TUI if both stdin and stdout are a TTY, and line mode otherwise. */
-async function runInteractive(options: GlobalOptions): Promise<number> {
+async function runInteractive(given: GlobalOptions): Promise<number> {
+  // A user at a prompt sees which cluster it shows. A script on standard input does not.
+  const options = process.stdin.isTTY ? { ...given, startLocal: true } : given;
   const { plain, json, raw, stopOnError } = options;
   if (plain || json || raw || stopOnError || !hasFullScreenTerminal()) return runStdin(options);
   // Suppress login warnings, because text on stderr would garble the TUI.

@@ -95,7 +95,7 @@ async function diagnose(options: GlobalOptions): Promise<Diagnosis> {
       hasSystemd: hasSystemd(),
     };
     const addresses = connect.length > 0 ? connect : clusterAddresses(node);
-    // Skip the cluster check if there are no addresses, because connecting would start the local cluster.
+    // Skip the cluster check if there are no addresses, because connecting would use the local cluster.
     const clusterCheck =
       addresses.length === 0 ? CLUSTER_NOT_CHECKED : await checkCluster({ ...options, connect: addresses }, ownProcess);
     return buildDiagnosis(clusterCheck, await inspectDeployedMachine(node.file, clusterCheck.runningPids));

@@ -5,7 +5,6 @@ import { ConcordError, isUnavailable } from '../../protocol/errors.js';
 import { isLoopback } from '../../protocol/platform/address.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
 import type { GlobalOptions } from '../config/global-options.js';
-import { isLocalFallback, LOCAL_FALLBACK_WARNING } from '../connection/local-fallback.js';
 import { EXIT } from '../line-mode/exit-code.js';
 import { createClusterHandle } from '../line-mode/line-mode.js';
 import { standardError, standardOutput } from '../line-mode/standard-streams.js';
@@ -43,7 +42,6 @@ export async function runGateway(options: GlobalOptions & GatewayOptions): Promi
   // After the first signal, a second one ends the process immediately.
   const stopped = createDeferred();
   void stopped.promise.then(onSignals(['SIGINT', 'SIGTERM'], () => stopped.resolve()));
-  if (isLocalFallback(options)) log(LOCAL_FALLBACK_WARNING);
   // Only the local cluster gets a handle, because a handle would log in with the credentials of this process.
   const local = options.connect.length === 0 ? createClusterHandle(options) : undefined;
   try {

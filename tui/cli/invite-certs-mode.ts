@@ -17,6 +17,8 @@ import { runAndReport } from './run-and-report.js';
 export async function runInvite(options: GlobalOptions): Promise<number> {
   const handle = createClusterHandle(options);
   const run = async () => {
+    // Report a missing cluster as such, and not as a missing certificate.
+    await handle.context.supervisor();
     const { secretTemplate } = handle.context;
     if (secretTemplate == null)
       throw new ConcordError(

@@ -54,6 +54,8 @@ export async function runRenew(
   const handle = createClusterHandle(options);
   const { login } = options;
   const run = async () => {
+    // Report a missing cluster as such, and not as a missing certificate.
+    await handle.context.supervisor();
     const { secretTemplate } = handle.context;
     if (secretTemplate == null)
       throw new ConcordError('INVALID', 'nothing to renew: this cluster has no TLS certificate');

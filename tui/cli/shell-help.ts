@@ -25,18 +25,18 @@ const COMMON_COMMANDS: readonly SubcommandName[] = [
 ];
 
 export const SHELL_EXAMPLES: Readonly<Record<ShellFormName, readonly string[]>> = {
-  'with-lock': ['concord with-lock build --wait 30s -- echo "holding the lock"'],
+  'with-lock': ['concord with-lock build --wait 30s --temp -- echo "holding the lock"'],
   doctor: ['concord doctor'],
-  dashboard: ['concord dashboard'],
+  dashboard: ['concord dashboard --temp'],
   import: ['concord import bullmq redis://localhost:6379 --dry-run'],
   export: ['concord export bullmq redis://localhost:6379 --dry-run'],
-  gateway: ['concord gateway --listen 127.0.0.1:7180'],
+  gateway: ['concord gateway --listen 127.0.0.1:7180 --temp'],
   invite: ['concord invite'],
   certs: ['concord certs ./certs', 'concord certs renew'],
   up: ['concord up', 'concord up --faults'],
   down: ['concord down'],
   drill: ['concord drill configs/drills/leader-killed.yaml', 'concord drill --watch leader-killed'],
-  exec: ["concord exec 'enqueue(5)' 'dequeue --wait 5s'", 'concord exec enqueue 5'],
+  exec: ["concord exec 'enqueue(5)' 'dequeue --wait 5s' --temp", 'concord exec enqueue 5 --temp'],
   run: ['concord run configs/batches/tour.yaml --check'],
   bench: ['concord bench queue --seconds 3'],
   replay: ['concord replay outage.recording'],

@@ -6,7 +6,6 @@ import { discountClockDrift } from '../../protocol/platform/clock.js';
 import { findStoredUnicodeForm } from '../commands/runtime/stored-names.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
-import { isLocalFallback, LOCAL_FALLBACK_WARNING } from '../connection/local-fallback.js';
 import { describeLockEvent } from '../connection/own-locks.js';
 import { waitForReplay } from '../connection/replay-wait.js';
 import { formatRetryNotice } from '../format/retry-notice.js';
@@ -34,7 +33,6 @@ export async function runWithLock(
   // Signals must not kill this process while it holds the lock, so each cancellable step handles them itself.
   const stopIgnoring = ignoreSignals();
   try {
-    if (isLocalFallback(options)) void stderr.writeLine(LOCAL_FALLBACK_WARNING);
     if (options.readonly) throw new ConcordError('NOT_ALLOWED', 'with-lock is not allowed with --readonly');
     handle = createClusterHandle(options);
     handle.isOperator = false;

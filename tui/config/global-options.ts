@@ -3,7 +3,7 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { unquote } from '../../protocol/config/setting-text.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { isAddress } from '../../protocol/platform/address.js';
+import { isAddress, toLocalAddress } from '../../protocol/platform/address.js';
 import { splitList } from '../../protocol/util/comma-list.js';
 import type { FaultMode } from '../supervisor/types.js';
 import { type CommandPlace, DEFAULT_PLACE } from '../syntax/advice.js';
@@ -15,7 +15,7 @@ export interface GlobalOptions {
   /** Present if `connect` comes from `clusters.yaml`: the name of the cluster in that file. */
   readonly connectName?: string;
   readonly login: LoginSource;
-  /** Present if `connect` and `login` come from the settings of this machine's node. */
+  /** Present if `connect` is the cluster of this machine's node, and `login` comes from that node's settings. */
   readonly isOwnNode?: true;
   /** The path from `--secret-file`; null if the secret comes from another source. */
   readonly secretFile: string | null;
@@ -26,6 +26,8 @@ export interface GlobalOptions {
   readonly config: string | null;
   /** The local cluster's data directory; null for the one in its configuration. */
   readonly data: string | null;
+  /** If true, the local cluster is started if no cluster is selected. The prompt implies it. */
+  readonly startLocal: boolean;
   readonly faults: boolean;
   readonly faultsHoldWrites: boolean;
   readonly plain: boolean;
@@ -55,6 +57,7 @@ export const DEFAULT_OPTIONS: GlobalOptions = {
   temp: false,
   config: null,
   data: null,
+  startLocal: false,
   faults: false,
   faultsHoldWrites: false,
   plain: false,
@@ -73,7 +76,7 @@ export function addGlobalOptions(command: Command): Command {
   return command
     .option(
       '--connect <host:port,...>',
-      'connect to these addresses or to a named cluster (default: CONCORD_CONNECT, the node installed on this machine, or the local cluster)',
+      'connect to these addresses or to a named cluster (default: CONCORD_CONNECT, CONCORD_NODES, the node installed on this machine, or the local cluster if it is running)',
       parseAddresses,
     )
     .option('--secret-file <file>', 'read the login secret from this file (default: CONCORD_SECRET)')
@@ -82,6 +85,7 @@ export function addGlobalOptions(command: Command): Command {
     .option('--temp', 'start a temporary cluster on free ports, and delete it on exit')
     .option('--config <file>', 'use the local cluster that this configuration file describes')
     .option('--data <directory>', "store the local cluster's data in this directory")
+    .option('--start-local', 'start the local cluster if no cluster is selected, as `npm start` does')
     .option(
       '--faults',
       'enable fault injection on local nodes (always enabled with --temp, and on nodes that an interactive session starts)',
@@ -111,25 +115,34 @@ export function faultModeOf(options: Pick<GlobalOptions, 'faults' | 'faultsHoldW
   return options.faults ? 'on' : undefined;
 }
 
+/** Returns the name of the environment variable that selects the cluster; undefined if none is set. */
+export function findClusterVariable(): 'CONCORD_CONNECT' | 'CONCORD_NODES' | undefined {
+  return (['CONCORD_CONNECT', 'CONCORD_NODES'] as const).find((name) => process.env[name]);
+}
+
 /**
  * Resolves the cluster's addresses and login. With `useDefaultCluster`, an unspecified cluster comes from
- * CONCORD_CONNECT or this machine's node. Commands that benchmark or break a cluster must not set it.
+ * a variable or this machine's node. Commands that benchmark or break a cluster must not set it.
  * @throws ConcordError USAGE, BAD_CONFIG
  */
 export async function resolveAddresses(options: GlobalOptions, useDefaultCluster: boolean): Promise<GlobalOptions> {
   const { connect, temp, config, data } = options;
-  const fromEnv = process.env['CONCORD_CONNECT'] ?? '';
   const isUnspecified = useDefaultCluster && connect.length === 0 && !temp && config === null && data === null;
-  if (!isUnspecified || fromEnv === '') {
-    const own = isUnspecified ? await findOwnNodeConnection() : null;
-    if (own !== null) return { ...options, ...own, isOwnNode: true };
-    return { ...options, ...(await resolveConnection(connect, options)) };
-  }
+  const variable = isUnspecified ? findClusterVariable() : undefined;
+  const selected = await (variable ? resolveVariable(variable, options) : resolveConnection(connect, options));
+  // `with-lock` passes the cluster of this machine's node in CONCORD_NODES, so that variable keeps the node's login.
+  const canUseOwnNode = variable === undefined ? isUnspecified : variable === 'CONCORD_NODES' && !options.secretFile;
+  const own = canUseOwnNode ? await findOwnNodeConnection(selected.connect) : null;
+  return { ...options, ...(own === null ? selected : { ...own, isOwnNode: true }) };
+}
+
+/** @throws ConcordError USAGE, BAD_CONFIG */
+async function resolveVariable(name: string, options: GlobalOptions): ReturnType<typeof resolveConnection> {
   try {
-    return { ...options, ...(await resolveConnection(parseAddresses(unquote(fromEnv)), options)) };
+    return await resolveConnection(parseAddresses(unquote(process.env[name] ?? '')), options);
   } catch (error) {
     const code = error instanceof ConcordError ? error.code : 'USAGE';
-    throw new ConcordError(code, `CONCORD_CONNECT: ${(error as Error).message}`);
+    throw new ConcordError(code, `${name}: ${(error as Error).message}`);
   }
 }
 
@@ -146,11 +159,19 @@ async function resolveConnection(
   return { connect: withKnownMembers(named), connectName: name, login: loginFor(secretFile ?? named.secretFile) };
 }
 
-/** Returns the connection settings of this machine's node; null if there is none or this user cannot read them. */
-async function findOwnNodeConnection(): Promise<Pick<GlobalOptions, 'connect' | 'login'> | null> {
+/**
+ * Returns the connection settings of this machine's node. Returns null if there is no node, if this user cannot read
+ * its settings, or if addresses are `selected` and none of them belongs to the node's cluster.
+ */
+async function findOwnNodeConnection(
+  selected: readonly string[],
+): Promise<Pick<GlobalOptions, 'connect' | 'login'> | null> {
   const { findOwnNode, connectionForNode } = await import('./own-node.js');
   const node = findOwnNode();
-  return node === null ? null : connectionForNode(node);
+  const own = node && connectionForNode(node);
+  if (node === null || own === null || selected.length === 0) return own;
+  const known = [...own.connect, toLocalAddress(node.listenAddress)];
+  return selected.some((address) => known.includes(address)) ? { ...own, connect: selected } : null;
 }
 
 /** Distinguishes a cluster name from addresses: a name has neither a port nor a comma. */

@@ -65,7 +65,7 @@ export function findOwnNode(variables: NodeEnvVariables = process.env): OwnNode 
   const configPath = variables[toEnvVarName('config')] ?? '';
   const hasVariables = configPath !== '' || Boolean(variables[toEnvVarName('listen')]);
   const file = configPath !== '' ? resolve(configPath) : isReadable(NODE_CONFIG_FILE) ? NODE_CONFIG_FILE : '';
-  // A settings file that was named but is unreadable must be an error, or the command would start a local cluster.
+  // A settings file that was named but is unreadable must be an error, or the command would use the local cluster.
   return file === '' && !hasVariables ? null : { ...readOwnNode(file, variables), isFromEnvVariables: hasVariables };
 }
 

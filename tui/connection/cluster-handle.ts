@@ -4,12 +4,13 @@ import { connect } from '../../protocol/client/index.js';
 import { createKeepaliveHandle } from '../../protocol/client/keepalive/thread.js';
 import type { Cluster, ConnectOptions } from '../../protocol/client/types.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
+import { findClusterVariable } from '../config/global-options.js';
 import { createLoginEnv, type LoginSource } from '../config/login.js';
 import { attachOrStartSupervisor, findSupervisor } from '../supervisor/attach.js';
 import { noNodeRunningError } from '../supervisor/no-node-running.js';
 import { ReconnectingSupervisor } from '../supervisor/reconnecting-supervisor.js';
 import type { FaultMode, LocalNode, Supervisor } from '../supervisor/types.js';
-import type { CommandPlace } from '../syntax/advice.js';
+import { AdviceError, advice, type CommandPlace, suggestInShell } from '../syntax/advice.js';
 import type { CommandContext } from './command-call.js';
 import { OwnLocks } from './own-locks.js';
 import { TargetSelection } from './selection.js';
@@ -57,6 +58,8 @@ export interface ClusterHandleOptions {
   /** The local cluster's configuration file; null or absent for the default file. */
   readonly config?: string | null;
   readonly dataDirectory?: string | null;
+  /** If true, starts the local cluster even if `temp`, `config` and `dataDirectory` select none. Default: false. */
+  readonly startLocal?: boolean;
   /** The fault injection mode of nodes that this client starts. Default: on if temporary, otherwise off. */
   readonly faults?: FaultMode;
   /** Number of nodes of a new local cluster. Default: 3. */
@@ -135,6 +138,7 @@ export class ClusterHandle {
       temp,
       config = null,
       dataDirectory = null,
+      startLocal = false,
       nodes,
       shards,
       replicas,
@@ -151,12 +155,16 @@ export class ClusterHandle {
       settings,
       ...(nodes === undefined ? {} : { nodes }),
     };
-    const supervisor = await attachOrStartSupervisor(options);
+    // A script that has lost its CONCORD_CONNECT must fail, and not succeed on a new, private cluster.
+    const canStart = startLocal || temp || config !== null || dataDirectory !== null;
+    const attach = async () =>
+      canStart ? attachOrStartSupervisor(options) : ((await findSupervisor(options)) ?? throwNoCluster());
+    const supervisor = await attach();
     // No other client uses a temporary cluster, so none can take over from its supervisor.
     if (temp) return supervisor;
     return new ReconnectingSupervisor(supervisor, {
       findRunning: () => findSupervisor(options),
-      findOrStart: () => attachOrStartSupervisor(options),
+      findOrStart: attach,
     });
   }
 
@@ -183,6 +191,20 @@ export class ClusterHandle {
       ...(clientId === '' ? {} : { clientId }),
     };
   }
+}
+
+function throwNoCluster(): never {
+  const variable = findClusterVariable();
+  throw new AdviceError(
+    'UNREACHABLE',
+    advice`no cluster is selected and the local cluster is not running, so the command had no effect: run ${suggestInShell('up')} in a shell, pass --temp for a temporary cluster, or set CONCORD_CONNECT`,
+    {
+      hint:
+        variable === undefined
+          ? 'cron and systemd do not read your shell profile. On a machine with a deployed node, run the command with sudo.'
+          : `This command ignores ${variable}: pass --connect instead.`,
+    },
+  );
 }
 
 /** Waits for a running node, because an earlier connect would fail and back off. @throws ConcordError START_FAILED */

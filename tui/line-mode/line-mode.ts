@@ -4,7 +4,6 @@ import { debounceSignal } from '../../protocol/platform/signal-debounce.js';
 import { faultModeOf, type GlobalOptions } from '../config/global-options.js';
 import { ClusterHandle } from '../connection/cluster-handle.js';
 import type { CommandContext } from '../connection/command-call.js';
-import { isLocalFallback, LOCAL_FALLBACK_WARNING } from '../connection/local-fallback.js';
 import { onSignals } from '../platform/control-flow.js';
 import { shouldOutliveTerminal } from '../platform/nohup.js';
 import type { FaultMode } from '../supervisor/types.js';
@@ -55,6 +54,7 @@ export function createClusterHandle(options: GlobalOptions, defaultFaults?: Faul
   return new ClusterHandle({
     ...{ connect, login, cluster, clientId, temp, config, dataDirectory, follow, readonly, timeout_ms: timeout },
     shards,
+    startLocal: options.startLocal,
     place: options.place,
     ...(faultMode === undefined ? {} : { faults: faultMode }),
     ...(explicitTimeout === undefined ? {} : { explicit_timeout_ms: explicitTimeout }),
@@ -77,7 +77,6 @@ async function runAndDisconnect(
     stopOnError: options.stopOnError,
     interactive,
     showsMetadata: process.stderr.isTTY === true,
-    ...(process.stderr.isTTY !== true && isLocalFallback(options) && { lockWarning: LOCAL_FALLBACK_WARNING }),
     isTty: process.stdout.isTTY === true,
     context: { ...handle.context, ...createStreams(options, input) },
     onInterrupt,

@@ -33,8 +33,6 @@ export interface LineModeOptions {
   readonly showsMetadata: boolean;
   /** True if replies go to a terminal, in which case control characters are escaped and long cells truncated. */
   readonly isTty: boolean;
-  /** Printed once, before the first command that acquires a lock, permits or leadership. */
-  readonly lockWarning?: string;
   readonly context: CommandContext;
   /** Registers a listener for interrupts such as Ctrl-C. Returns a function that removes it. */
   onInterrupt(listener: (signal?: NodeJS.Signals) => void): () => void;
@@ -73,7 +71,6 @@ export async function runLines(options: LineModeOptions): Promise<number> {
     ...(options.showsMetadata ? { onMeter: createProgressLine(options.messageWriter) } : {}),
   };
   const lines = readCommands(options);
-  let { lockWarning } = options;
   try {
     for (;;) {
       if (options.interactive) await options.messageWriter.write(PROMPT);
@@ -87,10 +84,6 @@ export async function runLines(options: LineModeOptions): Promise<number> {
       if (typeof next.value === 'string' && isBlankLine(next.value)) continue;
       running = new AbortController();
       const command = parseLine(next.value, options);
-      if (lockWarning !== undefined && 'word' in command && isAcquisition(command)) {
-        await options.messageWriter.writeLine(lockWarning);
-        lockWarning = undefined;
-      }
       const ownsOutput = 'word' in command && getCommandDefinition(command.word).ownsOutput?.(command) === true;
       // This command writes binary data to stdout, so its reply and all later replies go to stderr.
       if (ownsOutput && !options.isTty) replyOutput = options.messageWriter;
@@ -113,11 +106,6 @@ export async function runLines(options: LineModeOptions): Promise<number> {
     void lines.return().catch(() => {});
   }
   return code;
-}
-
-function isAcquisition({ word, arguments: args }: ParsedCommand): boolean {
-  const { action } = args as { readonly action?: string };
-  return ['acquire', 'try', 'campaign'].includes(word) || (word === 'sem' && action === 'acquire');
 }
 
 /** Gives a command stdout for binary data, even with `--json`, unless stdout is a TTY or already has output. */

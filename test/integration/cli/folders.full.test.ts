@@ -55,8 +55,8 @@ describe('folders in the CLI', function () {
   it("runs the manual's example, and purges the files that it has removed", async () => {
     await start(1, 5);
     const page = readFileSync(join(projectRoot(), 'tui/docs/cli.md'), 'utf8');
-    const [, example] = /^## Copying and deleting folders\n\n```sh\n(.*?)^```/ms.exec(page) ?? [];
-    expect(await run(`${example}diff -r public copy`)).to.include({ code: 0, err: '' });
+    const [, example] = /^## Copying and deleting folders\n\n```sh\nconcord up\n(.*?)^```/ms.exec(page) ?? [];
+    expect(await run(`cp -r public configs\n${example}diff -r public copy`)).to.include({ code: 0, err: '' });
     expect(await resultOf('ls site/ --removed')).to.have.length(5);
     expect(await resultOf('rm site --recursive --purge --yes')).to.include({ files: 5 });
     expect(await resultOf('ls --removed')).to.deep.equal([]);

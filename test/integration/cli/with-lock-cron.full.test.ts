@@ -6,7 +6,6 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect } from 'chai';
-import { LOCAL_FALLBACK_WARNING } from '../../../tui/connection/local-fallback.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { projectRoot } from '../../mutations/project-files.js';
 import { CLI_PROGRAM } from '../../support/processes/programs.js';
@@ -67,12 +66,9 @@ describe('locks in a cron job', function () {
       expect(await run(`concord with-lock k ${selection} -- ${nested}`, {})).to.include({ code: 0, err: '' });
   });
 
-  // `--readonly` rejects each command before it starts the local cluster, whose ports are fixed.
-  it('warns once if a lock, permits or leadership would come from the local cluster', async () => {
-    const countWarnings = async (line: string) =>
-      (await run(`concord --readonly ${line}`, {})).err.split(LOCAL_FALLBACK_WARNING).length - 1;
-    const lines = ['with-lock k -- true', 'acquire k', "exec 'try k' 'try l'", 'campaign e 1', 'sem s acquire'];
-    for (const line of lines) expect(await countWarnings(line), line).to.equal(1);
-    for (const line of ['write k 1', 'try k --temp']) expect(await countWarnings(line), line).to.equal(0);
+  it('takes the lock on the cluster in CONCORD_NODES', async () => {
+    await run('concord try taken --min-hold 1h');
+    const line = 'concord with-lock taken --wait 0 -E 75 -- true';
+    expect(await run(line, { CONCORD_NODES: addresses })).to.include({ code: 75 });
   });
 });

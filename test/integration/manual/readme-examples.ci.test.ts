@@ -60,7 +60,7 @@ describe("the README's examples", function () {
         expect.fail('add the command to EXPECTED_OUTPUT');
       // PATH replaces npx, which would download a package if a program were missing.
       const PATH = [join(project, 'node_modules/.bin'), dirname(process.execPath), process.env['PATH']].join(delimiter);
-      const env = { ...process.env, PATH, CONCORD_CONNECT: cluster.addresses.join() };
+      const env = { ...process.env, PATH };
       const script = withAddresses(command.replace(/^npx /, ''), cluster.addresses);
       const { stdout } = await promisify(execFile)('sh', ['-c', script], { cwd: project, env });
       expect(stdout).to.include(expected);

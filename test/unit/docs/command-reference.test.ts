@@ -36,6 +36,7 @@ global options, common flags and exit codes.`;
 const INTRODUCTION = `# Command reference
 
 \`\`\`sh
+concord up
 concord produce jobs '{resize: "a.png"}' --delay 10s
 concord produce --help
 \`\`\`
@@ -43,6 +44,7 @@ concord produce --help
 Type a command at the prompt of \`concord\`, or pass it as arguments in a shell. Commands marked "shell only" are not
 available at the prompt. Examples without \`concord\` use the syntax of the prompt: in a shell, put \`concord\` in front
 and quote braces, parentheses, \`*\` and \`|\`. Replace their receipts, tokens, versions, IDs and file names with your own.
+In a shell, the examples need a [running cluster](cli.md#connecting-to-a-cluster), such as that of \`concord up\`.
 [Using the CLI](cli.md) explains value syntax, JSON output and scripting.`;
 
 const OUTPUT_SECTION = `## Output and exit codes

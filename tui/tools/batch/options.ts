@@ -27,8 +27,9 @@ export function createRunCommand(): Command {
 
 const RUN_HELP = [
   'All files are validated first, and then run in order. Each file selects its',
-  'cluster with `temp` or `connect` (default: CONCORD_CONNECT, the node deployed',
-  'on this machine, or the local cluster); --temp and --connect override the file.',
+  'cluster with `temp` or `connect` (default: CONCORD_CONNECT, CONCORD_NODES, the',
+  'node deployed on this machine, or the local cluster if it is running); --temp',
+  'and --connect override the file.',
   'After one Ctrl-C, the `finally` steps still run; a second Ctrl-C skips them.',
   'Exit codes: 0 all steps passed, 1 a step failed, 2 invalid file, 3 cluster',
   'unreachable, 4 the outcome of a command is unknown, 130 interrupted.',

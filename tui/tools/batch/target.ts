@@ -73,6 +73,7 @@ export class BatchSessions {
       new ClusterHandle({
         connect: target.kind === 'connect' ? target.addresses : [],
         temp: target.kind === 'temp',
+        startLocal: options.startLocal,
         place: options.place,
         ...(target.kind === 'temp' ? { nodes: target.nodes, replicas: target.replicas } : {}),
         ...(faults === undefined ? {} : { faults }),

@@ -15,7 +15,7 @@ describe('named clusters', () => {
     mkdirSync(join(home, 'concord'));
   });
   afterEach(() => {
-    for (const name of ['XDG_CONFIG_HOME', 'CONCORD_CONNECT'])
+    for (const name of ['XDG_CONFIG_HOME', 'CONCORD_CONNECT', 'CONCORD_NODES', 'CONCORD_NODE_CONFIG'])
       if (originalEnv[name] === undefined) delete process.env[name];
       else process.env[name] = originalEnv[name];
     rmSync(home, { recursive: true });
@@ -95,6 +95,36 @@ describe('named clusters', () => {
       process.env['CONCORD_CONNECT'] = 'prod\n';
       expect(await connect({})).to.deep.equal(['a:1', 'b:2']);
     });
+
+  it('uses CONCORD_NODES only where CONCORD_CONNECT would apply, and is unset or empty', async () => {
+    Object.assign(process.env, { CONCORD_NODES: 'a:1,b:2', CONCORD_CONNECT: '' });
+    expect(await connect({})).to.deep.equal(['a:1', 'b:2']);
+    expect([await connect({}, false), await connect({ temp: true })]).to.deep.equal([[], []]);
+    process.env['CONCORD_CONNECT'] = 'c:3';
+    expect(await connect({})).to.deep.equal(['c:3']);
+  });
+
+  it('names CONCORD_NODES in the error if that variable is invalid', async () => {
+    process.env['CONCORD_NODES'] = 'a:1,b';
+    expect(await connect({}).catch((error: Error) => error.message)).to.match(/^CONCORD_NODES: Expected host:port/);
+  });
+
+  it("logs in as this machine's node only if CONCORD_NODES names its cluster and no secret file is given", async () => {
+    process.env['CONCORD_NODE_CONFIG'] = join(home, 'node.yaml');
+    writeFileSync(
+      join(home, 'node.yaml'),
+      'listen: 0.0.0.0:1\nadvertise: a:1\njoin: b:2\ncert: cert.pem\nkey: key.pem',
+    );
+    writeFileSync(join(home, 'key.pem'), '');
+    const loginOf = async (nodes: string, secretFile: string | null = null) => {
+      process.env['CONCORD_NODES'] = nodes;
+      const { connect, login } = await resolveAddresses({ ...DEFAULT_OPTIONS, secretFile }, true);
+      expect(connect.join()).to.equal(nodes);
+      return login.by;
+    };
+    for (const nodes of ['c:3,a:1', '127.0.0.1:1', 'b:2']) expect(await loginOf(nodes), nodes).to.equal('node');
+    expect([await loginOf('c:3'), await loginOf('a:1', 'file')]).to.deep.equal(['variable', 'secret']);
+  });
 
   it('ignores the quotes that an env file leaves in CONCORD_CONNECT', async () => {
     process.env['CONCORD_CONNECT'] = '"a:1, b:2"';

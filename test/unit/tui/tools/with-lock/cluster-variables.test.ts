@@ -22,8 +22,7 @@ describe('the environment of a guarded program', () => {
     expect(environmentOf({ connect }, environment)).to.eql(environment);
   });
 
-  it("lets a nested command find this machine's node or the local cluster by itself", () => {
-    for (const options of [{ connect, isOwnNode: true } as const, {}])
-      expect(environmentOf(options)).to.eql({ CONCORD_NODES });
+  it("has only CONCORD_NODES for the cluster of this machine's node, whose login a nested command needs", () => {
+    expect(environmentOf({ connect, isOwnNode: true })).to.eql({ CONCORD_NODES });
   });
 });
