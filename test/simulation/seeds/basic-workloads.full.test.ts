@@ -8,7 +8,8 @@ import { isCheap, runUntilReached } from './seed-search.js';
 
 const BASIC_WORKLOADS = WORKLOAD_NAMES.filter(
   (name) =>
-    !isFeatureWorkload(name) && !['small-disks', 'overload', 'web-cache', 'file-safety', 'slow-nodes'].includes(name),
+    !isFeatureWorkload(name) &&
+    !['small-disks', 'overload', 'web-cache', 'file-safety', 'slow-nodes', 'power-cuts'].includes(name),
 );
 const DETERMINISM_WORKLOADS: readonly WorkloadName[] = ['queue', 'locks'];
 /** The conditions that cheap seeds lack: dense faults with colliding elections, and a slow network. */

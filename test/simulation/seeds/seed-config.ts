@@ -58,8 +58,8 @@ export const FEATURE_NAMES = [
 export type FeatureName = (typeof FEATURE_NAMES)[number];
 
 /**
- * No seed draws `small-disks`, `overload`, `web-cache`, `file-safety` or `slow-nodes`. They run only with `--work` or
- * `--each-work`, so that no seed changes its workload.
+ * No seed draws `small-disks`, `overload`, `web-cache`, `file-safety`, `slow-nodes` or `power-cuts`. They run only with
+ * `--work` or `--each-work`, so that no seed changes its workload.
  */
 export const WORKLOAD_NAMES = [
   'queue',
@@ -73,6 +73,7 @@ export const WORKLOAD_NAMES = [
   'web-cache',
   'file-safety',
   'slow-nodes',
+  'power-cuts',
 ] as const;
 export type WorkloadName = (typeof WORKLOAD_NAMES)[number];
 
@@ -139,6 +140,10 @@ export interface SeedConfig extends MembershipConfig, WallClockConfig {
   readonly slowNodes?: readonly string[];
   /** Minimum duration of the fault phase, in ms. Default: that of the run's length. */
   readonly faultPhase_ms?: number;
+  /** If true, every run of the seed has the length 'short'. Default: false. */
+  readonly isShort?: boolean;
+  /** If true, no write of a key has the option `durability`. Default: false. */
+  readonly usesDefaultDurability?: boolean;
 }
 
 /** The wall-clock settings of a seed. */

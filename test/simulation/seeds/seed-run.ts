@@ -65,6 +65,7 @@ import { WorkerWorkload } from '../workloads/worker-workload.js';
 import { type ClientWorkload, WorkloadRunner } from '../workloads/workload-runner.js';
 import { drawMembershipConfig } from './membership-config.js';
 import { addMinHolds } from './min-hold-config.js';
+import { addPowerCuts, powerCutWorkloadOf } from './power-cut-config.js';
 import {
   addCacheFaults,
   Dice,
@@ -127,6 +128,7 @@ const WEB_CACHE_SALT = 0x3eb;
 const MIN_HOLD_SALT = 0x401d;
 const FILE_SAFETY_SALT = 0x5afe;
 const SLOW_NODES_SALT = 0x5104;
+const POWER_CUTS_SALT = 0x90e4;
 const FEATURE_SALT = 0xfea7;
 const FEATURE_CONFIG_SALT = 0xfea75;
 
@@ -202,6 +204,8 @@ export function generateSeedConfig(seed: number, work?: WorkloadName): SeedConfi
     const slowDice = dice(SLOW_NODES_SALT);
     return addSlowNodes(slowDice, generateSeedConfig(seed, drawSlowNodeWorkload(slowDice)));
   }
+  if (work === 'power-cuts')
+    return addPowerCuts(dice(POWER_CUTS_SALT), generateSeedConfig(seed, powerCutWorkloadOf(seed)));
   const drawn = drawBaseConfig(dice(CONFIG_SALT));
   const config = { ...drawn, queues: drawQueues(dice(QUEUES_SALT)), ...drawCacheConfig(dice(CACHES_SALT)) };
   const workload = work ?? pickFeatureWorkload(dice(FEATURE_SALT)) ?? drawWorkload(dice(WORKLOAD_SALT), drawn.workload);
@@ -271,7 +275,7 @@ export async function runSeed(
     const result = await (config.workload === 'file-safety'
       ? runFileSafety(seed, cluster, config)
       : // The overload itself takes as long as a normal fault phase.
-        new SeedRun(seed, cluster, config).run(config.workload === 'overload' ? 'short' : length));
+        new SeedRun(seed, cluster, config).run(config.workload === 'overload' || config.isShort ? 'short' : length));
     await cluster.untilBudgetsAreFree();
     return result;
   } catch (error) {
@@ -299,7 +303,8 @@ class SeedRun {
     const dice = new Dice(cluster.streams.get('workload'));
     const { workload } = config;
     if (workload === 'file-safety') throw new TypeError('file-safety has its own phases: use `runFileSafety`');
-    if (workload === 'slow-nodes') throw new TypeError('slow-nodes runs a basic workload: use `generateSeedConfig`');
+    if (workload === 'slow-nodes' || workload === 'power-cuts')
+      throw new TypeError(`${workload} runs another workload: use \`generateSeedConfig\``);
     if (config.slowNodes) for (const id of config.olderNodes ?? []) cluster.machine(id).entriesVersion = RULES_V8;
     this.#workload = isFeatureWorkload(workload)
       ? new FEATURE_WORKLOADS[workload](new FeatureContext(cluster, config, dice), config)

@@ -26,6 +26,7 @@ import { type VersionedKeyInput, type VersionedValue, versionedKeyModel } from '
 import { InvariantViolation } from '../checkers/invariant-violation.js';
 import type { SimulatedCluster } from '../cluster/cluster.js';
 import type { Dice, SeedConfig } from '../seeds/seed-config.js';
+import { DurabilityMix, type DurabilityOption } from './durability-mix.js';
 import type { ClientWorkload } from './workload-runner.js';
 
 /** Range of the random timeout of a call, in ms. */
@@ -62,6 +63,7 @@ export class CacheWorkload implements ClientWorkload {
   readonly #cluster: SimulatedCluster;
   readonly #config: SeedConfig;
   readonly #dice: Dice;
+  readonly #durabilities: DurabilityMix;
   readonly #recorder = new HistoryRecorder<VersionedKeyInput, VersionedValue>();
   /** The last value and version that any client received, by key. */
   readonly #lastVersionByKey = new Map<string, VersionedValue>();
@@ -70,6 +72,8 @@ export class CacheWorkload implements ClientWorkload {
   #actionCount = 0;
   /** Writes that were acknowledged from memory, before they reached the Raft log. */
   readonly #memoryWrites: { readonly key: string; readonly version: number; readonly calledAt: HistoryPoint }[] = [];
+  /** Acknowledged writes that did not ask for `memory`, which no loss excuses. */
+  readonly #durableWrites: { readonly key: string; readonly version: number }[] = [];
   /** IDs of the open cache sessions. `#endTimeBySession` records when each closed session was seen to end. */
   #openSessions: ReadonlySet<number> = new Set();
   readonly #endTimeBySession = new Map<number, HistoryPoint>();
@@ -86,6 +90,7 @@ export class CacheWorkload implements ClientWorkload {
     this.#cluster = cluster;
     this.#config = config;
     this.#dice = dice;
+    this.#durabilities = new DurabilityMix(cluster, config);
     this.calls = calls;
     this.#falseLosses = new FalseLossChecker(config.caches.keys);
   }
@@ -171,8 +176,8 @@ export class CacheWorkload implements ClientWorkload {
 
   /**
    * Returns the history operation for a data loss. The owner and the backup replica both failed, so the key reverts to
-   * its stored value, as if a client had written that value. Only writes that were sent before the backup replica's
-   * session ended may be lost.
+   * its stored value, as if a client had written that value. Only writes that asked for `memory`, and were sent before
+   * the backup replica's session ended, may be lost.
    * @throws InvariantViolation
    */
   #lossToOperation(
@@ -180,9 +185,14 @@ export class CacheWorkload implements ClientWorkload {
     { key, index, value, version, owner, backup }: CacheLoss,
   ): HistoryOperation<VersionedKeyInput, VersionedValue> {
     const end = this.#endTimeBySession.get(backup)?.position ?? Number.POSITIVE_INFINITY;
-    const lostWrites = this.#memoryWrites.filter(
-      (write) => write.key === key && write.version > version && write.version < version + VERSION_JUMP_AFTER_LOSS,
-    );
+    const isLost = (write: { readonly key: string; readonly version: number }) =>
+      write.key === key && write.version > version && write.version < version + VERSION_JUMP_AFTER_LOSS;
+    const durable = this.#durableWrites.find(isLost);
+    if (durable !== undefined)
+      throw new InvariantViolation(
+        `Durability: acknowledged version ${durable.version} of ${key} was lost although its write did not ask for memory`,
+      );
+    const lostWrites = this.#memoryWrites.filter(isLost);
     const [first] = lostWrites;
     if (first !== undefined && this.#cluster.losslessCachePairs.has(`${owner}/${backup}`))
       throw new InvariantViolation(
@@ -247,13 +257,13 @@ export class CacheWorkload implements ClientWorkload {
     const node = this.pickNode();
     // Two back-to-back writes can be reordered on their way to the backup replica.
     const writes = Array.from({ length: dice.happens(DOUBLE_WRITE_SHARE) ? 2 : 1 }, () =>
-      this.#writeRandomChange(client, key, settings, node, {}),
+      this.#writeRandomChange(client, key, settings, node, this.#durabilities.optionFor('memory')),
     );
     return Promise.all(writes);
   }
 
   #writeToLog(client: Cluster, key: string, settings: CacheCallSettings): Promise<string> {
-    return this.#writeRandomChange(client, key, settings, '', { durability: 'quorum' });
+    return this.#writeRandomChange(client, key, settings, '', this.#durabilities.optionFor('quorum'));
   }
 
   #writeRandomChange(
@@ -261,14 +271,14 @@ export class CacheWorkload implements ClientWorkload {
     key: string,
     settings: CacheCallSettings,
     node: string,
-    options: { readonly durability?: 'quorum' },
+    options: DurabilityOption,
   ): Promise<string> {
     const dice = this.#dice;
     const cache = client.cache<string>();
     const value = dice.happens(0.15) ? null : `v${++this.#writeCount}`;
     const roll = dice.fraction();
     const { value: expected, version: at } = this.#lastVersionByKey.get(key) ?? ABSENT_KEY;
-    const isUpdate = roll >= 0.2 && roll < 0.4 && options.durability === 'quorum' && !settings.mustSucceed;
+    const isUpdate = roll >= 0.2 && roll < 0.4 && options.durability !== 'memory' && !settings.mustSucceed;
     // An update keeps the mark of the value that it replaces.
     const evictable = value !== null && (isUpdate ? this.#evictableValues.has(expected) : this.pickEvictable(client));
     if (evictable) this.#evictableValues.add(value);
@@ -292,7 +302,8 @@ export class CacheWorkload implements ClientWorkload {
     return this.runCheckedCall(client, key, input, settings, node, async (callOptions) => {
       try {
         const { version, durability } = await write(callOptions);
-        if (durability === 'memory') this.#memoryWrites.push({ key, version, calledAt });
+        if (options.durability !== 'memory') this.#durableWrites.push({ key, version });
+        else if (durability === 'memory') this.#memoryWrites.push({ key, version, calledAt });
         return this.#recordVersion(key, { value, version });
       } catch (error) {
         if (!(error instanceof ConcordError) || error.code !== 'CONFLICT') throw error;

@@ -7,6 +7,7 @@ import { type CompletedCommand, type ReplayVisitor, replayCommands } from '../..
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import type { Dice, SeedConfig } from '../../seeds/seed-config.js';
+import { DurabilityMix } from '../durability-mix.js';
 
 /** Timeout of a call that must outlast every fault, ms. */
 export const LONG_TIMEOUT_MS = 400_000;
@@ -33,13 +34,16 @@ export class FeatureContext {
   readonly cluster: SimulatedCluster;
   readonly dice: Dice;
   readonly calls: CallChecker;
+  readonly durabilities: DurabilityMix;
   readonly hasMinHolds: boolean;
   readonly #limits: MachineLimits;
 
-  constructor(cluster: SimulatedCluster, { limits = {}, locks }: SeedConfig, dice: Dice) {
+  constructor(cluster: SimulatedCluster, config: SeedConfig, dice: Dice) {
+    const { limits = {}, locks } = config;
     this.cluster = cluster;
     this.dice = dice;
     this.calls = new CallChecker(cluster);
+    this.durabilities = new DurabilityMix(cluster, config);
     this.hasMinHolds = locks.hasMinHolds ?? false;
     this.#limits = limits;
   }

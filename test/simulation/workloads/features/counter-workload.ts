@@ -4,6 +4,7 @@ import type { Cluster } from '../../../../protocol/client/types.js';
 import { findCacheLosses } from '../../checkers/cache-losses.js';
 import { checkCounter, fateOf, type TrackedIncrement } from '../../checkers/features/transaction-check.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
+import type { DurabilityOption } from '../durability-mix.js';
 import type { FeatureCallLimits, FeatureContext } from './context.js';
 
 /** Far longer than any run, outage or clock error. */
@@ -21,8 +22,10 @@ export class CounterWorkload {
   readonly #context: FeatureContext;
   readonly #incrementsByKey = new Map<string, TrackedIncrement[]>();
   readonly #finalValueByKey = new Map<string, number>();
-  /** Unexpected expiries, which only the loss of the key's cache line can excuse. */
+  /** Unexpected expiries, which only the loss of a `memory` write can excuse. */
   readonly #problemByKey = new Map<string, string>();
+  /** The keys of `#changeExpiry` for which a write asked for `memory`. */
+  readonly #memoryKeys = new Set<string>();
   #expiryKeyCount = 0;
 
   constructor(context: FeatureContext) {
@@ -39,9 +42,10 @@ export class CounterWorkload {
     const roll = dice.fraction();
     if (roll < 0.15) return this.#changeExpiry(client);
     if (roll < 0.3) return this.#incrementInTransaction(client, current);
+    if (roll < 0.38) return this.#incrementByUpdate(client, current);
     const key = dice.happens(0.3) ? EXPIRING_COUNTER : current;
     const settings = {
-      durability: this.#pickDurability(),
+      ...this.#pickDurability(),
       expire_ms: key === current ? 0 : dice.pick([0, 50, 2 * YEAR_MS]),
     };
     if (roll < 0.7) return this.#increment(client, key, { ...settings, node: dice.pick(cluster.ids as [string]) });
@@ -62,7 +66,7 @@ export class CounterWorkload {
       if (!lostKeys.has(key)) this.#context.recordCoverage('counter without a lost cache line');
     }
     for (const [key, problem] of this.#problemByKey)
-      if (!lostKeys.has(key)) throw new InvariantViolation(`Expiry: ${key} ${problem}`);
+      if (!lostKeys.has(key) || !this.#memoryKeys.has(key)) throw new InvariantViolation(`Expiry: ${key} ${problem}`);
     this.#checkStoredExpiry();
   }
 
@@ -80,8 +84,9 @@ export class CounterWorkload {
     });
   }
 
-  #pickDurability() {
-    return this.#context.dice.pick(['memory', 'memory', 'quorum'] as const);
+  #pickDurability(): DurabilityOption {
+    const { durabilities, dice } = this.#context;
+    return durabilities.optionFor(dice.pick(['memory', 'memory', 'quorum']));
   }
 
   #track(key: string, isDurable: boolean): TrackedIncrement {
@@ -95,13 +100,14 @@ export class CounterWorkload {
   async #increment(
     client: Cluster,
     key: string,
-    settings: { readonly durability: 'memory' | 'quorum'; readonly expire_ms: number; readonly node?: string },
+    settings: DurabilityOption & { readonly expire_ms: number; readonly node?: string },
     timeout_ms?: number,
   ): Promise<void> {
-    const increment = this.#track(key, settings.durability === 'quorum');
+    const { durability = 'default' } = settings;
+    const increment = this.#track(key, durability !== 'memory');
     const outcome = await this.#context.call(
       client,
-      `increment ${key} by ${increment.by} in ${settings.durability}`,
+      `increment ${key} by ${increment.by} in ${durability}`,
       (options) => client.cache().incrementWithTtl(key, increment.by, { ...options, ...settings }),
       { ...ALLOW_UNKNOWN_NODE, timeout_ms },
     );
@@ -111,7 +117,22 @@ export class CounterWorkload {
     increment.value = value;
     if (!isTtlOf(ttl_ms, key === EXPIRING_COUNTER ? YEAR_MS : 0))
       throw new InvariantViolation(`Expiry: an increment of ${key} returned a TTL of ${ttl_ms} ms`);
-    this.#context.recordCoverage(`${timeout_ms === undefined ? 'single' : 'batched'} ${settings.durability} increment`);
+    this.#context.recordCoverage(`${timeout_ms === undefined ? 'single' : 'batched'} ${durability} increment`);
+  }
+
+  async #incrementByUpdate(client: Cluster, key: string): Promise<void> {
+    const option = this.#pickDurability();
+    const { durability = 'default' } = option;
+    const increment = this.#track(key, durability !== 'memory');
+    const outcome = await this.#context.call(
+      client,
+      `update ${key} by ${increment.by} in ${durability}`,
+      (options) => client.cache<number>().update<number>(key, (n = 0) => n + increment.by, { ...options, ...option }),
+      { allowed: ['CONFLICT'] },
+    );
+    increment.fate = fateOf(outcome);
+    increment.value = outcome.value ?? 0;
+    if (outcome.code === 'ok') this.#context.recordCoverage(`${durability} update`);
   }
 
   /** The transaction must see the increments that only a node's cache has. */
@@ -141,8 +162,12 @@ export class CounterWorkload {
     const key = `lease${this.#expiryKeyCount++}`;
     const exists = dice.happens(0.8);
     const [first_ms, second_ms] = [dice.pick([0, YEAR_MS]), dice.pick([0, 2 * YEAR_MS, 4 * YEAR_MS])];
-    const call = <T>(verb: string, run: (options: { durability: 'memory' | 'quorum' }) => Promise<T>) =>
-      context.call(client, `${verb} ${key}`, (options) => run({ ...options, durability: this.#pickDurability() }));
+    const call = <T>(verb: string, run: (options: DurabilityOption) => Promise<T>) =>
+      context.call(client, `${verb} ${key}`, (options) => {
+        const option = this.#pickDurability();
+        if (option.durability === 'memory') this.#memoryKeys.add(key);
+        return run({ ...options, ...option });
+      });
     if (exists) {
       const { code } = await call('create', (options) => cache.increment(key, 1, { ...options, expire_ms: first_ms }));
       if (code !== 'ok') return;

@@ -138,6 +138,8 @@ const CHECKS_BY_WORKLOAD: Readonly<Record<FeatureName, readonly string[]>> = {
     'single quorum increment',
     'batched memory increment',
     'batched quorum increment',
+    'single default increment',
+    'memory update',
     'increment in a transaction',
     'counter without a lost cache line',
     'TTL after a change of the expiry',

@@ -216,7 +216,8 @@ export class TransactionWorkload implements ClientWorkload {
   #takeOwnership(client: Cluster): Promise<unknown> {
     const { dice, cluster } = this.#context;
     const [key, node] = [dice.pick(ACCOUNTS), dice.pick(cluster.ids as [string])];
-    const touch = (options: CallOptions) => client.cache().increment(key, 0, { ...options, node });
+    const option = this.#context.durabilities.optionFor('memory');
+    const touch = (options: CallOptions) => client.cache().increment(key, 0, { ...options, ...option, node });
     return this.#context.call(client, `own ${key} at ${node}`, touch, ALLOW_UNKNOWN_NODE);
   }
 

@@ -6,6 +6,7 @@ import type { CallChecker } from '../../checkers/call-checker.js';
 import { checkObservations, type KeyObservation, type ObservationStart } from '../../checkers/features/watch-check.js';
 import { EPHEMERAL_PREFIX, replayKeyStates } from '../../checkers/features/watch-log.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
+import type { DurabilityOption } from '../durability-mix.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import { type FeatureContext, LONG_TIMEOUT_MS } from './context.js';
 
@@ -72,7 +73,7 @@ export class WatchWorkload implements ClientWorkload {
     if (roll < 0.06) return this.#write(client, dice.pick(SHARED_EPHEMERAL_KEYS), { ephemeral: true });
     if (roll < 0.25) return this.#read(client, dice.pick([...this.#keys] as [string]));
     return this.#write(client, dice.pick(PLAIN_KEYS), {
-      durability: dice.pick(['memory', 'memory', 'quorum']),
+      ...this.#context.durabilities.optionFor(dice.pick(['memory', 'memory', 'quorum'])),
       expire_ms: dice.pick([0, 0, 0, 30, 1500]),
     });
   }
@@ -100,7 +101,7 @@ export class WatchWorkload implements ClientWorkload {
     await this.#waitUntil(timeout_ms, () => this.#findLaggingWatch(client));
     // A later write hides a missed change, so each burst is followed by a comparison.
     for (let burst = 0; burst < FINAL_BURSTS; burst++) {
-      await Promise.all(PLAIN_KEYS.map((key) => this.#write(client, key, {}, timeout_ms)));
+      await Promise.all(PLAIN_KEYS.map((key) => this.#write(client, key, { durability: 'memory' }, timeout_ms)));
       await this.#waitUntil(timeout_ms, () => this.#findLaggingWatch(client));
     }
     this.#context.recordCoverage('converged watcher', this.#openWatches.size);
@@ -161,19 +162,19 @@ export class WatchWorkload implements ClientWorkload {
   async #write(
     client: Cluster,
     key: string,
-    settings: { durability?: 'memory' | 'quorum'; expire_ms?: number; ephemeral?: true },
+    settings: DurabilityOption & { expire_ms?: number; ephemeral?: true },
     timeout_ms?: number,
   ): Promise<string> {
     const context = this.#context;
     const cache = client.cache<string>();
     const value = !settings.ephemeral && context.dice.happens(0.2) ? undefined : this.#nextValue(key);
-    const { durability = 'memory' } = settings;
+    const { durability } = settings;
     const write = async (options: { readonly timeout_ms: number }) => {
       const written = await (value === undefined
-        ? cache.delete(key, { ...options, durability })
+        ? cache.delete(key, { ...options, ...(durability && { durability }) })
         : cache.set(key, value, { ...options, ...settings }));
       this.#ackedVersions.set(key, Math.max(written.version, this.#ackedVersions.get(key) ?? 0));
-      if (durability === 'memory' && !settings.ephemeral)
+      if (durability === 'memory')
         context.recordCoverage(written.durability === 'memory' ? 'write in memory' : 'forwarded write');
       return written.version;
     };

@@ -4,7 +4,7 @@
  */
 
 import type { Cache } from '../../../../protocol/client/cache/types.js';
-import type { Cluster } from '../../../../protocol/client/types.js';
+import type { CallOptions, Cluster } from '../../../../protocol/client/types.js';
 import { decode } from '../../../../protocol/encoding/codec.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
 import { LOAD_SERVICE } from '../../../../protocol/schema/services/loads.js';
@@ -12,6 +12,7 @@ import { findCacheLosses } from '../../checkers/cache-losses.js';
 import type { CompletedCommand } from '../../checkers/features/command-replay.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
 import type { SeedConfig } from '../../seeds/seed-config.js';
+import type { DurabilityOption } from '../durability-mix.js';
 import type { FeatureContext } from '../features/context.js';
 
 const INVALIDATION_SHARE = 0.3;
@@ -26,6 +27,8 @@ interface Row {
   revision: number;
   /** The highest revision whose invalidation was acknowledged. */
   invalidated: number;
+  /** The highest revision whose invalidation was acknowledged and did not ask for `memory`. */
+  durablyInvalidated: number;
 }
 
 /** A cached row. `load` numbers the loads, so that each loaded value is unique. */
@@ -39,8 +42,8 @@ export class LoadWorkload {
   readonly #config: SeedConfig;
   readonly #killClient: (client: Cluster) => void;
   readonly #rows: readonly [Row, Row] = [
-    { key: 'page-1', revision: 0, invalidated: 0 },
-    { key: 'page-2', revision: 0, invalidated: 0 },
+    { key: 'page-1', revision: 0, invalidated: 0, durablyInvalidated: 0 },
+    { key: 'page-2', revision: 0, invalidated: 0, durablyInvalidated: 0 },
   ];
   readonly #staleReads: { readonly key: string; readonly load: number; readonly description: string }[] = [];
   #loadCount = 0;
@@ -94,20 +97,24 @@ export class LoadWorkload {
   }
 
   async #change(client: Cluster, cache: Cache<Page>, row: Row): Promise<void> {
-    const { dice, cluster } = this.#context;
+    const { dice, cluster, durabilities } = this.#context;
     const { key } = row;
     const revision = ++row.revision;
     const node = dice.pick(cluster.ids as [string]);
-    const invalidate = dice.pick<(options: { readonly timeout_ms: number }) => Promise<unknown>>([
-      (options) => cache.delete(key, options),
-      (options) => client.cache().delete(key, { ...options, node }),
-      (options) => cache.delete(key, { ...options, durability: 'quorum' }),
-      (options) => client.transaction({ delete: [key] }, options),
-      (options) => cache.set(key, PLACEHOLDER, options),
+    const [memory, quorum] = [durabilities.optionFor('memory'), durabilities.optionFor('quorum')];
+    const [option, send] = dice.pick<[DurabilityOption, (options: CallOptions) => Promise<unknown>]>([
+      [memory, (options) => cache.delete(key, options)],
+      [memory, (options) => client.cache().delete(key, { ...options, node })],
+      [quorum, (options) => cache.delete(key, options)],
+      [{}, (options) => client.transaction({ delete: [key] }, options)],
+      [memory, (options) => cache.set(key, PLACEHOLDER, options)],
     ]);
+    const invalidate = (options: CallOptions) => send({ ...options, ...option });
     const description = `invalidate ${key} for revision ${revision}`;
     const { code } = await this.#context.call(client, description, invalidate, { allowed: ['UNKNOWN_NODE'] });
-    if (code === 'ok') row.invalidated = Math.max(row.invalidated, revision);
+    if (code !== 'ok') return;
+    row.invalidated = Math.max(row.invalidated, revision);
+    if (option.durability !== 'memory') row.durablyInvalidated = Math.max(row.durablyInvalidated, revision);
   }
 
   #getOrSet(client: Cluster, cache: Cache<Page>, row: Row): Promise<void> {
@@ -144,7 +151,7 @@ export class LoadWorkload {
 
   async #read(
     client: Cluster,
-    { key, invalidated }: Row,
+    { key, invalidated, durablyInvalidated }: Row,
     method: string,
     read: (options: { readonly timeout_ms: number }) => Promise<Page | undefined>,
   ): Promise<void> {
@@ -152,6 +159,7 @@ export class LoadWorkload {
     if (value === undefined || value.revision >= invalidated) return;
     const call = `${method}() of ${client.clientId} returned revision ${value.revision} of ${key}`;
     const description = `${call}, although it began after the invalidation for revision ${invalidated}`;
+    if (value.revision < durablyInvalidated) throw new InvariantViolation(`Loads: ${description}`);
     this.#context.cluster.note(description);
     this.#staleReads.push({ key, load: value.load, description });
   }

@@ -14,9 +14,12 @@ import type { Dice, SeedConfig } from '../../seeds/seed-config.js';
 import { ABSENT_KEY, CacheWorkload } from '../cache-workload.js';
 import { FeatureContext } from '../features/context.js';
 import { LoadWorkload } from './load-workload.js';
+import { StoreWorkload } from './store-workload.js';
 
 /** Version 7 lacks shard reads, `line.release`, evictions and load leases; 8 lacks `line.load` and budget reports. */
 const OLDER_ENTRY_VERSIONS = [7, 8] as const;
+/** Share of the actions that use the adapters' stores, in a seed with `usesDefaultDurability`. */
+const STORE_SHARE = 0.4;
 const LOAD_SHARE = 0.35;
 /** Share of the other actions that are reads which need no cache line. */
 const LOOKUP_SHARE = 0.4;
@@ -30,6 +33,7 @@ export class WebCacheWorkload extends CacheWorkload {
   readonly #context: FeatureContext;
   readonly #keys: SeedConfig['caches']['keys'];
   readonly #loads: LoadWorkload;
+  readonly #stores: StoreWorkload | undefined;
   readonly #releasedClients = new Set<string>();
   /** For each client and key, the node that served the last read while it led the key's shard. */
   readonly #homes = new Map<string, string>();
@@ -43,6 +47,7 @@ export class WebCacheWorkload extends CacheWorkload {
     this.#context = context;
     this.#keys = config.caches.keys;
     this.#loads = new LoadWorkload(context, config, (client) => this.killClient(client));
+    this.#stores = config.usesDefaultDurability ? new StoreWorkload(context) : undefined;
     const olderVersion = dice.pick(OLDER_ENTRY_VERSIONS);
     for (const id of config.olderNodes ?? []) cluster.machine(id).entriesVersion = olderVersion;
     cluster.usesTextbookCache = (client) => {
@@ -53,6 +58,7 @@ export class WebCacheWorkload extends CacheWorkload {
 
   override runRandomAction(client: Cluster): Promise<unknown> {
     const { dice } = this.#context;
+    if (this.#stores && dice.happens(STORE_SHARE)) return this.#stores.runRandomAction(client);
     if (dice.happens(LOAD_SHARE)) return this.#loads.runRandomAction(client, this.#isReleased(client));
     if (dice.happens(EVICTION_SHARE)) return this.#evictAll(client);
     if (!dice.happens(LOOKUP_SHARE)) return super.runRandomAction(client);
@@ -68,6 +74,7 @@ export class WebCacheWorkload extends CacheWorkload {
   override async drain(client: Cluster, timeout_ms: number): Promise<void> {
     await super.drain(client, timeout_ms);
     await this.#loads.drain(client, timeout_ms);
+    await this.#stores?.drain(client);
   }
 
   override onNodeActivity(node: Node): void {
