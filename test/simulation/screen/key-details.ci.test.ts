@@ -8,7 +8,7 @@ describe("the browser's keys", () => {
   it('show which key is evictable, and which client loads a missing key', async () => {
     const { cluster, client } = await startCacheCluster();
     await cluster.result(client.cache().set('city', 'Oslo'));
-    await cluster.result(client.cache().set('page', 1, { evictable: true }));
+    await cluster.result(client.cache({ durability: 'memory' }).set('page', 1, { evictable: true }));
     for (const name of ['web-1', 'web-2']) {
       const cache = (await cluster.result(cluster.client(name))).cache();
       cache.getOrSet('report', () => new Promise(() => {}), { load_timeout_ms: 80_000 }).catch(() => {});

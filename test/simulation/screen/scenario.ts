@@ -123,7 +123,9 @@ async function accessKeys(cluster: SimulatedCluster, client: Cluster): Promise<v
   const running = runningNodes(cluster);
   const calls = CACHED_KEYS.map((key) => {
     const options = { node: running[cluster.randomBelow(running.length)] ?? '', timeout_ms: 1000 };
-    return cluster.randomBelow(2) === 0 ? client.cache().set(key, 1, options) : client.cache().get(key, options);
+    return cluster.randomBelow(2) === 0
+      ? client.cache({ durability: 'memory' }).set(key, 1, options)
+      : client.cache().get(key, options);
   });
   await cluster.result(Promise.allSettled(calls));
 }

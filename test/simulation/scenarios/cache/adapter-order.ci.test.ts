@@ -134,10 +134,12 @@ const SETUPS: Record<string, Setup> = {
   'with default options': {},
   'with a near cache': { usesNearCache: true },
   'with large values': { hasLargeValues: true },
-  'with quorum durability and large values': { durability: 'quorum', hasLargeValues: true },
-  'with quorum durability and a near cache': { durability: 'quorum', usesNearCache: true },
-  'with watched keys': { isWatched: true },
   'while leaders change': { movesLeaders: true },
+  'with memory durability': { durability: 'memory' },
+  'with memory durability and large values': { durability: 'memory', hasLargeValues: true },
+  'with memory durability and a near cache': { durability: 'memory', usesNearCache: true },
+  'with memory durability and watched keys': { durability: 'memory', isWatched: true },
+  'with memory durability while leaders change': { durability: 'memory', movesLeaders: true },
 };
 
 describe('random unawaited calls', () => {
@@ -295,12 +297,13 @@ describe('a store', () => {
     expect(await all(...seen).finally(() => context.disable())).to.deep.equal([...calls.keys()]);
   });
 
-  it('sends consecutive writes of a key at once, so that `close()` completes them', async () => {
-    const store = new ConcordKeyvStore(client);
-    await all(store.set('a', 1), store.set('a', 2), client.close());
-    const reader = new ConcordKeyvStore(await cluster.result(cluster.client('b')));
-    expect(await cluster.result(reader.get('a'))).to.equal(2);
-  });
+  for (const durability of ['memory', 'quorum'] as const)
+    it(`sends consecutive ${durability} writes of a key at once, so that close() completes them`, async () => {
+      const store = new ConcordKeyvStore(client, { durability });
+      await all(store.set('a', 1), store.set('a', 2), client.close());
+      const reader = new ConcordKeyvStore(await cluster.result(cluster.client('b')));
+      expect(await cluster.result(reader.get('a'))).to.equal(2);
+    });
 
   /** Counts the calls of a method of the client's cache. */
   function countCalls(method: 'get' | 'set'): { count: number } {

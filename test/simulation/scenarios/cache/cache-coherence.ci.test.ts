@@ -20,7 +20,7 @@ describe('coherent cache', () => {
     client = await cluster.result(cluster.client('a'));
     await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
     await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), STEP_TIMEOUT_MS);
-    cache = client.cache<string>();
+    cache = client.cache<string>({ durability: 'memory' });
   };
   beforeEach(() => setUp('n1', 'n2', 'n3'));
 
@@ -293,7 +293,7 @@ describe('coherent cache', () => {
     cluster.network.block('n1', 'asleep');
     const late = expectFailure(
       cluster,
-      pausedClient.cache().set('city', 'second', { node: 'n1', timeout_ms: 200_000 }),
+      pausedClient.cache({ durability: 'memory' }).set('city', 'second', { node: 'n1', timeout_ms: 200_000 }),
     );
     await cluster.until(() => stateAt('n1', 'city') === 'M' && newestValue('n1') === 'second', STEP_TIMEOUT_MS);
     cluster.processOf('asleep').pause();
@@ -317,7 +317,7 @@ describe('coherent cache', () => {
   });
 
   it('loses no concurrent update of one key, and rejects an update argument that is not a function', async () => {
-    const counters = client.cache<number>();
+    const counters = client.cache<number>({ durability: 'memory' });
     const increments = Array.from({ length: 12 }, (_, i) =>
       counters.update<number>('count', (n = 0) => n + 1, { node: `n${(i % 3) + 1}` }),
     );
@@ -330,7 +330,7 @@ describe('coherent cache', () => {
   });
 
   it('includes the decoded current value in a CONFLICT error, for both memory and quorum durability', async () => {
-    const cities = client.cache();
+    const cities = client.cache({ durability: 'memory' });
     await cluster.result(cities.set('city', { name: 'Balikpapan' }));
     for (const durability of ['memory', 'quorum'] as const) {
       const { details } = await expectFailure(cluster, cities.cas('city', 'Samarinda', 'Tenggarong', { durability }));
@@ -503,7 +503,7 @@ describe('coherent cache', () => {
     client = await cluster.result(cluster.client('a'));
     await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
     await cluster.until(() => cluster.node('n1').cache.backupNode !== '', STEP_TIMEOUT_MS);
-    cache = client.cache<string>();
+    cache = client.cache<string>({ durability: 'memory' });
     const keys = Array.from({ length: 1000 }, (_, i) => `${i}`.padEnd(255, '東'));
     const write = (value: string) =>
       cluster.result(
@@ -568,7 +568,7 @@ describe('coherent cache', () => {
         if (nodeIds.length === 1) {
           cluster = await startCluster({ nodeIds, shards: 4 });
           client = await cluster.result(cluster.client('a'));
-          cache = client.cache<string>();
+          cache = client.cache<string>({ durability: 'memory' });
         } else await setUp(...nodeIds);
         for (const gap_ms of [0, 0.3, 3, 30]) {
           await writeAll(`${gap_ms}`);

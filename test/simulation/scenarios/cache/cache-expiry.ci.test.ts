@@ -15,7 +15,7 @@ describe('cache expiry', () => {
 
   beforeEach(async () => {
     ({ cluster, client } = await startCacheCluster());
-    cache = client.cache<number>();
+    cache = client.cache<number>({ durability: 'memory' });
   });
 
   /**

@@ -79,7 +79,9 @@ describe('a cache of another implementation', () => {
   it("gets an owner's unflushed value with its version and lifetime, but no copy, from a TTL of 2,501 ms", async () => {
     await start();
     const client = await cluster.result(cluster.client('foreign', { ttl_ms: CACHE_SESSION_TTL_MS + 1 }));
-    const written = await cluster.result(writer.cache().set(KEY, 'Graz', { expire_ms: 60_000 }));
+    const written = await cluster.result(
+      writer.cache({ durability: 'memory' }).set(KEY, 'Graz', { expire_ms: 60_000 }),
+    );
     const { value } = await cluster.result(client.command('line.take', [TAKE_MODE.X, 0], { key: KEY }));
     const [grant, state, [bytes, version, lifetime_ms], backup] = value as ResultOf<'line.take'>;
     expect([grant, state, bytes, version, backup]).to.eql([0, HELD_LINE_STATE.S, encode('Graz'), written.version, 0]);

@@ -28,7 +28,7 @@ describe('the home nodes of keys', () => {
     const writer = await connect('writer');
     clients = [];
     for (const { id, address } of writer.members) clients.push(await connect(`via-${id}`, { nodes: [address] }));
-    await run(writer.cache().setMany(KEYS.map((key) => [key, 0])));
+    await run(writer.cache({ durability: 'memory' }).setMany(KEYS.map((key) => [key, 0])));
   });
 
   it('are the leaders of their shards, whichever node a client lists', expectHomesAtLeaders);
@@ -83,7 +83,7 @@ describe('the home nodes of keys', () => {
       KEYS.map(async (key) => {
         let count = 0;
         for (; isRunning; count++) {
-          await clients[count % clients.length]?.cache().increment(key);
+          await clients[count % clients.length]?.cache({ durability: 'memory' }).increment(key);
           await new Promise<void>((resolve) => cluster.processOf('writer').after(50, resolve));
         }
         return count;

@@ -19,7 +19,7 @@ describe('cache limits', () => {
   });
 
   it('lists keys without moving their cache lines or sending their values', async () => {
-    const cache = client.cache();
+    const cache = client.cache({ durability: 'memory' });
     for (const node of cluster.ids) await cluster.result(cache.set(`k:${node}`, 'x'.repeat(1000), { node }));
     await cluster.result(cache.set('k:deleted', 1, { node: 'n2' }));
     await cluster.result(cache.delete('k:deleted', { node: 'n2' }));
@@ -38,7 +38,7 @@ describe('cache limits', () => {
     it(`serves more concurrent reads of one shard than a session's limit of pending commands, in a ${cacheKind}`, async () => {
       const keys = Array.from({ length: 2 * LIMITS.window_max }, (_, i) => `k${i}`);
       await cluster.result(
-        client.cache().setMany(
+        client.cache({ durability: 'memory' }).setMany(
           keys.map((key) => [key, 1]),
           { node: 'n3' },
         ),

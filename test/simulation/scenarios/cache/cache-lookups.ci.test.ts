@@ -82,7 +82,7 @@ describe('cache lookups', () => {
     });
 
   it('does not take back an evicted cache line that is not relinquished yet', async () => {
-    await run(cache.set('k', 1));
+    await run(cache.set('k', 1, { durability: 'memory' }));
     await wait(2000);
     home().withController((controller, now_ms) => controller.evict('k', now_ms));
     expect(await run(cache.entry('k'))).to.include({ value: 1, state: 'I' });
@@ -92,7 +92,7 @@ describe('cache lookups', () => {
     await run(
       cache.setMany(
         ['a', 'b', 'c'].map((key) => [key, 1]),
-        { node: 'n2', expire_ms: 9000 },
+        { node: 'n2', expire_ms: 9000, durability: 'memory' },
       ),
     );
     expect(await run(cache.get('a'))).to.equal(1);

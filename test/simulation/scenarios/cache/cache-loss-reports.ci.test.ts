@@ -20,7 +20,7 @@ describe('the failure of an owner whose first backup replica failed earlier', ()
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n3', 'c', 's0');
     const client = await cluster.result(cluster.client('app'));
-    cache = client.cache();
+    cache = client.cache({ durability: 'memory' });
     await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
     await cluster.until(() => cluster.node('n1').cache.backupNode !== '', STEP_TIMEOUT_MS);
     backup = cluster.node('n1').cache.backupNode;

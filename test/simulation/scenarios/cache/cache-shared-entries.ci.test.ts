@@ -12,7 +12,8 @@ describe('log entries of a node cache', () => {
   const entryCount = () => cluster.replica('n2', 's0')?.applied ?? 0;
   const holdCount = () => cluster.replica('n2', 's0')?.machine.resourceUsage()['cache_holds']?.held;
   const controller = () => cluster.node('n1').cache.host.controller;
-  const set = (key: string, value: unknown, node = 'n1') => cluster.result(client.cache().set(key, value, { node }));
+  const set = (key: string, value: unknown, node = 'n1') =>
+    cluster.result(client.cache({ durability: 'memory' }).set(key, value, { node }));
 
   beforeEach(async () => {
     ({ cluster, client } = await startCacheCluster());

@@ -34,15 +34,18 @@ describe('cache.update', () => {
       expect(attempts).to.equal(1500);
     });
 
-  it('loses no update and needs few attempts if clients compete at different nodes', async () => {
-    const clients = await cluster.result(Promise.all(['b', 'c', 'd', 'e'].map((name) => cluster.client(name))));
-    const calls = clients.flatMap((other, i) =>
-      Array.from({ length: 100 }, () => other.cache<number>().update('n', increment, { node: `n${(i % 3) + 1}` })),
-    );
-    const results = (await collectOutcomes(calls)) as number[];
-    expect(results.sort((a, b) => a - b)).to.deep.equal(calls.map((_, i) => i + 1));
-    expect(attempts).to.be.at.most(4 * calls.length);
-  });
+  for (const durability of ['memory', 'quorum'] as const)
+    it(`loses no ${durability} update and needs few attempts if clients compete at different nodes`, async () => {
+      const clients = await cluster.result(Promise.all(['b', 'c', 'd', 'e'].map((name) => cluster.client(name))));
+      const calls = clients.flatMap((other, i) =>
+        Array.from({ length: 100 }, () =>
+          other.cache<number>({ durability }).update('n', increment, { node: `n${(i % 3) + 1}` }),
+        ),
+      );
+      const results = (await collectOutcomes(calls)) as number[];
+      expect(results.sort((a, b) => a - b)).to.deep.equal(calls.map((_, i) => i + 1));
+      expect(attempts).to.be.at.most(4 * calls.length);
+    });
 
   it('fails only the call whose callback throws, returns a promise or returns an oversized value', async () => {
     const fail = () => {

@@ -90,7 +90,7 @@ describe('the reports about the cache', () => {
     await start();
     for (const evictable of [true, false]) {
       await cluster.result(client.cache().set('page', 1, { evictable: !evictable, durability: 'quorum' }));
-      await cluster.result(client.cache().set('page', 2, { evictable }));
+      await cluster.result(client.cache().set('page', 2, { evictable, durability: 'memory' }));
       for (const line of ['read page --full', 'ttl page', 'line page'])
         expect(await resultOf(line), line).to.include({ evictable });
       expect(await resultOf('keys')).to.eql([{ key: 'page', evictable }]);
@@ -107,10 +107,10 @@ describe('the reports about the cache', () => {
     const ann = await cluster.result(
       cluster.client('ann', {}, { user: 'ann', secret: () => Buffer.from(secret), trust: null }),
     );
-    await run('write own 1 --evictable');
+    await run('write own 1 --evictable --durability memory');
     expect(await resultOf('ttl own', ann)).to.include({ evictable: true });
-    await run('write own2 1');
-    await run('write other 1');
+    await run('write own2 1 --durability memory');
+    await run('write other 1 --durability memory');
     expect((await resultOf<{ evictable: boolean }[]>('keys', ann)).map((row) => row.evictable)).to.eql([true, false]);
     const lines = await cluster.result(
       ann.admin('lines', { key: 'own', keys: ['other'], loads: true }, { node: 'n1' }),
@@ -142,7 +142,7 @@ describe('the reports about the cache', () => {
     const records = () =>
       cluster.trace.flatMap((line) => /n\d reports unflushed writes lost.*/.exec(line) ?? []).sort();
     const expected = cluster.ids.map((id) => `${id} reports unflushed writes lost: 5 a,b,c`);
-    for (const key of ['a', 'b', 'c', 'd', 'e']) await run(`write ${key} 1`);
+    for (const key of ['a', 'b', 'c', 'd', 'e']) await run(`write ${key} 1 --durability memory`);
     await restartAll();
     expect(records()).to.eql(expected);
     await restartAll();

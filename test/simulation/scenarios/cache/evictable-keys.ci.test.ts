@@ -29,7 +29,7 @@ describe('evictable keys', () => {
     cluster.start(...cluster.ids);
     await makeLeader(cluster, 'n1', 'c', 's0');
     client = await cluster.result(cluster.client('a'));
-    cache = client.cache();
+    cache = client.cache({ durability: 'memory' });
     await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
     await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), STEP_TIMEOUT_MS);
   }
@@ -146,16 +146,18 @@ describe('evictable keys', () => {
     }
   });
 
-  it('are evicted oldest first, except those that are read or in a near cache', async () => {
-    await start(SMALL_BUDGET);
-    await set('session');
-    const keys = await writePages(70, (i) =>
-      Promise.all([cache.get('{p}0'), client.nearCache().get('{p}1'), i < 10 && cache.get('{p}2')]),
-    );
-    const newest = Array.from({ length: 15 }, (_, i) => `{p}${69 - i}`);
-    expect(keys).to.include.members(['session', '{p}0', '{p}1', ...newest]);
-    expect(keys).to.have.length.within(19, 21).and.not.include('{p}2');
-  });
+  for (const durability of ['memory', 'quorum'] as const)
+    it(`are evicted oldest first after ${durability} writes, except those that are read or in a near cache`, async () => {
+      await start(SMALL_BUDGET);
+      cache = client.cache({ durability });
+      await set('session');
+      const keys = await writePages(70, (i) =>
+        Promise.all([cache.get('{p}0'), client.nearCache().get('{p}1'), i < 10 && cache.get('{p}2')]),
+      );
+      const newest = Array.from({ length: 15 }, (_, i) => `{p}${69 - i}`);
+      expect(keys).to.include.members(['session', '{p}0', '{p}1', ...newest]);
+      expect(keys).to.have.length.within(19, 21).and.not.include('{p}2');
+    });
 
   it('keep to the budget if all of them are in use', async () => {
     await start(SMALL_BUDGET);

@@ -84,17 +84,18 @@ describe('getOrSet()', () => {
   });
 
   const changes: Record<string, [change: () => Promise<unknown>, value?: unknown]> = {
-    'a memory deletion': [() => b.cache().delete('k')],
-    'a deletion at the former owner': [() => b.cache().delete('k', { node: 'n2' })],
+    'a memory deletion': [() => b.cache({ durability: 'memory' }).delete('k')],
+    'a deletion at the former owner': [() => b.cache({ durability: 'memory' }).delete('k', { node: 'n2' })],
     'a quorum deletion': [() => b.cache().delete('k', { durability: 'quorum' })],
     'a deletion in a transaction': [() => b.transaction({ delete: ['k'] })],
-    'a memory write': [() => b.cache().set('k', 'new'), 'new'],
-    'a write that has expired': [() => b.cache().set('k', 'new', { expire_ms: 1 })],
-    'an increment': [() => b.cache().increment('k'), 1],
+    'a memory write': [() => b.cache({ durability: 'memory' }).set('k', 'new'), 'new'],
+    'a quorum write': [() => b.cache().set('k', 'new'), 'new'],
+    'a write that has expired': [() => b.cache({ durability: 'memory' }).set('k', 'new', { expire_ms: 1 })],
+    'an increment': [() => b.cache({ durability: 'memory' }).increment('k'), 1],
   };
   for (const [name, [change, value]] of Object.entries(changes))
     it(`returns the loaded value without storing it after ${name}`, async () => {
-      await run(b.cache().delete('k', { node: 'n2' }));
+      await run(b.cache({ durability: 'memory' }).delete('k', { node: 'n2' }));
       const call = await begin(a, { node: 'n2' });
       await run(change());
       await call.finish('old');
@@ -122,8 +123,14 @@ describe('getOrSet()', () => {
 
   it('stores the value after reads, a failed condition and expire()', async () => {
     const call = await begin(a);
-    await run(Promise.all([b.cache().get('k', { node: 'n2' }), b.nearCache().get('k'), b.cache().expire('k', 1)]));
-    await expectFailure(cluster, b.cache().cas('k', 1, 2));
+    await run(
+      Promise.all([
+        b.cache().get('k', { node: 'n2' }),
+        b.nearCache().get('k'),
+        b.cache({ durability: 'memory' }).expire('k', 1),
+      ]),
+    );
+    await expectFailure(cluster, b.cache({ durability: 'memory' }).cas('k', 1, 2));
     await call.finish('v');
     expect(await run(b.nearCache().get('k'))).to.equal('v');
   });

@@ -40,7 +40,7 @@ describe('the commands for counters, watches, ephemeral keys and transactions', 
   it('adds 1 or a given integer to a counter, and sets the expiry only of a new key', async () => {
     expect(await run('increment hits')).to.deep.equal({ key: 'hits', value: 1, ttl: null });
     expect(await run('increment hits -5 --expire 1m')).to.deep.equal({ key: 'hits', value: -4, ttl: null });
-    expect(await rawOf('increment hits 10 --durability quorum')).to.deep.equal([6]);
+    expect(await rawOf('increment hits 10 --durability memory')).to.deep.equal([6]);
     expect(await run('increment rate --expire 1m'))
       .to.have.property('ttl')
       .within(50_000, 60_000);

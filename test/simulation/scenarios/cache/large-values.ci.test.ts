@@ -15,7 +15,7 @@ describe('many requests for a large value', () => {
 
   beforeEach(async () => {
     ({ cluster, client } = await startCacheCluster());
-    cache = client.cache();
+    cache = client.cache({ durability: 'memory' });
   });
 
   const REQUESTS = {

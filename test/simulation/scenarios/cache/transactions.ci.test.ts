@@ -18,7 +18,7 @@ describe('transactions', () => {
   before(async () => {
     cluster = await startCluster({ shards: 2, limits: { queue: { ...QUEUE_LIMITS, messages_max: 50 } } });
     client = await run(cluster.client('a'));
-    cache = client.cache();
+    cache = client.cache({ durability: 'memory' });
   });
   beforeEach(() => tag++);
 

@@ -127,7 +127,7 @@ describe('forwarded writes', () => {
     await run(takeNearCopy(watcher, 'k'));
     cluster.processOf('watcher').pause();
     const writes: Promise<WriteResult>[] = [];
-    const write = () => writes.push(writer.cache().set('k', writes.length));
+    const write = () => writes.push(writer.cache({ durability: 'memory' }).set('k', writes.length));
     while (writes.length < 3 * LIMITS.window_max + 100) write();
     await cluster.advance(100);
     cluster.processOf('watcher').resume();

@@ -15,7 +15,7 @@ async function start(limits: Partial<typeof CACHE_LINE_LIMITS> = {}): Promise<vo
   cluster = await startCluster({ shards: 2, limits: { cacheLines: { ...CACHE_LINE_LIMITS, ...limits } } });
   writer = await run(cluster.client('writer', { ttl_ms: 2000 }));
   watcher = await run(cluster.client('watcher', { ttl_ms: 2000 }));
-  cache = writer.cache();
+  cache = writer.cache({ durability: 'memory' });
 }
 
 const format = (event: KeyEvent) =>
@@ -151,7 +151,7 @@ describe('ephemeral keys', () => {
     await next(2);
     await run(watcher.cache().set('svc/b', 2, { ephemeral: true }));
     await next();
-    await run(watcher.cache().set('alone', 2));
+    await run(watcher.cache({ durability: 'memory' }).set('alone', 2));
     const near = watcher.nearCache();
     expect(await run(near.get('alone'))).to.equal(2);
     cluster.killClient('writer');

@@ -20,7 +20,7 @@ const CALLS: Readonly<Record<string, (client: Cluster) => Promise<unknown>>> = {
   ping: (client) => client.ping(),
   get: (client) => client.cache().get('a'),
   nearGet: (client) => client.nearCache().get('b'),
-  set: (client) => client.cache().set('c', 1),
+  set: (client) => client.cache({ durability: 'memory' }).set('c', 1),
   durableSet: (client) => client.cache().set('d', 1, { durability: 'quorum' }),
   update: (client) => client.cache().update('e', () => 1),
   waitingUpdate: (client) => client.cache().update('e', () => 2),

@@ -138,17 +138,17 @@ describe('an avoided member', () => {
     cluster.kill('n2');
     await cluster.advance(1000);
     expect(cluster.node('n3').cache.backupNode).to.equal('n1');
-    await run(client.cache().set('key', 1));
+    await run(client.cache({ durability: 'memory' }).set('key', 1));
   });
 
   it('relinquishes its cache lines, also those that it acquires later', async () => {
     await start(1);
     const heldLines = () => cluster.node('n1').cache.host.controller.heldLineCount;
-    await run(client.cache().set('early', 1));
+    await run(client.cache({ durability: 'memory' }).set('early', 1));
     expect(heldLines()).to.equal(1);
     await drain('n1');
     expect(heldLines()).to.equal(0);
-    await run(client.cache().set('late', 2, { node: 'n1' }));
+    await run(client.cache({ durability: 'memory' }).set('late', 2, { node: 'n1' }));
     await cluster.advance(2000);
     expect(heldLines()).to.equal(0);
     expect([...(await run(client.cache().getMany(['early', 'late']))).values()]).to.deep.equal([1, 2]);

@@ -58,7 +58,7 @@ describe('graceful shutdown of a node', () => {
     await makeLeader(cluster, 'n1', 'c', 's0');
     client = await cluster.result(cluster.client('a'));
     const entries = Array.from({ length: 20_000 }, (_, i) => [`key-${i}`, i] as const);
-    await cluster.result(client.cache().setMany(entries, { node: 'n1' }));
+    await cluster.result(client.cache({ durability: 'memory' }).setMany(entries, { node: 'n1' }));
     await cluster.advance(5000);
     cluster.network.delay_ms = { min: 250, spread: 0 };
     await stopAndWait('n1');
@@ -101,30 +101,31 @@ describe('graceful shutdown of a node', () => {
     expect(await cluster.result(client.queue().size())).to.equal(52);
   });
 
-  it('fails no cache write during a rolling restart', async () => {
-    await setUp();
-    const cache = client.cache<number>();
-    let isDone = false;
-    let written = 0;
-    const write = async () => {
-      while (!isDone) await cache.set(`key-${written % 5}`, ++written);
-    };
-    const writers = Promise.all(Array.from({ length: 20 }, write));
-    for (const id of ['n1', 'n2', 'n3']) {
-      await cluster.advance(500);
-      await stopAndWait(id);
-      cluster.start(id);
-      await cluster.until(() => cluster.convergedIndex('s0') !== null, STEP_TIMEOUT_MS);
-    }
-    isDone = true;
-    await cluster.result(writers);
-    expect(written).to.be.above(100);
-  });
+  for (const durability of ['memory', 'quorum'] as const)
+    it(`fails no ${durability} cache write during a rolling restart`, async () => {
+      await setUp();
+      const cache = client.cache<number>({ durability });
+      let isDone = false;
+      let written = 0;
+      const write = async () => {
+        while (!isDone) await cache.set(`key-${written % 5}`, ++written);
+      };
+      const writers = Promise.all(Array.from({ length: 20 }, write));
+      for (const id of ['n1', 'n2', 'n3']) {
+        await cluster.advance(500);
+        await stopAndWait(id);
+        cluster.start(id);
+        await cluster.until(() => cluster.convergedIndex('s0') !== null, STEP_TIMEOUT_MS);
+      }
+      isDone = true;
+      await cluster.result(writers);
+      expect(written).to.be.above(100);
+    });
 
   it('sends a cache write to another node if it crosses the close of its connection', async () => {
     await setUp();
     const keys = [...'abcdefghijkl'];
-    const incrementAll = () => Promise.all(keys.map((key) => client.cache().increment(key)));
+    const incrementAll = () => Promise.all(keys.map((key) => client.cache({ durability: 'memory' }).increment(key)));
     await makeLeader(cluster, 'n1', 's0');
     await cluster.result(incrementAll());
     // The client's next writes are lost, and it learns of the shutdown only after sending them.
@@ -140,11 +141,11 @@ describe('graceful shutdown of a node', () => {
     await setUp();
     await makeLeader(cluster, 'n1', client.groupOf('count'));
     await cluster.advance(500);
-    await cluster.result(client.cache().increment('count'));
+    await cluster.result(client.cache({ durability: 'memory' }).increment('count'));
     // The backup replica gets the next write, but n1 gets no confirmation.
     for (const id of ['n2', 'n3']) cluster.network.block(id, 'n1');
     const outcome = client
-      .cache()
+      .cache({ durability: 'memory' })
       .increment('count', 1, { timeout_ms: 20_000 })
       .catch((error: unknown) => error);
     await cluster.advance(5);

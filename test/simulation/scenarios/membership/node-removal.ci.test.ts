@@ -23,7 +23,7 @@ async function startFourNodes() {
   cluster.usesTextbookCache = (name) => name === 'a';
   const client = await cluster.result(cluster.client('a', { timeout_ms: CALL_TIMEOUT_MS }));
   await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
-  await cluster.result(client.cache().increment('key'));
+  await cluster.result(client.cache({ durability: 'memory' }).increment('key'));
   expect(await cluster.result(client.cache().entry('key'))).to.include({ node: 'n1', state: 'M' });
   return { cluster, client };
 }
@@ -36,7 +36,7 @@ async function remove(cluster: SimulatedCluster, client: Cluster, id: string): P
 /** Sends a write that n1 receives, but does not answer because it is paused. */
 async function writeToPausedNode(cluster: SimulatedCluster, client: Cluster) {
   cluster.pause('n1');
-  const writing = client.cache().set('key', 1);
+  const writing = client.cache({ durability: 'memory' }).set('key', 1);
   writing.catch(() => {});
   await cluster.advance(10);
   return { writing };
@@ -46,10 +46,10 @@ describe('the planned removal of a node', () => {
   it('fails and stalls none of the cache writes that the node has in flight', async () => {
     const { cluster, client } = await startFourNodes();
     cluster.network.delay_ms = { min: 2, spread: 6 };
-    const cache = client.cache<number>();
+    const cache = client.cache<number>({ durability: 'memory' });
     // The node forwards the writes of a watched key to the log, and takes a contended key from another node's cache.
     await cluster.result(cache.watch('watched').ready);
-    const routedCache = (await cluster.result(cluster.client('routed'))).cache<number>();
+    const routedCache = (await cluster.result(cluster.client('routed'))).cache<number>({ durability: 'memory' });
     const loads = [{ key: 'owned' }, { key: 'watched' }, { key: 'contended' }, { key: 'contended', node: 'n2' }];
     // With this many writers, some write is in flight whenever the node exits.
     loads.push(...Array.from({ length: 12 }, (_, i) => ({ key: `owned-${i}` })));
@@ -132,7 +132,7 @@ describe('a cache write whose node is gone for good', () => {
     const { cluster, client } = await startFourNodes();
     cluster.kill('n1');
     await cluster.advance(100);
-    const writing = client.cache().set('key', 1, { node: 'n1' });
+    const writing = client.cache({ durability: 'memory' }).set('key', 1, { node: 'n1' });
     writing.catch(() => {});
     await remove(cluster, client, 'n1');
     const removedAt = cluster.time.now();

@@ -140,7 +140,7 @@ describe('a cluster with one member on an older release that supports log entry 
     await makeLeader(cluster, 'n2', 'c', 's0');
     await cluster.until(() => cluster.ids.every((id) => cluster.node(id).cache.backupNode !== ''), STEP_TIMEOUT_MS);
     await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
-    await cluster.result(client.cache().set('city', 'Bern', { node: 'n1' }));
+    await cluster.result(client.cache({ durability: 'memory' }).set('city', 'Bern', { node: 'n1' }));
     cluster.kill('n1');
     expect(await cluster.result(client.cache().get('city', { node: 'n2' }))).to.equal('Bern');
     cluster.start('n1');
@@ -185,7 +185,8 @@ describe('a client that connected while a member ran release 0.2.0', () => {
 
   it('increments a counter in memory, without a log entry, once all members are upgraded', async () => {
     await upgradeN3();
-    const increment = () => cluster.result(client.cache().increment('visits', 1, { node: 'n1' }));
+    const increment = () =>
+      cluster.result(client.cache({ durability: 'memory' }).increment('visits', 1, { node: 'n1' }));
     await increment();
     const committed = cluster.raftChecker.committed('s0');
     for (let i = 0; i < 20; i++) await increment();

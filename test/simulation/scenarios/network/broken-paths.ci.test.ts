@@ -71,25 +71,25 @@ describe('a client with a broken path', () => {
   describe('to the living home node of a key', () => {
     beforeEach(async () => {
       await connect();
-      await run(client.cache().set('count', 0));
+      await run(client.cache({ durability: 'memory' }).set('count', 0));
     });
 
     it('resends a write through a relay', async () => {
       blockClientFrom('n1');
-      await run(client.cache().set('count', 1));
+      await run(client.cache({ durability: 'memory' }).set('count', 1));
       expect(await run(client.cache().get('count'))).to.equal(1);
     });
 
     it('resends a write whose response was lost only to the node that has run it', async () => {
       cluster.network.block('n1', 'client');
       // A second run of the write would find its own value, and fail.
-      await run(client.cache().cas('count', 0, 1));
+      await run(client.cache({ durability: 'memory' }).cas('count', 0, 1));
       expect(receiversOf('cache_write').slice(1)).to.deep.equal(['n1', 'n1']);
     });
 
     it('does not resend a write to a new process of the node', async () => {
       blockClientFrom('n1');
-      const write = client.cache().set('count', 1, { timeout_ms: STEP_TIMEOUT_MS });
+      const write = client.cache({ durability: 'memory' }).set('count', 1, { timeout_ms: STEP_TIMEOUT_MS });
       await cluster.advance(100);
       cluster.kill('n1');
       cluster.start('n1');
@@ -98,9 +98,9 @@ describe('a client with a broken path', () => {
 
     it('keeps the order of the writes that it starts while it changes the path', async () => {
       blockClientFrom('n1');
-      const first = client.cache().set('count', 1);
+      const first = client.cache({ durability: 'memory' }).set('count', 1);
       await cluster.until(() => !isConnectedTo('n1'), STEP_TIMEOUT_MS);
-      await run(Promise.all([first, client.cache().set('count', 2)]));
+      await run(Promise.all([first, client.cache({ durability: 'memory' }).set('count', 2)]));
       expect(await run(client.cache().get('count'))).to.equal(2);
     });
   });
@@ -125,7 +125,7 @@ describe('a client with a broken path', () => {
     it('leaves a relay that drops them too', async () => {
       await connect();
       for (const id of ['n1', 'n2']) cluster.network.limitPacketSize('client', id, PACKET_BYTES_MAX);
-      await run(client.cache().set('key', LARGE, { node: 'n1', timeout_ms: STEP_TIMEOUT_MS }));
+      await run(client.cache({ durability: 'memory' }).set('key', LARGE, { node: 'n1', timeout_ms: STEP_TIMEOUT_MS }));
     });
 
     it('completes an upload that is the first to stall', async () => {
@@ -215,7 +215,10 @@ describe('a client with a broken path', () => {
       const end_ms = cluster.time.now() + FIRST_TEST_MS - 30_000;
       cluster.network.delayPackets('client', () => 100);
       while (cluster.time.now() < end_ms) {
-        const increments = [client.cache().increment('memory'), client.cache().increment('log', 1, QUORUM)];
+        const increments = [
+          client.cache({ durability: 'memory' }).increment('memory'),
+          client.cache().increment('log', 1, QUORUM),
+        ];
         count++;
         expect(await run(Promise.all(increments))).to.deep.equal([count, count]);
       }
@@ -228,7 +231,7 @@ describe('a client with a broken path', () => {
       const nodes = cluster.ids.map((id) => cluster.address(id));
       client = await run(cluster.client('client', { nodes, follow: false }));
       await cluster.advance(100);
-      await expectFailure(cluster, client.cache().set('large', LARGE, { node: 'n1' }));
+      await expectFailure(cluster, client.cache({ durability: 'memory' }).set('large', LARGE, { node: 'n1' }));
       await cluster.advance(2000);
       expect(await isRelayed()).to.equal(true);
       cluster.heal();

@@ -31,7 +31,7 @@ const LOADS: Record<string, Load> = {
   'queued jobs': { write: produce, read: dequeueAll },
   'jobs for waiting consumers': { write: produce, read: dequeueAll, readsFirst: true },
   'cache values': {
-    write: (client, name, call) => client.cache().set(`${name}/${call}`, bodyOf(call)),
+    write: (client, name, call) => client.cache({ durability: 'memory' }).set(`${name}/${call}`, bodyOf(call)),
     read: (client, name) => range(CALLS).map((call) => client.cache().get(`${name}/${call}`)),
   },
   'job listings': {
@@ -59,7 +59,11 @@ describe('writes that fill the budget for requests in flight', () => {
   }
 
   it("do not hold up the commands with which a node's cache stores them", async () => {
-    expect(await countFailures(['n1'], (client, call) => client.cache().set(`${call}`, bodyOf(call)))).to.equal(0);
+    expect(
+      await countFailures(['n1'], (client, call) =>
+        client.cache({ durability: 'memory' }).set(`${call}`, bodyOf(call)),
+      ),
+    ).to.equal(0);
   });
 
   it('do not hold up the file chunks that two nodes copy to each other', async () => {

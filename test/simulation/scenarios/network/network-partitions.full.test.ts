@@ -41,7 +41,7 @@ for (const isInjected of [false, true])
         await cluster.advance(3000);
         client = await run(cluster.client('a'));
         await run(client.files.put('old', Buffer.from('old')));
-        await run(client.cache().set(nameIn(1, 'owned'), 'old', { node: 'n1' }));
+        await run(client.cache({ durability: 'memory' }).set(nameIn(1, 'owned'), 'old', { node: 'n1' }));
         await cluster.advance(1000);
         expect([shards.some(isSeparated), isSeparated(1)]).to.deep.equal([nodes === 5, false]);
         for (const node of left) await cut(node, right);
@@ -70,7 +70,7 @@ for (const isInjected of [false, true])
         for (const key of shards.map((shard) => nameIn(shard, 'watched'))) {
           const watch = client.cache().watch(key);
           await run(watch.ready);
-          await run(client.cache().set(key, 'new'));
+          await run(client.cache({ durability: 'memory' }).set(key, 'new'));
           expect((await run(watch.next())).value).to.include({ value: 'new' });
           watch.close();
         }
@@ -79,7 +79,7 @@ for (const isInjected of [false, true])
       it('keeps a near cache coherent for a key that n1 owned', async () => {
         const key = nameIn(1, 'owned');
         expect(await run(client.nearCache().get(key))).to.equal('old');
-        await run(client.cache().set(key, 'new'));
+        await run(client.cache({ durability: 'memory' }).set(key, 'new'));
         expect(await run(client.nearCache().get(key))).to.equal('new');
       });
 
@@ -116,7 +116,9 @@ for (const isInjected of [false, true])
         it('serves keys on both ends of the link, whose caches connect through the third node', async () => {
           for (const node of [...left, ...right])
             for (const key of shards.map((shard) => nameIn(shard, node)))
-              expect(await run(client.cache().increment(key, 1, { node, timeout_ms: 10_000 }))).to.equal(1);
+              expect(
+                await run(client.cache({ durability: 'memory' }).increment(key, 1, { node, timeout_ms: 10_000 })),
+              ).to.equal(1);
         });
 
       if (nodes === 5)
@@ -136,7 +138,7 @@ for (const isInjected of [false, true])
         await run(client.files.put('healed', Buffer.from('healed'), { copies: 'all' }));
         for (const key of shards.map((shard) => nameIn(shard, 'healed')))
           for (const [i, node] of cluster.ids.entries())
-            expect(await run(client.cache().increment(key, 1, { node }))).to.equal(i + 1);
+            expect(await run(client.cache({ durability: 'memory' }).increment(key, 1, { node }))).to.equal(i + 1);
       });
     });
 
@@ -154,13 +156,15 @@ describe('an election in the coordination group', () => {
       if (node !== 'n3') await cluster.result(client.admin('transfer', { group: 'c', to: 'n3' }, { node }));
       await cluster.advance(500);
       const writers = Object.entries({ client, cli });
-      for (const [key, writer] of writers) await cluster.result(writer.cache().set(key, 0));
+      for (const [key, writer] of writers) await cluster.result(writer.cache({ durability: 'memory' }).set(key, 0));
       cluster.pause('n3');
       const servers = new Set<string>();
       while (cluster.leaders('c').every((id) => id === 'n3'))
         for (const [key, writer] of writers)
           await cluster.result(
-            writer.cache().set(key, 1, { onReceipt: (receipt) => servers.add(`${key} ${receipt.node}`) }),
+            writer
+              .cache({ durability: 'memory' })
+              .set(key, 1, { onReceipt: (receipt) => servers.add(`${key} ${receipt.node}`) }),
           );
       expect([...servers]).to.deep.equal([`client ${homes}`, 'cli n1']);
     });

@@ -16,7 +16,8 @@ describe('a cluster with a distant node', () => {
     const calls: Record<string, (i: number) => Promise<unknown>> = {
       job: (i) => client.queue(`queue-${i}`).produce(i),
       lock: (i) => client.withLock(`lock-${i}`, () => {}),
-      write: (i) => cache.set(`key-${i}`, i),
+      write: (i) => cache.set(`durable-${i}`, i),
+      'memory write': (i) => cache.set(`key-${i}`, i, { durability: 'memory' }),
       read: (i) => cache.get(`key-${KEY_COUNT - 1 - i}`),
       upload: (i) => client.files.put(`file-${i}`, pseudoRandomBytes(5000, Math.floor(cluster.time.now()))),
       download: (i) => buffer(client.files.get(`file-${i}`)),

@@ -91,7 +91,7 @@ describe('pods whose names are stale', () => {
         await makeLeader(cluster, id, 'c', 's0');
         await load.waitForAcks(3);
       }
-      await cluster.result(client.cache().set('city', 'Oslo'));
+      await cluster.result(client.cache({ durability: 'memory' }).set('city', 'Oslo'));
       await cluster.result(client.files.put('a', Buffer.from('x')));
       await load.stop();
       expect(load.failures).to.deep.equal([]);

@@ -10,7 +10,9 @@ describe('a node cache whose flushes wait for a slow disk', () => {
     const raft = { append_bytes_in_flight_max: 128 << 10, append_bytes_max: 128 << 10, run_bytes_max: 64 << 10 };
     const cache = { ...DEFAULT_CACHE_SETTINGS, bytes_max: 1 << 20 };
     const cluster = await startCluster({ shards: 1, raft, cache, segment_bytes: 8 << 20 });
-    const client = (await cluster.result(cluster.client('a', { timeout_ms: 600_000 }))).cache<Buffer>();
+    const client = (await cluster.result(cluster.client('a', { timeout_ms: 600_000 }))).cache<Buffer>({
+      durability: 'memory',
+    });
     const options = { node: 'n1' };
     await cluster.result(client.set('first', VALUE, options));
     for (const id of cluster.ids) cluster.disk(id).faults.slow({ operation: 'sync', ms: 400 });

@@ -18,7 +18,8 @@ describe("a shard that one client's writes of new keys overload", () => {
     it(`takes another client's few writes of ${lightBytes} bytes among those of ${heavyBytes} bytes`, async () => {
       const cluster = await startCluster({ shards: 1, raft: RAFT, segment_bytes: 32 << 20 });
       await makeLeader(cluster, 'n1', ...cluster.groups);
-      const connect = async (name: string) => (await cluster.result(cluster.client(name))).cache();
+      const connect = async (name: string) =>
+        (await cluster.result(cluster.client(name))).cache({ durability: 'memory' });
       const [heavy, light] = [await connect('heavy'), await connect('light')];
       await cluster.result(heavy.set('first', 0, { node: 'n1' }));
       for (const id of cluster.ids) cluster.disk(id).faults.slow({ operation: 'sync', ms: 300 });

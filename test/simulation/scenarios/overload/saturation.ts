@@ -51,7 +51,7 @@ const HEAVY_KINDS = {
     return async (call) => jobs[call]?.ack({ ...caller.options, result: caller.bodyOf(call) });
   },
   async 'cache writes'({ client, name, options, bodyOf }) {
-    return (call) => client.cache().set(`${name}/${call}`, bodyOf(call), options);
+    return (call) => client.cache({ durability: 'memory' }).set(`${name}/${call}`, bodyOf(call), options);
   },
   async 'durable cache writes'({ client, name, options, bodyOf }) {
     return (call) => client.cache().set(`${name}/${call}`, bodyOf(call), { ...options, durability: 'quorum' });

@@ -82,7 +82,12 @@ for (const [title, nodeIds, disrupt] of [
       await disrupt(faults);
       await cluster.advance(SETTLE_MS);
       const { expiredCount } = cluster.node('n1').groups.sessionExpirer;
-      await cluster.result(Promise.all([client.cache().set('key', 1), client.cache().set('watched', 2)]));
+      await cluster.result(
+        Promise.all([
+          client.cache({ durability: 'memory' }).set('key', 1),
+          client.cache({ durability: 'memory' }).set('watched', 2),
+        ]),
+      );
       await cluster.advance(SETTLE_MS);
       expect([await cluster.result(near.get('key')), seen]).to.deep.equal([1, [2]]);
       // A cache that misses a recall loses its session.

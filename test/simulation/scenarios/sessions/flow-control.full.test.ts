@@ -114,14 +114,14 @@ describe('flow control on a shard with slow disks', () => {
     await start();
     const client = await connect('writer');
     const bystander = await connect('bystander');
-    await cluster.result(client.cache().set('first', 0));
+    await cluster.result(client.cache({ durability: 'memory' }).set('first', 0));
     slowDisks(400);
     const codes: string[] = [];
     for (let step = 0; step < 250; step++) {
       if (step === 150) codes.length = 0;
       for (let i = 0; i < 14; i++)
         client
-          .cache()
+          .cache({ durability: 'memory' })
           .set(`key-${step}-${i}`, JOB)
           .then(
             () => codes.push('ok'),
@@ -134,7 +134,7 @@ describe('flow control on a shard with slow disks', () => {
     expect(countOf('TIMEOUT')).to.be.below(countOf('ok') / 2);
     expect(countOf('OVERLOADED'), 'immediate refusals').to.be.above(countOf('TIMEOUT'));
     await cluster.advance(5000);
-    await cluster.result(bystander.cache().set('small', 1));
+    await cluster.result(bystander.cache({ durability: 'memory' }).set('small', 1));
   });
 
   it("runs a worker's commands before the backlog of adds in its own client", async () => {

@@ -52,7 +52,7 @@ describe('a client that wakes after its session has ended', () => {
           queue.enqueue('a', PROMPT),
           queue.enqueue('b', PROMPT),
           queue.size(PROMPT),
-          client.cache().set('key', 1, PROMPT),
+          client.cache({ durability: 'memory' }).set('key', 1, PROMPT),
           client.lock('report').acquire(PROMPT),
         ]),
       );

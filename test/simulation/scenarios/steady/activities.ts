@@ -49,7 +49,7 @@ async function holdEverything(client: Cluster, { name, peer, sleep }: ActivityCo
   await client.semaphore(FOREVER).acquire();
   await client.election(`${name}:election`).campaign(name);
   await client.cache().register(`${FOREVER}:${name}`, 1);
-  await client.nearCache().set(name, 1, { expire_ms: KEEP_MS });
+  await client.nearCache({ durability: 'memory' }).set(name, 1, { expire_ms: KEEP_MS });
   await client.cache().watchPrefix(name).ready;
   await client.queue('jobs').listen(ignore);
   await client.queue(name).produceMany([1, 2], { group: name, backoff_ms: 10 });
@@ -285,7 +285,7 @@ const QUEUES: Record<string, Activity> = {
 
 const KEYS: Record<string, Activity> = {
   async keys({ client, peer, name }) {
-    const cache = client.cache();
+    const cache = client.cache({ durability: 'memory' });
     await cache.set(`${FOREVER}:${name}`, 1);
     await peer.cache().update(`${FOREVER}:${name}`, () => 2, { durability: 'quorum' });
     await cache.delete(`${FOREVER}:${name}`);
@@ -314,7 +314,7 @@ const KEYS: Record<string, Activity> = {
   },
   async transactions({ client, peer, name }) {
     const key = `{jobs}${name}`;
-    await peer.nearCache().set(key, 1);
+    await peer.nearCache({ durability: 'memory' }).set(key, 1);
     await client.transaction(async (transaction) => {
       transaction.set(key, await transaction.get(key), { expire_ms: 1000 });
       transaction.produce('jobs', 1, { dedup: name });
@@ -366,7 +366,7 @@ export const SLOW_ACTIVITIES: Record<string, Activity> = {
   },
   /** The writes wait for the owner of the cache line, and are then served together. */
   async crowdedKey({ client, peer, name }) {
-    await peer.nearCache().set(name, 0, { expire_ms: KEEP_MS });
+    await peer.nearCache({ durability: 'memory' }).set(name, 0, { expire_ms: KEEP_MS });
     const write = (i: number) => client.command('line.write', [Buffer.of(i), KEEP_MS, null], { key: name });
     await Promise.all([...CROWD, ...CROWD].map(write));
   },

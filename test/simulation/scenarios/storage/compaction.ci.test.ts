@@ -51,10 +51,10 @@ describe('compaction', () => {
 
   it('frees the space of keys whose deletion is still only in memory', async () => {
     const keys = Array.from({ length: 50 }, (_, i) => `k${i}`);
-    for (const key of keys) await cluster.result(client.cache().set(key, BODY));
+    for (const key of keys) await cluster.result(client.cache({ durability: 'memory' }).set(key, BODY));
     await cluster.advance(7000);
     await cluster.result(client.queue('backlog').purge());
-    await cluster.result(Promise.all(keys.map((key) => client.cache().delete(key))));
+    await cluster.result(Promise.all(keys.map((key) => client.cache({ durability: 'memory' }).delete(key))));
     expect((await compact('n1')).after?.store).to.be.below(BACKLOG_BYTES / 10);
   });
 

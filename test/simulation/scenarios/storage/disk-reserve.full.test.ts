@@ -73,7 +73,7 @@ describe('the disk reserve', () => {
 
   it('refuses cache writes with memory durability in time, and resumes once the keys are deleted', async () => {
     await start(DISK_BYTES, DISK_BYTES, DISK_BYTES);
-    const cache = client.cache<Buffer>();
+    const cache = client.cache<Buffer>({ durability: 'memory' });
     const stored = await fill((n) => cache.set(`k${n}`, BODY));
     await cluster.advance(5000);
     for (const id of cluster.ids) expect(cluster.disk(id).faults.free_bytes, id).to.be.above(RESERVE_BYTES / 2);

@@ -86,7 +86,7 @@ describe('a full disk', () => {
   });
 
   it('allows cache reads and deletes on every node, but rejects cache writes', async () => {
-    const cache = client.cache<string>();
+    const cache = client.cache<string>({ durability: 'memory' });
     await cluster.until(() => client.members.every(({ connected }) => connected), STEP_TIMEOUT_MS);
     for (const key of ['a', 'b', 'c']) await cluster.result(cache.set(key, 'value', { node: 'n1' }));
     fillDisks(...cluster.ids);

@@ -37,7 +37,7 @@ describe('the queue share', () => {
   }
 
   const valueFor = (n: number) => Buffer.alloc(VALUE_BYTES, `${n} `);
-  const set = (n: number) => client.cache().set(`k${n}`, valueFor(n));
+  const set = (n: number) => client.cache({ durability: 'memory' }).set(`k${n}`, valueFor(n));
   const codeOf = (call: Promise<unknown>) =>
     call.then(
       () => 'ok',
@@ -118,7 +118,7 @@ describe('the queue share', () => {
     await start([DISK_BYTES, DISK_BYTES, DISK_BYTES]);
     const atNode = { node: 'n1' };
     for (let n = 0; n < WRITES_MAX; n++) await cluster.result(client.cache().get(`k${n}`, atNode));
-    await overfill((n) => client.cache().set(`k${n}`, valueFor(n), atNode), 50);
+    await overfill((n) => client.cache({ durability: 'memory' }).set(`k${n}`, valueFor(n), atNode), 50);
     await expectRoomForJobs();
   });
 
@@ -135,7 +135,7 @@ describe('the queue share', () => {
 
   it('lets existing keys change but not grow, until half of the share is used', async () => {
     await start([DISK_BYTES]);
-    const cache = client.cache();
+    const cache = client.cache({ durability: 'memory' });
     await cluster.result(cache.increment('hits'));
     await overfill(set);
     expect(await outcomeOf(set(0))).to.equal('ok');
@@ -166,7 +166,7 @@ describe('the queue share', () => {
 
   it('lets BullMQ queues exceed the key limit of a shard by an eighth', async () => {
     await start([1 << 30, 1 << 30, 1 << 30], 80);
-    expect(await overfill((n) => client.cache().set(`k${n}`, n), 1, 'KEY_LIMIT')).to.equal(80);
+    expect(await overfill((n) => client.cache({ durability: 'memory' }).set(`k${n}`, n), 1, 'KEY_LIMIT')).to.equal(80);
     await expectBullMQToWork();
     await expectLookalikesToFail('KEY_LIMIT');
     const addQueueKey = (n: number) => client.transaction((tx) => void tx.set(`{shop}mail:deduplication:${n}`, '1'));
