@@ -28,6 +28,7 @@ import { CACHE_MUTATIONS } from './definitions/cache/cache.js';
 import { CACHE_HOME_MUTATIONS } from './definitions/cache/cache-homes.js';
 import { CACHE_LOOKUP_MUTATIONS } from './definitions/cache/cache-lookups.js';
 import { CACHE_SHARED_ENTRY_MUTATIONS } from './definitions/cache/cache-shared-entries.js';
+import { DEFAULT_DURABILITY_MUTATIONS } from './definitions/cache/default-durability.js';
 import { EVICTION_MUTATIONS } from './definitions/cache/evictions.js';
 import { LOAD_MUTATIONS } from './definitions/cache/loads.js';
 import { TRANSACTION_MUTATIONS } from './definitions/cache/transactions.js';
@@ -116,6 +117,7 @@ export const MUTATIONS: readonly Mutation[] = [
   ...HEALTH_MUTATIONS,
   ...OVERLOAD_MUTATIONS,
   ...WEB_CACHE_MUTATIONS,
+  ...DEFAULT_DURABILITY_MUTATIONS,
   ...MOVE_MUTATIONS,
   ...QUEUE_SHARE_MUTATIONS,
 ];
