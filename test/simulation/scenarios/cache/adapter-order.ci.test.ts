@@ -7,6 +7,7 @@ import { ConcordRateLimitStore } from '../../../../protocol/client/adapters/expr
 import { ConcordSessionStore } from '../../../../protocol/client/adapters/express-session.js';
 import { ConcordKeyvStore } from '../../../../protocol/client/adapters/keyv.js';
 import type { StoreOptions } from '../../../../protocol/client/adapters/types.js';
+import type { CacheHandle } from '../../../../protocol/client/cache/cache-handle.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import type { ConcordError } from '../../../../protocol/errors.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
@@ -306,8 +307,8 @@ describe('a store', () => {
     });
 
   /** Counts the calls of a method of the client's cache. */
-  function countCalls(method: 'get' | 'set'): { count: number } {
-    const [cache, calls] = [client.cache(), { count: 0 }];
+  function countCalls(method: 'readForWrite' | 'set'): { count: number } {
+    const [cache, calls] = [client.cache() as CacheHandle<unknown>, { count: 0 }];
     const original = cache[method].bind(cache);
     const counting = (...args: [string, never]) => {
       calls.count++;
@@ -343,7 +344,7 @@ describe('a store', () => {
 
   it('does not read a counter to take back an increment that is in flight', async () => {
     const store = createCounters(client);
-    const reads = countCalls('get');
+    const reads = countCalls('readForWrite');
     await all(...Array.from({ length: 20 }, (_, i) => (i % 2 === 0 ? store.increment('a') : store.decrement('a'))));
     expect(reads.count).to.equal(0);
   });
@@ -351,7 +352,7 @@ describe('a store', () => {
   it('runs consecutive decrements of a counter concurrently, and stops at 0', async () => {
     const store = createCounters(client);
     await all(store.increment('a'));
-    const reads = countCalls('get');
+    const reads = countCalls('readForWrite');
     const calls = [1, 2, 3].map(() => store.decrement('a'));
     expect(reads.count).to.equal(3);
     expect((await all(...calls, store.increment('a'))).at(-1)).to.include({ totalHits: 1 });

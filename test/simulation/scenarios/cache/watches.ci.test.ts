@@ -68,7 +68,7 @@ describe('watches', () => {
     await run(watch.ready);
     const near = watcher.nearCache();
     expect(await run(cache.set('k', 1))).to.include({ durability: 'quorum' });
-    expect([await run(near.get('k')), (await run(cache.entry('k')))?.state]).to.deep.equal([1, 'S']);
+    expect([await run(near.get('k')), (await run(cache.entry('k', { node: 'n1' })))?.state]).to.deep.equal([1, 'S']);
     const conflict = await expectFailure(cluster, cache.cas('k', 0, 2));
     expect([conflict.code, conflict.details['value']]).to.deep.equal(['CONFLICT', 1]);
     await run(Promise.all([2, 3, 4].map((value) => cache.set('k', value))));
