@@ -77,10 +77,13 @@ describe('misplaced arguments', () => {
     expect(await captureWarnings(() => names.check(payload))).to.have.length(1);
   });
 
+  it('rejects a name where cache() takes its options', () => {
+    expect(() => call(client, 'cache', 'users')).to.throw('options must be an object, got "users"');
+  });
+
   it('warns once about an argument that a call has no parameter for', async () => {
     const worker = queue.work(() => {}, { signals: false });
     const calls: Record<string, () => unknown> = {
-      'cluster.cache': () => call(client, 'cache', 'users'),
       'cluster.queue': () => call(client, 'queue', 'mail', 'redis://host'),
       'cluster.lock': () => call(client, 'lock', 'a', () => {}),
       'cluster.semaphore': () => call(client, 'semaphore', 'a', 5),
