@@ -239,7 +239,7 @@ class Model:
             if value is not None and (len(value) > row.saved or self.mistake == 'older-after-save'):
                 row = self.store(row, value, 'owner')
             if keep == 'X':
-                link = s.links[session - 1]._replace(flushed=(grant, len(value), backup))
+                link = s.links[session - 1]._replace(flushed=(grant, len(value or ()), backup))
                 return s._replace(row=row._replace(backup=backup), links=with_(s.links, session - 1, link))
             holders = row.holders if keep == 'S' else tuple(h for h in row.holders if h != mine[0])
             return self.serve(s._replace(row=row._replace(holders=holders, exclusive=False, backup=0, saved=0)))
@@ -336,7 +336,7 @@ class Model:
             if news and cache.line != 'X':
                 yield f'{i} asks to own', True, to(cache._replace(asked='X'), ('ask', 'X', self.backup_for(s, i)))
             if cache.line == 'I' and s.left.reads:
-                yield f'{i} asks to read', False, to(cache._replace(asked='S'), ('ask', 'S', 0) if is_near else ('ask', 'E', self.backup_for(s, i)),
+                yield f'{i} asks to read', False, to(cache._replace(asked='S'), ('ask', 'S' if is_near else 'E', 0),
                                                      left=s.left._replace(reads=s.left.reads - 1))
         # Write: into its own memory, and a record of the whole line to the backup.
         if self.is_serving(cache) and cache.line == 'X':
@@ -346,7 +346,12 @@ class Model:
                 if cache.backup:
                     records = tuple(sorted(records + ((cache.session, cache.backup, value),)))
                 clients = with_(s.clients, k, client._replace(done=True))
-                yield f'{i} does write {client.started} of client {k}', True, to(cache._replace(value=value), records=records, clients=clients)
+                # The first write of a line without a backup names one, by a flush without a value.
+                is_unnamed = not cache.backup and not cache.flushing and len(cache.value) == cache.flushed
+                backup = self.backup_for(s, i) if is_unnamed else 0
+                naming = ('give', cache.grant, 'X', None, backup) if backup else None
+                changed = cache._replace(value=value, flushing=cache.flushing or bool(backup))
+                yield f'{i} does write {client.started} of client {k}', True, to(changed, naming, records=records, clients=clients)
         # Tell a write once it is safe. That backups refuse what they could not answer for makes this right without a look at the clock. Only where owner and
         # backup fail together, a writer may be told of what others have seen to be lost: that is left out here.
         if cache.sure or not self.run.together:
@@ -391,10 +396,12 @@ class Model:
             yield f'{i} hears grant {grant}', True, heard(got, grant=())
         if link.flushed:
             grant, length, backup = link.flushed
-            got = cache
+            got, records = cache, s.records
             if grant == cache.grant and cache.line == 'X':
-                got = cache._replace(flushed=length, backup=backup, flushing=False)
-            yield f'{i} hears that it is flushed', True, heard(got, flushed=())
+                got = cache._replace(flushed=length or cache.flushed, backup=backup, flushing=False)
+                if not length:
+                    records = tuple(sorted(records + ((cache.session, backup, cache.value),)))
+            yield f'{i} hears that it is flushed', True, heard(got, flushed=())._replace(records=records)
         for recall in link.recalls:
             # About a grant that is still on its way: remembered. About one that was given back: no matter.
             got = cache._replace(recall=max(cache.recall, recall)) if cache.asked or recall[0] == cache.grant else cache
