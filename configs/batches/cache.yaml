@@ -1,20 +1,20 @@
 # Cache coherence: two nodes read and write the same key, and neither returns a stale value. After each step, `line`
-# shows the state of the key on each node: M (modified: the newest value), E (exclusive: the only copy), S (shared: one
-# of several copies) or I (invalid: the next read fetches the key again).
+# shows the state of the key on each node: M (modified: not yet in the Raft log), E (exclusive: the only copy),
+# S (shared: one of several copies) or I (invalid: the next read fetches the key again).
 version: 1
 name: cache
 temp: true
 
 steps:
-  # The caches have just started. Wait until n1 has a backup replica for its writes.
+  # The caches have just started. Wait until n1 has a backup replica for its `memory` writes.
   - run: cache @n1
     within: 10s
     expect: { field: result.0.backup, match: "/^n[23]$/" }
 
-  # n1 writes. The value is in memory on n1 and on its backup replica, and reaches the Raft log a few seconds later.
+  # n1 writes. The value is durable in the Raft log, and n1 then has the only cached copy.
   - write city Balikpapan @n1
   - run: line city
-    expect: { field: result.states, equals: { n1: M } }
+    expect: { field: result.states, equals: { n1: E } }
 
   # n1 reads its own copy: a cache hit.
   - run: read city --full @n1
@@ -32,8 +32,9 @@ steps:
   - run: line city
     expect: { field: result.states, equals: { n1: S, n2: S } }
 
-  # n1 writes again, which invalidates the copy on n2.
-  - write city Samarinda @n1
+  # n1 writes again, which invalidates the copy on n2. With `memory` durability, the value is in memory on n1 and on its
+  # backup replica, and reaches the Raft log a few seconds later.
+  - write city Samarinda --durability memory @n1
   - run: line city
     expect: { field: result.states, equals: { n1: M, n2: I } }
 
