@@ -98,7 +98,9 @@ describe('the CLI on a terminal or pipe', function () {
     await waitFor(async () => (await other.cache().get('ordered')) === 1);
     terminal.resumeOutput();
     expect(await terminal.exited).to.equal(0);
-    expect(terminal.rawOutput).to.match(/ ms\r\nconcord> 1\r\n.* ms {2}cache (hit|miss): .*\r\nconcord> /);
+    expect(terminal.rawOutput).to.match(
+      / ms {2}written to disk.*\r\nconcord> 1\r\n.* ms {2}cache (hit|miss): .*\r\nconcord> /,
+    );
   });
 
   it('ends a command on SIGTERM while its pipe is full', async () => {

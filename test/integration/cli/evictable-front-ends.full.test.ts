@@ -39,9 +39,10 @@ describe('the option `evictable`', function () {
       await cli('write', 'a', '1', '--evictable');
       await cli('cas', 'b', 'null', '1', '--evictable');
       await cli('increment', 'c', '--evictable');
+      await cli('write', 'in-memory', '1', '--evictable', '--durability', 'memory');
       await cli('transaction', '{set: [{key: "d", value: 1, evictable: true}]}');
     });
-    expect(count).to.equal(4);
+    expect(count).to.equal(5);
     const [row] = await cli('cache');
     expect(row.evictable_bytes).to.be.within(1, row.budget_bytes);
     expect(row.evicted).to.equal(0);

@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { ConcordSessionStore } from '../../../protocol/client/adapters/express-session.js';
 import { ConcordKeyvStore } from '../../../protocol/client/adapters/keyv.js';
-import type { Cluster } from '../../../protocol/client/types.js';
+import type { Cluster, Durability } from '../../../protocol/client/types.js';
 import { executeLine } from '../../../tui/commands/runtime/execute.js';
 import { OwnLocks } from '../../../tui/connection/own-locks.js';
 import { TargetSelection } from '../../../tui/connection/selection.js';
@@ -40,27 +40,28 @@ describe('a load of getOrSet()', function () {
     expect(await executeLine(line, context, new AbortController().signal)).to.include({ error: null, found: false });
   }
 
-  const keyv = (prefix: string) => new ConcordKeyvStore(client, { prefix });
-  const sessions = (prefix: string) => new ConcordSessionStore(client, { prefix });
+  let durability: Durability;
+  const keyv = (prefix: string) => new ConcordKeyvStore(client, { prefix, durability });
+  const sessions = (prefix: string) => new ConcordSessionStore(client, { prefix, durability });
 
   const DELETIONS: Record<string, (key: string, prefix: string) => Promise<unknown>> = {
-    'delete()': (key) => client.cache().delete(key),
-    'delete() with quorum durability': (key) => client.cache().delete(key, { durability: 'quorum' }),
-    'delete() with a node': (key) => client.cache().delete(key, { node: 'n1' }),
-    'delete() with `ifVersion: 0`': (key) => client.cache().delete(key, { ifVersion: 0 }),
-    'delete() of the loading client': (key) => loader.cache().delete(key),
-    'deleteMany()': (key) => client.cache().deleteMany([key, 'other']),
-    "a near cache's delete()": (key) => client.nearCache().delete(key),
-    "a near cache's deleteMany()": (key) => client.nearCache().deleteMany([key]),
+    'delete()': (key) => client.cache().delete(key, { durability }),
+    'delete() with a node': (key) => client.cache().delete(key, { node: 'n1', durability }),
+    'delete() with `ifVersion: 0`': (key) => client.cache().delete(key, { ifVersion: 0, durability }),
+    'delete() of the loading client': (key) => loader.cache().delete(key, { durability }),
+    'deleteMany()': (key) => client.cache().deleteMany([key, 'other'], { durability }),
+    "a near cache's delete()": (key) => client.nearCache().delete(key, { durability }),
+    "a near cache's deleteMany()": (key) => client.nearCache().deleteMany([key], { durability }),
     async 'the deletion of the keys that are listed with `includeLoading`'(_, prefix) {
-      for await (const key of client.cache().keys(prefix, { includeLoading: true })) await client.cache().delete(key);
+      for await (const key of client.cache().keys(prefix, { includeLoading: true }))
+        await client.cache().delete(key, { durability });
     },
     'a transaction': (key) => client.transaction({ delete: [key] }),
-    'the command `del`': (key) => runCommand(`del ${key}`),
-    'the command `del --if-version 0`': (key) => runCommand(`del ${key} --if-version 0`),
-    'an HTTP DELETE': (key) => gateway.call(`DELETE /keys/${key}`),
+    'the command `del`': (key) => runCommand(`del ${key} --durability ${durability}`),
+    'the command `del --if-version 0`': (key) => runCommand(`del ${key} --if-version 0 --durability ${durability}`),
+    'an HTTP DELETE': (key) => gateway.call(`DELETE /keys/${key}?durability=${durability}`),
     'an HTTP DELETE with If-None-Match': (key) =>
-      gateway.call(`DELETE /keys/${key}`, undefined, { 'if-none-match': '"7"' }),
+      gateway.call(`DELETE /keys/${key}?durability=${durability}`, undefined, { 'if-none-match': '"7"' }),
     "Keyv's delete()": async (_, prefix) => expect(await keyv(prefix).delete('k')).to.equal(false),
     "Keyv's deleteMany()": (_, prefix) => keyv(prefix).deleteMany(['k']),
     "Keyv's clear()": (_, prefix) => keyv(prefix).clear(),
@@ -80,11 +81,13 @@ describe('a load of getOrSet()', function () {
     return await client.cache().get(key);
   }
 
-  for (const [i, [name, remove]] of Object.entries(DELETIONS).entries())
-    it(`is not stored after ${name}`, async () => {
-      const prefix = `p${i}:`;
-      expect(await storedAfter(keyOf(prefix), () => remove(keyOf(prefix), prefix))).to.equal(undefined);
-    });
+  for (const level of ['quorum', 'memory'] as const)
+    for (const [i, [name, remove]] of Object.entries(DELETIONS).entries())
+      it(`is not stored after ${name}, with ${level} durability`, async () => {
+        durability = level;
+        const prefix = `${level}${i}:`;
+        expect(await storedAfter(keyOf(prefix), () => remove(keyOf(prefix), prefix))).to.equal(undefined);
+      });
 
   it('is stored after a listing, which omits its key by default', async () => {
     const list = async () => {
