@@ -11,8 +11,8 @@ steps:
     within: 10s
     expect: { field: result.0.backup, match: "/^n[23]$/" }
 
-  # n1 writes. The value is durable in the Raft log, and n1 then has the only cached copy.
-  - write city Balikpapan @n1
+  # A default write is durable in the Raft log. The client's first node, n1, then fetches the only cached copy.
+  - write city Balikpapan
   - run: line city
     expect: { field: result.states, equals: { n1: E } }
 
