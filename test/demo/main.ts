@@ -12,7 +12,7 @@ import { FAILOVER_COMMAND, readTourCommands, TOUR_SIZE, Tour } from './tour.js';
 const OUTPUT_PATH = '.github/failover.svg';
 const MAX_BYTES = 200_000;
 const SAMPLE_INTERVAL_MS = 80;
-const KEYSTROKE_MS = 45;
+const KEYSTROKE_MS = 30;
 /** The time for the viewer to read a screen, after the screen has appeared. */
 const READING_MS = { command: 1500, failover: 3000, end: 4000 };
 
