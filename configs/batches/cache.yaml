@@ -11,9 +11,14 @@ steps:
     within: 10s
     expect: { field: result.0.backup, match: "/^n[23]$/" }
 
-  # A default write is durable in the Raft log. The client's first node, n1, then fetches the only cached copy.
-  - write city Balikpapan
+  # n1 writes with `memory` durability. The value is in memory on n1 and on its backup replica.
+  - write city Balikpapan --durability memory @n1
   - run: line city
+    expect: { field: result.states, equals: { n1: M } }
+
+  # A few seconds later, n1 flushes the value to the Raft log, and keeps the only copy.
+  - run: line city
+    within: 30s
     expect: { field: result.states, equals: { n1: E } }
 
   # n1 reads its own copy: a cache hit.
@@ -32,8 +37,7 @@ steps:
   - run: line city
     expect: { field: result.states, equals: { n1: S, n2: S } }
 
-  # n1 writes again, which invalidates the copy on n2. With `memory` durability, the value is in memory on n1 and on its
-  # backup replica, and reaches the Raft log a few seconds later.
+  # n1 writes again, which invalidates the copy on n2.
   - write city Samarinda --durability memory @n1
   - run: line city
     expect: { field: result.states, equals: { n1: M, n2: I } }
@@ -59,3 +63,7 @@ steps:
         - { field: result.0.hits, equals: 0 }
         - { field: result.0.misses, equals: 2 }
         - { field: result.0.invalidations, equals: 1 }
+
+  # A write with the default durability is in the Raft log when it is acknowledged, so its state is never M.
+  - run: write city Bontang
+    expect: { field: result.state, equals: E }
