@@ -10,6 +10,7 @@ import type { CommandContext } from '../../connection/command-call.js';
 import { OwnLocks } from '../../connection/own-locks.js';
 import { TargetSelection } from '../../connection/selection.js';
 import type { Supervisor } from '../../supervisor/types.js';
+import { compareNames } from '../../syntax/names.js';
 import type { BatchTarget } from './batch.js';
 import { createKillableEnv } from './killable-env.js';
 
@@ -120,7 +121,8 @@ export class BatchSessions {
   async #connect(client: string, env: Env): Promise<Cluster> {
     const sharedClient = await this.handle.context.cluster();
     const { cluster, clientId, follow, timeout } = this.#options;
-    const nodes = sharedClient.members.map((member) => member.address);
+    // Members are listed in order of discovery, but a step without a node must use the same cache in every run.
+    const nodes = [...sharedClient.members].sort((a, b) => compareNames(a.id, b.id)).map(({ address }) => address);
     const ttl_ms = this.#getTtl(client);
     const connected = await connect({
       nodes,
