@@ -4,6 +4,7 @@
  */
 
 import { DurationHistogram, Histogram } from '../../protocol/util/histogram.js';
+import { RULES_V3, rowsVersionOf } from '../engine/rules.js';
 import type { CheckpointView } from '../engine/tables/checkpoint-view.js';
 import { occupiedBytes, type StateStore, type StoreTransaction } from '../environment/state-store.js';
 import type { GroupId } from '../raft/types.js';
@@ -381,6 +382,7 @@ export class Checkpoints {
     // In a fixed order, the first groups could be due again before the last ones have had their turn.
     const begunAt = ({ raft }: Replica) => (this.#lastBegun.get(raft.id) ?? this.#startupBaseline).at;
     for (const replica of [...this.#host.replicas()].sort((a, b) => begunAt(a) - begunAt(b))) {
+      if (this.#hasUnflushedSwitch(replica) && this.#canBegin(replica)) return replica;
       const { id } = replica.raft;
       const begun = this.#lastBegun.get(id) ?? this.#startupBaseline;
       const replayBytes = replica.appliedBytes - begun.applied;
@@ -411,6 +413,12 @@ export class Checkpoints {
     // Recheck all groups next time: a blocked group may be ready by then, and the dirtiest will have fewer dirty rows.
     this.#byteCountsByGroup.clear();
     return dirtiest;
+  }
+
+  /** True if the group's newest checkpoint precedes its rules switch, so that a restart would replay on older rules. */
+  #hasUnflushedSwitch({ raft, machine }: Replica): boolean {
+    const { version } = machine.rules;
+    return version > RULES_V3 && (this.latestOf(raft.id)?.rows ?? 0) < rowsVersionOf(version);
   }
 
   /** True if an active group would replay too much, `elapsed_ms` after its last checkpoint began. */

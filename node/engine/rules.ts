@@ -28,6 +28,11 @@ export const RULES_V9 = 9;
 
 const RULES_ROW_KEY = 0;
 
+/** Each rules version has its own row format version, so that no release opens a state whose rules it lacks. */
+export function rowsVersionOf(rulesVersion: number): number {
+  return rulesVersion + 1;
+}
+
 export class StateMachineRules {
   /** The log entry format version whose state machine behaviour is active. */
   version = RULES_V3;
@@ -37,9 +42,8 @@ export class StateMachineRules {
     const rules = this;
     this.#table = tables.open('rules', numberKey, {
       ...numberRow,
-      // Each rules version has its own row format version, so that no release opens a state whose rules it lacks.
       get since() {
-        return rules.version + 1;
+        return rowsVersionOf(rules.version);
       },
     });
     // A service can have an instance of its own, which shares the table.

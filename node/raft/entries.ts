@@ -40,7 +40,16 @@ export function advanceCommit(s: RaftState, index: number): void {
   }
   s.commit = index;
   s.knownCommit = Math.max(s.knownCommit, index);
-  for (const read of s.reads) if (read.index < 0 && s.commit >= s.termStartIndex) read.index = s.commit;
+  assignReadIndexes(s);
+}
+
+/** Returns the index for a read, or -1 until the leader has committed an entry in its term and holds no reads. */
+export function readIndexOf(s: RaftState): number {
+  return s.commit >= s.termStartIndex && !s.holdsReads ? s.commit : -1;
+}
+
+export function assignReadIndexes(s: RaftState): void {
+  for (const read of s.reads) if (read.index < 0) read.index = readIndexOf(s);
 }
 
 /**

@@ -25,7 +25,7 @@ import { onLinkDown, onLinkUp } from './links.js';
 import { advanceMembership, informRemovedNode, setTargetMembers } from './membership.js';
 import { isQuorum, isVoter } from './quorum.js';
 import type { LogStart, RaftLogView } from './raft-log.js';
-import { confirmReads, onReadIndex, onReadIndexReply, requestReadIndex } from './reads.js';
+import { confirmReads, holdReads, onReadIndex, onReadIndexReply, requestReadIndex } from './reads.js';
 import { checkRepairComplete, endRepair, enterRepairTerm } from './repair.js';
 import {
   appendAsLeader,
@@ -156,6 +156,11 @@ export class RaftGroup {
   /** Requests a read index. The result appears in the outbox under `context`, which must be unique per attempt. */
   requestReadIndex(context: number, round: number, now: number, isUrgent = true): void {
     requestReadIndex(this.#beginEvent(now), '', context, round, isUrgent);
+  }
+
+  /** While `isHeld`, the leader's and the followers' new reads wait. Their read index is the commit index at the end. */
+  holdReads(isHeld: boolean, now: number): void {
+    if (isHeld !== this.#state.holdsReads) holdReads(this.#beginEvent(now), isHeld);
   }
 
   /** True if neither this node's disk nor that of `to` is slow, so a transfer would delay commands only briefly. */

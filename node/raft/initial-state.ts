@@ -129,6 +129,7 @@ export function createRaftState(options: RaftGroupOptions): RaftState {
     uncommittedBytes: 0,
     quorumCheckAt: 0,
     reads: [],
+    holdsReads: false,
     isHardStateDirty: false,
     hardStateSequence: 0,
     durableTerm: hardState.term,

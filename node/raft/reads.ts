@@ -1,5 +1,6 @@
 /** Linearizable reads by ReadIndex (thesis 6.4). The leader's heartbeat rounds confirm reads in batches. */
 
+import { assignReadIndexes, readIndexOf } from './entries.js';
 import { quorumValue } from './quorum.js';
 import { acceptRepairTarget, checkRepairComplete } from './repair.js';
 import { replicateNow } from './replication.js';
@@ -11,7 +12,7 @@ import type { NodeId, ReadIndex, ReadIndexReply } from './types.js';
  * sent after the read arrived can confirm it. A non-urgent read waits for the next regular round.
  */
 export function requestReadIndex(s: RaftState, from: NodeId, context: number, round: number, isUrgent = true): void {
-  const read: UnconfirmedRead = { from, context, index: s.commit >= s.termStartIndex ? s.commit : -1, round, isUrgent };
+  const read: UnconfirmedRead = { from, context, index: readIndexOf(s), round, isUrgent };
   if (s.role === 'leader' && !s.transfer?.isTimeoutNowSent && s.reads.length < s.settings.reads_max) {
     s.reads.push(read);
     confirmReads(s);
@@ -62,6 +63,12 @@ export function confirmReads(s: RaftState): void {
   const firstUnconfirmed = s.reads.findIndex((read) => read.round > round || read.index < 0);
   const confirmed = s.reads.splice(0, firstUnconfirmed < 0 ? s.reads.length : firstUnconfirmed);
   for (const read of confirmed) completeRead(s, read, false);
+}
+
+export function holdReads(s: RaftState, isHeld: boolean): void {
+  s.holdsReads = isHeld;
+  assignReadIndexes(s);
+  confirmReads(s);
 }
 
 /** Drops the reads of a disconnected peer, because after a restart it may reuse their request IDs. */

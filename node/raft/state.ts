@@ -67,7 +67,7 @@ export interface UnconfirmedRead {
   /** The requesting node, or '' for a local read. */
   readonly from: NodeId;
   readonly context: number;
-  /** The commit index when the read arrived, or -1 until the leader has committed an entry in its term. */
+  /** The commit index when the read arrived, or -1 until the leader can assign one (see `readIndexOf`). */
   index: number;
   /** The first heartbeat round sent after the read arrived. Replies to that round confirm the read. */
   readonly round: number;
@@ -202,6 +202,8 @@ export interface RaftState {
   uncommittedBytes: number;
   quorumCheckAt: number;
   reads: UnconfirmedRead[];
+  /** While true, new reads get no read index. */
+  holdsReads: boolean;
 
   // Storage state.
   /** True if the term or vote has changed since the last disk write began. */

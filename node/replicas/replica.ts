@@ -383,6 +383,7 @@ export class Replica {
    * With `isRoundOpen`, commands wait for a later call (see `ProposalRound`). Returns true if entries were proposed.
    */
   flush(now: number, isRoundOpen = false): boolean {
+    this.#holdReadsForSwitch(now);
     this.reads.requestIndex();
     this.isWaitingForRound = isRoundOpen && this.#proposalQueue.length > 0;
     if (this.#proposalQueue.length === 0) {
@@ -546,6 +547,7 @@ export class Replica {
     this.backlog.onApplied(this.#applied, now);
     if (this.#stopInfo !== null && this.#applied === this.#replayToIndex) this.deferApply();
     if (!this.suspended) this.reads.release(this.#applied);
+    this.#holdReadsForSwitch(now);
     return this.#canApply();
   }
 
@@ -735,6 +737,7 @@ export class Replica {
   #computeNextTick(): number {
     const machine = this.#machine;
     const { wall, uncertainty_ms, time } = this.#sampleClock();
+    if (this.#isSwitchDue()) return time;
     // A timestamp entry is needed immediately in two cases. Until the first one, deadlines do not count outages. After
     // the clocks were set, deadlines follow the jump until an entry records it.
     const needsTimestamp = machine.timeline.hasTimestamp
@@ -789,13 +792,24 @@ export class Replica {
   #timestampForBatch(isTickDue: boolean): ClockReading | undefined {
     if (!this.raft.isLeader) return undefined;
     const reading = this.#sampleClock();
-    // The timestamp entry also switches the Raft group to the newest rules version.
-    const rules = this.#machine.rules.version;
-    const isSwitchDue = rules < NEWEST_ENTRY_VERSION && rules < (this.#newestSupportedRules() ?? 0);
-    if (!isTickDue && !isSwitchDue && !this.#timestamps.isEntryNeeded(reading)) return undefined;
+    if (!isTickDue && !this.#isSwitchDue() && !this.#timestamps.isEntryNeeded(reading)) return undefined;
     if (this.findOutdatedMember(TIMESTAMPS_VERSION) === '') return reading;
     this.#timestamps.onEntryOmitted();
     return undefined;
+  }
+
+  /** Returns true if all members support newer rules. The next timestamp entry switches the Raft group to them. */
+  #isSwitchDue(): boolean {
+    const rules = this.#machine.rules.version;
+    return rules < NEWEST_ENTRY_VERSION && rules < (this.#newestSupportedRules() ?? 0);
+  }
+
+  /**
+   * Keeps all replicas from serving a read on rules that are about to be replaced. Only the leader decides, because a
+   * follower cannot know whether its leader will propose the switch.
+   */
+  #holdReadsForSwitch(now: number): void {
+    this.raft.holdReads(this.raft.isLeader && this.#stopInfo === null && this.#isSwitchDue(), now);
   }
 
   #newestSupportedRules(): number | undefined {

@@ -540,6 +540,8 @@ export class Subsystems {
         handlers.saveIdentity(identity, () => {
           onSaved();
           this.groupCommit.releaseDeferredReport();
+          // The removal of an outdated member lets idle leaders switch their rules.
+          groups.markAllDue();
         }),
       onRejection: (peer, { code, message }) => handlers.event('peer refused', { peer, code, message }),
       onUnreachable: (peer, failure) => handlers.event('peer unreachable', { peer, ...failure }),
