@@ -2,8 +2,8 @@
 
 import { type CacheHistory, STATE_CHANGES } from '../../protocol/coherence/history.js';
 import { LIMITS } from '../../protocol/limits.js';
+import { countSpareVoters, voterSetsOf } from '../../protocol/schema/failure-tolerance.js';
 import { describeWait } from '../../protocol/schema/latency-breakdown.js';
-import { majorityOf } from '../../protocol/schema/primitives/replication.js';
 import type { Histogram } from '../../protocol/util/histogram.js';
 import { dirtyBytesMax, ENTRY_BATCHES_MAX } from '../checkpoints/checkpoints.js';
 import { MESSAGE_BODY_MEMORY_FRACTION } from '../checkpoints/state-storage.js';
@@ -27,6 +27,7 @@ import { usageOf } from './limit-usage.js';
 import { addLockMetrics } from './lock-metrics.js';
 import { MetricsRegistry } from './metrics.js';
 import type { StatusSources } from './node-status.js';
+import { previousVotersField } from './node-status.js';
 import { addPerQueueMetrics, addQueueMetrics } from './queue-metrics.js';
 import { addQuorumMetrics } from './quorum-metrics.js';
 
@@ -178,7 +179,8 @@ function addReplicaMetrics(
   metrics.addWithLimit('log_cache_bytes', labels, settings.log_cache_bytes_max, () => raft.log.cachedBytes);
 }
 
-function failureTolerance({ raft }: Replica, { network, options, stateStorage, now }: MetricSources): number {
+function failureTolerance(replica: Replica, { network, options, stateStorage, now }: MetricSources): number {
+  const { raft } = replica;
   const { gossip } = network.members;
   const { voters } = raft.view().configuration;
   // A paused or partitioned node keeps its connections open, so only the leader notices that it is unresponsive.
@@ -189,7 +191,7 @@ function failureTolerance({ raft }: Replica, { network, options, stateStorage, n
     id === options.id
       ? !gossip.isBehind && !stateStorage.isInstalling(raft.id)
       : isReachable(id) && !gossip.isPeerBehind(id) && !resyncing.includes(id);
-  return voters.filter(makesProgress).length - majorityOf(voters.length);
+  return countSpareVoters(voterSetsOf({ voters, ...previousVotersField(replica) }), makesProgress);
 }
 
 function uncommittedBytes({ raft }: Replica): number {

@@ -191,7 +191,7 @@ export function buildNodeState(sources: StatusSources): NodeState {
 }
 
 /** The other replicas can still be in joint consensus until the entry that ends it is committed. */
-function previousVotersField({ raft }: Replica): Pick<GroupState, 'previous_voters'> {
+export function previousVotersField({ raft }: Replica): Pick<GroupState, 'previous_voters'> {
   const configurations = [raft.configuration, raft.configurationAt(Math.max(raft.commit, raft.log.start.index))];
   const joint = configurations.find(({ outgoing }) => outgoing.length > 0);
   return joint === undefined ? {} : { previous_voters: joint.outgoing };

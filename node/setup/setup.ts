@@ -17,10 +17,11 @@ import { ConcordError } from '../../protocol/errors.js';
 import { isDirectoryLocked } from '../../protocol/platform/directory-lock.js';
 import { invokingUserName } from '../../protocol/platform/os-user.js';
 import { realEnv } from '../../protocol/platform/real-env.js';
-import { assessFiles } from '../../protocol/schema/file-safety.js';
+import type { ClusterReports } from '../../protocol/schema/cluster-reports.js';
+import { computeQuorumMargins, computeTolerance } from '../../protocol/schema/failure-tolerance.js';
 import type { NodeState } from '../../protocol/schema/node-state.js';
 import type { ResultOf } from '../../protocol/schema/operations.js';
-import { NO_ZONES, REPLICAS_DEFAULT } from '../../protocol/schema/primitives/replication.js';
+import { REPLICAS_DEFAULT } from '../../protocol/schema/primitives/replication.js';
 import { decodeAsciiText } from '../../protocol/secrets/secret-text.js';
 import type { Credentials } from '../../protocol/tls/credentials.js';
 import { TlsNetwork } from '../../protocol/tls/network.js';
@@ -42,6 +43,8 @@ import { buildServiceUnit, hasSystemd, SERVICE_NAME, startService, UNIT_FILE, wr
 const NODE_START_TIMEOUT_MS = 60_000;
 /** Maximum wait for shard replicas to move to a node that has joined. */
 const REPLICATION_TIMEOUT_MS = 60_000;
+/** A member that does not report its status within this time counts as down. */
+const STATUS_TIMEOUT_MS = 2000;
 /** Maximum wait for an invitation on a machine that is already set up. A supervisor can leave standard input open. */
 const INVITATION_READ_TIMEOUT_MS = 2000;
 const POLL_INTERVAL_MS = 500;
@@ -225,7 +228,7 @@ async function completeJoin(config: NodeConfig, isFirst: boolean): Promise<strin
   return `✓ ${id} at ${address} is a member. ${await describeFaultTolerance(cluster)}`;
 }
 
-async function describeFaultTolerance(cluster: Cluster): Promise<string> {
+export async function describeFaultTolerance(cluster: Cluster): Promise<string> {
   const { replicas = REPLICAS_DEFAULT } = (await cluster.admin('status', {})).value as NodeState;
   if (replicas < 3)
     return `With a replication factor of ${replicas}, the cluster tolerates no node failure: see \`concord replicas\``;
@@ -243,8 +246,10 @@ async function waitForReplicas(cluster: Cluster): Promise<string> {
     const isReplicated = (value as ResultOf<'shard.map'>).every(
       ([, replicas, , , settled]) => settled && replicas.length > 2,
     );
-    if (isReplicated)
-      return (await hasSpareFileCopies(cluster))
+    const reports = await fetchReports(cluster);
+    // Waits only for the quorums, because the copies of files can take hours.
+    if (isReplicated && (computeQuorumMargins(reports).current?.nodes ?? 0) > 0)
+      return (computeTolerance(reports).node_failures_left ?? 0) > 0
         ? 'The cluster tolerates the failure of any one node'
         : 'The cluster tolerates no node failure until more nodes have its files: see `concord health`';
     await sleep(POLL_INTERVAL_MS);
@@ -252,12 +257,14 @@ async function waitForReplicas(cluster: Cluster): Promise<string> {
   return 'The cluster will tolerate the failure of any one node once its replicas and files are in place: see `concord status`';
 }
 
-/** Does not wait for the copies, which can take hours. False if the node has not counted them yet. */
-async function hasSpareFileCopies(cluster: Cluster): Promise<boolean> {
-  const { file_copies, members } = (await cluster.admin('status', {})).value as NodeState;
-  if (!file_copies?.census) return false;
-  const holders = members.map(({ id, connected }) => ({ id, isUp: connected, isReliable: true }));
-  return assessFiles(file_copies.census, holders, NO_ZONES).marginLeft.nodes > 0;
+async function fetchReports(cluster: Cluster): Promise<ClusterReports> {
+  const members = cluster.members.map(({ id }) =>
+    cluster.admin('status', {}, { node: id, timeout_ms: STATUS_TIMEOUT_MS }).then(
+      ({ value }) => ({ id, state: value as NodeState }),
+      () => ({ id, state: null }),
+    ),
+  );
+  return { groups: cluster.groups, members: await Promise.all(members) };
 }
 
 async function connectWhenJoined(credentials: Credentials, address: string): Promise<Cluster> {

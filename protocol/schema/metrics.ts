@@ -120,7 +120,7 @@ export const METRICS = {
   voters_to_spare: gauge(
     'members',
     ['group'],
-    'Number of additional voter failures that the Raft group can tolerate; negative if it has no quorum. The leader counts the voters that respond, and other nodes count those they are connected to. A voter does not count while its disk is stalled or full, or while it is catching up or resyncing.',
+    'Number of additional voter failures that the Raft group can tolerate; negative if it has no quorum. The leader counts the voters that respond, and other nodes count those they are connected to. A voter does not count while its disk is stalled or full, or while it is catching up or resyncing. During a change of voters, the group also needs a majority of its previous voters.',
   ),
   elections_started_total: counter(
     'elections',

@@ -59,15 +59,15 @@ export function decodeQuorumReport(value: unknown): QuorumReport {
   return { contacts, views };
 }
 
-/** A status covers only the node's own replicas, and omits the outgoing voters. */
+/** A status covers only the node's own replicas. */
 export function toQuorumReport({ members, faults, groups }: NodeState): QuorumReport {
   const peers = members.filter(({ connected }) => connected).map(({ id }) => id);
-  const views = Object.entries(groups).map(([group, { leader, last, voters }]) => ({
+  const views = Object.entries(groups).map(([group, { leader, last, voters, previous_voters = [] }]) => ({
     group,
     leader,
     last,
     voters: [...voters],
-    outgoing: [],
+    outgoing: previous_voters,
   }));
   return { contacts: omitCutPeers(peers, faults), views };
 }

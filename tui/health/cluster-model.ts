@@ -2,6 +2,7 @@
  * Derives from the nodes' status reports who reaches whom, and which Raft groups have a quorum and a working leader.
  * The TUI, the status commands and the gateway all read this model. Pure.
  */
+import { countSpareVoters, voterSetsOf } from '../../protocol/schema/failure-tolerance.js';
 import type { GroupState } from '../../protocol/schema/node-state.js';
 import { computeQuorumHealth, type QuorumHealth } from './quorum-health.js';
 import { type LinkReport, Reachability } from './reachability.js';
@@ -35,7 +36,6 @@ export interface GroupSummary extends QuorumHealth {
   readonly term: number;
   /** When the leader took over; null if that is unknown, as when only its followers have reported it. */
   readonly leaderSince: number | null;
-  readonly voters: number;
   /** The reporting voters that follow no leader, although the group has one. */
   readonly detached: readonly string[];
 }
@@ -94,7 +94,9 @@ function summarizeGroup(context: ModelContext, id: string, known: readonly NodeR
   const current = known.filter(({ node }) => running.get(node)?.presence === 'reporting');
   const replicaByNode = new Map(current.map(({ node, replica }) => [node, replica]));
   const witness = findNewestReplica(current.filter((other) => hasWorkingLeader(context, other, replicaByNode)));
-  const { voters = [], term = 0 } = (witness ?? findNewestReplica(current) ?? findNewestReplica(known))?.replica ?? {};
+  const newest = (witness ?? findNewestReplica(current) ?? findNewestReplica(known))?.replica;
+  const voterSets = voterSetsOf(newest);
+  const voters = [...new Set(voterSets.flat())];
   const leader = witness === undefined ? '' : leaderOf(witness);
   const leaderSince = witness?.node === leader ? (witness.replica.since ?? null) : null;
   const detached = voters.filter(
@@ -106,8 +108,8 @@ function summarizeGroup(context: ModelContext, id: string, known: readonly NodeR
     alive: running.get(voter)?.canWrite === true && (!detached.includes(voter) || network.isCut(voter, leader)),
     repairing: replicaByNode.get(voter)?.repairing === true,
   }));
-  const health = computeQuorumHealth(statuses, leader, (a, b) => network.isCut(a, b));
-  return { ...health, id, leader, term, leaderSince, voters: voters.length, detached };
+  const health = computeQuorumHealth(statuses, leader, (a, b) => network.isCut(a, b), voterSets);
+  return { ...health, id, leader, term: newest?.term ?? 0, leaderSince, detached };
 }
 
 /** Returns the most up-to-date replica: in the highest term, the leader or else the highest commit index. */
@@ -142,7 +144,7 @@ function hasWorkingLeader(
   const reached = voters.filter((voter) => !network.isCut(leader, voter));
   // A later term on the other side of a partition does not depose a leader that has a majority.
   const isDeposed = [leader, ...reached].some((id) => (replicaByNode.get(id)?.term ?? 0) > term);
-  return !isDeposed && network.reachesMajority(leader, voters);
+  return !isDeposed && countSpareVoters(voterSetsOf(witness.replica), (id) => !network.isCut(leader, id)) >= 0;
 }
 
 function hasLostLeader({ now }: ModelContext, replica: ReplicaReport | undefined, leaderSince: number | null): boolean {

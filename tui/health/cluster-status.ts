@@ -2,14 +2,18 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CallOptions, Cluster } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
-import type { GroupState, NodeState } from '../../protocol/schema/node-state.js';
-import type { ZoneLookup } from '../../protocol/schema/primitives/replication.js';
-import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import {
+  type ClusterReports,
+  diskFailureOf,
+  findLeader,
+  type MemberReport,
+} from '../../protocol/schema/cluster-reports.js';
+import type { NodeState } from '../../protocol/schema/node-state.js';
 import type { CommandCall } from '../connection/command-call.js';
 import type { LocalNode } from '../supervisor/types.js';
 import { compareNames } from '../syntax/names.js';
 import { buildClusterModel, type ClusterModel, type NodeReport } from './cluster-model.js';
-import { confirmsPeerUp, diskFailureOf } from './quorum-health.js';
+import { confirmsPeerUp } from './quorum-health.js';
 import { NODE_CONNECT_GRACE_MS } from './reachability.js';
 
 /** A node that does not respond within this time counts as down. A status request normally takes a few ms. */
@@ -23,28 +27,22 @@ const POLL_INTERVAL_MS = 100;
 /** Error codes that prove that the node is up, because the node itself sends them. */
 export const NODE_SENT_ERROR_CODES: ReadonlySet<string> = new Set(['INVALID', 'UNKNOWN_COMMAND', 'INTERNAL']);
 
-export interface MemberStatus {
-  readonly id: string;
+export interface MemberStatus extends MemberReport {
   readonly address: string;
   /** `up`, `down`, `paused` or `starting` (per the supervisor), or `unknown` if the status request threw. */
   readonly condition: string;
-  /** Set if the node is unreachable from this client, but other members exchange heartbeats with it. */
-  readonly isUpViaPeers?: true;
   /** Whether the node's process exists. Absent unless the node runs on this machine. */
   readonly hasProcess?: boolean;
   /** A specific remedy, shown instead of the generic advice if this member does not respond. */
   readonly advice?: string;
   /** Why the node's process ended, if its supervisor knows; otherwise ''. */
   readonly reason: string;
-  /** The state that the node reported; null if it did not respond. */
   readonly state: NodeState | null;
 }
 
-export interface ClusterStatus {
+export interface ClusterStatus extends ClusterReports {
   /** The cluster's name; '' if no node has reported it. */
   readonly cluster: string;
-  /** All Raft groups, including those that no node reported. */
-  readonly groups: readonly string[];
   readonly members: readonly MemberStatus[];
 }
 
@@ -88,11 +86,6 @@ export async function fetchStatusOnce(call: CommandCall, skipped: readonly strin
 
 export function unresponsiveMembers({ members }: ClusterStatus): string[] {
   return members.filter(({ state }) => state === null).map(({ id }) => id);
-}
-
-/** True if the member responded, or if other members report that it works. */
-export function isUp({ state, isUpViaPeers }: MemberStatus): boolean {
-  return state !== null || isUpViaPeers === true;
 }
 
 function isUpViaPeers({ members }: ClusterStatus, id: string): boolean {
@@ -190,13 +183,6 @@ function conditionOf(state: NodeState | null, local: LocalNode | undefined): str
   return local?.state === 'paused' || local?.state === 'starting' ? local.state : 'down';
 }
 
-export function replicasOf({ members }: ClusterStatus, group: string): { id: string; state: GroupState }[] {
-  return members.flatMap(({ id, state }) => {
-    const replica = state?.groups[group];
-    return replica === undefined ? [] : [{ id, state: replica }];
-  });
-}
-
 const modelByStatus = new WeakMap<ClusterStatus, ClusterModel>();
 
 export function modelOf(status: ClusterStatus): ClusterModel {
@@ -217,13 +203,6 @@ function toNodeReport({ id, state, isUpViaPeers }: MemberStatus): NodeReport {
   };
 }
 
-/** Finds the replica that claims to lead a Raft group in the highest term, even if it is cut off. */
-export function findLeader(status: ClusterStatus, group: string): { id: string; state: GroupState } | undefined {
-  return replicasOf(status, group)
-    .filter(({ state }) => state.role === 'leader')
-    .sort((a, b) => b.state.term - a.state.term)[0];
-}
-
 /** Returns the ID of a group's working leader, even if only its followers responded; otherwise null. */
 export function findLeaderId(status: ClusterStatus, group: string): string | null {
   return modelOf(status).groups.get(group)?.leader || null;
@@ -231,19 +210,6 @@ export function findLeaderId(status: ClusterStatus, group: string): string | nul
 
 export function disconnectedPeers(id: string, { members }: NodeState): string[] {
   return members.filter((member) => member.id !== id && !member.connected).map((member) => member.id);
-}
-
-/** Returns the replication factor (null if unreported) and zones, from the node with the newest cluster map. */
-export function clusterMapOf({ members }: ClusterStatus): {
-  readonly replicas: number | null;
-  readonly zoneOf: ZoneLookup;
-} {
-  const applied = (state: NodeState) => state.groups[COORDINATION_GROUP]?.applied ?? 0;
-  const [newest] = members
-    .flatMap(({ state }) => (state?.replicas === undefined ? [] : [state]))
-    .sort((a, b) => applied(b) - applied(a));
-  const zones = new Map(newest?.members.map(({ id, zone }) => [id, zone]));
-  return { replicas: newest?.replicas ?? null, zoneOf: (id) => zones.get(id) ?? '' };
 }
 
 export function adminQuery(request: string, argument: unknown): NodeQuery {

@@ -2,8 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { CallOptions } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
+import { findLeader } from '../../protocol/schema/cluster-reports.js';
 import type { CommandCall } from '../connection/command-call.js';
-import { fetchStatusOnce, findLeader } from './cluster-status.js';
+import { fetchStatusOnce } from './cluster-status.js';
 
 const POLL_INTERVAL_MS = 50;
 /** The timeout of the first read. It doubles after each failed read, because a leader can be slow. */

@@ -1,41 +1,13 @@
 /** Combines the nodes' reports on the copies of files, and describes the problems with them. Pure. */
-import { assessFiles, type FailureMargin, type FileSafety } from '../../protocol/schema/file-safety.js';
+
+import { fileSafetyOf } from '../../protocol/schema/cluster-reports.js';
+import type { FailureMargin } from '../../protocol/schema/file-safety.js';
 import type { FileAmount, LackingFiles, NodeState } from '../../protocol/schema/node-state.js';
-import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
 import { formatSize, pluralize } from '../format/format.js';
 import { advice, suggest, type Text } from '../syntax/advice.js';
 import { formatList, formatNames } from '../syntax/names.js';
-import { type ClusterStatus, isUp } from './cluster-status.js';
+import type { ClusterStatus } from './cluster-status.js';
 import type { HealthProblem } from './integrity-problems.js';
-
-export interface FileReport {
-  readonly id: string;
-  readonly isUp: boolean;
-  /** Null if the node does not respond. */
-  readonly state: (Pick<NodeState, 'groups'> & Partial<Pick<NodeState, 'file_copies' | 'members' | 'stall'>>) | null;
-}
-
-/** Returns null if no node counts the copies of files, as in releases up to 0.8.0. */
-export function assessFileReports(reports: readonly FileReport[]): FileSafety | null {
-  const states = reports.flatMap(({ state }) => (state?.file_copies === undefined ? [] : [state]));
-  if (states.length === 0) return null;
-  const applied = ({ groups }: Pick<NodeState, 'groups'>) => groups[COORDINATION_GROUP]?.applied ?? 0;
-  const [newest] = states.filter(({ file_copies }) => file_copies?.census).sort((a, b) => applied(b) - applied(a));
-  const members = (newest?.members ?? []).map(({ id, leaving }) => {
-    const { isUp: isNodeUp = false, state = null } = reports.find((report) => report.id === id) ?? {};
-    // A leaving member stays until others have its files, but only while it is up.
-    const isReliable = state?.file_copies?.confirmed !== false && (isNodeUp || !leaving);
-    return { id, isUp: isNodeUp && state?.stall == null, isReliable };
-  });
-  const zones = new Map(newest?.members?.map(({ id, zone }) => [id, zone]));
-  // Until a node has counted the copies, any file may have only one.
-  const census = newest?.file_copies?.census ?? { groups: [], unlisted: { copies: 1, domains: 1 } };
-  return assessFiles(census, members, (id) => zones.get(id) ?? '');
-}
-
-export function fileSafetyOf({ members }: ClusterStatus): FileSafety | null {
-  return assessFileReports(members.map((member) => ({ ...member, isUp: isUp(member) })));
-}
 
 /** Returns `58 files`, `1 file and 3 earlier versions`, or `3 earlier file versions`. */
 export function countFiles({ files, versions }: FileAmount): string {

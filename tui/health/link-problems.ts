@@ -2,14 +2,16 @@
  * Diagnoses unresponsive members and broken links between members. An unresponsive node may still be running, so the
  * advice to start or remove a node requires evidence that its process is gone. Pure.
  */
+
+import { isLeaving, isUp } from '../../protocol/schema/cluster-reports.js';
 import type { LinkFailure } from '../../protocol/schema/node-state.js';
 import { isCuttingFault } from '../../protocol/schema/quorum.js';
 import { advice, suggest, type Text } from '../syntax/advice.js';
 import { formatList, formatNames } from '../syntax/names.js';
-import { type ClusterStatus, disconnectedPeers, isUp, type MemberStatus, modelOf } from './cluster-status.js';
+import { type ClusterStatus, disconnectedPeers, type MemberStatus, modelOf } from './cluster-status.js';
 import type { HealthProblem } from './integrity-problems.js';
 import { describeLimitedShards, describeNetwork, listSides } from './partition-text.js';
-import { groupRows, isLeaving } from './status-rows.js';
+import { groupRows } from './status-rows.js';
 
 type LinkFailureCause = LinkFailure['cause'];
 

@@ -1,10 +1,11 @@
 /** Derives the problems that `health` and `status` report from the cluster status. */
 
+import { diskFailureOf, isUp, replicasOf } from '../../protocol/schema/cluster-reports.js';
+import { computeQuorumMargins } from '../../protocol/schema/failure-tolerance.js';
 import { formatAge, formatDuration } from '../format/format.js';
 import { advice, DEFAULT_PLACE, suggest, type Text } from '../syntax/advice.js';
 import { formatNames } from '../syntax/names.js';
-import { type ClusterStatus, isUp, type MemberStatus, modelOf, replicasOf } from './cluster-status.js';
-import { computeQuorumMargins } from './failure-tolerance.js';
+import { type ClusterStatus, type MemberStatus, modelOf } from './cluster-status.js';
 import { describeFaults, describeRepair } from './fault-text.js';
 import { fileProblems } from './file-copies.js';
 import { type HealthProblem, integrityProblems } from './integrity-problems.js';
@@ -17,7 +18,6 @@ import {
   uncheckedGroupProblems,
   uncheckedGroups,
 } from './link-problems.js';
-import { diskFailureOf } from './quorum-health.js';
 import { describeRisk, type FragileGroup } from './risk.js';
 import { snapshotProblems } from './snapshot-problems.js';
 import { groupRows } from './status-rows.js';

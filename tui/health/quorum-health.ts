@@ -1,5 +1,6 @@
 /** Computes a Raft group's quorum health: which voters count, and whose failure would stop the group. Pure. */
 
+import { countSpareVoters, type VoterSets } from '../../protocol/schema/failure-tolerance.js';
 import type { NodeState } from '../../protocol/schema/node-state.js';
 import { majorityOf } from '../../protocol/schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
@@ -17,6 +18,8 @@ export interface QuorumHealth {
   readonly level: 'safe' | 'edge' | 'lost';
   /** The voter that reaches the most voters; '' if none is alive. A quorum is on its side of a partition. */
   readonly hub: string;
+  /** The number of voters. In a joint configuration, the three numbers describe the set with the fewest to spare. */
+  readonly voters: number;
   /** The number of voters that are alive, can vote and reach `hub`. */
   readonly alive: number;
   readonly majority: number;
@@ -26,36 +29,33 @@ export interface QuorumHealth {
   readonly repairing: readonly string[];
 }
 
-/** Returns why a node's disk completes no writes, or null if it does. */
-export function diskFailureOf(
-  state: Partial<Pick<NodeState, 'stall' | 'space'>> | null | undefined,
-): 'stalled' | 'full' | null {
-  if (state?.stall != null) return 'stalled';
-  return state?.space === 'full' ? 'full' : null;
-}
-
 /** Computes quorum health. Replicas under repair count toward a leader's majority, but not in an election. */
 export function computeQuorumHealth(
   voters: readonly VoterStatus[],
   leader: string,
   isCut: (a: string, b: string) => boolean = () => false,
+  voterSets: VoterSets = [voters.map(({ id }) => id)],
 ): QuorumHealth {
-  const majority = majorityOf(voters.length);
   const alive = voters.filter((voter) => voter.alive);
   const electors = alive.filter(({ repairing }) => !repairing);
-  const countReached = (from: string, among: readonly VoterStatus[], failed = '') =>
-    among.filter(({ id }) => id !== failed && !isCut(from, id)).length;
+  const listReached = (from: string, among: readonly VoterStatus[], failed = '') =>
+    among.map(({ id }) => id).filter((id) => id !== failed && !isCut(from, id));
+  const countSpare = (ids: readonly string[], sets = voterSets) => countSpareVoters(sets, (id) => ids.includes(id));
   const survivesLossOf = (failed: string) =>
-    (leader !== '' && leader !== failed && countReached(leader, alive, failed) >= majority) ||
-    electors.some(({ id }) => id !== failed && countReached(id, electors, failed) >= majority);
-  const hub = electors.toSorted((a, b) => countReached(b.id, alive) - countReached(a.id, alive))[0]?.id ?? '';
+    (leader !== '' && leader !== failed && countSpare(listReached(leader, alive, failed)) >= 0) ||
+    electors.some(({ id }) => id !== failed && countSpare(listReached(id, electors, failed)) >= 0);
+  const hub =
+    electors.toSorted((a, b) => listReached(b.id, alive).length - listReached(a.id, alive).length)[0]?.id ?? '';
+  const reached = listReached(hub, electors);
+  const [weakest = []] = voterSets.toSorted((a, b) => countSpare(reached, [a]) - countSpare(reached, [b]));
   const isLost = !survivesLossOf('');
   const criticalVoters = isLost ? [] : alive.map(({ id }) => id).filter((id) => !survivesLossOf(id));
   return {
     level: isLost ? 'lost' : criticalVoters.length > 0 ? 'edge' : 'safe',
     hub,
-    alive: countReached(hub, electors),
-    majority,
+    voters: weakest.length,
+    alive: weakest.filter((id) => reached.includes(id)).length,
+    majority: majorityOf(weakest.length),
     criticalVoters,
     repairing: voters.filter(({ repairing }) => repairing).map(({ id }) => id),
   };

@@ -1,5 +1,6 @@
 /** Fetches the cluster status, polling again if it catches a leadership transfer and briefly shows no leader. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { isUp, replicasOf } from '../../protocol/schema/cluster-reports.js';
 import type { NodeState } from '../../protocol/schema/node-state.js';
 import { majorityOf } from '../../protocol/schema/primitives/replication.js';
 import type { CommandCall } from '../connection/command-call.js';
@@ -8,8 +9,6 @@ import {
   disconnectedPeers,
   fetchClusterStatus,
   fetchStatusOnce,
-  isUp,
-  replicasOf,
   unresponsiveMembers,
 } from './cluster-status.js';
 import { NODE_CONNECT_GRACE_MS } from './reachability.js';

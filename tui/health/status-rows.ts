@@ -1,18 +1,20 @@
 /** Converts the cluster status into the rows of `nodes` and `groups`, and the numbers of `status`. */
 
-import type { Avoidance, GroupState } from '../../protocol/schema/node-state.js';
-import { majorityOf } from '../../protocol/schema/primitives/replication.js';
-import { ownValue } from '../../protocol/util/records.js';
-import { avoidancesOf } from './avoided-members.js';
 import {
-  type ClusterStatus,
   clusterMapOf,
   findLeader,
-  findLeaderId,
+  findNewestReplica,
+  isLeaving,
   isUp,
-  modelOf,
   replicasOf,
-} from './cluster-status.js';
+  stayingMembers,
+} from '../../protocol/schema/cluster-reports.js';
+import type { Avoidance, GroupState } from '../../protocol/schema/node-state.js';
+import { domainSizes, majorityOf, spreadReplicas } from '../../protocol/schema/primitives/replication.js';
+import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
+import { ownValue } from '../../protocol/util/records.js';
+import { avoidancesOf } from './avoided-members.js';
+import { type ClusterStatus, findLeaderId, modelOf } from './cluster-status.js';
 import { describeSnapshotFailure, describeTransfer } from './snapshot-problems.js';
 
 export interface NodeRow {
@@ -59,10 +61,6 @@ export function nodeRows(status: ClusterStatus, group: string): NodeRow[] {
   });
 }
 
-export function isLeaving({ members }: ClusterStatus, id: string): boolean {
-  return members.some(({ state }) => state?.members.some((member) => member.id === id && member.leaving) === true);
-}
-
 function roleOf({ repairing, installing, role }: GroupState): string {
   return repairing ? 'repairing' : installing ? 'installing' : role;
 }
@@ -89,12 +87,6 @@ export interface GroupRow {
   readonly bytes: null;
   /** Describes the changes in progress in the group; null if there are none. */
   readonly doing: string | null;
-}
-
-/** Returns the state of a Raft group's leader, or else that of its most up-to-date replica. */
-export function findNewestReplica(status: ClusterStatus, group: string): GroupState | undefined {
-  const states = replicasOf(status, group).map(({ state }) => state);
-  return findLeader(status, group)?.state ?? states.sort((a, b) => b.term - a.term || b.commit - a.commit)[0];
 }
 
 /** Returns a row for each Raft group, from its leader's state or else from its most up-to-date replica. */
@@ -159,4 +151,14 @@ function describeMembershipChange({ aim, voters, match, commit, outgoing }: Grou
     ...joining.map((id) => `${id} catching up (${percentCaughtUp(id)}%)`),
     ...leaving.map((id) => `${id} leaving`),
   ];
+}
+
+/** Counts the shards that are not moving, and whose voters match the replication factor and the zones. */
+export function countPlacedShards(status: ClusterStatus, replicas: number): number {
+  const { zoneOf } = clusterMapOf(status);
+  const expected = spreadReplicas(domainSizes(stayingMembers(status), zoneOf), replicas).join();
+  return groupRows(status, status.groups).filter(
+    ({ group, replicas: voters, doing }) =>
+      group !== COORDINATION_GROUP && doing === null && domainSizes(voters, zoneOf).join() === expected,
+  ).length;
 }

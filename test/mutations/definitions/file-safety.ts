@@ -8,7 +8,7 @@ export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
     source: 'Concord 0.8.0',
     edits: [
       {
-        file: 'tui/health/failure-tolerance.ts',
+        file: 'protocol/schema/failure-tolerance.ts',
         before: 'const files = fileSafetyOf(status);',
         after: 'const files = fileSafetyOf({ ...status, members: [] });',
       },
@@ -19,7 +19,9 @@ export const FILE_SAFETY_MUTATIONS: readonly Mutation[] = [
     name: 'unchecked-node-counts-as-holder',
     description: 'A node that has restarted without its files counts as a holder until it has reported the loss.',
     source: 'Analysis of Concord',
-    edits: [{ file: 'tui/health/file-copies.ts', before: 'state?.file_copies?.confirmed !== false && ', after: '' }],
+    edits: [
+      { file: 'protocol/schema/cluster-reports.ts', before: 'state?.file_copies?.confirmed !== false && ', after: '' },
+    ],
     caughtBy: { workload: 'file-safety', seed: 10 },
   },
   {

@@ -6,8 +6,8 @@
  */
 import type { RaftLogView } from '../../../node/raft/raft-log.js';
 import type { VersionRow } from '../../../node/services/files/rows.js';
+import { computeTolerance } from '../../../protocol/schema/failure-tolerance.js';
 import type { ClusterStatus } from '../../../tui/health/cluster-status.js';
-import { computeTolerance } from '../../../tui/health/failure-tolerance.js';
 import type { SimulatedCluster } from '../cluster/cluster.js';
 import { readStatus } from '../cluster/status.js';
 import { DiskChunks } from './disk-chunks.js';

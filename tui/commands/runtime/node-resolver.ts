@@ -1,16 +1,11 @@
 /** Replaces words such as `leader` by node IDs wherever a command names a node: in arguments, flags and `@node`. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError } from '../../../protocol/errors.js';
+import { findLeader, replicasOf } from '../../../protocol/schema/cluster-reports.js';
 import { COORDINATION_GROUP } from '../../../protocol/schema/routing.js';
 import { type CommandCall, resolveGroupOrFocus } from '../../connection/command-call.js';
 import { AUTO_SELECTION } from '../../connection/selection.js';
-import {
-  type ClusterStatus,
-  fetchClusterStatus,
-  findLeader,
-  findLeaderId,
-  replicasOf,
-} from '../../health/cluster-status.js';
+import { type ClusterStatus, fetchClusterStatus, findLeaderId } from '../../health/cluster-status.js';
 import { AdviceError, advice, joinText, suggest } from '../../syntax/advice.js';
 import type { ArgumentSpec, FlagSpec } from '../../syntax/command-spec.js';
 import { formatList } from '../../syntax/names.js';

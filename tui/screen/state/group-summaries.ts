@@ -1,5 +1,6 @@
 /** Builds the cluster model from the screen state, and selects from it. Pure. */
 
+import { diskFailureOf } from '../../../protocol/schema/cluster-reports.js';
 import { allGroupNames, routeQueue } from '../../../protocol/schema/routing.js';
 import { ownValue } from '../../../protocol/util/records.js';
 import {
@@ -8,7 +9,7 @@ import {
   type GroupSummary,
   type NodeReport,
 } from '../../health/cluster-model.js';
-import { confirmsPeerUp, diskFailureOf } from '../../health/quorum-health.js';
+import { confirmsPeerUp } from '../../health/quorum-health.js';
 import { NODE_CONNECT_GRACE_MS } from '../../health/reachability.js';
 import { trackDisconnects } from './node-views.js';
 import type { NodeView, ScreenState } from './screen-state.js';

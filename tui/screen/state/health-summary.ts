@@ -1,21 +1,22 @@
 /** Summarizes the cluster's health in one sentence, with the command that fixes it. Pure. */
 
+import { diskFailureOf, fileSafetyOf } from '../../../protocol/schema/cluster-reports.js';
+import { computeTolerance, type FailureTolerance } from '../../../protocol/schema/failure-tolerance.js';
 import type { FileSafety } from '../../../protocol/schema/file-safety.js';
 import type { GroupState } from '../../../protocol/schema/node-state.js';
 import { measureReplay } from '../../connection/replay-wait.js';
 import { summarizeAvoidance } from '../../health/avoided-members.js';
-import { assessFileReports, countFiles, describeLack, describeLostFiles } from '../../health/file-copies.js';
+import { countFiles, describeLack, describeLostFiles } from '../../health/file-copies.js';
 import { areAllReplicasStopped } from '../../health/integrity-problems.js';
 import { collectConnectionWarnings, collectLimitWarnings, summarizeLimit } from '../../health/limit-problems.js';
 import { describeNetwork, formatSides, isSingleIsolation } from '../../health/partition-text.js';
-import { diskFailureOf } from '../../health/quorum-health.js';
 import { formatList, formatNames } from '../../syntax/names.js';
 import {
   type ClusterSafety,
-  countSpareNodes,
   describeAffectedGroups,
   describeClusterRisk,
   describeTolerance,
+  selectReports,
   selectSafety,
 } from './cluster-safety.js';
 import { isNodePresent, isTransferringLeader, selectGroups, selectModel, unwritableNodes } from './group-summaries.js';
@@ -47,14 +48,12 @@ export function summarizeHealth(state: ScreenState): HealthSummary {
     ({ id, leader }) => leader === '' && !isTransferringLeader(state, id),
   ).length;
   if (leaderless > 0) return electionSummary(state, leaderless);
-  const files = assessFileReports(
-    nodes.map((node) => ({
-      id: node.id,
-      isUp: !missing.includes(node),
-      state: isLive(state, node) ? { ...node.told, groups: node.groups } : null,
-    })),
+  const reports = selectReports(state);
+  const files = fileSafetyOf(reports);
+  return (
+    (files && unreadableFilesSummary(state, files, missing)) ??
+    availableSummary(state, safety, missing, computeTolerance(reports))
   );
-  return (files && unreadableFilesSummary(state, files, missing)) ?? availableSummary(state, safety, missing, files);
 }
 
 function unreadableFilesSummary(
@@ -147,7 +146,7 @@ function availableSummary(
   state: ScreenState,
   safety: ClusterSafety,
   missing: readonly NodeView[],
-  files: FileSafety | null,
+  { node_failures_left: spareNodes, limited_by_files }: FailureTolerance,
 ): HealthSummary {
   const nodes = sortedNodes(state);
   const faulty = nodes.filter((node) => activeFaults(state, node).length > 0);
@@ -167,8 +166,7 @@ function availableSummary(
     return { ...base, texts: atRiskTexts(state, safety, missing, base.remedyCommand !== '') };
   const disks = describeDiskFailures(state);
   const low = nodes.filter((node) => isLive(state, node) && node.told.space === 'low');
-  const spareNodes = Math.min(countSpareNodes(safety), files?.marginLeft.nodes ?? Number.POSITIVE_INFINITY);
-  const fileWarnings = describeFileWarnings(state, spareNodes < countSpareNodes(safety));
+  const fileWarnings = describeFileWarnings(state, limited_by_files);
   const avoided = [...selectAvoidances(state)];
   const describeAvoided = (isDrained: boolean) =>
     avoided.flatMap(([id, avoidance]) =>
@@ -198,7 +196,10 @@ function availableSummary(
     const texts = [`, but ${warnings}`, ...slowWarnings.map((warning) => `, but ${warning}`), ...brief, ''] as const;
     return { ...base, texts, remedyCommand: remedyCommand || (slowWarnings.length > 0 ? 'status' : '') };
   }
-  const tolerance = `, ${describeTolerance(spareNodes)} can fail`;
+  if (spareNodes === 0)
+    return { ...base, texts: [', but no node failure is tolerated', ', at risk', ''], remedyCommand: 'status' };
+  // The tolerance is unknown until a replica of every Raft group has reported.
+  const tolerance = spareNodes === null ? '' : `, ${describeTolerance(spareNodes)} can fail`;
   const drained = describeAvoided(true).join(', ');
   return {
     level: 'good',

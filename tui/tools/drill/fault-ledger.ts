@@ -1,10 +1,10 @@
 /** Remembers what a drill has done to the cluster, and derives the actions that undo that and nothing else. */
 import { isDeepStrictEqual } from 'node:util';
+import { isLeaving } from '../../../protocol/schema/cluster-reports.js';
 import type { Fault } from '../../../protocol/schema/node-state.js';
 import { isInjectedStop } from '../../../protocol/wire/released-texts.js';
 import type { ParsedCommand } from '../../commands/parser/command-lookup.js';
 import type { Reply } from '../../commands/runtime/reply.js';
-import { isLeaving } from '../../health/status-rows.js';
 import { type ClusterObservation, type FaultRequest, listNodeIds, listStates, stateOf } from './drill-cluster.js';
 import { findListedFault, isFault, listExpectedFaults, listTargets, type NodeFault } from './fault-commands.js';
 

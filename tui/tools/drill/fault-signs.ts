@@ -1,5 +1,5 @@
 /** Defines what an observation of the cluster shows if a fault is real. It uses no command's reply. */
-import { findLeader } from '../../health/cluster-status.js';
+import { findLeader } from '../../../protocol/schema/cluster-reports.js';
 import { describeFaults } from '../../health/fault-text.js';
 import { formatList } from '../../syntax/names.js';
 import { type ClusterObservation, listNodeIds, listStates, stateOf } from './drill-cluster.js';

@@ -1,7 +1,7 @@
 /** Collects the evidence of one injected fault from successive observations of the cluster. */
 
+import { findLeader } from '../../../protocol/schema/cluster-reports.js';
 import type { QuorumLoss } from '../../../protocol/schema/quorum.js';
-import { findLeader } from '../../health/cluster-status.js';
 import { formatElapsed } from '../batch/attempt.js';
 import type { ClusterObservation } from './drill-cluster.js';
 import { type FaultCommand, listTargets } from './fault-commands.js';

@@ -1,9 +1,10 @@
 /** Rejects a drill whose cluster cannot have the faults that the file declares, before anything runs. */
+
+import { isUp } from '../../../protocol/schema/cluster-reports.js';
 import type { CommandName, ParsedCommand } from '../../commands/parser/command-lookup.js';
 import { parseCommand } from '../../commands/parser/parse.js';
 import { isRepair, listNamedNodes, listNodeWords } from '../../commands/runtime/node-resolver.js';
 import { pluralize } from '../../format/format.js';
-import { isUp } from '../../health/cluster-status.js';
 import { tryOr } from '../../platform/control-flow.js';
 import { LOCAL_NODES_MAX } from '../../supervisor/types.js';
 import { formatList } from '../../syntax/names.js';

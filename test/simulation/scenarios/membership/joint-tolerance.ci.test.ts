@@ -1,6 +1,6 @@
 /** The failure tolerance that the cluster reports while a Raft group changes its voters. */
 import { expect } from 'chai';
-import { computeTolerance } from '../../../../tui/health/failure-tolerance.js';
+import { computeTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import { ToleranceChecker } from '../../checkers/tolerance-checker.js';
 import { readStatus } from '../../cluster/status.js';
 import { EnqueueLoad, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
@@ -26,10 +26,17 @@ describe('the failure tolerance of a cluster that grows from one node to three',
     const hasNewVoters = (group: string) => cluster.replica('n1', group)?.raft.configuration.voters.length === 3;
     await cluster.until(() => cluster.groups.every(hasNewVoters), STEP_TIMEOUT_MS);
     expect(computeTolerance(readStatus(cluster))).to.include({ node_failures: 0, node_failures_left: 0 });
+    const readSpareVoters = () =>
+      cluster
+        .node('n1')
+        .metrics.rows('voters_to_spare')
+        .map(([, , value]) => Number(value));
+    expect(Math.min(...readSpareVoters()), 'concord_voters_to_spare').to.equal(0);
     isDone = true;
     await cluster.result(locking);
     await load.stop();
     await cluster.advance(2000);
     expect(computeTolerance(readStatus(cluster))).to.include({ node_failures: 1, node_failures_left: 1 });
+    expect(Math.min(...readSpareVoters()), 'concord_voters_to_spare').to.equal(1);
   });
 });

@@ -1,11 +1,12 @@
 /** A cluster with a `ToleranceChecker`, and the converse checks: a cluster that is safe must also report that. */
 import { hashToString } from '../../../../node/services/files/rows.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
+import { fileSafetyOf } from '../../../../protocol/schema/cluster-reports.js';
+import { computeQuorumMargins, computeTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import type { ClusterStatus } from '../../../../tui/health/cluster-status.js';
-import { computeQuorumMargins, computeTolerance, countPlacedShards } from '../../../../tui/health/failure-tolerance.js';
-import { fileProblems, fileSafetyOf } from '../../../../tui/health/file-copies.js';
+import { fileProblems } from '../../../../tui/health/file-copies.js';
 import { describeProblems } from '../../../../tui/health/problems.js';
-import { groupRows } from '../../../../tui/health/status-rows.js';
+import { countPlacedShards, groupRows } from '../../../../tui/health/status-rows.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
 import { ToleranceChecker } from '../../checkers/tolerance-checker.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';

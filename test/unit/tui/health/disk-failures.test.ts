@@ -1,8 +1,8 @@
 /** Tests that `health`, `status` and the TUI do not count a node with a stalled or full disk toward a quorum. */
 import { expect } from 'chai';
+import { computeTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import type { NodeState } from '../../../../protocol/schema/node-state.js';
 import type { ClusterStatus } from '../../../../tui/health/cluster-status.js';
-import { computeTolerance } from '../../../../tui/health/failure-tolerance.js';
 import { describeProblems } from '../../../../tui/health/problems.js';
 import { groupState, nodeState } from '../../../support/tui/command-fakes.js';
 import { healthyEvents } from '../../../support/tui/fake-cluster.js';

@@ -1,5 +1,6 @@
 /** Tests that `health`, `status`, `remove` and the TUI count the copies of files. */
 import { expect } from 'chai';
+import { computeTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import type { FileCensus, FileCopiesState, LackingFiles, NodeState } from '../../../../protocol/schema/node-state.js';
 import {
   canFilesBlockRemoval,
@@ -10,7 +11,6 @@ import {
 } from '../../../../tui/commands/definitions/cluster/removal-obstacles.js';
 import { formatToleranceLines } from '../../../../tui/commands/definitions/cluster/tolerance-text.js';
 import type { ClusterStatus } from '../../../../tui/health/cluster-status.js';
-import { computeTolerance } from '../../../../tui/health/failure-tolerance.js';
 import { findUncheckedMembers } from '../../../../tui/health/file-copies.js';
 import { describeProblems } from '../../../../tui/health/problems.js';
 import { groupState, nodeState } from '../../../support/tui/command-fakes.js';
@@ -102,7 +102,7 @@ describe('cluster status with files', () => {
         reason: '',
         state: nodeState(id, state),
       }));
-      return computeTolerance({ cluster: 'local', groups: ['c'], members: nodes });
+      return computeTolerance({ groups: ['c'], members: nodes });
     };
     expect(toleranceWith('n1 n2')).to.include({ node_failures: 1, zone_failures: 0, limited_by_files: true });
     expect(toleranceWith('n1 n3')).to.include({ node_failures: 1, zone_failures: 1, limited_by_files: false });

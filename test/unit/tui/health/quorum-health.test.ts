@@ -16,7 +16,7 @@ function parseVoters(text: string): VoterStatus[] {
 
 describe('quorum health of a Raft group', () => {
   it('is `safe` with 3 of 3 voters up, `edge` with 2, and `lost` with 1', () => {
-    const none = { repairing: [], majority: 2, hub: 'n1' };
+    const none = { repairing: [], voters: 3, majority: 2, hub: 'n1' };
     expect(computeQuorumHealth(parseVoters('n1 n2 n3'), 'n1')).to.deep.equal({
       ...none,
       level: 'safe',

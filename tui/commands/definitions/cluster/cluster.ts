@@ -1,6 +1,8 @@
 /** CLI commands for the cluster: its nodes, Raft groups, logs, metrics, members and sessions. */
 
 import { ConcordError } from '../../../../protocol/errors.js';
+import { findLeader } from '../../../../protocol/schema/cluster-reports.js';
+import { computeTolerance, type FailureTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import {
   type CommandCall,
   type CommandOutcome,
@@ -12,8 +14,7 @@ import {
 import { pluralize } from '../../../format/format.js';
 import { formatRecord, formatTable, formatTableOrNone, type TableRow } from '../../../format/table.js';
 import { avoidanceNotes, avoidancesOf, nameAvoidance } from '../../../health/avoided-members.js';
-import { type ClusterStatus, fetchClusterStatus, findLeader, findLeaderId } from '../../../health/cluster-status.js';
-import { computeTolerance, type FailureTolerance } from '../../../health/failure-tolerance.js';
+import { type ClusterStatus, fetchClusterStatus, findLeaderId } from '../../../health/cluster-status.js';
 import { connectionNotes } from '../../../health/limit-problems.js';
 import { reachabilityNotes } from '../../../health/link-problems.js';
 import { describeProblems } from '../../../health/problems.js';

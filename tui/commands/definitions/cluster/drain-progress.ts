@@ -1,10 +1,10 @@
 /** Derives from the cluster status which leaderships a drained node still has, and why they cannot move. Pure. */
+
+import { diskFailureOf, findNewestReplica, isUp } from '../../../../protocol/schema/cluster-reports.js';
 import { verdictOf } from '../../../../protocol/schema/member-verdict.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
 import { avoidancesOf } from '../../../health/avoided-members.js';
-import { type ClusterStatus, findLeaderId, isUp, modelOf } from '../../../health/cluster-status.js';
-import { diskFailureOf } from '../../../health/quorum-health.js';
-import { findNewestReplica } from '../../../health/status-rows.js';
+import { type ClusterStatus, findLeaderId, modelOf } from '../../../health/cluster-status.js';
 
 interface RemainingGroup {
   readonly group: string;

@@ -1,11 +1,12 @@
 /** CLI commands for software bugs: comparing replicas, and skipping a log entry that stops them. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ConcordError, isUnavailable } from '../../../../protocol/errors.js';
+import { replicasOf } from '../../../../protocol/schema/cluster-reports.js';
 import type { ComparisonResult } from '../../../../protocol/schema/node-state.js';
 import { type CommandCall, type CommandOutcome, outcomeOf, resolveGroup } from '../../../connection/command-call.js';
 import { pluralize } from '../../../format/format.js';
 import { formatTable } from '../../../format/table.js';
-import { fetchClusterStatus, replicasOf } from '../../../health/cluster-status.js';
+import { fetchClusterStatus } from '../../../health/cluster-status.js';
 import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
 import { formatList } from '../../../syntax/names.js';
 import { defineCommand } from '../define-command.js';

@@ -1,6 +1,16 @@
 /** Finds the reason why the removal of a member cannot finish. Pure. */
 
 import {
+  clusterMapOf,
+  diskFailureOf,
+  fileSafetyOf,
+  findNewestReplica,
+  isLeaving,
+  isUp,
+  replicasOf,
+} from '../../../../protocol/schema/cluster-reports.js';
+import { countSpareVoters, voterSetsOf } from '../../../../protocol/schema/failure-tolerance.js';
+import {
   fileQuorumOf,
   isFileQuorum,
   majorityOf,
@@ -8,10 +18,8 @@ import {
 } from '../../../../protocol/schema/primitives/replication.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
 import { pluralize } from '../../../format/format.js';
-import { type ClusterStatus, clusterMapOf, isUp, replicasOf } from '../../../health/cluster-status.js';
-import { fileSafetyOf } from '../../../health/file-copies.js';
-import { diskFailureOf } from '../../../health/quorum-health.js';
-import { type GroupRow, groupRows, isLeaving } from '../../../health/status-rows.js';
+import type { ClusterStatus } from '../../../health/cluster-status.js';
+import { type GroupRow, groupRows } from '../../../health/status-rows.js';
 import { advice, suggest, type Text } from '../../../syntax/advice.js';
 import { formatList, formatNames } from '../../../syntax/names.js';
 
@@ -44,14 +52,15 @@ export function findGroupObstacle(status: ClusterStatus, node: string, isKilled:
   if (remaining.all.length === 0)
     return { code: 'LAST_MEMBER', reason: 'no other member would remain', nextStep: '', groups: [] };
   const rows = groupRows(status, status.groups);
+  const voterSetsIn = ({ group }: GroupRow) => voterSetsOf(findNewestReplica(status, group));
+  const hasQuorum = (row: GroupRow, ids: readonly string[]) =>
+    countSpareVoters(voterSetsIn(row), (id) => ids.includes(id)) >= 0;
   const up = status.members.filter(isUp).map(({ id }) => id);
   const down = status.members.filter((member) => !isUp(member)).map(({ id }) => id);
   // A Raft group's voters are unknown if none of them responded. Note that a group can have just one voter.
-  const unchecked = findGroupsByVoters(rows, (voters) => voters.length === 0);
+  const unchecked = findGroups(rows, ({ replicas }) => replicas.length === 0);
   const unreachable = status.members.filter(({ isUpViaPeers }) => isUpViaPeers).map(({ id }) => id);
-  const lost = findGroupsByVoters(rows, (voters) =>
-    voters.length === 0 ? unreachable.length === 0 : !hasMajority(voters, up),
-  );
+  const lost = findGroups(rows, (row) => (row.replicas.length === 0 ? unreachable.length === 0 : !hasQuorum(row, up)));
   if (lost.length > 0 && down.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',
@@ -69,11 +78,12 @@ export function findGroupObstacle(status: ClusterStatus, node: string, isKilled:
     };
 
   const hosted = rows.filter(({ replicas }) => replicas.includes(node));
+  const voting = rows.filter((row) => voterSetsIn(row).flat().includes(node));
   const writable = status.members
     .filter((member) => isUp(member) && diskFailureOf(member.state) === null)
     .map(({ id }) => id);
   const unwritable = up.filter((id) => !writable.includes(id));
-  const blocked = findGroupsByVoters(hosted, (voters) => !hasMajority(voters, writable));
+  const blocked = findGroups(voting, (row) => !hasQuorum(row, writable));
   if (blocked.length > 0 && unwritable.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',
@@ -87,9 +97,7 @@ export function findGroupObstacle(status: ClusterStatus, node: string, isKilled:
     const repairing = replicasOf(status, group).flatMap(({ id, state }) => (state.repairing ? [id] : []));
     return writable.filter((id) => id !== node && !(leader === node && repairing.includes(id)));
   };
-  const stopped = isKilled
-    ? [...hosted.filter((row) => !hasMajority(row.replicas, survivorsIn(row))).map(({ group }) => group), ...unchecked]
-    : [];
+  const stopped = isKilled ? [...findGroups(voting, (row) => !hasQuorum(row, survivorsIn(row))), ...unchecked] : [];
   if (stopped.length > 0)
     return {
       code: 'REMOVAL_BLOCKED',
@@ -192,10 +200,6 @@ function suggestNextStep({ all, up, stalled }: RemainingMembers): string {
   return `Bring back ${formatList(down)}, or add a node. If a node is permanently lost, remove that node with --force`;
 }
 
-function hasMajority(voters: readonly string[], up: readonly string[]): boolean {
-  return voters.filter((id) => up.includes(id)).length >= majorityOf(voters.length);
-}
-
-function findGroupsByVoters(rows: readonly GroupRow[], matches: (voters: readonly string[]) => boolean): string[] {
-  return rows.filter(({ replicas }) => matches(replicas)).map(({ group }) => group);
+function findGroups(rows: readonly GroupRow[], matches: (row: GroupRow) => boolean): string[] {
+  return rows.filter(matches).map(({ group }) => group);
 }

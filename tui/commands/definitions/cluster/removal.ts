@@ -4,18 +4,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { listMembers } from '../../../../protocol/client/admin/listings.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError, type ErrorCode } from '../../../../protocol/errors.js';
+import { isLeaving, replicasOf } from '../../../../protocol/schema/cluster-reports.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { MEMBER_ROW, SHARD_ROW } from '../../../../protocol/schema/services/cluster.js';
 import type { CommandCall } from '../../../connection/command-call.js';
-import {
-  adminQuery,
-  type ClusterStatus,
-  fetchStatusOnce,
-  queryMembers,
-  replicasOf,
-} from '../../../health/cluster-status.js';
+import { adminQuery, type ClusterStatus, fetchStatusOnce, queryMembers } from '../../../health/cluster-status.js';
 import { describeSnapshotFailure } from '../../../health/snapshot-problems.js';
-import { isLeaving } from '../../../health/status-rows.js';
 import { AdviceError, advice, suggest, suggestInShell, type Text } from '../../../syntax/advice.js';
 import { formatList } from '../../../syntax/names.js';
 import {

@@ -1,15 +1,12 @@
 /** The `replicas` command, which shows and changes the replication factor. */
 import { ConcordError, isUnknownCommand } from '../../../../protocol/errors.js';
+import { clusterMapOf, isUp, stayingMembers } from '../../../../protocol/schema/cluster-reports.js';
+import { computeTolerance, type FailureTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import { REPLICAS_MAX } from '../../../../protocol/schema/primitives/replication.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 import { pluralize } from '../../../format/format.js';
-import { clusterMapOf, fetchClusterStatus, isUp } from '../../../health/cluster-status.js';
-import {
-  computeTolerance,
-  countPlacedShards,
-  type FailureTolerance,
-  stayingMembers,
-} from '../../../health/failure-tolerance.js';
+import { fetchClusterStatus } from '../../../health/cluster-status.js';
+import { countPlacedShards } from '../../../health/status-rows.js';
 import { advice, DEFAULT_PLACE, suggest, type Text } from '../../../syntax/advice.js';
 import { formatList } from '../../../syntax/names.js';
 import { defineCommand } from '../define-command.js';

@@ -1,4 +1,6 @@
 /** Describes which failures the cluster survives, and how to make it survive more. */
+
+import type { FailureTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import {
   domainFailureTolerance,
   domainSizes,
@@ -6,7 +8,6 @@ import {
   spreadReplicas,
 } from '../../../../protocol/schema/primitives/replication.js';
 import { pluralize } from '../../../format/format.js';
-import type { FailureTolerance } from '../../../health/failure-tolerance.js';
 import { advice, DEFAULT_PLACE, suggest, type Text } from '../../../syntax/advice.js';
 import { formatList, formatNames } from '../../../syntax/names.js';
 

@@ -1,9 +1,9 @@
 /** The route of the cluster's status. */
 import * as z from 'zod';
+import { computeTolerance } from '../../../../protocol/schema/failure-tolerance.js';
 import type { NodeState } from '../../../../protocol/schema/node-state.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
 import { findLeaderId, statusTimeoutMs } from '../../../health/cluster-status.js';
-import { computeTolerance } from '../../../health/failure-tolerance.js';
 import { describeProblems } from '../../../health/problems.js';
 import { nodeRows } from '../../../health/status-rows.js';
 import { compareNames } from '../../../syntax/names.js';

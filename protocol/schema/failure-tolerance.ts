@@ -1,20 +1,25 @@
 /** How many node and zone failures the cluster survives, from its Raft groups' voters and its files' copies. Pure. */
 
-import type { FailureMargin } from '../../protocol/schema/file-safety.js';
+import {
+  type ClusterReports,
+  clusterMapOf,
+  diskFailureOf,
+  fileSafetyOf,
+  findNewestReplica,
+  isUp,
+  replicasOf,
+  stayingMembers,
+} from './cluster-reports.js';
+import type { FailureMargin } from './file-safety.js';
+import type { GroupState } from './node-state.js';
 import {
   domainFailureTolerance,
   domainSizes,
   fileQuorumOf,
   majorityOf,
   REPLICAS_DEFAULT,
-  spreadReplicas,
   type ZoneLookup,
-} from '../../protocol/schema/primitives/replication.js';
-import { COORDINATION_GROUP } from '../../protocol/schema/routing.js';
-import { type ClusterStatus, clusterMapOf, isUp, replicasOf } from './cluster-status.js';
-import { fileSafetyOf } from './file-copies.js';
-import { diskFailureOf } from './quorum-health.js';
-import { findNewestReplica, groupRows, isLeaving } from './status-rows.js';
+} from './primitives/replication.js';
 
 /** The worst-case numbers of node and zone failures after which durable commands work and every file has a copy. */
 export interface FailureTolerance {
@@ -43,7 +48,21 @@ interface QuorumRule {
   readonly failureDomainsNeeded: number;
 }
 
-export function computeTolerance(status: ClusterStatus): FailureTolerance {
+/** The sets of voters of which a Raft group needs a majority each. A joint configuration has two. */
+export type VoterSets = readonly (readonly string[])[];
+
+/** Without a replica, the voters are unknown, and no nodes are a quorum. */
+export function voterSetsOf(replica: Pick<GroupState, 'voters' | 'previous_voters'> | undefined): VoterSets {
+  const { voters = [], previous_voters } = replica ?? {};
+  return previous_voters === undefined ? [voters] : [voters, previous_voters];
+}
+
+/** Returns how many more of its usable voters a Raft group can lose; negative if they are no quorum. */
+export function countSpareVoters(voterSets: VoterSets, isUsable: (id: string) => boolean): number {
+  return Math.min(...voterSets.map((voters) => voters.filter(isUsable).length - majorityOf(voters.length)));
+}
+
+export function computeTolerance(status: ClusterReports): FailureTolerance {
   const { replicas, zoneOf } = clusterMapOf(status);
   const { placement, current } = computeQuorumMargins(status);
   const files = fileSafetyOf(status);
@@ -62,7 +81,7 @@ export function computeTolerance(status: ClusterStatus): FailureTolerance {
 }
 
 /** Returns the failures that all quorums survive: with all members up, and now. `current` is null without a quorum. */
-export function computeQuorumMargins(status: ClusterStatus): {
+export function computeQuorumMargins(status: ClusterReports): {
   readonly placement: FailureMargin;
   readonly current: FailureMargin | null;
 } {
@@ -70,12 +89,11 @@ export function computeQuorumMargins(status: ClusterStatus): {
   const staying = stayingMembers(status);
   const files = fileQuorumOf(staying, zoneOf, replicas ?? REPLICAS_DEFAULT);
   const quorums: QuorumRule[] = [
-    ...groupRows(status, status.groups).flatMap(({ group, replicas: voters }) => {
-      const previous = findNewestReplica(status, group)?.previous_voters;
-      return [voters, ...(previous === undefined ? [] : [previous])].map((ids) => {
+    ...status.groups.flatMap((group) =>
+      voterSetsOf(findNewestReplica(status, group)).map((ids) => {
         return { group, eligibleNodes: ids, needed: majorityOf(ids.length), failureDomainsNeeded: 1 };
-      });
-    }),
+      }),
+    ),
     { group: '', eligibleNodes: staying, needed: files.nodes, failureDomainsNeeded: files.domains },
   ];
   const writable = new Set(
@@ -92,20 +110,6 @@ export function computeQuorumMargins(status: ClusterStatus): {
   const usableIn = ({ eligibleNodes, group }: QuorumRule) => eligibleNodes.filter((id) => isUsable(id, group));
   const currentMargin = worstMargin(quorums.map((quorum) => failureMarginOf(quorum, usableIn(quorum), zoneOf)));
   return { placement: placementMargin ?? { nodes: 0, zones: 0 }, current: currentMargin };
-}
-
-export function stayingMembers(status: ClusterStatus): string[] {
-  return status.members.map(({ id }) => id).filter((id) => !isLeaving(status, id));
-}
-
-/** Counts the shards that are not moving, and whose voters match the replication factor and the zones. */
-export function countPlacedShards(status: ClusterStatus, replicas: number): number {
-  const { zoneOf } = clusterMapOf(status);
-  const expected = spreadReplicas(domainSizes(stayingMembers(status), zoneOf), replicas).join();
-  return groupRows(status, status.groups).filter(
-    ({ group, replicas: voters, doing }) =>
-      group !== COORDINATION_GROUP && doing === null && domainSizes(voters, zoneOf).join() === expected,
-  ).length;
 }
 
 /** Returns how many more node and zone failures a quorum survives; null if the `usable` nodes are not a quorum. */
