@@ -30,15 +30,23 @@ async function fillQueue(client: Cluster): Promise<void> {
     await Promise.all(Array.from({ length: 20 }, (_, nth) => queue.enqueue(`${i + nth} ${MESSAGE_BODY}`)));
 }
 
+/** Waits for the checkpoint that follows a new shard's rules switch. Returns an index that precedes all messages. */
+async function waitForEmptyCheckpoint(cluster: TestCluster, id: string): Promise<number> {
+  await until(`${id} has written its first checkpoint`, async () => (await cluster.replica('s0', id)).checkpoint > 0);
+  return (await cluster.replica('s0', id)).last;
+}
+
 describe('repair of a real node with corrupt data', () => {
   const createCluster = useClusters();
   let cluster: TestCluster;
   let client: Cluster;
+  let emptyIndex: number;
 
   beforeEach(async () => {
     cluster = await createCluster({ flags: SMALL_BUDGET_FLAGS });
     await cluster.start();
     client = await cluster.client();
+    emptyIndex = await waitForEmptyCheckpoint(cluster, 'n3');
     await fillQueue(client);
   });
 
@@ -53,7 +61,10 @@ describe('repair of a real node with corrupt data', () => {
       .sort();
 
   async function waitForCheckpoint(id: string): Promise<void> {
-    await until(`${id} has written a checkpoint`, async () => ((await state(id)).groups['s0']?.checkpoint ?? 0) > 0);
+    await until(
+      `${id} has checkpointed messages`,
+      async () => ((await state(id)).groups['s0']?.checkpoint ?? 0) > emptyIndex,
+    );
   }
 
   /**
@@ -165,10 +176,11 @@ describe('a single node with corrupt data', () => {
     const cluster = await createCluster({ nodes: 1, flags: SMALL_BUDGET_FLAGS });
     await cluster.start();
     const client = await cluster.client();
+    const emptyIndex = await waitForEmptyCheckpoint(cluster, 'n1');
     const enqueued = Array.from({ length: 50 }, () => client.queue().enqueue(MESSAGE_BODY));
     await Promise.all(enqueued);
     const replica = async () => cluster.replica('s0', 'n1');
-    await until('there is a checkpoint', async () => (await replica()).checkpoint > 0);
+    await until('a checkpoint has messages', async () => (await replica()).checkpoint > emptyIndex);
     const node = cluster.node('n1');
     await node.kill();
     const { data } = node.plan;

@@ -29,6 +29,13 @@ export async function startCluster(options: SimulationOptions = {}, seed = 1): P
   return cluster;
 }
 
+/** Waits for the checkpoints that follow a new cluster's rules switch, after which an idle node writes nothing. */
+export async function waitForFirstCheckpoints(cluster: SimulatedCluster): Promise<void> {
+  const isWritten = (id: string) =>
+    cluster.groups.every((group) => cluster.machine(id).checkpoint(group) !== undefined);
+  await cluster.until(() => cluster.ids.every(isWritten), STEP_TIMEOUT_MS);
+}
+
 /** Returns the members in the cluster map, for example 'n1,n2,n3'. */
 export function membersOf(cluster: SimulatedCluster): string {
   return [...(cluster.map?.members() ?? [])].map(({ id }) => id).join();

@@ -18,6 +18,8 @@ import { makeLeader, membersOf, STEP_TIMEOUT_MS } from '../scenario-helpers.js';
 
 const READS = Object.entries(OPERATIONS).filter(([, { kind }]) => kind === 'read');
 const ORDINARY_VALUES = { hints: [], boundaryChance: 0, unusualChance: 0, names: ['jobs'] };
+/** Far less than the disk reserve, but enough for a node to start. */
+const NEARLY_FULL_BYTES = 4096;
 const SEEDS = [1, 2, 3];
 
 /** Starts a cluster whose member n3 supports only the rules `RULES_V4`, and waits until the cluster is idle. */
@@ -132,6 +134,15 @@ describe('an idle cluster with an outdated member', () => {
     expect(rulesOf(cluster)).to.deep.equal([RULES_V4]);
     const client = await cluster.result(cluster.client('reader'));
     for (const node of cluster.ids) expect(await cluster.result(client.queue('jobs').size({ node }))).to.equal(0);
+  });
+
+  it('serves reads on the newest rules after an upgrade on full disks', async () => {
+    const cluster = await startOutdatedCluster(1);
+    for (const id of cluster.ids) cluster.disk(id).faults.setFreeSpace(NEARLY_FULL_BYTES);
+    upgradeN3(cluster);
+    const client = await cluster.result(cluster.client('reader', { nodes: [cluster.address('n3')] }));
+    expect(await cluster.result(client.queue('jobs').peek({ reverse: true, node: 'n3' }))).to.deep.equal([]);
+    expect(cluster.node('n3').state().space).not.to.equal('ok');
   });
 
   it('switches once that member is removed while it is down', async () => {

@@ -4,6 +4,7 @@ import type { ConcordError } from '../../../../protocol/errors.js';
 import type { ClientIdentity } from '../../../../protocol/platform/env.js';
 import type { PackedPermission } from '../../../../protocol/schema/services/users.js';
 import { hashSecret } from '../../../../protocol/secrets/secret.js';
+import { patch } from '../../../support/stub.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { makeLeader } from '../scenario-helpers.js';
 
@@ -56,6 +57,7 @@ export class DisruptedCluster extends SimulatedCluster {
   startOtherCluster(id: string): void {
     this.#hasSecondCluster = true;
     this.network.tap = null;
+    patch(this.raftChecker, { checkCheckpoint: () => {} });
     this.kill(id);
     this.replaceDisk(id);
     this.startWithMembers(id, [id]);

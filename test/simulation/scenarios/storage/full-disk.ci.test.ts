@@ -14,6 +14,7 @@ import {
   STEP_TIMEOUT_MS,
   startCluster,
   waitForConvergence,
+  waitForFirstCheckpoints,
   waitForLeader,
 } from '../scenario-helpers.js';
 
@@ -64,6 +65,7 @@ describe('a full disk', () => {
   }
 
   it('rejects enqueues with a definite NO_SPACE and loses no message', async () => {
+    await waitForFirstCheckpoints(cluster);
     fillDisks(...cluster.ids);
     expect(await enqueueUntilRejected()).to.include({ code: 'NO_SPACE', definite: true });
     expect(acknowledged).to.be.above(20);
