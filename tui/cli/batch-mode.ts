@@ -85,9 +85,11 @@ async function reportValidBatch(batch: Batch, options: GlobalOptions): Promise<n
   return EXIT.ok;
 }
 
-async function runOneBatch(batch: Batch, options: GlobalOptions): Promise<number> {
+async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<number> {
   const [out, stderr] = [standardOutput(), standardError()];
-  const target = chooseTarget(batch.target, await resolveAddresses(options, batch.target.kind === 'local'));
+  // `--connect` is already resolved, with its login. The default cluster applies only if the file selects none.
+  const options = given.connect.length > 0 ? given : await resolveAddresses(given, batch.target.kind === 'local');
+  const target = chooseTarget(batch.target, options);
   const place = createPlace({ ...options.place, ...placeOf(target, batch, options.place) });
   const style = detectReportStyle(process.stdout, options.ascii);
   const { interrupt, forceStop, stopListening } = listenForInterrupts();

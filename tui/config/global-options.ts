@@ -3,7 +3,7 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { unquote } from '../../protocol/config/setting-text.js';
 import { ConcordError } from '../../protocol/errors.js';
-import { isAddress, toLocalAddress } from '../../protocol/platform/address.js';
+import { isAddress, isLoopback, parseAddress, toLocalAddress } from '../../protocol/platform/address.js';
 import { splitList } from '../../protocol/util/comma-list.js';
 import type { FaultMode } from '../supervisor/types.js';
 import { type CommandPlace, DEFAULT_PLACE } from '../syntax/advice.js';
@@ -15,7 +15,7 @@ export interface GlobalOptions {
   /** Present if `connect` comes from `clusters.yaml`: the name of the cluster in that file. */
   readonly connectName?: string;
   readonly login: LoginSource;
-  /** Present if `connect` is the cluster of this machine's node, and `login` comes from that node's settings. */
+  /** Present if `connect` is the cluster of this machine's node, whose login applies without `--secret-file`. */
   readonly isOwnNode?: true;
   /** The path from `--secret-file`; null if the secret comes from another source. */
   readonly secretFile: string | null;
@@ -131,9 +131,9 @@ export async function resolveAddresses(options: GlobalOptions, useDefaultCluster
   const variable = isUnspecified ? findClusterVariable() : undefined;
   const selected = await (variable ? resolveVariable(variable, options) : resolveConnection(connect, options));
   // `with-lock` passes the cluster of this machine's node in CONCORD_NODES, so that variable keeps the node's login.
-  const canUseOwnNode = variable === undefined ? isUnspecified : variable === 'CONCORD_NODES' && !options.secretFile;
-  const own = canUseOwnNode ? await findOwnNodeConnection(selected.connect) : null;
-  return { ...options, ...(own === null ? selected : { ...own, isOwnNode: true }) };
+  const own = isUnspecified && variable !== 'CONCORD_CONNECT' ? await findOwnNodeConnection(selected.connect) : null;
+  if (own === null) return { ...options, ...selected };
+  return { ...options, ...own, isOwnNode: true, ...(options.secretFile !== null && { login: selected.login }) };
 }
 
 /** @throws ConcordError USAGE, BAD_CONFIG */
@@ -170,8 +170,11 @@ async function findOwnNodeConnection(
   const node = findOwnNode();
   const own = node && connectionForNode(node);
   if (node === null || own === null || selected.length === 0) return own;
-  const known = [...own.connect, toLocalAddress(node.listenAddress)];
-  return selected.some((address) => known.includes(address)) ? { ...own, connect: selected } : null;
+  const local = toLocalAddress(node.listenAddress);
+  const isMember = (address: string) =>
+    [...own.connect, local].includes(address) ||
+    (isLoopback(address) && isLoopback(local) && parseAddress(address).port === parseAddress(local).port);
+  return selected.some(isMember) ? { ...own, connect: selected } : null;
 }
 
 /** Distinguishes a cluster name from addresses: a name has neither a port nor a comma. */

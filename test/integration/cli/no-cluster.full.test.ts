@@ -144,6 +144,16 @@ describeIf({ 'no deployed node': !existsSync(NODE_CONFIG_FILE) }, 'the CLI witho
     expect([code, REMEDIES.test(output)], output).to.deep.equal([3, true]);
   });
 
+  it('uses the secret file of a named cluster in a batch', async () => {
+    mkdirSync(join(root, 'config/concord'), { recursive: true });
+    const clusters = `prod: { nodes: "${env['UNUSED_ADDRESS']}", secret_file: missing.secret }`;
+    writeFileSync(join(root, 'config/concord/clusters.yaml'), clusters);
+    for (const command of ['CONCORD_CONNECT=prod concord', 'concord --connect prod'])
+      expect((await run(`XDG_CONFIG_HOME="$PWD/config" ${command} run local.yaml`)).output).to.include(
+        'missing.secret',
+      );
+  });
+
   it('starts the local cluster for `npm start` with piped input, options or a command', async () => {
     const { start } = JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8')).scripts;
     for (const line of [`echo 'enqueue 5' | ${start}`, `echo 'enqueue 6' | ${start} --json`, `${start} enqueue 7`])

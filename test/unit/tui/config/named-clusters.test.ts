@@ -122,8 +122,13 @@ describe('named clusters', () => {
       expect(connect.join()).to.equal(nodes);
       return login.by;
     };
-    for (const nodes of ['c:3,a:1', '127.0.0.1:1', 'b:2']) expect(await loginOf(nodes), nodes).to.equal('node');
-    expect([await loginOf('c:3'), await loginOf('a:1', 'file')]).to.deep.equal(['variable', 'secret']);
+    for (const nodes of ['c:3,a:1', '127.0.0.1:1', 'localhost:1', 'b:2'])
+      expect(await loginOf(nodes), nodes).to.equal('node');
+    for (const nodes of ['c:3', 'localhost:2']) expect(await loginOf(nodes), nodes).to.equal('variable');
+    expect(await loginOf('a:1', 'file')).to.equal('secret');
+    delete process.env['CONCORD_NODES'];
+    const { connect, login } = await resolveAddresses({ ...DEFAULT_OPTIONS, secretFile: 'file' }, true);
+    expect([connect.length > 0, login]).to.deep.equal([true, { by: 'secret', file: 'file' }]);
   });
 
   it('ignores the quotes that an env file leaves in CONCORD_CONNECT', async () => {
