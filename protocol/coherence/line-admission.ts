@@ -11,8 +11,9 @@ export const VERSION_READS_MIN = 8;
 const VOLATILE_SCORE = 2;
 
 interface KeyReads extends RecentRead {
-  /** The version whose lookups `count` counts. */
+  /** The version that the last lookup has found, and its lookups. Unlike `count`, they have no time window. */
   version?: number;
+  lookupCount?: number;
   /** Rises with each short-lived version, and falls with each other version. */
   score?: number;
   recalledGrant?: number;
@@ -28,10 +29,11 @@ export class LineAdmission {
   /** Counts a lookup that has found a value. Returns true if the cache should take the key's cache line. */
   admit(key: string, version: number, valueBytes: number, now_ms: number): boolean {
     const earlier = this.#reads.get(key);
-    if (earlier !== undefined && earlier.count > 0 && earlier.version !== version) endVersion(earlier, 0);
+    if (earlier?.lookupCount && earlier.version !== version) endVersion(earlier, 0);
     const reads = this.#reads.add(key, valueBytes, now_ms);
     reads.version = version;
-    return reads.count >= (this.isVolatile(key) ? VERSION_READS_MIN : 2);
+    reads.lookupCount = (reads.lookupCount ?? 0) + 1;
+    return this.isVolatile(key) ? reads.lookupCount >= VERSION_READS_MIN : reads.count > 1;
   }
 
   /** Called before a write elsewhere invalidates `line`. `isClean` means that the shard has all of its writes. */
@@ -52,7 +54,8 @@ export class LineAdmission {
 }
 
 function endVersion(reads: KeyReads, cachedReadCount: number): void {
-  const step = reads.count + cachedReadCount < VERSION_READS_MIN ? 1 : -1;
+  const step = (reads.lookupCount ?? 0) + cachedReadCount < VERSION_READS_MIN ? 1 : -1;
   reads.score = Math.max(0, Math.min((reads.score ?? 0) + step, VOLATILE_SCORE + 1));
   reads.count = 0;
+  reads.lookupCount = 0;
 }

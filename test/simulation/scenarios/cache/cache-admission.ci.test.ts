@@ -103,6 +103,15 @@ describe('the admission of keys to caches', () => {
       expect(missCounts).to.deep.equal([VERSION_READS_MIN, VERSION_READS_MIN, misses, misses]);
     });
 
+  it('caches a volatile key that is no longer written, however slowly it is read', async () => {
+    await countExtraEntries(readAndWrite(cache, 1));
+    for (let read = 0; read < VERSION_READS_MIN; read++) {
+      await cluster.result(cache.get('k'));
+      await cluster.advance(10_000);
+    }
+    expect(await cluster.result(cache.entry('k'))).to.include({ source: 'hit' });
+  });
+
   it('reports a change of a volatile key to a listener that was registered after the read', async () => {
     const near = client.nearCache<number>();
     await countExtraEntries(readAndWrite(near, 1));
