@@ -134,14 +134,13 @@ export class ConcordRateLimitStore {
   }
 
   async #subtractOne(id: string): Promise<void> {
-    const { cache, readOptions } = this.#counters;
     const key = this.#counters.keyOf(id);
     const last = this.#order.lastKind(id);
     // Earlier increments make the count positive. Without the read, a busy client's next increments need not wait.
     const changes = typeof last === 'object' && last.surplus > 0 ? last : undefined;
     if (changes) changes.surplus--;
     await this.#order.run(id, changes ?? 'decrement', async () => {
-      if (!changes && ((await cache.readForWrite<number>(key, readOptions))?.value ?? 0) <= 0) return;
+      if (!changes && ((await this.#counters.readKey<number>(key, 'readForWrite'))?.value ?? 0) <= 0) return;
       // A conditional write would keep failing during a burst. If the counter has expired or reached 0 since the read,
       // undo the subtraction, which would otherwise admit an extra request.
       if ((await this.#add(key, -1)).value < 0) await this.#add(key, 1);

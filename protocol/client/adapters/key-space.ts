@@ -8,7 +8,7 @@ import { isPrintable } from '../../util/printable.js';
 import type { CacheHandle } from '../cache/cache-handle.js';
 import { CONCURRENT_LARGE_WRITES_MAX, SMALL_VALUE_LENGTH_MAX } from '../cache/key-listing.js';
 import { checkDurability } from '../cache/options.js';
-import type { Durability, KeysOptions } from '../cache/types.js';
+import type { Cache, CacheEntry, Durability, KeysOptions } from '../cache/types.js';
 import {
   checkDuration,
   checkFlag,
@@ -49,12 +49,12 @@ export interface VersionedValue<T> {
 
 /** Stores values by id under a key prefix. An id can be any string. */
 export class KeySpace<T> {
-  readonly cache: CacheHandle<unknown>;
+  readonly cache: Cache & Partial<Pick<CacheHandle<unknown>, 'readForWrite'>>;
   readonly prefix: string;
   readonly readOptions: { readonly timeout_ms?: number };
   readonly writeOptions: { readonly timeout_ms?: number; readonly durability: Durability };
 
-  private constructor(cache: CacheHandle<unknown>, prefix: string, writeOptions: KeySpace<T>['writeOptions']) {
+  private constructor(cache: Cache, prefix: string, writeOptions: KeySpace<T>['writeOptions']) {
     const { durability: _, ...readOptions } = writeOptions;
     this.cache = cache;
     this.prefix = prefix;
@@ -69,7 +69,7 @@ export class KeySpace<T> {
         `the first argument of a store must be the result of \`await connect()\`, got ${describeValue(cluster)}`,
       );
     const { prefix, durability, timeout_ms } = checkOptions(options);
-    return new KeySpace(cluster.cache() as CacheHandle<unknown>, checkPrefix(prefix ?? defaultPrefix), {
+    return new KeySpace(cluster.cache(), checkPrefix(prefix ?? defaultPrefix), {
       durability: checkDurability(durability ?? undefined),
       ...((timeout_ms ?? undefined) !== undefined && { timeout_ms: checkTimeout(timeout_ms, 0) }),
     });
@@ -89,8 +89,13 @@ export class KeySpace<T> {
   /** `method` is `readForWrite` if a write of the key follows. */
   async read(id: string, method: 'entry' | 'readForWrite' = 'entry'): Promise<VersionedValue<T> | undefined> {
     const key = this.keyOf(id);
-    const entry = await this.cache[method](key, this.readOptions);
+    const entry = await this.readKey(key, method);
     return entry && { value: this.#decode(key, entry.value)[1], version: entry.version };
+  }
+
+  /** An application can pass its own wrapper of a client, whose cache has only the public methods. */
+  readKey<V>(key: string, method: 'entry' | 'readForWrite'): Promise<CacheEntry<V> | undefined> {
+    return this.cache[method]?.<V>(key, this.readOptions) ?? this.cache.entry<V>(key, this.readOptions);
   }
 
   /** Stores `value` for `ttl_ms`, which can be Infinity. If `ttl_ms` is not positive, the value has already expired. */
@@ -178,8 +183,8 @@ export function emitStoreWarning(code: string, text: string): void {
 
 /**
  * Makes the calls for all items at once, so that each has its place in the call order. A call must await
- * `previousBatch` before it sends a request, which bounds the requests in flight and stops them after a failure. A batch
- * also ends after a few items whose `writtenValueOf` is a long string.
+ * `previousBatch` before it sends a request, which bounds the requests in flight and stops them after a failure.
+ * A batch also ends after a few items whose `writtenValueOf` is a long string.
  */
 export async function mapInBatches<I, R>(
   items: readonly I[],

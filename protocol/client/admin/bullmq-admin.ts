@@ -196,7 +196,7 @@ export class BullMQAdmin {
     const keys: string[] = [];
     for (const kind of ['scheduler', 'deduplication', 'metrics', 'meta'] as const)
       for (const key of (await this.#keysFrom(bullMQKeyOf(this.#name, kind), options)) ?? []) keys.push(key);
-    if (keys.length > 0) await this.#cluster.cache().deleteMany(keys, { ...options, durability: 'quorum' });
+    if (keys.length > 0) await this.#cluster.cache().deleteMany(keys, options);
     await this.#manage('obliterate', { force: true }, options);
     const { schedules } = await this.#native.delete(options);
     return {

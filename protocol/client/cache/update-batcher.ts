@@ -168,7 +168,7 @@ class UpdateQueue {
       const started_ms = timers.now();
       this.#beginBatch(started_ms);
       try {
-        // The node cache that reported the conflict now owns the key, so an immediate retry has the best chance.
+        // A conflict contains the current value, so an immediate retry needs no read and has the best chance.
         const conflicting = this.#batch.size === 0 ? undefined : await this.#attemptBatch(undefined);
         if (conflicting !== undefined && this.#consecutiveRetries > 1) await this.#attemptBatch(conflicting);
       } catch (error) {

@@ -97,7 +97,7 @@ export function createBulkMethods(queue: NativeQueue) {
       const keys = (await queue.keysFrom(`${queue.name}:`)).filter(
         (key) => !key.startsWith(queue.keyOf('client')) && !key.startsWith(queue.keyOf('worker')),
       );
-      await queue.cache.deleteMany(keys, queue.writeOptions);
+      await queue.cache.deleteMany(keys, queue.options);
       await queue.manage('obliterate', { force: Boolean(force) }).catch(rethrowRefusal({ command: 'obliterate' }));
       return 0;
     },

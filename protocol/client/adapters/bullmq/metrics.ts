@@ -58,10 +58,10 @@ export class JobMetrics {
 
   async #save(unsaved: readonly [Outcome, number, number][]): Promise<void> {
     if (unsaved.length === 0) return;
-    const { cache, writeOptions } = this.#queue;
+    const { cache, options } = this.#queue;
     for (const [outcome, timestamp, count] of unsaved) {
       const add = (series: Series | undefined) => addToSeries(series, timestamp, count, this.#pointsMax);
-      await cache.update<Series>(this.#queue.keyOf('metrics', outcome), add, writeOptions);
+      await cache.update<Series>(this.#queue.keyOf('metrics', outcome), add, options);
     }
   }
 }

@@ -64,10 +64,6 @@ export class NativeQueue {
     return { timeout_ms: this.connection.timeout_ms, signal: this.connection.signal };
   }
 
-  get writeOptions(): Options & { readonly durability: 'quorum' } {
-    return { ...this.options, durability: 'quorum' };
-  }
-
   /** Converts the qualified name of a queue of the same flow. @throws ConcordError INVALID */
   nativeNameOf(givenName: string): string {
     const qualifiedName = toWellFormed(givenName);

@@ -35,7 +35,7 @@ export const isNativeField = (field: unknown) => field === 'paused' || field ===
 const readMetadata = async (queue: NativeQueue) =>
   (await queue.cache.get<Metadata>(queue.keyOf('meta'), queue.options)) ?? {};
 const changeMetadata = (queue: NativeQueue, change: (metadata: Metadata) => Metadata) =>
-  queue.cache.update<Metadata>(queue.keyOf('meta'), (metadata) => change(metadata ?? {}), queue.writeOptions);
+  queue.cache.update<Metadata>(queue.keyOf('meta'), (metadata) => change(metadata ?? {}), queue.options);
 
 /** Resets the rate limit and the retention that workers of 0.4.0 have stored, once the last of those workers is gone. */
 export async function dropOldWorkerSettings(queue: NativeQueue): Promise<void> {
