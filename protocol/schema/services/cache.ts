@@ -115,6 +115,7 @@ export const READ_FLAGS = {
   heldOnly: 2,
   /** A miss takes a cache line only if the key is read repeatedly. Nodes up to 0.7.0 ignore this bit and higher ones. */
   lookup: 4,
+  // 8 is reserved, because clients up to 0.9.0 send it.
   /**
    * The reply has the remaining TTL in ms (0: none) as its fifth item, or is nil if only `line.ttl` can determine it.
    * The node takes no cache line, and ignores `heldOnly`. Implies `noValue`.
