@@ -94,8 +94,8 @@ export const READ_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: READS_FILE,
-        before: 'index: s.commit >= s.termStartIndex ? s.commit : -1',
-        after: 'index: s.commit',
+        before: 'index: readIndexOf(s)',
+        after: 'index: Math.max(s.commit, readIndexOf(s))',
       },
     ],
     caughtBy: {

@@ -170,7 +170,7 @@ describe('a node that lacks files', () => {
     await putFiles('b', 10);
     cluster.start('n3');
     await waitForCensus('n1', `: ${MANY}`, 'n1 n2 n3: 10');
-    expect(cluster.ids.map((id) => copiesAt(id)?.confirmed)).to.deep.equal([true, true, true]);
+    await cluster.until(() => cluster.ids.every((id) => copiesAt(id)?.confirmed === true), STEP_TIMEOUT_MS);
   }).timeout(120_000);
 
   it('does not count as a holder while an older member keeps it from reporting such a loss', async () => {

@@ -147,7 +147,8 @@ describe('small files', () => {
     for (const id of cluster.ids) {
       const disk = cluster.disk(id);
       const holders = disk.paths().filter((path) => disk.contents(path).includes(DATA.subarray(0, 32)));
-      expect(holders).to.deep.equal([`/${id}/files/1`]);
+      const pack = cluster.node(id).files.store.locate(hashToString(sha256(DATA)))?.file;
+      expect(holders).to.deep.equal([`/${id}/files/${pack}`]);
     }
   });
 

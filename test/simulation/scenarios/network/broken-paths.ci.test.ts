@@ -301,7 +301,8 @@ describe('a client with a broken path', () => {
       cluster.network.block('n2', 'n3');
       cluster.network.block('n3', 'n2');
       sent = [];
-      await expectFailure(cluster, client.files.stat('logo'));
+      // The call ends before n2 and n3 count as cut off, after which the client prefers even a silent node to them.
+      await expectFailure(cluster, client.files.stat('logo', { timeout_ms: 2000 }));
       expect(receiversOf('read')).to.include('n3').and.not.include('n1');
     });
   });

@@ -20,7 +20,7 @@ describe('jobs on full disks', () => {
 
   /** Starts a node for each disk size, and adds small jobs to the queue `JOBS`. */
   async function start(...sizes: readonly number[]): Promise<void> {
-    cluster = new SimulatedCluster(1, {
+    cluster = new SimulatedCluster(4, {
       nodeIds: sizes.map((_, i) => `n${i + 1}`),
       shards: 2,
       segment_bytes: 16 << 20,
