@@ -23,7 +23,7 @@ export const WEB_CACHE_MUTATIONS: readonly Mutation[] = [
         after: 'true',
       },
     ],
-    caughtBy: { workload: 'web-cache', seed: 2600025 },
+    caughtBy: { workload: 'web-cache', seed: 2600065 },
   },
   {
     name: 'web-cache-permanent-key-evicted',
