@@ -18,6 +18,7 @@ import {
   STEP_TIMEOUT_MS,
   startCluster,
   waitForConvergence,
+  waitForFirstCheckpoints,
   waitForLeader,
 } from '../scenario-helpers.js';
 
@@ -267,6 +268,7 @@ describe('a checkpoint that becomes due during a snapshot install', () => {
     const enqueue = async (count: number) => {
       for (let n = 0; n < count; n++) await cluster.result(queue.enqueue(LARGE_BODY));
     };
+    await waitForFirstCheckpoints(cluster);
     const checkpointIndexes: number[] = [];
     cluster.onCheckpointWritten = (id, { group, bytes }) => {
       if (id === 'n3' && group === 's0') checkpointIndexes.push(decodeCheckpointMetadata(bytes).index);
