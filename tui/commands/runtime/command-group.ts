@@ -40,22 +40,28 @@ export async function runInGroup(
   const expected = findCommandGroup(command, cluster);
   // Follow before the reply, because the command may wait for a long time or fail.
   if (expected !== undefined) display?.follow(expected);
-  // The client sends a change of a queue or lock to the leader that it knows. Any node serves reads and the cache.
+  // The client sends a change of a queue or lock to the leader that it knows. Any node serves reads.
   const isChange = command.effect === 'changes' || command.effect === 'destroys';
-  const needsLeader = isChange && ['queue', 'locks'].includes(getCommandDefinition(command.word).section);
+  const { section, arguments: parameters } = getCommandDefinition(command.word);
+  const needsLeader = isChange && ['queue', 'locks'].includes(section);
   const leader = expected === undefined ? '' : cluster.leaderOf(expected.group);
   const firstNode = call.node ?? (needsLeader ? leader : '');
   const outcome = await run();
   const { node, group } = outcome;
   if (!node || !group) return outcome;
   if (isChange && group !== expected?.group) display?.follow({ group, subject: expected?.subject ?? '' });
-  if (isChange && firstNode !== '' && firstNode !== node)
+  // In a write of a key, the chosen node selects the cache, whichever node leads the key's shard.
+  const selectsCache = parameters.some(({ kind }) => kind === 'key') && isConnected(firstNode, cluster);
+  if (isChange && firstNode !== '' && firstNode !== node && !selectsCache)
     call.notes.add(describeRedirect(firstNode, node, group, leader, cluster));
   return outcome;
 }
 
 function describeRedirect(from: string, to: string, group: string, earlierLeader: string, cluster: Cluster): string {
   const role = cluster.leaderOf(group) === to ? `, the ${from === earlierLeader ? 'new ' : ''}leader of ${group}` : '';
-  const isConnected = cluster.members.some(({ id, connected }) => id === from && connected);
-  return `redirected from ${from} to ${to}${role}${isConnected ? '' : `: no connection to ${from}`}`;
+  return `redirected from ${from} to ${to}${role}${isConnected(from, cluster) ? '' : `: no connection to ${from}`}`;
+}
+
+function isConnected(node: string, cluster: Cluster): boolean {
+  return cluster.members.some(({ id, connected }) => id === node && connected);
 }

@@ -50,6 +50,7 @@ describe('the Raft group of a command', () => {
       return [...call.notes];
     };
     expect(await notesOf('enqueue 5 @n2')).to.deep.equal(['redirected from n2 to n1, the leader of s0']);
+    expect(await notesOf('write city Oslo @n2')).to.deep.equal([]);
     expect(await notesOf('enqueue 5 @n1')).to.deep.equal([]);
     expect(await notesOf('enqueue 5')).to.deep.equal([]);
   });
