@@ -3,6 +3,7 @@ import { expect } from 'chai';
 import type { Cache, Cluster } from '../../../../protocol/client/types.js';
 import { ABSENT_LOOKUPS_MAX } from '../../../../protocol/coherence/recent-reads.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
+import { waitForFirstCheckpoints } from '../scenario-helpers.js';
 import { advanceTo, startCacheCluster } from './cache-fixture.js';
 
 const QUORUM = { durability: 'quorum' } as const;
@@ -15,6 +16,8 @@ describe('cache lookups', () => {
 
   beforeEach(async () => {
     ({ cluster, client } = await startCacheCluster());
+    // Otherwise a test would count the entry of the rules switch.
+    await waitForFirstCheckpoints(cluster);
     cache = client.cache();
   });
 
