@@ -297,7 +297,7 @@ export class RemoteCache<T> implements CacheReads<T> {
       if (Object(value) === value && !bytesByObject.has(value)) bytesByObject.set(value, encodeCacheValue(value));
     const write = ([key, value]: [string, T]) =>
       this.#write(key, () => bytesByObject.get(value) ?? encodeCacheValue(value), CACHE_OPTIONS.set, options, fallback);
-    const isLarge = ([, value]: [string, T]) =>
+    const isLarge = ([_key, value]: [string, T]) =>
       (typeof value === 'string' ? value : (bytesByObject.get(value) ?? '')).length > SMALL_VALUE_LENGTH_MAX;
     await forEachConcurrent(
       writes.filter((entry) => !isLarge(entry)),
