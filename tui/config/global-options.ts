@@ -15,7 +15,7 @@ export interface GlobalOptions {
   /** Present if `connect` comes from `clusters.yaml`: the name of the cluster in that file. */
   readonly connectName?: string;
   readonly login: LoginSource;
-  /** Present if `connect` is the cluster of this machine's node, whose login applies without `--secret-file`. */
+  /** Present if `connect` is the cluster of this machine's node, whose login applies unless a secret is given. */
   readonly isOwnNode?: true;
   /** The path from `--secret-file`; null if the secret comes from another source. */
   readonly secretFile: string | null;
@@ -133,7 +133,8 @@ export async function resolveAddresses(options: GlobalOptions, useDefaultCluster
   // `with-lock` passes the cluster of this machine's node in CONCORD_NODES, so that variable keeps the node's login.
   const own = isUnspecified && variable !== 'CONCORD_CONNECT' ? await findOwnNodeConnection(selected.connect) : null;
   if (own === null) return { ...options, ...selected };
-  return { ...options, ...own, isOwnNode: true, ...(options.secretFile !== null && { login: selected.login }) };
+  const hasSecret = options.secretFile !== null || Boolean(process.env['CONCORD_SECRET']);
+  return { ...options, ...own, isOwnNode: true, ...(hasSecret && { login: selected.login }) };
 }
 
 /** @throws ConcordError USAGE, BAD_CONFIG */

@@ -15,7 +15,7 @@ describe('named clusters', () => {
     mkdirSync(join(home, 'concord'));
   });
   afterEach(() => {
-    for (const name of ['XDG_CONFIG_HOME', 'CONCORD_CONNECT', 'CONCORD_NODES', 'CONCORD_NODE_CONFIG'])
+    for (const name of ['XDG_CONFIG_HOME', 'CONCORD_CONNECT', 'CONCORD_NODES', 'CONCORD_NODE_CONFIG', 'CONCORD_SECRET'])
       if (originalEnv[name] === undefined) delete process.env[name];
       else process.env[name] = originalEnv[name];
     rmSync(home, { recursive: true });
@@ -109,7 +109,7 @@ describe('named clusters', () => {
     expect(await connect({}).catch((error: Error) => error.message)).to.match(/^CONCORD_NODES: Expected host:port/);
   });
 
-  it("logs in as this machine's node only if CONCORD_NODES names its cluster and no secret file is given", async () => {
+  it("logs in as this machine's node only if CONCORD_NODES names its cluster and no secret is given", async () => {
     process.env['CONCORD_NODE_CONFIG'] = join(home, 'node.yaml');
     writeFileSync(
       join(home, 'node.yaml'),
@@ -126,6 +126,8 @@ describe('named clusters', () => {
       expect(await loginOf(nodes), nodes).to.equal('node');
     for (const nodes of ['c:3', 'localhost:2']) expect(await loginOf(nodes), nodes).to.equal('variable');
     expect(await loginOf('a:1', 'file')).to.equal('secret');
+    process.env['CONCORD_SECRET'] = 'secret';
+    expect(await loginOf('a:1')).to.equal('variable');
     delete process.env['CONCORD_NODES'];
     const { connect, login } = await resolveAddresses({ ...DEFAULT_OPTIONS, secretFile: 'file' }, true);
     expect([connect.length > 0, login]).to.deep.equal([true, { by: 'secret', file: 'file' }]);
