@@ -6,7 +6,7 @@ import type { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { isPrintable } from '../../util/printable.js';
 import type { CacheHandle } from '../cache/cache-handle.js';
-import { CONCURRENT_LARGE_WRITES_MAX, SMALL_VALUE_LENGTH_MAX } from '../cache/key-listing.js';
+import { splitIntoBatches } from '../cache/key-listing.js';
 import { checkDurability } from '../cache/options.js';
 import type { Cache, CacheEntry, Durability, KeysOptions } from '../cache/types.js';
 import {
@@ -184,7 +184,6 @@ export function emitStoreWarning(code: string, text: string): void {
 /**
  * Makes the calls for all items at once, so that each has its place in the call order. A call must await
  * `previousBatch` before it sends a request, which bounds the requests in flight and stops them after a failure.
- * A batch also ends after a few items whose `writtenValueOf` is a long string.
  */
 export async function mapInBatches<I, R>(
   items: readonly I[],
@@ -192,13 +191,8 @@ export async function mapInBatches<I, R>(
   writtenValueOf?: (item: I) => unknown,
 ): Promise<R[]> {
   const batches: Promise<R[]>[] = [];
-  for (let start = 0, end = 1, largeCount = 0; end <= items.length; end++) {
-    const value = writtenValueOf?.(items[end - 1] as I);
-    if (typeof value === 'string' && value.length > SMALL_VALUE_LENGTH_MAX) largeCount++;
-    if (end < items.length && end - start < BATCH_SIZE && largeCount < CONCURRENT_LARGE_WRITES_MAX) continue;
-    batches.push(Promise.all(items.slice(start, end).map(async (item) => call(item, batches.at(-1)))));
-    [start, largeCount] = [end, 0];
-  }
+  for (const batch of splitIntoBatches(items, writtenValueOf, BATCH_SIZE))
+    batches.push(Promise.all(batch.map(async (item) => call(item, batches.at(-1)))));
   return (await Promise.all(batches)).flat();
 }
 

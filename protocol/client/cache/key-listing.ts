@@ -95,8 +95,25 @@ async function* mergeSorted(
 
 const CONCURRENT_KEYS_MAX = 256;
 /** Few longer values are written at a time, because a client rejects commands once 64 MiB of them wait for a shard. */
-export const SMALL_VALUE_LENGTH_MAX = 64 << 10;
-export const CONCURRENT_LARGE_WRITES_MAX = 16;
+const SMALL_VALUE_LENGTH_MAX = 64 << 10;
+const LARGE_VALUES_PER_BATCH_MAX = 16;
+
+/** Yields consecutive batches of up to `size_max` items, in which few items write a long string or Buffer. */
+export function* splitIntoBatches<I>(
+  items: Iterable<I>,
+  writtenValueOf: ((item: I) => unknown) | undefined,
+  size_max = Number.POSITIVE_INFINITY,
+): Iterable<I[]> {
+  let [batch, largeCount]: [I[], number] = [[], 0];
+  for (const item of items) {
+    const value = writtenValueOf?.(item);
+    if ((typeof value === 'string' || Buffer.isBuffer(value)) && value.length > SMALL_VALUE_LENGTH_MAX) largeCount++;
+    if (batch.push(item) < size_max && largeCount < LARGE_VALUES_PER_BATCH_MAX) continue;
+    yield batch;
+    [batch, largeCount] = [[], 0];
+  }
+  if (batch.length > 0) yield batch;
+}
 
 /** Calls `action` with bounded concurrency, so a timeout excludes queueing. Rejects and stops at the first failure. */
 export async function forEachConcurrent<I>(

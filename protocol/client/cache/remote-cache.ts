@@ -36,7 +36,7 @@ import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { HomeRouter } from './home-router.js';
 import { IncrementBatcher, type IncrementSettings } from './increment-batcher.js';
-import { CONCURRENT_LARGE_WRITES_MAX, forEachConcurrent, listKeys, SMALL_VALUE_LENGTH_MAX } from './key-listing.js';
+import { forEachConcurrent, listKeys, splitIntoBatches } from './key-listing.js';
 import { KeyLoader, type KeyReader } from './key-loader.js';
 import { KeyExistenceProbe } from './key-probe.js';
 import { type RegisteredKey, Registration } from './key-registration.js';
@@ -297,13 +297,8 @@ export class RemoteCache<T> implements CacheReads<T> {
       if (Object(value) === value && !bytesByObject.has(value)) bytesByObject.set(value, encodeCacheValue(value));
     const write = ([key, value]: [string, T]) =>
       this.#write(key, () => bytesByObject.get(value) ?? encodeCacheValue(value), CACHE_OPTIONS.set, options, fallback);
-    const isLarge = ([_key, value]: [string, T]) =>
-      (typeof value === 'string' ? value : (bytesByObject.get(value) ?? '')).length > SMALL_VALUE_LENGTH_MAX;
-    await forEachConcurrent(
-      writes.filter((entry) => !isLarge(entry)),
-      write,
-    );
-    await forEachConcurrent(writes.filter(isLarge), write, CONCURRENT_LARGE_WRITES_MAX);
+    for (const batch of splitIntoBatches(writes, ([_key, value]) => bytesByObject.get(value) ?? value))
+      await forEachConcurrent(batch, write);
   }
 
   async deleteMany(keys: Iterable<string>, rawOptions: WriteOptions | undefined, fallback: Durability): Promise<void> {
