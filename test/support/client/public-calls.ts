@@ -197,6 +197,7 @@ const CLUSTER_CALLS: Record<string, PublicCall> = {
   'Transaction.ack': withMessage((message, c) =>
     c.client.transaction((tx) => tx.ack(message, c.options({ result: BODY }))),
   ),
+  'Cluster.cache': async (c) => c.client.cache(c.options({ durability: 'memory' })).set(c.name, 1),
   'Cluster.nearCache': async (c) => c.client.nearCache(c.options({ lines: 10_000 })).get(c.name),
   'Cluster.observe': (c) =>
     untilCalled(

@@ -16,7 +16,7 @@ describe("names that resemble BullMQ's", () => {
 
   async function isCachedAfterRead(key: string): Promise<boolean> {
     await cluster.result(client.cache().set(key, 1, { durability: 'quorum' }));
-    await cluster.result(client.cache().entry(key));
+    for (let read = 0; read < 2; read++) await cluster.result(client.cache().entry(key));
     const { value } = await cluster.result(client.read('line.find', [], { key }));
     const { owner, sharers } = LINE_STATUS.toFields(value as never);
     return owner > 0 || sharers.length > 0;
