@@ -93,7 +93,8 @@ for (const isInjected of [false, true])
         it('rejects cache calls that name n1, with the reason', async () => {
           const key = nameIn(1, 'owned');
           const options = { node: 'n1', timeout_ms: 1000 };
-          for (const call of [() => client.cache().get(key, options), () => client.cache().set(key, 'lost', options)]) {
+          const cache = client.cache({ durability: 'memory' });
+          for (const call of [() => cache.get(key, options), () => cache.set(key, 'lost', options)]) {
             const error = await expectFailure(cluster, call());
             expect(error).to.include({ code: 'NO_LEADER', definite: true });
             expect(error.message).to.include('the cache of n1 has lost contact with the cluster');
