@@ -58,9 +58,16 @@ export class DataFileGuard {
    */
   explain(error: FileError & { readonly path?: string }): Error {
     const { code, path = '' } = error;
-    if (code !== 'ENOENT' || !path.startsWith(this.#directory)) return error;
+    const isStoreLost = error instanceof DataLostError && error.part === 'base';
+    if (!isStoreLost && (code !== 'ENOENT' || !path.startsWith(this.#directory))) return error;
     const identityFile = identityPath(this.#directory);
     if (!fs.existsSync(identityFile)) return new DataLostError('identity', identityFile);
+    // A lost log takes precedence, because it makes the node resync before it votes.
+    for (const [segment, inode] of this.#segmentInodes) {
+      const stats = fs.statSync(segment, { bigint: true, throwIfNoEntry: false });
+      if (stats === undefined || inodeOf(stats) !== inode) return new DataLostError('log', segment);
+    }
+    if (isStoreLost) return error;
     return new DataLostError(path.startsWith(`${this.#directory}/log`) ? 'log' : 'base', path);
   }
 

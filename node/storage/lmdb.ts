@@ -17,7 +17,7 @@ import { open, type RootDatabase } from 'lmdb';
 import { toDiskSpace } from '../../protocol/platform/disk-space.js';
 import { fileError } from '../environment/callbacks.js';
 import type { FileError } from '../environment/environment.js';
-import { StorageError } from './errors.js';
+import { DataLostError, StorageError } from './errors.js';
 
 export type Lmdb = RootDatabase<Buffer, Buffer>;
 
@@ -144,6 +144,11 @@ export function databaseSize(directory: string): number {
   return statSync(`${directory}/${LMDB_DATA_FILE}`).size;
 }
 
+/** Returns undefined if the database file does not exist. */
+export function databaseInode(directory: string): bigint | undefined {
+  return statSync(`${directory}/${LMDB_DATA_FILE}`, { bigint: true, throwIfNoEntry: false })?.ino;
+}
+
 interface TreeStats {
   readonly pageSize: number;
   readonly entryCount: number;
@@ -199,6 +204,7 @@ export function toStoreFailure(error: unknown): StoreFailure {
 
 export function toFileError({ code, message }: StoreFailure, directory: string): FileError {
   if (code === 'ROT' || code === 'FORMAT') return new StorageError(code, `${directory}/${LMDB_DATA_FILE}`, 0, message);
+  if (code === 'DATA_LOST') return new DataLostError('base', `${directory}/${LMDB_DATA_FILE}`);
   return fileError(code, `The state store in ${directory} cannot be used: ${message}`);
 }
 

@@ -2,9 +2,11 @@
 import { rmSync } from 'node:fs';
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
+import { fileError } from '../environment/callbacks.js';
 import { isOutOfSpace } from '../environment/environment.js';
 import { forEachPackedRow } from '../environment/packed-rows.js';
 import {
+  databaseInode,
   databaseSize,
   freeBytesOf,
   hasFreeSpace,
@@ -389,7 +391,13 @@ function main(): void {
   lowerThreadPriority();
   const options: StoreWorkerData = workerData;
   const state = new Int32Array(options.state);
+  // This thread can start long after the node. A checkpoint holds only changes, so it must not go to another file.
+  const checkSameFile = () => {
+    if (databaseInode(options.directory) !== options.inode) throw fileError('DATA_LOST', 'its file was replaced');
+  };
+  checkSameFile();
   const db = withExitGuard(state, () => openLmdb(options.directory, { readOnly: false }));
+  checkSameFile();
   const writer = new StoreWorker(db, port, options, state);
   port.on('message', (request: WriterRequest) => writer.enqueue(request));
 }

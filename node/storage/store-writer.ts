@@ -6,7 +6,7 @@ import { Worker } from 'node:worker_threads';
 import { fileError } from '../environment/callbacks.js';
 import type { Callback, FileError } from '../environment/environment.js';
 import type { StoredMetadata } from '../environment/state-store.js';
-import { databaseSize, type StoreFailure, toFileError, toStoreFailure } from './lmdb.js';
+import { databaseInode, databaseSize, type StoreFailure, toFileError, toStoreFailure } from './lmdb.js';
 import { RowBufferPool } from './row-buffer-pool.js';
 import {
   type KeySpaceRows,
@@ -33,6 +33,7 @@ export class StoreWriter {
   #worker: Worker | undefined;
   readonly #sharedState = new SharedArrayBuffer(4);
   readonly #directory: string;
+  readonly #inode: bigint | undefined;
   readonly #isCopyOnWrite: boolean;
   readonly #platform: NodeJS.Platform;
   readonly #listener: StoreWriterListener;
@@ -55,6 +56,7 @@ export class StoreWriter {
     listener: StoreWriterListener,
   ) {
     this.#directory = directory;
+    this.#inode = databaseInode(directory);
     this.#isCopyOnWrite = isCopyOnWrite;
     this.#platform = platform;
     this.#listener = listener;
@@ -97,6 +99,7 @@ export class StoreWriter {
   #startWorker(): Worker {
     const workerData: StoreWorkerData = {
       directory: this.#directory,
+      inode: this.#inode,
       isCopyOnWrite: this.#isCopyOnWrite,
       platform: this.#platform,
       state: this.#sharedState,

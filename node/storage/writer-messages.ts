@@ -4,6 +4,8 @@ import type { StoreFailure } from './lmdb.js';
 
 export interface StoreWorkerData {
   readonly directory: string;
+  /** The inode of the database file that the main thread has open. */
+  readonly inode: bigint | undefined;
   readonly isCopyOnWrite: boolean;
   readonly platform: NodeJS.Platform;
   /** Holds one 32-bit `WRITER_STATE` value. */

@@ -63,6 +63,17 @@ describe('data files that change under a running node', function () {
       await expectExit(cluster, file);
     });
 
+  it('exits instead of writing its first checkpoint after a restart to a replaced state store', async () => {
+    const cluster = await startCluster(1);
+    await cluster.stop('n1');
+    await cluster.start();
+    const queue = (await cluster.client()).queue('jobs');
+    replaceWithCopy(join(cluster.node('n1').plan.data, 'base/data.mdb'));
+    await queue.enqueue('changed');
+    (await cluster.client()).admin('backup', { group: 's0' }).catch(() => {});
+    await expectExit(cluster, 'base/');
+  });
+
   it('reports the loss if it misses the log directory while it creates a segment', async () => {
     const cluster = await startCluster(1, ['--segment-bytes', '65536']);
     const { data } = cluster.node('n1').plan;
