@@ -246,7 +246,11 @@ const EXEC_HELP = [
 export function toExecLines(args: readonly string[]): string[] {
   const isCommand = (line: string) => tryParseCommand(line) !== null;
   const joined = joinShellArguments(args);
-  return args.length > 1 && !args.every(isCommand) && isCommand(joined) ? [joined] : [...args];
+  // A comment must not make its line an argument of another line. Among single words, `#ops` is a name.
+  const hasSpaces = args.some((arg) => /\s/.test(arg));
+  const hasComment = (arg: string) => /^\s*#/.test(arg) || isCommand(arg.replace(/\s#.*/s, ''));
+  const isScript = args.every((arg) => isCommand(arg) || (hasSpaces && hasComment(arg)));
+  return args.length > 1 && !isScript && isCommand(joined) ? [joined] : [...args];
 }
 
 /** Merges the options of `commands`; later ones win. `useDefault` is passed to `resolveAddresses`. */

@@ -144,6 +144,7 @@ function scanCallArguments(line: string, open: number, result: MutableLexedLine)
       result.state = 'closed';
       return at + 1;
     }
+    rejectComment(line, at);
     if (line[at] !== ',')
       throw usageError('expected "," or ")"; quote a string that contains spaces or parentheses', at);
     result.state = 'item';
@@ -152,6 +153,7 @@ function scanCallArguments(line: string, open: number, result: MutableLexedLine)
 }
 
 function readToken(line: string, at: number, pattern: RegExp): Token | null {
+  rejectComment(line, at);
   const first = line[at];
   if (!startsString(line, at) && first !== '{' && first !== '[') return readWordOrFlag(line, at, pattern);
   try {
@@ -161,6 +163,12 @@ function readToken(line: string, at: number, pattern: RegExp): Token | null {
     if (!(error instanceof ConcordError) || name === null || !LEADING_TAG.test(name.text)) throw error;
     return { ...name, valueError: error };
   }
+}
+
+/** Either reading could silently change a command: `acquire a #nightly` has a comment, and `keys #ops*` a name. */
+function rejectComment(line: string, at: number): void {
+  if (line[at] === '#')
+    throw usageError('a comment must be on a line of its own: move it, or quote an argument that starts with #', at);
 }
 
 function startsString(line: string, at: number): boolean {

@@ -67,7 +67,7 @@ const MODE_BY_WORD: readonly (readonly [RegExp, LockMode])[] = [
 const MODE_BY_LETTER: Readonly<Record<string, LockMode>> = { s: 's', r: 's', x: 'x', w: 'x', u: 'u' };
 const FLAG_WITHOUT_DASHES =
   /^(?:mode|wait|hold|delay|note|timeout|ttl)(?:$|=|:(?:$|\d+[a-z]+$|(?:[sux]|shared|update|exclusive)$))|^\d+(?:ms|[smhd])?$/i;
-const FILLER = /^(?:locks?|and|as|for|in|on|with|[#@].*|[^\p{L}\p{N}]+)$/iu;
+const FILLER = /^(?:locks?|and|as|for|in|on|with|@.*|[^\p{L}\p{N}]+)$/iu;
 
 /** Every argument of `acquire` is a lock, so a word that is meant as something else takes one more lock. */
 function describeExtraLock({ form, text }: Token, index: number): string | undefined {

@@ -3,7 +3,7 @@ import { escapeHidden } from './format-value.js';
 
 /** True if the path would not parse as itself without quotes, in plain or in call syntax. */
 export function needsQuotes(path: string): boolean {
-  return !/^[^\s,()[{"'@-][^\s,()]*$/.test(path) || escapeHidden(path) !== path;
+  return !/^[^\s,()[{"'#@-][^\s,()]*$/.test(path) || escapeHidden(path) !== path;
 }
 
 export function quotePath(path: string): string {

@@ -82,7 +82,9 @@ function parsePrefixed(name: CommandName, spec: CliCommandSpec, lexed: LexedLine
   // As plain tokens, a command in call syntax can be invalid, which hides the flags after its parenthesis.
   takeFlags(lex(rest).trailingTokens);
   if (isBlankLine(rest))
-    throw usageError(`missing the command to run; usage: ${usageLine}`, line.length, { usage: usageLine });
+    throw (
+      lexed.error ?? usageError(`missing the command to run; usage: ${usageLine}`, line.length, { usage: usageLine })
+    );
   const command = parseCommand(rest);
   if (command.ahead !== undefined)
     throw usageError(`${name} cannot be nested; usage: ${usageLine}`, 0, { usage: usageLine });
@@ -250,7 +252,6 @@ function readArguments(
     const flag = getSupportedFlags(spec).find(({ name }) => /^[-–—](.+)/.exec(text)?.[1] === name);
     if (flag !== undefined)
       throw usageError('a flag starts with two hyphens', start, { suggestion: `--${flag.name}`, usage: usageLine });
-    if (text === '#') throw usageError('a comment must be on a line of its own', start, { usage: usageLine });
   }
   const surplusNode = extra === positionals.at(-1) ? explainSurplusNode(extra, spec, 'too many arguments') : undefined;
   throw (

@@ -58,7 +58,7 @@ describe('punctuation in a command', () => {
     ['--mode shared', 'acquire report shared', 'try report READ', 'acquire(report, s)', 'acquire shared report'],
     ['--mode exclusive', 'acquire report exclusive', 'acquire report write'],
     ['options are flags', 'acquire a 5s', 'acquire(a, mode=s)', 'acquire a wait'],
-    ['list only lock names', 'acquire lock a', 'acquire a and b', 'acquire a # why', 'acquire a @n2 b'],
+    ['list only lock names', 'acquire lock a', 'acquire a and b', 'acquire a @n2 b'],
     ['the comma', 'write city, Oslo', 'enqueue 5,', 'acquire a,b', 'ack s1.q.1.1 --produce done, 5'],
     ['the semicolon', 'enqueue 5;', 'acquire deploy;', 'produce q 1 --key a;'],
     ['the parenthesis', 'produce jobs (5)', 'enqueue 5)'],

@@ -87,7 +87,7 @@ describe('parsing of values', () => {
       'a"b',
       'jobs{a}',
       'naïve',
-      '#5',
+      'a#5',
     ])
       expect(parseValue(text)).to.equal(text);
   });
