@@ -33,7 +33,7 @@ const UPGRADE_STEP_MS = 2000;
  */
 const NEWER_FORMAT_ERROR = /run a newer version of Concord|rows (are )?of version \d+, .* or a newer one/;
 /** The oldest release that can read everything that this test stores. It must be raised when a format changes. */
-const OLDEST_RELEASE_WITH_SAME_FORMATS = '0.9.0';
+const OLDEST_RELEASE_WITH_SAME_FORMATS = '0.10.0';
 
 /** The oldest release next to which a follower discards its state to make space for a snapshot. */
 const OLDEST_RELEASE_FOR_DISCARDS = '0.4.0';

@@ -2,6 +2,7 @@
  * Makes a node look like an older release to its peers: it advertises only that release's features, and the simulator
  * fails if a peer sends it a newer entry or message.
  */
+import { RULES_V9 } from '../../../node/engine/rules.js';
 import { decodeEntryBatch, forEachEntry, NEWEST_ENTRY_VERSION } from '../../../node/raft/entry-batch.js';
 import type { Network, Socket, SocketHandlers } from '../../../protocol/platform/env.js';
 import { FrameWriter } from '../../../protocol/wire/frame.js';
@@ -79,7 +80,7 @@ export function asOlderRelease(network: Network, entriesVersion: number): Networ
  */
 function downgradeFeature(feature: string, entriesVersion: number): string[] {
   if (entriesVersion === 1 || (entriesVersion < 4 && feature.startsWith('subscriptions:'))) return [];
-  if (entriesVersion < NEWEST_ENTRY_VERSION && /^(?:waits|quorum|small_files):/.test(feature)) return [];
+  if (entriesVersion < RULES_V9 && /^(?:waits|quorum|small_files):/.test(feature)) return [];
   const name = feature.replace(/^(start:.*)-\d+$/, entriesVersion < 3 ? '$1' : `$1-${entriesVersion}`);
   return [name.replace(/^entries:.*/, `entries:${entriesVersion}`)];
 }

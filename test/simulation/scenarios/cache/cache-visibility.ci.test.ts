@@ -1,6 +1,7 @@
 /** Tests what nodes and commands report about loads, evictable keys and lost `memory` writes. */
 import { expect } from 'chai';
 import { DEFAULT_CACHE_SETTINGS } from '../../../../node/cache/node-cache.js';
+import { RULES_V8 } from '../../../../node/engine/rules.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
@@ -60,7 +61,7 @@ describe('the reports about the cache', () => {
   });
 
   it('omit the duration of a load while a member runs 0.8.0', async () => {
-    await start({}, NEWEST_ENTRY_VERSION - 1);
+    await start({}, RULES_V8);
     await startLoads('report', 'web-1');
     expect(await resultOf('line report')).to.nested.include({ 'load.client': 'web-1', 'load.age_ms': null });
   });

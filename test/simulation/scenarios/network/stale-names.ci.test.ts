@@ -1,5 +1,6 @@
 /** Tests that pods with new IP addresses are reached while DNS still returns a stale answer for their names. */
 import { expect } from 'chai';
+import { RULES_V8 } from '../../../../node/engine/rules.js';
 import { encodeFrame } from '../../../../node/network/raw-frames.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { dial } from '../../../../protocol/wire/connection.js';
@@ -178,7 +179,7 @@ describe('pods whose names are stale', () => {
     }
 
     it('decline leadership until their names are fresh, because the older nodes proxy only to names', async () => {
-      await start({}, { shards: 3 }, NEWEST_ENTRY_VERSION - 1);
+      await start({}, { shards: 3 }, RULES_V8);
       await upgrade('n3');
       await waitUntilReady(['n3']);
       const countLed = () => cluster.groups.filter((group) => leaderOf(cluster, group) === 'n3').length;
@@ -188,7 +189,7 @@ describe('pods whose names are stale', () => {
     });
 
     it('are proxied to at the source of their link if they report no address', async () => {
-      await start({}, {}, NEWEST_ENTRY_VERSION - 1);
+      await start({}, {}, RULES_V8);
       await upgrade('n1');
       await cluster.advance(DNS_TTL_MS);
       await replace('n3');

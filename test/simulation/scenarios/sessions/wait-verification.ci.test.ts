@@ -1,5 +1,6 @@
 /** Tests the safety net that repairs the waits which a node has lost without notifying their client. */
 import { expect } from 'chai';
+import { RULES_V8 } from '../../../../node/engine/rules.js';
 import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { SubscriptionTable } from '../../../../node/requests/subscriptions.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
@@ -161,7 +162,7 @@ describe('the verification of waits', () => {
   it('sends nothing to a node of an older release', async () => {
     await start();
     cluster.kill('n1');
-    cluster.machine('n1').entriesVersion = NEWEST_ENTRY_VERSION - 1;
+    cluster.machine('n1').entriesVersion = RULES_V8;
     cluster.start('n1');
     void waiter.queue('jobs').dequeue(LONG_WAIT);
     await cluster.advance(SETTLE_MS);
