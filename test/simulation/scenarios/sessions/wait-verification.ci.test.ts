@@ -1,7 +1,6 @@
 /** Tests the safety net that repairs the waits which a node has lost without notifying their client. */
 import { expect } from 'chai';
 import { RULES_V8 } from '../../../../node/engine/rules.js';
-import { NEWEST_ENTRY_VERSION } from '../../../../node/raft/entry-batch.js';
 import { SubscriptionTable } from '../../../../node/requests/subscriptions.js';
 import type { Cluster } from '../../../../protocol/client/types.js';
 import { CACHE_CLIENT_PREFIX } from '../../../../protocol/schema/services/cache.js';
