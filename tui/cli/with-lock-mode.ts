@@ -3,11 +3,13 @@ import { Client } from '../../protocol/client/cluster.js';
 import type { Cluster, Lock } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { discountClockDrift } from '../../protocol/platform/clock.js';
+import { ACQUIRE_PARAMS, LOCK_MODES, RELEASE_PARAMS } from '../../protocol/schema/services/locks.js';
 import { findStoredUnicodeForm } from '../commands/runtime/stored-names.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
 import { describeLockEvent } from '../connection/own-locks.js';
 import { waitForReplay } from '../connection/replay-wait.js';
+import { formatDuration } from '../format/format.js';
 import { formatRetryNotice } from '../format/retry-notice.js';
 import { EXIT } from '../line-mode/exit-code.js';
 import { createClusterHandle, onInterrupt } from '../line-mode/line-mode.js';
@@ -15,8 +17,9 @@ import type { OutputWriter } from '../line-mode/output-writer.js';
 import { standardError } from '../line-mode/standard-streams.js';
 import { shouldOutliveTerminal } from '../platform/nohup.js';
 import { escapeHidden } from '../syntax/format-value.js';
+import { WAIT_MS_MAX } from '../syntax/limits.js';
 import { withClusterVariables } from '../tools/with-lock/cluster-variables.js';
-import type { WithLockOptions } from '../tools/with-lock/options.js';
+import { toLockTimes, type WithLockOptions } from '../tools/with-lock/options.js';
 import { type GuardOptions, runGuarded } from '../tools/with-lock/run-guarded.js';
 import { ignoreSignals, onDirectSignals } from '../tools/with-lock/signals.js';
 import { reportFailure } from './run-and-report.js';
@@ -67,7 +70,7 @@ async function acquireLock(
   handle: ClusterHandle,
   options: GlobalOptions & WithLockOptions,
 ): Promise<AcquiredLock | null> {
-  const { mode, wait, hold, delay, minHold, note, timeout } = options;
+  const { mode, wait, minHold, note, timeout } = options;
   const cancellation = new AbortController();
   const stopListening = onInterrupt(() => cancellation.abort());
   const cancelled = new Promise<null>((resolve) => cancellation.signal.addEventListener('abort', () => resolve(null)));
@@ -77,8 +80,7 @@ async function acquireLock(
     const lockOptions = {
       mode,
       wait_ms: wait,
-      hold_ms: hold,
-      delay_ms: delay,
+      ...toLockTimes(options),
       min_hold_ms: minHold,
       note,
       timeout_ms: timeout,
@@ -90,6 +92,11 @@ async function acquireLock(
     const onError = (error: ConcordError) =>
       void standardError().writeLine(escapeHidden(formatRetryNotice(error, Date.now())));
     const lock = await cluster.lock(lockName).acquire({ ...lockOptions, onError, signal: cancellation.signal });
+    // If the session may have expired, the library releases its hold. If the session has in fact survived, that would
+    // free the lock without the lock delay, while the program still runs. This second, reentrant hold prevents that.
+    const locks = [[lockName, LOCK_MODES[mode]] as const];
+    const argument = ACQUIRE_PARAMS.toTuple({ owner: lock.context.owner, locks, note, ...toLockTimes(options) });
+    await cluster.command('lock.acquire', argument, { timeout_ms: timeout });
     return { lock, cluster };
   };
   try {
@@ -111,46 +118,65 @@ interface ErrorReporter {
 async function runUnderLock(
   { lock, cluster }: AcquiredLock,
   program: readonly string[],
-  { killAfter, timeout, hold, delay, environment }: GlobalOptions & WithLockOptions & Pick<GuardOptions, 'environment'>,
+  options: GlobalOptions & WithLockOptions & Pick<GuardOptions, 'environment'>,
   { stderr, reportError }: ErrorReporter,
 ): Promise<number> {
+  const { killAfter, timeout, hold, environment } = options;
+  const { hold_ms, delay_ms } = toLockTimes(options);
   const stopLockEvents = cluster.onLockNews((event) => {
     if (event.lock === lock.name && event.kind === 'asked') void stderr.writeLine(describeLockEvent(event));
   });
-  const holdEnd_ms = hold === 0 ? Number.POSITIVE_INFINITY : performance.now() + discountClockDrift(hold);
+  const holdEnd_ms = hold === 0 ? Number.POSITIVE_INFINITY : performance.now() + discountClockDrift(hold_ms);
   const safeFor_ms = () => {
     const session_ms = cluster instanceof Client ? cluster.leaseRemaining_ms : 0;
-    return Math.min(session_ms + discountClockDrift(delay), holdEnd_ms - performance.now());
+    return Math.min(session_ms + discountClockDrift(delay_ms), holdEnd_ms - performance.now());
   };
+  const timeLimit = new AbortController();
+  if (hold > 0) abortAfter(timeLimit, hold);
   const { code, failure } = await runGuarded(lock, program, {
     environment,
     killAfter_ms: killAfter,
     safeFor_ms,
+    timeLimit: timeLimit.signal,
     outlivesTerminal: shouldOutliveTerminal(),
     onSignal: onDirectSignals,
   });
+  const holdError = timeLimit.signal.aborted
+    ? new ConcordError('LOCK_LOST', `the program was terminated because it reached --hold ${formatDuration(hold)}`)
+    : null;
   stopLockEvents();
   // Not awaited, because a stalled terminal must not delay the release.
   if (failure !== null) void stderr.writeLine(failure);
-  const lostError = await releaseLock(lock, timeout, reportError);
+  const lostError = (await releaseLock({ lock, cluster }, timeout, reportError)) ?? holdError;
   if (lostError === null) return code;
   await reportError(lostError);
   return EXIT.failed;
 }
 
-/** Releases the lock. Returns the LOCK_LOST error if the lock had already been lost, and otherwise null. */
+/** A single timer cannot last as long as the longest `--hold`. */
+function abortAfter(controller: AbortController, ms: number): void {
+  const step_ms = Math.min(ms, WAIT_MS_MAX);
+  setTimeout(() => (ms > step_ms ? abortAfter(controller, ms - step_ms) : controller.abort()), step_ms).unref();
+}
+
+/** Releases both holds of the lock. Returns the LOCK_LOST error if the lock had already been lost, and otherwise null. */
 async function releaseLock(
-  lock: Lock,
+  { lock, cluster }: AcquiredLock,
   timeout_ms: number,
   reportError: ErrorReporter['reportError'],
 ): Promise<ConcordError | null> {
+  const argument = RELEASE_PARAMS.toTuple({ owner: lock.context.owner, lock: lock.name });
+  const secondRelease = cluster.command('lock.release', argument, { timeout_ms });
+  // If the lock is lost, the cluster may be unreachable, so the exit does not wait for this release.
+  secondRelease.catch(() => {});
   try {
     await lock.release({ timeout_ms });
+    await secondRelease;
   } catch (error) {
     // After a revoked permission, the release fails with FORBIDDEN.
     if (lock.state === 'lost') return lock.signal.reason;
     if (error instanceof ConcordError && error.code === 'LOCK_LOST') return error;
-    // Only report the error: the session ends next, which releases the lock.
+    // Only report the error: the session ends next, which releases the lock after the lock delay.
     await reportError(error);
   }
   return null;

@@ -1,6 +1,6 @@
 /** Tests `concord with-lock` against a real cluster: exit codes, the fencing token, signals and lock loss. */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { existsSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -140,6 +140,46 @@ describe('concord with-lock', () => {
     const { code, err } = await runWithLock('five', '--hold', '300ms', '--', 'sh', '-c', longRunningScript('held'));
     expect(code).to.equal(1);
     expect(err).to.match(/^error LOCK_LOST: /);
+  });
+
+  /** Runs a program that outlives SIGTERM, and checks that its lock stays unavailable until the program has exited. */
+  async function expectExclusionWhileStopping(
+    name: string,
+    flags: string[],
+    cause: (terminated: string) => Promise<void>,
+  ) {
+    const script = `trap "touch '${file(`${name}.term`)}'" TERM; touch '${file(name)}'; until [ -e '${file(`${name}.end`)}' ]; do sleep 0.02; done`;
+    const { ended } = startWithLock(name, '--kill-after', '40s', ...flags, '--', 'sh', '-c', script);
+    await until('it runs', () => exists(name));
+    await cause(`${name}.term`);
+    const next = await runWithLock(name, '--wait', '2s', '-E', '75', '--', 'true');
+    writeFileSync(file(`${name}.end`), '');
+    const { code, err } = await ended;
+    expect([next.code, code]).to.deep.equal([75, 1]);
+    expect(err).to.contain('error LOCK_LOST: ');
+  }
+  const untilExists = (name: string) => until('the program has received SIGTERM', () => exists(name));
+
+  it('keeps the lock while the program stops after --hold, and then frees it', async () => {
+    await expectExclusionWhileStopping('limited', ['--hold', '1s'], untilExists);
+    expect(await runWithLock('limited', '--wait', '0', '--', 'true')).to.include({ code: 0 });
+  });
+
+  it('keeps the lock unavailable while the program stops after its session has ended', async () => {
+    await expectExclusionWhileStopping('expired', [], async (terminated) => {
+      const [holder] = await cluster.lock('expired').holders();
+      await cluster.command('session.close', [holder?.session ?? 0]);
+      await untilExists(terminated);
+    });
+  });
+
+  it('keeps the lock while the program stops after an outage that its session has survived', async function () {
+    this.timeout(120_000);
+    await expectExclusionWhileStopping('outage', [], async (terminated) => {
+      await nodes.stop('n1');
+      await untilExists(terminated).finally(() => nodes.start('n1'));
+    });
+    expect(await runWithLock('outage', '--wait', '5s', '--', 'true')).to.include({ code: 0 });
   });
 
   it('stops waiting for the lock on SIGINT without starting the program', async () => {

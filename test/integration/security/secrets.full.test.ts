@@ -104,7 +104,7 @@ describe('secrets with a real node', () => {
   for (const signal of ['SIGKILL', 'SIGSTOP'] as const)
     it(`kills a program that ignores SIGTERM before its lock is granted to another client, if with-lock gets ${signal}`, async () => {
       const script = 'trap "" TERM; echo $$; exec sleep 50';
-      const holder = startCli(['with-lock', signal, '--kill-after', '1m', '--', 'sh', '-c', script]);
+      const holder = startCli(['with-lock', signal, '--kill-after', '1m', '--delay', '0', '--', 'sh', '-c', script]);
       await until('the program runs', () => holder.out.endsWith('\n'));
       holder.child.kill(signal);
       const lock = await tlsCluster.operator.lock(signal).acquire();

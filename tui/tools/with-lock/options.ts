@@ -1,6 +1,7 @@
 /** The subcommand `concord with-lock` and its options. */
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { type LockMode, WAIT_MS } from '../../../protocol/client/index.js';
+import { discountClockDrift } from '../../../protocol/platform/clock.js';
 import { findLockMode, LOCK_MODE_RULE, LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { addGlobalOptions } from '../../config/global-options.js';
 import { DURATION_MS_MAX } from '../../syntax/limits.js';
@@ -14,10 +15,10 @@ export interface WithLockOptions {
   readonly mode: LockMode;
   /** How long to wait for the lock; 0 fails immediately if it is held. */
   readonly wait: number;
-  /** Maximum time to hold the lock, after which it is lost; 0 holds it until the program exits. */
+  /** Time after which the program is terminated; 0 for no limit. */
   readonly hold: number;
-  /** How long the lock stays unavailable to other sessions after this process has died. */
-  readonly delay: number;
+  /** How long the lock stays unavailable to other sessions after this session has ended. Default: see `toLockTimes`. */
+  readonly delay?: number;
   /** How long the lock stays unavailable after its grant, even if the program exits earlier. */
   readonly minHold: number;
   /** The exit code if the lock is unavailable. */
@@ -31,12 +32,24 @@ export const WITH_LOCK_DEFAULTS: WithLockOptions = {
   mode: 'x',
   wait: WAIT_MS,
   hold: 0,
-  delay: 0,
   minHold: 0,
   conflictExitCode: 1,
   note: '',
   killAfter: 10_000,
 };
+
+/** Time for a late timer, and to find and kill the program's processes. */
+const STOP_MARGIN_MS = 1000;
+
+/**
+ * Returns the times for the cluster, which outlast the program's SIGKILL even if the cluster's clock is faster. In a
+ * partition, the program gets SIGTERM only just before the session can expire, so the lock delay must cover the grace.
+ */
+export function toLockTimes({ hold, delay, killAfter }: WithLockOptions): { hold_ms: number; delay_ms: number } {
+  const untilKilled_ms = (sigterm_ms: number) =>
+    Math.min(Math.ceil((sigterm_ms + killAfter + STOP_MARGIN_MS) / discountClockDrift(1)), DURATION_MS_MAX);
+  return { hold_ms: hold === 0 ? 0 : untilKilled_ms(hold), delay_ms: delay ?? untilKilled_ms(0) };
+}
 
 export function createWithLockCommand(): Command {
   const mode = new Option('--mode <mode>', 'the lock mode, or its letter x, u or s (default: exclusive)');
@@ -54,12 +67,12 @@ export function createWithLockCommand(): Command {
     )
     .option(
       '--hold <time>',
-      'maximum time to hold the lock, even if the program is still running (default: no limit)',
+      'terminate the program after this time, and release the lock once it has exited (default: no limit)',
       parseDurationOption,
     )
     .option(
       '--delay <time>',
-      'how long the lock stays unavailable to others if with-lock dies (default: 0)',
+      'how long the lock stays unavailable to others if with-lock dies or is cut off (default: just over --kill-after)',
       parseDurationOption,
     )
     .option(
@@ -83,17 +96,18 @@ const WITH_LOCK_HELP = [
   'in its environment. Pass CONCORD_FENCE to the resource that the lock protects:',
   'only fencing stops a holder that has lost the lock and not yet noticed.',
   'The program also inherits the cluster, but no secret: see CONCORD_CONNECT and',
-  'CONCORD_NODES, which keep any value that they already have.',
+  'CONCORD_NODES.',
   '',
   'Signals are forwarded to the program and its descendants. The lock is released',
   'when the program exits. If the lock is lost, these processes get SIGTERM, and',
-  'SIGKILL after --kill-after. If with-lock is killed or stays stopped, a watchdog',
-  'process terminates them, and sends SIGKILL before the lock can expire.',
+  'SIGKILL after --kill-after, or earlier if a shorter --delay is about to end.',
+  'If with-lock is killed or stays stopped, a watchdog process terminates them,',
+  'and sends SIGKILL before the lock can go to another holder.',
   '',
   "Exit codes: the program's own, or 128+n if signal n ended it; 1 with LOCK_LOST",
-  'on stderr if the lock was lost; 126 if the program cannot be run; 127 if it is',
-  'not found. If the program was not started: 1 lock not acquired, 2 usage error,',
-  '3 cluster unreachable, 130 interrupted.',
+  'on stderr if the lock was lost or --hold expired; 126 if the program cannot be',
+  'run; 127 if it is not found. If the program was not started: 1 lock not',
+  'acquired, 2 usage error, 3 cluster unreachable, 130 interrupted.',
 ].join('\n');
 
 // Commander passes an option's previous value as a second argument, which these parsers must ignore.

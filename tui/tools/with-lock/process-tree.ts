@@ -12,6 +12,8 @@ import { tryOr } from '../../platform/control-flow.js';
 import { parseProcStat, readProcFile } from '../../platform/procfs.js';
 
 const POLL_INTERVAL_MS = 50;
+/** Time to find and kill the processes before the lock can expire. */
+export const KILL_MARGIN_MS = 200;
 
 /** Identifies a process even after its pid has been reused. */
 export interface ProcessIdentity {
@@ -53,6 +55,7 @@ export class ProcessTree {
   /** The processes found by the last scan, so that an orphan stays tracked even if it clears its environment. */
   #knownProcesses: readonly ProcessIdentity[];
   #termination: Promise<void> | null = null;
+  #killAt = Number.POSITIVE_INFINITY;
 
   /** `marker` is a string that occurs only in the environment of this program and its descendants. */
   constructor(root: ProcessIdentity | null, marker: string) {
@@ -70,17 +73,17 @@ export class ProcessTree {
     this.#root = null;
   }
 
-  /** Sends SIGTERM to all processes, and SIGKILL after `killAfter_ms`. Resolves when none is left. */
+  /** Sends SIGTERM to all processes, and SIGKILL at the earliest time that a call sets. Resolves when none is left. */
   terminate(killAfter_ms: number): Promise<void> {
-    this.#termination ??= this.#terminate(killAfter_ms);
+    this.#killAt = Math.min(this.#killAt, performance.now() + killAfter_ms);
+    this.#termination ??= this.#terminate();
     return this.#termination;
   }
 
-  async #terminate(killAfter_ms: number): Promise<void> {
-    const killAt = performance.now() + killAfter_ms;
+  async #terminate(): Promise<void> {
     const signalled = new Set<number>();
     for (let remaining = this.#scanPids(); remaining.length > 0; remaining = this.#scanPids()) {
-      if (performance.now() >= killAt) {
+      if (performance.now() >= this.#killAt) {
         // Stop if none of the remaining processes can be signalled, because they belong to another user.
         if (!remaining.map((pid) => sendSignal(pid, 'SIGKILL')).includes(true)) return;
       } else {
@@ -91,7 +94,7 @@ export class ProcessTree {
           sendSignal(pid, 'SIGCONT');
         }
       }
-      await sleep(Math.min(POLL_INTERVAL_MS, Math.max(1, killAt - performance.now())));
+      await sleep(Math.min(POLL_INTERVAL_MS, Math.max(1, this.#killAt - performance.now())));
     }
   }
 

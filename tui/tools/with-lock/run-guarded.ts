@@ -5,7 +5,7 @@ import type { Lock } from '../../../protocol/client/types.js';
 import { shareStandardError } from '../../line-mode/standard-streams.js';
 import { ignoringSighup } from '../../platform/nohup.js';
 import { signalExitCode } from '../../terminal/tty-mode.js';
-import { identifyProcess, ProcessTree } from './process-tree.js';
+import { identifyProcess, KILL_MARGIN_MS, ProcessTree } from './process-tree.js';
 import { Watchdog } from './watchdog.js';
 
 export interface GuardOptions {
@@ -14,6 +14,8 @@ export interface GuardOptions {
   readonly killAfter_ms: number;
   /** How long the lock is still guaranteed not to go to another holder if this process dies now. Default: no limit. */
   safeFor_ms?(): number;
+  /** Terminates the program while the lock is still held. */
+  readonly timeLimit?: AbortSignal;
   readonly outlivesTerminal: boolean;
   /** Calls `listener` with each signal to forward to the program. Returns a function that unsubscribes. */
   onSignal(listener: (signal: NodeJS.Signals) => void): () => void;
@@ -63,12 +65,14 @@ export async function runGuarded(
     tree?.signal(signal);
   });
   const terminate = () => tree?.terminate(options.killAfter_ms);
+  const safeFor_ms = () => options.safeFor_ms?.() ?? Number.POSITIVE_INFINITY;
+  const onLockLost = () => tree?.terminate(Math.min(options.killAfter_ms, safeFor_ms() - KILL_MARGIN_MS));
   let watchdogFailure: string | null = null;
   // Start the watchdog first, so that the program never runs without it.
   const watchdog = new Watchdog({
     mark: marker,
     killAfter_ms: options.killAfter_ms,
-    safeFor_ms: () => (lock.signal.aborted ? 0 : (options.safeFor_ms?.() ?? Number.POSITIVE_INFINITY)),
+    safeFor_ms: () => (lock.signal.aborted ? 0 : safeFor_ms()),
     onFailure(message) {
       watchdogFailure ??= message;
       void terminate();
@@ -83,18 +87,22 @@ export async function runGuarded(
       watchdog.watch(root);
       tree = new ProcessTree(root, marker);
     }
-    if (lock.signal.aborted || watchdogFailure !== null) void terminate();
-    else lock.signal.addEventListener('abort', terminate, { once: true });
+    if (lock.signal.aborted) void onLockLost();
+    else lock.signal.addEventListener('abort', onLockLost, { once: true });
+    if (watchdogFailure !== null) void terminate();
+    options.timeLimit?.addEventListener('abort', terminate, { once: true });
     const { code, failure, bySignal } = await exited;
     tree?.onRootExit();
-    if (bySignal || isExitRequested || lock.signal.aborted || watchdogFailure !== null) await terminate();
+    const isTerminating = lock.signal.aborted || options.timeLimit?.aborted || watchdogFailure !== null;
+    if (bySignal || isExitRequested || isTerminating) await terminate();
     if (code === EXIT_NOT_FOUND && failure !== null && program.includes('--'))
       return { code, failure: `${failure} (with-lock takes one lock name: nest it to hold several locks)` };
     return { code, failure: failure ?? watchdogFailure };
   } catch (error) {
     return toSpawnFailure(file, error as NodeJS.ErrnoException);
   } finally {
-    lock.signal.removeEventListener('abort', terminate);
+    lock.signal.removeEventListener('abort', onLockLost);
+    options.timeLimit?.removeEventListener('abort', terminate);
     watchdog.dismiss();
     stopForwarding();
   }

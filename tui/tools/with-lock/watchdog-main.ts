@@ -1,6 +1,6 @@
 /** Entry point of the watchdog process, which terminates the program if `with-lock` dies or stays suspended. */
 import { machineUptimeMs } from '../../../protocol/platform/clock.js';
-import { ProcessTree } from './process-tree.js';
+import { KILL_MARGIN_MS, ProcessTree } from './process-tree.js';
 import { ignoreSignals } from './signals.js';
 import type { WatchdogReport } from './watchdog.js';
 
@@ -12,8 +12,6 @@ const CHECK_INTERVAL_MS = 100;
 const MISSED_TICKS_MAX = 7;
 /** A suspended `with-lock` may still resume, so its program gets SIGTERM only this long before SIGKILL. */
 const SUSPENDED_GRACE_MS = 1000;
-/** Time to find and kill the processes before the lock can expire. */
-const KILL_MARGIN_MS = 2 * CHECK_INTERVAL_MS;
 
 let lastReport: WatchdogReport | undefined;
 let partialLine = '';

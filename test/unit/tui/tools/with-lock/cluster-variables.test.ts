@@ -17,9 +17,13 @@ describe('the environment of a guarded program', () => {
     });
   });
 
-  it('keeps variables that are already set', () => {
+  it('replaces inherited variables that select another cluster', () => {
     const environment = { CONCORD_CONNECT: 'other', CONCORD_NODES: 'c:3', CONCORD_SECRET: 'own' };
-    expect(environmentOf({ connect }, environment)).to.eql(environment);
+    expect(environmentOf({ connect }, environment)).to.eql({
+      ...environment,
+      CONCORD_CONNECT: CONCORD_NODES,
+      CONCORD_NODES,
+    });
   });
 
   it("has only CONCORD_NODES for the cluster of this machine's node, whose login a nested command needs", () => {

@@ -112,6 +112,13 @@ describe('program run by `with-lock`', () => {
     expect(readOutput()).to.equal('ready\nterm\n');
   });
 
+  it('receives SIGKILL within the grace period if the lock can go to another holder', async () => {
+    const running = run(`trap "" TERM; echo ready > "$OUT"; ${LONG_SHELL_LOOP}`, { safeFor_ms: () => 500 });
+    await waitForOutput('ready');
+    lock.lose();
+    expect((await running).code).to.equal(137);
+  });
+
   it('is terminated if the lock was lost before it started', async () => {
     lock.lose();
     expect((await run(LONG_SHELL_LOOP)).code).to.equal(143);
