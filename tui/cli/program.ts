@@ -133,12 +133,13 @@ export function createProgram(
     parent.addCommand(command.copyInheritedSettings(program).action(wrapAction(action, useDefault)));
   };
 
+  const runSingleCommand: SubcommandAction = (args, options) =>
+    actions.runLines([joinShellArguments(args)], { ...options, isSingleCommand: true });
+
   program.action(
     wrapAction(async (args, options) => {
       if (program.opts()['version'] === true) return print(version());
-      return args.length === 0
-        ? actions.runInteractive(options)
-        : actions.runLines([joinShellArguments(args)], options);
+      return args.length === 0 ? actions.runInteractive(options) : runSingleCommand(args, options);
     }, true),
   );
   for (const [name, spec] of listCommands()) {
@@ -151,7 +152,7 @@ export function createProgram(
       if (name === 'help' && isShellOnly(args[0] ?? '')) return printSubcommandHelp(program, args, options);
       const { timeout } = command.optsWithGlobals<{ timeout?: number }>();
       const timedOptions = timeout === undefined ? options : { ...options, explicitTimeout: timeout };
-      return actions.runLines([joinShellArguments([name, ...args])], timedOptions);
+      return runSingleCommand([name, ...args], timedOptions);
     });
   }
   addSubcommand(

@@ -42,6 +42,8 @@ export interface GlobalOptions {
   readonly timeout: number;
   /** An explicit `--timeout` for a one-shot command, in ms. It also limits commands that would wait longer. */
   readonly explicitTimeout?: number;
+  /** Present for a single shell command, as opposed to a script in `exec`, a batch or standard input. */
+  readonly isSingleCommand?: true;
   /** Derived from the subcommand and from the options as the user typed them. */
   readonly place: CommandPlace;
 }

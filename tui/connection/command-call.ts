@@ -46,6 +46,8 @@ export interface CommandContext {
   readonly exportRecording?: () => Buffer;
   /** Standard input and output for binary data. Absent in the TUI. */
   readonly streams?: RawStreams;
+  /** True if the session ends directly after this command. */
+  readonly isSingleCommand?: boolean;
   /** Where the user types the commands that replies suggest. Default: `DEFAULT_PLACE`. */
   readonly place?: CommandPlace | undefined;
   readonly options: {

@@ -78,7 +78,7 @@ async function runAndDisconnect(
     interactive,
     showsMetadata: process.stderr.isTTY === true,
     isTty: process.stdout.isTTY === true,
-    context: { ...handle.context, ...createStreams(options, input) },
+    context: { ...handle.context, ...createStreams(options, input), isSingleCommand: options.isSingleCommand === true },
     onInterrupt,
   });
   const stopped = interactive ? handle.nodesStoppedOnExit : [];

@@ -19,7 +19,7 @@ import * as bullmq from 'bullmq';
 import { expect } from 'chai';
 import type { Redis } from 'ioredis';
 import { NODE_CONFIG_FILE } from '../../../protocol/config/settings.js';
-import { listCommands } from '../../../tui/commands/parser/command-lookup.js';
+import { describeSessionEffect, listCommands } from '../../../tui/commands/parser/command-lookup.js';
 import { needsConfirmation } from '../../../tui/commands/parser/confirm.js';
 import { parseCommand } from '../../../tui/commands/parser/parse.js';
 import { hasShellForm, type ShellFormName } from '../../../tui/commands/parser/topics.js';
@@ -72,7 +72,11 @@ function listOutcomes(): Outcomes {
   const commands = listCommands().filter(([name]) => !hasShellForm(name));
   const examples = commands.map(([name, { examples, isScreenOnly }]) => {
     const [example = name] = examples;
-    const line = toShellCommand(example, needsConfirmation(parseCommand(example)) ? ['--yes'] : []);
+    const command = parseCommand(example);
+    const line = toShellCommand(example, needsConfirmation(command) ? ['--yes'] : []);
+    // Exit code 2 shows that the single command fails before it looks for a cluster.
+    if (describeSessionEffect(command) !== undefined)
+      return { [line]: 2, [line.replace('concord', 'concord exec')]: EXIT_CODES[name] ?? NO_CLUSTER };
     return { [line]: EXIT_CODES[name] ?? (isScreenOnly ? 2 : NO_CLUSTER) };
   });
   return Object.assign({}, ...examples, ...Object.values(SHELL_FORMS));

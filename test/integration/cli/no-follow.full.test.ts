@@ -22,7 +22,7 @@ describe('--no-follow on a healthy cluster', function () {
     );
   }
 
-  for (const line of ['enqueue 5', 'acquire deploy', 'size @n1', 'status', 'queues'])
+  for (const line of ['enqueue 5', 'exec acquire deploy', 'size @n1', 'status', 'queues'])
     it(`runs \`${line}\` or names the leader's address, and calls nothing unavailable`, async () => {
       const output = await run(line);
       expect(output).not.to.match(/unreachable|unavailable/i);

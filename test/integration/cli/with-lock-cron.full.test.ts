@@ -60,10 +60,39 @@ describe('locks in a cron job', function () {
     expect(await run('concord with-lock free -E 256 -- true')).to.include({ code: 2 });
   });
 
+  it('rejects a single command whose effect would end with it, and runs that command in a script', async () => {
+    for (const [line, alternative] of [
+      ['try a', 'with-lock a --wait 0 --'],
+      ['acquire a --hold 10m --min-hold 0', 'with-lock a --'],
+      ['trace acquire a', 'with-lock a --'],
+      ['sem s acquire --limit 1', 'with-lock'],
+      ['campaign e 1', 'with-lock e --note'],
+      ['write k 1 --ephemeral', 'register'],
+      ['consume q', '--auto-ack'],
+      ['use n1', '@<node>'],
+      ['focus c', 'Raft group'],
+    ] as const) {
+      // No cluster is selected, so a command that tried to connect would exit with 3.
+      const { code, err } = await run(`concord ${line}`, {});
+      expect(code, line).to.equal(2);
+      expect(err).to.contain(alternative).and.contain('the prompt');
+      expect(await run(`concord exec '${line}'`), line).to.include({ code: 0 });
+    }
+    expect(await run("concord 'try(a)'")).to.include({ code: 2 });
+    expect(await run("echo 'try a' | concord && concord sem s set 1 && concord consume q --auto-ack")).to.include({
+      code: 0,
+    });
+  });
+
   it('passes the selected cluster to a nested command', async () => {
     const nested = `sh -c 'test "$CONCORD_CONNECT" = "$CONCORD_NODES" && concord fence "$CONCORD_FENCE"'`;
-    for (const selection of [`--connect ${addresses}`, '--temp'])
-      expect(await run(`concord with-lock k ${selection} -- ${nested}`, {})).to.include({ code: 0, err: '' });
+    const inherited = { CONCORD_CONNECT: addresses, CONCORD_NODES: addresses };
+    for (const [selection, variables] of [
+      [`--connect ${addresses}`, {}],
+      ['--temp', {}],
+      ['--temp', inherited],
+    ] as const)
+      expect(await run(`concord with-lock k ${selection} -- ${nested}`, variables)).to.include({ code: 0, err: '' });
   });
 
   it('takes the lock on the cluster in CONCORD_NODES', async () => {

@@ -19,7 +19,7 @@ describe('a lost quorum in a shell', function () {
   });
   after(() => cluster?.close());
 
-  for (const line of ['enqueue 1', 'try deploy', 'read city', 'log'])
+  for (const line of ['enqueue 1', 'try deploy --min-hold 1s', 'read city', 'log'])
     it(`names the majority, the nodes and the remedy for \`${line}\``, async () => {
       const { stderr } = await run(line);
       expect(stderr).to.include('no quorum: it needs a majority, 2 of its 3 voters, but n1 and n2 are unreachable');

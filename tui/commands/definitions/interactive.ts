@@ -32,6 +32,8 @@ export const INTERACTIVE_COMMANDS = {
       call.view.select({ use: node });
       return { result: { node } };
     },
+    describeSessionEffect: () =>
+      'the selection ends with its session. To send one command to a node, add @<node> to it',
     successText: ({ node }) =>
       node === AUTO_SELECTION ? 'commands now go to the current leader' : `commands now go to ${node}`,
   }),
@@ -57,6 +59,7 @@ export const INTERACTIVE_COMMANDS = {
       call.view.select({ focus: group === AUTO_SELECTION ? AUTO_SELECTION : await resolveGroup(group, call) });
       return { result: { group: await resolveGroupOrFocus(undefined, call) } };
     },
+    describeSessionEffect: () => 'the selection ends with its session. Name the Raft group in each command instead',
     successText: ({ group }, command) =>
       command.arguments.group === AUTO_SELECTION
         ? `the screen follows the group of your last command, now ${group}`

@@ -1,5 +1,6 @@
 /** Looks up commands in the command table, and defines the global flags and the type of a parsed command. */
 
+import type { Text } from '../../syntax/advice.js';
 import type { CliCommandSpec, FlagSpec, ParsedArguments, ParsedFlags } from '../../syntax/command-spec.js';
 import { type AnyCommandDefinition, CLI_COMMANDS } from '../definitions/all-commands.js';
 
@@ -66,4 +67,9 @@ export function resolveCommandName(text: string): CommandName | undefined {
 
 export function listNamesAndAliases(): string[] {
   return [...COMMAND_BY_NAME_OR_ALIAS.keys()];
+}
+
+/** Returns undefined if the command's effect outlasts its session, so that it works as a single shell command. */
+export function describeSessionEffect(command: ParsedCommand): Text | undefined {
+  return getCommandDefinition(command.word).describeSessionEffect?.(command);
 }

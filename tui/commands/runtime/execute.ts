@@ -2,11 +2,12 @@
 import { ConcordError, type ErrorDetails } from '../../../protocol/errors.js';
 import { redactSecrets, redactSecretsDeep } from '../../../protocol/secrets/secret-text.js';
 import { CommandCall, type CommandContext, type CommandOutcome } from '../../connection/command-call.js';
-import { AdviceError, DEFAULT_PLACE, errorTextOf } from '../../syntax/advice.js';
+import { AdviceError, advice, DEFAULT_PLACE, errorTextOf } from '../../syntax/advice.js';
 import type { CliCommandSpec } from '../../syntax/command-spec.js';
 import { withQuorumHint } from '../definitions/cluster/quorum-hint.js';
 import {
   type CommandName,
+  describeSessionEffect,
   getCommandDefinition,
   type ParsedCommand,
   resolveCommandName,
@@ -159,6 +160,12 @@ function findPreconditionError(command: ParsedCommand, context: CommandContext):
   const { effect } = command;
   if (context.options.readonly && (effect === 'changes' || effect === 'destroys'))
     return new ConcordError('NOT_ALLOWED', `${describeChange(command)} is not allowed in read-only mode`);
+  const sessionEffect = context.isSingleCommand && describeSessionEffect(command);
+  if (sessionEffect)
+    return new AdviceError(
+      'USAGE',
+      advice`\`${command.word}\` was not run, because its effect would end as soon as concord exits: ${sessionEffect}. For several commands in one session, use the prompt or \`exec\``,
+    );
   if (needsConfirmation(command)) return new ConcordError('CONFIRM');
   return null;
 }

@@ -2,7 +2,7 @@
 import type { Suggestion } from '../../syntax/advice.js';
 import { type CommandPlace, DEFAULT_PLACE, type Text } from '../../syntax/advice.js';
 import { joinShellWords, toShellCommand } from '../../syntax/shell-command.js';
-import { type CommandName, getCommandDefinition } from '../parser/command-lookup.js';
+import { type CommandName, describeSessionEffect, getCommandDefinition } from '../parser/command-lookup.js';
 import { needsConfirmation } from '../parser/confirm.js';
 import { tryParseCommand } from '../parser/parse.js';
 
@@ -27,9 +27,15 @@ function formatSuggestion({ command, needsShell }: Suggestion, place: CommandPla
   const parsed = tryParseCommand(command);
   const isRefused = place.isReadonly && (parsed?.effect === 'changes' || parsed?.effect === 'destroys');
   if (place.kind === 'prompt' && !isRefused) return `\`${command}\``;
+  if (!isRefused && needsSession(command)) return `\`${command}\` (at the prompt)`;
   // Unlike the TUI, a shell does not ask for confirmation.
   const confirmation = parsed !== null && needsConfirmation(parsed) ? ['--yes'] : [];
   return `\`${toShellCommand(command, [...confirmation, ...options])}\`${place.kind === 'prompt' ? ' (in a shell)' : ''}`;
+}
+
+function needsSession(line: string): boolean {
+  const command = tryParseCommand(line);
+  return command !== null && describeSessionEffect(command) !== undefined;
 }
 
 function acceptsClusterOptions(name: string, { clusterOptions, isRemote }: CommandPlace): boolean {
@@ -40,5 +46,6 @@ function acceptsClusterOptions(name: string, { clusterOptions, isRemote }: Comma
 
 /** Writes an example of a command's help for the place where the help is shown. */
 export function adaptExample(example: string, name: CommandName, kind: CommandPlace['kind']): string {
-  return kind === 'shell' && !getCommandDefinition(name).isScreenOnly ? toShellCommand(example) : example;
+  if (kind !== 'shell' || getCommandDefinition(name).isScreenOnly) return example;
+  return needsSession(example) ? `concord> ${example}` : toShellCommand(example);
 }

@@ -106,7 +106,7 @@ describe('concord command line', () => {
 
   it('parses --config and --data for the local cluster', async () => {
     const { options } = await runCli('--config', 'a.yaml', 'size', '--data', '/data');
-    expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, config: 'a.yaml', data: '/data' });
+    expect(options).to.deep.equal({ ...DEFAULT_OPTIONS, config: 'a.yaml', data: '/data', isSingleCommand: true });
   });
 
   it('accepts options both before and after a subcommand', async () => {
@@ -207,11 +207,11 @@ describe('concord command line', () => {
   it("treats --raw as a global option before the command, and as the command's flag after it", async () => {
     expect(await runCli('--raw', 'read', 'k')).to.deep.include({
       commandLines: ['read k'],
-      options: { ...DEFAULT_OPTIONS, raw: true },
+      options: { ...DEFAULT_OPTIONS, raw: true, isSingleCommand: true },
     });
     expect(await runCli('read', 'k', '--raw')).to.deep.include({
       commandLines: ['read k --raw'],
-      options: DEFAULT_OPTIONS,
+      options: { ...DEFAULT_OPTIONS, isSingleCommand: true },
     });
   });
 

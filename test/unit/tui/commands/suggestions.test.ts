@@ -50,7 +50,10 @@ function extractCommands(text: string): string[] {
 
 function expectTypeable(text: string, place: CommandPlace): void {
   for (const command of extractCommands(text)) {
-    if (place.kind === 'prompt' && !command.startsWith('concord ')) {
+    if (
+      (place.kind === 'prompt' && !command.startsWith('concord ')) ||
+      text.includes(`\`${command}\` (at the prompt)`)
+    ) {
       expect(() => parseCommand(command), text).not.to.throw();
       continue;
     }
@@ -104,11 +107,19 @@ describe('suggested commands', () => {
     for (const [name, { examples }] of listCommands()) {
       if (getCommandDefinition(name).isScreenOnly) continue;
       for (const example of examples) {
-        const [, ...words] = splitShellWords(adaptExample(example, name, 'shell'));
+        const adapted = adaptExample(example, name, 'shell');
+        if (adapted === `concord> ${example}`) continue;
+        const [, ...words] = splitShellWords(adapted);
         const [typed, expected] = [parseCommand(joinShellArguments(words)), parseCommand(example)];
         expect([typed.arguments, typed.flags], example).to.deep.equal([expected.arguments, expected.flags]);
       }
     }
+  });
+
+  it('refers a shell to the prompt for a command whose effect ends with its session', () => {
+    expect(SHELL.render(suggest('acquire a'))).to.equal('`acquire a` (at the prompt)');
+    expect(adaptExample('try a', 'try', 'shell')).to.equal('concord> try a');
+    expect(adaptExample('try a --min-hold 1m', 'try', 'shell')).to.equal('concord try a --min-hold 1m');
   });
 
   it('fills in the name that the user typed, quoted for the place', () => {

@@ -106,7 +106,7 @@ export const CACHE_COMMANDS = {
     returns: '{key, version, state, durability}',
     help: 'set the value of a key',
     details:
-      'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards. By default, the value is on disk when the command replies, and the addressed node then caches it in state E. With --durability memory, the key is in state M until its write-back.\nIn a shell, the session ends when `concord` exits, which deletes a key that was written with --ephemeral. To keep such a key until Ctrl-C, use `register`.\n`version`: the new version of the key, for use with --if-version.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
+      'The write invalidates the cached copies on all other nodes, so no node returns the old value afterwards. By default, the value is on disk when the command replies, and the addressed node then caches it in state E. With --durability memory, the key is in state M until its write-back.\nA key that is written with --ephemeral ends with the session, so a single `concord write --ephemeral` in a shell fails. To keep such a key until Ctrl-C, use `register`.\n`version`: the new version of the key, for use with --if-version.\n`state`: the cache state of the key on the node: M (modified), E (exclusive), S (shared) or I (invalid).',
     examples: [
       'write city Oslo',
       'write(city, "Oslo") @n2',
@@ -138,6 +138,9 @@ export const CACHE_COMMANDS = {
       const note = `key ${key} is deleted when this process exits: to keep it until Ctrl-C, use \`register\``;
       return { ...toOutcome({ key, ...entry }), ...(isInShell && { notes: [note] }) };
     },
+    describeSessionEffect: ({ flags }) =>
+      flags.ephemeral &&
+      advice`an ephemeral key is deleted when its session ends. To keep it until Ctrl-C, use ${suggest('register <key> <value>')}`,
     cacheStatePattern: WRITE_STATE_PATTERN,
     successText: (result, command, node) =>
       command.flags.ephemeral

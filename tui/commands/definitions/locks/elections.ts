@@ -5,9 +5,10 @@ import type { ElectionLeader } from '../../../../protocol/client/types.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
 import { type CommandOutcome, runAsOutcome } from '../../../connection/command-call.js';
 import { formatTableOrNone } from '../../../format/table.js';
-import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
+import { AdviceError, advice, suggest, suggestInShell } from '../../../syntax/advice.js';
 import { formatValue } from '../../../syntax/format-value.js';
 import { WAIT_MS_MAX } from '../../../syntax/limits.js';
+import { joinShellWords } from '../../../syntax/shell-command.js';
 import { defineCommand } from '../define-command.js';
 import { followRows } from '../follow-rows.js';
 import { withWaitPosition } from './lock-wait-progress.js';
@@ -86,7 +87,7 @@ export const ELECTION_COMMANDS = {
     effect: 'changes',
     returns: `{${LEADER_FIELDS}}`,
     help: 'wait until this session is the leader of an election',
-    details: `The session leads until \`resign\`, or until it ends, so \`concord campaign\` in a shell resigns as soon as it exits. To lead while a program runs, use \`concord with-lock <election> --note <value> -- <program>\`.\n${FIELDS_HELP}`,
+    details: `The session leads until \`resign\`, or until it ends, so a single \`concord campaign\` in a shell fails. To lead while a program runs, use \`concord with-lock <election> --note <value> -- <program>\`.\n${FIELDS_HELP}`,
     examples: ['campaign scheduler host-1', 'campaign scheduler {port: 8080} --wait 5s'],
     format: 'record',
     async run({ arguments: { election, value }, flags: { wait: wait_ms = WAIT_MS_MAX } }, call) {
@@ -106,6 +107,8 @@ export const ELECTION_COMMANDS = {
         return toLeaderRow(election, lock && { value, token: lock.token, clientId: cluster.clientId });
       });
     },
+    describeSessionEffect: ({ arguments: { election } }) =>
+      advice`a leader resigns when its session ends. To lead while a program runs, use ${suggestInShell(`with-lock ${joinShellWords([election])} --note <value> -- <program>`)}`,
     successText: ({ election }) =>
       advice`you lead ${election} until ${suggest(`resign ${formatValue(election)}`)} or exit`,
     canBlock: true,

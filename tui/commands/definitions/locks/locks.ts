@@ -19,6 +19,7 @@ import { formatRecord, formatTable, type TableRow } from '../../../format/table.
 import { advice, suggest, suggestInShell, type Text } from '../../../syntax/advice.js';
 import { formatValue } from '../../../syntax/format-value.js';
 import { formatList } from '../../../syntax/names.js';
+import { joinShellWords } from '../../../syntax/shell-command.js';
 import { fetchClientNames } from '../cluster/list-sessions.js';
 import { defineCommand } from '../define-command.js';
 import { decodeLockMode, findLock, type LockListRow, listLocks, listWaits, withModeNames } from './lock-pages.js';
@@ -67,15 +68,17 @@ export const LOCK_COMMANDS = {
     returns: HELD_LOCK_SHAPE,
     help: 'acquire one or more locks, waiting if necessary',
     details:
-      'Exclusive mode excludes all other holders. Shared mode is compatible with shared and update mode. Update mode is for a reader that may later `convert` to exclusive. JSON and the output in a shell name the modes x, s and u. Waiters are served in order. The time of --wait is added to the --timeout of the command.\nLocks are reentrant: this session can acquire a lock again without waiting, and must release it as many times.\nThe fencing token increases whenever the lock enters or leaves exclusive mode. Pass --fence lock:token to the commands that the lock protects, so that commands of an earlier holder are rejected.\nA lock is released when its session ends, so `concord acquire k` in a shell releases k as soon as it exits. To hold a lock while a program runs, use `concord with-lock k -- program`.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
+      'Exclusive mode excludes all other holders. Shared mode is compatible with shared and update mode. Update mode is for a reader that may later `convert` to exclusive. JSON and the output in a shell name the modes x, s and u. Waiters are served in order. The time of --wait is added to the --timeout of the command.\nLocks are reentrant: this session can acquire a lock again without waiting, and must release it as many times.\nThe fencing token increases whenever the lock enters or leaves exclusive mode. Pass --fence lock:token to the commands that the lock protects, so that commands of an earlier holder are rejected.\nA lock is released when its session ends, so a single `concord acquire` in a shell fails unless it has --min-hold. To hold a lock while a program runs, use `concord with-lock k -- program`.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
     examples: [
       'acquire build',
       'acquire build --wait 5s --note "nightly build"',
       'acquire(a, b) --mode shared,exclusive',
       'acquire k --hold 1m',
+      'acquire report --min-hold 1m',
     ],
     format: 'record',
     run: ({ arguments: { locks }, flags }, call) => acquireLocks(locks, flags, flags.wait ?? WAIT_MS, call),
+    describeSessionEffect: (command) => describeLockEnd(command, ''),
     successText: describeAcquired,
     canBlock: true,
   }),
@@ -89,10 +92,11 @@ export const LOCK_COMMANDS = {
     returns: HELD_LOCK_SHAPE,
     help: 'acquire one or more locks without waiting',
     details:
-      'Equivalent to `acquire --wait 0`. Fails with WOULD_BLOCK if a lock cannot be granted immediately.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
+      'Equivalent to `acquire --wait 0`. Fails with WOULD_BLOCK if a lock cannot be granted immediately. A single `concord try` in a shell needs --min-hold: to hold a lock while a program runs, use `concord with-lock k --wait 0 -- program`.\n`token`: the fencing token of the lock.\n`session`: the ID of the session that holds the lock.',
     examples: ['try build', 'try report --min-hold 1m', 'try(a, b) --mode shared'],
     format: 'record',
     run: ({ arguments: { locks }, flags }, call) => acquireLocks(locks, flags, 0, call),
+    describeSessionEffect: (command) => describeLockEnd(command, ' --wait 0'),
     successText: describeAcquired,
   }),
   release: defineCommand({
@@ -351,6 +355,14 @@ interface HoldFlags {
   readonly delay?: number;
   readonly 'min-hold'?: number;
   readonly note?: string;
+}
+
+function describeLockEnd(
+  { arguments: { locks }, flags }: { arguments: { locks: readonly string[] }; flags: HoldFlags },
+  waitFlag: string,
+): Text | undefined {
+  if (flags['min-hold']) return undefined;
+  return advice`a lock is released when its session ends. To hold it while a program runs, use ${suggestInShell(`with-lock ${joinShellWords(locks.slice(0, 1))}${waitFlag} -- <program>`)}`;
 }
 
 async function acquireLocks(

@@ -5,7 +5,7 @@ import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { ACQUIRE_PERMITS_PARAMS } from '../../../../protocol/schema/services/semaphores.js';
 import { type CommandOutcome, outcomeOf } from '../../../connection/command-call.js';
 import { formatRecord, formatTable, type TableRow } from '../../../format/table.js';
-import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
+import { AdviceError, advice, suggest, suggestInShell } from '../../../syntax/advice.js';
 import { formatName } from '../../../syntax/format-value.js';
 import { defineCommand } from '../define-command.js';
 import { checkLimitSupport, findSemaphore, listSemaphores } from './semaphore-pages.js';
@@ -47,7 +47,7 @@ export const SEMAPHORE_COMMANDS = {
     returns: '{name, limit, free, held, holders, queue}',
     help: 'show, create, acquire or release a semaphore',
     details:
-      'Permits are released when their session ends.\n`held`: after acquire and release, the permits that this session holds; otherwise the permits that all sessions hold.\n`limit`, `free`: the total number of permits, and the number that are available. Without a stored limit, `limit` is the highest that a holder has passed.\n`holders`, `queue`: only without an action. The holders, and the waiters in the order in which they are served, as {session, client, owner, permits, limit, age, host, pid}. `limit` is the one that the request has passed, and `age` is the time since the grant or request, in milliseconds. A waiter also has `left`, its remaining wait time.',
+      'Permits are released when their session ends, so a single `concord sem <name> acquire` in a shell fails.\n`held`: after acquire and release, the permits that this session holds; otherwise the permits that all sessions hold.\n`limit`, `free`: the total number of permits, and the number that are available. Without a stored limit, `limit` is the highest that a holder has passed.\n`holders`, `queue`: only without an action. The holders, and the waiters in the order in which they are served, as {session, client, owner, permits, limit, age, host, pid}. `limit` is the one that the request has passed, and `age` is the time since the grant or request, in milliseconds. A waiter also has `left`, its remaining wait time.',
     examples: [
       'sem pool set 3',
       'sem pool acquire',
@@ -91,6 +91,10 @@ export const SEMAPHORE_COMMANDS = {
         }
       }
     },
+    describeSessionEffect: ({ arguments: { action } }) =>
+      action === 'acquire'
+        ? advice`permits are released when their session ends. To run one program at a time, use a lock with ${suggestInShell('with-lock <lock> -- <program>')}`
+        : undefined,
     successText: ({ name, limit, free }) => `${free} of ${limit} permits of ${name} are free`,
     showsResultRows: true,
     canBlock: true,

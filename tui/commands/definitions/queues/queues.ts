@@ -193,8 +193,8 @@ export const QUEUE_COMMANDS = {
     returns: '[{id, body, receipt, deliveries, failures}]',
     help: 'receive messages from a queue, to ack or nack later',
     details:
-      'A message stays in the queue until `ack`. It is redelivered if its visibility timeout expires or this session ends. In a shell, each `concord consume` is a separate session, so use --auto-ack there. The time of --wait is added to the --timeout of the command.\n`receipt`: identifies this delivery to `ack`, `nack`, `extend` and `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\nIf any of the messages has headers, each row also has the key headers: an object, or null. --auto-ack does not receive headers.',
-    examples: ['consume jobs', 'consume jobs --n 10 --wait 5s'],
+      'A message stays in the queue until `ack`. It is redelivered if its visibility timeout expires or this session ends. In a shell, each `concord consume` is a separate session, so it fails without --auto-ack. The time of --wait is added to the --timeout of the command.\n`receipt`: identifies this delivery to `ack`, `nack`, `extend` and `reject`.\n`deliveries`, `failures`: how many times the message has been delivered, and how many times it has failed.\nIf any of the messages has headers, each row also has the key headers: an object, or null. --auto-ack does not receive headers.',
+    examples: ['consume jobs', 'consume jobs --n 10 --wait 5s', 'consume jobs --auto-ack'],
     format: 'rows',
     run: ({ arguments: { queue }, flags }, call) => consumeMessages(queue, flags, call),
     rawValues: getBodies,
@@ -207,6 +207,10 @@ export const QUEUE_COMMANDS = {
     },
     showsResultRows: true,
     canBlock: true,
+    describeSessionEffect: ({ arguments: { queue }, flags }) =>
+      flags['auto-ack']
+        ? undefined
+        : advice`an unacknowledged message is redelivered when its session ends. To remove the message, add --auto-ack; to only read it, use ${suggest(`peek ${formatValue(queue)}`)}`,
     isReplyOnlyCopy: (flags) => flags['auto-ack'] === true,
     consumedReceipts: (messages) => messages.flatMap(({ receipt }) => receipt ?? []),
   }),
