@@ -79,8 +79,8 @@ export class ShutdownSignals {
   readonly #onSignal = (signal: Signal): void => {
     const isHandledByApplication = this.#hasApplicationListener(signal);
     if (this.#shutdownRequest !== undefined) {
-      // An application that has removed its listener and raises the signal again expects the process to end.
-      this.#shutdownRequest.isHandledByApplication = isHandledByApplication;
+      // npm's duplicate looks like a signal that the application has raised again, and must not shorten its cleanup.
+      this.#shutdownRequest.isHandledByApplication ||= isHandledByApplication;
       if (!this.#shutdownRequest.ignoresDuplicates) this.#terminate(signal);
       return;
     }

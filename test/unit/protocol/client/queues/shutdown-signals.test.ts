@@ -130,9 +130,9 @@ describe('graceful shutdown of a process with workers', () => {
     expect([await terminateIdle(create(), 60_000), await terminateIdle(create(), 0)]).to.deep.equal([[], [7]]);
   });
 
-  it('does not wait longer if a once() handler raises the signal again', async () => {
+  it('waits as long for the cleanup of a once() handler after the duplicate that npm sends', async () => {
     const process: FakeProcess = new FakeProcess().once('SIGTERM', () => process.emit('SIGTERM', 'SIGTERM'));
-    expect(await terminateIdle(process, 60_000)).to.deep.equal([7]);
+    expect(await terminateIdle(process, 60_000)).to.deep.equal([]);
   });
 
   it('calls a handler once if the application has removed the listener of signal-exit', async () => {
