@@ -259,8 +259,9 @@ export interface Cluster extends AsyncDisposable {
    * waiting for a message or a lock, fail immediately with CLOSED. Other calls in flight get up to 3 s to complete.
    * Before that, uploads of large jobs and results continue until they end, or make no progress for 10 s.
    *
-   * A running function of `withLock()` or `election.run()` has its signal aborted, but keeps its locks until it ends,
-   * for at most `ttl_ms`. This call waits up to 2 s for such functions.
+   * A running function of `withLock()` or `election.run()` keeps its locks until it ends, and a running handler keeps
+   * its job. This call aborts their signals, and waits up to 2 s for them. The session then continues in the background
+   * until they have ended, without keeping the process alive.
    */
   close(): Promise<void>;
 }

@@ -10,6 +10,8 @@ export interface Random {
 
 export interface Timer {
   cancel(): void;
+  /** Lets the process exit before the timer fires. Absent if the timer does not keep a process alive. */
+  unref?(): void;
 }
 
 export interface Scheduler {
@@ -61,6 +63,8 @@ export interface Socket {
   end(): void;
   /** Closes the socket immediately, discarding queued data. */
   destroy(): void;
+  /** Lets the process exit while the socket is open. Absent if the socket does not keep a process alive. */
+  unref?(): void;
 }
 
 export interface Listener {

@@ -62,16 +62,24 @@ function realScheduler(): Scheduler {
     after(delay_ms, task) {
       const due_ms = now() + delay_ms;
       let handle: NodeJS.Timeout;
+      let isUnrefed = false;
       // Rearm the timer until it is due, because Node.js timers can fire a millisecond early.
       const arm = () => {
         handle = setTimeout(fire, Math.min(Math.max(Math.ceil(due_ms - now()), 0), TIMER_REARM_INTERVAL_MS));
+        if (isUnrefed) handle.unref();
       };
       const fire = () => {
         if (now() < due_ms) arm();
         else task();
       };
       arm();
-      return { cancel: () => clearTimeout(handle) } satisfies Timer;
+      return {
+        cancel: () => clearTimeout(handle),
+        unref() {
+          isUnrefed = true;
+          handle.unref();
+        },
+      } satisfies Timer;
     },
   };
 }
@@ -207,6 +215,9 @@ export function wrapSocket(socket: net.Socket, remote: string): Socket {
     },
     destroy() {
       socket.destroy();
+    },
+    unref() {
+      socket.unref();
     },
   };
 }

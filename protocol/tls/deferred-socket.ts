@@ -8,6 +8,7 @@ export class DeferredSocket implements Socket {
   readonly #pendingWrites: Buffer[] = [];
   #isPaused = false;
   #hasEnded = false;
+  #isUnrefed = false;
 
   /** `abort` is called if the socket is destroyed before the connection is open. */
   constructor(remote: string, abort: () => void) {
@@ -20,6 +21,7 @@ export class DeferredSocket implements Socket {
     this.#socket = socket;
     for (const data of this.#pendingWrites.splice(0)) socket.write(data);
     if (this.#isPaused) socket.pause();
+    if (this.#isUnrefed) socket.unref?.();
     if (this.#hasEnded) socket.end();
   }
 
@@ -50,6 +52,11 @@ export class DeferredSocket implements Socket {
   end(): void {
     this.#hasEnded = true;
     this.#socket?.end();
+  }
+
+  unref(): void {
+    this.#isUnrefed = true;
+    this.#socket?.unref?.();
   }
 
   destroy(): void {

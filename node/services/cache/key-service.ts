@@ -31,6 +31,10 @@ export class KeyService implements GroupService<typeof KEY_SERVICE> {
     'line.expire': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.expire'](argument), ...rest),
     'line.ttl': (_, ...rest) => this.#arbiter.request(toLineRequest['line.ttl'](), ...rest),
     'line.bind': (argument, ...rest) => this.#arbiter.request(toLineRequest['line.bind'](argument), ...rest),
+    'line.unbind': (_, { session }, at, effects) => {
+      this.onSessionsEnded([session], at, effects);
+      return result(encode(this.hasHolds(session)));
+    },
     'line.lookup': (argument, { name }, now) => lookUpKey(this.#arbiter.directory, name, argument, now),
     'line.binding': (_, { name }) => result(encode(this.#bindings.sessionOf(name))),
     'line.unbound': ({ session, keys }) =>

@@ -48,6 +48,10 @@ export class CacheService implements ClientService {
     await this.#near?.close();
   }
 
+  onDraining(): void {
+    if (this.#connection.sessionKeeper.isKept) this.#remote.deleteEphemeralKeys();
+  }
+
   #ensureNearCache(options?: NearCacheOptions): LocalNearCache<unknown> {
     this.#near ??= new LocalNearCache(this.#connection, this.#remote, options);
     return this.#near;

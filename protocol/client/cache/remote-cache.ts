@@ -73,6 +73,7 @@ export class RemoteCache<T> implements CacheReads<T> {
   readonly #loader: KeyLoader;
   readonly #updates: UpdateBatcher;
   readonly #increments: IncrementBatcher;
+  readonly #groupsWithEphemeralKeys = new Set<string>();
   readonly #registrations = new Set<Registration<T>>();
   readonly #monitorByGroup = new Map<string, RegistrationMonitor>();
   readonly #watches = new Set<ShardWatchOwner>();
@@ -345,6 +346,15 @@ export class RemoteCache<T> implements CacheReads<T> {
     this.#loader.close();
   }
 
+  /** For a session that outlasts `close`. If this fails, the end of the session deletes the keys. */
+  deleteEphemeralKeys(): void {
+    const policy = { mustRun: true, runsWhileClosing: true };
+    const unbind = async (group: string) => {
+      while (await this.#connection.runAt({ group, name: '' }, 'line.unbind', [], undefined, responseValue, policy));
+    };
+    for (const group of this.#groupsWithEphemeralKeys) unbind(group).catch(() => {});
+  }
+
   /** Invalidation listeners only work for keys that the client holds, so reads then go through the near cache. */
   #usesNearCache(options: CallOptions | undefined): boolean {
     return this.#listenerCount > 0 && !options?.node && options?.fence === undefined;
@@ -515,7 +525,9 @@ export class RemoteCache<T> implements CacheReads<T> {
     resolved: ResolvedOptions,
   ): Promise<CallResponse> {
     this.flushIncrements();
-    return this.#connection.runAt(this.#shardFor(key), name, change, toCallOptions(resolved), fullResponse);
+    const shard = this.#shardFor(key);
+    if (name === 'line.bind') this.#groupsWithEphemeralKeys.add(shard.group);
+    return this.#connection.runAt(shard, name, change, toCallOptions(resolved), fullResponse);
   }
 
   #createUpdateTarget(key: string, durability: Durability): UpdateTarget {

@@ -106,10 +106,11 @@ export class ShardWatch {
 
   #unregister(): void {
     const connection = this.#connection;
-    // The end of the session ends the watch. A closing client rejects the command, and then ends its session.
+    // The end of the session ends the watch. A closing client rejects the command if it ends its session now.
     if (connection.session.info.state === 'ended') return;
+    const policy = { mustRun: true, runsWhileClosing: connection.sessionKeeper.isKept };
     connection
-      .runAt(this.#destination, 'watch.close', [this.#target.id], undefined, fullResponse, { mustRun: true })
+      .runAt(this.#destination, 'watch.close', [this.#target.id], undefined, fullResponse, policy)
       .catch(() => {});
   }
 

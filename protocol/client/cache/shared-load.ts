@@ -210,8 +210,9 @@ export class SharedLoad {
   #abandon(lease: number, { bypass = false, failed = false } = {}): void {
     if (lease === NO_LEASE) return;
     const argument = failed ? ([lease, bypass, true] as const) : ([lease, bypass] as const);
+    const policy = { mustRun: true, runsWhileClosing: this.#connection.sessionKeeper.isKept };
     this.#connection
-      .runAt(this.#target.shard, 'line.abandon', argument, undefined, responseValue, { mustRun: true })
+      .runAt(this.#target.shard, 'line.abandon', argument, undefined, responseValue, policy)
       // Release 0.8.0 rejects `failed`. After another error, the lease ends at its time limit or with the session.
       .catch(() => failed && this.#abandon(lease));
   }

@@ -62,7 +62,8 @@ export class ElectionService implements ClientService {
 
   /** Resigns now, so that a successor does not wait until the calls in flight and then the session have ended. */
   onDraining(): void {
-    for (const lock of this.#host.leadingLocks) if (!lock.isGuarding) lock.sendRelease();
+    // If running code keeps the session, the lock service has released these locks.
+    if (!this.#connection.sessionKeeper.isKept) for (const lock of this.#host.leadingLocks) void lock.sendRelease();
     const error = new ConcordError('CLOSED', 'the client was closed during the campaign', { definite: true });
     // Stopping a leader runs its abort listeners, which must not run before the client counts as closing.
     void Promise.resolve().then(() => {

@@ -12,7 +12,6 @@ import type { Lock, LockContext } from './types.js';
 /** An owner's hold on one lock, as last reported by the cluster. All of the owner's handles to the lock share it. */
 export interface LockHold {
   readonly name: string;
-  readonly note: string;
   readonly handles: LockHandle[];
   mode: LockMode;
   token: number;
@@ -20,8 +19,6 @@ export interface LockHold {
   expiry: { readonly timer: CallbackTimer; readonly at_ms: number } | undefined;
   /** True once the cluster has announced the revocation of the hold. */
   isBeingRevoked: boolean;
-  /** The end of the minimum hold by the local clock, or undefined if the hold has none. */
-  minHoldEnd_ms: number | undefined;
   delay_ms: number;
 }
 
@@ -36,7 +33,7 @@ export interface LockHandleOwner extends LockContext {
     mode: LockMode | LockModeWord,
     options: CallOptions & { readonly wait_ms?: number },
   ): Promise<void>;
-  sendRelease(handle: LockHandle): void;
+  sendRelease(handle: LockHandle): Promise<void>;
 }
 
 /** Each acquisition of a lock, including a reentrant one, has its own handle. */
@@ -45,7 +42,7 @@ export class LockHandle implements Lock, HoldHandle {
   readonly holdState: HoldState;
   /** The fencing token at the time of the grant. An event with a lower token is about an earlier hold of the lock. */
   readonly grantedToken: number;
-  /** True while a function of `withLock()` or `election.run()` relies on the lock, so `close()` must not free it. */
+  /** True while a function of `withLock()` or `election.run()` relies on the lock. */
   isGuarding = false;
   readonly #owner: LockHandleOwner;
   #releasePromise: Promise<void> | undefined;
@@ -107,8 +104,8 @@ export class LockHandle implements Lock, HoldHandle {
     this.#owner.unregister(this);
   }
 
-  sendRelease(): void {
-    this.#owner.sendRelease(this);
+  sendRelease(): Promise<void> {
+    return this.#owner.sendRelease(this);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

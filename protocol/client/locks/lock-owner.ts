@@ -108,6 +108,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     if (min_hold_ms > 0) compatibility.checkOption(MIN_HOLD);
     const { owner } = this;
     const note = checkNote(options.note ?? '');
+    this.#releaseKept(locks.map(([name]) => name));
     const buildArgument = () =>
       ACQUIRE_PARAMS.toTuple({
         owner,
@@ -125,7 +126,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
       const handles = await this.#trackRequest(() =>
         this.#sessionHolds.acquire('lock.acquire', buildArgument(), options, wait_ms, {
           subject: `lock ${locks[0]?.[0]}`,
-          accept: (response) => this.#acceptGrants(decodeGrants(response), terms, note),
+          accept: (response) => this.#acceptGrants(decodeGrants(response), terms),
           discard: (response) => {
             for (const grant of decodeGrants(response)) this.#releaseUnused(grant, terms);
           },
@@ -136,6 +137,13 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     } finally {
       clock?.stop();
     }
+  }
+
+  /** The cluster would count a new request as a reentry of the lost hold, whose late release could then end it. */
+  #releaseKept(names: readonly string[]): void {
+    for (const handle of this.#sessionHolds.keptHandles.keys())
+      if (handle instanceof LockHandle && handle.context === this && names.includes(handle.name))
+        void this.#sessionHolds.releaseKept(handle);
   }
 
   release(handle: LockHandle, options: CallOptions | undefined): Promise<void> {
@@ -250,8 +258,8 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     this.#deactivateIfIdle();
   }
 
-  sendRelease(handle: LockHandle): void {
-    this.#sessionHolds.sendInBackground('lock.release', this.#releaseArgument(handle.name));
+  sendRelease(handle: LockHandle): Promise<void> {
+    return this.#sessionHolds.sendInBackground('lock.release', this.#releaseArgument(handle.name));
   }
 
   /** Handles the cluster's report that this owner's hold of lock `name` with fencing token `token` has ended. */
@@ -309,9 +317,9 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     this.#isDeadlockRetry = true;
   }
 
-  #acceptGrants(grants: readonly LockGrant[], terms: HoldTerms | undefined, note: string): LockHandle[] {
+  #acceptGrants(grants: readonly LockGrant[], terms: HoldTerms | undefined): LockHandle[] {
     const revoked = grants.filter(({ name, token }) => token <= (this.#revokedTokenByLock?.get(name) ?? 0));
-    if (revoked.length === 0) return grants.map((grant) => this.#addHandle(grant, terms, note));
+    if (revoked.length === 0) return grants.map((grant) => this.#addHandle(grant, terms));
     for (const grant of grants) {
       if (revoked.includes(grant)) this.#releaseToken(grant.name, grant.token);
       else this.#releaseUnused(grant, terms);
@@ -322,7 +330,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     );
   }
 
-  #addHandle(grant: LockGrant, terms: HoldTerms | undefined, note: string): LockHandle {
+  #addHandle(grant: LockGrant, terms: HoldTerms | undefined): LockHandle {
     let hold = this.#holdByLock.get(grant.name);
     if (hold !== undefined && grant.token > hold.token && LOCK_MODES[grant.mode] <= LOCK_MODES[hold.mode]) {
       // The higher token is not from a conversion, so the earlier hold has ended and its event has not arrived yet.
@@ -332,7 +340,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
       );
       hold = undefined;
     }
-    if (hold === undefined) hold = createHold(grant, note);
+    if (hold === undefined) hold = createHold(grant);
     else updateHold(hold, grant);
     if (terms !== undefined) this.#applyTerms(hold, terms);
     const handle = new LockHandle(hold, this);
@@ -340,26 +348,22 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     return handle;
   }
 
-  /** As in the cluster, a reentrant acquisition can lengthen the minimum hold and the lock delay, but not `hold_ms`. */
-  #applyTerms(hold: LockHold, { hold_ms, min_hold_ms, delay_ms, clock }: HoldTerms): void {
+  /** As in the cluster, a reentrant acquisition can lengthen the lock delay, but not `hold_ms`. */
+  #applyTerms(hold: LockHold, { hold_ms, delay_ms, clock }: HoldTerms): void {
     hold.delay_ms = Math.max(hold.delay_ms, delay_ms);
-    if (min_hold_ms > 0) {
-      const end_ms = this.#sessionHolds.connection.timers.now() + min_hold_ms;
-      hold.minHoldEnd_ms = Math.max(hold.minHoldEnd_ms ?? end_ms, end_ms);
-    }
     if (clock !== undefined && hold.handles.length === 0)
       this.#expireAt(hold, clock.arrival_ms + hold_ms, END_REASONS.held_too_long);
   }
 
   /** Releases one grant with this token, which may already have ended. A grant with a higher token is unaffected. */
   #releaseToken(name: string, token: number): void {
-    this.#sessionHolds.sendInBackground('lock.release', this.#releaseArgument(name, token));
+    void this.#sessionHolds.sendInBackground('lock.release', this.#releaseArgument(name, token));
   }
 
   /** Drops the minimum hold too, because the task that it stands for has not run. Older nodes reject that flag. */
   #releaseUnused(grant: LockGrant, terms: HoldTerms | undefined): void {
     const unused = terms !== undefined && terms.min_hold_ms > 0;
-    this.#sessionHolds.sendInBackground(
+    void this.#sessionHolds.sendInBackground(
       'lock.release',
       RELEASE_PARAMS.toTuple({ owner: this.owner, lock: grant.name, unused }),
     );
@@ -374,7 +378,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     updateHold(hold, grant);
     if (grant.mode === mode) return;
     const argument = CONVERT_PARAMS.toTuple({ owner: this.owner, lock: hold.name, mode: LOCK_MODES[grant.mode] });
-    this.#sessionHolds.sendInBackground('lock.convert', argument, (response) =>
+    void this.#sessionHolds.sendInBackground('lock.convert', argument, (response) =>
       updateHold(hold, decodeGrant(response.value)),
     );
   }
@@ -390,18 +394,8 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
   }
 }
 
-function createHold({ name, mode, token }: LockGrant, note: string): LockHold {
-  return {
-    name,
-    note,
-    mode,
-    token,
-    handles: [],
-    expiry: undefined,
-    isBeingRevoked: false,
-    minHoldEnd_ms: undefined,
-    delay_ms: 0,
-  };
+function createHold({ name, mode, token }: LockGrant): LockHold {
+  return { name, mode, token, handles: [], expiry: undefined, isBeingRevoked: false, delay_ms: 0 };
 }
 
 function updateHold(hold: LockHold, { mode, token }: LockGrant): void {

@@ -1,11 +1,11 @@
 /** A client's lock and semaphore service: creates owners, tracks their holds and dispatches lock events. */
 
 import { ConcordError } from '../../errors.js';
+import { CallbackTimer } from '../../platform/timer-heap.js';
 import { checkFunction, throwInvalid } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { registerListener } from '../session/listeners.js';
 import { PERMISSION_LOST_REASON } from './hold-state.js';
-import { KeptLocks } from './kept-locks.js';
 import { LockEventPoller } from './lock-event-poller.js';
 import { LockHandle, type LockHold } from './lock-handle.js';
 import { readHolders } from './lock-holders.js';
@@ -30,8 +30,8 @@ export class LockService implements ClientService {
   readonly #listeners = new Set<(event: LockEvent) => void>();
   readonly #permitsByOwner = new Map<number, HoldHandle>();
   #lastOwnerId = 0;
-  /** Set once the client has begun to close. */
-  #keptLocks: KeptLocks | undefined;
+  /** Set once the client has begun to close: the handles that it had then, and that no running function keeps. */
+  #unkeptHandles: readonly HoldHandle[] | undefined;
 
   constructor(connection: ClusterConnection) {
     connection.watch(this);
@@ -70,7 +70,7 @@ export class LockService implements ClientService {
     const locks = await this.#ownerFor(rawOptions).acquire(names, options);
     const first = firstOf(locks);
     // If the client has closed since the grant, it has not kept the locks for the function.
-    if (this.#keptLocks !== undefined) first.holdState.assertHeld();
+    if (this.#unkeptHandles !== undefined) first.holdState.assertHeld();
     for (const lock of locks) lock.isGuarding = true;
     if (locks.length > 1) first.holdState.abortWith(locks.slice(1).map(({ holdState }) => holdState));
     let result: T;
@@ -91,7 +91,9 @@ export class LockService implements ClientService {
   /** Called when the function that `lock` guards has ended. Returns a promise if the client has closed meanwhile. */
   endGuard(lock: LockHandle): Promise<void> | undefined {
     lock.isGuarding = false;
-    return this.#keptLocks?.release(lock);
+    if (!this.#sessionHolds.keptHandles.has(lock)) return undefined;
+    const released = this.#sessionHolds.releaseKept(lock);
+    return this.#unkeptHandles === undefined ? undefined : released;
   }
 
   semaphore(name: string): Semaphore {
@@ -116,20 +118,21 @@ export class LockService implements ClientService {
     this.#eventPoller.reset();
   }
 
-  onDraining(): void {
-    // An expired hold must not become a lease, which would acquire the lock again.
-    for (const owner of [...this.#activeOwners.values()]) owner.checkAllExpiries();
-    this.#keptLocks = new KeptLocks(this.#connection, this.#sessionHolds.close());
+  onClosing(): void {
+    this.#unkeptHandles = this.#sessionHolds.close();
     this.#eventPoller.reset();
     this.#listeners.clear();
   }
 
-  leaveSessionOpen(): boolean {
-    return this.#keptLocks?.leaveSessionOpen() === true;
-  }
-
-  onSessionClosed(): Promise<void> | undefined {
-    return this.#keptLocks?.waitForFunctions();
+  /** If the session outlasts `close`, this frees each other hold when the end of the session would have. */
+  onDraining(): void {
+    const { sessionKeeper, timers } = this.#connection;
+    if (!sessionKeeper.isKept) return;
+    for (const handle of this.#unkeptHandles ?? []) {
+      const delay_ms = handle instanceof LockHandle ? handle.hold.delay_ms : 0;
+      if (delay_ms === 0) void handle.sendRelease();
+      else timers.set(new CallbackTimer(() => void handle.sendRelease()), delay_ms);
+    }
   }
 
   async #acquireOne(name: string, options?: LockRequestOptions): Promise<Lock> {

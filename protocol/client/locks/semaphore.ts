@@ -114,8 +114,8 @@ class PermitsHandle implements Permits, HoldHandle {
     this.#permitsByOwner.delete(this.owner);
   }
 
-  sendRelease(): void {
-    this.#sessionHolds.sendInBackground('sem.release', this.#releaseArgument);
+  sendRelease(): Promise<void> {
+    return this.#sessionHolds.sendInBackground('sem.release', this.#releaseArgument);
   }
 
   release(options?: CallOptions): Promise<void> {

@@ -5,6 +5,7 @@ import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { resolveOptions, timeoutWithWait } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { checkErrorHandler } from '../session/long-running-calls.js';
+import type { EndOfCode } from '../session/session-keeper.js';
 import type { CallOptions, CallResponse, LongRunningOptions } from '../session/types.js';
 import { DeferredGrants } from './deferred-grants.js';
 import { type HoldState, PERMISSION_LOST_REASON } from './hold-state.js';
@@ -18,11 +19,13 @@ const LOCK_GROUPS = [COORDINATION_GROUP];
 /** The library's view of an application's handle to a lock or to semaphore permits. */
 export interface HoldHandle {
   readonly holdState: HoldState;
+  /** True while running code relies on the hold, so the client must not release it even if it counts as lost. */
+  readonly isGuarding?: boolean;
   /** Registers the handle as held, with both its owner and the session. */
   register(): void;
   unregister(): void;
-  /** Sends a release in the background, in case the cluster still counts the lock or permits as held. */
-  sendRelease(): void;
+  /** Sends a release in the background, in case the cluster still counts the lock or permits as held. Never rejects. */
+  sendRelease(): Promise<void>;
 }
 
 export interface HoldListener {
@@ -43,6 +46,8 @@ export class SessionHolds {
   readonly #connection: ClusterConnection;
   readonly #listener: HoldListener;
   readonly #heldHandles = new Set<HoldHandle>();
+  /** The lost handles whose functions are still running, and whose holds the session can still have. */
+  readonly keptHandles = new Map<HoldHandle, EndOfCode>();
   readonly #deferredGrants: DeferredGrants;
 
   constructor(connection: ClusterConnection, listener: HoldListener) {
@@ -138,7 +143,7 @@ export class SessionHolds {
       if (error.code === 'FORBIDDEN') {
         // The hold may already be revoked. If only the call's fence was forbidden, an unfenced release ends the hold.
         this.markLost([handle], PERMISSION_LOST_REASON);
-        handle.sendRelease();
+        void handle.sendRelease();
       } else if (error.definite) this.#restore(handle);
       throw error;
     }
@@ -148,8 +153,8 @@ export class SessionHolds {
     name: N,
     argument: ArgumentOf<N>,
     onResponse: (response: CallResponse) => void = noop,
-  ): void {
-    this.runToCompletion(name, argument, undefined, onResponse).catch(noop);
+  ): Promise<void> {
+    return this.runToCompletion(name, argument, undefined, onResponse).catch(noop);
   }
 
   add(handle: HoldHandle): void {
@@ -170,13 +175,29 @@ export class SessionHolds {
 
   /**
    * Marks all holds as lost because the session may have expired. Also releases them before any new request, so that
-   * other clients need not wait for unused locks if the session is still alive.
+   * other clients need not wait for unused locks if the session is still alive. A running function keeps its locks.
    */
   onSessionSuspended(): void {
     const handles = [...this.#heldHandles];
     this.markLost(handles, 'the client could not renew its session in time, so the session may have expired');
-    for (const handle of handles) handle.sendRelease();
+    for (const handle of this.#keepGuarding(handles)) void handle.sendRelease();
     this.#listener.onLost(handles);
+  }
+
+  /** Releases a kept handle. Resolves when the process can exit without leaving the hold or the session behind. */
+  async releaseKept(handle: HoldHandle): Promise<void> {
+    const onEnded = this.keptHandles.get(handle);
+    if (onEnded === undefined) return;
+    this.keptHandles.delete(handle);
+    await handle.sendRelease();
+    await onEnded();
+  }
+
+  /** Returns the other handles. */
+  #keepGuarding(handles: readonly HoldHandle[]): HoldHandle[] {
+    for (const handle of handles)
+      if (handle.isGuarding) this.keptHandles.set(handle, this.#connection.sessionKeeper.keep());
+    return handles.filter(({ isGuarding }) => !isGuarding);
   }
 
   onSessionRenewed(): void {
@@ -185,6 +206,7 @@ export class SessionHolds {
 
   onSessionLost(session: number, cause: ConcordError | undefined): void {
     const handles = [...this.#heldHandles];
+    this.keptHandles.clear();
     this.markLost(handles, cause?.message ?? `session ${session} has ended`);
     this.#deferredGrants.failAll(
       new ConcordError('LOCK_LOST', `the lock or permits were granted, but session ${session} has since ended`),
@@ -192,12 +214,12 @@ export class SessionHolds {
     this.#listener.onLost(handles);
   }
 
-  /** Marks all holds as lost, and returns their handles. */
+  /** Marks all holds as lost, and returns the handles that no running function keeps. */
   close(): HoldHandle[] {
     const handles = [...this.#heldHandles];
     this.markLost(handles, 'the client was closed');
     this.#deferredGrants.failAll(new ConcordError('CLOSED'));
-    return handles;
+    return this.#keepGuarding(handles);
   }
 
   /** Restores a hold after the cluster rejected its release, unless the session may have expired. */
@@ -208,7 +230,7 @@ export class SessionHolds {
       return;
     }
     handle.holdState.markLost('the release failed, and the session may have expired');
-    handle.sendRelease();
+    void handle.sendRelease();
   }
 
   #remove(handle: HoldHandle): void {

@@ -145,7 +145,7 @@ export interface NamedLock {
 
 /** An owner that holds a lock, as returned by `holders()`. */
 export interface LockHolder {
-  /** The `clientId` of the holder's client. `lease` for an HTTP lease, or for a function whose client has closed. */
+  /** The `clientId` of the holder's client. `lease` for an HTTP lease. */
   readonly clientId: string;
   /** The host name that the holder reports. Null for a lease, and if the holder or a node runs 0.8.0 or older. */
   readonly host: string | null;

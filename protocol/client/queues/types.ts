@@ -341,7 +341,8 @@ export interface WorkOptions<Job = unknown> {
   readonly visibility_ms?: number;
   /**
    * How long running handlers can continue after a graceful shutdown has started, in milliseconds. Their messages are
-   * then requeued without counting a failure. Default: 25,000.
+   * then requeued without counting a failure, even if the handlers still run. Default: the worker aborts their signals
+   * and ends after 25 s, but each handler keeps its job until it ends.
    */
   readonly drain_ms?: number;
   /** Called with the worker's counters after each attempt has ended. Default: none. */
@@ -375,7 +376,8 @@ export type WorkerState = 'starting' | 'running' | 'pausing' | 'paused' | 'closi
 export interface WorkerCloseOptions {
   /**
    * How long running handlers can continue, in milliseconds. Their messages are then requeued without counting a
-   * failure. It can shorten a shutdown that has started, but not prolong it. Default: the worker's `drain_ms` option.
+   * failure, even if the handlers still run. It can shorten a shutdown that has started, but not prolong it. Default:
+   * the worker's `drain_ms` option.
    */
   readonly drain_ms?: number;
 }

@@ -108,7 +108,7 @@ export class ConnectionMonitor implements ClientService {
 
   #reportOutages(): void {
     const { links, longRunningCalls } = this.#connection;
-    if (longRunningCalls.active.size === 0) return;
+    if (longRunningCalls.active.size === 0 || this.#info.state === 'closed') return;
     const errorByGroup = new Map<string, ConcordError>();
     for (const group of allGroupNames(links.shards)) {
       // A leader that refuses commands is trusted again between attempts, which can coincide with every check.

@@ -7,6 +7,7 @@ import { encode } from '../../encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../errors.js';
 import type { Env, Random } from '../../platform/env.js';
 import { CallbackTimer, type TimerHeap } from '../../platform/timer-heap.js';
+import { makeUnrefable, type UnrefableEnv } from '../../platform/unrefable-env.js';
 import { type ArgumentOf, OPERATIONS, type OperationName } from '../../schema/operations.js';
 import { COORDINATION_DESTINATION, COORDINATION_GROUP, type RequestDestination } from '../../schema/routing.js';
 import type { BudgetVisitor } from '../../util/budget-visitor.js';
@@ -30,12 +31,14 @@ import { Lane } from './lanes/lane.js';
 import { type Wait, WaitVerifier } from './lanes/wait-verifier.js';
 import { LongRunningCalls } from './long-running-calls.js';
 import { Session, type SessionSettings, type SessionWatcher } from './session.js';
+import { DRAIN_TIMEOUT_MS, SessionKeeper } from './session-keeper.js';
 import { Subscriptions } from './subscriptions.js';
 import type { TelemetryApi } from './telemetry.js';
 import type { CallOptions, CallResponse } from './types.js';
 
-/** How long `close` waits for requests in flight. This is long enough for a Raft group to elect a new leader. */
-export const DRAIN_TIMEOUT_MS = 3000;
+/** How long `close` waits for running code, because a process that exits after it could not release that code's holds. */
+const RUNNING_CODE_WAIT_MS_MAX = 2000;
+const RUNNING_CODE_WAIT_TTL_FRACTION = 1 / 4;
 const DRAIN_POLL_INTERVAL_MS = 5;
 const SESSION_CLOSE_TIMEOUT_MS = 1000;
 /** A node that refuses a connection with one of these codes will also refuse every retry. */
@@ -61,15 +64,14 @@ export interface ClientSettings extends SessionSettings, Pick<LinkPoolOptions, '
 export interface ClientService extends LinksWatcher, SessionWatcher {
   /** Called after the cluster has removed this client's user and released everything that the client held. */
   onUserRemoved?(error: ConcordError): void;
-  /** Called first when the client closes. The service must cancel its waiting calls. `close` awaits the promise. */
+  /**
+   * Called first when the client closes. The service must cancel its waiting calls, and keep the session for its
+   * running code. `close` awaits the promise.
+   */
   onClosing?(): void | Promise<void>;
   /** Called during `close`, after waiting calls were cancelled. The service must send its final commands now. */
   onDraining?(): void;
-  /** Called during `close`, after the commands in flight. If it returns true, the session is left to expire. */
-  leaveSessionOpen?(): boolean;
-  /** Called during `close`, after the session has ended. `close` awaits the promise. */
-  onSessionClosed?(): Promise<void> | undefined;
-  /** Called last during `close`, after the session has ended. No events follow. */
+  /** Called last during `close`. If running code keeps the session, events of the session and links still follow. */
   onClosed?(): void;
   /** Lists the service's waits that are neither commands nor subscriptions. */
   listWaits?(): Iterable<Wait>;
@@ -85,11 +87,13 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly random: Random;
   readonly links: LinkPool;
   readonly session: Session;
+  readonly sessionKeeper: SessionKeeper;
   readonly iterationEnd: IterationEnd;
   readonly compatibility: Compatibility = new Compatibility(this);
   readonly downloads: Downloads = new Downloads(this);
   /** If false, a command without chunked values can overtake an earlier command that has some. */
   waitsForUploads = true;
+  readonly #ownEnv: UnrefableEnv;
   readonly #uploads: Uploads = new Uploads(this);
   readonly #laneByGroup = new Map<string, Lane>();
   readonly #services: ClientService[] = [];
@@ -103,7 +107,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.settings = settings;
     this.env = env;
     this.#defaultOptions = resolveOptions({}, settings.timeout_ms);
-    this.queries = new Queries(env, settings);
+    this.#ownEnv = makeUnrefable(env);
+    this.queries = new Queries(this.#ownEnv, settings);
     this.timers = this.queries.timers;
     this.random = this.queries.random;
     this.links = this.queries.links;
@@ -113,6 +118,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.iterationEnd = new IterationEnd(this.timers, this.links);
     this.session = new Session(this.queries, settings, keepaliveThread, env.processIdentity);
     this.session.watch(this);
+    this.sessionKeeper = new SessionKeeper(env.scheduler);
     this.links.watch(new WaitVerifier(this.timers, () => this.#listWaits(), env.verifyWaits_ms));
   }
 
@@ -165,7 +171,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     policy?: CommandPolicy,
     kind: 'command' | 'read' = 'command',
   ): Promise<T> {
-    return tryAsync(() => {
+    const command = tryAsync(() => {
       const resolved = this.checkCall(options, policy?.runsWhileClosing ?? policy?.spansSessions);
       const encoded =
         kind === 'read'
@@ -210,6 +216,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         }) as Promise<T>;
       return this.lane(destination.group).submit(spec, resolved) as Promise<T>;
     });
+    const isLastCommand = this.#closing !== undefined && policy?.mustRun && this.sessionKeeper.isKept;
+    return isLastCommand ? this.sessionKeeper.awaitCommand(command) : command;
   }
 
   readAt<T, N extends OperationName>(
@@ -285,7 +293,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   /**
    * Shuts down gracefully. Cancels waiting calls, releases held messages and locks, and waits a limited time for the
-   * commands in flight. Then closes the session, if the coordination group is reachable, and the links.
+   * commands in flight. Then closes the session, if the coordination group is reachable, and the links. If running code
+   * keeps the session, that last step follows in the background when the code has ended.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -326,6 +335,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   onSessionLost(session: number): void {
     for (const lane of this.#laneByGroup.values()) lane.endSession(`session ${session} has ended`);
+    this.sessionKeeper.onSessionLost();
   }
 
   onLinkDown(_link: Link, _wasUp: boolean, reason: CloseReason): void {
@@ -367,24 +377,49 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     for (const query of [...this.queries.inFlight]) if (query.isPlainRead) query.abandon('CLOSED');
     this.subscriptions.abandonAll();
     for (const service of this.#services) service.onDraining?.();
-    if (this.isUploading) await this.#uploads.drain();
+    const { isKept } = this.sessionKeeper;
+    const started_ms = this.timers.now();
     await this.#drain();
+    await Promise.all([isKept ? this.#endLater(started_ms) : this.#end(), ...serviceShutdowns]);
+    for (const service of this.#services) service.onClosed?.();
+    if (isKept) this.#ownEnv.unref();
+    else this.queries.stop();
+  }
+
+  /** Ends the session after the running code. Resolves then, or when `close` must not wait for that any longer. */
+  #endLater(started_ms: number): Promise<void> {
+    this.#uploads.abandon('all', started_ms);
+    for (const lane of this.#laneByGroup.values()) lane.failCallsUpTo(started_ms);
+    for (const query of [...this.queries.inFlight]) if (query.hasEffect) query.abandon('CLOSED');
+    const wait_ms = Math.min(RUNNING_CODE_WAIT_MS_MAX, this.settings.ttl_ms * RUNNING_CODE_WAIT_TTL_FRACTION);
+    return new Promise((resolve) => {
+      this.timers.set(new CallbackTimer(resolve), wait_ms, started_ms);
+      const endSession = async () => {
+        await this.#drain();
+        await this.#end();
+        this.queries.stop();
+      };
+      void this.sessionKeeper.endAfterRunningCode(endSession).then(resolve);
+    });
+  }
+
+  async #end(): Promise<void> {
     // An upload would otherwise start again in a new session.
     this.#uploads.abandon('all');
     // If the session cannot be closed, it expires after its TTL.
-    const isLeftOpen = this.#services.some((service) => service.leaveSessionOpen?.());
-    if (!isLeftOpen && this.session.isOpen && this.links.leaderLink(COORDINATION_GROUP) !== undefined)
+    if (this.session.isOpen && this.links.leaderLink(COORDINATION_GROUP) !== undefined)
       await new Promise<void>((resolve) => this.closeSession(this.session.info.id, SESSION_CLOSE_TIMEOUT_MS, resolve));
     this.#isClosed = true;
     this.session.close();
     this.abandonAll('the client was closed');
-    await Promise.all([...serviceShutdowns, ...this.#services.map((service) => service.onSessionClosed?.())]);
-    for (const service of this.#services) service.onClosed?.();
-    this.queries.stop();
   }
 
-  /** Waits up to `DRAIN_TIMEOUT_MS` for requests in flight, and confirms the results that callers have received. */
+  /**
+   * Waits for the uploads, and then up to `DRAIN_TIMEOUT_MS` for requests in flight. Confirms the results that callers
+   * have received.
+   */
   async #drain(): Promise<void> {
+    if (this.isUploading) await this.#uploads.drain();
     await new Promise<void>((resolve) => {
       const timeoutTimer = new CallbackTimer(resolve);
       this.timers.set(timeoutTimer, DRAIN_TIMEOUT_MS);

@@ -5,7 +5,7 @@ import { LIMITS } from '../../limits.js';
 import { identifier, ranged } from '../primitives/bounds.js';
 import { limitedGauge } from '../primitives/metric.js';
 import { param, params } from '../primitives/params.js';
-import { readAccess } from '../primitives/permissions.js';
+import { NO_PERMISSION, readAccess } from '../primitives/permissions.js';
 import { CONDITION, EVICTABLE, EXPIRY, formatEvictable, NEW_VALUE, READS_KEY, VALUE, WRITES_KEY } from './cache.js';
 import { formatExactMs, formatMsFlag, formatMsgpack } from './command-format.js';
 import { command, limit, read, scaledLimit } from './service.js';
@@ -94,6 +94,17 @@ export const KEY_SERVICE = {
         const versionFlag = condition?.[0] === 'version' ? ` --if-version ${condition[1]}` : '';
         return `write ${name} ${formatMsgpack(value)} --ephemeral${versionFlag}${formatMsFlag('expire', expire_ms)}`;
       },
+    }),
+    'line.unbind': command(255, {
+      isHousekeeping: true,
+      since: 10,
+      // The command affects only the keys of the caller's own session, as the end of that session would.
+      needs: NO_PERMISSION,
+      argument: params(),
+      result: flag,
+      description:
+        "Deletes the shard's ephemeral keys of the sender's session, which stays open. Result: true if keys are left, in which case the sender must repeat the command.",
+      text: () => 'delete the ephemeral keys of the session',
     }),
     'line.binding': read(252, {
       since: 5,

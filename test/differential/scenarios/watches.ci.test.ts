@@ -60,6 +60,7 @@ function runWatches(seed: number, limits: Partial<CacheLineLimits> = LOW_LIMITS)
     if (random.chance(0.6)) send('watch.open', '', [random.below(3), ...random.pick(TARGETS)]);
     else send('watch.close', '', [random.below(3)]);
     send('line.bind', random.pick(KEYS), [encode(round), random.pick([0, 0, 40]), null]);
+    if (round % 8 === 7) send('line.unbind', '', []);
     for (let i = random.below(5); i > 0; i--)
       send('line.write', random.pick(KEYS), [random.chance(0.3) ? null : encode(i), random.pick([0, 40]), null]);
     if (random.chance(0.3)) pair.restartRebuiltReplica(true);

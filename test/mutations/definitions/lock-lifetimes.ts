@@ -18,14 +18,14 @@ export const LOCK_LIFETIME_MUTATIONS: readonly Mutation[] = [
     caughtBy: { file: TEST_FILE, title: 'keeps the locks of a running function until it ends' },
   },
   {
-    name: 'close-keeps-no-lock',
-    description: 'A closing client turns no lock into a lease, so the end of its session frees them all.',
+    name: 'close-keeps-no-session',
+    description: 'A closing client ends its session at once, which frees the locks and jobs of its running code.',
     source: 'analysis: a graceful stop must not be less safe than a kill',
     edits: [
       {
-        file: 'protocol/client/locks/kept-locks.ts',
-        before: 'handle instanceof LockHandle && handle.isGuarding',
-        after: 'handle instanceof LockHandle && !handle.isGuarding && handle.isGuarding',
+        file: 'protocol/client/session/session-keeper.ts',
+        before: 'return this.#runningCode.size > 0;',
+        after: 'return false;',
       },
     ],
     caughtBy: { workload: 'guards', seed: 2400015 },

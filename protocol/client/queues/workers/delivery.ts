@@ -22,6 +22,7 @@ import { ACK_POLICY, type CommandPolicy, RENEWAL_POLICY } from '../../session/ca
 import type { ClusterConnection } from '../../session/connection.js';
 import { callOptionNames } from '../../session/option-names.js';
 import { OptionalPromise } from '../../session/optional-promise.js';
+import type { EndOfCode } from '../../session/session-keeper.js';
 import type { CallOptions, CallResponse } from '../../session/types.js';
 import type { ChildJob } from '../flows/child-job.js';
 import { type EncodedChildren, joinChildren, listChildren } from '../flows/flows.js';
@@ -54,7 +55,8 @@ const OPTION_NAMES = {
 };
 /** Unlike an ack, a release with changes is not idempotent, so it is not resent in the next session. */
 const RELEASE_POLICY: CommandPolicy = { mustRun: true };
-const UPLOAD_RENEWAL_POLICY: CommandPolicy = { ...RENEWAL_POLICY, runsWhileClosing: true };
+/** For the extensions that the library sends by itself, also after the client has closed. */
+export const OWN_RENEWAL_POLICY: CommandPolicy = { ...RENEWAL_POLICY, runsWhileClosing: true };
 /** A transfer first extends its delivery after this time, and learns the visibility timeout from the response. */
 const FIRST_RENEWAL_MS = 250;
 
@@ -208,7 +210,7 @@ export class Delivery<Job> implements Message<Job> {
     const { inFlight } = this.#context;
     // A closing client would requeue the message ahead of its settlement.
     inFlight.delete(this.#deliveryKey);
-    await this.keepDuring(wait, this.uploadVisibility_ms, UPLOAD_RENEWAL_POLICY);
+    await this.keepDuring(wait, this.uploadVisibility_ms, OWN_RENEWAL_POLICY);
     if (this.finalState === undefined && !this.isSettleRequested) inFlight.add(this.#deliveryKey, this.target);
   }
 
@@ -352,10 +354,18 @@ export class Delivery<Job> implements Message<Job> {
     );
   }
 
-  extendVisibility(visibility_ms: number | undefined, options: CallOptions | undefined): Promise<number> {
+  extendVisibility(
+    visibility_ms: number | undefined,
+    options: CallOptions | undefined,
+    policy: CommandPolicy = RENEWAL_POLICY,
+  ): Promise<number> {
     return this.#runTracked(() =>
-      this.#send(settlements.extend(this.#deliveryKey, { visibility_ms }), options, RENEWAL_POLICY, Number),
+      this.#send(settlements.extend(this.#deliveryKey, { visibility_ms }), options, policy, Number),
     );
+  }
+
+  protected keepDelivery(): EndOfCode {
+    return this.#context.inFlight.keep(this.#deliveryKey);
   }
 
   protected ackWithResult(result: Buffer, options: CallOptions): Promise<unknown> {

@@ -1,11 +1,12 @@
-/** Tracks a client's unsettled messages and its workers. The messages are requeued when the client closes. */
+/** Tracks a client's unsettled messages and its workers. A closing client requeues the messages of no running handler. */
 
 import { encode } from '../../../encoding/codec.js';
 import type { ConcordError } from '../../../errors.js';
 import { OPERATIONS } from '../../../schema/operations.js';
 import type { RequestDestination } from '../../../schema/routing.js';
 import { fullResponse } from '../../session/calls/results.js';
-import { type ClientService, type ClusterConnection, DRAIN_TIMEOUT_MS } from '../../session/connection.js';
+import type { ClientService, ClusterConnection } from '../../session/connection.js';
+import { DRAIN_TIMEOUT_MS, type EndOfCode } from '../../session/session-keeper.js';
 
 export type DeliveryKey = readonly [id: number, delivery: number];
 
@@ -19,7 +20,7 @@ export interface WorkerHooks {
   abortHandlers(error: ConcordError): void;
   /** Called when this client has sent a command that pauses `queue`. `reply` is the response to that command. */
   onThrottle(queue: string, reply: Promise<unknown>): void;
-  /** Called when the client closes. The worker requeues its messages in flight. */
+  /** Called when the client closes. The worker keeps the jobs of its running handlers. */
   onClientClosing(): void;
 }
 
@@ -28,6 +29,7 @@ export class InFlightMessages implements ClientService {
   readonly workers = new Set<WorkerHooks>();
   readonly unflushedAckBatchers = new Set<{ flush(): void }>();
   readonly #queueByDelivery = new Map<DeliveryKey, RequestDestination>();
+  readonly #keptDeliveries = new Set<DeliveryKey>();
 
   constructor(connection: ClusterConnection) {
     this.connection = connection;
@@ -43,6 +45,17 @@ export class InFlightMessages implements ClientService {
 
   delete(key: DeliveryKey): void {
     this.#queueByDelivery.delete(key);
+  }
+
+  /** Keeps a message and the session for a running handler, even if the client closes. */
+  keep(key: DeliveryKey): EndOfCode {
+    const { session, sessionKeeper } = this.connection;
+    const onEnded = session.isOpen ? sessionKeeper.keep() : undefined;
+    this.#keptDeliveries.add(key);
+    return async () => {
+      this.#keptDeliveries.delete(key);
+      await onEnded?.();
+    };
   }
 
   onSessionSuspended(): void {
@@ -65,7 +78,9 @@ export class InFlightMessages implements ClientService {
   onDraining(): void {
     for (const acks of this.unflushedAckBatchers) acks.flush();
     if (!this.connection.session.isOpen) return;
-    for (const [[id, delivery], { group, name }] of this.#queueByDelivery) {
+    for (const [key, { group, name }] of this.#queueByDelivery) {
+      if (this.#keptDeliveries.has(key)) continue;
+      const [id, delivery] = key;
       const body = encode([id, delivery, null, true]);
       const task = { operation: OPERATIONS['queue.nack'].number, name, body, fence: '', toResult: fullResponse };
       this.connection.lane(group).submitInternal(task, DRAIN_TIMEOUT_MS, () => {});

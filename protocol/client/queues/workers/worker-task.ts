@@ -8,8 +8,9 @@ import type { ArgumentOf } from '../../../schema/operations.js';
 import { QUEUE_SERVICE } from '../../../schema/services/queues/queues.js';
 import { throwInvalid, tryAsync } from '../../session/arguments.js';
 import { emitErrorWarning } from '../../session/callbacks.js';
-import { ACK_POLICY } from '../../session/calls/call.js';
+import { ACK_POLICY, type CommandPolicy } from '../../session/calls/call.js';
 import type { ClusterConnection } from '../../session/connection.js';
+import type { EndOfCode } from '../../session/session-keeper.js';
 import type { CallOptions } from '../../session/types.js';
 import { checkVisibility } from '../arguments.js';
 import type { ChildJob } from '../flows/child-job.js';
@@ -18,7 +19,7 @@ import { StepRunner } from '../steps/step-runner.js';
 import type { StepOptions } from '../steps/step-types.js';
 import type { FlowChild, Task } from '../types.js';
 import type { AckBatcher } from './ack-batcher.js';
-import { Delivery, type DeliveryFields, type QueueContext } from './delivery.js';
+import { Delivery, type DeliveryFields, OWN_RENEWAL_POLICY, type QueueContext } from './delivery.js';
 import { describeError } from './error-description.js';
 import { ProgressReporter } from './progress-reporter.js';
 import { isTemporaryRefusal, resultRetryDelays } from './result-retries.js';
@@ -51,6 +52,10 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   isRemoved = false;
   /** True once `sleep()` has requeued the job, which is not a failure. */
   isSleeping = false;
+  /** True once `limit_ms` has ended the attempt. */
+  hasTimedOut = false;
+  /** Set once the handler has outlasted its worker or its client. */
+  endKeeping: EndOfCode | undefined;
   readonly #context: QueueContext;
   readonly #acks: AckBatcher;
   readonly #jobTimeout_ms: number;
@@ -307,6 +312,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   override async extendVisibility(
     visibility_ms: number | undefined,
     options: CallOptions | undefined,
+    policy?: CommandPolicy,
   ): Promise<number> {
     const start_ms = this.#context.connection.timers.now();
     const requested_ms = checkVisibility(visibility_ms) || this.#jobTimeout_ms || VISIBILITY_MS_MAX;
@@ -315,7 +321,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
       this.#jobTimeout_ms === 0 ? Math.ceil(limit_ms) : visibilityForJobTimeout(limit_ms),
       VISIBILITY_MS_MAX,
     );
-    await super.extendVisibility(extension_ms, options);
+    await super.extendVisibility(extension_ms, options, policy);
     this.#reservedUntil_ms = Math.max(this.#reservedUntil_ms, start_ms + extension_ms);
     if (this.#jobTimeout_ms > 0) this.#jobDeadline_ms = Math.max(this.#jobDeadline_ms, start_ms + limit_ms);
     this.scheduleExtension();
@@ -326,13 +332,24 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   abort(error: unknown): void {
     this.stopExtending();
     this.#download?.abort();
-    this.#abortReason ??= { error };
-    this.#abortController?.abort(error);
+    this.#abortSignal(error);
+  }
+
+  /** Aborts the signal because of a shutdown. The job stays with this client, and `limit_ms` still applies. */
+  keep(error: ConcordError): void {
+    this.endKeeping ??= this.#isSettled() ? async () => {} : this.keepDelivery();
+    this.scheduleExtension();
+    this.#download?.abort();
+    this.#abortSignal(error);
   }
 
   /** Aborts the signal of a removed job. Unlike `abort`, it still enforces `limit_ms` if the handler continues. */
   cancel(error: ConcordError): void {
     this.isRemoved = true;
+    this.#abortSignal(error);
+  }
+
+  #abortSignal(error: unknown): void {
     this.#abortReason ??= { error };
     this.#abortController?.abort(error);
   }
@@ -378,6 +395,7 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
         `the handler of message ${this.id} did not finish within ${this.#jobTimeout_ms} ms (\`limit_ms\`)`,
       );
       this.abort(error);
+      this.hasTimedOut = true;
       this.#isAttemptOver = true;
       this.#rejectAttempt?.(error);
       return;
@@ -386,7 +404,8 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
       // An extension succeeds even after the visibility timeout, unless the job was redelivered. `limit_ms` still
       // applies.
       const left_ms = this.#jobTimeout_ms === 0 ? VISIBILITY_MS_MAX : Math.ceil(this.#jobDeadline_ms - now_ms);
-      await this.extendVisibility(left_ms, { timeout_ms: Math.max(this.#reservedUntil_ms - now_ms, EXTEND_RETRY_MS) });
+      const timeout_ms = Math.max(this.#reservedUntil_ms - now_ms, EXTEND_RETRY_MS);
+      await this.extendVisibility(left_ms, { timeout_ms }, OWN_RENEWAL_POLICY);
     } catch (error) {
       if (this.finalState === 'lost') this.abort(error);
       if (!this.#shouldExtend()) return;

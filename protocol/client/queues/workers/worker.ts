@@ -49,11 +49,12 @@ export class QueueWorker<Job> implements ControlledWorker {
   readonly #prefetch: number;
   readonly #fetcher: JobFetcher<Job>;
   readonly #prefetched: PrefetchedJobs<Job>;
-  readonly #drain_ms: number;
+  /** Undefined if the application has set no limit, so that a running handler never loses its job. */
+  readonly #drain_ms: number | undefined;
   readonly #handlesSignals: boolean;
   readonly #onProgress: ((progress: WorkProgress) => void) | undefined;
   readonly #onFailure: (failure: WorkFailure<Job>) => void;
-  /** The messages in flight except prefetched ones, including those whose ack is pending. */
+  /** The messages in flight that the worker waits for, including those whose ack is pending. None is prefetched. */
   readonly #inFlightTasks = new Set<WorkerTask<Job>>();
   readonly #running = new Set<WorkerTask<Job>>();
   /** The tasks whose handlers have started since the last `#advance`. */
@@ -62,6 +63,7 @@ export class QueueWorker<Job> implements ControlledWorker {
   readonly #retrier: Retrier;
   readonly #removalPoller: RemovalPoller<Job>;
   readonly #drainTimer = new CallbackTimer(() => this.#onDrainTimeout());
+  readonly #requeueTimer = new CallbackTimer(() => this.#requeueRunning());
   readonly #waitingHandlers: WaitingHandlers;
   readonly #ready = new Latch();
   readonly #ended = new Latch();
@@ -72,8 +74,10 @@ export class QueueWorker<Job> implements ControlledWorker {
   #pause: WorkerPause | undefined;
   /** False while the worker is paused, and once it is stopped. */
   #takesJobs = true;
-  /** The monotonic time at which a graceful shutdown requeues the running jobs. */
+  /** The monotonic time at which a graceful shutdown stops waiting for the running handlers. */
   #drainEndsAt_ms = Number.POSITIVE_INFINITY;
+  /** The monotonic time at which the application's `drain_ms` requeues the running jobs. */
+  #requeueAt_ms = Number.POSITIVE_INFINITY;
   #isDrainOver = false;
   /** The commands without a response that return jobs to the queue. `pause()` and `close()` wait for them. */
   #pendingRequeueCount = 0;
@@ -126,7 +130,7 @@ export class QueueWorker<Job> implements ControlledWorker {
       { onExpired: (tasks) => this.#onPrefetchExpired(tasks), wake: () => this.#advance() },
       visibility_ms,
     );
-    this.#drain_ms = checkDuration('drain_ms', options.drain_ms ?? DEFAULT_DRAIN_MS);
+    this.#drain_ms = checkDrain(options.drain_ms);
     if (typeof (options.signals ?? true) !== 'boolean')
       throwInvalid(`\`signals\` must be a boolean, got ${describeValue(options.signals)}`);
     this.#handlesSignals = options.signals ?? true;
@@ -209,15 +213,17 @@ export class QueueWorker<Job> implements ControlledWorker {
   }
 
   async close(options?: WorkerCloseOptions): Promise<WorkProgress> {
-    this.stop(checkDuration('drain_ms', QUEUE_OPTION_NAMES.closeWorker.check(options)?.drain_ms ?? this.#drain_ms));
+    this.stop(checkDrain(QUEUE_OPTION_NAMES.closeWorker.check(options)?.drain_ms));
     await this.#waitingHandlers.waitFor(this.#ended.promise);
     return this.progress;
   }
 
   /** Stops fetching messages, and ends the worker once all messages in flight are settled. The earliest deadline applies. */
-  stop(drain_ms = this.#drain_ms): void {
+  stop(limit_ms = this.#drain_ms): void {
     const { timers } = this.#context.connection;
+    const drain_ms = limit_ms ?? DEFAULT_DRAIN_MS;
     const drainEndsAt_ms = timers.now() + drain_ms;
+    this.#limitRunning(limit_ms);
     if (this.#hasEnded || drainEndsAt_ms >= this.#drainEndsAt_ms) return;
     this.#drainEndsAt_ms = drainEndsAt_ms;
     const wasStopped = this.#fetcher.isStopped;
@@ -247,17 +253,29 @@ export class QueueWorker<Job> implements ControlledWorker {
     this.#requeueUnstarted(this.#prefetched.clear());
   }
 
-  /** Called when the client closes and requeues the running jobs. The worker ends once its finished jobs are acked. */
+  /** The worker ends once its finished jobs are acked, and does not wait for the running handlers. */
   onClientClosing(): void {
     this.#stopFetching();
-    const running = [...this.#running];
-    this.#running.clear();
-    for (const task of running) {
-      this.#inFlightTasks.delete(task);
-      task.abort(new ConcordError('CLOSED'));
-    }
+    this.#limitRunning(this.#drain_ms);
+    this.#keepRunning(new ConcordError('CLOSED'));
     this.#removeListeners();
     this.#advance();
+  }
+
+  /** Requeues the jobs whose handlers are still running after `limit_ms`. The earliest deadline applies. */
+  #limitRunning(limit_ms: number | undefined): void {
+    const { timers } = this.#context.connection;
+    if (limit_ms === undefined || this.#running.size === 0 || timers.now() + limit_ms >= this.#requeueAt_ms) return;
+    timers.set(this.#requeueTimer, limit_ms);
+    this.#requeueAt_ms = this.#requeueTimer.at_ms;
+  }
+
+  /** Aborts the running handlers, which keep their jobs. The worker no longer waits for them. */
+  #keepRunning(error: ConcordError): void {
+    for (const task of [...this.#running]) {
+      this.#inFlightTasks.delete(task);
+      task.keep(error);
+    }
   }
 
   #stopFetching(): void {
@@ -404,8 +422,6 @@ export class QueueWorker<Job> implements ControlledWorker {
       const result = await this.#callHandler(task);
       const { mayHaveSeenAbort } = task;
       if (task.hasSteps) await task.drainSteps(false);
-      // The client has closed and requeued the message, which may be why the handler returned.
-      if (!this.#running.has(task)) return;
       // A handler that saw its signal aborted may have returned without finishing the job.
       if (task.finalState === undefined && mayHaveSeenAbort) throw task.signal.reason;
       // The handler may have called `nack()` or `reject()` without awaiting it. An ack now would remove the message.
@@ -420,7 +436,6 @@ export class QueueWorker<Job> implements ControlledWorker {
     } catch (error) {
       // The retry must not start beside a step that is still running.
       if (task.hasSteps) await task.drainSteps(true);
-      if (!this.#running.has(task)) return;
       void this.#fail(task, error).then(() => this.#removeTask(task));
     }
     this.#running.delete(task);
@@ -435,14 +450,14 @@ export class QueueWorker<Job> implements ControlledWorker {
     task.abort(error);
   }
 
-  /** Returns a job after its download without counting an attempt, unless the closing client has already done so. */
+  /** Returns a job after its download without counting an attempt. */
   #skipHandler(task: WorkerTask<Job>): void {
     task.stopExtending();
     this.#inFlightTasks.delete(task);
-    if (this.#running.delete(task) && !task.isSettleRequested) {
-      if (task.isUndecided) this.#requeueUnstarted([task]);
-      else this.#release(task);
-    }
+    this.#running.delete(task);
+    if (task.isUndecided) this.#requeueUnstarted([task]);
+    else if (!task.isSettleRequested) void this.#release(task);
+    void task.endKeeping?.();
     this.#scheduleAdvance();
   }
 
@@ -508,7 +523,9 @@ export class QueueWorker<Job> implements ControlledWorker {
 
   #removeTask(task: WorkerTask<Job>): void {
     // If the job was removed, its message group waits until the cluster learns that the handler has ended.
-    if (task.isUndecided || (task.finalState === 'lost' && !task.isSettleRequested)) this.#release(task);
+    const needsRelease = task.isUndecided || (task.finalState === 'lost' && !task.isSettleRequested);
+    if (needsRelease) void this.#release(task).then(task.endKeeping);
+    else void task.endKeeping?.();
     task.stopExtending();
     this.#inFlightTasks.delete(task);
     if (this.#onProgress !== undefined) this.#notify('onProgress', this.#onProgress, this.progress);
@@ -517,8 +534,8 @@ export class QueueWorker<Job> implements ControlledWorker {
 
   /** Nacks a failed job, unless the handler has already settled it, and reports the failure. */
   async #fail(task: WorkerTask<Job>, error: unknown): Promise<void> {
-    // A message that was requeued during a graceful shutdown does not count as a failure.
-    if (this.#fetcher.isStopped && task.isAborted && task.isSettleRequested && task.finalState !== 'lost') return;
+    // A job that a shutdown has interrupted is requeued without a failure.
+    if (task.endKeeping !== undefined && !task.hasTimedOut && task.finalState !== 'lost') return;
     this.#failedCount++;
     // The handler may have thrown without awaiting its own `nack()` or `reject()`.
     const settling = task.isUndecided ? task.fail(error) : task.pendingSettlement;
@@ -527,22 +544,32 @@ export class QueueWorker<Job> implements ControlledWorker {
     this.#reportFailure(nackResult === undefined ? { error, task } : { error, task, outcome: nackResult });
   }
 
-  /** Requeues the messages of handlers that are still running after `drain_ms`. Pending acks are not affected. */
+  /** Pending acks are not affected. */
   #onDrainTimeout(): void {
-    const running = [...this.#running];
-    for (const task of this.#inFlightTasks) task.abort(shutdownError());
-    for (const task of running) this.#release(task);
+    for (const task of this.#inFlightTasks) if (!this.#running.has(task)) task.abort(shutdownError());
+    if (this.#context.connection.timers.now() >= this.#requeueAt_ms) this.#requeueRunning();
+    else this.#keepRunning(shutdownError());
     this.#isDrainOver = true;
     this.#advance();
   }
 
-  #release(task: WorkerTask<Job>): void {
-    void this.#trackRequeue(task.nack({ release: true }));
+  #requeueRunning(): void {
+    this.#keepRunning(shutdownError());
+    for (const task of this.#running) {
+      task.stopExtending();
+      if (!task.isSettleRequested) void this.#release(task).then(task.endKeeping);
+    }
+  }
+
+  #release(task: WorkerTask<Job>): Promise<void> {
+    return this.#trackRequeue(task.nack({ release: true }));
   }
 
   #end(): void {
     this.#removalPoller.stop();
-    this.#context.connection.timers.clear(this.#drainTimer);
+    const { timers } = this.#context.connection;
+    timers.clear(this.#drainTimer);
+    if (this.#running.size === 0) timers.clear(this.#requeueTimer);
     this.#removeListeners();
     this.#hasEnded = true;
     this.#pause?.complete();
@@ -563,6 +590,10 @@ export class QueueWorker<Job> implements ControlledWorker {
   #notify<T>(name: string, listener: (event: T) => void, event: T): void {
     queueMicrotask(() => callListener(`queue ${this.#context.target.name}: ${name}`, listener, event));
   }
+}
+
+function checkDrain(drain_ms: number | null | undefined): number | undefined {
+  return drain_ms === undefined || drain_ms === null ? undefined : checkDuration('drain_ms', drain_ms);
 }
 
 function shutdownError(): ConcordError {

@@ -52,8 +52,8 @@ export class Uploads {
   readonly #windowByGroup = new Map<string, ChunkWindow>();
   /** For each order key, resolves when all of its commands so far are in their lane, or have failed. */
   readonly #tails = new Map<unknown, Promise<unknown>>();
-  /** The commands that are not in their lane yet, and what cancels each. */
-  readonly #waiting = new Map<CommandSpec, AbortController>();
+  /** The commands that are not in their lane yet, with what cancels each and when each began. */
+  readonly #waiting = new Map<CommandSpec, { readonly stop: AbortController; readonly started_ms: number }>();
   #waitingBytes = 0;
 
   constructor(host: UploadHost) {
@@ -88,10 +88,10 @@ export class Uploads {
     await Promise.all(Array.from(this.#windowByGroup.values(), drainWindow));
   }
 
-  /** Fails waiting commands because the client closes. */
-  abandon(which: 'all' | 'acquisitions'): void {
-    for (const [spec, stop] of this.#waiting)
-      if (which === 'all' || traitsOf(spec.operation).reservesMessages)
+  /** Fails the waiting commands that began by `time_ms`, because the client closes. */
+  abandon(which: 'all' | 'acquisitions', time_ms = Number.POSITIVE_INFINITY): void {
+    for (const [spec, { stop, started_ms }] of this.#waiting)
+      if (started_ms <= time_ms && (which === 'all' || traitsOf(spec.operation).reservesMessages))
         stop.abort(callError('CLOSED', { subject: subjectOf(spec), isDefinite: true }, 'the client was closed'));
   }
 
@@ -169,7 +169,7 @@ export class Uploads {
       if (this.#tails.get(keys[0]) === tail) this.#tails.delete(keys[0]);
     });
     this.#tails.set(keys[0], tail);
-    this.#waiting.set(spec, stop);
+    this.#waiting.set(spec, { stop, started_ms: this.#host.timers.now() });
     this.#waitingBytes += bytes;
     onAbort(stop.signal, turn.resolve);
     onUploading?.(left.promise);

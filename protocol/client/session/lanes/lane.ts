@@ -3,7 +3,7 @@
  * retry keeps its sequence number and gets the cached response, so each command runs at most once.
  */
 
-import { ConcordError, type ErrorCode } from '../../../errors.js';
+import { ConcordError, type ErrorCode, type ErrorDetails } from '../../../errors.js';
 import type { TimerHeap } from '../../../platform/timer-heap.js';
 import { traitsOf } from '../../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../../schema/routing.js';
@@ -255,8 +255,18 @@ export class Lane implements BatchingLane {
   /** Fails the application's calls that are far from their timeout, because the cluster refuses the client. */
   failLongWaits({ code, message, details }: ConcordError): void {
     const horizon_ms = this.#timers.now() + LONG_WAIT_MS;
+    this.#failCalls((call) => call.at_ms > horizon_ms && call.at_ms < Number.POSITIVE_INFINITY, code, message, details);
+  }
+
+  /** Fails the application's calls that began by `time_ms`, when the client closed. The session continues. */
+  failCallsUpTo(time_ms: number): void {
+    this.#failCalls((call) => !call.isInternal && call.started_ms <= time_ms, 'CLOSED', 'the client was closed');
+  }
+
+  /** A `mustRun` command continues without its caller. */
+  #failCalls(shouldFail: (call: Call) => boolean, code: ErrorCode, message: string, details?: ErrorDetails): void {
     for (const call of this.#listCalls().flatMap((item) => (item instanceof BatchCall ? item.members : (item ?? [])))) {
-      if (call.isSettled || call.at_ms <= horizon_ms || call.at_ms === Number.POSITIVE_INFINITY) continue;
+      if (call.isSettled || !shouldFail(call)) continue;
       call.reject(callError(code, call, message, details));
       this.abandon(call, 'CANCELLED');
     }

@@ -45,6 +45,8 @@ describe('the lifetime of a lock', () => {
     return lock !== undefined;
   }
 
+  const hasSession = () => cluster.node(leaderOf(cluster, 'c')).groups.sessions.isOpen(holder.session.id);
+
   /** Starts a function under the locks. `finish` ends it, and returns the code with which `withLock` ends. */
   async function enter(names: string | LockList = name, options: Parameters<Cluster['withLock']>[2] = {}) {
     const [entered, mayEnd] = [new Latch(), new Latch()];
@@ -85,7 +87,7 @@ describe('the lifetime of a lock', () => {
       await cluster.result(holder.close());
       expect([signal.aborted, await isFree(), await isFree(`${name}b`)]).to.deep.equal([true, false, false]);
       expect(await finish()).to.equal('LOCK_LOST');
-      expect([await isFree(), await isFree(`${name}b`)]).to.deep.equal([true, true]);
+      expect([await isFree(), await isFree(`${name}b`), hasSession()]).to.deep.equal([true, true, false]);
     });
 
     it('releases handles, permits, messages and ephemeral keys while a function still runs', async () => {
@@ -104,13 +106,74 @@ describe('the lifetime of a lock', () => {
       expect((await cluster.result(other.queue(name).dequeue()))?.body).to.equal('job');
     });
 
-    it('frees the lock after the TTL if the function never ends', async () => {
+    it('frees the lock of a handle after its lock delay while a function still runs', async () => {
       await enter();
-      void holder.close();
-      await cluster.advance(TTL_MS * 0.9);
-      expect(await isFree()).to.equal(false);
-      await cluster.advance(TTL_MS * 0.11);
+      await cluster.result(holder.lock(`${name}b`).acquire({ delay_ms: 5000 }));
+      await cluster.result(holder.close());
+      expect(await isFree(`${name}b`)).to.equal(false);
+      await cluster.advance(5000);
+      expect([await isFree(), await isFree(`${name}b`)]).to.deep.equal([false, true]);
+    });
+
+    it('ends watches and load leases while a function still runs', async () => {
+      const usage = () => {
+        const used = holder.groups.map((group) =>
+          cluster.replica(leaderOf(cluster, group), group)?.machine.resourceUsage(),
+        );
+        return (['cache_watches', 'cache_loads'] as const).map((key) => used.some((usage) => usage?.[key]?.held));
+      };
+      await enter();
+      void codeOf(holder.cache().watch(name).next());
+      void codeOf(holder.cache().getOrSet(`${name}b`, () => new Latch().promise));
+      await until(() => usage().every(Boolean));
+      await cluster.result(holder.close());
+      expect(usage()).to.deep.equal([false, false]);
+    });
+
+    it('keeps the lock for many TTLs, across a failover and a blocked event loop, until the process dies', async () => {
+      await enter();
+      await cluster.result(holder.close());
+      await cluster.advance(3 * TTL_MS);
+      const leader = leaderOf(cluster, 'c');
+      cluster.kill(leader);
+      await cluster.advance(3 * TTL_MS);
+      cluster.start(leader);
+      expect(await afterBlock(holder, 3 * TTL_MS, isFree)).to.equal(false);
+      cluster.killClient(holder.clientId);
+      await cluster.advance(1.2 * TTL_MS);
       expect(await isFree()).to.equal(true);
+    });
+
+    it('releases the lock of each function when that function ends', async () => {
+      const [first, second] = [await enter(), await enter(`${name}b`)];
+      await cluster.result(holder.close());
+      await first.finish();
+      expect([await isFree(), await isFree(`${name}b`), hasSession()]).to.deep.equal([true, false, true]);
+      await second.finish();
+      expect([await isFree(`${name}b`), hasSession()]).to.deep.equal([true, false]);
+    });
+
+    it('reports the client as closed, and refuses calls, while a function still runs', async () => {
+      await enter();
+      await cluster.result(holder.close());
+      await cluster.advance(TTL_MS);
+      const calls = [holder.lock(`${name}b`).acquire(), holder.cache().get(name), holder.queue(name).produce(1)];
+      expect([holder.connection.state, ...(await cluster.result(Promise.all(calls.map(codeOf))))]).to.deep.equal([
+        'closed',
+        ...calls.map(() => 'CLOSED'),
+      ]);
+    });
+
+    it('fails the calls in flight in an outage, and keeps the lock of the function beyond it', async () => {
+      const { finish } = await enter();
+      const nodes = cluster.groupMembers('c');
+      for (const node of nodes) cluster.pause(node);
+      const call = codeOf(holder.queue(name).produce(1, { timeout_ms: 600_000 }));
+      await cluster.result(holder.close());
+      expect(await Promise.race([call, 'pending'])).to.equal('CLOSED');
+      for (const node of nodes) cluster.resume(node);
+      await cluster.advance(2 * TTL_MS);
+      expect([await isFree(), await finish(), await isFree()]).to.deep.equal([false, 'LOCK_LOST', true]);
     });
 
     it('resolves inside the function, which still has the lock', async () => {
@@ -143,15 +206,15 @@ describe('the lifetime of a lock', () => {
       expect(await isFree()).to.equal(true);
     });
 
-    it('ends the session even if the owner of a running function is waiting for another lock', async () => {
+    it('cancels the wait of a running function for another lock', async () => {
       const context = holder.lockContext();
       await enter(name, { context });
-      await cluster.result(other.lock(`${name}b`).acquire());
+      const busy = await cluster.result(other.lock(`${name}b`).acquire());
       const waiting = codeOf(context.acquire(`${name}b`));
       await cluster.advance(100);
       await cluster.result(holder.close());
-      const isOpen = cluster.node(leaderOf(cluster, 'c')).groups.sessions.isOpen(holder.session.id);
-      expect([await waiting, isOpen, await isFree()]).to.deep.equal(['CLOSED', false, false]);
+      await cluster.result(busy.release());
+      expect([await waiting, await isFree(), await isFree(`${name}b`)]).to.deep.equal(['CLOSED', false, true]);
     });
 
     it('keeps the minimum hold of a running function', async () => {
@@ -199,7 +262,7 @@ describe('the lifetime of a lock', () => {
       expect(await isFree()).to.equal(true);
     });
 
-    it('keeps the value of a leader that has not yet learned of its revocation', async () => {
+    it('does not take back a leadership that was revoked just before', async () => {
       const entered = new Latch();
       void holder.election(name).run('first', () => {
         entered.resolve();
@@ -211,7 +274,38 @@ describe('the lifetime of a lock', () => {
         void holder.close();
       });
       await cluster.result(holder.close());
-      expect(await cluster.result(other.election(name).leader())).to.include({ value: 'first' });
+      expect(await isFree()).to.equal(true);
+    });
+  });
+
+  describe('an outage that the session survives', () => {
+    async function stopAllNodes(): Promise<void> {
+      const nodes = cluster.groupMembers('c');
+      for (const node of nodes) cluster.kill(node);
+      await cluster.advance(2 * TTL_MS);
+      for (const node of nodes) cluster.start(node);
+      await until(() => holder.session.state === 'open');
+      await cluster.advance(1000);
+    }
+
+    it('aborts the signal of a function, and releases its lock only when it ends', async () => {
+      const { signal, finish } = await enter();
+      await cluster.result(holder.lock(`${name}b`).acquire());
+      await stopAllNodes();
+      expect([signal.aborted, await isFree(), await isFree(`${name}b`)]).to.deep.equal([true, false, true]);
+      expect(await finish()).to.equal('LOCK_LOST');
+      await cluster.advance(100);
+      expect(await isFree()).to.equal(true);
+    });
+
+    it('does not let the end of the function release a lock that its owner has acquired again', async () => {
+      const context = holder.lockContext();
+      const outer = await enter(name, { context, mode: 's' });
+      await stopAllNodes();
+      const again = await enter(name, { context });
+      await outer.finish();
+      await cluster.advance(100);
+      expect([await isFree(), await again.finish(), await isFree()]).to.deep.equal([false, 'ok', true]);
     });
   });
 

@@ -208,6 +208,7 @@ describe('permissions', () => {
       'lock.release',
       'lock.news',
       'line.release',
+      'line.unbind',
       'line.abandon',
       'watch.close',
     ]);

@@ -566,7 +566,7 @@ describe('client job queues', () => {
       expect(argumentsOf('queue.nack')).to.deep.equal([]);
     });
 
-    it('stops when its client closes, and leaves its messages ready for other workers', async () => {
+    it('stops when its client closes, and keeps the job of its running handler', async () => {
       await produce('a');
       const listenersBefore = process.listenerCount('SIGTERM');
       let hasStarted = false;
@@ -579,16 +579,16 @@ describe('client job queues', () => {
       await env.result(cluster.close());
       await env.result(workerDone);
       expect(process.listenerCount('SIGTERM')).to.equal(listenersBefore);
-      expect(queuedMessages()[0]).to.include({ state: 'ready', failures: 0 });
+      expect(queuedMessages()[0]).to.include({ state: 'taken', failures: 0 });
     });
 
-    it('reports no failure for a message that its client requeued on close', async () => {
+    it('reports no failure for a handler that throws after its client has closed', async () => {
       await produce('a');
       let finish: (() => void) | undefined;
       const failures: unknown[] = [];
       const workerDone = cluster
         .queue<ResizeJob>('jobs')
-        .work(() => new Promise<void>((resolve) => (finish = resolve)), {
+        .work(() => new Promise<void>((_resolve, reject) => (finish = reject)), {
           onFailure: ({ error }) => failures.push(error),
         });
       await env.until(() => finish !== undefined);
