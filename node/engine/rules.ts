@@ -25,6 +25,8 @@ export const RULES_V7 = 7;
 export const RULES_V8 = 8;
 /** The state machine behaviour of release 0.9.0. */
 export const RULES_V9 = 9;
+/** The state machine behaviour of release 0.10.0. */
+export const RULES_V10 = 10;
 
 const RULES_ROW_KEY = 0;
 

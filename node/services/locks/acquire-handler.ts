@@ -9,6 +9,7 @@ import type { ApplyContext, GrantRules } from './grant-rules.js';
 import {
   findHold,
   isConversion,
+  isLockUnused,
   type LockLimits,
   type LockOwner,
   type LockRecord,
@@ -133,8 +134,7 @@ export class AcquireHandler {
       this.#counts.recordDeadlock(context.at.index, this.#rejections.summarize(conflictingUpgrade));
       return this.#reject(request, this.#rejections.upgradeDeadlock(conflictingUpgrade), 'deadlock');
     }
-    const { time } = context.at;
-    if (wait_ms === 0) return this.#reject(request, this.#rejections.wouldBlock(request, time), 'would_block');
+    if (wait_ms === 0) return this.#reject(request, this.#rejections.wouldBlock(request, context.at), 'would_block');
     const waitError = this.#checkWaitLimits(request, context);
     if (waitError !== undefined) return this.#reject(request, waitError);
     if (birthIndex > 0) this.#tables.lowerBirthIndex(owner, birthIndex);
@@ -270,10 +270,6 @@ function createRequest(
 function addItem(request: LockRequest, lock: LockRecord, mode: Mode, heldMode: Mode | undefined): void {
   const order = queueOrderOf(request.logIndex, heldMode !== undefined);
   request.items.push({ request, lock, mode, order, alreadyHeld: heldMode !== undefined && heldMode >= mode });
-}
-
-function isLockUnused({ holds, queue, blockedUntil }: LockRecord): boolean {
-  return holds.length === 0 && queue === undefined && blockedUntil === 0;
 }
 
 /** Finds two shared holders that both want exclusive mode, a certain deadlock. The new request is its victim. */

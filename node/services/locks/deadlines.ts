@@ -1,5 +1,9 @@
-/** Indexes the deadlines of the lock service by cluster time: hold expiries, lock delays and request timeouts. */
+/**
+ * Indexes the deadlines of the lock service: hold expiries, lock delays and request timeouts by cluster time, and the
+ * ends of minimum holds by the wall-clock timeline.
+ */
 
+import type { Instant } from '../../engine/service.js';
 import { indexBy } from '../../engine/tables/indexes.js';
 import {
   createIndex,
@@ -13,7 +17,7 @@ import type { HoldRecord, LockRecord, LockRequest } from './model.js';
 
 export type LockDeadline =
   | { readonly kind: 'end'; readonly hold: HoldRecord }
-  | { readonly kind: 'delay'; readonly lock: LockRecord }
+  | { readonly kind: 'delay' | 'min_hold'; readonly lock: LockRecord }
   | { readonly kind: 'request_timeout'; readonly request: LockRequest };
 
 type ExpiryKey = readonly [time: number, session: number, owner: number, lock: string];
@@ -26,6 +30,7 @@ const delayKey = tupleKey('number', 'string');
 export class LockDeadlines {
   readonly #holdExpiries: SortedIndex<ExpiryKey, HoldRecord> = createIndex(expiryKey.compare);
   readonly #locksByDelayEnd: SortedIndex<DelayKey, LockRecord> = createIndex(delayKey.compare);
+  readonly #locksByMinHoldEnd: SortedIndex<DelayKey, LockRecord> = createIndex(delayKey.compare);
   readonly #requestTimeouts: ReadonlyIndex<TimeoutKey, LockRequest>;
 
   /** Holds and locks change in place, so the caller must add and remove their deadlines. */
@@ -49,6 +54,19 @@ export class LockDeadlines {
     if (lock.blockedUntil > 0) this.#locksByDelayEnd.delete([lock.blockedUntil, lock.name]);
   }
 
+  addMinHold(lock: LockRecord): void {
+    if (lock.minHoldRest !== undefined) this.#locksByMinHoldEnd.put([lock.minHoldRest.date, lock.name], lock);
+  }
+
+  removeMinHold(lock: LockRecord): void {
+    if (lock.minHoldRest !== undefined) this.#locksByMinHoldEnd.delete([lock.minHoldRest.date, lock.name]);
+  }
+
+  /** The earliest deadline in ms on the wall-clock timeline, or Infinity if there is none. */
+  nextDate(): number {
+    return lowestKeyElement(this.#locksByMinHoldEnd);
+  }
+
   /** The earliest deadline in ms of cluster time, or Infinity if there is none. */
   nextTime(): number {
     return Math.min(
@@ -58,14 +76,20 @@ export class LockDeadlines {
     );
   }
 
-  /** Returns the earliest deadline at or before `time`. On a tie, holds expire first, then delays, then requests. */
-  firstDue(time: number): LockDeadline | undefined {
-    const earliestTime = this.nextTime();
+  /**
+   * Returns the deadline that has been due for the longest time, each on its own clock. On a tie, holds expire first,
+   * then delays, then minimum holds, then requests.
+   */
+  firstDue({ time, date }: Instant): LockDeadline | undefined {
+    const minHoldTime = time + (this.nextDate() - date);
+    const earliestTime = Math.min(this.nextTime(), minHoldTime);
     if (earliestTime > time) return undefined;
     const [, hold] = this.#holdExpiries.first() ?? [];
     if (hold !== undefined && lowestKeyElement(this.#holdExpiries) === earliestTime) return { kind: 'end', hold };
     const [, lock] = this.#locksByDelayEnd.first() ?? [];
     if (lock !== undefined && lowestKeyElement(this.#locksByDelayEnd) === earliestTime) return { kind: 'delay', lock };
+    const [, released] = this.#locksByMinHoldEnd.first() ?? [];
+    if (released !== undefined && minHoldTime === earliestTime) return { kind: 'min_hold', lock: released };
     const [, request] = this.#requestTimeouts.first() ?? [];
     return request && { kind: 'request_timeout', request };
   }

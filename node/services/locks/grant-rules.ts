@@ -1,5 +1,6 @@
 /** The rules for granting and ending lock holds, and for serving the wait queues afterwards. */
 import { NULL_VALUE } from '../../engine/fast-codec.js';
+import { RULES_V10 } from '../../engine/rules.js';
 import {
   type Effects,
   type Outcome,
@@ -10,13 +11,16 @@ import {
 } from '../../engine/service.js';
 import type { LockCounts } from './counts.js';
 import {
+  dateAfter,
   findHold,
   type HoldRecord,
   hasConflictingHold,
+  hasMinHold,
   isConversion,
   isDelayed,
   type LockRecord,
   type LockRequest,
+  minHoldEndOf,
   type RequestItem,
 } from './model.js';
 import { EXCLUSIVE, type Mode, SHARED } from './modes.js';
@@ -109,13 +113,27 @@ export class GrantRules {
     this.#counts.recordHold(hold, time);
     if (isTokenFromThisEntry) this.state.extendDelay(lock, time + 1);
     else if (hold.mode === EXCLUSIVE) this.state.renewToken(lock, index);
-    const minHoldUntil = hold.minHoldUntil && Math.min(hold.minHoldUntil, this.state.revocationTimeOf(hold));
-    if (minHoldUntil > time) this.state.extendDelay(lock, minHoldUntil, hold.mode);
+    if (hasMinHold(hold)) this.#continueMinHold(hold, context.at);
     this.#markForServing(lock, hold.mode);
     for (const request of owner.requests) {
       if (request.items.some((item) => item.lock === lock && (item.alreadyHeld || isConversion(item))))
         this.fail(request, this.#rejections.notHolder(lock.name), context);
     }
+  }
+
+  /** Keeps the lock of an ended hold unavailable for the rest of the minimum hold, or until the hold's revocation. */
+  #continueMinHold(hold: HoldRecord, at: Position): void {
+    const { lock, mode, minHoldEnd } = hold;
+    const left_ms = Math.max(minHoldEnd.time - at.time, minHoldEnd.date - at.date);
+    const rest_ms = Math.min(left_ms, this.state.revocationTimeOf(hold) - at.time);
+    if (rest_ms <= 0) return;
+    if (at.rulesVersion < RULES_V10) {
+      this.state.extendDelay(lock, at.time + rest_ms, mode);
+      return;
+    }
+    const earlier = lock.minHoldRest ?? { date: 0, mode };
+    const date = Math.max(earlier.date, dateAfter(rest_ms, at));
+    this.state.setMinHoldRest(lock, { date, mode: Math.max(earlier.mode, mode) as Mode });
   }
 
   downgrade(hold: HoldRecord, mode: Mode, context: ApplyContext): void {
@@ -132,6 +150,11 @@ export class GrantRules {
 
   endDelay(lock: LockRecord): void {
     this.state.setDelay(lock, 0);
+    this.#markForServing(lock);
+  }
+
+  endMinHold(lock: LockRecord): void {
+    this.state.setMinHoldRest(lock, undefined);
     this.#markForServing(lock);
   }
 
@@ -235,15 +258,16 @@ export class GrantRules {
     else effects.settle(request.session, request.lane, outcome);
   }
 
-  #grantItem({ request, lock, mode }: RequestItem, { index, time }: Position): void {
+  #grantItem({ request, lock, mode }: RequestItem, at: Position): void {
+    const { index, time } = at;
     const hold = findHold(lock, request.owner);
     if (hold === undefined) {
-      this.state.addHold(lock, request.owner, mode, request, time, index);
+      this.state.addHold(lock, request.owner, mode, request, time, index, minHoldEndOf(request.min_hold_ms, at));
       return;
     }
     const increment = request.kind === 'acquire' ? 1 : 0;
     this.state.updateHold(hold, hold.count + increment, Math.max(hold.delay_ms, request.delay_ms));
-    if (request.min_hold_ms > 0) this.state.setMinHold(hold, Math.max(hold.minHoldUntil, time + request.min_hold_ms));
+    if (request.min_hold_ms > 0) this.state.setMinHold(hold, minHoldEndOf(request.min_hold_ms, at, hold.minHoldEnd));
     if (mode <= hold.mode) return;
     this.state.setMode(hold, mode);
     if (mode === EXCLUSIVE) this.state.renewToken(lock, index);

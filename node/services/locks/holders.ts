@@ -7,6 +7,7 @@ import {
   type GroupResourceUsage,
   type GroupService,
   type Handlers,
+  type Instant,
   type Outcome,
   result,
 } from '../../engine/service.js';
@@ -18,7 +19,7 @@ export class HolderService implements GroupService<typeof HOLDER_SERVICE> {
   readonly #locks: LockQueries;
   readonly #sessions: SessionService;
   readonly handlers: Handlers<typeof HOLDER_SERVICE> = {
-    'lock.describe': (argument, _query, { time }) => this.#describe(argument, time),
+    'lock.describe': (argument, _query, now) => this.#describe(argument, now),
   };
 
   constructor(locks: LockQueries, sessions: SessionService) {
@@ -30,8 +31,8 @@ export class HolderService implements GroupService<typeof HOLDER_SERVICE> {
     return {};
   }
 
-  #describe(argument: FieldsOf<'lock.describe'>, time: number): Outcome {
-    const { value = null, parties = [] } = this.#locks.findPage(argument, time) ?? {};
+  #describe(argument: FieldsOf<'lock.describe'>, now: Instant): Outcome {
+    const { value = null, parties = [] } = this.#locks.findPage(argument, now) ?? {};
     return result(encode([value, this.#sessions.listProcesses(parties.map(([session]) => session))]));
   }
 }

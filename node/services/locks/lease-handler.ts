@@ -7,7 +7,7 @@ import { NULL_VALUE } from '../../engine/fast-codec.js';
 import { type Command, type Outcome, rejection, result } from '../../engine/service.js';
 import type { AcquireHandler } from './acquire-handler.js';
 import { type ApplyContext, type GrantRules, REPEAT_LEASE_REQUEST } from './grant-rules.js';
-import type { HoldRecord, Lease, LockLimits, LockRequest } from './model.js';
+import { type HoldRecord, type Lease, type LockLimits, type LockRequest, minHoldEndOf, NO_MIN_HOLD } from './model.js';
 import type { LockTables } from './state.js';
 import { encodeIntegers } from './wire.js';
 
@@ -70,7 +70,7 @@ export class LeaseHandler {
     const lease = this.#find(command, reference);
     if (lease === undefined) return rejectUnknownLease(reference.lock);
     const hold = this.#holdOf(lease);
-    if (reference.unused) this.#tables.setMinHold(hold, 0);
+    if (reference.unused) this.#tables.setMinHold(hold, NO_MIN_HOLD);
     this.#end(hold, context);
     return result(NULL_VALUE);
   }
@@ -83,7 +83,7 @@ export class LeaseHandler {
     }
     const lease = { user, id, lock, number: context.at.index, ttl_ms };
     this.#tables.addLease(lease, granted);
-    if (min_hold_ms > 0) this.#tables.setMinHold(this.#holdOf(lease), context.at.time + min_hold_ms);
+    if (min_hold_ms > 0) this.#tables.setMinHold(this.#holdOf(lease), minHoldEndOf(min_hold_ms, context.at));
     // A retry of this request would otherwise wait for its own lease.
     for (const wait of this.#waitsFor(user, id)) this.#grantRules.fail(wait, REPEAT_LEASE_REQUEST, context);
     this.#grantRules.serveWaiters(context);

@@ -68,7 +68,7 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
       this.#leaseHandler.release(command, argument, context),
     ),
     'lock.news': this.#wrapHandler((argument, command, context) => this.#events.listen(command, argument, context)),
-    'lock.find': (argument, _query, { time }) => this.#queries.find(argument, time),
+    'lock.find': (argument, _query, now) => this.#queries.find(argument, now),
     'lock.list': (argument, _query, now) => this.#queries.list(argument, now),
     'lock.waits': (argument, _query, now) => this.#queries.listWaits(argument, now),
     'lock.list_scoped': ({ patterns, listing }, _query, now) =>
@@ -190,7 +190,7 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     this.#tables.deferred.resume(at, (name) => this.#grantRules.resumeServing(name, context));
     this.#releaseHandler.continueRevocations(context);
     for (let steps = 0; hasBudget(at, steps); steps++) {
-      const due = this.#tables.deadlines.firstDue(at.time);
+      const due = this.#tables.deadlines.firstDue(at);
       if (due === undefined) break;
       at.work?.spend(1);
       this.#releaseHandler.handleDeadline(due, context);
@@ -207,6 +207,10 @@ export class ClusterLockService implements GroupService<typeof LOCK_SERVICE> {
     const { deferred, revocations, suspectedDeadlocks } = this.#tables;
     if (deferred.size > 0 || revocations.size > 0 || suspectedDeadlocks.size > 0) return 0;
     return Math.min(this.#tables.deadlines.nextTime(), this.#events.deadline());
+  }
+
+  dateDeadline(): number {
+    return this.#tables.deadlines.nextDate();
   }
 
   resourceUsage(): GroupResourceUsage {

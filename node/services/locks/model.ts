@@ -3,6 +3,8 @@ import { LIMITS } from '../../../protocol/limits.js';
 import { LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
 import { type LimitValues, toLimitValues } from '../../../protocol/schema/services/service.js';
 import { isPrintable } from '../../../protocol/util/printable.js';
+import { RULES_V10 } from '../../engine/rules.js';
+import type { Instant } from '../../engine/service.js';
 import { holdOfOwner, type LockHolds } from './holds.js';
 import { CONFLICTING_MODES, EXCLUSIVE, type Mode, SHARED } from './modes.js';
 import type { LockWaitQueue } from './wait-queue.js';
@@ -13,7 +15,7 @@ export const LOCK_LIMITS: LockLimits = toLimitValues(LOCK_SERVICE.limits);
 
 export const NO_REQUESTS: readonly LockRequest[] = [];
 
-/** A lock has a table row only while it is held, waited for or in a lock delay. */
+/** A lock has a table row only while it is held, waited for, or in a lock delay or minimum hold. */
 export interface LockRecord {
   readonly name: string;
   /** The fencing token: the log index at which the lock last became held, or entered or left exclusive mode. */
@@ -26,14 +28,34 @@ export interface LockRecord {
   queue: LockWaitQueue<RequestItem> | undefined;
   /** Cluster time in ms before which the lock is not granted, or 0. Stays in effect until `advance` clears it. */
   blockedUntil: number;
-  /** If the delay is the rest of a minimum hold, the mode of that hold: only conflicting modes wait. Otherwise 0. */
+  /**
+   * If the delay is the rest of a minimum hold, the mode of that hold: only conflicting modes wait. Otherwise 0. Set only
+   * before `RULES_V10`. Such a delay stays on cluster time afterwards, because it can include a lock delay.
+   */
   minHoldMode: Mode | 0;
+  /** From `RULES_V10` on: what remains of the minimum holds of ended holds. Stays in effect until `advance` clears it. */
+  minHoldRest: MinHoldRest | undefined;
   /** True if the wait queue must be rechecked before the current log entry is finished. */
   needsServing: boolean;
   /** True if the lock's row may need to be written or deleted before the current log entry is finished. */
   isDirty: boolean;
   hasRow: boolean;
 }
+
+export interface MinHoldRest {
+  /** The end on the wall-clock timeline, in ms. */
+  readonly date: number;
+  /** The strongest mode of the ended holds. Only conflicting modes wait. */
+  readonly mode: Mode;
+}
+
+/**
+ * When a hold's minimum hold ends, in ms: in cluster time if it was granted before `RULES_V10`, and otherwise on the
+ * wall-clock timeline. The unused clock has 0. A hold that was acquired under both rules has both, and the later counts.
+ */
+export type MinHoldEnd = Pick<Instant, 'time' | 'date'>;
+
+export const NO_MIN_HOLD: MinHoldEnd = { time: 0, date: 0 };
 
 /** A lock owner, identified by its session and a client-chosen number. Its holds never block its own requests. */
 export interface LockOwner {
@@ -62,8 +84,8 @@ export interface HoldRecord {
   revokedAt: number;
   /** Lock delay: how long the lock stays unavailable after the holder's session ends. */
   delay_ms: number;
-  /** Cluster time in ms until which the lock stays unavailable, even if the hold ends earlier. 0: no minimum hold. */
-  minHoldUntil: number;
+  /** The lock stays unavailable until then, even if the hold ends earlier. */
+  minHoldEnd: MinHoldEnd;
   /** True if a caller has used and released a reentrant acquisition, so that no release can drop the minimum hold. */
   isMinHoldUsed: boolean;
   readonly note: string;
@@ -133,6 +155,7 @@ export function newLock(name: string, index: number): LockRecord {
     queue: undefined,
     blockedUntil: 0,
     minHoldMode: 0,
+    minHoldRest: undefined,
     needsServing: false,
     isDirty: false,
     hasRow: false,
@@ -149,8 +172,44 @@ export function strongestModeOf({ holds, updateOrExclusiveHold }: LockRecord): M
 }
 
 /** True if a lock delay or the rest of a minimum hold prevents a grant in `mode`. */
-export function isDelayed({ blockedUntil, minHoldMode }: LockRecord, mode: Mode): boolean {
+export function isDelayed(lock: LockRecord, mode: Mode): boolean {
+  return isBlockedByDelay(lock, mode) || isBlockedByMinHold(lock, mode);
+}
+
+function isBlockedByDelay({ blockedUntil, minHoldMode }: LockRecord, mode: Mode): boolean {
   return blockedUntil > 0 && (minHoldMode === 0 || CONFLICTING_MODES[minHoldMode].includes(mode));
+}
+
+function isBlockedByMinHold({ minHoldRest }: LockRecord, mode: Mode): boolean {
+  return minHoldRest !== undefined && CONFLICTING_MODES[minHoldRest.mode].includes(mode);
+}
+
+/** Returns for how long `isDelayed` stays true for `mode`, and whether a minimum hold is the last cause to end. */
+export function delayOf(lock: LockRecord, mode: Mode, now: Instant): { left_ms: number; isMinHold: boolean } {
+  const delay_ms = isBlockedByDelay(lock, mode) ? Math.max(0, lock.blockedUntil - now.time) : 0;
+  const rest_ms = Math.max(0, (lock.minHoldRest?.date ?? 0) - now.date);
+  if (isBlockedByMinHold(lock, mode) && rest_ms >= delay_ms) return { left_ms: rest_ms, isMinHold: true };
+  return { left_ms: delay_ms, isMinHold: lock.minHoldMode > 0 };
+}
+
+export function isLockUnused({ holds, queue, blockedUntil, minHoldRest }: LockRecord): boolean {
+  return holds.length === 0 && queue === undefined && blockedUntil === 0 && minHoldRest === undefined;
+}
+
+export function hasMinHold({ minHoldEnd }: HoldRecord): boolean {
+  return minHoldEnd.time > 0 || minHoldEnd.date > 0;
+}
+
+/** Returns the end of a minimum hold that begins at `at`, or `earlier` if that is later. */
+export function minHoldEndOf(min_hold_ms: number, at: Instant, earlier = NO_MIN_HOLD): MinHoldEnd {
+  if (min_hold_ms === 0) return earlier;
+  if (at.rulesVersion < RULES_V10) return { ...earlier, time: Math.max(earlier.time, at.time + min_hold_ms) };
+  return { ...earlier, date: Math.max(earlier.date, dateAfter(min_hold_ms, at)) };
+}
+
+/** Returns the value of the wall-clock timeline `ms` after `at`, within the range that a row can store. */
+export function dateAfter(ms: number, at: Instant): number {
+  return Math.min(at.date + Math.max(0, ms), Number.MAX_SAFE_INTEGER);
 }
 
 export function findHold({ holds }: LockRecord, owner: LockOwner): HoldRecord | undefined {

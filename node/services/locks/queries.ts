@@ -14,6 +14,7 @@ import { compareStrings } from '../../engine/tables/table-keys.js';
 import { holdsFrom } from './holds.js';
 import {
   conflictingHolds,
+  delayOf,
   findHold,
   type HoldRecord,
   isConversion,
@@ -71,22 +72,22 @@ export class LockQueries {
     this.#clientOf = clientOf;
   }
 
-  find(argument: FieldsOf<'lock.find'>, time: number): Outcome {
-    return result(encode(this.findPage(argument, time)?.value ?? null));
+  find(argument: FieldsOf<'lock.find'>, now: Instant): Outcome {
+    return result(encode(this.findPage(argument, now)?.value ?? null));
   }
 
   /** Returns the next holders and waiters of a lock that the client does not have yet. Both share one row limit. */
-  findPage({ lock: name, skip_holders, skip_waiters }: FieldsOf<'lock.find'>, time: number): LockPage | undefined {
+  findPage({ lock: name, skip_holders, skip_waiters }: FieldsOf<'lock.find'>, now: Instant): LockPage | undefined {
     const lock = this.#tables.locks.get(name);
     if (lock === undefined) return undefined;
-    const { token, holds, queue, blockedUntil } = lock;
+    const { token, holds, queue } = lock;
     const waiting = queue?.size ?? 0;
     const holders_max = Math.max(RESPONSE_ROWS_MAX / 2, RESPONSE_ROWS_MAX - Math.max(0, waiting - skip_waiters));
     const pageHolds = holds.slice(skip_holders, skip_holders + holders_max);
-    const holders = pageHolds.map((hold) => this.#toHolderRow(hold, time));
+    const holders = pageHolds.map((hold) => this.#toHolderRow(hold, now.time));
     const frontItems = queue?.firstItems(skip_waiters + RESPONSE_ROWS_MAX - holders.length) ?? [];
-    const waiters = frontItems.slice(skip_waiters).map((item) => this.#toWaiterRow(item, time));
-    const delay_left_ms = Math.max(0, blockedUntil - time);
+    const waiters = frontItems.slice(skip_waiters).map((item) => this.#toWaiterRow(item, now.time));
+    const delay_left_ms = delayOf(lock, EXCLUSIVE, now).left_ms;
     const value = [name, token, holders, waiters, holds.length, waiting, delay_left_ms];
     return { value, parties: [...holders, ...waiters] };
   }

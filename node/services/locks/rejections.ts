@@ -4,9 +4,9 @@ import { LIMITS } from '../../../protocol/limits.js';
 import { type DeadlockSummary, describeCycle } from '../../../protocol/schema/deadlock-text.js';
 import type { DeadlockWait } from '../../../protocol/schema/node-state.js';
 import { LEASE_SESSION, lockModeName, lockModeWord } from '../../../protocol/schema/services/locks.js';
-import { type Outcome, rejection } from '../../engine/service.js';
+import { type Instant, type Outcome, rejection } from '../../engine/service.js';
 import type { DeadlockCycle, WaitForEdge } from './deadlock.js';
-import { conflictingHolds, isDelayed, type LockOwner, type LockRequest, type RequestItem } from './model.js';
+import { conflictingHolds, delayOf, isDelayed, type LockOwner, type LockRequest, type RequestItem } from './model.js';
 
 const HOLDERS_IN_DETAILS_MAX = 8;
 /** Maximum number of owners of a deadlock cycle in the error details. The detail `length` has the full count. */
@@ -22,14 +22,14 @@ export class LockRejections {
     this.#clientOf = clientOf;
   }
 
-  wouldBlock(request: LockRequest, time: number): Outcome {
-    const { message, details } = this.#describeConflict(request, time);
+  wouldBlock(request: LockRequest, now: Instant): Outcome {
+    const { message, details } = this.#describeConflict(request, now);
     return rejection('WOULD_BLOCK', message, details);
   }
 
-  timeout(request: LockRequest, time: number): Outcome {
-    const { message, details } = this.#describeConflict(request, time);
-    return rejection('LOCK_TIMEOUT', `${message}; timed out after ${time - request.requestedAt} ms`, details);
+  timeout(request: LockRequest, now: Instant): Outcome {
+    const { message, details } = this.#describeConflict(request, now);
+    return rejection('LOCK_TIMEOUT', `${message}; timed out after ${now.time - request.requestedAt} ms`, details);
   }
 
   notHolder(lock: string): Outcome {
@@ -71,7 +71,7 @@ export class LockRejections {
   }
 
   /** Describes the first unavailable lock of a request, and what blocks it. */
-  #describeConflict(request: LockRequest, time: number): { message: string; details: Record<string, unknown> } {
+  #describeConflict(request: LockRequest, now: Instant): { message: string; details: Record<string, unknown> } {
     const holders: unknown[] = [];
     let firstBlocked: RequestItem | undefined;
     for (const item of request.items) {
@@ -89,12 +89,12 @@ export class LockRejections {
     if (firstBlocked === undefined) return { message: 'the lock is not available', details: { holders } };
     const { lock, mode, order } = firstBlocked;
     const position = (lock.queue?.countAhead(order) ?? 0) + 1;
-    const delay_left_ms = isDelayed(lock, mode) ? Math.max(0, lock.blockedUntil - time) : 0;
+    const delay_left_ms = delayOf(lock, mode, now).left_ms;
     const details = { lock: lock.name, holders, position, ...(delay_left_ms > 0 ? { delay_left_ms } : {}) };
-    return { message: `${lock.name} ${this.#describeBlocker(firstBlocked, time)}`, details };
+    return { message: `${lock.name} ${this.#describeBlocker(firstBlocked, now)}`, details };
   }
 
-  #describeBlocker({ lock, mode, request }: RequestItem, time: number): string {
+  #describeBlocker({ lock, mode, request }: RequestItem, now: Instant): string {
     const [holder] = conflictingHolds(lock, mode, request.owner, 1);
     if (holder !== undefined) {
       const { session } = holder.owner;
@@ -102,11 +102,11 @@ export class LockRejections {
       return `is held by ${this.#clientOf(session) || 'another client'} (session ${session}) in ${lockModeWord(holder.mode)} mode`;
     }
     if (isDelayed(lock, mode)) {
-      const reason =
-        lock.minHoldMode === 0
-          ? "(lock delay), because its holder's session ended"
-          : '(minimum hold), because it was acquired recently';
-      return `is unavailable for another ${Math.max(0, lock.blockedUntil - time)} ms ${reason}`;
+      const { left_ms, isMinHold } = delayOf(lock, mode, now);
+      const reason = isMinHold
+        ? '(minimum hold), because it was acquired recently'
+        : "(lock delay), because its holder's session ended";
+      return `is unavailable for another ${left_ms} ms ${reason}`;
     }
     return 'has earlier requests waiting for it';
   }

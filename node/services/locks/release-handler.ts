@@ -10,7 +10,7 @@ import type { LockDeadline } from './deadlines.js';
 import type { ApplyContext, GrantRules } from './grant-rules.js';
 import { holdsFrom } from './holds.js';
 import type { LockEvents } from './lock-events.js';
-import type { HoldRecord, LockRecord } from './model.js';
+import { dateAfter, type HoldRecord, hasMinHold, type LockRecord, NO_MIN_HOLD } from './model.js';
 import type { LockRejections } from './rejections.js';
 import type { LockRevocation } from './row-formats.js';
 import type { LockTables } from './state.js';
@@ -44,9 +44,9 @@ export class ReleaseHandler {
     const remaining = times === 0 ? 0 : hold.count - times;
     if (remaining > 0) {
       this.#tables.updateHold(hold, remaining, hold.delay_ms);
-      if (hold.minHoldUntil > 0 && !unused) this.#tables.setMinHold(hold, hold.minHoldUntil, true);
+      if (hasMinHold(hold) && !unused) this.#tables.setMinHold(hold, hold.minHoldEnd, true);
     } else {
-      if (unused && !hold.isMinHoldUsed) this.#tables.setMinHold(hold, 0);
+      if (unused && !hold.isMinHoldUsed) this.#tables.setMinHold(hold, NO_MIN_HOLD);
       this.#grantRules.endHold(hold, context);
       this.#grantRules.serveWaiters(context);
     }
@@ -62,6 +62,7 @@ export class ReleaseHandler {
     const earlierEnd = this.#tables.revocations.get(name)?.endsAt ?? Number.POSITIVE_INFINITY;
     const endsAt = Math.min(context.at.time + after_ms, earlierEnd);
     if (context.at.rulesVersion >= RULES_V7) this.#shortenDelay(lock, endsAt, context);
+    this.#shortenMinHoldRest(lock, endsAt, context);
     this.#revokeHolds(name, { endsAt, session: 0, number: 0 }, context);
     return result(encodeIntegers([after_ms === 0 && holdCount > 0 ? token : 0, holdCount]));
   }
@@ -71,6 +72,21 @@ export class ReleaseHandler {
     // A lock whose token is from this log entry needs a delay of 1 ms (see `GrantRules.endHold`).
     if (endsAt > at.time || lock.token === at.index) this.#tables.setDelay(lock, Math.max(endsAt, at.time + 1));
     else this.#grantRules.endDelay(lock);
+  }
+
+  #shortenMinHoldRest(lock: LockRecord, endsAt: number, { at }: ApplyContext): void {
+    const { minHoldRest } = lock;
+    const date = dateAfter(endsAt - at.time, at);
+    if (minHoldRest === undefined || minHoldRest.date <= date) return;
+    if (endsAt > at.time) this.#tables.setMinHoldRest(lock, { ...minHoldRest, date });
+    else this.#grantRules.endMinHold(lock);
+  }
+
+  #shortenMinHold(hold: HoldRecord, endsAt: number, { at }: ApplyContext): void {
+    const { time, date } = hold.minHoldEnd;
+    const endDate = dateAfter(endsAt - at.time, at);
+    if (time > endsAt || date > endDate)
+      this.#tables.setMinHold(hold, { time: Math.min(time, endsAt), date: Math.min(date, endDate) });
   }
 
   /** Starts the lock delay of a lost hold. The delay ends with the grace period of a revocation, if there is one. */
@@ -99,7 +115,7 @@ export class ReleaseHandler {
         return;
       }
       at.work?.spend(1);
-      if (hold.minHoldUntil > endsAt) this.#tables.setMinHold(hold, endsAt);
+      this.#shortenMinHold(hold, endsAt, context);
       if (endsAt <= at.time) this.#endHold(hold, LOCK_EVENT_KINDS.revoked, context);
       else this.#requestRelease(hold, endsAt - at.time, context);
     }
@@ -126,10 +142,13 @@ export class ReleaseHandler {
       case 'delay':
         this.#grantRules.endDelay(due.lock);
         break;
+      case 'min_hold':
+        this.#grantRules.endMinHold(due.lock);
+        break;
       case 'request_timeout':
         this.#counts.timeouts++;
         this.#counts.recordAcquire(due.request, 'timeout');
-        this.#grantRules.fail(due.request, this.#rejections.timeout(due.request, context.at.time), context);
+        this.#grantRules.fail(due.request, this.#rejections.timeout(due.request, context.at), context);
         break;
     }
   }

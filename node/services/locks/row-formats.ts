@@ -25,13 +25,16 @@ export const HOLD_KEY = tupleKey('number', 'number', 'string');
 
 const NAME_FIELD = text(LIMITS.name_length_max);
 const NOTE_FIELD = text(LOCK_SERVICE.limits.note_length_max.value);
-/** Only a row with a minimum hold has the longest form of its table, which never appears before `RULES_V9`. */
-const LOCK_FIELDS = either(tuple(u53, u53), tuple(u53, u53, u32));
+/**
+ * Only a row with a minimum hold has the fields for it, which never appear before `RULES_V9`. Those for an end on the
+ * wall-clock timeline come last, and never appear before `RULES_V10`.
+ */
+const LOCK_FIELDS = either(either(tuple(u53, u53), tuple(u53, u53, u32)), tuple(u53, u53, u32, u53, u32));
 const HOLD_ITEMS = [u32, u32, u53, u53, flag, u32, NOTE_FIELD] as const;
 /** The longer forms of a hold and of a request never appear before `RULES_V7`. */
 const HOLD_FIELDS = either(
   either(tuple(...HOLD_ITEMS), tuple(...HOLD_ITEMS, u53)),
-  tuple(...HOLD_ITEMS, u53, u53, flag),
+  either(tuple(...HOLD_ITEMS, u53, u53, flag), tuple(...HOLD_ITEMS, u53, u53, flag, u53)),
 );
 const ITEM_FIELDS = tuple(NAME_FIELD, u32, u53, flag);
 const REQUEST_ITEMS = [
@@ -52,23 +55,27 @@ const REQUEST_FIELDS = either(
 );
 
 export const LOCK_ROW: RowCodec<string, LockRecord> = {
-  pack: ({ token, blockedUntil, minHoldMode }) =>
-    minHoldMode === 0 ? [token, blockedUntil] : [token, blockedUntil, minHoldMode],
+  pack({ token, blockedUntil, minHoldMode, minHoldRest }) {
+    if (minHoldRest !== undefined) return [token, blockedUntil, minHoldMode, minHoldRest.date, minHoldRest.mode];
+    return minHoldMode === 0 ? [token, blockedUntil] : [token, blockedUntil, minHoldMode];
+  },
   unpack(packed, name) {
-    const [token, blockedUntil, mode] = LOCK_FIELDS.check(packed);
+    const [token, blockedUntil, mode = 0, date, restMode = 0] = LOCK_FIELDS.check(packed);
     return {
       ...newLock(name, token),
       blockedUntil,
-      minHoldMode: mode === undefined ? 0 : parseMode(mode),
+      minHoldMode: mode === 0 ? 0 : parseMode(mode),
+      minHoldRest: date === undefined ? undefined : { date, mode: parseMode(restMode) },
       hasRow: true,
     };
   },
 };
 
 export const HOLD_ROW: RowCodec<HoldKey, HoldRecord> = {
-  pack({ mode, count, grantedAt, expiresAt, revoked, delay_ms, note, revokedAt, minHoldUntil, isMinHoldUsed }) {
+  pack({ mode, count, grantedAt, expiresAt, revoked, delay_ms, note, revokedAt, minHoldEnd, isMinHoldUsed }) {
     const packed = [mode, count, grantedAt, expiresAt, revoked, delay_ms, note];
-    if (minHoldUntil > 0) return [...packed, revokedAt, minHoldUntil, isMinHoldUsed];
+    if (minHoldEnd.date > 0) return [...packed, revokedAt, minHoldEnd.time, isMinHoldUsed, minHoldEnd.date];
+    if (minHoldEnd.time > 0) return [...packed, revokedAt, minHoldEnd.time, isMinHoldUsed];
     return revokedAt === 0 ? packed : [...packed, revokedAt];
   },
   unpack(packed, [session, number, name]) {
@@ -81,11 +88,13 @@ export const HOLD_ROW: RowCodec<HoldKey, HoldRecord> = {
       delay_ms,
       note,
       revokedAt = 0,
-      minHoldUntil = 0,
+      time = 0,
       isMinHoldUsed = false,
+      date = 0,
     ] = HOLD_FIELDS.check(packed);
     const [lock, owner] = [newLock(name, 0), newOwner(session, number, 0)];
-    const fields = { count, grantedAt, expiresAt, revoked, revokedAt, delay_ms, minHoldUntil, isMinHoldUsed, note };
+    const minHoldEnd = { time, date };
+    const fields = { count, grantedAt, expiresAt, revoked, revokedAt, delay_ms, minHoldEnd, isMinHoldUsed, note };
     return { lock, owner, mode: parseMode(mode), ...fields, previousOfOwner: undefined, nextOfOwner: undefined };
   },
 };

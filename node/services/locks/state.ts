@@ -16,10 +16,15 @@ import { deleteHold, withHold } from './holds.js';
 import {
   findHold,
   type HoldRecord,
+  hasMinHold,
+  isLockUnused,
   type Lease,
   type LockOwner,
   type LockRecord,
   type LockRequest,
+  type MinHoldEnd,
+  type MinHoldRest,
+  NO_MIN_HOLD,
   NO_REQUESTS,
   newLock,
   newOwner,
@@ -45,7 +50,6 @@ type SessionKey = readonly [number, number];
 export interface HoldOptions {
   readonly hold_ms: number;
   readonly delay_ms: number;
-  readonly min_hold_ms: number;
   readonly note: string;
 }
 
@@ -110,6 +114,7 @@ export class LockTables {
     const heldLocks: LockRecord[] = [];
     for (const [, lock] of this.locks.scan()) {
       this.deadlines.addDelay(lock);
+      this.deadlines.addMinHold(lock);
       if (lock.holds.length > 0) heldLocks.push(lock);
     }
     for (const lock of heldLocks.sort((a, b) => a.token - b.token)) {
@@ -202,8 +207,16 @@ export class LockTables {
   }
 
   /** Adds a hold. If the lock was free, it gets a new fencing token. */
-  addHold(lock: LockRecord, owner: LockOwner, mode: Mode, options: HoldOptions, time: number, index: number): void {
-    const { hold_ms, delay_ms, min_hold_ms, note } = options;
+  addHold(
+    lock: LockRecord,
+    owner: LockOwner,
+    mode: Mode,
+    options: HoldOptions,
+    time: number,
+    index: number,
+    minHoldEnd = NO_MIN_HOLD,
+  ): void {
+    const { hold_ms, delay_ms, note } = options;
     const hold: HoldRecord = {
       lock,
       owner,
@@ -214,7 +227,7 @@ export class LockTables {
       revoked: false,
       revokedAt: 0,
       delay_ms,
-      minHoldUntil: min_hold_ms > 0 ? time + min_hold_ms : 0,
+      minHoldEnd,
       isMinHoldUsed: false,
       note,
       previousOfOwner: undefined,
@@ -235,7 +248,7 @@ export class LockTables {
     const { lock, mode, grantedAt, note } = granted;
     const owner = newOwner(LEASE_SESSION, lease.number, lease.number);
     this.leases.put([lease.user, lease.id], lease);
-    this.addHold(lock, owner, mode, { hold_ms: 0, delay_ms: 0, min_hold_ms: 0, note }, grantedAt, lease.number);
+    this.addHold(lock, owner, mode, { hold_ms: 0, delay_ms: 0, note }, grantedAt, lease.number);
     this.removeHold(granted);
   }
 
@@ -258,10 +271,10 @@ export class LockTables {
     hold.delay_ms = delay_ms;
   }
 
-  setMinHold(hold: HoldRecord, until: number, isUsed = hold.isMinHoldUsed): void {
+  setMinHold(hold: HoldRecord, end: MinHoldEnd, isUsed = hold.isMinHoldUsed): void {
     this.#holdRows.touch(holdKeyOf(hold));
-    hold.minHoldUntil = until;
-    hold.isMinHoldUsed = isUsed && until > 0;
+    hold.minHoldEnd = end;
+    hold.isMinHoldUsed = isUsed && hasMinHold(hold);
   }
 
   setMode(hold: HoldRecord, mode: Mode): void {
@@ -322,12 +335,20 @@ export class LockTables {
     lock.minHoldMode = endsWithMinHold ? (Math.max(earlierMode, minHoldMode || EXCLUSIVE) as Mode) : 0;
   }
 
+  setMinHoldRest(lock: LockRecord, rest: MinHoldRest | undefined): void {
+    if (lock.hasRow) this.locks.touch(lock.name);
+    this.deadlines.removeMinHold(lock);
+    lock.minHoldRest = rest;
+    this.deadlines.addMinHold(lock);
+    this.#markDirty(lock);
+  }
+
   /** Creates or deletes the rows of changed locks, once for all changes of a log entry. */
   flushRows(): void {
     if (this.#dirtyLocks.length === 0) return;
     for (const lock of this.#dirtyLocks) {
       lock.isDirty = false;
-      const needsRow = lock.holds.length > 0 || lock.queue !== undefined || lock.blockedUntil > 0;
+      const needsRow = !isLockUnused(lock);
       if (needsRow === lock.hasRow) continue;
       lock.hasRow = needsRow;
       if (needsRow) this.locks.put(lock.name, lock);

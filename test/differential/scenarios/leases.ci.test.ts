@@ -1,6 +1,6 @@
 /** A generated argument rarely names a lease that exists, so this test acquires and renews leases between steps. */
 import { expect } from 'chai';
-import { RULES_V7, RULES_V9 } from '../../../node/engine/rules.js';
+import { RULES_V7, RULES_V9, RULES_V10 } from '../../../node/engine/rules.js';
 import { decode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
 import { LEASE_ACQUIRE_PARAMS, LOCK_MODES, LOCK_SERVICE } from '../../../protocol/schema/services/locks.js';
@@ -11,7 +11,11 @@ import { ALL_OPERATIONS } from '../run.js';
 import { DifferentialWorkload } from '../workload.js';
 
 describe('a replica that is rebuilt while leases are held, awaited and revoked', () => {
-  function compareReplicas(rulesVersion: number, minHolds_ms: readonly [number, ...number[]]): void {
+  function compareReplicas(
+    rulesVersion: number,
+    minHolds_ms: readonly [number, ...number[]],
+    laterRules = rulesVersion,
+  ): void {
     const [pair, random] = [new ReplicaPair('c', {}), new RandomChoices(1)];
     const workload = new DifferentialWorkload(random, pair, {
       operations: ALL_OPERATIONS.filter(({ service }) => service === LOCK_SERVICE),
@@ -34,6 +38,8 @@ describe('a replica that is rebuilt while leases are held, awaited and revoked',
     pair.rulesVersion = rulesVersion;
     workload.proposeHousekeeping('found');
     for (let round = 0; round < 200; round++) {
+      if (round === 50) pair.rulesVersion = laterRules;
+      if (laterRules >= RULES_V10 && random.chance(0.3)) workload.proposeHousekeeping('date');
       const mode = random.chance(0.5) ? LOCK_MODES.x : LOCK_MODES.s;
       const id = `${mode}.${random.below(2)}`;
       const [owner, wait_ms, min_hold_ms] = [100 + random.below(3), random.below(2) * 200, random.pick(minHolds_ms)];
@@ -53,4 +59,7 @@ describe('a replica that is rebuilt while leases are held, awaited and revoked',
   it('has the same leases as a replica that only replays the log', () => compareReplicas(RULES_V7, [0]));
 
   it('has the same minimum holds as a replica that only replays the log', () => compareReplicas(RULES_V9, [0, 400]));
+
+  it('has the same minimum holds after they have moved to the wall-clock timeline', () =>
+    compareReplicas(RULES_V9, [0, 400], RULES_V10));
 });

@@ -5,6 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { projectRoot } from '../../mutations/project-files.js';
@@ -47,6 +48,17 @@ describe('locks in a cron job', function () {
     expect(await runJob()).to.deep.equal({ code: 0, out: '', err: '' });
     await run(/`(concord revoke billing.*?)`/.exec(page)?.[1] ?? '');
     expect(await runJob()).to.include({ out: 'billed\n' });
+  });
+
+  it('runs the job after an outage that has outlasted its minimum hold', async () => {
+    const line = (lock: string, minHold: string) =>
+      `concord with-lock ${lock} --wait 0 --min-hold ${minHold} -E 0 -- echo ${lock}`;
+    const runJobs = async () => (await run(`${line('hourly', '1h')}; ${line('frequent', '8s')}`)).out;
+    expect(await runJobs()).to.equal('hourly\nfrequent\n');
+    await nodes.stop('n1');
+    await sleep(9000);
+    await nodes.start('n1');
+    expect(await runJobs()).to.equal('frequent\n');
   });
 
   it('exits with the conflict exit code only if the lock is unavailable', async () => {

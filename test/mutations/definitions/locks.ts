@@ -36,11 +36,17 @@ const HOLDER_MUTATIONS: readonly Mutation[] = [
     edits: [
       {
         file: GRANT_RULES_FILE,
-        before: 'addHold(lock, request.owner, mode, request, time, index)',
-        after:
-          'addHold(lock, request.owner, mode, { ...request, min_hold_ms: request.min_hold_ms + request.requestedAt - time }, time, index)',
+        before: 'minHoldEndOf(request.min_hold_ms, at))',
+        after: 'minHoldEndOf(Math.max(0, request.min_hold_ms + request.requestedAt - time), at))',
       },
     ],
+    caughtBy: { workload: 'locks', seed: 100067 },
+  },
+  {
+    name: 'minimum-hold-paused-by-an-outage',
+    description: 'The rest of a minimum hold runs on cluster time, so a cron task is skipped after an outage.',
+    source: 'the behaviour of release 0.9.0',
+    edits: [{ file: GRANT_RULES_FILE, before: 'at.rulesVersion < RULES_V10', after: 'at.rulesVersion <= RULES_V10' }],
     caughtBy: { workload: 'locks', seed: 100067 },
   },
   {

@@ -24,7 +24,7 @@ import { OPERATIONS } from '../../../protocol/schema/operations.js';
 import { LEASE_SESSION } from '../../../protocol/schema/services/locks.js';
 import { InvariantViolation } from './invariant-violation.js';
 import type { LaneCommand } from './lane-model.js';
-import { MinHoldChecker } from './min-hold-checker.js';
+import { type CheckedPosition, MinHoldChecker } from './min-hold-checker.js';
 
 /**
  * Added to the log index of a lock request that is not a conversion, so that it sorts after all conversions in the wait
@@ -86,12 +86,12 @@ export class LockChecker {
     this.#machine = machine;
     this.#sessions = sessions;
     this.#state = new LockTables(tables);
-    this.#minHolds = new MinHoldChecker(this.#state);
+    this.#minHolds = new MinHoldChecker(this.#state, machine);
     this.#lockEventTable = openLockEvents(tables);
   }
 
   /** Checks all lock invariants after an entry has been applied. @throws InvariantViolation */
-  onApplied(commands: readonly LaneCommand[], at: LogPosition, applied: ApplyResult): void {
+  onApplied(commands: readonly LaneCommand[], at: CheckedPosition, applied: ApplyResult): void {
     const { session, lane, outcome, settled, ended } = applied;
     this.#minHolds.onApplied(commands, at, applied);
     for (const command of commands) this.#recordRevocation(command, at);

@@ -76,11 +76,11 @@ export function replayLog(
     const locks = new LockChecker(tables, machine, sessions);
     const semaphores = new SemaphoreChecker(tables, machine, sessions);
     const cacheSessions = new CacheSessionChecker(sessions);
-    let time = 0;
+    let [time, date] = [0, 0];
     checkEntry = (entry, position, applied, commands) => {
       // The timestamp before a revocation runs no timed work, so deadlines are due only as of the previous entry.
-      if (entry[0] !== ENTRY_KINDS.deferredDate) time = position.time;
-      const at = { ...position, time };
+      if (entry[0] !== ENTRY_KINDS.deferredDate) [time, date] = [position.time, machine.timeline.dateAt(position.time)];
+      const at = { ...position, time, date };
       cacheSessions.onApplied(at, applied);
       locks.onApplied(commands, at, applied);
       semaphores.onApplied(commands, at);

@@ -2,7 +2,7 @@
  * Fixture for lock tests: a coordination group whose sessions number their own commands and track each command's
  * outcome.
  */
-import { encodeCommandEntry, encodeExpireEntry } from '../../../node/engine/log-entries.js';
+import { encodeCommandEntry, encodeExpireEntry, encodeTimestampEntry } from '../../../node/engine/log-entries.js';
 import type { Outcome } from '../../../node/engine/service.js';
 import { Tables } from '../../../node/engine/tables/tables.js';
 import { LOCK_LIMITS, type LockLimits } from '../../../node/services/locks/model.js';
@@ -67,6 +67,13 @@ export class LockGroup {
   /** Advances cluster time. */
   wait(ms: number): void {
     this.recordOutcomes(this.replica.advance(ms));
+  }
+
+  /** Advances only the wall clock, as an outage does. The first call logs the time from which later calls count. */
+  addDowntime(ms: number, isClockReset = false): void {
+    const { machine, time } = this.replica;
+    const wall = machine.timeline.wallAt(time) || Date.UTC(2026, 0);
+    this.recordOutcomes(this.replica.apply(encodeTimestampEntry(wall + ms, isClockReset)));
   }
 
   /** Expires the sessions, as the leader does when their TTL has passed. */

@@ -3,6 +3,7 @@
  * results.
  */
 
+import { RULES_V10 } from '../../../node/engine/rules.js';
 import {
   type AcquireArguments,
   compareOwners,
@@ -22,12 +23,26 @@ export class LockModel {
   readonly delayEndByLock = new Map<string, number>();
   /** The mode in which each lock of `delayEndByLock` counts as held. */
   readonly #delayModeByLock = new Map<string, number>();
+  /** From `RULES_V10` on: the rest of each lock's minimum holds. Its end is a cluster time that downtime lowers. */
+  readonly #minHoldByLock = new Map<string, { end: number; mode: number }>();
+  readonly #countsDowntime: boolean;
   readonly birthByOwner = new Map<string, number>();
   /** Lock events by session ID, each as [kind, owner, lock, token, ms]. */
   readonly eventsBySession = new Map<number, unknown[][]>();
   settledWaiters: [string, unknown][] = [];
   index = 0;
   time = 0;
+
+  constructor(rulesVersion: number) {
+    this.#countsDowntime = rulesVersion >= RULES_V10;
+  }
+
+  /** Must be called before the entry that logs the downtime begins. */
+  addDowntime(ms: number): void {
+    if (!this.#countsDowntime) return;
+    for (const hold of this.holds) if (hold.minHoldEnd > 0) hold.minHoldEnd -= ms;
+    for (const minHold of this.#minHoldByLock.values()) minHold.end -= ms;
+  }
 
   /** Starts the log entry at `index`, and first processes all deadlines up to `time`. */
   beginEntry(index: number, time: number): void {
@@ -37,10 +52,12 @@ export class LockModel {
     for (;;) {
       const ends = this.holds.filter(({ end }) => end > 0 && end <= time);
       const delays = [...this.delayEndByLock].filter(([, until]) => until <= time);
+      const minHolds = [...this.#minHoldByLock].filter(([, { end }]) => end <= time);
       const timedOut = this.waiting.filter(({ deadline }) => deadline <= time);
       const due = Math.min(
         ...ends.map((h) => h.end),
         ...delays.map(([, until]) => until),
+        ...minHolds.map(([, { end }]) => end),
         ...timedOut.map((r) => r.deadline),
       );
       if (due === Number.POSITIVE_INFINITY) return;
@@ -48,8 +65,10 @@ export class LockModel {
         .filter(({ end }) => end === due)
         .sort((a, b) => compareOwners(a.ownerKey, b.ownerKey) || (a.lock < b.lock ? -1 : 1));
       const [delay] = delays.filter(([, until]) => until === due).sort(([a], [b]) => (a < b ? -1 : 1));
+      const [minHold] = minHolds.filter(([, { end }]) => end === due).sort(([a], [b]) => (a < b ? -1 : 1));
       if (hold !== undefined) this.#evictHolder(hold, hold.revoked ? 2 : 1);
       else if (delay !== undefined) this.delayEndByLock.delete(delay[0]);
+      else if (minHold !== undefined) this.#minHoldByLock.delete(minHold[0]);
       else
         this.#failRequest(
           timedOut.filter(({ deadline }) => deadline === due).sort((a, b) => a.logIndex - b.logIndex)[0],
@@ -133,7 +152,11 @@ export class LockModel {
       if (after === 0 && token !== this.index) this.delayEndByLock.delete(lock);
       else this.delayEndByLock.set(lock, this.time + Math.max(1, after));
     }
+    const minHold = this.#minHoldByLock.get(lock);
+    if (after === 0) this.#minHoldByLock.delete(lock);
+    else if (minHold !== undefined) minHold.end = Math.min(minHold.end, this.time + after);
     for (const hold of holds) {
+      hold.minHoldEnd = Math.min(hold.minHoldEnd, this.time + after);
       hold.graceEnd = Math.min(hold.graceEnd, this.time + after);
       if (after === 0) this.#evictHolder(hold, 2);
       else {
@@ -172,7 +195,8 @@ export class LockModel {
       const item = request.items.find((candidate) => candidate.lock === lock && !candidate.isAlreadyHeld);
       return item === undefined ? [] : [{ request, item }];
     });
-    if (holders.length === 0 && queue.length === 0 && !this.delayEndByLock.has(lock)) return null;
+    const isDelayed = this.delayEndByLock.has(lock) || this.#minHoldByLock.has(lock);
+    if (holders.length === 0 && queue.length === 0 && !isDelayed) return null;
     queue.sort(
       (a, b) => Number(b.item.isConversion) - Number(a.item.isConversion) || a.request.logIndex - b.request.logIndex,
     );
@@ -201,7 +225,8 @@ export class LockModel {
   #isBlocked(item: ModelRequestedLock, request: ModelRequest): boolean {
     if (item.isAlreadyHeld) return false;
     const delayMode = this.delayEndByLock.has(item.lock) ? (this.#delayModeByLock.get(item.lock) ?? 0) : 0;
-    return modesConflict(delayMode, item.mode) || this.#blockersOf(item, request).length > 0;
+    const mode = Math.max(delayMode, this.#minHoldByLock.get(item.lock)?.mode ?? 0);
+    return modesConflict(mode, item.mode) || this.#blockersOf(item, request).length > 0;
   }
 
   /**
@@ -266,7 +291,7 @@ export class LockModel {
     if (this.tokenByLock.get(hold.lock) === this.index) this.#setLockDelay(hold.lock, this.time + 1);
     else if (hold.mode === 3) this.tokenByLock.set(hold.lock, this.index);
     const minHoldEnd = Math.min(hold.minHoldEnd, hold.graceEnd);
-    if (minHoldEnd > this.time) this.#setLockDelay(hold.lock, minHoldEnd, hold.mode);
+    if (minHoldEnd > this.time) this.#setMinHold(hold, minHoldEnd);
     for (const candidate of this.waiting.filter((r) => r.ownerKey === hold.ownerKey))
       if (candidate.items.some((i) => i.lock === hold.lock && i.isConversion))
         this.#failRequest(candidate, 'NOT_HOLDER');
@@ -283,6 +308,12 @@ export class LockModel {
       ...rows,
       [kind, ownerOf(ownerKey), lock, this.tokenByLock.get(lock), ms],
     ]);
+  }
+
+  #setMinHold({ lock, mode }: ModelHold, end: number): void {
+    const earlier = this.#minHoldByLock.get(lock) ?? { end, mode };
+    if (!this.#countsDowntime) this.#setLockDelay(lock, end, mode);
+    else this.#minHoldByLock.set(lock, { end: Math.max(earlier.end, end), mode: Math.max(earlier.mode, mode) });
   }
 
   #setLockDelay(lock: string, until: number, mode = 3): void {

@@ -1,6 +1,6 @@
 /** Tests minimum holds through the client library: paused holders, restarts, lost grants and older nodes. */
 import { expect } from 'chai';
-import { RULES_V8 } from '../../../../node/engine/rules.js';
+import { RULES_V8, RULES_V9 } from '../../../../node/engine/rules.js';
 import { SimulatedCluster } from '../../cluster/cluster.js';
 import { expectFailure, makeLeader } from '../scenario-helpers.js';
 
@@ -25,6 +25,29 @@ describe('a minimum hold in a cluster', () => {
     cluster.start(...cluster.ids);
     const { message } = await expectFailure(cluster, second.acquire({ wait_ms: 0, timeout_ms: 30_000 }));
     expect(message).to.contain('(minimum hold)');
+  });
+
+  async function stopAllNodes(cluster: SimulatedCluster, ms: number): Promise<void> {
+    for (const id of cluster.ids) cluster.kill(id);
+    await cluster.advance(ms);
+    cluster.start(...cluster.ids);
+  }
+
+  it('elapses while all nodes are down, and then ends without a further command', async () => {
+    const { cluster, first } = await start();
+    await cluster.result(first.acquire({ min_hold_ms }).then((lock) => lock.release()));
+    await stopAllNodes(cluster, min_hold_ms - 30_000);
+    const lock = (await cluster.result(cluster.client('c'))).lock('k');
+    expect((await expectFailure(cluster, lock.acquire({ wait_ms: 0 }))).message).to.contain('(minimum hold)');
+    await cluster.result(lock.acquire({ wait_ms: 60_000 }));
+  });
+
+  it('does not elapse during an outage while a node runs release 0.9.0', async () => {
+    const { cluster, first } = await start(RULES_V9);
+    await cluster.result(first.acquire({ min_hold_ms }).then((lock) => lock.release()));
+    await stopAllNodes(cluster, min_hold_ms);
+    const lock = (await cluster.result(cluster.client('c'))).lock('k');
+    expect((await expectFailure(cluster, lock.acquire({ wait_ms: 0 }))).message).to.contain('(minimum hold)');
   });
 
   it('is dropped if the caller cancels while the grant is in flight', async () => {

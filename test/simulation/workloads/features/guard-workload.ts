@@ -4,6 +4,7 @@ import { RULES_V8 } from '../../../../node/engine/rules.js';
 import type { Cluster, Lock, LockContext } from '../../../../protocol/client/types.js';
 import { type CallChecker, SLOWEST_CLOCK_RATE } from '../../checkers/call-checker.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
+import { TIMER_EARLY_MS_MAX } from '../../checkers/wall-time-checker.js';
 import type { SeedConfig } from '../../seeds/seed-config.js';
 import type { ClientWorkload } from '../workload-runner.js';
 import type { FeatureContext } from './context.js';
@@ -193,7 +194,7 @@ export class GuardWorkload implements ClientWorkload {
     const earliestEnd = (ms: number) => cluster.time.now() + ms * CERTAIN_FRACTION;
     const terms = {
       expiresAt: outer?.expiresAt ?? (hold_ms > 0 ? earliestEnd(hold_ms) : Number.POSITIVE_INFINITY),
-      minHoldEndsAt: min_hold_ms > 0 ? earliestEnd(min_hold_ms) : 0,
+      minHoldEndsAt: min_hold_ms > 0 ? earliestEnd(min_hold_ms) - TIMER_EARLY_MS_MAX : 0,
     };
     const guarded = async (lock: Lock) => {
       const expiredAt = cluster.time.now() + hold_ms / SLOWEST_CLOCK_RATE + 1;

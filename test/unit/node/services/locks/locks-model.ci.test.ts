@@ -3,7 +3,7 @@
  */
 import { expect } from 'chai';
 import fc from 'fast-check';
-import { RULES_V9 } from '../../../../../node/engine/rules.js';
+import { RULES_V9, RULES_V10 } from '../../../../../node/engine/rules.js';
 import { LOCK_EVENT_KINDS } from '../../../../../protocol/schema/services/locks.js';
 import {
   type CommandHandle,
@@ -38,6 +38,7 @@ type LockStep =
   | { readonly do: 'revoke'; readonly lock: string; readonly after: number }
   | { readonly do: 'cancel'; readonly which: number }
   | { readonly do: 'end'; readonly parties: number[] }
+  | { readonly do: 'outage'; readonly ms: number }
   | { readonly do: 'nothing' };
 
 const LOCK_NAMES = ['a', 'b', 'c', 'd', 'e', 'f', 'g'];
@@ -88,6 +89,7 @@ const anyLockStep: fc.Arbitrary<LockStep> = fc.oneof(
       parties: fc.uniqueArray(anySessionIndex, { minLength: 1, maxLength: 2 }),
     }),
   },
+  { weight: 2, arbitrary: fc.record({ do: fc.constant('outage' as const), ms: fc.constantFrom(2, 10, 30) }) },
   { weight: 1, arbitrary: fc.constant<LockStep>({ do: 'nothing' }) },
 );
 /** Generates steps in which many owners only acquire and wait, which produces dense wait-for graphs. */
@@ -119,20 +121,25 @@ const anyTimedSteps = fc.array(fc.tuple(anyLockStep, fc.constantFrom(0, 0, 0, 1,
 /** Applies each step to both the real lock service and the model, and compares the results. */
 class ServiceAndModel {
   readonly group = new LockGroup();
-  readonly model = new LockModel();
+  readonly model: LockModel;
   readonly sessions: LockSession[] = [];
   /** Commands that returned PENDING and have not settled yet. */
   readonly pendingCommands = new Map<string, CommandHandle>();
   readonly #highestTokenByLock = new Map<string, number>();
 
-  constructor() {
-    this.group.replica.version = RULES_V9;
+  constructor(rulesVersion = RULES_V10) {
+    this.model = new LockModel(rulesVersion);
+    this.group.replica.version = rulesVersion;
+    // The model subtracts downtime from cluster times, which must stay positive.
+    this.group.replica.time = 1_000_000;
+    this.group.addDowntime(0);
     for (let i = 0; i < 4; i++) this.sessions.push(this.group.openSession());
   }
 
   applyStep([step, ms]: [LockStep, number]): void {
     const { group, model, sessions } = this;
     group.replica.time += ms;
+    if (step.do === 'outage') model.addDowntime(step.ms);
     model.beginEntry(group.replica.index + 1, group.replica.time);
     group.waiterOutcomes.clear();
     switch (step.do) {
@@ -204,6 +211,9 @@ class ServiceAndModel {
         }
         return;
       }
+      case 'outage':
+        group.addDowntime(step.ms);
+        break;
       case 'nothing':
         group.wait(0);
         break;
@@ -272,12 +282,12 @@ describe('lock service under random operations', () => {
     expect(LOCK_EVENT_KINDS).to.deep.equal({ held_too_long: 1, revoked: 2, asked: 3 });
     expect(modeLetter(3)).to.equal('x');
     fc.assert(
-      fc.property(anyTimedSteps, (list) => {
-        const pair = new ServiceAndModel();
+      fc.property(anyTimedSteps, fc.constantFrom(RULES_V9, RULES_V10), (list, rulesVersion) => {
+        const pair = new ServiceAndModel(rulesVersion);
         for (const item of list) pair.applyStep(item);
         pair.expectCleanEnd();
       }),
-      { numRuns: 120 },
+      { numRuns: 200 },
     );
   });
 

@@ -1,29 +1,34 @@
 /** Tests minimum holds, which keep a lock unavailable for a time after its grant, however the hold ends. */
 import { expect } from 'chai';
-import { RULES_V9 } from '../../../../../node/engine/rules.js';
+import { RULES_V9, RULES_V10 } from '../../../../../node/engine/rules.js';
 import { HOLD_ROW, LOCK_ROW, REQUEST_ROW } from '../../../../../node/services/locks/row-formats.js';
 import { LOCK_MODES } from '../../../../../protocol/schema/services/locks.js';
 import { createThreeSessions, type LockSession } from '../../../../support/services/lock-fixture.js';
 
-describe('the minimum hold of a lock', () => {
-  let { group, a, b, c } = createThreeSessions();
-  const minHold = 5000;
+let { group, a, b, c } = createThreeSessions();
+const minHold = 5000;
 
-  beforeEach(() => {
-    ({ group, a, b, c } = createThreeSessions());
-    group.replica.version = RULES_V9;
-  });
+/** Creates a group whose wall-clock timeline is ahead of its cluster time, so that a mix-up of the two shows. */
+function createGroup(rulesVersion: number): void {
+  ({ group, a, b, c } = createThreeSessions());
+  group.replica.version = rulesVersion;
+  group.addDowntime(0);
+  group.addDowntime(1_000_000);
+}
 
-  function expectFreeAfter(ms: number, lock = 'k'): void {
-    const waiter = c.acquire(lock, { wait: 2 * ms });
-    group.wait(ms - 1);
-    expect(waiter.status).to.equal('PENDING');
-    group.wait(1);
-    expect(waiter.token).to.equal(group.replica.index);
-  }
-  const expectFree = () => expect(c.acquire('k').status).to.be.an('array');
-  const lease = (session: LockSession, wait_ms = 0) =>
-    session.run('lease.acquire', ['k', 'id', 1, LOCK_MODES.x, 1000, wait_ms, '', minHold]).status as [number];
+function expectFreeAfter(ms: number, lock = 'k'): void {
+  const waiter = c.acquire(lock, { wait: 2 * ms });
+  group.wait(ms - 1);
+  expect(waiter.status).to.equal('PENDING');
+  group.wait(1);
+  expect(waiter.token).to.equal(group.replica.index);
+}
+const expectFree = () => expect(c.acquire('k').status).to.be.an('array');
+const lease = (session: LockSession, wait_ms = 0) =>
+  session.run('lease.acquire', ['k', 'id', 1, LOCK_MODES.x, 1000, wait_ms, '', minHold]).status as [number];
+
+function testMinHolds(rulesVersion: number): void {
+  beforeEach(() => createGroup(rulesVersion));
 
   const endings: Record<string, () => unknown> = {
     'a release': () => a.release('k'),
@@ -156,8 +161,137 @@ describe('the minimum hold of a lock', () => {
     group.expire(a);
     expectFree();
   });
+}
 
-  it('lengthens only the rows that have one', () => {
+describe('the minimum hold of a lock', () => testMinHolds(RULES_V10));
+
+describe('the minimum hold of a lock under the rules of 0.9.0', () => {
+  testMinHolds(RULES_V9);
+
+  it('does not elapse during an outage', () => {
+    a.acquire('k', { minHold });
+    group.addDowntime(minHold);
+    a.release('k');
+    group.addDowntime(minHold);
+    expectFreeAfter(minHold);
+  });
+
+  it('stays on cluster time after the rules switch if its hold has already ended', () => {
+    a.acquire('k', { minHold });
+    a.release('k');
+    group.replica.version = RULES_V10;
+    group.addDowntime(minHold);
+    expectFreeAfter(minHold);
+  });
+
+  it('moves to the wall-clock timeline if its hold ends after the rules switch', () => {
+    a.acquire('k', { minHold });
+    group.wait(1000);
+    group.replica.version = RULES_V10;
+    a.acquire('k', { minHold: 1 });
+    a.release('k');
+    group.addDowntime(1000);
+    expectFreeAfter(3000);
+  });
+});
+
+describe('the minimum hold of a lock during an outage', () => {
+  beforeEach(() => createGroup(RULES_V10));
+
+  const delayLeft = () => (group.replica.query('lock.find', ['k']) as unknown[]).at(-1);
+
+  const endings: Record<string, () => unknown> = {
+    'a release': () => a.release('k'),
+    'a closed session': () => a.close(),
+    'an expired session': () => group.expire(a),
+    'the end of hold_ms': () => group.wait(1),
+  };
+  for (const [ending, end] of Object.entries(endings))
+    for (const when of ['before', 'after'])
+      it(`elapses ${when} ${ending}`, () => {
+        a.acquire('k', { minHold, hold: 1000 });
+        group.wait(999);
+        if (when === 'before') group.addDowntime(2000);
+        end();
+        if (when === 'after') group.addDowntime(2000);
+        expectFreeAfter(minHold - 2000 - group.replica.time);
+      });
+
+  it('elapses while a lease is held', () => {
+    lease(a);
+    group.addDowntime(2000);
+    expectFreeAfter(3000);
+  });
+
+  it('does not end the hold', () => {
+    a.acquire('k', { minHold, hold: 1000 });
+    group.addDowntime(2 * minHold);
+    expectFreeAfter(1000);
+  });
+
+  it('does not shorten a lock delay, which is then named as the cause', () => {
+    a.acquire('k', { minHold, delay: 1000 });
+    group.expire(a);
+    group.addDowntime(minHold - 500);
+    expect(b.acquire('k').message).to.contain('another 1000 ms (lock delay)');
+    group.addDowntime(minHold);
+    expectFreeAfter(1000);
+  });
+
+  it('admits shared holders after the lock delay of a shared holder', () => {
+    a.acquire('k:s', { minHold, delay: 1000 });
+    group.expire(a);
+    const reader = b.acquire('k:s', { wait: minHold, hold: 1 });
+    group.wait(1000);
+    expect(reader.token).to.equal(group.replica.index);
+    expectFreeAfter(4000);
+  });
+
+  it('lasts until the latest end of several shared holders', () => {
+    a.acquire('k:s', { minHold });
+    b.acquire('k:s', { minHold: 2000 });
+    for (const session of [a, b]) session.release('k');
+    group.addDowntime(3000);
+    expectFreeAfter(2000);
+  });
+
+  it('grants a waiter in the entry that logs the downtime', () => {
+    a.acquire('k', { minHold });
+    a.release('k');
+    const waiter = b.acquire('k', { wait: 1000 });
+    group.addDowntime(minHold);
+    expect(waiter.token).to.equal(group.replica.index);
+  });
+
+  it('has a deadline and a reported remainder that exclude the downtime', () => {
+    a.acquire('k', { minHold });
+    a.release('k');
+    group.addDowntime(2000);
+    expect([group.coordination.machine.deadline(), delayLeft()]).to.deep.equal([3000, 3000]);
+    expect(b.acquire('k').details).to.include({ delay_left_ms: 3000 });
+  });
+
+  for (const jump of [-60_000, 60_000])
+    it(`ignores a reset of the clocks by ${jump} ms`, () => {
+      a.acquire('k', { minHold });
+      a.release('k');
+      group.addDowntime(jump, true);
+      expectFreeAfter(minHold);
+    });
+});
+
+describe('the rows of a minimum hold', () => {
+  it('keep an end on the wall-clock timeline beside one in cluster time', () => {
+    const rows = [
+      [LOCK_ROW, 'k', [7, 0, 0, 20, 1]],
+      [LOCK_ROW, 'k', [7, 9, 3, 20, 1]],
+      [HOLD_ROW, [1, 1, 'k'], [3, 1, 5, 0, false, 0, '', 0, 9, true, 20]],
+    ] as const;
+    for (const [codec, key, row] of rows)
+      expect(codec.pack(codec.unpack(row, key as never) as never)).to.deep.equal(row);
+  });
+
+  it('are longer only if they have a minimum hold', () => {
     const rows = [
       [LOCK_ROW, 'k', [7, 9], [3]],
       [HOLD_ROW, [1, 1, 'k'], [3, 1, 5, 0, false, 0, ''], [0, 9, true]],
