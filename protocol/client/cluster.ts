@@ -36,6 +36,7 @@ import { type ClientSettings, ClusterConnection } from './session/connection.js'
 import { ConnectionMonitor } from './session/connection-monitor.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
 import { ping } from './session/ping.js';
+import type { EndOfCode } from './session/session-keeper.js';
 import type {
   CallOptions,
   CallResponse,
@@ -137,6 +138,16 @@ export class Client implements Cluster {
   findSendBlocker(group: string): ConcordError | undefined {
     const blocker = this.#connection.links.sendBlockerFor(group);
     return blocker && new ConcordError(blocker.code, blocker.message, blocker);
+  }
+
+  /** True from the call of `close` on. Not part of the public `Cluster`. */
+  get isClosing(): boolean {
+    return this.#connection.isClosing;
+  }
+
+  /** Keeps the session beyond `close` for a BullMQ job, without delaying `close`. Not part of the public `Cluster`. */
+  keepSession(): EndOfCode {
+    return this.#connection.sessionKeeper.keep(false);
   }
 
   /** Opens the session before a call needs it. Not part of the public `Cluster`. */

@@ -126,6 +126,10 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     return !this.#uploads.isIdle;
   }
 
+  get isClosing(): boolean {
+    return this.#closing !== undefined;
+  }
+
   /** Registers a service for events. Services are notified in registration order, after the lanes. */
   watch(service: ClientService): void {
     this.links.watch(service);
@@ -391,9 +395,11 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     this.#uploads.abandon('all', started_ms);
     for (const lane of this.#laneByGroup.values()) lane.failCallsUpTo(started_ms);
     for (const query of [...this.queries.inFlight]) if (query.hasEffect) query.abandon('CLOSED');
+    // If the code has ended during the drain, `close` waits for the end of the session.
+    const isAwaited = this.sessionKeeper.isAwaited || !this.sessionKeeper.isKept;
     const wait_ms = Math.min(RUNNING_CODE_WAIT_MS_MAX, this.settings.ttl_ms * RUNNING_CODE_WAIT_TTL_FRACTION);
     return new Promise((resolve) => {
-      this.timers.set(new CallbackTimer(resolve), wait_ms, started_ms);
+      this.timers.set(new CallbackTimer(resolve), isAwaited ? wait_ms : 0, started_ms);
       const endSession = async () => {
         await this.#drain();
         await this.#end();

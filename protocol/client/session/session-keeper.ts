@@ -15,7 +15,8 @@ export type EndOfCode = () => Promise<void>;
 export class SessionKeeper {
   /** Unlike the client's own timers, those of this scheduler always keep the process alive. */
   readonly #scheduler: Scheduler;
-  readonly #runningCode = new Set<EndOfCode>();
+  /** For each piece of code, whether `close` waits for it. */
+  readonly #runningCode = new Map<EndOfCode, boolean>();
   #endSession: (() => Promise<void>) | undefined;
   /** True if the latest command has used up the time for which the process waits for the cluster. */
   #hasTimedOut = false;
@@ -29,12 +30,16 @@ export class SessionKeeper {
     return this.#runningCode.size > 0;
   }
 
-  /** Keeps the session for one piece of running code. */
-  keep(): EndOfCode {
+  get isAwaited(): boolean {
+    return [...this.#runningCode.values()].includes(true);
+  }
+
+  /** Keeps the session for one piece of running code. If `isAwaited`, `close` waits briefly for that code. */
+  keep(isAwaited = true): EndOfCode {
     const onEnded = async () => {
       if (this.#runningCode.delete(onEnded) && !this.isKept) await this.#finish();
     };
-    this.#runningCode.add(onEnded);
+    this.#runningCode.set(onEnded, isAwaited);
     return onEnded;
   }
 

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { ServerProcesses } from '../../../tui/tools/bench/compare/server-processes.js';
-import { HOUR_MS, ScenarioApp } from '../../support/client/bullmq/scenario.js';
+import { HOUR_MS, namesOf, ScenarioApp } from '../../support/client/bullmq/scenario.js';
 import { hasRedis } from '../../support/client/bullmq/servers.js';
 import { describeIf } from '../../support/conditional-tests.js';
 import { ChildProgram } from '../../support/processes/program.js';
@@ -121,6 +121,28 @@ describeIf({ 'redis-server': hasRedis() }, 'a BullMQ script with its own Redis c
     if (!USES_REDIS) await app.reach('c', 'waiting');
     for (const [i, id] of [...'ab'].entries()) await (await app.get(id)).moveToCompleted(1, tokens[i] ?? '', false);
   });
+
+  for (const version of ['bullmq', 'bullmq-oldest'])
+    it(`keeps a running job after close(true), and gives it up after the processor, with ${version}`, async () => {
+      await app.add('a');
+      const source = `
+        const worker = new Worker(name, async () => {
+          await worker.close(true);
+          await Promise.all([queue.close(), connection.quit()]);
+          await new Promise((resolve) => {
+            process.once('SIGUSR2', resolve);
+            console.log('closed');
+          });
+        }, { connection, lockDuration: ${HOUR_MS} });
+        setInterval(() => {}, 1000);`;
+      start(source, version);
+      await program.waitForOutput('closed');
+      await app.add('b');
+      expect(namesOf(await app.completeAll())).to.eql(['b']);
+      program.process.kill('SIGUSR2');
+      // Redis keeps the lock until it expires.
+      if (!USES_REDIS) await app.reach('a', 'waiting');
+    });
 
   if (USES_REDIS) return;
 

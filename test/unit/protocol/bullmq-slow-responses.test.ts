@@ -2,12 +2,14 @@
 import { performance } from 'node:perf_hooks';
 import { expect } from 'chai';
 import type { Connection } from '../../../protocol/client/adapters/bullmq/connection.js';
+import { KeptJobs } from '../../../protocol/client/adapters/bullmq/kept-jobs.js';
 import type { NativeQueue } from '../../../protocol/client/adapters/bullmq/native-queue.js';
 import { Pipelines } from '../../../protocol/client/adapters/bullmq/pipeline.js';
 import type { ClientRegistration } from '../../../protocol/client/adapters/bullmq/registration.js';
 import { Retries } from '../../../protocol/client/adapters/bullmq/retries.js';
 import type { SharedState } from '../../../protocol/client/adapters/bullmq/shared-state.js';
 import { createWorkerMethods } from '../../../protocol/client/adapters/bullmq/worker.js';
+import type { Client } from '../../../protocol/client/cluster.js';
 import { encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf } from '../../../protocol/schema/operations.js';
 import { fromPairs } from '../../../protocol/schema/primitives/named-values.js';
@@ -31,13 +33,22 @@ describe('a BullMQ worker whose cluster responds slowly', () => {
     const queue = stub<NativeQueue>({
       name: '{bull}mail',
       connection,
+      cluster: stub<Client>({ isClosing: false, keepSession: () => async () => {} }),
       shared: stub<SharedState>({ locks: new Map() }),
       pipeline: new Pipelines({ cluster: undefined }).of(connection, '{bull}'),
       command: command as NativeQueue['command'],
       change: async (_, action) => changes.push(action),
     });
     const registration = stub<ClientRegistration>({ publishWorkerId });
-    const methods = createWorkerMethods(queue, {}, stub(), registration, async () => {}, new Retries(connection));
+    const methods = createWorkerMethods(
+      queue,
+      {},
+      stub(),
+      registration,
+      async () => {},
+      new Retries(connection),
+      new KeptJobs(),
+    );
     return { errors, changes, fetchId: async () => (await methods.moveToActive(TOKEN))[1] };
   }
 

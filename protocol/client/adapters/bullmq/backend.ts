@@ -11,6 +11,7 @@ import { ignoring, toBullMQError, unsupported } from './failures.js';
 import { awaitFinish } from './finish-waits.js';
 import { parseNodeKey } from './job-format.js';
 import { createJobMethods } from './jobs.js';
+import { KeptJobs } from './kept-jobs.js';
 import { createBulkMethods, createListingMethods } from './listings.js';
 import { METHOD_RULES, type MethodName, type MethodRule } from './method-table.js';
 import { JobMetrics } from './metrics.js';
@@ -83,6 +84,7 @@ export function createBackend(
   const untilClosed = new Retries(connection);
   const persist = <T>(call: () => Promise<T>) => untilClosed.run(() => connection.run(call, true));
   const clientName = (suffix = '') => `${prefix}:${Buffer.from(name).toString('base64')}${suffix}`;
+  const keptJobs = new KeptJobs();
   const siblings = new Map<string, IQueueBackend>();
   let stream: EventStream | undefined;
   let starting: Promise<unknown> | undefined;
@@ -121,6 +123,7 @@ export function createBackend(
     registration,
     startWorker,
     new Retries(connection),
+    keptJobs,
     fetchesManually,
     () => linkedWorker?.closing !== undefined,
   );
@@ -130,7 +133,11 @@ export function createBackend(
     untilClosed.interrupt();
     await worker.disconnectBlocking();
     if (borrowed !== undefined) return;
-    if (!force) await connection.drain();
+    if (!force) {
+      await connection.drain();
+      // BullMQ has waited for the processors.
+      keptJobs.endAll();
+    }
     await Promise.all([connection.awaitUnlessOutage(metrics.flush()), registration.close()]);
     await connection.close();
   }
@@ -215,6 +222,7 @@ export function createBackend(
     linkWorker(owner: LinkedWorker) {
       linkedWorker = owner;
     },
+    findKeptJob: (token: string) => keptJobs.find(token),
     ownClientIf(isDuplicate: boolean) {
       endsClient = isDuplicate;
     },

@@ -304,6 +304,8 @@ export class Fetcher {
         return await this.#settleAndWait(requests, settlements, tokens.length);
       const argument = this.#toArgument(settlements, { most, token: manualToken });
       const jobs = await this.#queue.command('bullmq.work', argument, undefined, {
+        // Running processors keep a closed client's session, whose end would otherwise return these jobs.
+        runsWhileClosing: most === 0 && settlements.every(([, action]) => action === 'return'),
         onUploaded: () => {
           sent_ms = performance.now();
         },
@@ -320,8 +322,9 @@ export class Fetcher {
       if (isOwn) this.#awaitTakers();
     } catch (error) {
       if (tokens.length > 0) this.#idleWait.onFetched();
-      // One lock or result can fail the whole command, so each job gets a command of its own.
-      if (requests.length > 1 && hasCode(error, ...SETTLEMENT_ERROR_CODES))
+      // One lock or result can fail the whole command, and a closed client accepts only returns, so each job gets a
+      // command of its own.
+      if (requests.length > 1 && hasCode(error, 'CLOSED', ...SETTLEMENT_ERROR_CODES))
         await Promise.all(requests.map((request) => this.#send([request])));
       else for (const { reject } of requests) reject(error);
     }

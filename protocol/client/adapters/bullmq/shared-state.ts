@@ -1,6 +1,7 @@
 /** The state of a backend factory. */
 import type { AddBatcher } from './add-batcher.js';
 import type { BullMQLibrary } from './failures.js';
+import type { KeptJob } from './kept-jobs.js';
 import type { Pipelines } from './pipeline.js';
 import type { SharedClient } from './shared-client.js';
 
@@ -9,6 +10,7 @@ export interface JobLock {
   readonly token: string;
   readonly id: number;
   readonly delivery: number;
+  readonly kept: KeptJob;
 }
 
 /** What all backends of one factory share. */

@@ -1,7 +1,10 @@
 /**
  * Gives each backend its `Worker`. BullMQ makes the same backend call for `getNextJob()` as for a processor, and an
  * application's tokens can look like BullMQ's own, so only the worker knows whether it fetches manually.
+ * After `close(true)`, BullMQ makes no backend call when a processor ends, so the link also reports that.
  */
+import type { KeptJob } from './kept-jobs.js';
+
 export interface LinkedWorker {
   isRunning(): boolean;
   /** Set from the call of `close()` on. */
@@ -9,19 +12,34 @@ export interface LinkedWorker {
 }
 
 interface WorkerInternals extends LinkedWorker {
-  readonly backend?: { linkWorker?(worker: LinkedWorker): void };
+  readonly backend?: { linkWorker?(worker: LinkedWorker): void; findKeptJob?(token: string): KeptJob | undefined };
   createBackend?(...args: unknown[]): unknown;
+  callProcessJob?(job: unknown, token: string, ...rest: unknown[]): unknown;
 }
 
 /** Has no effect on the workers of other backends. */
 export function linkWorkers(Worker: { readonly prototype: LinkedWorker } | undefined): void {
   // An application's tests can replace BullMQ with a mock.
   const prototype: WorkerInternals = Object(Worker?.prototype);
-  const { createBackend } = prototype;
+  const { createBackend, callProcessJob } = prototype;
   if (createBackend === undefined) return;
   prototype.createBackend = function (...args) {
     const result = createBackend.apply(this, args);
     this.backend?.linkWorker?.(this);
     return result;
   };
+  if (callProcessJob === undefined) return;
+  prototype.callProcessJob = function (job, token, ...rest) {
+    const process = () => callProcessJob.call(this, job, token, ...rest);
+    const kept = this.backend?.findKeptJob?.(token);
+    return kept === undefined ? process() : endAfter(process, kept);
+  };
+}
+
+async function endAfter(process: () => unknown, kept: KeptJob): Promise<unknown> {
+  try {
+    return await process();
+  } finally {
+    kept.end();
+  }
 }

@@ -9,6 +9,8 @@ import { fromPairs, toPairs } from '../../../schema/primitives/named-values.js';
 import type { BullMQSettlement, SettlementFields } from '../../../schema/services/queues/bullmq.js';
 import { REFUSALS } from '../../../schema/services/queues/bullmq.js';
 import { type BullMQState, workerIdOf } from '../../../schema/services/queues/bullmq-format.js';
+import { JOB_DELIVERY } from '../../../schema/services/queues/queue-fields.js';
+import type { Client } from '../../cluster.js';
 import { RENEWAL_POLICY, type WaitListeners } from '../../session/calls/call.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
 import { hasCode, isRefusal, rethrowRefusal } from './failures.js';
@@ -16,6 +18,7 @@ import type { Delivered, Fetched } from './fetcher.js';
 import { Fetcher } from './fetcher.js';
 import { decodeSavedState, parseBody, toJobJson, toMs, toReference, toRetention } from './job-format.js';
 import { describeFailedChild, readJob } from './jobs.js';
+import type { KeptJobs } from './kept-jobs.js';
 import type { JobMetrics } from './metrics.js';
 import type { NativeQueue } from './native-queue.js';
 import type { ClientRegistration } from './registration.js';
@@ -58,6 +61,7 @@ export function createWorkerMethods(
   registration: ClientRegistration,
   whenReady: () => Promise<void>,
   retries: Retries,
+  keptJobs: KeptJobs,
   fetchesManually = () => false,
   isClosing = () => false,
 ) {
@@ -79,9 +83,16 @@ export function createWorkerMethods(
   const keyOf = (jobId: string) => `${queue.name}:${jobId}`;
   const isManual = (token: string) => fetchesManually() || workerIdOf(token) === undefined;
 
+  function giveBack(job: Delivered, token: string): Promise<void> {
+    const { id, delivery } = JOB_DELIVERY.toFields(job);
+    return queue.connection.awaitUnlessOutage(
+      fetcher.settle([id, 'return', [['delivery', delivery]]], token, false, false).catch(() => {}),
+    );
+  }
+
   /** Returns nothing if the job is gone, or the worker is paused or closed. Unless it succeeds, the job is returned. */
   async function download(job: Delivered, token: string): Promise<Buffer | null | undefined> {
-    const [id, reference, delivery] = job;
+    const [id, reference] = job;
     const load = (signal = queue.connection.signal) =>
       rereadIfGone(async (isRepeat) => {
         const [stored] = isRepeat
@@ -96,10 +107,7 @@ export function createWorkerMethods(
       return body;
     } finally {
       fetcher.onStartDelayed(0);
-      if (!body)
-        await queue.connection.awaitUnlessOutage(
-          fetcher.settle([id, 'return', [['delivery', delivery]]], token, false, false).catch(() => {}),
-        );
+      if (!body) await giveBack(job, token);
     }
   }
 
@@ -115,7 +123,13 @@ export function createWorkerMethods(
     // A large state is not delivered with its job.
     const saved = decodeSavedState(state === null ? (await readJob(queue, jobId, ['saved']))?.parts[0] : state);
     if (workerId !== undefined) {
-      locks.set(keyOf(jobId), { token, id, delivery });
+      const client = queue.cluster as Partial<Client>;
+      // The session can already be ending, and the job's result could not be stored.
+      if (client.isClosing) {
+        await giveBack(job, token);
+        return [];
+      }
+      locks.set(keyOf(jobId), { token, id, delivery, kept: keptJobs.keep(client, token, lock_ms()) });
       // The next job repeats a failed call, or continues to wait for a slow one.
       publishedId ??= await Promise.race([
         registration.publishWorkerId(workerId).catch(() => undefined),
@@ -160,7 +174,10 @@ export function createWorkerMethods(
     const [job, proof] = held;
     const key = keyOf(jobId);
     const lock = proof.token === undefined && locks.get(key);
-    const forget = () => locks.get(key) === lock && locks.delete(key);
+    const forget = () => {
+      if (lock) lock.kept.end();
+      if (locks.get(key) === lock) locks.delete(key);
+    };
     transferLocks.onSettling(held);
     try {
       const pairs = toPairs<BullMQSettlement[2][number]>(Object.assign({}, proof, fields));
@@ -190,10 +207,24 @@ export function createWorkerMethods(
   /** The previous job has been settled, so a failure must not fail it. */
   const startNext = (job: Fetched | undefined, token: string) => start(job ?? 0, token).catch(() => undefined);
 
-  function extendLock(jobId: string, token: string, duration_ms: number, policy?: WaitListeners): Promise<number> {
+  async function extendLock(
+    jobId: string,
+    token: string,
+    duration_ms: number,
+    policy?: WaitListeners,
+  ): Promise<number> {
     const [job, proof] = prove(jobId, token);
     const fields = { token: token === ANY_TOKEN ? '' : String(token ?? ''), ...proof, value: toMs(duration_ms) };
-    return queue.change(job, 'extend', fields, policy);
+    const kept = proof.token === undefined ? locks.get(keyOf(jobId))?.kept : undefined;
+    try {
+      const count = await queue.change(job, 'extend', fields, policy);
+      if (count > 0) kept?.renew(toVisibility(duration_ms));
+      return count;
+    } catch (error) {
+      // `close(true)` cancels an extension in flight, which can still take effect.
+      if (hasCode(error, 'CANCELLED', 'CLOSED') && !error.definite) kept?.renew(toVisibility(duration_ms));
+      throw error;
+    }
   }
 
   return {

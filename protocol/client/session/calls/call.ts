@@ -63,7 +63,10 @@ export interface CommandPolicy {
   readonly onUploaded?: (() => void) | undefined;
 }
 
-export type WaitListeners = Pick<CommandPolicy, 'onPending' | 'onWakeup' | 'uploadOrder' | 'onUploaded'>;
+export type WaitListeners = Pick<
+  CommandPolicy,
+  'onPending' | 'onWakeup' | 'uploadOrder' | 'onUploaded' | 'runsWhileClosing'
+>;
 
 /** Policy for the extension of a delivery, which must not wait for any upload. */
 export const RENEWAL_POLICY = { uploadOrder: {} } as const;
