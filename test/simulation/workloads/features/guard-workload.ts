@@ -1,7 +1,7 @@
-/** Workload of functions that `withLock()` and `election.run()` guard, and whose clients close while they run. */
+/** Workload of code under `withLock()`, `election.run()` and message groups, whose clients close while it runs. */
 import { decodeEntry } from '../../../../node/engine/log-entries.js';
 import { RULES_V8 } from '../../../../node/engine/rules.js';
-import type { Cluster, Lock, LockContext } from '../../../../protocol/client/types.js';
+import type { Cluster, Lock, LockContext, Task } from '../../../../protocol/client/types.js';
 import { type CallChecker, SLOWEST_CLOCK_RATE } from '../../checkers/call-checker.js';
 import { InvariantViolation } from '../../checkers/invariant-violation.js';
 import { TIMER_EARLY_MS_MAX } from '../../checkers/wall-time-checker.js';
@@ -12,6 +12,10 @@ import type { FeatureContext } from './context.js';
 /** A holder learns of a revocation too late to prevent an overlap, so this lock is exempt from the exclusion checks. */
 const REVOCABLE_LOCK = 'revocable';
 const LOCKS = ['a', 'b', 'c', 'd', REVOCABLE_LOCK] as const;
+const QUEUE_NAME = 'guarded';
+const MESSAGE_GROUPS = ['group 1', 'group 2', 'group 3'] as const;
+/** Outlasts the default `drain_ms`. */
+const LONG_HANDLER_MS = 30_000;
 /** Every holder has this value, as its candidate's value or in its note. */
 const VALUE = 'guarded';
 const NOTE = JSON.stringify(VALUE);
@@ -22,19 +26,23 @@ const FUNCTION_MS_MAX = 120_000;
 const CERTAIN_FRACTION = 0.9;
 const POLL_INTERVAL_MS = 100;
 
-/** One execution of a guarded function. Times are simulated times, in ms. */
+/** One execution of a guarded function or a handler. Times are simulated times, in ms. */
 interface GuardedRun {
   readonly client: Cluster;
   readonly session: number;
   readonly owner: LockContext | undefined;
+  /** The locks, or the message group. */
   readonly names: readonly string[];
-  readonly signal: AbortSignal;
+  /** Undefined for a handler, whose access to its signal decides whether its job is acknowledged. */
+  readonly signal: AbortSignal | undefined;
   /** The earliest time at which `hold_ms` can end the hold. */
   readonly expiresAt: number;
   /** The earliest time at which the minimum hold can end. */
   readonly minHoldEndsAt: number;
-  /** Set if the client began to close before the signal was aborted. */
+  /** Set if the client began to close during the run. */
   closedAt?: number;
+  /** True if the owner has requested a lock after a loss, which releases the lost hold. */
+  hasGivenUp?: boolean;
 }
 
 export class GuardWorkload implements ClientWorkload {
@@ -44,11 +52,10 @@ export class GuardWorkload implements ClientWorkload {
   killClient: (client: Cluster) => void = () => {};
   readonly #context: FeatureContext;
   readonly #ttl_ms: number;
-  /** If true, clients close only at the end, because `MinHoldChecker` takes the lease of a kept lock for a rival. */
   readonly #usesMinHolds: boolean;
   readonly #running = new Set<GuardedRun>();
   readonly #lastMinHoldByLock = new Map<string, GuardedRun>();
-  /** The calls of `withLock()` and `run()` that are in flight, for each live client. */
+  /** The calls of `withLock()`, `run()` and `work()` and the handlers that are in flight, for each live client. */
   readonly #callsByClient = new Map<Cluster, Set<Promise<unknown>>>();
   readonly #closingClients = new Set<string>();
   /** The first violation. The library would catch one that is thrown in a guarded function. */
@@ -70,19 +77,21 @@ export class GuardWorkload implements ClientWorkload {
     const roll = context.dice.fraction();
     if (roll < 0.2) return this.#track(client, this.#withLock(client));
     if (roll < 0.23) return this.#track(client, this.#lead(client, name));
-    if (roll < 0.235 && !this.#usesMinHolds) return this.#closeAndExit(client);
+    if (roll < 0.235) return this.#closeAndExit(client);
     if (roll < 0.26)
       return this.#call(client, 'revoke', (options) =>
         client.command('lock.revoke', [REVOCABLE_LOCK, context.dice.pick([0, 1500])], options),
       );
     if (roll < 0.3) return this.#tryAcquire(client, name);
+    if (roll < 0.32) return this.#track(client, this.#work(client));
+    if (roll < 0.36) return this.#produce(client);
     if (roll < 0.6) return this.probe(client);
     const { value: leader } = await this.#call(client, `leader of ${name}`, (options) =>
       client.election(name).leader(options),
     );
     if (leader === undefined) return;
     if (leader.value !== VALUE) this.#fail(`${leader.clientId} leads ${name} with the value "${leader.value}"`);
-    if (leader.clientId === 'lease') context.recordCoverage('leader whose client has closed');
+    if (this.isClosing(leader.clientId)) context.recordCoverage('leader whose client has closed');
     return;
   }
 
@@ -155,8 +164,7 @@ export class GuardWorkload implements ClientWorkload {
     const { cluster } = this.#context;
     cluster.note(`${client.clientId} closes`);
     if (!this.isClosing(client.clientId))
-      for (const run of this.#running)
-        if (run.client === client && !run.signal.aborted) run.closedAt = cluster.time.now();
+      for (const run of this.#running) if (run.client === client) run.closedAt = cluster.time.now();
     this.#closingClients.add(client.clientId);
     return client.close();
   }
@@ -182,6 +190,24 @@ export class GuardWorkload implements ClientWorkload {
     void this.#context.sleep(this.#context.dice.between(500, 8000), client).then(() => stop.abort());
     const lead = ({ signal }: { signal: AbortSignal }) => this.#execute(this.#createRun(client, [name], signal));
     await client.election(name).run(VALUE, lead, { signal: stop.signal, onError: ignore });
+  }
+
+  #produce(client: Cluster): Promise<unknown> {
+    const group = this.#context.dice.pick(MESSAGE_GROUPS);
+    return this.#call(client, `produce to ${group}`, (options) =>
+      client.queue(QUEUE_NAME).produce(group, { ...options, group }),
+    );
+  }
+
+  async #work(client: Cluster): Promise<void> {
+    const { dice } = this.#context;
+    const handle = async (group: string, task: Task<string>) => {
+      if (dice.happens(0.5)) task.signal.addEventListener('abort', ignore);
+      await this.#track(client, this.#execute(this.#createRun(client, [group], undefined)));
+    };
+    const worker = client.queue<string>(QUEUE_NAME).work(handle, { concurrency: 2, signals: false, onFailure: ignore });
+    await Promise.race([worker, this.#context.sleep(dice.between(500, 8000), client)]);
+    await worker.close();
   }
 
   async #withLock(client: Cluster, outer?: GuardedRun): Promise<void> {
@@ -211,12 +237,18 @@ export class GuardWorkload implements ClientWorkload {
       min_hold_ms,
       ...(outer?.owner && { context: outer.owner }),
     };
+    for (const run of this.#running)
+      run.hasGivenUp ||=
+        run.owner !== undefined &&
+        run.owner === outer?.owner &&
+        !this.isClosing(client.clientId) &&
+        run.signal?.aborted === true;
     await this.#call(client, `withLock ${names} ${JSON.stringify(request)}`, (options) =>
       client.withLock(names.length === 1 ? first : names, guarded, { ...options, ...request, onError: ignore }),
     );
   }
 
-  #createRun(client: Cluster, names: readonly string[], signal: AbortSignal): GuardedRun {
+  #createRun(client: Cluster, names: readonly string[], signal: AbortSignal | undefined): GuardedRun {
     const unlimited = { expiresAt: Number.POSITIVE_INFINITY, minHoldEndsAt: 0 };
     return { client, session: client.session.id, owner: undefined, names, signal, ...unlimited };
   }
@@ -229,32 +261,36 @@ export class GuardWorkload implements ClientWorkload {
     cluster.note(`${client.clientId} enters ${names}`);
     this.#checkEntry(run);
     this.#running.add(run);
-    const canClose = !this.#usesMinHolds;
-    if (canClose && dice.happens(0.05))
-      void context.sleep(dice.between(0, 300), client).then(() => this.#closeAndExit(client));
+    if (dice.happens(0.05)) void context.sleep(dice.between(0, 300), client).then(() => this.#closeAndExit(client));
     const roll = dice.fraction();
-    if (canClose && roll < 0.02) await Promise.race([this.#close(client), this.#closeAndExit(client)]);
+    if (roll < 0.02) await Promise.race([this.#close(client), this.#closeAndExit(client)]);
     else if (lock !== undefined && roll < 0.2) await this.#withLock(client, run);
     else if (lock !== undefined && roll < 0.35)
       await this.#call(client, `convert ${lock.name}`, (options) =>
         lock.convert(lock.mode === 'x' ? 'u' : 'x', { ...options, wait_ms: 500, onError: ignore }),
       );
     await context.sleep(dice.between(0, dice.pick([20, 500, 500, 1.5 * this.#ttl_ms])), client);
+    if (run.signal === undefined && dice.happens(0.02)) await context.sleep(LONG_HANDLER_MS, client);
     this.#running.delete(run);
     cluster.note(`${client.clientId} leaves ${names}`);
-    if (run.closedAt !== undefined) context.recordCoverage('function that ends after close()');
+    if (run.closedAt === undefined || this.#hasExpired(run)) return;
+    const kind = run.signal === undefined ? 'handler' : 'function';
+    context.recordCoverage(`${kind} that ends after close()`);
+    if (cluster.time.now() > run.closedAt + this.#ttl_ms)
+      context.recordCoverage(`${kind} that outlasts close() by a TTL`);
   }
 
   #checkEntry(run: GuardedRun): void {
     const now = this.#context.cluster.time.now();
-    if (run.signal.aborted || now >= run.expiresAt) return;
+    if (run.signal?.aborted || now >= run.expiresAt) return;
     const isRival = (other: GuardedRun) => other.owner === undefined || other.owner !== run.owner;
     for (const name of run.names.filter((candidate) => candidate !== REVOCABLE_LOCK)) {
       const entry = `${run.client.clientId} has entered ${name}`;
       for (const other of this.#running) {
         if (!other.names.includes(name) || !isRival(other) || now >= other.expiresAt) continue;
-        if (!other.signal.aborted) this.#fail(`${entry}, which ${other.client.clientId} still holds`);
-        if (this.#isKept(other)) this.#fail(`${entry} while the function of closed ${other.client.clientId} runs`);
+        if (other.signal?.aborted === false) this.#fail(`${entry}, which ${other.client.clientId} still holds`);
+        if (!other.hasGivenUp && !this.#hasExpired(other) && !this.#hasExpired(run))
+          this.#fail(`${entry} while the code of ${other.client.clientId} runs, whose session has not expired`);
       }
       const earlier = this.#lastMinHoldByLock.get(name);
       if (earlier !== undefined && isRival(earlier)) {
@@ -266,11 +302,9 @@ export class GuardWorkload implements ClientWorkload {
     }
   }
 
-  /** If the client could not reach the cluster when it closed, the TTL counts from the session's last renewal. */
-  #isKept({ closedAt, session }: GuardedRun): boolean {
-    const { time, raftChecker } = this.#context.cluster;
-    if (closedAt === undefined || time.now() >= closedAt + this.#ttl_ms * CERTAIN_FRACTION) return false;
-    return !raftChecker.entries('c').some(({ entry }) => {
+  /** True if the run's client has failed to reach the cluster for a TTL. */
+  #hasExpired({ session }: GuardedRun): boolean {
+    return this.#context.cluster.raftChecker.entries('c').some(({ entry }) => {
       const decoded = decodeEntry(entry);
       return decoded?.kind === 'expire' && decoded.sessions.includes(session);
     });

@@ -175,6 +175,7 @@ const CHECKS_BY_WORKLOAD: Readonly<Record<FeatureName, readonly string[]>> = {
   ],
   guards: [
     'function that ends after close()',
+    'handler that ends after close()',
     'function that outlasts hold_ms',
     'function after a minimum hold',
     'leader whose client has closed',
