@@ -3,7 +3,6 @@ import { Client } from '../../protocol/client/cluster.js';
 import type { Cluster, Lock } from '../../protocol/client/types.js';
 import { ConcordError } from '../../protocol/errors.js';
 import { discountClockDrift } from '../../protocol/platform/clock.js';
-import { ACQUIRE_PARAMS, LOCK_MODES, RELEASE_PARAMS } from '../../protocol/schema/services/locks.js';
 import { findStoredUnicodeForm } from '../commands/runtime/stored-names.js';
 import type { GlobalOptions } from '../config/global-options.js';
 import type { ClusterHandle } from '../connection/cluster-handle.js';
@@ -92,11 +91,6 @@ async function acquireLock(
     const onError = (error: ConcordError) =>
       void standardError().writeLine(escapeHidden(formatRetryNotice(error, Date.now())));
     const lock = await cluster.lock(lockName).acquire({ ...lockOptions, onError, signal: cancellation.signal });
-    // If the session may have expired, the library releases its hold. If the session has in fact survived, that would
-    // free the lock without the lock delay, while the program still runs. This second, reentrant hold prevents that.
-    const locks = [[lockName, LOCK_MODES[mode]] as const];
-    const argument = ACQUIRE_PARAMS.toTuple({ owner: lock.context.owner, locks, note, ...toLockTimes(options) });
-    await cluster.command('lock.acquire', argument, { timeout_ms: timeout });
     return { lock, cluster };
   };
   try {
@@ -147,7 +141,7 @@ async function runUnderLock(
   stopLockEvents();
   // Not awaited, because a stalled terminal must not delay the release.
   if (failure !== null) void stderr.writeLine(failure);
-  const lostError = (await releaseLock({ lock, cluster }, timeout, reportError)) ?? holdError;
+  const lostError = (await releaseLock(lock, timeout, reportError)) ?? holdError;
   if (lostError === null) return code;
   await reportError(lostError);
   return EXIT.failed;
@@ -159,19 +153,14 @@ function abortAfter(controller: AbortController, ms: number): void {
   setTimeout(() => (ms > step_ms ? abortAfter(controller, ms - step_ms) : controller.abort()), step_ms).unref();
 }
 
-/** Releases both holds of the lock. Returns the LOCK_LOST error if the lock had already been lost, and otherwise null. */
+/** Releases the lock. Returns the LOCK_LOST error if the lock had already been lost, and otherwise null. */
 async function releaseLock(
-  { lock, cluster }: AcquiredLock,
+  lock: Lock,
   timeout_ms: number,
   reportError: ErrorReporter['reportError'],
 ): Promise<ConcordError | null> {
-  const argument = RELEASE_PARAMS.toTuple({ owner: lock.context.owner, lock: lock.name });
-  const secondRelease = cluster.command('lock.release', argument, { timeout_ms });
-  // If the lock is lost, the cluster may be unreachable, so the exit does not wait for this release.
-  secondRelease.catch(() => {});
   try {
     await lock.release({ timeout_ms });
-    await secondRelease;
   } catch (error) {
     // After a revoked permission, the release fails with FORBIDDEN.
     if (lock.state === 'lost') return lock.signal.reason;

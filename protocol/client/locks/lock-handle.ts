@@ -74,6 +74,10 @@ export class LockHandle implements Lock, HoldHandle {
     return this.hold.token;
   }
 
+  get delay_ms(): number {
+    return this.hold.delay_ms;
+  }
+
   get fence(): string {
     return formatFence({ lock: this.hold.name, token: this.hold.token });
   }

@@ -1,7 +1,6 @@
 /** A client's lock and semaphore service: creates owners, tracks their holds and dispatches lock events. */
 
 import { ConcordError } from '../../errors.js';
-import { CallbackTimer } from '../../platform/timer-heap.js';
 import { checkFunction, throwInvalid } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { registerListener } from '../session/listeners.js';
@@ -124,15 +123,8 @@ export class LockService implements ClientService {
     this.#listeners.clear();
   }
 
-  /** If the session outlasts `close`, this frees each other hold when the end of the session would have. */
   onDraining(): void {
-    const { sessionKeeper, timers } = this.#connection;
-    if (!sessionKeeper.isKept) return;
-    for (const handle of this.#unkeptHandles ?? []) {
-      const delay_ms = handle instanceof LockHandle ? handle.hold.delay_ms : 0;
-      if (delay_ms === 0) void handle.sendRelease();
-      else timers.set(new CallbackTimer(() => void handle.sendRelease()), delay_ms);
-    }
+    if (this.#connection.sessionKeeper.isKept) this.#sessionHolds.releaseLost(this.#unkeptHandles ?? []);
   }
 
   async #acquireOne(name: string, options?: LockRequestOptions): Promise<Lock> {

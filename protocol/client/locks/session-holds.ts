@@ -1,5 +1,6 @@
 /** Acquires, tracks and releases a session's locks and permits, and marks them lost if the session may have ended. */
 import { ConcordError } from '../../errors.js';
+import { CallbackTimer } from '../../platform/timer-heap.js';
 import type { ArgumentOf, OperationName } from '../../schema/operations.js';
 import { COORDINATION_GROUP } from '../../schema/routing.js';
 import { resolveOptions, timeoutWithWait } from '../session/arguments.js';
@@ -21,6 +22,8 @@ export interface HoldHandle {
   readonly holdState: HoldState;
   /** True while running code relies on the hold, so the client must not release it even if it counts as lost. */
   readonly isGuarding?: boolean;
+  /** The lock delay, for which the hold stays unavailable after the end of its session. */
+  readonly delay_ms?: number;
   /** Registers the handle as held, with both its owner and the session. */
   register(): void;
   unregister(): void;
@@ -46,7 +49,7 @@ export class SessionHolds {
   readonly #connection: ClusterConnection;
   readonly #listener: HoldListener;
   readonly #heldHandles = new Set<HoldHandle>();
-  /** The lost handles whose functions are still running, and whose holds the session can still have. */
+  /** The lost handles whose holds the session can still have. Each is released after its function or its lock delay. */
   readonly keptHandles = new Map<HoldHandle, EndOfCode>();
   readonly #deferredGrants: DeferredGrants;
 
@@ -125,6 +128,7 @@ export class SessionHolds {
     options: CallOptions | undefined,
   ): Promise<void> {
     const { holdState } = handle;
+    if (holdState.state === 'lost') void this.releaseKept(handle);
     holdState.assertHeld();
     holdState.markReleased();
     this.#remove(handle);
@@ -174,14 +178,26 @@ export class SessionHolds {
   }
 
   /**
-   * Marks all holds as lost because the session may have expired. Also releases them before any new request, so that
-   * other clients need not wait for unused locks if the session is still alive. A running function keeps its locks.
+   * Marks all holds as lost because the session may have expired. Also releases them, so that other clients need not
+   * wait for unused locks if the session is still alive. A running function keeps its locks.
    */
   onSessionSuspended(): void {
     const handles = [...this.#heldHandles];
     this.markLost(handles, 'the client could not renew its session in time, so the session may have expired');
-    for (const handle of this.#keepGuarding(handles)) void handle.sendRelease();
+    this.releaseLost(this.#keepGuarding(handles));
     this.#listener.onLost(handles);
+  }
+
+  /** Frees the holds as the end of the session would, which is after their lock delays. */
+  releaseLost(handles: readonly HoldHandle[]): void {
+    const { timers } = this.#connection;
+    for (const handle of handles)
+      if (!handle.delay_ms) void handle.sendRelease();
+      else {
+        const timer = new CallbackTimer(() => void this.releaseKept(handle));
+        timers.set(timer, handle.delay_ms);
+        this.keptHandles.set(handle, async () => timers.clear(timer));
+      }
   }
 
   /** Releases a kept handle. Resolves when the process can exit without leaving the hold or the session behind. */

@@ -298,6 +298,17 @@ describe('the lifetime of a lock', () => {
       expect(await isFree()).to.equal(true);
     });
 
+    it('releases a handle after its lock delay, or when the application releases it', async () => {
+      await cluster.result(holder.lock(name).acquire({ delay_ms: 5 * TTL_MS }));
+      const second = await cluster.result(holder.lock(`${name}b`).acquire({ delay_ms: 5 * TTL_MS }));
+      await stopAllNodes();
+      expect(await cluster.result(codeOf(second.release()))).to.equal('LOCK_LOST');
+      await cluster.advance(100);
+      expect([await isFree(), await isFree(`${name}b`)]).to.deep.equal([false, true]);
+      await cluster.advance(5 * TTL_MS);
+      expect(await isFree()).to.equal(true);
+    });
+
     it('does not let the end of the function release a lock that its owner has acquired again', async () => {
       const context = holder.lockContext();
       const outer = await enter(name, { context, mode: 's' });
