@@ -604,9 +604,7 @@ const LOCK_CLIENT_MUTATIONS: readonly Mutation[] = [
     description:
       'Locks that are reported lost because the session was suspended are not released, so they stay held if the session survives.',
     source: 'consul issue 4902: "Lock already held" after an outage',
-    edits: [
-      { file: SESSION_HOLDS_FILE, before: '    for (const handle of handles) handle.sendRelease();\n', after: '' },
-    ],
+    edits: [{ file: SESSION_HOLDS_FILE, before: '    this.releaseLost(this.#keepGuarding(handles));\n', after: '' }],
     caughtBy: {
       file: 'test/unit/protocol/client/locks/client-locks-lost.test.ts',
       title: 'releases the lost lock before acquiring a new lock, if the session has survived',
