@@ -29,11 +29,11 @@ export interface LockRecord {
   /** Cluster time in ms before which the lock is not granted, or 0. Stays in effect until `advance` clears it. */
   blockedUntil: number;
   /**
-   * If the delay is the rest of a minimum hold, the mode of that hold: only conflicting modes wait. Otherwise 0. Set only
-   * before `RULES_V10`. Such a delay stays on cluster time afterwards, because it can include a lock delay.
+   * If the delay is the rest of a minimum hold, the mode of that hold: only conflicting modes wait. Otherwise 0. Set
+   * only before `RULES_V10`. Such a delay stays on cluster time afterwards, because it can include a lock delay.
    */
   minHoldMode: Mode | 0;
-  /** From `RULES_V10` on: what remains of the minimum holds of ended holds. Stays in effect until `advance` clears it. */
+  /** From `RULES_V10` on: the rest of the minimum holds of ended holds. Stays in effect until `advance` clears it. */
   minHoldRest: MinHoldRest | undefined;
   /** True if the wait queue must be rechecked before the current log entry is finished. */
   needsServing: boolean;
@@ -51,7 +51,7 @@ export interface MinHoldRest {
 
 /**
  * When a hold's minimum hold ends, in ms: in cluster time if it was granted before `RULES_V10`, and otherwise on the
- * wall-clock timeline. The unused clock has 0. A hold that was acquired under both rules has both, and the later counts.
+ * wall-clock timeline. The unused clock has 0. A hold acquired under both rules has both, and the later counts.
  */
 export type MinHoldEnd = Pick<Instant, 'time' | 'date'>;
 
