@@ -108,7 +108,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     if (min_hold_ms > 0) compatibility.checkOption(MIN_HOLD);
     const { owner } = this;
     const note = checkNote(options.note ?? '');
-    this.#releaseKept(locks.map(([name]) => name));
+    if (this.#sessionHolds.keptHandles.size > 0) this.#releaseKept(locks.map(([name]) => name));
     const buildArgument = () =>
       ACQUIRE_PARAMS.toTuple({
         owner,
@@ -139,11 +139,16 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     }
   }
 
-  /** The cluster would count a new request as a reentry of the lost hold, whose late release could then end it. */
+  /**
+   * The cluster would count a new request as a reentry of the lost hold, whose late release could then end it.
+   * @throws ConcordError LOCK_LOST if a running function keeps the lost hold
+   */
   #releaseKept(names: readonly string[]): void {
-    for (const handle of this.#sessionHolds.keptHandles.keys())
-      if (handle instanceof LockHandle && handle.context === this && names.includes(handle.name))
-        void this.#sessionHolds.releaseKept(handle);
+    const kept = [...this.#sessionHolds.keptHandles.keys()].filter(
+      (handle) => handle instanceof LockHandle && handle.context === this && names.includes(handle.name),
+    );
+    kept.find(({ isGuarding }) => isGuarding)?.holdState.assertHeld();
+    for (const handle of kept) void this.#sessionHolds.releaseKept(handle);
   }
 
   release(handle: LockHandle, options: CallOptions | undefined): Promise<void> {

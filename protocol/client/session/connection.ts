@@ -29,6 +29,7 @@ import { Compatibility } from './compatibility.js';
 import { IterationEnd } from './lanes/iteration-end.js';
 import { Lane } from './lanes/lane.js';
 import { type Wait, WaitVerifier } from './lanes/wait-verifier.js';
+import { Latch } from './latch.js';
 import { LongRunningCalls } from './long-running-calls.js';
 import { Session, type SessionSettings, type SessionWatcher } from './session.js';
 import { DRAIN_TIMEOUT_MS, SessionKeeper } from './session-keeper.js';
@@ -99,7 +100,9 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   readonly #services: ClientService[] = [];
   readonly #defaultOptions: ResolvedOptions;
   #connecting: { resolve(): void; reject(error: ConcordError): void } | undefined;
-  #closing: Promise<void> | undefined;
+  #closed: Latch | undefined;
+  /** True once the services have sent their final commands in `close`. */
+  #isClosing = false;
   /** True once `close` has stopped accepting all commands, including acks. */
   #isClosed = false;
 
@@ -127,7 +130,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
   }
 
   get isClosing(): boolean {
-    return this.#closing !== undefined;
+    return this.#isClosing;
   }
 
   /** Registers a service for events. Services are notified in registration order, after the lanes. */
@@ -220,7 +223,8 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
         }) as Promise<T>;
       return this.lane(destination.group).submit(spec, resolved) as Promise<T>;
     });
-    const isLastCommand = this.#closing !== undefined && policy?.mustRun && this.sessionKeeper.isKept;
+    // An extension is background work, which must not keep the process alive.
+    const isLastCommand = this.#isClosing && this.sessionKeeper.isKept && name !== 'queue.extend';
     return isLastCommand ? this.sessionKeeper.awaitCommand(command) : command;
   }
 
@@ -266,7 +270,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
 
   /** Validates a call's options, and that the client is open (or closing, if `isAck`). @throws ConcordError */
   checkCall(options: CallOptions | null | undefined, isAck = false): ResolvedOptions {
-    if (this.#isClosed || (this.#closing !== undefined && !isAck))
+    if (this.#isClosed || (this.#isClosing && !isAck))
       throw new ConcordError('CLOSED', 'the client is closed', { definite: true });
     if (options === undefined || options === null) return this.#defaultOptions;
     const resolved = resolveOptions(options, this.settings.timeout_ms);
@@ -301,8 +305,12 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
    * keeps the session, that last step follows in the background when the code has ended.
    */
   close(): Promise<void> {
-    this.#closing ??= this.#close();
-    return this.#closing;
+    if (this.#closed === undefined) {
+      // Set first, because the abort listeners of handlers run during `#close`, and can call this method again.
+      this.#closed = new Latch();
+      this.#close().then(this.#closed.resolve, this.#closed.reject);
+    }
+    return this.#closed.promise;
   }
 
   abandonAll(message: string): void {
@@ -381,6 +389,7 @@ export class ClusterConnection implements LinksWatcher, SessionWatcher {
     for (const query of [...this.queries.inFlight]) if (query.isPlainRead) query.abandon('CLOSED');
     this.subscriptions.abandonAll();
     for (const service of this.#services) service.onDraining?.();
+    this.#isClosing = true;
     const { isKept } = this.sessionKeeper;
     const started_ms = this.timers.now();
     await this.#drain();

@@ -98,7 +98,7 @@ export class NodeObservers implements ClientService {
 
   onClosed(): void {
     this.#listeners.clear();
-    this.#updateSubscriptions();
+    if (this.#connection.sessionKeeper.isKept) this.#updateSubscriptions();
   }
 
   /** Requests the shortest update interval of any listener from all nodes, if that interval has changed. */

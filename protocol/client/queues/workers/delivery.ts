@@ -514,7 +514,7 @@ export class Delivery<Job> implements Message<Job> {
 
   #sendAck(result: Buffer | null, jobs: AddressedJob[], options: CallOptions): Promise<{ readonly late: boolean }> {
     // The cluster can reject the follow-up messages. The application must then settle the message again.
-    const policy = jobs.length > 0 ? {} : ACK_POLICY;
+    const policy = jobs.length > 0 ? { runsWhileClosing: true } : ACK_POLICY;
     return this.#send(settlements.ack([this.#deliveryKey], result, jobs), options, policy, ({ statuses: [status] }) => {
       const failure = toAckError(this.target.name, this.#deliveryKey, status);
       if (failure !== undefined) throw failure;

@@ -63,7 +63,7 @@ export class QueueWorker<Job> implements ControlledWorker {
   readonly #retrier: Retrier;
   readonly #removalPoller: RemovalPoller<Job>;
   readonly #drainTimer = new CallbackTimer(() => this.#onDrainTimeout());
-  readonly #requeueTimer = new CallbackTimer(() => this.#requeueRunning());
+  readonly #requeueTimer = new CallbackTimer(() => void this.#requeueRunning());
   readonly #waitingHandlers: WaitingHandlers;
   readonly #ready = new Latch();
   readonly #ended = new Latch();
@@ -213,7 +213,10 @@ export class QueueWorker<Job> implements ControlledWorker {
   }
 
   async close(options?: WorkerCloseOptions): Promise<WorkProgress> {
-    this.stop(checkDrain(QUEUE_OPTION_NAMES.closeWorker.check(options)?.drain_ms));
+    const drain_ms = checkDrain(QUEUE_OPTION_NAMES.closeWorker.check(options)?.drain_ms);
+    this.stop(drain_ms);
+    // The timers of a closed client would let the process exit before the requeue.
+    if (this.#hasEnded && drain_ms === 0) await this.#requeueRunning();
     await this.#waitingHandlers.waitFor(this.#ended.promise);
     return this.progress;
   }
@@ -514,7 +517,7 @@ export class QueueWorker<Job> implements ControlledWorker {
   #onSettled(task: WorkerTask<Job>): void {
     if (task.finalState === 'done') this.#doneCount++;
     else if (task.isSleeping) task.abort(cancelledError('the job sleeps, and continues in a later delivery'));
-    else if (!task.isThrottled) this.#failedCount++;
+    else if (!task.isThrottled && task.endKeeping === undefined) this.#failedCount++;
     // The handler continued after its signal was aborted, and another worker may run the same job again.
     if (task.finalState === 'lost')
       this.#reportFailure({ error: task.signal.reason ?? new ConcordError('STALE_RECEIPT'), task });
@@ -547,18 +550,17 @@ export class QueueWorker<Job> implements ControlledWorker {
   /** Pending acks are not affected. */
   #onDrainTimeout(): void {
     for (const task of this.#inFlightTasks) if (!this.#running.has(task)) task.abort(shutdownError());
-    if (this.#context.connection.timers.now() >= this.#requeueAt_ms) this.#requeueRunning();
+    if (this.#context.connection.timers.now() >= this.#requeueAt_ms) void this.#requeueRunning();
     else this.#keepRunning(shutdownError());
     this.#isDrainOver = true;
     this.#advance();
   }
 
-  #requeueRunning(): void {
+  #requeueRunning(): Promise<unknown> {
     this.#keepRunning(shutdownError());
-    for (const task of this.#running) {
-      task.stopExtending();
-      if (!task.isSettleRequested) void this.#release(task).then(task.endKeeping);
-    }
+    const unsettled = [...this.#running].filter(({ isSettleRequested }) => !isSettleRequested);
+    for (const task of this.#running) task.stopExtending();
+    return Promise.all(unsettled.map((task) => this.#release(task).then(task.endKeeping)));
   }
 
   #release(task: WorkerTask<Job>): Promise<void> {

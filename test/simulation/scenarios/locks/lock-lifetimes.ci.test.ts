@@ -196,6 +196,14 @@ describe('the lifetime of a lock', () => {
       expect(await isFree()).to.equal(true);
     });
 
+    it('keeps the lock of a function whose nested call fails', async () => {
+      const context = holder.lockContext();
+      await enter(name, { context });
+      await cluster.result(holder.close());
+      const code = await cluster.result(codeOf(holder.withLock(name, () => {}, { context })));
+      expect([code, await isFree()]).to.deep.equal(['LOCK_LOST', false]);
+    });
+
     it('keeps a reentered lock until the outer function ends', async () => {
       const context = holder.lockContext();
       const [outer, inner] = [await enter(name, { context }), await enter(name, { context })];
@@ -309,14 +317,23 @@ describe('the lifetime of a lock', () => {
       expect(await isFree()).to.equal(true);
     });
 
-    it('does not let the end of the function release a lock that its owner has acquired again', async () => {
+    it('does not let the lock delay of a lost handle release a lock that its owner has acquired again', async () => {
       const context = holder.lockContext();
-      const outer = await enter(name, { context, mode: 's' });
+      await cluster.result(context.acquire(name, { delay_ms: 3 * TTL_MS }));
       await stopAllNodes();
       const again = await enter(name, { context });
-      await outer.finish();
-      await cluster.advance(100);
-      expect([await isFree(), await again.finish(), await isFree()]).to.deep.equal([false, 'ok', true]);
+      expect([await again.finish(), await isFree()]).to.deep.equal(['ok', true]);
+      await enter(name, { context });
+      await cluster.advance(3 * TTL_MS);
+      expect(await isFree()).to.equal(false);
+    });
+
+    it('fails a nested call of the function, which keeps its lock', async () => {
+      const context = holder.lockContext();
+      await enter(name, { context });
+      await stopAllNodes();
+      const code = await cluster.result(codeOf(holder.withLock(name, () => {}, { context })));
+      expect([code, await isFree()]).to.deep.equal(['LOCK_LOST', false]);
     });
   });
 

@@ -70,6 +70,10 @@ describe('a handler that outlasts a shutdown', () => {
       last: (task) => task.signal && task.ack(),
       next: ['ship 0'],
     },
+    'lets the handler acknowledge the job with a follow-up job': {
+      last: (task) => task.ack({ produce: [{ queue: task.queue, body: 'bill', group: 'customer' }] }),
+      next: ['ship 0', 'bill 0'],
+    },
   };
   const shutdowns: Record<string, (worker: { close(): Promise<unknown> }) => Promise<unknown>> = {
     'cluster.close()': (worker) => Promise.all([holder.close(), worker]),
@@ -109,6 +113,35 @@ describe('a handler that outlasts a shutdown', () => {
     expect(taken).to.deep.equal([]);
     await cluster.advance(DEFAULT_DRAIN_MS);
     expect(taken).to.deep.equal(['charge 0', 'ship 0']);
+  });
+
+  it('loses its job without a failure at a drain_ms of 0 after cluster.close(), before the process exits', async () => {
+    const { worker } = await startCharge(() => {});
+    await cluster.result(holder.close());
+    await cluster.result(worker.close({ drain_ms: 0 }).then(() => cluster.killClient(holder.clientId)));
+    await cluster.advance(1000);
+    expect(taken).to.deep.equal(['charge 0', 'ship 0']);
+  });
+
+  it('does not count as failed if it returns after drain_ms has requeued its job', async () => {
+    const { worker, finish } = await startCharge(() => {});
+    await cluster.result(worker.close({ drain_ms: 0 }));
+    await finish();
+    expect(worker.progress).to.deep.equal({ running: 0, done: 0, failed: 0 });
+  });
+
+  it('can close the client again from the listener of its signal', async () => {
+    const [started, closings] = [new Latch(), [] as Promise<void>[]];
+    await cluster.result(Promise.all([other.queue(name).produce('charge'), holder.lock(name).acquire()]));
+    const handler = (_job: unknown, { signal }: Task<unknown>) => {
+      signal.addEventListener('abort', () => closings.push(holder.close()));
+      started.resolve();
+      return new Latch().promise;
+    };
+    void holder.queue(name).work(handler, { signals: false });
+    await cluster.result(started.promise);
+    await cluster.result(Promise.all([holder.close(), ...closings]));
+    expect([closings.length, await cluster.result(other.lock(name).holders())]).to.deep.equal([1, []]);
   });
 
   it('fails at limit_ms', async () => {

@@ -41,8 +41,6 @@ interface GuardedRun {
   readonly minHoldEndsAt: number;
   /** Set if the client began to close during the run. */
   closedAt?: number;
-  /** True if the owner has requested a lock after a loss, which releases the lost hold. */
-  hasGivenUp?: boolean;
 }
 
 export class GuardWorkload implements ClientWorkload {
@@ -237,12 +235,6 @@ export class GuardWorkload implements ClientWorkload {
       min_hold_ms,
       ...(outer?.owner && { context: outer.owner }),
     };
-    for (const run of this.#running)
-      run.hasGivenUp ||=
-        run.owner !== undefined &&
-        run.owner === outer?.owner &&
-        !this.isClosing(client.clientId) &&
-        run.signal?.aborted === true;
     await this.#call(client, `withLock ${names} ${JSON.stringify(request)}`, (options) =>
       client.withLock(names.length === 1 ? first : names, guarded, { ...options, ...request, onError: ignore }),
     );
@@ -289,7 +281,7 @@ export class GuardWorkload implements ClientWorkload {
       for (const other of this.#running) {
         if (!other.names.includes(name) || !isRival(other) || now >= other.expiresAt) continue;
         if (other.signal?.aborted === false) this.#fail(`${entry}, which ${other.client.clientId} still holds`);
-        if (!other.hasGivenUp && !this.#hasExpired(other) && !this.#hasExpired(run))
+        if (!this.#hasExpired(other) && !this.#hasExpired(run))
           this.#fail(`${entry} while the code of ${other.client.clientId} runs, whose session has not expired`);
       }
       const earlier = this.#lastMinHoldByLock.get(name);
