@@ -1,9 +1,9 @@
 /** An accepted connection. The server counts it immediately, but gets its data only after the TLS handshake. */
 import type net from 'node:net';
 import type tls from 'node:tls';
+import { DeferredSocket } from '../platform/deferred-socket.js';
 import type { SocketHandlers } from '../platform/env.js';
 import { forwardSocketEvents, wrapSocket } from '../platform/real-env.js';
-import { DeferredSocket } from './deferred-socket.js';
 
 export class AcceptedSocket extends DeferredSocket {
   /** True if the other end presented a node certificate of this cluster. Set before the first event. */

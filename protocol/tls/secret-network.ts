@@ -3,6 +3,7 @@ import { createHash, X509Certificate } from 'node:crypto';
 import tls from 'node:tls';
 import { ConcordError } from '../errors.js';
 import { isAddress } from '../platform/address.js';
+import { DeferredSocket } from '../platform/deferred-socket.js';
 import type { ClientIdentity, Network, Socket, SocketHandlers, TrustSettings } from '../platform/env.js';
 import {
   connectOptionsFor,
@@ -13,7 +14,6 @@ import {
 } from '../platform/real-env.js';
 import { type SecretSource, SecretStore } from '../secrets/secret-store.js';
 import { buildTrustOptions, type TrustOptions } from './chain.js';
-import { DeferredSocket } from './deferred-socket.js';
 import { anchorPem, createDialer } from './dialer.js';
 import { clarifyTlsError } from './network.js';
 

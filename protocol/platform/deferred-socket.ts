@@ -1,5 +1,5 @@
 /** A socket that can be used before its connection is open. Writes and other calls are buffered until then. */
-import type { Socket } from '../platform/env.js';
+import type { Socket } from './env.js';
 
 export class DeferredSocket implements Socket {
   readonly remote: string;
