@@ -20,11 +20,6 @@ process.setSourceMapsEnabled(true);
 isolateEnvironment(process.env);
 process.umask(0o022);
 
-// Fail the test if the library, the CLI or a test passes an option that a call ignores.
-process.on('warning', (warning: NodeJS.ErrnoException) => {
-  if (warning.code === 'CONCORD_UNKNOWN_OPTION') collectedErrors.add(warning);
-});
-
 function throwCollectedError(): void {
   const [first] = collectedErrors;
   if (collectedErrors.size === 0) return;

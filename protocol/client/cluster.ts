@@ -35,6 +35,7 @@ import { fullResponse } from './session/calls/results.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { ConnectionMonitor } from './session/connection-monitor.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
+import { withoutSignal } from './session/option-names.js';
 import { ping } from './session/ping.js';
 import type { EndOfCode } from './session/session-keeper.js';
 import type {
@@ -357,10 +358,11 @@ export class Client implements Cluster {
     return this.#observers.add(listener, checkInterval(CLUSTER_OPTIONS.observe.check(options)?.interval_ms));
   }
 
-  close(unused?: unknown): Promise<void> {
-    // As the listener of a signal, this method receives the signal's name.
-    if (typeof unused !== 'string') CLUSTER_OPTIONS.close.checkSurplusArgument(unused);
-    return this.#connection.close();
+  close(...unused: unknown[]): Promise<void> {
+    return tryAsync(() => {
+      CLUSTER_OPTIONS.close.checkSurplusArgument(...withoutSignal(unused));
+      return this.#connection.close();
+    });
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -27,6 +27,7 @@ const CONNECT_ALIASES = {
   connection: 'nodes',
   node: 'nodes',
   password: 'secret',
+  keyPrefix: 'a prefix in each key and name, or a separate cluster',
   connectionName: 'clientId',
   connectTimeout: 'timeout_ms',
   tracer: 'telemetry',

@@ -46,6 +46,7 @@ const SET_ALIASES = {
   ...EXPIRY_ALIASES,
   ...CONDITION_ALIASES,
   ifNotExists: 'ifVersion: 0',
+  overwrite: 'ifVersion: 0',
   NX: 'ifVersion: 0',
   XX: 'ifVersion',
   KEEPTTL: 'update()',
@@ -75,10 +76,7 @@ export const CACHE_OPTIONS = {
   register: new OptionNames('cache.register', REGISTER_KEYS, REGISTER_ALIASES),
   registration: callOptionNames('a key registration', { ...REGISTER_ALIASES, ifVersion: 'register() with ifVersion' }),
   watch: new OptionNames('cache.watch', WATCH_KEYS, { prefix: 'watchPrefix()', recursive: 'watchPrefix()' }),
-  delete: new OptionNames('cache.delete', DELETE_KEYS, CONDITION_ALIASES).refusing(
-    Object.keys(LIST_KEYS),
-    'keys() to select the keys',
-  ),
+  delete: new OptionNames('cache.delete', DELETE_KEYS, CONDITION_ALIASES).narrowedBy('keys() to select the keys'),
   keys: new OptionNames('cache.keys', LIST_KEYS, {
     match: 'the prefix, which is the first argument',
     prefix: 'the first argument',

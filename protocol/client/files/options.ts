@@ -19,6 +19,7 @@ const CREATE_ALIASES = {
   ...CONDITION_ALIASES,
   create: 'ifVersion: 0',
   overwrite: 'ifVersion: 0',
+  ifNoneMatch: 'ifVersion: 0',
   ifNotExists: 'ifVersion: 0',
 };
 
@@ -33,8 +34,7 @@ export const FILE_OPTIONS = {
   get: new OptionNames('files.get', { version: true, start: true, end: true, ...TRANSFER_KEYS }),
   stat: new OptionNames('files.stat', { version: true, ...CALL_KEYS }),
   list: new OptionNames('files.list', { after: true, removed: true, ...CALL_KEYS }),
-  remove: new OptionNames('files.remove', { purge: true, ...CONDITIONAL_KEYS }, CONDITION_ALIASES).refusing(
-    [],
+  remove: new OptionNames('files.remove', { purge: true, ...CONDITIONAL_KEYS }, CONDITION_ALIASES).narrowedBy(
     'list() to select the files',
   ),
   move: new OptionNames(

@@ -39,6 +39,8 @@ const PRODUCE_ALIASES = {
   replace: 'onDuplicate',
   dedupe: 'dedup',
   dedupId: 'dedup',
+  idempotencyKey: 'dedup',
+  runAt: 'delay_ms',
   groupId: 'group',
   metadata: 'headers',
   telemetry: 'connect({ telemetry })',
@@ -164,7 +166,6 @@ const LISTING_ALIASES = {
   desc: 'reverse',
 };
 const PEEK_KEYS: KeysOf<PeekOptions> = { state: true, ...DEAD_OPTION_KEYS };
-/** Filters that `purge` must reject, because ignoring one would remove more messages than the caller intended. */
 const PURGE_ALIASES = {
   ...STATE_ALIASES,
   ...Object.fromEntries(
@@ -212,26 +213,6 @@ const pauseAliases = (option: string) =>
   Object.fromEntries(['pause', 'for', 'delay', 'duration', 'retryAfter', 'expireTime'].map((name) => [name, option]));
 
 const PURGE_KEYS = { state: true, older_than_ms: true, ...CALL_KEYS } as const;
-const { onError: _onError, ...EVENT_FILTER_KEYS } = LISTEN_KEYS;
-/** Every option by which some call describes or selects jobs. */
-const SELECTOR_KEYS = { ...PRODUCE_KEYS, ...PEEK_KEYS, ...PURGE_KEYS, ...JOB_CHANGE_KEYS, ...EVENT_FILTER_KEYS };
-const SELECTORS = Object.keys(SELECTOR_KEYS).filter((key) => !(key in CALL_KEYS));
-/** The selectors, and their names in other libraries. */
-const JOB_FILTERS = [
-  ...SELECTORS,
-  ...[
-    FLOW_JOB_KEYS,
-    FLOW_JOB_ALIASES,
-    LISTING_ALIASES,
-    LISTEN_ALIASES,
-    PURGE_ALIASES,
-    REDRIVE_ALIASES,
-    QUEUES_ALIASES,
-  ].flatMap(Object.keys),
-];
-/** Settings often come from a larger configuration, in which a name or a duration selects no jobs. */
-const SETTING_SCOPES = [...SELECTORS.filter((key) => !key.endsWith('_ms')), ...Object.keys(GROUP_ALIASES)];
-
 const OWN_QUEUE = 'a separate queue, because a setting applies to all jobs, message groups and partitions of its queue';
 const BY_GROUP = 'a message group, or a separate queue';
 
@@ -265,39 +246,34 @@ export const QUEUE_OPTION_NAMES = {
   counts: new OptionNames('queue.counts', { priority: true, ...CALL_KEYS }),
   peek: new OptionNames('queue.peek', PEEK_KEYS, { ...STATE_ALIASES, ...LISTING_ALIASES }),
   dead: new OptionNames('queue.dead', DEAD_OPTION_KEYS, LISTING_ALIASES),
-  redrive: new OptionNames('queue.redrive', { n: true, ...CALL_KEYS }, REDRIVE_ALIASES).refusing(
-    JOB_FILTERS,
+  redrive: new OptionNames('queue.redrive', { n: true, ...CALL_KEYS }, REDRIVE_ALIASES).narrowedBy(
     'dead() and retry(id)',
   ),
-  purge: new OptionNames('queue.purge', PURGE_KEYS, PURGE_ALIASES).refusing(JOB_FILTERS, 'peek() and cancel(id)'),
+  purge: new OptionNames('queue.purge', PURGE_KEYS, PURGE_ALIASES).narrowedBy('peek() and cancel(id)'),
   remove: new OptionNames('queue.remove', JOB_CHANGE_KEYS),
   get: callOptionNames('queue.get'),
   why: callOptionNames('queue.why'),
   retry: new OptionNames('queue.retry', JOB_CHANGE_KEYS, { flow: 'retryFlow(id)' }),
-  retryFlow: callOptionNames('queue.retryFlow').refusing(JOB_FILTERS, 'children() and retry(id)'),
-  cancelFlow: callOptionNames('queue.cancelFlow').refusing(JOB_FILTERS, 'children() and cancel(id)'),
-  delete: callOptionNames('queue.delete').refusing(JOB_FILTERS, 'purge({ state }) or cancel(id)'),
+  retryFlow: callOptionNames('queue.retryFlow').narrowedBy('children() and retry(id)'),
+  cancelFlow: callOptionNames('queue.cancelFlow').narrowedBy('children() and cancel(id)'),
+  delete: callOptionNames('queue.delete').narrowedBy('purge({ state }) or cancel(id)'),
   promote: callOptionNames('queue.promote', { delay: RESCHEDULE_CALL, delay_ms: RESCHEDULE_CALL }),
   reschedule: new OptionNames('queue.reschedule', { delay_ms: true, ...CALL_KEYS }, { startAfter: 'delay_ms' }),
   cancel: new OptionNames('queue.cancel', JOB_CHANGE_KEYS, { flow: 'cancelFlow(id)' }),
   completed: new OptionNames('queue.completed', DEAD_OPTION_KEYS, LISTING_ALIASES),
   queues: new OptionNames('cluster.queues', { match: true, ...CALL_KEYS }, QUEUES_ALIASES),
-  pause: new OptionNames('queue.pause', PAUSE_KEYS, { ...pauseAliases('for_ms'), ...GROUP_ALIASES }).refusing(
-    JOB_FILTERS,
+  pause: new OptionNames('queue.pause', PAUSE_KEYS, { ...pauseAliases('for_ms'), ...GROUP_ALIASES }).narrowedBy(
     BY_GROUP,
   ),
-  resume: new OptionNames('queue.resume', GROUP_KEYS, GROUP_ALIASES).refusing(JOB_FILTERS, BY_GROUP),
+  resume: new OptionNames('queue.resume', GROUP_KEYS, GROUP_ALIASES).narrowedBy(BY_GROUP),
   throttling: new OptionNames('queue.throttling', GROUP_KEYS, GROUP_ALIASES),
   partition: callOptionNames('queue.partition'),
   throttle: new OptionNames('message.throttle', THROTTLE_KEYS, {
     ...pauseAliases('pause_ms'),
     group: "scope: 'group'",
-  }).refusing(JOB_FILTERS, BY_GROUP),
-  settingsChange: new OptionNames('queue.settings', SETTINGS_KEYS, SETTINGS_ALIASES).refusing(
-    SETTING_SCOPES,
-    OWN_QUEUE,
-  ),
-  settings: callOptionNames('the second argument of queue.settings').refusing(SETTING_SCOPES, OWN_QUEUE),
+  }).narrowedBy(BY_GROUP),
+  settingsChange: new OptionNames('queue.settings', SETTINGS_KEYS, SETTINGS_ALIASES).narrowedBy(OWN_QUEUE),
+  settings: callOptionNames('the second argument of queue.settings').narrowedBy(OWN_QUEUE),
   ack: new OptionNames('message.ack', ACK_KEYS, { returnValue: 'result' }),
   followUp: new OptionNames('a message produced by ack', FOLLOW_UP_KEYS, {
     data: 'body',

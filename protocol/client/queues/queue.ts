@@ -133,11 +133,10 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     this.#connection = queues.connection;
   }
 
-  readonly enqueue = (value: Job, rawOptions?: CallOptions, unused?: unknown): Promise<number> =>
+  readonly enqueue = (value: Job, rawOptions?: CallOptions, ...surplus: unknown[]): Promise<number> =>
     tryAsync(() => {
       const [target, body] = [this.#destination(), encodeValue(value)];
-      const options = QUEUE_OPTION_NAMES.enqueue.checkForJob(value, rawOptions);
-      if (unused !== undefined) QUEUE_OPTION_NAMES.enqueue.checkSurplusArgument(unused);
+      const options = QUEUE_OPTION_NAMES.enqueue.checkForJob(value, rawOptions, surplus);
       if (this.#connection.settings.telemetry === undefined)
         return this.#queues.enqueueBatcher.add(target, body, options);
       return produceJobs(this.#connection, target, [[body, []]], options).then(([produced]) => produced?.id ?? 0);
@@ -188,11 +187,10 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   readonly produceMany = async (
     bodies: Iterable<Job>,
     rawOptions?: ProduceManyOptions<Job>,
-    unused?: unknown,
+    ...surplus: unknown[]
   ): Promise<ProduceResult[]> => {
     const all = listBodies(bodies);
-    QUEUE_OPTION_NAMES.produceMany.checkSurplusArgument(unused);
-    const options = checkOptions(QUEUE_OPTION_NAMES.produceMany.check(rawOptions));
+    const options = checkOptions(QUEUE_OPTION_NAMES.produceMany.check(rawOptions, surplus));
     if (options.dedup !== undefined) checkFunction('`dedup` of produceMany()', options.dedup);
     if (all.length === 0) return [];
     checkMessageCount('the number of messages in one produceMany() call', all.length);
@@ -265,8 +263,7 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     );
 
   readonly listen = async (listener: (event: JobEvent) => void, rawOptions?: EventSelection): Promise<() => void> => {
-    const options = typeof rawOptions === 'object' ? QUEUE_OPTION_NAMES.listen.check(rawOptions) : undefined;
-    if (options === undefined) QUEUE_OPTION_NAMES.listen.checkSurplusArgument(rawOptions);
+    const options = QUEUE_OPTION_NAMES.listen.check(rawOptions);
     const subscription =
       (options?.after ?? options?.job ?? (options?.lifecycle || null)) === null
         ? this.#queues.subscriptionFor(this.#destination())

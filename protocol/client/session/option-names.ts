@@ -1,13 +1,10 @@
-/**
- * Checks the keys of an options object. A misspelt option or an alias is rejected, because the call would not do what
- * was intended. Other unknown keys only cause a warning, so that applications can pass a larger object.
- */
+/** Rejects the options and arguments that a call does not have, because it would not do what was intended. */
 
 import { bindContext } from '../../platform/async-context.js';
 import { editDistance } from '../../util/edit-distance.js';
 import { describeValue, throwInvalid } from './arguments.js';
 import { gateDownloads, gateOf } from './chunked/download-gate.js';
-import { BULLMQ_JOB_OPTIONS, isHandle, isLibraryObject, isStringJob } from './option-sources.js';
+import { isHandle, isKeyOfResult } from './option-sources.js';
 import type { CallOptions } from './types.js';
 
 /** Lists every key of an options type, so that the compiler reports an option that the list lacks. */
@@ -25,107 +22,115 @@ export const CALL_KEYS: KeysOf<CallOptions> = {
 /** Names that other libraries use for the options in `CALL_KEYS`. */
 const CALL_ALIASES = { abortSignal: 'signal', commandTimeout: 'timeout_ms' };
 
-/** The options with which other libraries narrow a change. */
-const COMMON_FILTERS = ['filter', 'where', 'match', 'ids', 'states', 'tenant', 'olderThan', 'dryRun'];
-/** Limits the unknown option keys that cause a warning, to bound memory if an application keeps passing new keys. */
-const WARNED_KEYS_MAX = 100;
 /** An unknown key that is longer than this is not checked for being a misspelt option. */
 const KEY_LENGTH_MAX = 32;
-/** The keys that any call accepts. They never count as typos, because applications share options between calls. */
-const knownOptionKeys = new Set<string>();
-/** The options of other calls that are unlikely as fields of a job's data, unlike `key`, `note` or `state`. */
-const DISTINCTIVE_OPTION = /_|^(?:on|if)[A-Z]|^(?:concurrency|durability|prefetch|signals)$/;
+const JOB_NAME_ADVICE =
+  ". If the string is the job's name, pass the data as the body, as in produce(data, { jobName })";
+
+type Options = Readonly<Record<string, unknown>>;
+
+/** Takes the place of a call's options, so that a surplus argument fails the call wherever an unknown option would. */
+class SurplusArgument {
+  readonly value: unknown;
+
+  constructor(value: unknown) {
+    this.value = value;
+  }
+}
+
+/** Returns what a method must pass to `OptionNames.check`, if `surplus` are its arguments after the options. */
+export function withSurplus<T>(options: T, surplus: readonly unknown[]): T {
+  if (surplus.length === 0 || isFromMap(surplus)) return options;
+  if (isFromMap([options, ...surplus])) return undefined as T;
+  const value = surplus.find((argument) => !isAbsent(argument));
+  return value === undefined ? options : (new SurplusArgument(value) as T);
+}
+
+/** Returns the arguments of a `close()`. As the listener of a signal, it gets the signal's name and number. */
+export function withoutSignal<A extends readonly unknown[]>(args: A): A | [] {
+  return typeof args[0] === 'string' && /^SIG[A-Z\d]+$/.test(args[0]) ? [] : args;
+}
 
 export class OptionNames {
   readonly #callName: string;
   readonly #keys: ReadonlySet<string>;
   /** The option to suggest for a name that other libraries use, by normalized name. */
   readonly #suggestionByAlias = new Map<string, string>();
-  readonly #warnedKeys = new Set<string>();
-  #hasWarnedOfArgument = false;
+  #narrowingAdvice = '';
 
   /** `aliases` maps other libraries' option names to this call's option, or to advice such as `settings({ rate })`. */
   constructor(callName: string, keys: Readonly<Record<string, true>>, aliases: Readonly<Record<string, string>> = {}) {
     this.#callName = callName;
     this.#keys = new Set(Object.keys(keys));
-    for (const key of this.#keys) knownOptionKeys.add(key);
     const commonAliases = Object.entries(CALL_ALIASES).filter(([, key]) => this.#keys.has(key));
     for (const [alias, intended] of [...commonAliases, ...Object.entries(aliases)])
       this.#suggestionByAlias.set(normalizeKey(alias), intended);
   }
 
-  /** For a call that changes many things: rejects the `filters` that it does not apply, instead of ignoring them. */
-  refusing(filters: readonly string[], advice: string): this {
-    const own = new Set(Array.from(this.#keys, normalizeKey));
-    for (const filter of [...filters, ...COMMON_FILTERS].map(normalizeKey))
-      if (!own.has(filter) && !this.#suggestionByAlias.has(filter)) this.#suggestionByAlias.set(filter, advice);
+  /** For a call that changes many things, whose unknown option is probably a filter. `advice` selects fewer things. */
+  narrowedBy(advice: string): this {
+    this.#narrowingAdvice = `. For a narrower change, use ${advice}`;
     return this;
   }
 
   /**
    * Returns a copy of the options, which a call must use from then on, because the application can change its object.
-   * The callbacks in the copy run in the caller's async context. Nested objects are not copied.
-   * @throws ConcordError INVALID if a key is a misspelt option or an alias of one
+   * The callbacks in the copy run in the caller's async context. Nested objects are not copied. A handle or a result of
+   * the library is valid as options. `surplus` are the call's arguments after the options.
+   * @throws ConcordError INVALID for an unknown option or a surplus argument
    */
-  check<T extends object | null | undefined>(input: T): T {
-    if (input === undefined || input === null) return input;
-    if (typeof input !== 'object')
-      throwInvalid(
-        `options must be an object, got ${describeValue(input)}. ${this.#callName} accepts: ${this.#keyList()}`,
-      );
-    const options = input as Readonly<Record<string, unknown>>;
-    const copy = this.#copy(options);
-    let ignored: string[] | undefined;
-    for (const key of Object.keys(options)) {
-      // An option that is set to undefined can differ from an omitted one, as `unique` does.
-      if (this.#keys.has(key) && copy[key] === undefined) copy[key] = undefined;
-      if (this.#keys.has(key) || isAbsent(options[key])) continue;
-      const intended = this.#findIntendedOption(key);
-      // If the caller also sets the right option, the call does what was intended.
-      if (intended !== undefined && !this.#hasOptionFor(options, key, intended) && !isLibraryObject(options))
-        throwInvalid(`${this.#callName} has no option ${describeValue(key)}: use ${intended}`);
-      if (this.#warnedKeys.has(key) || this.#warnedKeys.size >= WARNED_KEYS_MAX) continue;
-      ignored ??= [];
-      ignored.push(key);
-      this.#warnedKeys.add(key);
+  check<T extends object | null | undefined>(input: T, surplus?: readonly unknown[]): T {
+    const options = surplus === undefined ? input : withSurplus(input, surplus);
+    if (isAbsent(options)) return options;
+    // A job as the argument of `purge()` or `delete()` is meant to select that job.
+    return this.#check(options, this.#narrowingAdvice === '' || !('id' in Object(options)), this.#narrowingAdvice);
+  }
+
+  /** Like `check`, but accepts no handle or result, for input in which an unused key would drop part of the work. */
+  checkExact<T extends object>(input: T): T {
+    return this.#check(input, false, '');
+  }
+
+  /** Like `check`, for the options of a job. After a string body, they can be the data of BullMQ's `add(name, data)`. */
+  checkForJob<T extends object | null | undefined>(body: unknown, input: T, surplus?: readonly unknown[]): T {
+    const options = surplus === undefined ? input : withSurplus(input, surplus);
+    if (typeof body !== 'string' || isAbsent(options)) return this.check(options);
+    const isCopy = typeof (options as Options)['body'] === 'string' || isHandle(Object(options));
+    return this.#check(options, isCopy, JOB_NAME_ADVICE);
+  }
+
+  /** Rejects the arguments after the last parameter of a call that has no options. @throws ConcordError INVALID */
+  checkSurplusArgument(...surplus: unknown[]): void {
+    if (isFromMap(surplus)) return;
+    for (const value of surplus)
+      if (!isAbsent(value)) this.checkExact(isRecord(value) && !isHandle(value) ? value : new SurplusArgument(value));
+  }
+
+  #check<T>(input: T, acceptsLibraryObject: boolean, advice: string): T {
+    if (input instanceof SurplusArgument)
+      throwInvalid(`${this.#callName} has no parameter for ${describeValue(input.value)}. ${this.#describeOptions()}`);
+    if (typeof input === 'object' && input !== null && acceptsLibraryObject && isHandle(input))
+      return this.#copy(input) as T;
+    if (!isRecord(input))
+      throwInvalid(`options must be an object, got ${describeValue(input)}. ${this.#describeOptions()}${advice}`);
+    const copy = this.#copy(input);
+    // This includes inherited keys, because an inherited option takes effect.
+    for (const key in input) {
+      if (this.#keys.has(key)) {
+        // An option that is set to undefined can differ from an omitted one, as `unique` does.
+        if (copy[key] === undefined) copy[key] = undefined;
+      } else if (!isAbsent(input[key]) && !(acceptsLibraryObject && isKeyOfResult(input, key)))
+        this.#rejectKey(key, advice);
     }
-    if (ignored !== undefined) this.#warn(ignored);
     return copy as T;
   }
 
-  /** Like `check`, but rejects every unknown key, for input in which an ignored key would drop part of the work. */
-  checkExact<T extends object>(input: T): T {
-    for (const [key, value] of Object.entries(input)) {
-      if (this.#keys.has(key) || isAbsent(value)) continue;
-      const intended = this.#findIntendedOption(key) ?? `one of ${this.#keyList()}`;
-      throwInvalid(`${this.#callName} has no option ${describeValue(key)}: use ${intended}`);
-    }
-    return this.#copy(input) as T;
-  }
-
-  /**
-   * Like `check`, for the options of a job with this body. After a string, an unknown key is rejected, because the call
-   * has the form of BullMQ's `add(name, data)`, and would store only the name.
-   */
-  checkForJob<T extends object | null | undefined>(body: unknown, input: T): T {
-    if (typeof body !== 'string' || typeof input !== 'object' || input === null) return this.check(input);
-    const problem = this.#describeData(input);
-    if (problem === undefined) return this.check(input);
-    return throwInvalid(
-      `${this.#callName} ${problem}, and would store only the string ${describeValue(body)} as the job's body. If that is the job's name, pass the data as the body, as in produce(data, { jobName })`,
-    );
-  }
-
-  /** Warns about the arguments after a call's last parameter, except for the index and array that `Array.map` passes. */
-  checkSurplusArgument(...surplus: unknown[]): void {
-    const input = surplus.find((value) => !isAbsent(value));
-    if (input === undefined || (typeof input === 'number' && Array.isArray(surplus[1]))) return;
-    // The keys of an options object tell more than its type, if the call has no options that they could be valid for.
-    if (this.#keys.size === 0 && isRecord(input)) this.check(input);
-    else if (!this.#hasWarnedOfArgument) {
-      this.#hasWarnedOfArgument = true;
-      emitIgnored(`${this.#callName} has no parameter for ${describeValue(input)}, and ignores that argument`);
-    }
+  #rejectKey(key: string, advice: string): void {
+    // Another library has added this key to all objects.
+    if (Object.prototype.propertyIsEnumerable.call(Object.prototype, key)) return;
+    const intended = this.#findIntendedOption(key);
+    const nextStep = intended === undefined ? `. ${this.#describeOptions()}${advice}` : `: use ${intended}`;
+    throwInvalid(`${this.#callName} has no option ${describeValue(key)}${nextStep}`);
   }
 
   /** Reads each option by name, because an application's object can inherit it, as a lock does its `fence`. */
@@ -133,7 +138,7 @@ export class OptionNames {
     const gate = gateOf(options);
     const copy = (gate === undefined ? {} : gateDownloads(gate)) as Record<string, unknown>;
     for (const key of this.#keys) {
-      const value = (options as Readonly<Record<string, unknown>>)[key];
+      const value = (options as Options)[key];
       if (value === undefined) continue;
       // `onDuplicate` is called at once, and the number of its parameters matters.
       const isListener = typeof value === 'function' && key.startsWith('on') && key !== 'onDuplicate';
@@ -142,41 +147,18 @@ export class OptionNames {
     return copy;
   }
 
-  /** Returns why `input` is more likely a job's data than its options, or undefined. */
-  #describeData(input: object): string | undefined {
-    if (isHandle(input) || isStringJob(input)) return undefined;
-    if (!isRecord(input)) return `got ${describeValue(input)} as its options`;
-    const field = Object.keys(input).find((key) => !isAbsent(input[key]) && !this.#isOptionName(key));
-    return field === undefined ? undefined : `has no option ${describeValue(field)}`;
-  }
-
-  #isOptionName(key: string): boolean {
-    if (this.#keys.has(key) || BULLMQ_JOB_OPTIONS.has(key)) return true;
-    return (knownOptionKeys.has(key) && DISTINCTIVE_OPTION.test(key)) || this.#findIntendedOption(key) !== undefined;
-  }
-
-  /** An alias can also be another option without its unit: `timeout` stands for `wait_ms` or for `timeout_ms`. */
-  #hasOptionFor(options: Readonly<Record<string, unknown>>, key: string, intended: string): boolean {
-    const spellings = [...this.#keys].filter((name) => normalizeKey(name) === normalizeKey(key));
-    return [intended, ...spellings].some((name) => !isAbsent(options[name]));
-  }
-
   #findIntendedOption(key: string): string | undefined {
     if (key.length > KEY_LENGTH_MAX) return undefined;
-    const typed = normalizeKey(key);
-    const alias = this.#suggestionByAlias.get(typed);
-    if (alias !== undefined || knownOptionKeys.has(key)) return alias;
-    const keys = [...this.#keys];
-    return keys.find((name) => normalizeKey(name) === typed) ?? keys.find((name) => isTypo(typed, normalizeKey(name)));
+    const [typed, keys] = [normalizeKey(key), [...this.#keys]];
+    return (
+      this.#suggestionByAlias.get(typed) ??
+      keys.find((name) => normalizeKey(name) === typed) ??
+      keys.find((name) => isTypo(typed, normalizeKey(name)))
+    );
   }
 
-  #keyList(): string {
-    return [...this.#keys].join(', ') || 'no options';
-  }
-
-  #warn(keys: readonly string[]): void {
-    const unknown = `unknown option${keys.length === 1 ? '' : 's'} ${keys.map(describeValue).join(', ')}`;
-    emitIgnored(`${this.#callName} ignores the ${unknown}. It accepts: ${this.#keyList()}`);
+  #describeOptions(): string {
+    return `${this.#callName} accepts: ${[...this.#keys].join(', ') || 'no options'}`;
   }
 }
 
@@ -189,12 +171,14 @@ export function noOptions(callName: string): OptionNames {
   return new OptionNames(callName, {});
 }
 
-function emitIgnored(text: string): void {
-  process.emitWarning(text, { type: 'ConcordWarning', code: 'CONCORD_UNKNOWN_OPTION' });
+/** True for the index and the array that `Array.map` passes to its callback. */
+function isFromMap(args: readonly unknown[]): boolean {
+  const [index, array] = args;
+  return args.length === 2 && typeof index === 'number' && Array.isArray(array) && index in array;
 }
 
 /** False for a primitive, and for a built-in object such as an array, a date or a map. */
-function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
+function isRecord(value: unknown): value is Options {
   return Object.prototype.toString.call(value) === '[object Object]';
 }
 

@@ -1,45 +1,36 @@
-/** Recognizes options that an application has taken from elsewhere: from a result of this library, or from BullMQ. */
+/** Recognizes the handles and results of this library, which an application can pass as the options of a call. */
+import { QUEUE_DEFAULTS } from '../../schema/services/queues/queue-settings.js';
 
-const SCHEDULE_SIGNATURE = ['body', 'missed', 'next_ms'];
-const MESSAGE_SIGNATURE = ['body', 'deliveries', 'failures'];
+/** For each result: the keys that identify it, and the other keys that it can have. */
+const RESULTS = Object.values({
+  file: ['version size sha256', 'path on missing age_ms modified_at expires_at contentType metadata'],
+  cacheEntry: ['version state source', 'value node'],
+  cacheWrite: ['version state durability', ''],
+  queueSettings: ['max_deliver dedup_window_ms rate paused', Object.keys(QUEUE_DEFAULTS).join(' ')],
+  schedule: [
+    'body missed next_ms',
+    'name cron timezone every_ms overlap start_at end_at priority skipped lastJobId state problem',
+  ],
+  job: [
+    'id body deliveries failures',
+    'name key state priority group until_ms reason stack error progress result resultError position attributes created_at started_at finished_at',
+  ],
+  response: ['node group term index', 'value ms'],
+} as const).map(([signature, others]) => ({
+  signature: signature.split(' '),
+  keys: new Set(`${signature} ${others}`.split(' ')),
+}));
 
-/**
- * The keys that identify a result which is also valid as the options of a call, in this order: a file, a cache entry,
- * a cache write, the settings of a queue, a schedule, and a response.
- */
-const RESULT_SIGNATURES = [
-  ['version', 'size', 'sha256'],
-  ['version', 'state', 'source'],
-  ['version', 'state', 'durability'],
-  ['max_deliver', 'dedup_window_ms', 'rate', 'paused'],
-  SCHEDULE_SIGNATURE,
-  ['node', 'group', 'term', 'index'],
-];
-
-/** The options with which BullMQ adds a job. */
-export const BULLMQ_JOB_OPTIONS: ReadonlySet<string> = new Set([
-  ...['attempts', 'backoff', 'debounce', 'deduplication', 'delay', 'jobId', 'keepLogs', 'lifo', 'parent', 'prevMillis'],
-  ...['priority', 'removeOnComplete', 'removeOnFail', 'repeat', 'repeatJobKey', 'sizeLimit', 'stackTraceLimit'],
-  ...['telemetry', 'timestamp', 'continueParentOnFailure', 'failParentOnFailure', 'ignoreDependencyOnFailure'],
-  'removeDependencyOnFailure',
-]);
-
-/** True for a result or a handle of this library. Its keys are no attempts to name an option. */
-export function isLibraryObject(options: object): boolean {
-  return isHandle(options) || RESULT_SIGNATURES.some((keys) => hasKeys(options, keys));
+/** True if `options` is or includes a result that has `key`. Such a key is no attempt to name an option. */
+export function isKeyOfResult(options: object, key: string): boolean {
+  return RESULTS.some(({ signature, keys }) => keys.has(key) && signature.every((name) => name in options));
 }
 
-/** True for an object such as a lock, a task or a `Request`, which an application can pass for its `fence` or its `signal`. */
+/** True for an object such as a lock or a message, which an application can pass for its `fence` or its `signal`. */
 export function isHandle(options: object): boolean {
-  return 'signal' in options && [Symbol.asyncDispose, Symbol.toStringTag, 'receipt'].some((key) => key in options);
-}
-
-/** True for a listed message or a schedule whose body is a string. Applications copy its options to a new job. */
-export function isStringJob(options: object): boolean {
-  const isJob = hasKeys(options, MESSAGE_SIGNATURE) || hasKeys(options, SCHEDULE_SIGNATURE);
-  return isJob && typeof Reflect.get(options, 'body') === 'string';
-}
-
-function hasKeys(object: object, keys: readonly string[]): boolean {
-  return keys.every((key) => key in object);
+  const prototype: object | null = Object.getPrototypeOf(options);
+  if (prototype === Object.prototype || prototype === null) return false;
+  if (options instanceof AbortController) return true;
+  // A stream, such as an HTTP request, can have a signal and be disposable too.
+  return 'receipt' in prototype || ('signal' in options && Symbol.asyncDispose in prototype && !('pipe' in prototype));
 }

@@ -233,7 +233,7 @@ export class Delivery<Job> implements Message<Job> {
 
   nack(rawOptions?: NackOptions): Promise<NackResult> {
     return this.#settleOrWarn('nack', 'returned', async () => {
-      // An error has no enumerable keys, so as the options it would be lost without a warning.
+      // An error has no enumerable keys, so it cannot be checked as options.
       const nackOptions: NackOptions | undefined = types.isNativeError(rawOptions) ? { error: rawOptions } : rawOptions;
       const checked = checkOptions(QUEUE_OPTION_NAMES.nack.check(nackOptions));
       const { error, ...options } = checked;

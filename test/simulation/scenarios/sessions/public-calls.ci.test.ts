@@ -25,7 +25,7 @@ const UNCALLED: Readonly<Record<string, readonly string[]>> = {
 describe('the calls of the library', () => {
   const methods = readPublicMethods();
   const storage = new AsyncLocalStorage<{ readonly name: string }>();
-  const warnings = collectWarnings();
+  collectWarnings();
   let cluster: DisruptedCluster;
 
   afterEach(() => cluster?.closeWorkers());
@@ -73,6 +73,5 @@ describe('the calls of the library', () => {
         strayCallbacks: [],
       });
       expect([...merged('calledCallbacks'), ...(UNCALLED[name + suffix] ?? [])]).to.have.members([...method.callbacks]);
-      expect(warnings.filter((text) => text.includes('unknown option'))).to.deep.equal([]);
     });
 });

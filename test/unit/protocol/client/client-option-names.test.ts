@@ -9,7 +9,6 @@ import { CALL_KEYS, OptionNames } from '../../../../protocol/client/session/opti
 import { FakeCluster } from '../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../support/client/fake-env.js';
 import { untyped } from '../../../support/client/untyped.js';
-import { captureWarnings } from '../../../support/client/warnings.js';
 
 describe('option name validation', () => {
   const keys = { delay_ms: true, priority: true, rate: true, ifVersion: true, ...CALL_KEYS } as const;
@@ -58,37 +57,47 @@ describe('option name validation', () => {
         expect(() => names.check({ [key]: 'a' }), key).to.throw('a setting applies to all jobs');
   });
 
-  it('warns once about an unrelated key, however often it is passed', async () => {
-    const call = createOptionNames();
-    const warnings = await captureWarnings(() => {
-      for (let i = 0; i < 3; i++) call.check({ tenant: 7, date: 1, code: 2, priority: 1 });
-    });
-    expect(warnings).to.have.length(1);
-    expect(warnings[0]).to.contain('call ignores the unknown options "tenant", "date", "code". It accepts: delay_ms,');
+  it('rejects an unrelated key, and lists the options', () => {
+    for (const key of ['tenant', 'date', 'x'.repeat(33)])
+      expect(() => createOptionNames().check({ [key]: 7, priority: 1 })).to.throw(
+        '. call accepts: delay_ms, priority,',
+      );
   });
 
-  it('only warns about an option of another call, even if it resembles an option of this call', async () => {
-    const warnings = await captureWarnings(() => createOptionNames().check({ note: 'for locks', signals: false }));
-    expect(warnings.join()).to.contain('"note", "signals"');
+  it('rejects a misspelt option even if the correct option is also set', () => {
+    expect(() => createOptionNames().check({ delay: 5, delay_ms: 5 })).to.throw('use delay_ms');
   });
 
-  it('warns about a misspelt option instead of throwing if the correct option is also set', async () => {
-    expect(await captureWarnings(() => createOptionNames().check({ delay: 5, delay_ms: 5 }))).to.have.length(1);
+  it('rejects an inherited unknown key', () => {
+    expect(() => createOptionNames().check(Object.create({ tenant: 7 }))).to.throw('has no option "tenant"');
   });
 
-  it('ignores a key whose value is undefined or null', async () => {
-    expect(await captureWarnings(() => createOptionNames().check({ delay: undefined, tenant: null }))).to.deep.equal(
+  it('rejects a built-in object as the options', () => {
+    for (const options of [
+      new Date(),
+      new Map(),
       [],
-    );
+      AbortSignal.abort(),
+      Promise.resolve({}),
+      new Request('http://a'),
+    ])
+      expect(() => createOptionNames().check(options)).to.throw('options must be an object');
   });
 
-  it('stops warning after 100 different keys, but still rejects misspellings', async () => {
-    const call = createOptionNames();
-    const warnings = await captureWarnings(() => {
-      for (let i = 0; i < 1000; i++) call.check({ [`field${i}`]: 1 });
-    });
-    expect(warnings).to.have.length(100);
-    expect(() => call.check({ delay: 1 })).to.throw('delay_ms');
+  it('accepts a symbol key, and an unknown key whose value is undefined or null', () => {
+    expect(createOptionNames().check({ delay: undefined, tenant: null, [Symbol('a')]: 1 })).to.deep.equal({});
+  });
+
+  it('accepts the keys of a result, but no other unknown key beside them', () => {
+    const written = { version: 1, state: 'I', durability: 'quorum' };
+    expect(createOptionNames().check({ ...written, priority: 1 })).to.deep.equal({ priority: 1 });
+    expect(() => createOptionNames().check({ ...written, overwrite: false })).to.throw('has no option "overwrite"');
+  });
+
+  it('rejects a job as the options of a call that changes the whole queue', () => {
+    const job = { id: 1, body: 1, deliveries: 0, failures: 0, state: 'ready' };
+    for (const names of [QUEUE_OPTION_NAMES.purge, QUEUE_OPTION_NAMES.delete])
+      expect(() => names.check(job)).to.throw('cancel(id)');
   });
 });
 
@@ -209,20 +218,15 @@ describe('unknown options in client calls', () => {
     it(`rejects ${name}(${JSON.stringify(options)}) and suggests ${advice}`, () =>
       expectRejection(call, options, advice));
 
-  it('runs a call that has an unrelated key, with one warning', async () => {
-    const warnings = await captureWarnings(async () => {
-      for (const id of [1, 2])
-        expect(await env.result(cluster.queue().enqueue(1, untyped({ tenant: 'a' })))).to.equal(id);
-    });
-    expect(warnings).to.have.length(1);
+  it('accepts the index and the array that Array.map passes', async () => {
+    expect(['a', 'b'].map(cluster.queue, cluster)).to.have.length(2);
+    expect(await env.result(Promise.all([1, 2].map(untyped(cluster.queue().enqueue))))).to.deep.equal([1, 2]);
   });
 
-  it('warns about an unknown option of `cache()`, but not about the index that Array.map passes to `queue()`', async () => {
-    const warnings = await captureWarnings(() => [
-      ['a', 'b'].map(cluster.queue, cluster),
-      Reflect.apply(cluster.cache, cluster, [{ keyPrefix: 'p:' }]),
-    ]);
-    expect(warnings).to.deep.equal(['cluster.cache ignores the unknown option "keyPrefix". It accepts: durability']);
+  it('accepts only the name and number of a signal as arguments of close()', async () => {
+    const close = (...args: unknown[]) => Reflect.apply(cluster.close, cluster, args) as Promise<void>;
+    expect((await env.failure<ConcordError>(close('force'))).code).to.equal('INVALID');
+    await env.result(close('SIGTERM', 15));
   });
 
   it('rejects a BullMQ-style call with a job name instead of dropping the job data', async () => {
@@ -236,11 +240,6 @@ describe('unknown options in client calls', () => {
       (await env.failure<ConcordError>(cluster.files.put('a', bytes, untyped({ metadata })))).message;
     expect(await put(new Map([['a', 'b']]))).to.contain('must be an object of strings, got a value of type Map');
     expect(await put({ width: 1 })).to.equal('metadata "width" must be a string, got 1');
-  });
-
-  it('only warns about `timeout` on a lock call that also sets `timeout_ms`', async () => {
-    const options = untyped({ timeout: 1, timeout_ms: 1000 });
-    expect(await captureWarnings(() => env.result(cluster.withLock('t', () => {}, options)))).to.have.length(1);
   });
 
   it('keeps a lock if its release has a misspelt option', async () => {
