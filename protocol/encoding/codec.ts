@@ -49,7 +49,12 @@ const reader = new MsgpackReader('the value');
  * @throws ConcordError INVALID with the path of an unsupported value (see `checkEncodable`)
  */
 export function encode(value: unknown): Buffer {
-  const writer = new MsgpackWriter(scratch);
+  return encodeUpTo(value, Number.POSITIVE_INFINITY);
+}
+
+/** Like `encode`. Arrays that would need more than `bytes_max` fail with TOO_BIG before they are copied whole. */
+export function encodeUpTo(value: unknown, bytes_max: number): Buffer {
+  const writer = new MsgpackWriter(scratch, 0, bytes_max);
   if (writer.tryValue(value)) return writer.copy();
   checkRootValue(value);
   return Buffer.from(encodeWithMsgpackLite(firstUndefinedPath === '' ? value : stripUndefined(value)));

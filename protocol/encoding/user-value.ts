@@ -8,7 +8,7 @@ import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
 import { describeThrown } from '../util/thrown-value.js';
 import { isPlainObject } from './codec.js';
-import { createScratchBuffer, MsgpackWriter } from './writer.js';
+import { createScratchBuffer, INPUT_BYTES_MAX, MsgpackWriter } from './writer.js';
 
 /** What to store instead of an unsupported type, by type name. */
 const ADVICE_BY_TYPE: Readonly<Record<string, string>> = {
@@ -22,7 +22,7 @@ const ADVICE_BY_TYPE: Readonly<Record<string, string>> = {
 /** The reusable encoder. Undefined while in use, because a getter or `toJSON` can call `encodeValue` reentrantly. */
 let idleEncoder: ValueEncoder | undefined;
 
-/** Encodes a user value. @throws ConcordError INVALID with the unsupported part's path; TOO_BIG above 65,536 items */
+/** Encodes a user value. @throws ConcordError INVALID with the unsupported part's path; TOO_BIG */
 export function encodeValue(value: unknown): Buffer {
   const encoder = idleEncoder ?? new ValueEncoder();
   idleEncoder = undefined;
@@ -33,25 +33,36 @@ export function encodeValue(value: unknown): Buffer {
 
 /**
  * Returns what encoding and decoding would return, but without their limits: on size, depth, text, dates and keys.
- * Returns undefined for a value that JSON omits. @throws Error for an unsupported type or a cycle
+ * Returns undefined for a value that JSON omits. An object that occurs repeatedly is copied once, because its
+ * occurrences can be exponential in the size of the input. @throws Error for an unsupported type or a cycle
  */
-export function copyAsStored(input: unknown, key: string | number = ''): unknown {
-  const value = toJsonValue(input, key);
-  if (isOmitted(value)) return undefined;
-  if (typeof value === 'bigint') throw new TypeError('a BigInt cannot be stored');
-  if (typeof value !== 'object' || value === null) return value;
-  if (Array.isArray(value)) return Array.from(value, (item, i) => copyAsStored(item, i) ?? null);
-  if (types.isUint8Array(value)) return Buffer.from(value);
-  if (types.isDate(value)) return new Date(value.getTime());
-  if (!isPlainObject(value) && findOpaqueType(value) !== undefined) throw new TypeError('the type cannot be stored');
-  const fields = Object.entries(value).map(([name, field]) => [name, copyAsStored(field, name)]);
-  return Object.fromEntries(fields.filter(([, field]) => field !== undefined));
+export function copyAsStored(root: unknown): unknown {
+  const copies = new Map<object, unknown>();
+  const copy = (input: unknown, key: string | number): unknown => {
+    const value = toJsonValue(input, key);
+    if (isOmitted(value)) return undefined;
+    if (typeof value === 'bigint') throw new TypeError('a BigInt cannot be stored');
+    if (typeof value !== 'object' || value === null) return value;
+    if (!copies.has(value)) copies.set(value, copyObject(value));
+    return copies.get(value);
+  };
+  const copyObject = (value: object): unknown => {
+    if (Array.isArray(value)) return Array.from(value, (item, i) => copy(item, i) ?? null);
+    if (types.isUint8Array(value)) return Buffer.from(value);
+    if (types.isDate(value)) return new Date(value.getTime());
+    const entries = Object.entries(value).map(([name, field]) => [name, copy(field, name)]);
+    const fields = entries.filter(([, field]) => field !== undefined);
+    if ((!isPlainObject(value) && findOpaqueType(value)) || (fields.length === 0 && hasHiddenData(value)))
+      throw new TypeError('the type cannot be stored');
+    return Object.fromEntries(fields);
+  };
+  return copy(root, '');
 }
 
 /** Encodes one value at a time. It must not be reused after it has thrown. */
 class ValueEncoder {
   readonly #scratch = createScratchBuffer();
-  #writer = new MsgpackWriter(this.#scratch);
+  #writer = this.#createWriter();
   /** The keys and indexes that lead to the current value. */
   readonly #path: (string | number)[] = [];
   /** The arrays and objects that contain the current value. */
@@ -62,10 +73,10 @@ class ValueEncoder {
 
   encode(input: unknown): Buffer {
     try {
-      const fastWriter = new MsgpackWriter(this.#scratch);
+      const fastWriter = this.#createWriter();
       if (fastWriter.tryValue(input)) return fastWriter.copy();
     } catch {
-      // An array has a getter that throws. The slow path below reports its location.
+      // The value is too large, or an array has a getter that throws. The slow path below reports that.
     }
     this.#itemCount = 0;
     try {
@@ -73,13 +84,17 @@ class ValueEncoder {
       if (isOmitted(value)) this.#throwUnsupported(value === undefined ? 'undefined' : `a ${typeof value}`, 'use null');
       this.#write(value);
     } catch (cause) {
-      if (this.#hasThrown) throw cause;
+      if (this.#hasThrown || (cause instanceof ConcordError && cause.code === 'TOO_BIG')) throw cause;
       const advice = `its getter or toJSON threw: ${describeThrown(cause)}`;
       throw Object.assign(this.#createError('the value', advice), { cause });
     }
     const bytes = this.#writer.copy();
-    this.#writer = new MsgpackWriter(this.#scratch);
+    this.#writer = this.#createWriter();
     return bytes;
+  }
+
+  #createWriter(): MsgpackWriter {
+    return new MsgpackWriter(this.#scratch, 0, INPUT_BYTES_MAX);
   }
 
   #write(value: unknown): void {
@@ -149,6 +164,11 @@ class ValueEncoder {
     }
     if (count < keys.length) this.#writer.shrinkMap(start, keys.length, count);
     this.#leave();
+    if (count === 0 && hasHiddenData(object))
+      this.#throwUnsupported(
+        isPlainObject(object) ? 'an object' : `an instance of ${object.constructor?.name || 'a class'}`,
+        'it has no enumerable fields of its own, so it would become {}; pass a plain object, or define toJSON',
+      );
   }
 
   /** Enters an array or object. Returns the position in `#path` for the container's keys. */
@@ -201,6 +221,19 @@ function usesToJson(value: unknown): boolean {
 /** JSON omits these values from an object, and writes null for them in an array. */
 function isOmitted(value: unknown): boolean {
   return value === undefined || typeof value === 'function' || typeof value === 'symbol';
+}
+
+/**
+ * For an object of which no field is stored: true if it can have other data. No code can see private fields, so any
+ * instance of a class can, unless it shows its fields as undefined.
+ */
+function hasHiddenData(object: object): boolean {
+  const keys = Object.keys(object);
+  if (keys.some((key) => Reflect.get(object, key) === undefined)) return false;
+  if (Reflect.ownKeys(object).length > keys.length) return true;
+  for (let heir = object; !isPlainObject(heir); heir = Object.getPrototypeOf(heir))
+    if (Reflect.ownKeys(Object.getPrototypeOf(heir)).length > 0) return true;
+  return false;
 }
 
 /** The type name of an instance whose contents are not in enumerable properties; undefined for other instances. */

@@ -1,4 +1,5 @@
 /** The MessagePack writer. It encodes each item to the same bytes as msgpack-lite. */
+import { ConcordError } from '../errors.js';
 import { LIMITS } from '../limits.js';
 
 /** The maximum size of an item without its text, bytes or elements: a tag and a float64. */
@@ -9,6 +10,9 @@ const LOOP_COPY_BYTES_MAX = 24;
 const HEADROOM_BYTES = 256;
 const FIXSTR_MAX = 31;
 const TIMESTAMP_TYPE = 0xff;
+
+/** Exceeds every limit on an application's value, so that the caller's own check can usually name the exact size. */
+export const INPUT_BYTES_MAX = 32 << 20;
 
 export function createScratchBuffer(): Buffer {
   return Buffer.allocUnsafeSlow(65_536);
@@ -25,12 +29,15 @@ export function encodedBinarySize({ length }: Uint8Array): number {
 
 /** Writes one value into the caller's buffer. If that buffer is too small, the writer continues in a larger copy. */
 export class MsgpackWriter {
+  readonly #bytes_max: number;
   #buffer: Buffer;
   #offset: number;
   #itemCount = 0;
   #ownsBuffer = false;
 
-  constructor(buffer: Buffer, offset = 0) {
+  /** Each method throws TOO_BIG instead of growing the buffer beyond `bytes_max`. */
+  constructor(buffer: Buffer, offset = 0, bytes_max = Number.POSITIVE_INFINITY) {
+    this.#bytes_max = bytes_max;
     this.#buffer = buffer;
     this.#offset = offset;
   }
@@ -222,6 +229,10 @@ export class MsgpackWriter {
   }
 
   #grow(bytes: number): Buffer {
+    if (this.#offset + bytes > this.#bytes_max) {
+      const advice = 'store large data as a file, and pass its path';
+      throw new ConcordError('TOO_BIG', `cannot store a value of more than ${this.#bytes_max >> 20} MiB: ${advice}`);
+    }
     const larger = Buffer.allocUnsafeSlow(Math.max(this.#offset + bytes + HEADROOM_BYTES, 2 * this.#offset));
     this.#buffer.copy(larger, 0, 0, this.#offset);
     this.#buffer = larger;

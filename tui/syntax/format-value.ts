@@ -1,7 +1,6 @@
 /** Formats values in command-line syntax, so that a value from a reply can be pasted back as an argument. */
 import { escapeHidden } from '../../protocol/util/printable.js';
 import { readLiteral } from './json.js';
-import { canBeMisread } from './misread-arguments.js';
 
 export { escapeHidden };
 
@@ -43,7 +42,6 @@ function canOmitQuotes(text: string): boolean {
     !text.startsWith('hex:') &&
     escapeHidden(text) === text &&
     readLiteral(text) === undefined &&
-    !/^\d/.test(text) &&
-    !canBeMisread(text)
+    !/^\d/.test(text)
   );
 }

@@ -32,6 +32,7 @@ import type { QuerySpec } from '../session/calls/query.js';
 import { encodeRequestBody } from '../session/calls/request-body.js';
 import { fullResponse, responseValue, withOnReceipt } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { createCallEncoder, takeItems } from '../session/input-limits.js';
 import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions, CallResponse } from '../session/types.js';
 import { HomeRouter } from './home-router.js';
@@ -58,6 +59,8 @@ import type {
 } from './types.js';
 import { type StoredValue, UpdateBatcher, type UpdateTarget } from './update-batcher.js';
 import type { KeyRegistration, KeyWatch, RegisterOptions, WatchOptions } from './watch-types.js';
+
+const GENERATED_KEYS_MAX = 1_000_000;
 
 /** The methods that differ between `cluster.cache()` and a near cache. */
 export type CacheReads<T> = Pick<Cache<T>, 'get' | 'entry' | 'getMany' | 'getOrSet' | 'onInvalidate'>;
@@ -293,9 +296,10 @@ export class RemoteCache<T> implements CacheReads<T> {
     const options = CACHE_OPTIONS.set.check(rawOptions);
     // Most writes start later, when the application may have changed an object. Many keys can share one value.
     const bytesByObject = new Map<unknown, Buffer>();
-    const writes = [...new Map(entries)];
+    const encode = createCallEncoder(encodeCacheValue);
+    const writes = [...new Map(limitItems('entries', entries))];
     for (const [, value] of writes)
-      if (Object(value) === value && !bytesByObject.has(value)) bytesByObject.set(value, encodeCacheValue(value));
+      if (Object(value) === value && !bytesByObject.has(value)) bytesByObject.set(value, encode(value));
     const write = ([key, value]: [string, T]) =>
       this.#write(key, () => bytesByObject.get(value) ?? encodeCacheValue(value), CACHE_OPTIONS.set, options, fallback);
     for (const batch of splitIntoBatches(writes, ([_key, value]) => bytesByObject.get(value) ?? value))
@@ -627,8 +631,17 @@ export class RemoteCache<T> implements CacheReads<T> {
 /** Rejects a string, which would otherwise be iterated as characters. @throws ConcordError INVALID */
 export function checkKeys(keys: Iterable<string>): Iterable<string> {
   return isIterableObject(keys)
-    ? keys
+    ? limitItems('keys', keys)
     : throwInvalid(`\`keys\` must be an array or other iterable of strings, got ${describeValue(keys)}`);
+}
+
+/** A collection is already in memory, but another iterable can be endless. @throws ConcordError TOO_BIG */
+function limitItems<I>(name: string, items: Iterable<I>): Iterable<I> {
+  if ('length' in items || 'size' in items) return items;
+  const taken = takeItems(items, GENERATED_KEYS_MAX);
+  if (taken.length <= GENERATED_KEYS_MAX) return taken;
+  const problem = `\`${name}\` yields more than ${GENERATED_KEYS_MAX} items`;
+  throw new ConcordError('TOO_BIG', `${problem}: pass an array, or split them into several calls`);
 }
 
 function isIterableObject(value: unknown): boolean {

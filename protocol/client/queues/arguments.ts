@@ -65,3 +65,12 @@ export function parseListingOptions({ n, offset, reverse, priority, ...options }
   };
   return [selection, options] as const;
 }
+
+/** Like `parseListingOptions`, but selects all jobs if `n` is not set. */
+export function parseCompleteListing(listing: Partial<ListingOptions>) {
+  const [selection, options] = parseListingOptions(listing);
+  return [
+    { ...selection, n: listing.n === undefined || listing.n === null ? undefined : selection.n },
+    options,
+  ] as const;
+}

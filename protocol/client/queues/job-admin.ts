@@ -19,7 +19,7 @@ import {
 import type { Compatibility } from '../session/compatibility.js';
 import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
-import { checkAfter, checkMessageId, parseListingOptions } from './arguments.js';
+import { checkAfter, checkMessageId, parseCompleteListing } from './arguments.js';
 import type { Diagnosis } from './diagnosis/diagnosis-types.js';
 import { readDiagnosis } from './diagnosis/why.js';
 import { FlowAdmin } from './flows/flow-admin.js';
@@ -101,7 +101,7 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
 
   readonly completed = async (rawOptions?: CompletedOptions): Promise<CompletedJob<Job, Result>[]> => {
     const { after, ...listing } = checkOptions(QUEUE_OPTION_NAMES.completed.check(rawOptions));
-    const [selection, options] = parseListingOptions(listing);
+    const [selection, options] = parseCompleteListing(listing);
     const cursor = after === undefined || after === null ? undefined : cursorAfter(checkAfter(after));
     const rows = await this.#inspector().jobs(
       { ...selection, state: 'completed', cursor, downloads: ['body', 'result'] },

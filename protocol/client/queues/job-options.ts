@@ -31,9 +31,9 @@ export const GROUP_WITH_DELAY =
   '`group` cannot be combined with `delay_ms` or `every_ms`, because a message group is delivered in order';
 
 /** @throws ConcordError INVALID */
-export function encodeJob(body: unknown, options: SingleJobOptions): EncodedJob {
+export function encodeJob(body: unknown, options: SingleJobOptions, encode = encodeValue): EncodedJob {
   const entries = encodeJobOptions(options);
-  return [encodeValue(body), entries];
+  return [encode(body), entries];
 }
 
 const OPTION_ENCODERS = PUBLIC_JOB_OPTIONS.map(({ name, key, declared }) => ({

@@ -37,7 +37,10 @@ export interface JobChangeOptions extends CallOptions {
 
 /** The options of all listings of jobs. */
 export interface ListingOptions extends CallOptions {
-  /** The maximum number of jobs to return. Default: 20. */
+  /**
+   * The maximum number of jobs to return. Default: 20 in `peek()`. Other listings return all jobs, and fail with TOO_BIG
+   * above 10,000 jobs or 64 MiB.
+   */
   readonly n?: number;
   /** The number of jobs to skip. The time of the call grows with it, so prefer `after` for deep pages. Default: 0. */
   readonly offset?: number;

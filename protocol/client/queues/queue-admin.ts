@@ -26,7 +26,7 @@ import {
 import { problemOf } from '../session/calls/call-errors.js';
 import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
-import { checkAfter, checkOptionalPriority, parseListingOptions } from './arguments.js';
+import { checkAfter, checkOptionalPriority, DEFAULT_LISTING_COUNT, parseCompleteListing } from './arguments.js';
 import { RemoteJobAdmin } from './job-admin.js';
 import { JobResolver } from './job-references.js';
 import { QUEUE_OPTION_NAMES } from './options.js';
@@ -39,6 +39,7 @@ import type {
   CountsOptions,
   DeadLetter,
   JobCounts,
+  PeekedMessages,
   PeekOptions,
   QueueAdmin,
   QueueDeletion,
@@ -80,8 +81,12 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     return { ready, delayed, blocked, taken, dead, completed, oldest_ms, workers } as JobCounts;
   };
 
-  readonly peek = async (rawOptions?: PeekOptions): Promise<QueuedMessage<Job>[]> =>
-    await this.#peek(checkOptions(QUEUE_OPTION_NAMES.peek.check(rawOptions)));
+  readonly peek = async (rawOptions?: PeekOptions): Promise<PeekedMessages<Job>> => {
+    const options = checkOptions(QUEUE_OPTION_NAMES.peek.check(rawOptions));
+    if (options.n !== undefined && options.n !== null) return await this.#peek(options);
+    const messages = await this.#peek({ ...options, n: DEFAULT_LISTING_COUNT + 1 });
+    return messages.length > DEFAULT_LISTING_COUNT ? Object.assign(messages.slice(0, -1), { hasMore: true }) : messages;
+  };
 
   readonly dead = async (rawOptions?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]> => {
     const options = checkOptions(QUEUE_OPTION_NAMES.dead.check(rawOptions));
@@ -205,7 +210,7 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
   }
 
   async #peek({ state, after, ...listing }: Partial<PeekOptions>): Promise<QueuedMessage<Job>[]> {
-    const [selection, options] = parseListingOptions(listing);
+    const [selection, options] = parseCompleteListing(listing);
     const messages = await RemoteQueueAdmin.inspectorOf(this).messages(
       {
         ...selection,

@@ -1,5 +1,6 @@
 /** Reads a queue's jobs and schedules one response at a time, without decoding bodies, for the library and the CLI. */
 
+import { ConcordError } from '../../errors.js';
 import { parseReference } from '../../schema/chunked-values.js';
 import type { ArgumentOf, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs, type ValuesByName } from '../../schema/primitives/named-values.js';
@@ -16,13 +17,17 @@ import type { QueuedMessage } from './types.js';
 /** The number of maximum-length stack traces that fit in one response. */
 const STACK_TRACES_PER_PAGE = 170;
 const SCHEDULES_PER_PAGE = 1000;
+/** The limits of a listing for which the caller has set none. */
+const UNLIMITED_LISTING_JOBS_MAX = 10_000;
+const UNLIMITED_LISTING_BYTES_MAX = 64 << 20;
 
 export type JobPart = 'body' | 'result';
 export type JobRow = NonNullable<ResultOf<'queue.get'>>;
 
 /** The fields of `queue.jobs`, with the total number of jobs in place of the page size. */
 export type JobSelection = Omit<ValuesByName<ArgumentOf<'queue.jobs'>[number]>, 'most'> & {
-  readonly n: number;
+  /** Undefined: all jobs, or TOO_BIG if they are too many. */
+  readonly n: number | undefined;
   /** The chunked values to download. Default: none, so the rows have their references. */
   readonly downloads?: readonly JobPart[];
 };
@@ -45,11 +50,13 @@ export class QueueInspector {
 
   /** Returns `n` jobs, or fewer if the queue has no more. With `isOnePage`, stops at the first page that has any. */
   async jobs(
-    { n, downloads, ...selection }: JobSelection,
+    { n: limit, downloads, ...selection }: JobSelection,
     options: CallOptions | undefined,
     isOnePage = false,
   ): Promise<JobRow[]> {
     const rows: JobRow[] = [];
+    const n = limit ?? UNLIMITED_LISTING_JOBS_MAX + 1;
+    let bytes = 0;
     const remaining = this.#compatibility.startOwnDeadline(options);
     for (let position = {}; ; ) {
       const argument = toPairs<ArgumentOf<'queue.jobs'>[number]>({ ...selection, ...position, most: n - rows.length });
@@ -61,7 +68,12 @@ export class QueueInspector {
       for (const row of jobs) {
         let whole = await this.withBody(row, options);
         if (whole && downloads) whole = await this.#downloadListed(whole, remaining, downloads);
-        if (whole !== undefined) rows.push(whole);
+        if (whole === undefined) continue;
+        rows.push(whole);
+        if (limit !== undefined) continue;
+        const { body, result } = JOB_ROW.toFields(whole);
+        bytes += (body?.length ?? 0) + (result?.length ?? 0);
+        if (rows.length === n || bytes > UNLIMITED_LISTING_BYTES_MAX) throw createListingError(this.#target.name);
       }
       if (cursor === undefined || rows.length >= n || (isOnePage && rows.length > 0)) return rows;
       position = { cursor, offset: offset || undefined };
@@ -167,4 +179,10 @@ export class QueueInspector {
   childPages(id: number, options: CallOptions, pageSize?: number): AsyncGenerator<ChildPage, undefined> {
     return readChildPages(this.#compatibility, this.#target, id, options, pageSize);
   }
+}
+
+function createListingError(queue: string): ConcordError {
+  const limits = `${UNLIMITED_LISTING_JOBS_MAX} jobs or ${UNLIMITED_LISTING_BYTES_MAX >> 20} MiB`;
+  const advice = 'set the size of a page with `n`, and pass its last job as `after`';
+  return new ConcordError('TOO_BIG', `the listing of queue ${queue} has more than ${limits}: ${advice}`);
 }

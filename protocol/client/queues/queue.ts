@@ -18,6 +18,7 @@ import {
 } from '../session/arguments.js';
 import { responseNumber, responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { createCallEncoder } from '../session/input-limits.js';
 import type { CallOptions, CallResponse, LongRunningOptions } from '../session/types.js';
 import { checkMessageCount, checkVisibility } from './arguments.js';
 import { consumeRefused, loadBodies } from './chunked/receive.js';
@@ -193,8 +194,8 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     const options = checkOptions(QUEUE_OPTION_NAMES.produceMany.check(rawOptions, surplus));
     if (options.dedup !== undefined) checkFunction('`dedup` of produceMany()', options.dedup);
     if (all.length === 0) return [];
-    checkMessageCount('the number of messages in one produceMany() call', all.length);
-    const jobs = all.map((body, index) => encodeJob(body, resolveJobOptions(options, body, index)));
+    const encode = createCallEncoder();
+    const jobs = all.map((body, index) => encodeJob(body, resolveJobOptions(options, body, index), encode));
     return await produceJobs(this.#connection, this.#destination(), jobs, options, true);
   };
 

@@ -581,6 +581,12 @@ export interface PeekOptions extends ListingOptions {
   readonly after?: Pick<QueuedMessage, 'id' | 'priority'>;
 }
 
+/** The result of `queue.peek()`. */
+export interface PeekedMessages<Job = unknown> extends Array<QueuedMessage<Job>> {
+  /** True if the call had no `n`, and further messages follow these 20. Absent otherwise. */
+  readonly hasMore?: boolean;
+}
+
 /** What `queue.delete()` has deleted. */
 export interface QueueDeletion {
   /** The number of jobs that were deleted, in all states. */
@@ -594,7 +600,7 @@ export interface QueueAdmin<Job = unknown, Result = unknown> extends JobAdmin<Jo
   /** Returns the number of messages in each state, the age of the oldest ready message and the number of workers. */
   counts(options?: CountsOptions): Promise<JobCounts>;
   /** Returns messages in delivery order, apart from the turns of partitions, without delivering or changing them. */
-  peek(options?: PeekOptions): Promise<QueuedMessage<Job>[]>;
+  peek(options?: PeekOptions): Promise<PeekedMessages<Job>>;
   /** Returns messages of the dead-letter queue, each with the reason and stack trace of its last failure. */
   dead(options?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]>;
   /**

@@ -24,6 +24,7 @@ import {
 } from '../session/arguments.js';
 import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { createCallEncoder } from '../session/input-limits.js';
 import type { OptionNames } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import { TRANSACTION_OPTIONS } from './options.js';
@@ -50,11 +51,15 @@ export function encodeTransaction(rawSpec: TransactionSpec): EncodedTransaction 
       throwInvalid(`\`${name}\` of a transaction must be an array, got ${describeValue(items)}`);
     return [...items] as NonNullable<TransactionSpec[K]>[number][];
   };
+  const [checks, sets, deletions] = [listOf('check'), listOf('set'), listOf('delete')];
+  const [acks, jobs] = [listOf('ack'), listOf('produce')];
+  checkPartSizes({ checks, writes: [...sets, ...deletions], acks, jobs });
+  const encode = createCallEncoder();
   return {
-    checks: listOf('check').map(encodeCheck),
-    writes: [...listOf('set').map(encodeWrite), ...listOf('delete').map(encodeDeletion)],
-    acks: listOf('ack').map(encodeAck),
-    jobs: listOf('produce').map(encodeAddressedJob),
+    checks: checks.map(encodeCheck),
+    writes: [...sets.map(encodeWrite), ...deletions.map(encodeDeletion)],
+    acks: acks.map((ack) => encodeAck(ack, encode)),
+    jobs: jobs.map((job) => encodeAddressedJob(job, encode)),
   };
 }
 
@@ -81,7 +86,10 @@ export function encodeDeletion(key: string): EncodedWrite {
   return [checkName('a key to delete', key), null, 0];
 }
 
-export function encodeAck(ack: NonNullable<TransactionSpec['ack']>[number]): EncodedTransaction['acks'][number] {
+export function encodeAck(
+  ack: NonNullable<TransactionSpec['ack']>[number],
+  encode = encodeValue,
+): EncodedTransaction['acks'][number] {
   const expected = 'a message, a task or { message, result }';
   const { message, result } =
     ack instanceof Delivery
@@ -91,12 +99,15 @@ export function encodeAck(ack: NonNullable<TransactionSpec['ack']>[number]): Enc
     throwInvalid(
       `a transaction can acknowledge only a message from consume() or a task, got ${describeValue(message)}`,
     );
-  return { delivery: message, result: result === undefined ? null : encodeValue(result) };
+  return { delivery: message, result: result === undefined ? null : encode(result) };
 }
 
-export function encodeAddressedJob(job: NonNullable<TransactionSpec['produce']>[number]): AddressedJob {
+export function encodeAddressedJob(
+  job: NonNullable<TransactionSpec['produce']>[number],
+  encode = encodeValue,
+): AddressedJob {
   const { queue, body } = checkPart(TRANSACTION_OPTIONS.job, job, '{ queue, body }');
-  return [checkName('the queue name', queue), ...encodeJob(body, job)];
+  return [checkName('the queue name', queue), ...encodeJob(body, job, encode)];
 }
 
 /** An ignored key would drop a condition or a change, so every unknown key is an error. */

@@ -1,6 +1,6 @@
 /** Random arguments rarely describe a valid flow, so this test adds flows and settles their jobs between steps. */
 import { expect } from 'chai';
-import { RULES_V4 } from '../../../node/engine/rules.js';
+import { RULES_V4, RULES_V10 } from '../../../node/engine/rules.js';
 import { QUEUE_LIMITS } from '../../../node/services/queues/core/limits.js';
 import { decode, encode } from '../../../protocol/encoding/codec.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../../protocol/schema/operations.js';
@@ -15,7 +15,7 @@ import { DifferentialWorkload } from '../workload.js';
 
 const QUEUES = ['a{t}', 'b{t}'];
 
-function runFlows(seed: number, observed: Set<string>): void {
+function runFlows(seed: number, observed: Set<string>, rulesVersion: number): void {
   const random = new RandomChoices(seed);
   const pair = new ReplicaPair('s0', { queue: { ...QUEUE_LIMITS, flow_result_bytes_max: 200 } });
   const workload = new DifferentialWorkload(random, pair, {
@@ -30,9 +30,10 @@ function runFlows(seed: number, observed: Set<string>): void {
   const send = <N extends OperationName>(operation: N, name: string, argument: ArgumentOf<N>) => {
     const request = { declared: declarationOf(operation), session: workload.pickSession(), name, argument };
     const outcome = workload.clients.send(request, true);
+    if (operation === 'queue.finish' && outcome?.form === 'rejection') observed.add(outcome.code);
     return outcome?.form === 'result' ? (decode(outcome.bytes) as ResultOf<N>) : undefined;
   };
-  pair.rulesVersion = RULES_V4;
+  pair.rulesVersion = rulesVersion;
   workload.proposeHousekeeping('found');
   workload.proposeHousekeeping('date');
   send('queue.keep', 'a{t}', [1000]);
@@ -61,9 +62,13 @@ function runFlows(seed: number, observed: Set<string>): void {
 }
 
 describe('a replica that is rebuilt while it has flows', () => {
-  it('matches a replica that only replays the log', () => {
-    const observed = new Set<string>();
-    for (let seed = 0; seed < 3; seed++) runFlows(seed, observed);
-    expect([...observed]).to.include.members(['ready', 'blocked', 'completed', 'omitted result', 'dead', 'removed']);
-  });
+  for (const [rulesVersion, atLimit] of [
+    [RULES_V4, 'omitted result'],
+    [RULES_V10, 'QUEUE_FULL'],
+  ] as const)
+    it(`matches a replica that only replays the log under rules ${rulesVersion}`, () => {
+      const observed = new Set<string>();
+      for (let seed = 0; seed < 3; seed++) runFlows(seed, observed, rulesVersion);
+      expect([...observed]).to.include.members(['ready', 'blocked', 'completed', atLimit, 'dead', 'removed']);
+    });
 });

@@ -15,7 +15,14 @@ import type { MessageVolume } from '../../messages/counts.js';
 import { NEW_RECORD } from '../../messages/message-page.js';
 import { isUnconfirmed, STATES } from '../../messages/state-bits.js';
 import { canRegain } from '../consumers/dispatch.js';
-import { checkReceipt, failJob, type ReceiptStatus, rejectJob, releaseJob } from '../consumers/settlement.js';
+import {
+  checkReceipt,
+  checkResults,
+  failJob,
+  type ReceiptStatus,
+  rejectJob,
+  releaseJob,
+} from '../consumers/settlement.js';
 import { addVolumes, queueFullError, ZERO_VOLUME } from '../core/capacity.js';
 import { NO_OPTIONS } from '../core/job-feature.js';
 import type { QueueLimits } from '../core/limits.js';
@@ -125,8 +132,8 @@ export class QueueCommands {
     { queue, at }: QueueCommandContext,
   ): Outcome {
     const { code, delivery: currentDelivery, location } = checkAndCountReceipt(this.#lifecycle, queue, id, delivery);
-    const missing = location && this.#lifecycle.chunks.check(queue, value);
-    if (missing !== undefined) return missing;
+    const refusal = location && checkResults(this.#lifecycle, [{ queue, id, result: value }]);
+    if (refusal !== undefined) return refusal;
     if (location !== undefined) this.#lifecycle.complete(queue, location, value, at);
     else this.#lifecycle.endHoldOfRemovedJob(queue, id, delivery);
     return encodeResult([code, currentDelivery]);

@@ -12,6 +12,7 @@ import type { MessageQueue } from '../../messages/message-queue.js';
 import type { DueMessage } from '../../messages/message-store.js';
 import { FAILURES_MAX, failuresOf, isUnconfirmed, STATES, stateOf } from '../../messages/state-bits.js';
 import type { DeliveryFailureCause } from '../core/counts.js';
+import type { FinishedJob } from '../core/job-feature.js';
 import { backoffDelay, jitterDelay } from '../delivery/backoff.js';
 import type { FailureDetails } from '../delivery/dead-letter-reasons.js';
 import { NO_SESSION } from '../delivery/sessionless-deliveries.js';
@@ -54,6 +55,15 @@ export function checkReceipt(lifecycle: MessageLifecycle, queue: string, id: num
   return { code: stateOf(bits) === STATES.taken ? ACK_STATUS.done : ACK_STATUS.late, delivery, location };
 }
 
+/** Returns an error if one of the results cannot be stored. */
+export function checkResults(lifecycle: MessageLifecycle, jobs: readonly FinishedJob[]): Outcome | undefined {
+  for (const { queue, result } of jobs) {
+    const missing = lifecycle.chunks.check(queue, result);
+    if (missing !== undefined) return missing;
+  }
+  return lifecycle.features.checkResults(jobs);
+}
+
 /** Completes all the jobs. If one is not in flight with that delivery number, completes none and returns an error. */
 export function completeJobs(
   lifecycle: MessageLifecycle,
@@ -69,10 +79,11 @@ export function completeJobs(
         delivery,
       });
   const jobs = acks.map(WORK_ACK.toFields);
-  for (const job of jobs) {
-    const missing = lifecycle.chunks.check(queue, job.result);
-    if (missing !== undefined) return missing;
-  }
+  const refusal = checkResults(
+    lifecycle,
+    jobs.flatMap(({ id, result }) => (result === null ? [] : { queue, id, result })),
+  );
+  if (refusal !== undefined) return refusal;
   for (const { id, result: jobResult } of jobs) {
     // Look the job up again, because each deletion can move other messages, and a job can be listed twice.
     const location = lifecycle.messages.find(queue)?.find(id);

@@ -38,6 +38,12 @@ export type RequeueCause =
 /** A property of a job that a feature contributes to the job's details. */
 export type JobProperty = readonly [name: string, value: unknown];
 
+export interface FinishedJob {
+  readonly queue: string;
+  readonly id: number;
+  readonly result: Buffer | null;
+}
+
 /** Serves the consumers that wait on a queue. Call it when the queue may have more deliverable messages. */
 export type ServeWaiters = (queue: string) => void;
 
@@ -48,6 +54,8 @@ export type ServeWaiters = (queue: string) => void;
 export interface JobFeature {
   /** Checks the jobs of one command with named options, before anything changes. */
   check?(jobs: readonly NewJob[], at: Instant): Outcome | undefined;
+  /** Checks the results of the jobs that one command acknowledges, before anything changes. */
+  checkResults?(jobs: readonly FinishedJob[]): Outcome | undefined;
   /** The bytes that `onAdded` will store in job tables for this job (see `jobRowBytes`). */
   rowBytesOf?(job: NewJob): number;
   /** Called for every new job that can have options. `earlierJobs` are the jobs that the same command has added before. */
@@ -120,6 +128,14 @@ export class JobFeatures {
     for (const feature of this.#with.check) {
       const invalid = feature.check(jobs, at);
       if (invalid !== undefined) return invalid;
+    }
+    return undefined;
+  }
+
+  checkResults(jobs: readonly FinishedJob[]): Outcome | undefined {
+    for (const feature of this.#with.checkResults) {
+      const refusal = feature.checkResults(jobs);
+      if (refusal !== undefined) return refusal;
     }
     return undefined;
   }
@@ -242,6 +258,7 @@ function groupByHook(features: readonly JobFeature[]): FeaturesByHook {
     features.filter((feature): feature is JobFeature & Required<Pick<JobFeature, H>> => feature[hook] !== undefined);
   return {
     check: having('check'),
+    checkResults: having('checkResults'),
     rowBytesOf: having('rowBytesOf'),
     onAdded: having('onAdded'),
     onStateChanged: having('onStateChanged'),

@@ -18,7 +18,7 @@ import {
 } from '../../../engine/service.js';
 import { checkAckedJobsExist, type QueueCommandContext, volumesFreedBy } from '../commands/commands.js';
 import { JobAdder, parseJobs } from '../commands/job-adder.js';
-import { checkReceipt } from '../consumers/settlement.js';
+import { checkReceipt, checkResults } from '../consumers/settlement.js';
 import type { Admission } from '../core/capacity.js';
 import { STATE_MASKS } from '../core/state-names.js';
 import { decodeAdd } from '../core/wire.js';
@@ -103,10 +103,11 @@ export class JobService implements GroupService<typeof JOB_SERVICE> {
     if ('form' in jobs) return jobs;
     const invalidReceipt = checkAckedJobsExist(lifecycle, acks, at);
     if (invalidReceipt !== undefined) return invalidReceipt;
-    for (const [queue, ...ack] of acks) {
-      const missing = lifecycle.chunks.check(queue, WORK_ACK.toFields(ack).result);
-      if (missing !== undefined) return missing;
-    }
+    const refusal = checkResults(
+      lifecycle,
+      acks.map(([queue, ...ack]) => ({ queue, ...WORK_ACK.toFields(ack) })),
+    );
+    if (refusal !== undefined) return refusal;
     const acked = new Set(acks.map(([queue, id]) => `${id} ${queue}`));
     const rejection = this.#adder.check(
       jobs,

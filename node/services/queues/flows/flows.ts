@@ -7,15 +7,24 @@
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { clipText } from '../../../../protocol/encoding/fields.js';
 import { LIMITS } from '../../../../protocol/limits.js';
+import { parseReference } from '../../../../protocol/schema/chunked-values.js';
 import type { OpenChildPolicy } from '../../../../protocol/schema/services/queues/flows.js';
 import { PRIORITY } from '../../../../protocol/schema/services/queues/queue-model.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
 import type { EntryBudget } from '../../../engine/entry-budget.js';
-import { RULES_V5 } from '../../../engine/rules.js';
-import type { Instant, Outcome } from '../../../engine/service.js';
+import { RULES_V5, RULES_V10 } from '../../../engine/rules.js';
+import { type Instant, type Outcome, rejection } from '../../../engine/service.js';
 import type { Tables } from '../../../engine/tables/tables.js';
 import type { MessageLocation } from '../../messages/backlog.js';
-import type { AddOptions, BlockReason, JobFeature, JobKey, JobProperty, NewJob } from '../core/job-feature.js';
+import type {
+  AddOptions,
+  BlockReason,
+  FinishedJob,
+  JobFeature,
+  JobKey,
+  JobProperty,
+  NewJob,
+} from '../core/job-feature.js';
 import { JOB_NUMBER_ROW, type JobTable, jobRowBytes } from '../core/job-table.js';
 import { historyShareOf, type QueueLimits } from '../core/limits.js';
 import { stateNameAt } from '../core/state-names.js';
@@ -287,8 +296,41 @@ export class Flows implements JobFeature, FlowTables {
     return properties;
   }
 
+  /** Refuses the results of children that do not fit, because their parents would run without them. */
+  checkResults(jobs: readonly FinishedJob[]): Outcome | undefined {
+    if (this.#lifecycle.rules.version < RULES_V10) return undefined;
+    let bytesByParent: Map<string, number> | undefined;
+    let shardBytes = 0;
+    for (const { queue, id, result } of jobs) {
+      const parent = result && this.#findWaitingParent(queue, id);
+      if (!parent) continue;
+      bytesByParent ??= new Map();
+      const parentBytes =
+        (bytesByParent.get(parent.join()) ?? this.parents.get(...parent)?.resultBytes ?? 0) + result.length;
+      bytesByParent.set(parent.join(), parentBytes);
+      shardBytes += result.length;
+      const exceeded = this.#findExceededLimit(parentBytes, this.children.resultBytes + shardBytes);
+      if (exceeded)
+        return rejection(exceeded.code, `cannot store the result of job ${id}: ${exceeded.text}`, { queue, id });
+      shardBytes += parseReference(result)?.size ?? 0;
+    }
+    return undefined;
+  }
+
+  /** Returns the parent that will get the job's result. */
+  #findWaitingParent(queue: string, id: number): JobKey | undefined {
+    const link = this.links.get(queue, id);
+    if (link === undefined || !this.parents.get(...link.parent)?.pendingCount || this.open.get(...link.parent))
+      return undefined;
+    // The record of a job that has left its queue can have a large result.
+    if (!this.#lifecycle.locate(queue, id)) return undefined;
+    return this.children.get(link.parent, link.position)?.status === 'completed' ? undefined : link.parent;
+  }
+
   deliveryPropertiesOf(queue: string, id: number): JobProperty[] {
     const properties: JobProperty[] = this.links.get(queue, id) === undefined ? [] : [['needs_result', true]];
+    if (properties.length > 0 && this.#lifecycle.rules.version >= RULES_V10 && this.#findWaitingParent(queue, id))
+      properties.push(['has_parent', true]);
     const failedChild = this.open.failedChildOf([queue, id]);
     return failedChild === undefined ? properties : [...properties, ['failed_child', failedChild]];
   }
@@ -343,17 +385,28 @@ export class Flows implements JobFeature, FlowTables {
     return record && describeDead(record);
   }
 
-  /** Copies the result out of its log entry, or replaces it with an error text if it exceeds a limit. */
+  /** Copies the result out of its log entry, or replaces it with an error text if `checkResults` has let it exceed a limit. */
   #limitResult(change: ChildStatus, { resultBytes }: ParentRow): ChildStatus {
     const { result } = change;
     if (result === null) return change;
-    const { parent_result_bytes_max, flow_result_bytes_max } = this.#limits;
-    const omit = (limit: string) => ({ ...change, result: null, error: `the result was not stored: ${limit}` });
-    if (resultBytes + result.length > parent_result_bytes_max)
-      return omit(`the children of one job can have up to ${parent_result_bytes_max} bytes of results`);
-    if (this.children.resultBytes + result.length > flow_result_bytes_max)
-      return omit(`the flows of one shard can have up to ${flow_result_bytes_max} bytes of results`);
+    const exceeded = this.#findExceededLimit(resultBytes + result.length, this.children.resultBytes + result.length);
+    if (exceeded) return { ...change, result: null, error: `the result was not stored: ${exceeded.text}` };
     return { ...change, result: Buffer.from(result) };
+  }
+
+  #findExceededLimit(parentBytes: number, shardBytes: number) {
+    const { parent_result_bytes_max, flow_result_bytes_max } = this.#limits;
+    if (parentBytes > parent_result_bytes_max)
+      return {
+        code: 'TOO_BIG',
+        text: `the children of one job can have up to ${parent_result_bytes_max} bytes of results`,
+      } as const;
+    if (shardBytes > flow_result_bytes_max)
+      return {
+        code: 'QUEUE_FULL',
+        text: `the flows of one shard can have up to ${flow_result_bytes_max} bytes of results`,
+      } as const;
+    return undefined;
   }
 
   #block(queue: string, id: number): void {

@@ -11,7 +11,7 @@ export interface ChildJob<Result = unknown> {
   readonly state: 'completed' | 'dead' | 'removed' | 'ready' | 'delayed' | 'blocked' | 'taken';
   /** The result of a `completed` child. Absent if it has no result, or if `resultError` is set. */
   readonly value?: Result;
-  /** Why the result of a `completed` child was not stored, for example because it exceeds 16 MiB. Absent otherwise. */
+  /** Why the result of a `completed` child was not stored, if its worker or a node ran 0.9.0 or older. Absent otherwise. */
   readonly resultError?: string;
   /** The message of a `dead` child's last error, or the reason passed to `reject()`. Absent in other states. */
   readonly reason?: string;

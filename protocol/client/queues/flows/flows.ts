@@ -13,6 +13,7 @@ import { PRODUCER_POLICY } from '../../session/calls/call.js';
 import { responseValue } from '../../session/calls/results.js';
 import { rereadIfGone } from '../../session/chunked/downloads.js';
 import type { ClusterConnection } from '../../session/connection.js';
+import { createCallEncoder, type Encode } from '../../session/input-limits.js';
 import type { CallOptions } from '../../session/types.js';
 import { encodeJob } from '../job-options.js';
 import { traceSend } from '../job-spans.js';
@@ -48,10 +49,11 @@ export async function addFlow(
 export function encodeFlow(root: FlowJob) {
   const jobs: AddressedJob[] = [];
   const parentIndexes: (number | undefined)[] = [];
+  const encode = createCallEncoder();
   const visit = (job: FlowChild, parentIndex: number | undefined, level: number) => {
     if (level > flow_depth_max.value) throwInvalid(`a flow can have up to ${flow_depth_max.value} levels`);
     checkFlowSize(jobs.length + 1);
-    const index = jobs.push(encodeFlowJob(job, parentIndex, jobs)) - 1;
+    const index = jobs.push(encodeFlowJob(job, parentIndex, jobs, encode)) - 1;
     parentIndexes.push(parentIndex);
     for (const child of job.children ?? []) visit(child, index, level + 1);
   };
@@ -98,6 +100,7 @@ function encodeFlowJob(
   job: FlowChild,
   parentIndex: number | undefined,
   earlierJobs: readonly AddressedJob[],
+  encode: Encode,
 ): AddressedJob {
   if (typeof job !== 'object' || job === null || Array.isArray(job))
     throwInvalid(`a job of a flow must be an object such as { queue, body, children }, got ${describeValue(job)}`);
@@ -110,7 +113,7 @@ function encodeFlowJob(
     throwInvalid(`\`onDead\` must be 'fail', 'ignore' or 'wait', got ${describeValue(onDead)}`);
   if (parentIndex === undefined && policy === onDead)
     throwInvalid('the root of a flow has no parent: set `onDead` on each of its children');
-  const [encoded, entries] = encodeJob(body, job);
+  const [encoded, entries] = encodeJob(body, job, encode);
   const [parentQueue] = earlierJobs[parentIndex ?? -1] ?? [queue];
   const names = entries.map(([name]) => name);
   const problem = findForbiddenOption(names, (children?.length ?? 0) > 0) ?? describeTagMismatch(parentQueue, queue);

@@ -20,6 +20,7 @@ import { checkName, checkOptions, throwInvalid, tryAsync } from '../../session/a
 import { emitErrorWarning } from '../../session/callbacks.js';
 import { ACK_POLICY, type CommandPolicy, RENEWAL_POLICY } from '../../session/calls/call.js';
 import type { ClusterConnection } from '../../session/connection.js';
+import { createCallEncoder, type Encode } from '../../session/input-limits.js';
 import { callOptionNames } from '../../session/option-names.js';
 import { OptionalPromise } from '../../session/optional-promise.js';
 import type { EndOfCode } from '../../session/session-keeper.js';
@@ -218,7 +219,8 @@ export class Delivery<Job> implements Message<Job> {
     if (rawOptions === undefined) return this.#ackInBatch();
     return this.#settleOrWarn('ack', 'done', () => {
       const { produce, result, ...options } = checkOptions(QUEUE_OPTION_NAMES.ack.check(rawOptions));
-      const followUps = (produce ?? []).map(encodeFollowUp);
+      const encode = createCallEncoder();
+      const followUps = (produce ?? []).map((followUp) => encodeFollowUp(followUp, encode));
       const encodedResult = result === undefined ? null : encodeValue(result);
       if (followUps.length > 0)
         return traceSend(this.#context.connection, followUps, options, (jobs, callOptions) =>
@@ -362,6 +364,11 @@ export class Delivery<Job> implements Message<Job> {
     return this.#runTracked(() =>
       this.#send(settlements.extend(this.#deliveryKey, { visibility_ms }), options, policy, Number),
     );
+  }
+
+  /** True if a parent job waits for this job's result. */
+  get hasParent(): boolean {
+    return this.#property('has_parent') === true;
   }
 
   protected keepDelivery(): EndOfCode {
@@ -606,7 +613,7 @@ export class Delivery<Job> implements Message<Job> {
   }
 }
 
-function encodeFollowUp(followUp: FollowUpMessage): AddressedJob {
+function encodeFollowUp(followUp: FollowUpMessage, encode: Encode): AddressedJob {
   const { queue, body } = QUEUE_OPTION_NAMES.followUp.checkForJob(followUp?.body, followUp);
-  return [checkName('the queue name', queue), ...encodeJob(body, followUp)];
+  return [checkName('the queue name', queue), ...encodeJob(body, followUp, encode)];
 }

@@ -160,9 +160,9 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     }
   }
 
-  /** Reports the handler's error. */
-  fail(error: unknown): Promise<unknown> {
-    const verdict = this.#steps?.onAttemptFailed(error, this.failures + 1 === this.max_deliver);
+  /** Reports the handler's error. If `isFinal`, the job is not retried. */
+  fail(error: unknown, isFinal = false): Promise<unknown> {
+    const verdict = isFinal ? 'reject' : this.#steps?.onAttemptFailed(error, this.failures + 1 === this.max_deliver);
     if (verdict !== 'reject') return this.nack(verdict === 'release' ? { release: true } : { error });
     return this.reject(error instanceof Error ? error : describeError(error)[0]).catch(() =>
       this.isUndecided ? this.nack({ error }) : undefined,
@@ -227,12 +227,14 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
   /**
    * Acks the job with the result that `encode` returns. If the result cannot be stored, the job must still complete,
    * because its side effects have happened: the reason is stored instead, or nothing if the cluster rejects that too.
+   * A child stays unacknowledged, because its parent needs the result.
    * @throws the reason why the result was not stored; `finalState` shows whether the job has completed
    */
   async finishWithResult(encode: () => Buffer, options: CallOptions, isStopping: () => boolean): Promise<void> {
     try {
       await this.#storeResult(encode(), options, isStopping);
     } catch (error) {
+      if (this.hasParent) throw error;
       const [reason] = describeError(error);
       if (this.isUndecided) await this.ackWithResult(encodeResultError(reason), options).catch(() => {});
       if (this.isUndecided) await this.ack(options).catch(() => {});

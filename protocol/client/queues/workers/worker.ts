@@ -27,6 +27,7 @@ import { Delivery, type QueueContext } from './delivery.js';
 import { type FinishedJob, JobFetcher, type JobFetcherHost } from './job-fetcher.js';
 import { PrefetchedJobs } from './prefetched-jobs.js';
 import { RemovalPoller } from './removal-poller.js';
+import { isTemporaryRefusal } from './result-retries.js';
 import { shutdownSignals } from './shutdown-signals.js';
 import { warnOfFailure } from './work-failures.js';
 import type { ControlledWorker } from './worker-handle.js';
@@ -506,6 +507,12 @@ export class QueueWorker<Job> implements ControlledWorker {
     try {
       await task.finishWithResult(encode, { timeout_ms: ACK_TIMEOUT_MS }, () => this.#fetcher.isStopped);
     } catch (error) {
+      if (task.hasParent && task.isUndecided) {
+        // A retry would repeat the job's side effects, and return a result with the same fault.
+        await this.#fail(task, error, !isTemporaryRefusal(error));
+        this.#removeTask(task);
+        return;
+      }
       if (task.finalState === 'done') this.#reportFailure({ error, task, completed: true });
       else if (task.finalState !== 'lost') this.#reportFailure({ error, task });
     }
@@ -536,12 +543,12 @@ export class QueueWorker<Job> implements ControlledWorker {
   }
 
   /** Nacks a failed job, unless the handler has already settled it, and reports the failure. */
-  async #fail(task: WorkerTask<Job>, error: unknown): Promise<void> {
+  async #fail(task: WorkerTask<Job>, error: unknown, isFinal = false): Promise<void> {
     // A job that a shutdown has interrupted is requeued without a failure.
     if (task.endKeeping !== undefined && !task.hasTimedOut && task.finalState !== 'lost') return;
     this.#failedCount++;
     // The handler may have thrown without awaiting its own `nack()` or `reject()`.
-    const settling = task.isUndecided ? task.fail(error) : task.pendingSettlement;
+    const settling = task.isUndecided ? task.fail(error, isFinal) : task.pendingSettlement;
     if (settling !== undefined) await this.#trackRequeue(settling);
     const { nackResult } = task;
     this.#reportFailure(nackResult === undefined ? { error, task } : { error, task, outcome: nackResult });

@@ -1,7 +1,7 @@
 /** Validates the argument of a command or read, and encodes it as the request body. */
-import { asBuffer, encode } from '../../../encoding/codec.js';
+import { asBuffer, encodeUpTo } from '../../../encoding/codec.js';
 import { type Field, fieldErrorCodeOf } from '../../../encoding/fields.js';
-import { encodedBinarySize, MsgpackWriter } from '../../../encoding/writer.js';
+import { encodedBinarySize, INPUT_BYTES_MAX, MsgpackWriter } from '../../../encoding/writer.js';
 import { ConcordError } from '../../../errors.js';
 import { LIMITS } from '../../../limits.js';
 import { OPERATIONS, type OperationName } from '../../../schema/operations.js';
@@ -22,7 +22,7 @@ export function encodeRequestBody(name: OperationName, kind: 'command' | 'read',
     const code = fieldErrorCodeOf(error) === 'TOO_BIG' ? 'TOO_BIG' : 'INVALID';
     throw new ConcordError(code, `${name}: ${(error as Error).message}`);
   }
-  const body = isSingleBuffer(argument) ? encodeSingleBufferFast(argument[0]) : encode(argument);
+  const body = isSingleBuffer(argument) ? encodeSingleBufferFast(argument[0]) : encodeUpTo(argument, INPUT_BYTES_MAX);
   checkLength(name, body.length, ': if it is a batch, split it into several calls');
   return body;
 }

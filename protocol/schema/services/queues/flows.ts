@@ -24,11 +24,11 @@ const limits = {
   ),
   parent_result_bytes_max: limit(
     16 << 20,
-    'Total size of the results of the children of one parent job. A child whose result does not fit completes with an error text instead of its result.',
+    'Total size of the results of the children of one parent job. The acknowledgement of a child whose result does not fit fails with `TOO_BIG`.',
   ),
   flow_result_bytes_max: scaledLimit(
     1 << 30,
-    'Total size of the results that a shard stores for parent jobs. A child whose result does not fit completes with an error text instead of its result.',
+    'Total size of the results that a shard stores for parent jobs. The acknowledgement of a child whose result does not fit fails with `QUEUE_FULL`.',
   ),
 };
 

@@ -2,8 +2,9 @@
  * Tests a client that closes while it processes jobs: completed jobs stay acknowledged, and all other jobs remain
  * available.
  */
+import { once } from 'node:events';
 import { expect } from 'chai';
-import type { Cluster } from '../../../../protocol/client/types.js';
+import type { Cluster, Task } from '../../../../protocol/client/types.js';
 import type { SimulatedCluster } from '../../cluster/cluster.js';
 import { drainQueue, expectFailure, makeLeader, STEP_TIMEOUT_MS, startCluster } from '../scenario-helpers.js';
 
@@ -29,11 +30,11 @@ describe('closing a busy client', () => {
     beforeClose: () => void = () => {},
   ): Promise<number[]> {
     const done: number[] = [];
-    const handle = async (job: number) => {
+    const handle = async (job: number, task: Task<number>) => {
       await sleep(cluster.randomBelow(40) / 10);
       if (done.length < count) done.push(job);
-      // A job that starts after `count` is reached never completes.
-      else await new Promise(() => {});
+      // A job that starts after `count` is reached ends only because of its signal.
+      else if (!task.signal.aborted) await once(task.signal, 'abort');
     };
     const work = worker.queue<number>('jobs').work(handle, { concurrency: 16, signals: false, onFailure: () => {} });
     await cluster.until(() => done.length === count, STEP_TIMEOUT_MS);

@@ -61,14 +61,27 @@ describe('flows in the client library', () => {
     };
     const children = Object.keys(actions).map((body) => job('child', { body, onDead: 'ignore' }));
     const read = await childrenAfter((body, task) => actions[String(body)]?.(body, task), children);
-    expect(read.map(({ queue, id, resultError, ...rest }) => rest)).to.deep.equal([
+    expect(read.map(({ queue, id, ...rest }) => rest)).to.deep.equal([
       { state: 'completed', value: { at: new Date(5) } },
       { state: 'completed' },
-      { state: 'completed' },
+      { state: 'dead', reason: 'cannot store a Map: use Object.fromEntries(map) or [...map]' },
       { state: 'completed', value: null },
       { state: 'dead', reason: 'declined' },
     ]);
-    expect(read.map(({ resultError }) => resultError?.includes('a Map') ?? '')).to.deep.equal(['', '', true, '', '']);
+  });
+
+  it('fails the parent of a child whose result cannot be stored, until the flow is retried', async () => {
+    const results: unknown[] = [1n, 1];
+    const { id } = await cluster.result(client.flow(job('parent', { children: [job('child')] })));
+    const parents = client.queue(queueName('parent'));
+    const worker = client.queue(queueName('child')).work(() => results.shift(), { signals: false, onFailure() {} });
+    await cluster.advance(STEP_TIMEOUT_MS);
+    const [letter] = await cluster.result(parents.dead());
+    expect(letter?.reason).to.include('cannot store a BigInt');
+    await cluster.result(parents.retryFlow(id));
+    await cluster.result(parents.consume({ wait_ms: 1000 }));
+    expect((await cluster.result(parents.children(id))).map(({ value }) => value)).to.deep.equal([1]);
+    expect(await cluster.result(worker.close())).to.include({ done: 1, failed: 1 });
   });
 
   it("sends a child's result if the worker has fallen back to `queue.consume`, as it can after a failover", async () => {

@@ -4,7 +4,7 @@ import { expect } from 'chai';
 import fc from 'fast-check';
 import { decodeBody } from '../../../../protocol/encoding/body-value.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
-import { encodeValue } from '../../../../protocol/encoding/user-value.js';
+import { copyAsStored, encodeValue } from '../../../../protocol/encoding/user-value.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { LIMITS } from '../../../../protocol/limits.js';
 
@@ -96,6 +96,31 @@ describe('encoding of user values', () => {
     expect(roundTrip(value)).to.deep.equal({ at: new Date(5), bytes: Buffer.from([1]), list: [2], row: { id: 3 } });
   });
 
+  it('accepts an object that shows that it is empty', () => {
+    const sources = ['({})', 'Object.create(Object.create(null))', 'new (class { name; })()', '({ run() {} })'];
+    expect(sources.map((source) => roundTrip(runInNewContext(source)))).to.deep.equal(sources.map(() => ({})));
+  });
+
+  it('refuses many references to one large value without reading them all', () => {
+    let readCount = 0;
+    const bytes = Buffer.alloc(1 << 20);
+    const counted = {
+      toJSON() {
+        readCount++;
+        return bytes;
+      },
+    };
+    const codes = [bytes, counted].map((item) => encodeErrorOf(Array(2000).fill(item)).code);
+    expect(codes).to.deep.equal(['TOO_BIG', 'TOO_BIG']);
+    expect(readCount).to.be.below(100);
+  });
+
+  it('copies a value that has exponentially many paths once', () => {
+    const value = Array.from({ length: 60 }).reduce((inner) => [inner, inner], 1);
+    const [first, second] = copyAsStored(value) as unknown[];
+    expect([first === second, first === (value as unknown[])[0]]).to.deep.equal([true, false]);
+  });
+
   const lossyCases = {
     'a Map': 'Object.assign(new Map([[1, 2]]), { label: 1 })',
     'a Set': 'new Set([1])',
@@ -108,6 +133,9 @@ describe('encoding of user values', () => {
     'a Float32Array': 'new Float32Array(1)',
     'a Generator': '(function* () {})()',
     'a Bag': 'new (class Bag { #items = [1]; *[Symbol.iterator]() { yield* this.#items; } })()',
+    'an instance of Money': 'new (class Money { #cents = 1; add = () => {}; get cents() { return this.#cents; } })()',
+    'an instance of Object': 'Object.create({ cents: 1 })',
+    'an object': 'Object.defineProperty({ [Symbol()]: 1 }, "cents", { value: 1 })',
     'an invalid Date': 'new Date(NaN)',
     'a string with an unpaired surrogate': '"\\ud800"',
   };

@@ -53,7 +53,7 @@ export const KEY_COMMANDS = {
       if (entry.length <= n) return listing.finish(page);
       const nextCommand = [
         'keys',
-        ...(prefix === '' ? [] : [/^\w[\w:./-]*$/.test(prefix) ? prefix : formatValue(prefix)]),
+        ...(prefix === '' ? [] : [formatValue(prefix)]),
         '--after',
         formatValue(entry[n - 1]),
       ].join(' ');

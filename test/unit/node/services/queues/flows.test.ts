@@ -1,7 +1,7 @@
 /** Tests flows in a shard's state machine. */
 import { expect } from 'chai';
 import { encodeTickEntry } from '../../../../../node/engine/log-entries.js';
-import { RULES_V4 } from '../../../../../node/engine/rules.js';
+import { RULES_V4, RULES_V10 } from '../../../../../node/engine/rules.js';
 import type { QueueLimits } from '../../../../../node/services/queues/core/limits.js';
 import { ShardQueueService } from '../../../../../node/services/queues/queues.js';
 import { decode, encode } from '../../../../../protocol/encoding/codec.js';
@@ -22,14 +22,14 @@ const root = (...options: JobOptionEntry[]): AddressedJob => [PARENTS, encode('r
 const child = (onDead: DeadChildPolicy = 'fail', parent = 0, queue = CHILDREN, ...options: JobOptionEntry[]) =>
   [queue, encode('child'), [['parent', [parent, onDead]], ...options]] as AddressedJob;
 
-function createFlowShard(limits: Partial<QueueLimits> = {}) {
+function createFlowShard(limits: Partial<QueueLimits> = {}, version = RULES_V4) {
   const shard = createQueueShard(limits);
   const { ask, run, replica } = shard;
   replica.machine.applyEntry(encodeTickEntry(), {
     index: ++replica.index,
     term: 1,
     time: replica.time,
-    version: RULES_V4,
+    version,
   });
   const peek = (queue: string) => replica.query('queue.peek', ['', 9, 0, 1000], queue) as ResultOf<'queue.peek'>;
   /** Delivers the next message of a queue, and returns its receipt. */
@@ -211,7 +211,7 @@ describe('flows in a shard', () => {
   });
 
   for (const limit of ['parent_result_bytes_max', 'flow_result_bytes_max'])
-    it(`stores an error instead of a result that exceeds ${limit}, and frees the space with the parent`, () => {
+    it(`stores an error instead of a result that exceeds ${limit} under earlier rules, and frees the space with the parent`, () => {
       const shard = createFlowShard({ [limit]: 10 });
       for (const id of [1, 2]) {
         shard.add(root(), child(), child());
@@ -222,6 +222,25 @@ describe('flows in a shard', () => {
         expect(second?.join()).to.match(/^completed,the result was not stored: .* up to 10 bytes/);
         shard.complete(1, PARENTS);
       }
+    });
+
+  for (const [limit, code] of Object.entries({
+    parent_result_bytes_max: 'TOO_BIG',
+    flow_result_bytes_max: 'QUEUE_FULL',
+  }))
+    it(`refuses every acknowledgement whose results exceed ${limit}, and keeps the parent waiting`, () => {
+      const shard = createFlowShard({ [limit]: 10 }, RULES_V10);
+      shard.add(root(), child(), child());
+      const finish = () => [...shard.take(CHILDREN), encode('123456')] as const;
+      const [first, second] = [finish(), finish()];
+      const acks = [first, second];
+      const answers = [
+        shard.ask(WORKER_A, 'queue.work', [acks, 0, 0, 0, false], CHILDREN),
+        shard.ask(WORKER_A, 'queue.commit', [acks, []], CHILDREN),
+      ];
+      shard.run(WORKER_A, 'queue.finish', first, CHILDREN);
+      answers.push(shard.ask(WORKER_A, 'queue.finish', second, CHILDREN));
+      expect([answers, shard.parentStates()]).to.deep.equal([[code, code, code], ['blocked']]);
     });
 
   it('returns large results in several pages', () => {
