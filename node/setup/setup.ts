@@ -114,6 +114,11 @@ function checkSameSettings(options: SetupOptions, requested: NodeConfig): void {
 }
 
 async function handleExistingSetup(options: SetupOptions, run: RunNode): Promise<void> {
+  if (options.from !== undefined)
+    throw usageError(
+      `nothing was restored, because this machine is already set up (see ${NODE_CONFIG_FILE}). To restore the backup, ` +
+        `first ${RESET_ADVICE}. To keep this machine's node, omit --from`,
+    );
   const isInvited = await consumePipedInvitation(options);
   if (process.getuid?.() === 0 && isConfigWrittenBySetup()) {
     const { config } = readSettings();
@@ -121,8 +126,7 @@ async function handleExistingSetup(options: SetupOptions, run: RunNode): Promise
     if (identity === null || !hasMembersDigest(identity)) throw lostDataError(config, 'this machine is already set up');
   }
   printLine(`this machine is already set up (see ${NODE_CONFIG_FILE}): nothing was changed`);
-  if (isInvited || options.from !== undefined)
-    printLine(`the ${isInvited ? 'invitation' : 'backup'} was ignored. To use it, first ${RESET_ADVICE}`);
+  if (isInvited) printLine(`the invitation was ignored. To use it, first ${RESET_ADVICE}`);
   if (hasSystemd()) return;
   // Ignore an error from `isNodeRunning`, because starting the node reports the same error.
   if (await isNodeRunning().catch(() => false)) printLine('its node is already running');

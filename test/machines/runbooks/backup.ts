@@ -15,7 +15,6 @@ async function takeBackup(operator: Operator, section: Section): Promise<void> {
   await operator.checkCluster(operator.m1);
 }
 
-/** `setup` succeeds without restoring anything on a machine that is still set up. */
 function verifyRestored(output: string): void {
   verify(output.includes('started the cluster'), 'setup has started a new cluster from the backup');
 }
@@ -39,6 +38,8 @@ async function restore(operator: Operator, section: Section): Promise<void> {
   }
   const output = await section.run(m1, 1);
   verifyRestored(output);
+  const repeated = await operator.run(m1, '! sudo concord-node setup --from monday.backup 2>&1');
+  verify(repeated.includes('nothing was restored'), 'setup refuses a backup on a machine that is set up');
   operator.storedRounds = backedUpRounds;
   const refusal = await operator.run(m1, '! sudo concord backup monday.backup 2>&1');
   verify(refusal.includes('move that file away'), "the restored cluster does not replace the old cluster's backup");
