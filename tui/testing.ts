@@ -1,6 +1,7 @@
 /** Starts clusters for application tests, with any test runner. */
 import { dirname } from 'node:path';
 import { type Cluster, type ConnectOptions, connect } from '../protocol/client/index.js';
+import { CLUSTER_OPTIONS } from '../protocol/client/options.js';
 import {
   checkFlag,
   checkInteger,
@@ -9,7 +10,13 @@ import {
   describeValue,
   throwInvalid,
 } from '../protocol/client/session/arguments.js';
-import { type KeysOf, OptionNames } from '../protocol/client/session/option-names.js';
+import {
+  type KeysOf,
+  noOptions,
+  OptionNames,
+  withoutSignal,
+  withSurplus,
+} from '../protocol/client/session/option-names.js';
 import { NUMERIC_SETTINGS, type NumericSettingName } from '../protocol/config/numeric-settings.js';
 import { ConcordError } from '../protocol/errors.js';
 import { COORDINATION_GROUP } from '../protocol/schema/routing.js';
@@ -166,8 +173,9 @@ const ACTION_TIMEOUT_MS = 30_000;
  * @throws ConcordError START_FAILED if a node does not start, or INVALID for an unknown or invalid setting; RangeError
  * if `nodes` is out of range
  */
-export async function startTestCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
-  const { nodes = 3, faults = false, settings } = OPTION_NAMES.check(options);
+export function startTestCluster(options?: TestClusterOptions): Promise<TestCluster>;
+export async function startTestCluster(options?: TestClusterOptions, ...surplus: unknown[]): Promise<TestCluster> {
+  const { nodes = 3, faults = false, settings } = OPTION_NAMES.check(options, surplus) ?? {};
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > LOCAL_NODES_MAX)
     throw new RangeError(`\`nodes\` must be an integer from 1 to ${LOCAL_NODES_MAX}, got ${nodes}`);
   const hasCallerTimedOut = watchMochaTimeout();
@@ -277,17 +285,22 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
     await runCommand(run);
   }
 
-  const nodeAction = (verb: NodeAction) => async (node: string) => {
-    await supervisor.control(verb, checkNode(node));
-  };
-  const startAction = (verb: NodeAction) => async (node: string) => {
-    await nodeAction(verb)(node);
-    // The node has started, so a failure only ends the wait.
-    await runCommand(async (call) => {
-      await call.awaitConnection(node);
-      await call.awaitReplay(node);
-    }).catch(() => {});
-  };
+  const nodeAction =
+    (verb: NodeAction) =>
+    async (node: string, ...unused: unknown[]) => {
+      rejectSurplus(verb, unused);
+      await supervisor.control(verb, checkNode(node));
+    };
+  const startAction =
+    (verb: NodeAction) =>
+    async (node: string, ...unused: unknown[]) => {
+      await nodeAction(verb)(node, ...unused);
+      // The node has started, so a failure only ends the wait.
+      await runCommand(async (call) => {
+        await call.awaitConnection(node);
+        await call.awaitReplay(node);
+      }).catch(() => {});
+    };
   const cluster: TestCluster = {
     folder: dirname(supervisor.nodes[0]?.data ?? ''),
     get nodes() {
@@ -296,8 +309,11 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
     get addresses() {
       return supervisor.nodes.map(({ address }) => address);
     },
-    async connect(connectOptions = {}) {
+    async connect(options, ...surplus) {
       requireOpen();
+      const connectOptions: Partial<ConnectOptions> = CLUSTER_OPTIONS.connect.check(options, surplus) ?? {};
+      if (connectOptions.nodes != null)
+        throwInvalid('testCluster.connect has no option "nodes": use the connect() of the library to choose nodes');
       const client = connect({ ...connectOptions, nodes: cluster.addresses });
       clients.add(client.catch(() => null));
       return client;
@@ -308,60 +324,77 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
     restart: startAction('restart'),
     pause: nodeAction('pause'),
     resume: nodeAction('resume'),
-    add: async () => (await runCommand((call) => addNode('', call))).result.node,
-    async remove(node) {
+    async add(...unused) {
+      rejectSurplus('add', unused);
+      return (await runCommand((call) => addNode('', call))).result.node;
+    },
+    async remove(node, ...unused) {
+      rejectSurplus('remove', unused);
       checkNode(node);
       const isDown = isStoppedOrPaused(supervisor.nodes.find(({ id }) => id === node));
       await runCommand((call) => removeNode(node, isDown, call));
     },
-    leaderOfQueue: async (queue, options) =>
-      runCommand((call, client) => {
-        const handle = client.queue(queue);
-        return awaitConfirmedLeader(client.groupOf(queue), (read) => handle.size(read), call);
-      }, checkLeaderTimeout(options)),
-    async leaderOfKey(key, options) {
+    leaderOfQueue: async (queue, options, ...surplus) =>
+      runCommand(
+        (call, client) => {
+          const handle = client.queue(queue);
+          return awaitConfirmedLeader(client.groupOf(queue), (read) => handle.size(read), call);
+        },
+        checkLeaderTimeout(withSurplus(options, surplus)),
+      ),
+    async leaderOfKey(key, options, ...surplus) {
       checkName('the key', key);
-      return runCommand((call, client) => {
-        // A queue of the same name is in the same shard. Unlike a cached key, its size is read from the leader.
-        const handle = client.queue(key);
-        return awaitConfirmedLeader(client.groupOf(key), (read) => handle.size(read), call);
-      }, checkLeaderTimeout(options));
+      return runCommand(
+        (call, client) => {
+          // A queue of the same name is in the same shard. Unlike a cached key, its size is read from the leader.
+          const handle = client.queue(key);
+          return awaitConfirmedLeader(client.groupOf(key), (read) => handle.size(read), call);
+        },
+        checkLeaderTimeout(withSurplus(options, surplus)),
+      );
     },
-    async leaderOfLock(lock, options) {
+    async leaderOfLock(lock, options, ...surplus) {
       checkName('the lock name', lock);
       return runCommand(
         (call, client) => awaitConfirmedLeader(COORDINATION_GROUP, (read) => client.read('shard.map', [], read), call),
-        checkLeaderTimeout(options),
+        checkLeaderTimeout(withSurplus(options, surplus)),
       );
     },
-    async partition(side, options) {
+    async partition(side, options, ...surplus) {
       if (typeof options === 'string' || Array.isArray(options))
         throwInvalid('pass the second side of a partition as an option, as in partition("n1", { from: ["n2"] })');
-      const { from, oneWay } = PARTITION_OPTION_NAMES.checkExact(options ?? {});
+      const { from, oneWay } = PARTITION_OPTION_NAMES.checkExact(withSurplus(options, surplus) ?? {});
       const sides = { left: [side].flat().map(checkNode), right: [from ?? []].flat().map(checkNode) };
       if (sides.left.length === 0 || (from != null && sides.right.length === 0))
         throwInvalid('each side of a partition must have at least one node');
       const flags = checkFlag('oneWay', oneWay) ? ({ 'one-way': true } as const) : {};
       await runFaultCommand((call) => FAULT_COMMANDS.partition.run({ arguments: { sides }, flags }, call));
     },
-    async slow(node, delay_ms, options) {
-      const flags = checkFlag('disk', SLOW_OPTION_NAMES.checkExact(options ?? {}).disk) ? { disk: true as const } : {};
+    async slow(node, delay_ms, options, ...surplus) {
+      const flags = checkFlag('disk', SLOW_OPTION_NAMES.checkExact(withSurplus(options, surplus) ?? {}).disk)
+        ? { disk: true as const }
+        : {};
       const input = { arguments: { node: checkNode(node), time: checkDelay(delay_ms) }, flags };
       await runFaultCommand((call) => FAULT_COMMANDS.slow.run(input, call));
     },
-    async lose(node, percent) {
+    async lose(node, percent, ...unused) {
+      rejectSurplus('lose', unused);
       const input = { arguments: { node: checkNode(node), part: checkPercent(percent) }, flags: {} };
       await runFaultCommand((call) => FAULT_COMMANDS.lose.run(input, call));
     },
-    async fill(node) {
+    async fill(node, ...unused) {
+      rejectSurplus('fill', unused);
       const input = { arguments: { node: checkNode(node), nodes: undefined }, flags: {} };
       await runFaultCommand((call) => FAULT_COMMANDS.fill.run(input, call));
     },
-    async heal(node) {
+    async heal(node, ...unused) {
+      rejectSurplus('heal', unused);
       const input = { arguments: { node: node === undefined ? node : checkNode(node), nodes: undefined }, flags: {} };
       await runFaultCommand((call) => FAULT_COMMANDS.heal.run(input, call));
     },
-    async close() {
+    async close(...unused: unknown[]) {
+      // As a hook of node:test, this method gets the context of the test or suite.
+      if (!('signal' in Object(Object.getPrototypeOf(unused[0] ?? {})))) rejectSurplus('close', withoutSignal(unused));
       closing.abort();
       await Promise.all(Array.from(clients, async (client) => (await client)?.close()));
       await supervisor.detach();
@@ -369,6 +402,10 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
     [Symbol.asyncDispose]: () => cluster.close(),
   };
   return cluster;
+}
+
+function rejectSurplus(method: string, surplus: readonly unknown[]): void {
+  noOptions(`testCluster.${method}`).checkSurplusArgument(...surplus);
 }
 
 function checkDelay(delay: unknown): number {

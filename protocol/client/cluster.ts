@@ -35,7 +35,7 @@ import { fullResponse } from './session/calls/results.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { ConnectionMonitor } from './session/connection-monitor.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
-import { withoutSignal } from './session/option-names.js';
+import { withoutSignal, withSurplus } from './session/option-names.js';
 import { ping } from './session/ping.js';
 import type { EndOfCode } from './session/session-keeper.js';
 import type {
@@ -94,8 +94,8 @@ export class Client implements Cluster {
     return this.#monitor.addListener(listener);
   }
 
-  async ping(options?: PingOptions): Promise<void> {
-    await ping(this.#connection, CLUSTER_OPTIONS.ping.check(options));
+  async ping(options?: PingOptions, ...surplus: unknown[]): Promise<void> {
+    await ping(this.#connection, CLUSTER_OPTIONS.ping.check(options, surplus));
   }
 
   get session(): SessionInfo {
@@ -125,7 +125,8 @@ export class Client implements Cluster {
     return allGroupNames(this.#connection.links.shards);
   }
 
-  leaderOf(group: string): string {
+  leaderOf(group: string, ...unused: unknown[]): string {
+    CLUSTER_OPTIONS.leaderOf.checkSurplusArgument(...unused);
     return this.#connection.links.leaderOf(group);
   }
 
@@ -172,7 +173,8 @@ export class Client implements Cluster {
     this.#connection.waitsForUploads = false;
   }
 
-  groupOf(queue = DEFAULT_QUEUE): string {
+  groupOf(queue = DEFAULT_QUEUE, ...unused: unknown[]): string {
+    CLUSTER_OPTIONS.groupOf.checkSurplusArgument(...unused);
     return this.#queues.targetOf(queue).group;
   }
 
@@ -181,9 +183,9 @@ export class Client implements Cluster {
     name: N,
     argument: ArgumentOf<N>,
     rawOptions?: OperationOptions,
-    isUrgent?: boolean,
-    listeners?: WaitListeners,
+    ...rest: [isUrgent?: boolean, listeners?: WaitListeners | undefined]
   ): Promise<CallResponse> {
+    const [isUrgent, listeners] = rest;
     if (name === 'session.open' || name === 'lane.void' || name === 'lane.confirm')
       return Promise.reject(
         new ConcordError(
@@ -192,7 +194,10 @@ export class Client implements Cluster {
         ),
       );
     return tryAsync(() => {
-      const options = CLUSTER_OPTIONS.command.check(rawOptions);
+      const options = CLUSTER_OPTIONS.command.check(
+        rawOptions,
+        typeof isUrgent === 'boolean' && rest.length === 2 ? [] : rest,
+      );
       const destination = this.#destinationOf(name, options?.key ?? options?.queue);
       // The caller can crash in the handler of a job, which counts as a failure only if the job's arrival is confirmed.
       const confirmsEagerly = name === 'queue.work' || name === 'bullmq.work';
@@ -244,9 +249,10 @@ export class Client implements Cluster {
     name: N,
     argument: ArgumentOf<N>,
     rawOptions?: OperationOptions,
+    ...surplus: unknown[]
   ): Promise<CallResponse> {
     return tryAsync(() => {
-      const options = CLUSTER_OPTIONS.read.check(rawOptions);
+      const options = CLUSTER_OPTIONS.read.check(rawOptions, surplus);
       const { key, queue, group } = options ?? {};
       if (group !== undefined && !this.groups.includes(group))
         throwInvalid(`unknown Raft group ${describeValue(group)}`);
@@ -265,9 +271,9 @@ export class Client implements Cluster {
     );
   }
 
-  admin(command: string, argument: unknown, options?: CallOptions): Promise<CallResponse> {
+  admin(command: string, argument: unknown, options?: CallOptions, ...surplus: unknown[]): Promise<CallResponse> {
     return tryAsync(() => {
-      const resolved = this.#connection.checkCall(CLUSTER_OPTIONS.admin.check(options));
+      const resolved = this.#connection.checkCall(CLUSTER_OPTIONS.admin.check(options, surplus));
       if (resolved.fence !== '')
         throwInvalid(`admin request ${command} does not accept \`fence\`: only requests to a Raft group can be fenced`);
       const buildMessage = (correlation: number, deadline_ms: number) =>
@@ -294,12 +300,12 @@ export class Client implements Cluster {
     return this.#queues.handleFor<Job, Result>(name);
   }
 
-  queues(options?: QueuesOptions): Promise<QueueSummary[]> {
-    return listQueues(this.#connection, options);
+  queues(options?: QueuesOptions, ...surplus: unknown[]): Promise<QueueSummary[]> {
+    return listQueues(this.#connection, withSurplus(options, surplus));
   }
 
-  flow(root: FlowJob, options?: CallOptions): Promise<FlowResult> {
-    return addFlow(this.#connection, root, options);
+  flow(root: FlowJob, options?: CallOptions, ...surplus: unknown[]): Promise<FlowResult> {
+    return addFlow(this.#connection, root, withSurplus(options, surplus));
   }
 
   transaction(spec: TransactionSpec, options?: CallOptions): Promise<TransactionResult>;
@@ -307,9 +313,10 @@ export class Client implements Cluster {
   transaction(
     input: TransactionSpec | ((transaction: Transaction) => unknown),
     options?: CallOptions,
+    ...surplus: unknown[]
   ): Promise<unknown> {
     this.#caches.flushIncrements();
-    return this.#transactions.run(input, options);
+    return this.#transactions.run(input, withSurplus(options, surplus));
   }
 
   lock(name: string, ...unused: unknown[]): NamedLock {
@@ -326,8 +333,9 @@ export class Client implements Cluster {
     name: string | LockList,
     run: (lock: Lock) => T | Promise<T>,
     options?: AcquireOptions & { readonly context?: LockContext },
+    ...surplus: unknown[]
   ): Promise<T> {
-    return this.#locks.withLock(name, run, options);
+    return this.#locks.withLock(name, run, withSurplus(options, surplus));
   }
 
   semaphore(name: string, ...unused: unknown[]): Semaphore {
@@ -345,17 +353,21 @@ export class Client implements Cluster {
     return this.#locks.addListener(listener);
   }
 
-  cache<T = unknown>(options?: CacheOptions): Cache<T> {
-    return this.#caches.cache<T>(options);
+  cache<T = unknown>(options?: CacheOptions, ...surplus: unknown[]): Cache<T> {
+    return this.#caches.cache<T>(withSurplus(options, surplus));
   }
 
-  nearCache<T = unknown>(options?: NearCacheOptions): NearCache<T> {
-    return this.#caches.near<T>(options);
+  nearCache<T = unknown>(options?: NearCacheOptions, ...surplus: unknown[]): NearCache<T> {
+    return this.#caches.near<T>(withSurplus(options, surplus));
   }
 
-  observe(listener: (event: NodeEvent) => void, options?: { readonly interval_ms?: number }): () => void {
+  observe(
+    listener: (event: NodeEvent) => void,
+    options?: { readonly interval_ms?: number },
+    ...surplus: unknown[]
+  ): () => void {
     checkFunction('the listener', listener);
-    return this.#observers.add(listener, checkInterval(CLUSTER_OPTIONS.observe.check(options)?.interval_ms));
+    return this.#observers.add(listener, checkInterval(CLUSTER_OPTIONS.observe.check(options, surplus)?.interval_ms));
   }
 
   close(...unused: unknown[]): Promise<void> {

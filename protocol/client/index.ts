@@ -38,12 +38,13 @@ const DEFAULT_TIMEOUT_MS = 5000;
  * @throws ConcordError UNREACHABLE if no node responds within `timeout_ms`; INVALID for an invalid option; or the error
  * with which all nodes reject the client, such as WRONG_CLUSTER, VERSION or LOGIN_FAILED
  */
-export async function connect(options: ConnectOptions): Promise<Cluster> {
+export function connect(options: ConnectOptions): Promise<Cluster>;
+export async function connect(options: ConnectOptions, ...surplus: unknown[]): Promise<Cluster> {
   if (typeof options !== 'object' || options === null)
     throwInvalid(
       `connect() requires an options object such as { nodes: ['127.0.0.1:7101'] }, got ${describeValue(options)}`,
     );
-  const { secret, ca, env: ownEnv } = CLUSTER_OPTIONS.connect.check(options);
+  const { secret, ca, env: ownEnv } = CLUSTER_OPTIONS.connect.check(options, surplus);
   let env = ownEnv ?? { ...realEnv(), deputy: createKeepaliveHandle };
   const settings: ClientSettings = {
     nodes: checkNodes(options.nodes),

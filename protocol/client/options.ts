@@ -36,14 +36,17 @@ const CONNECT_ALIASES = {
   opentelemetry: 'telemetry',
 };
 const PING_KEYS: KeysOf<PingOptions> = { timeout_ms: true, signal: true };
-const OPERATION_KEYS: KeysOf<OperationOptions> = { queue: true, key: true, group: true, onError: true, ...CALL_KEYS };
+const COMMAND_KEYS = { queue: true, key: true, onError: true, ...CALL_KEYS } as const;
+const READ_KEYS: KeysOf<OperationOptions> = { group: true, ...COMMAND_KEYS };
 
 export const CLUSTER_OPTIONS = {
   connect: new OptionNames('connect', CONNECT_KEYS, CONNECT_ALIASES),
-  command: new OptionNames('cluster.command', OPERATION_KEYS),
-  read: new OptionNames('cluster.read', OPERATION_KEYS),
+  command: new OptionNames('cluster.command', COMMAND_KEYS, { group: 'queue or key, which selects the Raft group' }),
+  read: new OptionNames('cluster.read', READ_KEYS),
   admin: callOptionNames('cluster.admin'),
   ping: new OptionNames('cluster.ping', PING_KEYS),
+  leaderOf: noOptions('cluster.leaderOf'),
+  groupOf: noOptions('cluster.groupOf'),
   queue: noOptions('cluster.queue'),
   lock: noOptions('cluster.lock'),
   semaphore: noOptions('cluster.semaphore'),

@@ -1,4 +1,5 @@
 /** The objects that `cluster.cache()` and `cluster.nearCache()` return: a way to read, and a default durability. */
+import { withSurplus } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import type { StreamedWatch, WatchQuota } from './key-watch.js';
 import type { LocalNearCache } from './near-cache.js';
@@ -31,85 +32,110 @@ export class CacheHandle<T> implements Cache<T> {
     this.#durability = durability;
   }
 
-  get<V extends T = T>(key: string, options?: CallOptions): Promise<V | undefined> {
-    return this.#reads.get<V>(key, options);
+  get<V extends T = T>(key: string, options?: CallOptions, ...surplus: unknown[]): Promise<V | undefined> {
+    return this.#reads.get<V>(key, withSurplus(options, surplus));
   }
 
-  entry<V extends T = T>(key: string, options?: CallOptions): Promise<CacheEntry<V> | undefined> {
-    return this.#reads.entry<V>(key, options);
+  entry<V extends T = T>(
+    key: string,
+    options?: CallOptions,
+    ...surplus: unknown[]
+  ): Promise<CacheEntry<V> | undefined> {
+    return this.#reads.entry<V>(key, withSurplus(options, surplus));
   }
 
-  getMany<V extends T = T>(keys: Iterable<string>, options?: CallOptions): Promise<Map<string, V>> {
-    return this.#reads.getMany<V>(keys, options);
+  getMany<V extends T = T>(
+    keys: Iterable<string>,
+    options?: CallOptions,
+    ...surplus: unknown[]
+  ): Promise<Map<string, V>> {
+    return this.#reads.getMany<V>(keys, withSurplus(options, surplus));
   }
 
   getOrSet<V extends T | undefined = T>(
     key: string,
     load: (signal: AbortSignal) => V | PromiseLike<V>,
     options?: GetOrSetOptions,
+    ...surplus: unknown[]
   ): Promise<V> {
-    return this.#reads.getOrSet(key, load, options);
+    return this.#reads.getOrSet(key, load, withSurplus(options, surplus));
   }
 
-  onInvalidate(listener: (key: string) => void, unused?: unknown): () => void {
-    CACHE_OPTIONS.onInvalidate.checkSurplusArgument(unused);
+  onInvalidate(listener: (key: string) => void, ...unused: unknown[]): () => void {
+    CACHE_OPTIONS.onInvalidate.checkSurplusArgument(...unused);
     return this.#reads.onInvalidate(listener);
   }
 
-  set(key: string, value: T, options?: SetOptions): Promise<WriteResult> {
-    return this.#remote.set(key, value, options, this.#durability);
+  set(key: string, value: T, options?: SetOptions, ...surplus: unknown[]): Promise<WriteResult> {
+    return this.#remote.set(key, value, withSurplus(options, surplus), this.#durability);
   }
 
-  cas(key: string, expected: T | undefined, value: T, options?: WriteOptions): Promise<WriteResult> {
-    return this.#remote.cas(key, expected, value, options, this.#durability);
+  cas(
+    key: string,
+    expected: T | undefined,
+    value: T,
+    options?: WriteOptions,
+    ...surplus: unknown[]
+  ): Promise<WriteResult> {
+    return this.#remote.cas(key, expected, value, withSurplus(options, surplus), this.#durability);
   }
 
-  update<V extends T = T>(key: string, change: (value: V | undefined) => V, options?: WriteOptions): Promise<V> {
-    return this.#remote.update<V>(key, change, options, this.#durability);
+  update<V extends T = T>(
+    key: string,
+    change: (value: V | undefined) => V,
+    options?: WriteOptions,
+    ...surplus: unknown[]
+  ): Promise<V> {
+    return this.#remote.update<V>(key, change, withSurplus(options, surplus), this.#durability);
   }
 
-  async increment(key: string, by?: number, options?: IncrementOptions): Promise<number> {
-    return (await this.#remote.increment(key, by, options, this.#durability)).value;
+  async increment(key: string, by?: number, options?: IncrementOptions, ...surplus: unknown[]): Promise<number> {
+    return (await this.#remote.increment(key, by, withSurplus(options, surplus), this.#durability)).value;
   }
 
-  async incrementWithTtl(key: string, by?: number, options?: IncrementOptions): Promise<Counter> {
-    return await this.#remote.increment(key, by, options, this.#durability);
+  async incrementWithTtl(
+    key: string,
+    by?: number,
+    options?: IncrementOptions,
+    ...surplus: unknown[]
+  ): Promise<Counter> {
+    return await this.#remote.increment(key, by, withSurplus(options, surplus), this.#durability);
   }
 
-  expire(key: string, expire_ms: number, options?: WriteOptions): Promise<boolean> {
-    return this.#remote.expire(key, expire_ms, options, this.#durability);
+  expire(key: string, expire_ms: number, options?: WriteOptions, ...surplus: unknown[]): Promise<boolean> {
+    return this.#remote.expire(key, expire_ms, withSurplus(options, surplus), this.#durability);
   }
 
-  delete(key: string, options?: WriteOptions): Promise<WriteResult> {
-    return this.#remote.delete(key, options, this.#durability);
+  delete(key: string, options?: WriteOptions, ...surplus: unknown[]): Promise<WriteResult> {
+    return this.#remote.delete(key, withSurplus(options, surplus), this.#durability);
   }
 
-  setMany(entries: Iterable<readonly [string, T]>, options?: SetOptions): Promise<void> {
-    return this.#remote.setMany(entries, options, this.#durability);
+  setMany(entries: Iterable<readonly [string, T]>, options?: SetOptions, ...surplus: unknown[]): Promise<void> {
+    return this.#remote.setMany(entries, withSurplus(options, surplus), this.#durability);
   }
 
-  deleteMany(keys: Iterable<string>, options?: WriteOptions): Promise<void> {
-    return this.#remote.deleteMany(keys, options, this.#durability);
+  deleteMany(keys: Iterable<string>, options?: WriteOptions, ...surplus: unknown[]): Promise<void> {
+    return this.#remote.deleteMany(keys, withSurplus(options, surplus), this.#durability);
   }
 
-  ttl(key: string, options?: CallOptions): Promise<number | undefined> {
-    return this.#remote.ttl(key, options);
+  ttl(key: string, options?: CallOptions, ...surplus: unknown[]): Promise<number | undefined> {
+    return this.#remote.ttl(key, withSurplus(options, surplus));
   }
 
-  keys(prefix?: string, options?: KeysOptions): AsyncIterable<string> {
-    return this.#remote.keys(prefix, options);
+  keys(prefix?: string, options?: KeysOptions, ...surplus: unknown[]): AsyncIterable<string> {
+    return this.#remote.keys(prefix, withSurplus(options, surplus));
   }
 
-  register(key: string, value: T, options?: RegisterOptions): Promise<KeyRegistration<T>> {
-    return this.#remote.register(key, value, options);
+  register(key: string, value: T, options?: RegisterOptions, ...surplus: unknown[]): Promise<KeyRegistration<T>> {
+    return this.#remote.register(key, value, withSurplus(options, surplus));
   }
 
-  watch<V extends T = T>(key: string, options?: WatchOptions): KeyWatch<V> {
-    return this.#remote.watch<V>(key, options);
+  watch<V extends T = T>(key: string, options?: WatchOptions, ...surplus: unknown[]): KeyWatch<V> {
+    return this.#remote.watch<V>(key, withSurplus(options, surplus));
   }
 
-  watchPrefix<V extends T = T>(prefix: string, options?: WatchOptions): KeyWatch<V> {
-    return this.#remote.watchPrefix<V>(prefix, options);
+  watchPrefix<V extends T = T>(prefix: string, options?: WatchOptions, ...surplus: unknown[]): KeyWatch<V> {
+    return this.#remote.watchPrefix<V>(prefix, withSurplus(options, surplus));
   }
 
   /** For the HTTP gateway, which must bound the memory of all its watches. */

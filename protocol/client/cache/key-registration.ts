@@ -9,10 +9,10 @@ import { ConcordError } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { COORDINATION_GROUP, type RequestDestination } from '../../schema/routing.js';
 import { LINE_STATUS } from '../../schema/services/cache.js';
-import { readNow } from '../session/arguments.js';
 import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import type { LongRunningCall } from '../session/long-running-calls.js';
+import { withoutSignal } from '../session/option-names.js';
 import { Retrier } from '../session/retrier.js';
 import type { CallOptions } from '../session/types.js';
 import { CACHE_OPTIONS } from './options.js';
@@ -67,21 +67,22 @@ export class Registration<T> implements KeyRegistration<T> {
     return this.#afterLastWrite(() => this.#write(encoded, options?.ifVersion, options));
   }
 
-  async update(value: T, rawOptions?: CallOptions): Promise<void> {
+  async update(value: T, rawOptions?: CallOptions, ...surplus: unknown[]): Promise<void> {
     this.signal.throwIfAborted();
     if (this.#isClosed)
       throw new ConcordError('INVALID', `the registration of key ${this.key} is closed: call register() again`);
-    const options = CACHE_OPTIONS.registration.check(rawOptions);
+    const options = CACHE_OPTIONS.registration.check(rawOptions, surplus);
     const encoded = encodeCacheValue(value);
     await this.#afterLastWrite(() => this.#writeIfOwn(encoded, options));
   }
 
-  close(rawOptions?: CallOptions): Promise<void> {
-    const options = readNow(() => CACHE_OPTIONS.registration.check(rawOptions));
+  async close(...args: [options?: CallOptions, ...surplus: unknown[]]): Promise<void> {
+    const [rawOptions, ...surplus] = withoutSignal(args);
+    const options = CACHE_OPTIONS.registration.check(rawOptions, surplus);
     this.#stop();
-    return this.#afterLastWrite(async () => {
+    await this.#afterLastWrite(async () => {
       try {
-        if (this.#value !== null && !this.signal.aborted) await this.#writeIfOwn(null, options());
+        if (this.#value !== null && !this.signal.aborted) await this.#writeIfOwn(null, options);
       } catch (error) {
         // The key is gone or belongs to another client, or the end of this client's session deletes it.
         if (!(error instanceof ConcordError) || (error.code !== 'CONFLICT' && error.code !== 'CLOSED')) throw error;

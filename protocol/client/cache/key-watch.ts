@@ -2,6 +2,7 @@
  * Implements `cache.watch()` and `cache.watchPrefix()`: merges the events of the shards into one iterator. While its
  * buffer is full, the watch stops receiving, so a slow consumer uses no more memory and delays no writer.
  */
+
 import { decodeCacheValue } from '../../coherence/wire.js';
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import { KEY_ROW, type WatchedKeyRow } from '../../schema/services/watches.js';
@@ -10,6 +11,7 @@ import { cancelledError, onAbort } from '../session/abort.js';
 import { checkName, describeValue, throwInvalid, tryAsync } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { DONE, IteratorStatus } from '../session/iterator-status.js';
+import { withoutSignal } from '../session/option-names.js';
 import { CACHE_OPTIONS } from './options.js';
 import { ENTRY_BYTES, type RawKeyEvent, ShardWatch, type ShardWatchOwner, type WatchTarget } from './shard-watch.js';
 import type { KeyEvent, KeySetEvent, KeyWatch, WatchOptions } from './watch-types.js';
@@ -109,7 +111,8 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     return this.#status.ready;
   }
 
-  async takeInitial(): Promise<KeySetEvent<T>[]> {
+  async takeInitial(...unused: unknown[]): Promise<KeySetEvent<T>[]> {
+    CACHE_OPTIONS.takeInitial.checkSurplusArgument(...unused);
     await this.ready;
     // `close` discards the values, and an empty result would mean that no key exists.
     if (this.#isClosed) throw cancelledError('the watch was closed before its initial values were taken');
@@ -137,7 +140,8 @@ export class BufferedKeyWatch<T> implements KeyWatch<T>, ShardWatchOwner {
     return DONE;
   }
 
-  close(): void {
+  close(...unused: unknown[]): void {
+    CACHE_OPTIONS.closeWatch.checkSurplusArgument(...withoutSignal(unused));
     this.#isClosed = true;
     this.#clearBuffer();
     this.#status.close(cancelledError('the watch was closed before it had loaded the current values'));

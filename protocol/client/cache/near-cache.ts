@@ -66,7 +66,7 @@ export class LocalNearCache<T> implements CacheReads<T>, CacheHostHandlers<NearC
   /** The reads that `cluster.cache()` uses. Each returns a private copy of the value, not the shared frozen object. */
   readonly copyingReads: NearReads<T> = {
     get: async <V extends T = T>(key: string, options?: CallOptions) =>
-      decodeRecord(this.#host.tryHit(key)?.safeRecord ?? (await this.#loadRecord(key, options))) as V | undefined,
+      decodeRecord(this.#tryHit(key, options)?.safeRecord ?? (await this.#loadRecord(key, options))) as V | undefined,
     entry: (key, options) => this.#readEntry(key, options, decodeRecord),
     getMany: (keys, options) => this.#getMany(keys, options, this.copyingReads),
     onInvalidate: (listener) => this.onInvalidate(listener),
@@ -227,12 +227,18 @@ export class LocalNearCache<T> implements CacheReads<T>, CacheHostHandlers<NearC
     options: CallOptions | undefined,
     decode: (record: LineRecord) => unknown,
   ): Promise<CacheEntry<V> | undefined> {
-    const line = this.#host.tryHit(key);
+    const line = this.#tryHit(key, options);
     const record = line?.safeRecord ?? (await this.#loadRecord(key, options));
     if (record.value === null) return undefined;
     const source = line === undefined ? 'miss' : 'hit';
     const state = this.#host.controller.stateOf(key) ?? 'I';
     return { value: decode(record) as V, version: record.version, state, source, node: '' };
+  }
+
+  /** Invalid options must not fail a call only when its key is not cached. */
+  #tryHit(key: string, options: CallOptions | undefined): CacheLine | undefined {
+    CACHE_OPTIONS.get.check(options);
+    return this.#host.tryHit(key);
   }
 
   /** Handles a cache miss. The `await` keeps the caller in the stack trace of an error. */

@@ -82,6 +82,8 @@ export const CACHE_OPTIONS = {
     prefix: 'the first argument',
     cursor: 'after',
   }),
+  takeInitial: noOptions('watch.takeInitial'),
+  closeWatch: noOptions('watch.close'),
   peek: noOptions('cache.peek'),
   onInvalidate: noOptions('cache.onInvalidate'),
   cache: new OptionNames('cluster.cache', HANDLE_KEYS),

@@ -297,7 +297,7 @@ export class RemoteCache<T> implements CacheReads<T> {
     // Most writes start later, when the application may have changed an object. Many keys can share one value.
     const bytesByObject = new Map<unknown, Buffer>();
     const encode = createCallEncoder(encodeCacheValue);
-    const writes = [...new Map(limitItems('entries', entries))];
+    const writes = [...new Map(Array.from(limitItems('entries', entries), checkEntry))];
     for (const [, value] of writes)
       if (Object(value) === value && !bytesByObject.has(value)) bytesByObject.set(value, encode(value));
     const write = ([key, value]: [string, T]) =>
@@ -642,6 +642,13 @@ function limitItems<I>(name: string, items: Iterable<I>): Iterable<I> {
   if (taken.length <= GENERATED_KEYS_MAX) return taken;
   const problem = `\`${name}\` yields more than ${GENERATED_KEYS_MAX} items`;
   throw new ConcordError('TOO_BIG', `${problem}: pass an array, or split them into several calls`);
+}
+
+function checkEntry<T>(entry: readonly [string, T]): readonly [string, T] {
+  if (Array.isArray(entry) && entry.length <= 2) return entry;
+  return throwInvalid(
+    `each entry of setMany() must be a [key, value] pair, got ${describeValue(entry)}: options are its second argument`,
+  );
 }
 
 function isIterableObject(value: unknown): boolean {

@@ -29,7 +29,7 @@ import {
   toVersionCondition,
 } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
-import type { OptionNames } from '../session/option-names.js';
+import { type OptionNames, withSurplus } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import { FileAppender } from './appender.js';
 import { ChunkClient } from './chunk-client.js';
@@ -82,8 +82,8 @@ export class RemoteFiles implements Files, ClientService {
     connection.watch(this);
   }
 
-  async put(path: string, source: FileSource, rawOptions?: PutOptions): Promise<StoredFile> {
-    const readOptions = readNow(() => copyWriteOptions(FILE_OPTIONS.put, rawOptions));
+  async put(path: string, source: FileSource, rawOptions?: PutOptions, ...surplus: unknown[]): Promise<StoredFile> {
+    const readOptions = readNow(() => copyWriteOptions(FILE_OPTIONS.put, withSurplus(rawOptions, surplus)));
     const { pieces: sourcePieces, totalBytes, close } = await openSource(source);
     let peeked: Promise<PeekResult> | undefined;
     // Close the source even if the arguments are invalid, because an open connection would keep the process alive.
@@ -127,8 +127,13 @@ export class RemoteFiles implements Files, ClientService {
     return { ...write, description: mergeDescription(options, previous) };
   }
 
-  async append(path: string, source: FileSource, rawOptions?: AppendOptions): Promise<StoredFile> {
-    const readOptions = readNow(() => copyWriteOptions(FILE_OPTIONS.append, rawOptions));
+  async append(
+    path: string,
+    source: FileSource,
+    rawOptions?: AppendOptions,
+    ...surplus: unknown[]
+  ): Promise<StoredFile> {
+    const readOptions = readNow(() => copyWriteOptions(FILE_OPTIONS.append, withSurplus(rawOptions, surplus)));
     const { pieces, totalBytes, close } = await openSource(source);
     try {
       const options = readOptions();
@@ -142,8 +147,8 @@ export class RemoteFiles implements Files, ClientService {
     }
   }
 
-  get(path: string, rawOptions?: Parameters<Files['get']>[1]): FileStream {
-    const options = checkOptions(FILE_OPTIONS.get.check(rawOptions));
+  get(path: string, rawOptions?: Parameters<Files['get']>[1], ...surplus: unknown[]): FileStream {
+    const options = checkOptions(FILE_OPTIONS.get.check(rawOptions, surplus));
     const resolved = this.#checkPathAndOptions(path, options);
     const version = checkVersion(options.version ?? 0);
     const { onProgress } = options;
@@ -174,17 +179,21 @@ export class RemoteFiles implements Files, ClientService {
     }, resolved.signal);
   }
 
-  async stat(path: string, rawOptions?: CallOptions & { readonly version?: number }): Promise<FileInfo | undefined> {
-    const options = checkOptions(FILE_OPTIONS.stat.check(rawOptions));
+  async stat(
+    path: string,
+    rawOptions?: CallOptions & { readonly version?: number },
+    ...surplus: unknown[]
+  ): Promise<FileInfo | undefined> {
+    const options = checkOptions(FILE_OPTIONS.stat.check(rawOptions, surplus));
     this.#checkPathAndOptions(path, options);
     const found = await this.#catalog.stat(path, checkVersion(options.version ?? 0), options);
     return found && toFileInfo(path, found);
   }
 
-  list(prefix = '', options?: ListOptions): AsyncGenerator<FileState, void, undefined> {
+  list(prefix = '', options?: ListOptions, ...surplus: unknown[]): AsyncGenerator<FileState, void, undefined> {
     return this.#list(
       prefix,
-      readNow(() => FILE_OPTIONS.list.check(options)),
+      readNow(() => FILE_OPTIONS.list.check(options, surplus)),
     );
   }
 
@@ -209,8 +218,8 @@ export class RemoteFiles implements Files, ClientService {
     }
   }
 
-  async remove(path: string, rawOptions?: Parameters<Files['remove']>[1]): Promise<number> {
-    const options = checkOptions(FILE_OPTIONS.remove.check(rawOptions));
+  async remove(path: string, rawOptions?: Parameters<Files['remove']>[1], ...surplus: unknown[]): Promise<number> {
+    const options = checkOptions(FILE_OPTIONS.remove.check(rawOptions, surplus));
     this.#checkPathAndOptions(path, options);
     const purge = checkFlag('purge', options.purge);
     if (purge) this.#connection.compatibility.checkOption(PURGE);
@@ -225,8 +234,13 @@ export class RemoteFiles implements Files, ClientService {
     throw new ConcordError('NO_SUCH_FILE', message, { details: { path } });
   }
 
-  async move(from: string, to: string, rawOptions?: Parameters<Files['move']>[2]): Promise<number> {
-    const options = checkOptions(FILE_OPTIONS.move.check(rawOptions));
+  async move(
+    from: string,
+    to: string,
+    rawOptions?: Parameters<Files['move']>[2],
+    ...surplus: unknown[]
+  ): Promise<number> {
+    const options = checkOptions(FILE_OPTIONS.move.check(rawOptions, surplus));
     this.#checkPathAndOptions(from, options);
     this.#checkPathAndOptions(to, options);
     const [condition, expire_ms] = [toVersionCondition(options.ifVersion), this.#checkExpiry(options.expire_ms)];
@@ -234,8 +248,8 @@ export class RemoteFiles implements Files, ClientService {
     return this.#runCommand('file.move', argument, options);
   }
 
-  async versions(path: string, rawOptions?: CallOptions): Promise<readonly FileVersion[]> {
-    const options = FILE_OPTIONS.versions.check(rawOptions);
+  async versions(path: string, rawOptions?: CallOptions, ...surplus: unknown[]): Promise<readonly FileVersion[]> {
+    const options = FILE_OPTIONS.versions.check(rawOptions, surplus);
     this.#checkPathAndOptions(path, options);
     return this.#connection.readAt(COORDINATION_DESTINATION, 'file.versions', [path], options, ({ value }) =>
       operations['file.versions'].result
@@ -244,8 +258,8 @@ export class RemoteFiles implements Files, ClientService {
     );
   }
 
-  async revert(path: string, version: number, rawOptions: CallOptions = {}): Promise<FileState> {
-    const options = FILE_OPTIONS.revert.check(rawOptions);
+  async revert(path: string, version: number, rawOptions: CallOptions = {}, ...surplus: unknown[]): Promise<FileState> {
+    const options = FILE_OPTIONS.revert.check(rawOptions, surplus);
     this.#checkPathAndOptions(path, options);
     const newVersion = await this.#runCommand('file.revert', [path, checkVersion(version)], options);
     const found = await this.#catalog.stat(path, newVersion, options);

@@ -10,7 +10,7 @@ import { callListener, emitErrorWarning } from '../session/callbacks.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { Latch } from '../session/latch.js';
 import { isRefusal } from '../session/long-running-calls.js';
-import { CALL_KEYS } from '../session/option-names.js';
+import { CALL_KEYS, withSurplus } from '../session/option-names.js';
 import { OptionalPromise } from '../session/optional-promise.js';
 import type { CallOptions, LongRunningOptions } from '../session/types.js';
 import { Candidate, type CandidateHost } from './candidate.js';
@@ -44,15 +44,15 @@ export class ElectionService implements ClientService {
   election<Value>(name: string): Election<Value> {
     return {
       name,
-      campaign: (value, options) => this.#campaign(name, value, options),
-      run: (value, lead, options) => {
+      campaign: (value, options, ...surplus) => this.#campaign(name, value, withSurplus(options, surplus)),
+      run: (value, lead, options, ...surplus) => {
         const onError = typeof options?.onError === 'function' ? bindContext(options.onError) : undefined;
-        return OptionalPromise.of(this.#run(name, value, lead, options), (error) =>
+        return OptionalPromise.of(this.#run(name, value, lead, withSurplus(options, surplus)), (error) =>
           reportRunError(name, onError, 'the run has ended', error),
         );
       },
-      leader: (options) => this.#readLeader(name, options),
-      observe: (options) => new LeaderObserver(this.#connection, name, options),
+      leader: (options, ...surplus) => this.#readLeader(name, withSurplus(options, surplus)),
+      observe: (options, ...surplus) => new LeaderObserver(this.#connection, name, withSurplus(options, surplus)),
     };
   }
 

@@ -1,4 +1,5 @@
 /** Implements `election.observe()`. It keeps only the latest leader, so a slow consumer needs no buffer. */
+
 import { CallbackTimer } from '../../platform/timer-heap.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { COORDINATION_DESTINATION, COORDINATION_GROUP } from '../../schema/routing.js';
@@ -7,6 +8,7 @@ import { checkName } from '../session/arguments.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { DONE, IteratorStatus } from '../session/iterator-status.js';
 import { Latch } from '../session/latch.js';
+import { withoutSignal } from '../session/option-names.js';
 import type { Subscription } from '../session/subscriptions.js';
 import type { ElectionLeader, LeaderIterator, ObserveLeaderOptions } from './election-types.js';
 import { decodeLeader } from './election-value.js';
@@ -63,7 +65,8 @@ export class LeaderObserver<Value> implements LeaderIterator<Value> {
     }
   }
 
-  close(): void {
+  close(...unused: unknown[]): void {
+    ELECTION_OPTIONS.closeObserver.checkSurplusArgument(...withoutSignal(unused));
     this.#latest = undefined;
     this.#status.close(cancelledError('the leader iterator was closed before its subscription became active'));
     this.#end();

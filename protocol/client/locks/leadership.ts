@@ -37,8 +37,8 @@ export class LockLeadership<Value> implements Leadership<Value> {
   }
 
   /** An arrow function, so that the application can destructure it together with `signal` and `fence`. */
-  readonly resign: Leadership['resign'] = async (options) => {
-    const { timeout_ms } = ELECTION_OPTIONS.resign.check(options) ?? {};
+  readonly resign: Leadership['resign'] = async (options, ...surplus) => {
+    const { timeout_ms } = ELECTION_OPTIONS.resign.check(options, surplus) ?? {};
     const callOptions =
       timeout_ms === undefined || timeout_ms === null ? {} : { timeout_ms: checkTimeout(timeout_ms, 0) };
     this.requestStop('the leader resigned');

@@ -90,14 +90,21 @@ export class LockHandle implements Lock, HoldHandle {
     return this.holdState.signal;
   }
 
-  release(options?: CallOptions): Promise<void> {
-    if (this.state === 'released' && this.#releasePromise !== undefined) return this.#releasePromise;
-    this.#releasePromise = tryAsync(() => this.#owner.release(this, LOCK_OPTIONS.release.check(options)));
-    return this.#releasePromise;
+  release(rawOptions?: CallOptions, ...surplus: unknown[]): Promise<void> {
+    return tryAsync(() => {
+      const options = LOCK_OPTIONS.release.check(rawOptions, surplus);
+      if (this.state !== 'released' || this.#releasePromise === undefined)
+        this.#releasePromise = this.#owner.release(this, options);
+      return this.#releasePromise;
+    });
   }
 
-  convert(mode: LockMode | LockModeWord, options?: CallOptions & { readonly wait_ms?: number }): Promise<void> {
-    return tryAsync(() => this.#owner.convert(this, mode, checkOptions(LOCK_OPTIONS.convert.check(options))));
+  convert(
+    mode: LockMode | LockModeWord,
+    options?: CallOptions & { readonly wait_ms?: number },
+    ...surplus: unknown[]
+  ): Promise<void> {
+    return tryAsync(() => this.#owner.convert(this, mode, checkOptions(LOCK_OPTIONS.convert.check(options, surplus))));
   }
 
   register(): void {

@@ -97,8 +97,8 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     return [...this.#handles];
   }
 
-  async acquire(names: string | LockList, rawOptions?: AcquireOptions): Promise<LockHandle[]> {
-    const options = checkOptions(LOCK_OPTIONS.acquire.check(rawOptions));
+  async acquire(names: string | LockList, rawOptions?: AcquireOptions, ...surplus: unknown[]): Promise<LockHandle[]> {
+    const options = checkOptions(LOCK_OPTIONS.acquire.check(rawOptions, surplus));
     const locks = parseLockList(names, options.mode ?? 'x');
     const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
     const hold_ms = checkDuration('hold_ms', options.hold_ms, DURATION_MS_MAX);
@@ -415,6 +415,8 @@ function parseLockList(locks: string | LockList, mode: LockMode | LockModeWord):
   if (list.length > LOCKS_PER_CALL_MAX)
     throwInvalid(`one call can acquire at most ${LOCKS_PER_CALL_MAX} locks, got ${list.length}`);
   return list.map((item) => {
+    if (Array.isArray(item) && item.length > 2)
+      throwInvalid(`each lock must be a name or [name, mode], got a list of ${item.length} items`);
     const [name, itemMode] = Array.isArray(item) ? (item as [string, LockMode]) : [item as string, mode];
     return [checkName('the lock name', name), LOCK_MODES[checkMode(itemMode)]];
   });

@@ -4,6 +4,7 @@ import { ConcordError } from '../../errors.js';
 import { checkFunction, throwInvalid } from '../session/arguments.js';
 import type { ClientService, ClusterConnection } from '../session/connection.js';
 import { registerListener } from '../session/listeners.js';
+import { withSurplus } from '../session/option-names.js';
 import { PERMISSION_LOST_REASON } from './hold-state.js';
 import { LockEventPoller } from './lock-event-poller.js';
 import { LockHandle, type LockHold } from './lock-handle.js';
@@ -49,9 +50,9 @@ export class LockService implements ClientService {
 
   lock(name: string): NamedLock {
     return {
-      acquire: (options) => this.#acquireOne(name, options),
-      tryAcquire: (options) => this.#tryAcquire(name, options),
-      holders: (options) => readHolders(this.#connection, name, options),
+      acquire: (options, ...surplus) => this.#acquireOne(name, withSurplus(options, surplus)),
+      tryAcquire: (options, ...surplus) => this.#tryAcquire(name, withSurplus(options, surplus)),
+      holders: (options, ...surplus) => readHolders(this.#connection, name, withSurplus(options, surplus)),
     };
   }
 

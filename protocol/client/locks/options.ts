@@ -1,5 +1,5 @@
 /** The option names of lock and election calls. */
-import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from '../session/option-names.js';
 import type { CampaignOptions, ElectionRunOptions } from './election-types.js';
 import type { AcquireOptions } from './types.js';
 
@@ -38,5 +38,6 @@ export const ELECTION_OPTIONS = {
   run: new OptionNames('election.run', RUN_KEYS, { ...CANDIDATE_ALIASES, onFailure: 'onError' }),
   leader: callOptionNames('election.leader'),
   observe: new OptionNames('election.observe', { signal: true, onError: true }),
+  closeObserver: noOptions('close() of a leader iterator'),
   resign: new OptionNames('leadership.resign', { timeout_ms: true }),
 };

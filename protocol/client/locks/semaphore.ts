@@ -40,8 +40,8 @@ export function createSemaphore(
   nextOwnerId: () => number,
 ): Semaphore {
   return {
-    async acquire(count, rawOptions) {
-      const options = checkOptions(SEMAPHORE_OPTIONS.acquire.check(rawOptions));
+    async acquire(count, rawOptions, ...surplus) {
+      const options = checkOptions(SEMAPHORE_OPTIONS.acquire.check(rawOptions, surplus));
       const permits = count ?? 1;
       checkName('the semaphore name', name);
       if (!Number.isInteger(permits) || permits < 1 || permits > PERMITS_MAX)
@@ -60,8 +60,8 @@ export function createSemaphore(
         discard: () => handle.sendRelease(),
       });
     },
-    async setLimit(newLimit, rawOptions) {
-      const options = SEMAPHORE_OPTIONS.setLimit.check(rawOptions);
+    async setLimit(newLimit, rawOptions, ...surplus) {
+      const options = SEMAPHORE_OPTIONS.setLimit.check(rawOptions, surplus);
       checkName('the semaphore name', name);
       if (!Number.isInteger(newLimit) || newLimit < 0 || newLimit > PERMITS_MAX)
         throwInvalid(
@@ -118,12 +118,13 @@ class PermitsHandle implements Permits, HoldHandle {
     return this.#sessionHolds.sendInBackground('sem.release', this.#releaseArgument);
   }
 
-  release(options?: CallOptions): Promise<void> {
-    if (this.state === 'released' && this.#releasePromise !== undefined) return this.#releasePromise;
-    this.#releasePromise = tryAsync(() =>
-      this.#sessionHolds.release(this, 'sem.release', this.#releaseArgument, LOCK_OPTIONS.release.check(options)),
-    );
-    return this.#releasePromise;
+  release(rawOptions?: CallOptions, ...surplus: unknown[]): Promise<void> {
+    return tryAsync(() => {
+      const options = LOCK_OPTIONS.release.check(rawOptions, surplus);
+      if (this.state !== 'released' || this.#releasePromise === undefined)
+        this.#releasePromise = this.#sessionHolds.release(this, 'sem.release', this.#releaseArgument, options);
+      return this.#releasePromise;
+    });
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -50,8 +50,12 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
     this.#jobs = new JobResolver(compatibility, target);
   }
 
-  readonly get = async (job: JobReference, options?: CallOptions): Promise<JobInfo<Job, Result> | undefined> =>
-    await this.readJob(job, QUEUE_OPTION_NAMES.get.check(options), ['body', 'result']);
+  readonly get = async (
+    job: JobReference,
+    options?: CallOptions,
+    ...surplus: unknown[]
+  ): Promise<JobInfo<Job, Result> | undefined> =>
+    await this.readJob(job, QUEUE_OPTION_NAMES.get.check(options, surplus), ['body', 'result']);
 
   /** Like `get`, but downloads only the chunked values in `downloads`. Not part of the public `Queue`. */
   readJob(job: JobReference, options: CallOptions | undefined, downloads: readonly JobPart[]) {
@@ -61,11 +65,15 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
     });
   }
 
-  readonly why = async (job?: JobReference, options?: CallOptions): Promise<Diagnosis> =>
-    await readDiagnosis(this.#compatibility, this.#destination(), job, QUEUE_OPTION_NAMES.why.check(options));
+  readonly why = async (job?: JobReference, options?: CallOptions, ...surplus: unknown[]): Promise<Diagnosis> =>
+    await readDiagnosis(this.#compatibility, this.#destination(), job, QUEUE_OPTION_NAMES.why.check(options, surplus));
 
-  readonly retry = async (job: JobReference, rawOptions?: JobChangeOptions): Promise<MessageState> => {
-    const { completed, ...options } = checkOptions(QUEUE_OPTION_NAMES.retry.check(rawOptions));
+  readonly retry = async (
+    job: JobReference,
+    rawOptions?: JobChangeOptions,
+    ...surplus: unknown[]
+  ): Promise<MessageState> => {
+    const { completed, ...options } = checkOptions(QUEUE_OPTION_NAMES.retry.check(rawOptions, surplus));
     const state = await this.#jobs.run(job, options, async (id, callOptions) =>
       checkFlag('completed', completed)
         ? fromPairs(await this.#request('queue.rerun', [['id', id]], callOptions)).state
@@ -78,29 +86,36 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
 
   readonly remove = this.#createCancel(QUEUE_OPTION_NAMES.remove);
 
-  readonly retryFlow = async (job: JobReference, options?: CallOptions): Promise<number> =>
-    await this.#jobs.run(job, QUEUE_OPTION_NAMES.retryFlow.check(options), (id, left) =>
+  readonly retryFlow = async (job: JobReference, options?: CallOptions, ...surplus: unknown[]): Promise<number> =>
+    await this.#jobs.run(job, QUEUE_OPTION_NAMES.retryFlow.check(options, surplus), (id, left) =>
       this.#flowAdmin(left).retry(id),
     );
 
-  readonly cancelFlow = async (job: JobReference, options?: CallOptions): Promise<number> =>
-    await this.#jobs.run(job, QUEUE_OPTION_NAMES.cancelFlow.check(options), (id, left) =>
+  readonly cancelFlow = async (job: JobReference, options?: CallOptions, ...surplus: unknown[]): Promise<number> =>
+    await this.#jobs.run(job, QUEUE_OPTION_NAMES.cancelFlow.check(options, surplus), (id, left) =>
       this.#flowAdmin(left).cancel(id),
     );
 
-  readonly promote = async (job: JobReference, options?: CallOptions): Promise<void> =>
-    await this.#reschedule(job, 0, QUEUE_OPTION_NAMES.promote.check(options));
+  readonly promote = async (job: JobReference, options?: CallOptions, ...surplus: unknown[]): Promise<void> =>
+    await this.#reschedule(job, 0, QUEUE_OPTION_NAMES.promote.check(options, surplus));
 
-  readonly reschedule = async (job: JobReference, rawOptions: RescheduleOptions): Promise<void> => {
+  readonly reschedule = async (
+    job: JobReference,
+    rawOptions: RescheduleOptions,
+    ...surplus: unknown[]
+  ): Promise<void> => {
     const usage = 'queue.reschedule() takes (id, { delay_ms })';
     if (typeof rawOptions !== 'object') throwInvalid(`${usage}, got ${describeValue(rawOptions)} as the options`);
-    const { delay_ms, ...options } = checkOptions(QUEUE_OPTION_NAMES.reschedule.check(rawOptions));
+    const { delay_ms, ...options } = checkOptions(QUEUE_OPTION_NAMES.reschedule.check(rawOptions, surplus));
     if (delay_ms === undefined || delay_ms === null) throwInvalid(`${usage}: \`delay_ms\` is missing`);
     await this.#reschedule(job, checkDuration('delay_ms', delay_ms), options);
   };
 
-  readonly completed = async (rawOptions?: CompletedOptions): Promise<CompletedJob<Job, Result>[]> => {
-    const { after, ...listing } = checkOptions(QUEUE_OPTION_NAMES.completed.check(rawOptions));
+  readonly completed = async (
+    rawOptions?: CompletedOptions,
+    ...surplus: unknown[]
+  ): Promise<CompletedJob<Job, Result>[]> => {
+    const { after, ...listing } = checkOptions(QUEUE_OPTION_NAMES.completed.check(rawOptions, surplus));
     const [selection, options] = parseCompleteListing(listing);
     const cursor = after === undefined || after === null ? undefined : cursorAfter(checkAfter(after));
     const rows = await this.#inspector().jobs(
@@ -112,8 +127,8 @@ export class RemoteJobAdmin<Job, Result = unknown> extends RemoteJobUpdates<Job>
 
   /** The cast selects the overload: only the option `completed` lets the call return that state. */
   #createCancel(names: OptionNames): JobAdmin['cancel'] {
-    const cancel = async (job: JobReference, rawOptions?: JobChangeOptions) => {
-      const { completed, ...options } = checkOptions(names.check(rawOptions));
+    const cancel = async (job: JobReference, rawOptions?: JobChangeOptions, ...surplus: unknown[]) => {
+      const { completed, ...options } = checkOptions(names.check(rawOptions, surplus));
       return await this.#jobs.run(job, options, async (id, callOptions) =>
         checkFlag('completed', completed)
           ? fromPairs(await this.#request('queue.clean', [['id', id]], callOptions)).state

@@ -9,6 +9,7 @@ import type { Compatibility } from '../session/compatibility.js';
 import type { CallOptions } from '../session/types.js';
 import { checkJobKey, checkMessageId } from './arguments.js';
 import type { JobReference } from './job-types.js';
+import { QUEUE_OPTION_NAMES } from './options.js';
 
 type Lookup = ArgumentOf<'queue.lookup'>;
 
@@ -75,8 +76,9 @@ export class JobResolver {
 
 /** For a call that uses the reference after it has returned. An invalid reference stays as it is, for its error. */
 export function copyReference(job: JobReference): JobReference {
-  const { id, key, unique, group, queue } = Object(job) as Record<string, unknown>;
-  return (id ?? key ?? unique) === undefined ? job : ({ id, key, unique, group, queue } as JobReference);
+  const { id, key, unique, queue } = Object(job) as Record<string, unknown>;
+  if (id !== undefined) return { id: id as number, queue } as JobReference;
+  return (key ?? unique) === undefined ? job : ({ ...(job as object), key, unique } as JobReference);
 }
 
 /** Returns the job's id, or the argument that looks it up. @throws ConcordError INVALID */
@@ -89,6 +91,8 @@ function parseReference(job: JobReference, queue: string): number | Lookup {
     );
   const { id, key, unique, group } = job as { id?: number; key?: string; unique?: string; group?: string | null };
   if (id !== undefined) return checkJobId(id);
+  // An object with an id can be any result or row, but a key comes in an object that was written for this call.
+  QUEUE_OPTION_NAMES.reference.checkExact(job);
   if ((key === undefined) === (unique === undefined))
     throwInvalid(`select a job by its id, { key } or { unique, group }, got ${describeValue(job)}`);
   if (key !== undefined) return [['key', checkJobKey('`key`', key)]];

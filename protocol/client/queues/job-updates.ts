@@ -7,7 +7,7 @@ import type { JobUpdateField } from '../../schema/services/queues/job-updates.js
 import { checkFlag, checkInteger, checkOptions, throwInvalid } from '../session/arguments.js';
 import { PRODUCER_POLICY } from '../session/calls/call.js';
 import type { Compatibility } from '../session/compatibility.js';
-import { CALL_KEYS, type KeysOf, OptionNames } from '../session/option-names.js';
+import { CALL_KEYS, type KeysOf, OptionNames, withSurplus } from '../session/option-names.js';
 import { checkPriority } from './arguments.js';
 import { JobResolver } from './job-references.js';
 import type { JobReference } from './job-types.js';
@@ -34,9 +34,9 @@ export class RemoteJobUpdates<Job> implements JobUpdates<Job> {
     this.#jobs = new JobResolver(compatibility, target);
   }
 
-  readonly update = async (job: JobReference, change: JobChange<Job>): Promise<void> => {
+  readonly update = async (job: JobReference, change: JobChange<Job>, ...surplus: unknown[]): Promise<void> => {
     // An unknown key is probably a field of the new body, which would be lost.
-    const { body, priority, state, ...options } = UPDATE_NAMES.checkExact(checkOptions(change));
+    const { body, priority, state, ...options } = UPDATE_NAMES.checkExact(checkOptions(withSurplus(change, surplus)));
     const changes = toPairs<JobUpdateField>({
       body: body === undefined ? undefined : encodeValue(body),
       priority: priority === undefined || priority === null ? undefined : checkPriority(priority),
@@ -48,8 +48,8 @@ export class RemoteJobUpdates<Job> implements JobUpdates<Job> {
     );
   };
 
-  readonly logs = async (job: JobReference, rawOptions?: JobLogOptions): Promise<JobLog> => {
-    const { n, offset, reverse, ...options } = checkOptions(LOG_NAMES.check(rawOptions));
+  readonly logs = async (job: JobReference, rawOptions?: JobLogOptions, ...surplus: unknown[]): Promise<JobLog> => {
+    const { n, offset, reverse, ...options } = checkOptions(LOG_NAMES.check(rawOptions, surplus));
     const argument: ArgumentOf<'queue.logs'> = [
       ['offset', checkInteger('`offset`', offset ?? 0, 0, U32_MAX)],
       ['most', checkInteger('`n`', n ?? U32_MAX, 0, U32_MAX)],

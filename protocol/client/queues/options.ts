@@ -2,7 +2,7 @@
 
 import { NACK_PARAMS, REJECT_PARAMS } from '../../schema/services/queues/queue-delivery.js';
 import { mapSettings } from '../../schema/services/queues/queue-settings.js';
-import { CALL_KEYS, callOptionNames, type KeysOf, OptionNames } from '../session/option-names.js';
+import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from '../session/option-names.js';
 import { optionKeysOf } from '../session/params.js';
 import { JOB_OPTION_KEYS } from './job-options.js';
 import type { JobChangeOptions } from './job-types.js';
@@ -167,6 +167,7 @@ const LISTING_ALIASES = {
 };
 const PEEK_KEYS: KeysOf<PeekOptions> = { state: true, ...DEAD_OPTION_KEYS };
 const PURGE_ALIASES = {
+  only: 'state',
   ...STATE_ALIASES,
   ...Object.fromEntries(
     ['completed', 'dead', 'failed', 'delayed', 'ready', 'waiting'].map((state) => [state, 'state']),
@@ -191,6 +192,7 @@ const NACK_KEYS: KeysOf<NackOptions> = { ...optionKeysOf(NACK_PARAMS), error: tr
 const FOLLOW_UP_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, ...JOB_OPTION_KEYS };
 
 const FLOW_JOB_KEYS: KeysOf<FlowChild> = { queue: true, body: true, children: true, onDead: true, ...JOB_OPTION_KEYS };
+const { queue: _queue, body: _body, jobName: _jobName, ...DEFINED_JOB_KEYS } = FLOW_JOB_KEYS;
 const FLOW_JOB_ALIASES = {
   ...PRODUCE_ALIASES,
   queueName: 'queue',
@@ -284,4 +286,10 @@ export const QUEUE_OPTION_NAMES = {
   extend: callOptionNames('message.extend'),
   reject: new OptionNames('message.reject', { ...optionKeysOf(REJECT_PARAMS), ...CALL_KEYS }),
   progress: callOptionNames('task.progress'),
+  sleep: noOptions('task.sleep'),
+  runChildren: noOptions('task.runChildren'),
+  define: noOptions('defineQueue'),
+  open: noOptions('open() of a queue definition'),
+  definedJob: new OptionNames('job() of a queue definition', DEFINED_JOB_KEYS, FLOW_JOB_ALIASES),
+  reference: new OptionNames('a job reference', { id: true, key: true, unique: true, group: true, queue: true }),
 };

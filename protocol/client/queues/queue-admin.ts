@@ -5,7 +5,7 @@ import { ConcordError } from '../../errors.js';
 import type { ArgumentOf, OperationName, ResultOf } from '../../schema/operations.js';
 import { fromPairs, toPairs } from '../../schema/primitives/named-values.js';
 import type { RequestDestination } from '../../schema/routing.js';
-import { JOB_STATES, type JobState } from '../../schema/services/queues/job-admin.js';
+import { JOB_STATES } from '../../schema/services/queues/job-admin.js';
 import { MESSAGE_STATES } from '../../schema/services/queues/queue-model.js';
 import {
   isSettingDisabled,
@@ -72,8 +72,8 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     return new JobResolver(admin.#compatibility, admin.#destination);
   }
 
-  readonly counts = async (rawOptions?: CountsOptions): Promise<JobCounts> => {
-    const { priority, ...options } = checkOptions(QUEUE_OPTION_NAMES.counts.check(rawOptions));
+  readonly counts = async (rawOptions?: CountsOptions, ...surplus: unknown[]): Promise<JobCounts> => {
+    const { priority, ...options } = checkOptions(QUEUE_OPTION_NAMES.counts.check(rawOptions, surplus));
     const argument = toPairs<ArgumentOf<'queue.counts'>[number]>({ priority: checkOptionalPriority(priority) });
     const { ready, delayed, blocked, taken, dead, completed, oldest_ms, workers } = fromPairs(
       await this.#request('queue.counts', argument, options),
@@ -81,22 +81,28 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     return { ready, delayed, blocked, taken, dead, completed, oldest_ms, workers } as JobCounts;
   };
 
-  readonly peek = async (rawOptions?: PeekOptions): Promise<PeekedMessages<Job>> => {
-    const options = checkOptions(QUEUE_OPTION_NAMES.peek.check(rawOptions));
+  readonly peek = async (rawOptions?: PeekOptions, ...surplus: unknown[]): Promise<PeekedMessages<Job>> => {
+    const options = checkOptions(QUEUE_OPTION_NAMES.peek.check(rawOptions, surplus));
     if (options.n !== undefined && options.n !== null) return await this.#peek(options);
     const messages = await this.#peek({ ...options, n: DEFAULT_LISTING_COUNT + 1 });
     return messages.length > DEFAULT_LISTING_COUNT ? Object.assign(messages.slice(0, -1), { hasMore: true }) : messages;
   };
 
-  readonly dead = async (rawOptions?: Omit<PeekOptions, 'state'>): Promise<DeadLetter<Job>[]> => {
-    const options = checkOptions(QUEUE_OPTION_NAMES.dead.check(rawOptions));
+  readonly dead = async (
+    rawOptions?: Omit<PeekOptions, 'state'>,
+    ...surplus: unknown[]
+  ): Promise<DeadLetter<Job>[]> => {
+    const options = checkOptions(QUEUE_OPTION_NAMES.dead.check(rawOptions, surplus));
     const letters = await this.#peek({ ...options, state: 'dead' });
     const stacks = await RemoteQueueAdmin.inspectorOf(this).stackTraces(letters, options);
     return letters.map((letter, i) => ({ ...letter, stack: stacks[i] ?? '' }));
   };
 
-  readonly redrive = async (rawOptions?: CallOptions & { readonly n?: number }): Promise<number> => {
-    const { n, ...options } = checkOptions(QUEUE_OPTION_NAMES.redrive.check(rawOptions));
+  readonly redrive = async (
+    rawOptions?: CallOptions & { readonly n?: number },
+    ...surplus: unknown[]
+  ): Promise<number> => {
+    const { n, ...options } = checkOptions(QUEUE_OPTION_NAMES.redrive.check(rawOptions, surplus));
     const limit = n === undefined || n === null ? Number.POSITIVE_INFINITY : checkInteger('`n`', n, 1, U32_MAX);
     let count = 0;
     let cursor: ArgumentOf<'queue.redrive_page'>[1] = null;
@@ -113,16 +119,12 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     return count;
   };
 
-  readonly purge = async (rawOptions?: Parameters<QueueAdmin['purge']>[0]): Promise<number> => {
-    const { state: givenState, older_than_ms: _, ...others } = checkOptions(rawOptions);
-    // Reject a state that is passed under any other option name, because ignoring it would purge live jobs.
-    const [key] = Object.entries(others).find(([, value]) => JOB_STATES.includes(value as JobState)) ?? [];
-    if (key !== undefined && !givenState) throwInvalid(`queue.purge has no option ${describeValue(key)}: use state`);
+  readonly purge = async (rawOptions?: Parameters<QueueAdmin['purge']>[0], ...surplus: unknown[]): Promise<number> => {
     const {
       state: rawState,
       older_than_ms: rawAge,
       ...options
-    } = checkOptions(QUEUE_OPTION_NAMES.purge.check(rawOptions));
+    } = checkOptions(QUEUE_OPTION_NAMES.purge.check(rawOptions, surplus));
     const state = checkState(rawState, JOB_STATES);
     const older_than_ms = checkDuration('older_than_ms', rawAge);
     if (state !== 'completed' && older_than_ms === 0)
@@ -138,8 +140,8 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     }
   };
 
-  readonly delete = async (rawOptions?: CallOptions): Promise<QueueDeletion> => {
-    const options = QUEUE_OPTION_NAMES.delete.check(rawOptions);
+  readonly delete = async (rawOptions?: CallOptions, ...surplus: unknown[]): Promise<QueueDeletion> => {
+    const options = QUEUE_OPTION_NAMES.delete.check(rawOptions, surplus);
     // Delete the schedules first, or they would refill the queue.
     const schedules = await deleteSchedules(this.#compatibility, this.#destination(), options);
     let pageCount = 0;
@@ -161,35 +163,43 @@ export class RemoteQueueAdmin<Job> extends RemoteJobAdmin<Job> implements QueueA
     return { jobs, schedules };
   };
 
-  readonly pause = async (rawOptions?: PauseOptions): Promise<void> => {
-    const { for_ms, group, ...options } = checkOptions(QUEUE_OPTION_NAMES.pause.check(rawOptions));
+  readonly pause = async (rawOptions?: PauseOptions, ...surplus: unknown[]): Promise<void> => {
+    const { for_ms, group, ...options } = checkOptions(QUEUE_OPTION_NAMES.pause.check(rawOptions, surplus));
     if ((for_ms ?? group ?? null) === null) await this.#request('queue.configure', [[['paused', true]]], options);
     else await this.#request('queue.pause', [checkOptionalGroup(group), checkPauseDuration('for_ms', for_ms)], options);
   };
 
-  readonly resume = async (rawOptions?: MessageGroupOptions): Promise<void> => {
-    const { group: rawGroup, ...options } = checkOptions(QUEUE_OPTION_NAMES.resume.check(rawOptions));
+  readonly resume = async (rawOptions?: MessageGroupOptions, ...surplus: unknown[]): Promise<void> => {
+    const { group: rawGroup, ...options } = checkOptions(QUEUE_OPTION_NAMES.resume.check(rawOptions, surplus));
     const group = checkOptionalGroup(rawGroup);
     if (group === '') await this.#request('queue.configure', [[['paused', false]]], options);
     else await this.#request('queue.resume_group', [group], options);
   };
 
-  readonly throttling = async (rawOptions?: MessageGroupOptions): Promise<Throttling> => {
-    const { group, ...options } = checkOptions(QUEUE_OPTION_NAMES.throttling.check(rawOptions));
+  readonly throttling = async (rawOptions?: MessageGroupOptions, ...surplus: unknown[]): Promise<Throttling> => {
+    const { group, ...options } = checkOptions(QUEUE_OPTION_NAMES.throttling.check(rawOptions, surplus));
     const [paused_ms, rate_limited_ms] = await this.#request('queue.throttling', [checkOptionalGroup(group)], options);
     return { paused_ms, rate_limited_ms };
   };
 
-  readonly partition = async (name: string, rawOptions?: CallOptions): Promise<PartitionStatus> => {
-    const options = QUEUE_OPTION_NAMES.partition.check(rawOptions);
+  readonly partition = async (
+    name: string,
+    rawOptions?: CallOptions,
+    ...surplus: unknown[]
+  ): Promise<PartitionStatus> => {
+    const options = QUEUE_OPTION_NAMES.partition.check(rawOptions, surplus);
     const fields = await this.#request('queue.partition', [[['partition', checkName('the partition', name)]]], options);
     const { ready = 0, taken = 0, limit = null, rate_limited_ms = 0 } = fromPairs(fields);
     return { ready, taken, limit, rate_limited_ms };
   };
 
-  readonly settings = async (change?: Partial<QueueSettings>, rawOptions?: CallOptions): Promise<QueueSettings> => {
+  readonly settings = async (
+    change?: Partial<QueueSettings>,
+    rawOptions?: CallOptions,
+    ...surplus: unknown[]
+  ): Promise<QueueSettings> => {
     const requested = checkOptions(QUEUE_OPTION_NAMES.settingsChange.check(change));
-    const options = QUEUE_OPTION_NAMES.settings.check(rawOptions);
+    const options = QUEUE_OPTION_NAMES.settings.check(rawOptions, surplus);
     const changes: ArgumentOf<'queue.configure'>[0] = SETTING_ENTRIES.flatMap(([name, setting]) => {
       const value = requested[name];
       return value === undefined || value === null ? [] : [[name, encodeSetting(name, setting, value)]];

@@ -1,5 +1,6 @@
 /** Implements `defineQueue()`, and the maps of handlers that `work()` accepts. */
 import { checkFunction, checkName, describeValue, throwInvalid } from '../session/arguments.js';
+import { QUEUE_OPTION_NAMES } from './options.js';
 import type { JobType, JobTypes, QueueDefinition, TypedQueue } from './typed-queue.js';
 import type { Handler, Queue } from './types.js';
 
@@ -10,13 +11,20 @@ import type { Handler, Queue } from './types.js';
  */
 export function defineQueue<Jobs extends JobTypes<Jobs> = Record<string, Required<JobType>>>(
   name: string,
-): QueueDefinition<Jobs> {
+): QueueDefinition<Jobs>;
+export function defineQueue<Jobs extends JobTypes<Jobs>>(name: string, ...unused: unknown[]): QueueDefinition<Jobs> {
+  QUEUE_OPTION_NAMES.define.checkSurplusArgument(...unused);
   checkName('the queue name', name);
   return {
     name,
-    // The typed handle is the ordinary one, with narrower types.
-    open: (cluster) => cluster.queue(name) as Queue & TypedQueue<Jobs>,
-    job: (jobName, body, options) => ({ ...options, queue: name, body, jobName }),
+    open(cluster, ...surplus) {
+      QUEUE_OPTION_NAMES.open.checkSurplusArgument(...surplus);
+      // The typed handle is the ordinary one, with narrower types.
+      return cluster.queue(name) as Queue & TypedQueue<Jobs>;
+    },
+    job(jobName, body, options, ...surplus) {
+      return { ...QUEUE_OPTION_NAMES.definedJob.check(options, surplus), queue: name, body, jobName };
+    },
   };
 }
 

@@ -12,13 +12,13 @@ import {
   checkName,
   checkOptions,
   checkWaitMs,
-  throwInvalid,
   timeoutWithWait,
   tryAsync,
 } from '../session/arguments.js';
 import { responseNumber, responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { createCallEncoder } from '../session/input-limits.js';
+import { withSurplus } from '../session/option-names.js';
 import type { CallOptions, CallResponse, LongRunningOptions } from '../session/types.js';
 import { checkMessageCount, checkVisibility } from './arguments.js';
 import { consumeRefused, loadBodies } from './chunked/receive.js';
@@ -143,9 +143,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       return produceJobs(this.#connection, target, [[body, []]], options).then(([produced]) => produced?.id ?? 0);
     });
 
-  readonly dequeue = (input?: WaitOptions): Promise<{ id: number; body: Job } | undefined> =>
+  readonly dequeue = (input?: WaitOptions, ...surplus: unknown[]): Promise<{ id: number; body: Job } | undefined> =>
     tryAsync(() => {
-      const rawOptions = QUEUE_OPTION_NAMES.dequeue.check(input);
+      const rawOptions = QUEUE_OPTION_NAMES.dequeue.check(input, surplus);
       const [options, wait_ms] = this.#parseWaitOptions(rawOptions);
       const { compatibility, timers } = this.#connection;
       const remaining = compatibility.startOwnDeadline(rawOptions);
@@ -159,13 +159,13 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
       });
     });
 
-  readonly size = (options?: CallOptions): Promise<number> =>
+  readonly size = (options?: CallOptions, ...surplus: unknown[]): Promise<number> =>
     tryAsync(() =>
       this.#connection.readAt(
         this.#destination(),
         'queue.size',
         [],
-        QUEUE_OPTION_NAMES.size.check(options),
+        QUEUE_OPTION_NAMES.size.check(options, surplus),
         responseNumber,
       ),
     );
@@ -173,11 +173,9 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
   readonly produce = async (
     body: Job,
     rawOptions?: ProduceOptions & { readonly dedup?: string },
-    extraArgument?: unknown,
+    ...surplus: unknown[]
   ): Promise<ProduceResult> => {
-    if (extraArgument !== undefined)
-      throwInvalid("queue.produce() takes (body, options): pass the job's name as the option jobName");
-    const options = QUEUE_OPTION_NAMES.produce.checkForJob(body, rawOptions);
+    const options = QUEUE_OPTION_NAMES.produce.checkForJob(body, rawOptions, surplus);
     const job = encodeJob(body, checkOptions(options));
     const [produced] = await produceJobs(this.#connection, this.#destination(), [job], options);
     if (produced === undefined)
@@ -199,13 +197,17 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     return await produceJobs(this.#connection, this.#destination(), jobs, options, true);
   };
 
-  readonly children = async <Result>(job: JobReference, options?: CallOptions): Promise<ChildJob<Result>[]> =>
-    await this.#jobs.run(job, QUEUE_OPTION_NAMES.children.check(options), (id, left) =>
+  readonly children = async <Result>(
+    job: JobReference,
+    options?: CallOptions,
+    ...surplus: unknown[]
+  ): Promise<ChildJob<Result>[]> =>
+    await this.#jobs.run(job, QUEUE_OPTION_NAMES.children.check(options, surplus), (id, left) =>
       listChildren<Result>(this.#connection, this.#destination(), id, left),
     );
 
-  readonly consume = async (input?: ConsumeOptions): Promise<Message<Job>[]> => {
-    const rawOptions = QUEUE_OPTION_NAMES.consume.check(input);
+  readonly consume = async (input?: ConsumeOptions, ...surplus: unknown[]): Promise<Message<Job>[]> => {
+    const rawOptions = QUEUE_OPTION_NAMES.consume.check(input, surplus);
     const [options, wait_ms] = this.#parseWaitOptions(rawOptions);
     const n = checkMessageCount('`n`', rawOptions?.n);
     const visibility_ms = checkVisibility(rawOptions?.visibility_ms);
@@ -232,39 +234,51 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     return await loadBodies(context, messages, visibility_ms, remaining);
   };
 
-  readonly work = (handler: Parameters<Queue<Job>['work']>[0], options?: WorkOptions<Job>): WorkerHandle =>
+  readonly work = (
+    handler: Parameters<Queue<Job>['work']>[0],
+    options?: WorkOptions<Job>,
+    ...surplus: unknown[]
+  ): WorkerHandle =>
     startWorker(() => {
       this.#connection.checkCall(undefined);
-      return new QueueWorker(this.#context(), toHandler(handler), checkOptions(QUEUE_OPTION_NAMES.work.check(options)));
+      return new QueueWorker(
+        this.#context(),
+        toHandler(handler),
+        checkOptions(QUEUE_OPTION_NAMES.work.check(options, surplus)),
+      );
     });
 
-  readonly schedule = async (name: string, body: Job, options: ScheduleOptions): Promise<void> =>
+  readonly schedule = async (name: string, body: Job, options: ScheduleOptions, ...surplus: unknown[]): Promise<void> =>
     await setSchedule(
       this.#connection.compatibility,
       this.#destination(),
       name,
       body,
-      QUEUE_OPTION_NAMES.schedule.checkForJob(body, options),
+      QUEUE_OPTION_NAMES.schedule.checkForJob(body, options, surplus),
     );
 
-  readonly schedules = async (options?: CallOptions): Promise<Schedule<Job>[]> =>
+  readonly schedules = async (options?: CallOptions, ...surplus: unknown[]): Promise<Schedule<Job>[]> =>
     await listSchedules<Job>(
       this.#connection.compatibility,
       this.#destination(),
-      QUEUE_OPTION_NAMES.schedules.check(options),
+      QUEUE_OPTION_NAMES.schedules.check(options, surplus),
     );
 
-  readonly unschedule = async (name: string, options?: CallOptions): Promise<boolean> =>
+  readonly unschedule = async (name: string, options?: CallOptions, ...surplus: unknown[]): Promise<boolean> =>
     await this.#connection.runAt(
       this.#destination(),
       'queue.unschedule',
       [checkName('the schedule name', name)],
-      QUEUE_OPTION_NAMES.unschedule.check(options),
+      QUEUE_OPTION_NAMES.unschedule.check(options, surplus),
       responseValue<boolean>,
     );
 
-  readonly listen = async (listener: (event: JobEvent) => void, rawOptions?: EventSelection): Promise<() => void> => {
-    const options = QUEUE_OPTION_NAMES.listen.check(rawOptions);
+  readonly listen = async (
+    listener: (event: JobEvent) => void,
+    rawOptions?: EventSelection,
+    ...surplus: unknown[]
+  ): Promise<() => void> => {
+    const options = QUEUE_OPTION_NAMES.listen.check(rawOptions, surplus);
     const subscription =
       (options?.after ?? options?.job ?? (options?.lifecycle || null)) === null
         ? this.#queues.subscriptionFor(this.#destination())
@@ -272,30 +286,38 @@ class QueueHandle<Job> extends RemoteQueueAdmin<Job> implements Queue<Job> {
     return await subscription.listen(listener, options?.onError);
   };
 
-  readonly emit = async (value: unknown, rawOptions?: CallOptions): Promise<number> => {
+  readonly emit = async (value: unknown, rawOptions?: CallOptions, ...surplus: unknown[]): Promise<number> => {
     const argument: ArgumentOf<'queue.emit'> = [['value', checkJobValueSize('event', encodeValue(value))]];
-    const options = QUEUE_OPTION_NAMES.emit.check(rawOptions);
+    const options = QUEUE_OPTION_NAMES.emit.check(rawOptions, surplus);
     return (
       fromPairs(await this.#connection.compatibility.request(this.#destination(), 'queue.emit', argument, options))
         .number ?? 0
     );
   };
 
-  readonly events = (options?: JobEventsOptions): JobEventIterator =>
-    new BufferedJobEvents(this.#connection, this.#destination, options);
+  readonly events = (options?: JobEventsOptions, ...surplus: unknown[]): JobEventIterator =>
+    new BufferedJobEvents(this.#connection, this.#destination, withSurplus(options, surplus));
 
-  readonly result = async (job: JobReference, rawOptions?: WaitOptions): Promise<JobStatus | undefined> => {
-    const options = QUEUE_OPTION_NAMES.result.check(rawOptions);
+  readonly result = async (
+    job: JobReference,
+    rawOptions?: WaitOptions,
+    ...surplus: unknown[]
+  ): Promise<JobStatus | undefined> => {
+    const options = QUEUE_OPTION_NAMES.result.check(rawOptions, surplus);
     // The wait does not count towards `timeout_ms`, so the call keeps its own options.
     return await this.#jobs.find(job, options, (id) => getJobResult(this.#queues, this.#destination(), id, options));
   };
 
-  readonly awaitResult = async (job: JobReference, options?: AwaitResultOptions): Promise<unknown> =>
+  readonly awaitResult = async (
+    job: JobReference,
+    options?: AwaitResultOptions,
+    ...surplus: unknown[]
+  ): Promise<unknown> =>
     await awaitJobResult(
       { get: (found, left) => this.readJob(found, left, ['result']), result: this.result },
       this.#destination().name,
       copyReference(job),
-      QUEUE_OPTION_NAMES.awaitResult.check(options),
+      QUEUE_OPTION_NAMES.awaitResult.check(options, surplus),
       () => this.#connection.timers.now(),
     );
 

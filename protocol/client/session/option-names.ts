@@ -108,7 +108,9 @@ export class OptionNames {
 
   #check<T>(input: T, acceptsLibraryObject: boolean, advice: string): T {
     if (input instanceof SurplusArgument)
-      throwInvalid(`${this.#callName} has no parameter for ${describeValue(input.value)}. ${this.#describeOptions()}`);
+      throwInvalid(
+        `${this.#callName} has no parameter for ${describeValue(input.value)}. ${this.#describeOptions()}${advice}`,
+      );
     if (typeof input === 'object' && input !== null && acceptsLibraryObject && isHandle(input))
       return this.#copy(input) as T;
     if (!isRecord(input))

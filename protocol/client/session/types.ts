@@ -140,8 +140,8 @@ export interface OperationOptions extends CallOptions {
   /** The cache key that the operation applies to. It takes precedence over `queue`. Default: none. */
   readonly key?: string;
   /**
-   * The Raft group to read from, for a read that covers all queues or keys of a shard. Only `read()` uses it. Default:
-   * the Raft group that the operation, `queue` or `key` implies.
+   * The Raft group to read from, for a read that covers all queues or keys of a shard. Only `read()` accepts it.
+   * Default: the Raft group that the operation, `queue` or `key` implies.
    */
   readonly group?: string;
 }

@@ -6,9 +6,11 @@ import { type EntryTimings, type TraceHop, toMemberTimes } from '../../schema/tr
 import { HopTracer } from '../session/calls/hop-tracer.js';
 import { fullResponse } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { noOptions } from '../session/option-names.js';
 import type { Trace, TraceReport } from '../session/types.js';
 import { buildPath, type PathSegment, type TracedEntry } from './critical-path.js';
 
+const REPORT_OPTIONS = noOptions('trace.report');
 const QUERY_TIMEOUT_MS = 1000;
 /** Delays between timing queries to the leader, which repeat while a slower member is still writing the entry. */
 const POLL_DELAYS_MS = [0, 20, 80, 250] as const;
@@ -31,7 +33,8 @@ export class CallTrace extends HopTracer implements Trace {
     this.#connection = connection;
   }
 
-  async report(): Promise<TraceReport> {
+  async report(...unused: unknown[]): Promise<TraceReport> {
+    REPORT_OPTIONS.checkSurplusArgument(...unused);
     const ended_ms = this.now();
     await this.#awaitTimings();
     const entries = new Map<string, TracedEntry>();

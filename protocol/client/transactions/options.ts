@@ -10,7 +10,8 @@ const SPEC_ALIASES = { if: 'check', compare: 'check', put: 'set', write: 'set', 
 const MISPLACED_OPTIONS = Object.fromEntries(
   Object.keys(CALL_KEYS).map((key) => [key, 'the second argument of transaction()']),
 );
-const WRITE_KEYS: KeysOf<KeyWrite> = { key: true, value: true, expire_ms: true, evictable: true };
+const SET_KEYS = { expire_ms: true, evictable: true } as const;
+const WRITE_KEYS: KeysOf<KeyWrite> = { key: true, value: true, ...SET_KEYS };
 const WRITE_ALIASES = { ttl: 'expire_ms', ifVersion: 'a check of the key' };
 const ACK_KEYS: KeysOf<MessageAck> = { message: true, result: true };
 const JOB_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, ...JOB_OPTION_KEYS };
@@ -18,6 +19,8 @@ const JOB_KEYS: KeysOf<FollowUpMessage> = { queue: true, body: true, ...JOB_OPTI
 export const TRANSACTION_OPTIONS = {
   call: callOptionNames('cluster.transaction'),
   get: noOptions('get() of a transaction'),
+  set: new OptionNames('set() of a transaction', SET_KEYS, WRITE_ALIASES),
+  ackOptions: new OptionNames('ack() of a transaction', { result: true }),
   delete: noOptions('delete() of a transaction'),
   produce: new OptionNames('produce() of a transaction', JOB_OPTION_KEYS, RETRY_ALIASES),
   spec: new OptionNames('a transaction', SPEC_KEYS, { ...SPEC_ALIASES, ...MISPLACED_OPTIONS }),

@@ -1,14 +1,16 @@
 /** Collects the reads and changes of one attempt of a transaction function. */
+
 import { decodeCacheValue } from '../../coherence/wire.js';
 import { ConcordError } from '../../errors.js';
 import type { ResultOf } from '../../schema/operations.js';
 import { routeOperation } from '../../schema/routing.js';
 import { type KeySnapshot, WRITE } from '../../schema/services/transactions.js';
 import type { FollowUpMessage, Message } from '../queues/types.js';
-import { checkName, describeValue, throwInvalid } from '../session/arguments.js';
+import { checkName, throwInvalid } from '../session/arguments.js';
 import { problemOf } from '../session/calls/call-errors.js';
 import { responseValue } from '../session/calls/results.js';
 import type { ClusterConnection } from '../session/connection.js';
+import { withSurplus } from '../session/option-names.js';
 import {
   type EncodedTransaction,
   type EncodedWrite,
@@ -59,9 +61,10 @@ export class TransactionDraft implements Transaction {
     return decodeCacheValue(written === undefined ? ((await this.#readByKey.get(key)) ?? null) : written) as T;
   }
 
-  set(key: string, value: unknown, options?: Parameters<Transaction['set']>[2]): void {
+  set(key: string, value: unknown, options?: Parameters<Transaction['set']>[2], ...surplus: unknown[]): void {
     this.#checkOpen();
-    this.#writeByKey.set(key, encodeWrite({ ...checkMethodOptions('set()', '{ expire_ms }', options), key, value }));
+    const checked = TRANSACTION_OPTIONS.set.checkExact(withSurplus(options, surplus) ?? {});
+    this.#writeByKey.set(key, encodeWrite({ ...checked, key, value }));
   }
 
   delete(key: string, ...unused: unknown[]): void {
@@ -70,23 +73,21 @@ export class TransactionDraft implements Transaction {
     this.#writeByKey.set(key, encodeDeletion(key));
   }
 
-  produce(queue: string | FollowUpMessage, body?: unknown, options?: object, unused?: unknown): void {
+  produce(queue: string | FollowUpMessage, ...rest: unknown[]): void {
     this.#checkOpen();
-    if (typeof queue === 'object' && body === undefined) {
-      this.#parts.jobs.push(encodeAddressedJob(queue));
+    if (typeof queue === 'object') {
+      this.#parts.jobs.push(encodeAddressedJob(withSurplus(queue, rest)));
       return;
     }
-    TRANSACTION_OPTIONS.produce.checkSurplusArgument(unused);
-    // Here, a `body` or `queue` among the options would be overwritten before the job is checked.
-    if (typeof body === 'string') TRANSACTION_OPTIONS.produce.checkForJob(body, options);
-    this.#parts.jobs.push(
-      encodeAddressedJob({ ...checkMethodOptions('produce()', '{ delay_ms }', options), queue: queue as string, body }),
-    );
+    const [body, options, ...surplus] = rest;
+    const checked = TRANSACTION_OPTIONS.produce.checkExact(withSurplus(options, surplus) ?? {});
+    this.#parts.jobs.push(encodeAddressedJob({ ...checked, queue, body }));
   }
 
-  ack(message: Message, options?: Parameters<Transaction['ack']>[1]): void {
+  ack(message: Message, options?: Parameters<Transaction['ack']>[1], ...surplus: unknown[]): void {
     this.#checkOpen();
-    this.#parts.acks.push(encodeAck({ ...checkMethodOptions('ack()', '{ result }', options), message }));
+    const checked = TRANSACTION_OPTIONS.ackOptions.checkExact(withSurplus(options, surplus) ?? {});
+    this.#parts.acks.push(encodeAck({ ...checked, message }));
   }
 
   /** Rejects if a read that is still in flight fails. */
@@ -137,9 +138,4 @@ function toDefiniteReadError(key: string, error: unknown): unknown {
   if (!(error instanceof ConcordError) || error.definite) return error;
   const message = `the transaction did not commit, because its read of key ${key} failed with ${error.code} (${problemOf(error)}): it is safe to retry`;
   return new ConcordError(error.code, message, { definite: true, details: error.details });
-}
-
-function checkMethodOptions<O extends object>(method: string, example: string, options: O | undefined): O | undefined {
-  if (options === undefined || typeof options === 'object') return options;
-  return throwInvalid(`the options of ${method} must be an object such as ${example}, got ${describeValue(options)}`);
 }

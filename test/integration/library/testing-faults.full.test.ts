@@ -4,6 +4,8 @@ import type { Cluster } from '../../../protocol/client/index.js';
 import type { ErrorCode } from '../../../protocol/errors.js';
 import type { NodeState } from '../../../protocol/schema/node-state.js';
 import { startTestCluster, type TestCluster, type TestClusterOptions } from '../../../tui/testing.js';
+import { readSignatures } from '../../support/client/public-methods.js';
+import { expectUnknownArgumentsRejected } from '../../support/client/unknown-arguments.js';
 import { expectRejection } from '../../support/processes/local-cluster.js';
 
 async function expectError(call: Promise<unknown>, code: ErrorCode, text: string): Promise<void> {
@@ -29,6 +31,14 @@ describe('a test cluster with fault injection', function () {
 
   it('starts its nodes with the given settings', () => {
     expect(client.groups).to.deep.equal(['c', 's0', 's1']);
+  });
+
+  it('rejects an unknown option and a surplus argument in every method, and changes no node', async () => {
+    const values = { node: 'n1', side: 'n1', queue: 'a', key: 'a', lock: 'a', delay_ms: 5, percent: 5 };
+    for (const signature of readSignatures('tui/testing'))
+      await expectUnknownArgumentsRejected(signature, { target: { ...cluster, startTestCluster }, values });
+    await expectError(cluster.connect({ nodes: cluster.addresses } as object), 'INVALID', '"nodes"');
+    expect(await Promise.all(cluster.nodes.map(listFaults))).to.deep.equal([[], [], []]);
   });
 
   it('drops only the messages between the given sides, in the given direction', async () => {

@@ -15,6 +15,34 @@ const PRIMITIVE_PARAMETERS_PATTERN = /^(?:\w+\??: (?:string|number|boolean)(?:, 
 /** A parameter or field whose type is a function, or a union with one. */
 const CALLBACK_PATTERN = /(\w+)\??: (?:[\w |]*\()?(?:\([^()]*\) =>|\w*Handlers?<)/g;
 
+export interface Signature {
+  /** The name of a function, or `Interface.method`. */
+  readonly name: string;
+  readonly parameters: readonly string[];
+  readonly returns: string;
+}
+
+/** Returns each overload of each function and method that the module exports, such as `protocol/client/index`. */
+export function readSignatures(module: string): Signature[] {
+  return readExports(join(projectRoot(), `dist/${module}.d.ts`))
+    .flatMap((declaration) =>
+      declaration.signature.startsWith('interface ')
+        ? declaration.members.map(({ name, signature }) => ({ name: `${declaration.name}.${name}`, signature }))
+        : [declaration],
+    )
+    .flatMap(({ name, signature }) => {
+      // Removes the nested brackets, innermost first, which leaves only the commas between parameters.
+      let text = signature.replaceAll('=>', '');
+      for (let last = ''; last !== text; )
+        [last, text] = [text, text.replace(/<[^<>]*>|\{[^{}]*\}|(?<!\w)\([^()]*\)/g, '')];
+      const [, list, returns] = /^(?:function )?\w+\((.*)\): (\w+)/.exec(text) ?? [];
+      if (list === undefined || returns === undefined) return [];
+      return [
+        { name, parameters: Array.from(list.matchAll(/(\w+)\??:/g), ([, parameter = '']) => parameter), returns },
+      ];
+    });
+}
+
 /** Returns each function and method that has a parameter of a type other than string, number or boolean. */
 export function readPublicMethods(): Map<string, PublicMethod> {
   const exports = readExports(join(projectRoot(), 'dist/protocol/client/index.d.ts'));

@@ -2,14 +2,7 @@
 
 import { ConcordError } from '../../../errors.js';
 import { JOB_UPDATE_SERVICE, type JobUpdate } from '../../../schema/services/queues/job-updates.js';
-import {
-  checkDuration,
-  checkFunction,
-  checkName,
-  describeValue,
-  readNow,
-  throwInvalid,
-} from '../../session/arguments.js';
+import { checkDuration, checkFunction, checkName, describeValue, throwInvalid } from '../../session/arguments.js';
 import { isAwaitedBy } from '../../session/calls/async-stack.js';
 import type { ChildJob } from '../flows/child-job.js';
 import { type EncodedChildren, encodeChildren } from '../flows/flows.js';
@@ -83,7 +76,7 @@ export class StepRunner implements DurableSteps {
   async step<T>(name: string, run: () => T | PromiseLike<T>, options?: StepOptions): Promise<T> {
     if (this.#isSuspended) return await forever();
     const isLate = this.#handlerState !== 'running';
-    const policy = readNow(() => parseStepPolicy(options));
+    const policy = parseStepPolicy(options);
     this.#claimName(name);
     this.#busyCount++;
     try {
@@ -101,7 +94,7 @@ export class StepRunner implements DurableSteps {
       // A running step needs its nested steps in order to settle.
       if (isLate && !isNested) throwInvalid(`cannot run step ${describeValue(name)}: the handler has ended`);
       // Even the first run gets the stored value, so that every delivery continues with the same one.
-      return decodeSavedValue(await this.#runStep(name, run, policy(), replay)) as T;
+      return decodeSavedValue(await this.#runStep(name, run, policy, replay)) as T;
     } catch (error) {
       // The handler can try a failed step again.
       this.#usedNames.delete(name);

@@ -21,7 +21,7 @@ import { emitErrorWarning } from '../../session/callbacks.js';
 import { ACK_POLICY, type CommandPolicy, RENEWAL_POLICY } from '../../session/calls/call.js';
 import type { ClusterConnection } from '../../session/connection.js';
 import { createCallEncoder, type Encode } from '../../session/input-limits.js';
-import { callOptionNames } from '../../session/option-names.js';
+import { callOptionNames, withSurplus } from '../../session/option-names.js';
 import { OptionalPromise } from '../../session/optional-promise.js';
 import type { EndOfCode } from '../../session/session-keeper.js';
 import type { CallOptions, CallResponse } from '../../session/types.js';
@@ -215,10 +215,10 @@ export class Delivery<Job> implements Message<Job> {
     if (this.finalState === undefined && !this.isSettleRequested) inFlight.add(this.#deliveryKey, this.target);
   }
 
-  ack(rawOptions?: AckOptions): Promise<{ readonly late: boolean }> {
-    if (rawOptions === undefined) return this.#ackInBatch();
+  ack(rawOptions?: AckOptions, ...surplus: unknown[]): Promise<{ readonly late: boolean }> {
+    if (rawOptions === undefined && surplus.length === 0) return this.#ackInBatch();
     return this.#settleOrWarn('ack', 'done', () => {
-      const { produce, result, ...options } = checkOptions(QUEUE_OPTION_NAMES.ack.check(rawOptions));
+      const { produce, result, ...options } = checkOptions(QUEUE_OPTION_NAMES.ack.check(rawOptions, surplus));
       const encode = createCallEncoder();
       const followUps = (produce ?? []).map((followUp) => encodeFollowUp(followUp, encode));
       const encodedResult = result === undefined ? null : encodeValue(result);
@@ -233,11 +233,11 @@ export class Delivery<Job> implements Message<Job> {
     });
   }
 
-  nack(rawOptions?: NackOptions): Promise<NackResult> {
+  nack(rawOptions?: NackOptions, ...surplus: unknown[]): Promise<NackResult> {
     return this.#settleOrWarn('nack', 'returned', async () => {
       // An error has no enumerable keys, so it cannot be checked as options.
       const nackOptions: NackOptions | undefined = types.isNativeError(rawOptions) ? { error: rawOptions } : rawOptions;
-      const checked = checkOptions(QUEUE_OPTION_NAMES.nack.check(nackOptions));
+      const checked = checkOptions(QUEUE_OPTION_NAMES.nack.check(nackOptions, surplus));
       const { error, ...options } = checked;
       const release = checked.release === true;
       const failure = error === undefined || error === null || release ? undefined : describeError(error);
@@ -247,9 +247,9 @@ export class Delivery<Job> implements Message<Job> {
     });
   }
 
-  throttle(rawOptions: ThrottleOptions): Promise<NackResult> {
+  throttle(rawOptions: ThrottleOptions, ...surplus: unknown[]): Promise<NackResult> {
     return this.#settleOrWarn('throttle', 'returned', () => {
-      const { pause_ms, scope, ...options } = checkOptions(QUEUE_OPTION_NAMES.throttle.check(rawOptions));
+      const { pause_ms, scope, ...options } = checkOptions(QUEUE_OPTION_NAMES.throttle.check(rawOptions, surplus));
       const isGroupOnly = isGroupScope(scope);
       const settlement = settlements.throttle(this.#deliveryKey, checkPauseDuration('pause_ms', pause_ms), isGroupOnly);
       const reply = this.#send(settlement, options, ACK_POLICY, (result) => {
@@ -261,35 +261,38 @@ export class Delivery<Job> implements Message<Job> {
     });
   }
 
-  extend(visibility_ms?: number, options?: CallOptions): Promise<number> {
+  extend(visibility_ms?: number, options?: CallOptions, ...surplus: unknown[]): Promise<number> {
     return this.warnIfIgnored(
       'extend',
-      tryAsync(() => this.extendVisibility(visibility_ms, QUEUE_OPTION_NAMES.extend.check(options))),
+      tryAsync(() => this.extendVisibility(visibility_ms, QUEUE_OPTION_NAMES.extend.check(options, surplus))),
     );
   }
 
-  reject(reason: string | Error = '', rawOptions?: CallOptions): Promise<void> {
+  reject(reason: string | Error = '', rawOptions?: CallOptions, ...surplus: unknown[]): Promise<void> {
     return this.#settleOrWarn('reject', 'returned', () => {
       this.reportedFailure = reason || 'the job was rejected';
       const [text] = describeError(reason);
-      const options = QUEUE_OPTION_NAMES.reject.check(rawOptions);
+      const options = QUEUE_OPTION_NAMES.reject.check(rawOptions, surplus);
       const settlement = settlements.reject(this.#deliveryKey, text, options);
       return this.#send(settlement, options, ACK_POLICY, (result) => void this.#recordNack(result));
     });
   }
 
-  log(line: string, options?: CallOptions): Promise<number> {
+  log(line: string, options?: CallOptions, ...surplus: unknown[]): Promise<number> {
     const append = async () => {
-      const { log_lines = 0 } = await this.sendUpdate({ log: [checkLogLine(line)] }, OPTION_NAMES.log.check(options));
+      const { log_lines = 0 } = await this.sendUpdate(
+        { log: [checkLogLine(line)] },
+        OPTION_NAMES.log.check(options, surplus),
+      );
       return log_lines;
     };
     return this.warnIfIgnored('log', append());
   }
 
-  save(entries: Readonly<Record<string, unknown>>, rawOptions?: CallOptions): Promise<void> {
+  save(entries: Readonly<Record<string, unknown>>, rawOptions?: CallOptions, ...surplus: unknown[]): Promise<void> {
     const store = async () => {
       const changes = encodeStateChanges(entries);
-      const options = OPTION_NAMES.save.check(rawOptions);
+      const options = OPTION_NAMES.save.check(rawOptions, surplus);
       await this.sendUpdate({ state: changes }, options);
       // A large state that has not been read yet needs no change, because the read will return these entries.
       if (this.#savedState === undefined && this.#property('state') === null) return;
@@ -301,8 +304,8 @@ export class Delivery<Job> implements Message<Job> {
     return this.warnIfIgnored('save', store());
   }
 
-  async state<State extends object>(options?: CallOptions): Promise<Partial<State>> {
-    const { state } = await this.loadState(OPTION_NAMES.state.check(options));
+  async state<State extends object>(options?: CallOptions, ...surplus: unknown[]): Promise<Partial<State>> {
+    const { state } = await this.loadState(OPTION_NAMES.state.check(options, surplus));
     // The cast is unchecked, because the application declares the type of the state.
     return decodeEntries(state) as Partial<State>;
   }
@@ -325,8 +328,8 @@ export class Delivery<Job> implements Message<Job> {
     }
   }
 
-  children<Result>(options?: CallOptions): Promise<ChildJob<Result>[]> {
-    return listChildren(this.#context.connection, this.target, this.id, options);
+  children<Result>(options?: CallOptions, ...surplus: unknown[]): Promise<ChildJob<Result>[]> {
+    return listChildren(this.#context.connection, this.target, this.id, withSurplus(options, surplus));
   }
 
   /** Returns the ack for a transaction that `connection` is about to send. @throws ConcordError INVALID */

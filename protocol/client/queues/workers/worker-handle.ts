@@ -1,5 +1,6 @@
 /** Builds the value that `queue.work()` returns: a native promise with additional members that control the worker. */
-import { noOptions } from '../../session/option-names.js';
+import { tryAsync } from '../../session/arguments.js';
+import { noOptions, withoutSignal, withSurplus } from '../../session/option-names.js';
 import { OptionalPromise } from '../../session/optional-promise.js';
 import type { WorkerHandle, WorkProgress } from '../types.js';
 
@@ -47,15 +48,19 @@ export function startWorker(create: () => ControlledWorker): WorkerHandle {
   );
   const members: Omit<WorkerHandle, keyof Promise<unknown> | keyof typeof ACCESSORS> = {
     ready,
-    pause(...unused) {
-      PAUSE_OPTIONS.checkSurplusArgument(...unused);
-      return worker.pause();
-    },
+    pause: (...unused) =>
+      tryAsync(() => {
+        PAUSE_OPTIONS.checkSurplusArgument(...unused);
+        return worker.pause();
+      }),
     resume(...unused) {
       RESUME_OPTIONS.checkSurplusArgument(...unused);
       worker.resume();
     },
-    close: (options) => worker.close(options),
+    close(...args) {
+      const [options, ...surplus] = withoutSignal(args);
+      return worker.close(withSurplus(options, surplus));
+    },
     async [Symbol.asyncDispose]() {
       await worker.close();
     },

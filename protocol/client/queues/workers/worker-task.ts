@@ -10,6 +10,7 @@ import { throwInvalid, tryAsync } from '../../session/arguments.js';
 import { emitErrorWarning } from '../../session/callbacks.js';
 import { ACK_POLICY, type CommandPolicy } from '../../session/calls/call.js';
 import type { ClusterConnection } from '../../session/connection.js';
+import { withSurplus } from '../../session/option-names.js';
 import type { EndOfCode } from '../../session/session-keeper.js';
 import type { CallOptions } from '../../session/types.js';
 import { checkVisibility } from '../arguments.js';
@@ -131,16 +132,22 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
     });
   }
 
-  step<T>(name: string, run: () => T | PromiseLike<T>, options?: StepOptions): Promise<T> {
-    return this.#ensureSteps().step(name, run, options);
+  step<T>(name: string, run: () => T | PromiseLike<T>, options?: StepOptions, ...surplus: unknown[]): Promise<T> {
+    return this.#ensureSteps().step(name, run, withSurplus(options, surplus));
   }
 
-  sleep(name: string, ms: number): Promise<void> {
-    return this.#ensureSteps().sleep(name, ms);
+  sleep(name: string, ms: number, ...unused: unknown[]): Promise<void> {
+    return tryAsync(() => {
+      QUEUE_OPTION_NAMES.sleep.checkSurplusArgument(...unused);
+      return this.#ensureSteps().sleep(name, ms);
+    });
   }
 
-  runChildren<Result>(name: string, children: readonly FlowChild[]): Promise<ChildJob<Result>[]> {
-    return this.#ensureSteps().runChildren(name, children);
+  runChildren<Result>(name: string, children: readonly FlowChild[], ...unused: unknown[]): Promise<ChildJob<Result>[]> {
+    return tryAsync(() => {
+      QUEUE_OPTION_NAMES.runChildren.checkSurplusArgument(...unused);
+      return this.#ensureSteps().runChildren(name, children);
+    });
   }
 
   get hasSteps(): boolean {
@@ -259,13 +266,15 @@ export class WorkerTask<Job> extends Delivery<Job> implements Task<Job> {
       }
   }
 
-  progress(value: unknown, options?: CallOptions): Promise<void> {
+  progress(value: unknown, options?: CallOptions, ...surplus: unknown[]): Promise<void> {
     if (this.#isSettled()) return Promise.resolve();
     this.#progressReporter ??= new ProgressReporter(this.#context.retentionCheck, (bytes, sendOptions) =>
       this.#sendProgress(bytes, sendOptions),
     );
     const reporter = this.#progressReporter;
-    const sent = tryAsync(() => reporter.report(encodeValue(value), QUEUE_OPTION_NAMES.progress.check(options)));
+    const sent = tryAsync(() =>
+      reporter.report(encodeValue(value), QUEUE_OPTION_NAMES.progress.check(options, surplus)),
+    );
     // Coalesced reports share one promise, so that a handler cannot accumulate promises while the cluster is slow.
     if (this.#lastProgressReport?.sent !== sent)
       this.#lastProgressReport = { sent, returned: this.warnIfIgnored('progress', sent) };

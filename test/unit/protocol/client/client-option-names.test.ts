@@ -232,7 +232,7 @@ describe('unknown options in client calls', () => {
   it('rejects a BullMQ-style call with a job name instead of dropping the job data', async () => {
     const produce = jobs().produce as (...values: unknown[]) => Promise<unknown>;
     const error = await env.failure<ConcordError>(produce('mail', { priority: 1 }, { delay: 5000 }));
-    expect(error.message).to.contain('takes (body, options)');
+    expect(error.message).to.contain('produce(data, { jobName })');
   });
 
   it('rejects file metadata that is not an object of strings', async () => {
