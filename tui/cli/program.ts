@@ -1,4 +1,5 @@
 /** Defines the `concord` command line: its options, and a subcommand for every CLI command. */
+import { isDeepStrictEqual } from 'node:util';
 import { Argument, Command, CommanderError } from 'commander';
 import { ConcordError } from '../../protocol/errors.js';
 import { redactSecrets } from '../../protocol/secrets/secret-text.js';
@@ -130,7 +131,11 @@ export function createProgram(
       }
     };
   const addSubcommand = (command: Command, action: SubcommandAction, useDefault = true, parent = program) => {
-    parent.addCommand(command.copyInheritedSettings(program).action(wrapAction(action, useDefault)));
+    const checked: SubcommandAction = (args, options) =>
+      options.raw && !(command instanceof PassthroughCommand)
+        ? program.error(`error: \`${command.name()}\` has no raw value: omit --raw`)
+        : action(args, options);
+    parent.addCommand(command.copyInheritedSettings(program).action(wrapAction(checked, useDefault)));
   };
 
   const runSingleCommand: SubcommandAction = (args, options) =>
@@ -237,8 +242,8 @@ function getCommandPath(command: Command): string[] {
 const EXEC_HELP = [
   'Usage: concord exec [options] <command...>',
   '',
-  'Run each argument as one command, in order and in one session. If the arguments',
-  'are valid only as a single command, run them as that command.',
+  'Run each argument as one command, in order and in one session. If the first',
+  'argument is a command name and the rest are its arguments, run that command.',
   '',
   'The options are those of `concord --help`.',
 ].join('\n');
@@ -251,7 +256,16 @@ export function toExecLines(args: readonly string[]): string[] {
   const hasSpaces = args.some((arg) => /\s/.test(arg));
   const hasComment = (arg: string) => /^\s*#/.test(arg) || isCommand(arg.replace(/\s#.*/s, ''));
   const isScript = args.every((arg) => isCommand(arg) || (hasSpaces && hasComment(arg)));
-  return args.length > 1 && !isScript && isCommand(joined) ? [joined] : [...args];
+  return args.length > 1 && !isScript && isSplitCommand(args, joined) ? [joined] : [...args];
+}
+
+/** After a whole line, only its flags can follow. Any other argument is the next line, even if it has a mistake. */
+function isSplitCommand([first = '', second = '']: readonly string[], joined: string): boolean {
+  const command = tryParseCommand(joined);
+  if (command === null || !/[\s(]/.test(first)) return command !== null;
+  return (
+    /^(?:--|@)/.test(second) && isDeepStrictEqual(command.arguments, (tryParseCommand(first) ?? command).arguments)
+  );
 }
 
 /** Merges the options of `commands`; later ones win. `useDefault` is passed to `resolveAddresses`. */
@@ -269,6 +283,8 @@ async function resolveOptions(useDefault: boolean, ...commands: readonly Command
   });
   if (options.connect.length > 0 && (options.config !== null || options.data !== null))
     commands[0]?.error('error: --config and --data apply to the local cluster and cannot be combined with --connect');
+  if (options.connect.length > 0 && options.temp)
+    commands[0]?.error('error: --temp starts a cluster of its own and cannot be combined with --connect');
   try {
     const resolved = await resolveAddresses(options, useDefault);
     return { ...resolved, place: createPlace({ ...place, isRemote: resolved.connect.length > 0 }) };

@@ -188,6 +188,11 @@ export class CommandCall {
     return this.#command.flags.raw === true;
   }
 
+  /** True if the TUI displays the reply. Everywhere else, including a batch in the TUI, a program can rely on it. */
+  get isOnScreen(): boolean {
+    return this.view.display !== undefined;
+  }
+
   get place(): CommandPlace {
     return this.#context.place ?? DEFAULT_PLACE;
   }

@@ -34,6 +34,11 @@ export class OutputWriter {
     return this.#closed;
   }
 
+  /** True if the reader may never get the last write: the stream is closed, or was not read after an interrupt. */
+  get isLastWriteLost(): boolean {
+    return this.#closed || this.#isStalled;
+  }
+
   get hasWritten(): boolean {
     return this.#hasWritten;
   }

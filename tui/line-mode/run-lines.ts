@@ -5,14 +5,14 @@ import { getCommandDefinition, type ParsedCommand } from '../commands/parser/com
 import { LineJoiner } from '../commands/parser/line-joiner.js';
 import { parseCommand, RAW_WITH_JSON_MESSAGE } from '../commands/parser/parse.js';
 import { errorReply, executeCommand } from '../commands/runtime/execute.js';
-import { renderJson, renderMetadata, renderRaw, renderRawText, renderText } from '../commands/runtime/render.js';
+import { renderJson, renderMetadata, renderRawText, renderText } from '../commands/runtime/render.js';
 import type { Reply } from '../commands/runtime/reply.js';
 import { isReplyOnlyCopy, rawValuesOf } from '../commands/runtime/reply-presentation.js';
 import type { CommandContext } from '../connection/command-call.js';
 import { describeLockEvent } from '../connection/own-locks.js';
 import { CELL_LENGTH_MAX } from '../format/table.js';
 import { formatTrace } from '../format/trace-lines.js';
-import { escapeHidden } from '../syntax/format-value.js';
+import { escapeHidden, renderRaw } from '../syntax/format-value.js';
 import { isBlankLine } from '../syntax/lexer.js';
 import { LONG_LINE_ADVICE } from '../syntax/limits.js';
 import { EXIT, exitCodeOf } from './exit-code.js';
@@ -81,7 +81,8 @@ export async function runLines(options: LineModeOptions): Promise<number> {
       if (code === EXIT.interrupted) break;
       const next = await Promise.race([lines.next(), stopped]);
       if (next === READING_STOPPED || next.done === true) break;
-      if (typeof next.value === 'string' && isBlankLine(next.value)) continue;
+      // Only a script has comments and blank lines.
+      if (typeof next.value === 'string' && isBlankLine(next.value) && !options.context.isSingleCommand) continue;
       running = new AbortController();
       const command = parseLine(next.value, options);
       const ownsOutput = 'word' in command && getCommandDefinition(command.word).ownsOutput?.(command) === true;
@@ -92,6 +93,8 @@ export async function runLines(options: LineModeOptions): Promise<number> {
       running = null;
       code = Math.max(code, exitCodeOf(reply));
       await printReply(reply, 'word' in command ? command : null, { ...options, out: replyOutput });
+      if ('word' in command && (await rescueMessages(reply, command, { ...options, out: replyOutput })))
+        code = Math.max(code, EXIT.failed);
       if ('word' in command && command.word === 'exit') break;
       if (options.out.closed || code === EXIT.interrupted || (options.stopOnError && exitCodeOf(reply) !== EXIT.ok))
         break;
@@ -164,6 +167,8 @@ function parseLine(line: string | ConcordError, options: LineModeOptions): Parse
   try {
     const command = parseCommand(line);
     const raw = command.flags.raw || (options.raw && getCommandDefinition(command.word).rawValues !== undefined);
+    if (options.raw && !raw && options.context.isSingleCommand)
+      throw new ConcordError('USAGE', `\`${command.word}\` has no raw value: omit --raw, or use --json`);
     if (!raw) return command;
     if (options.json || command.flags.json) throw new ConcordError('USAGE', RAW_WITH_JSON_MESSAGE);
     return { ...command, flags: { ...command.flags, raw } } as ParsedCommand;
@@ -185,6 +190,19 @@ async function printReply(reply: Reply, command: ParsedCommand | null, options: 
   }
   for (const note of reply.notes ?? []) await options.messageWriter.writeLine(escapeHidden(note));
   if (options.showsMetadata && !isJson) await options.messageWriter.writeLine(renderMetadata(reply));
+}
+
+/** Repeats messages that have left their queue on standard error if the reader of the reply is gone. True if it did. */
+async function rescueMessages(reply: Reply, command: ParsedCommand, options: LineModeOptions): Promise<boolean> {
+  const { out, messageWriter, json } = options;
+  // A failed write, as opposed to a closed pipe, is repeated when the process exits.
+  if (!out.isLastWriteLost || out.failedWrite !== null || !reply.ok || !isReplyOnlyCopy(command)) return false;
+  const bodies = rawValuesOf({ ...command, flags: { ...command.flags, raw: true } } as ParsedCommand, reply) ?? [];
+  if (bodies.length === 0) return false;
+  const problem = 'standard output is no longer read, and these messages have already left their queue';
+  const text = json || command.flags.json ? renderJson(reply) : renderRawText(bodies);
+  await messageWriter.write(`error: ${problem}:\n${text}\n`);
+  return true;
 }
 
 function printResult(reply: Reply, command: ParsedCommand, { out, isTty }: LineModeOptions): Promise<void> {

@@ -11,6 +11,15 @@ export function formatValue(value: unknown): string {
   return escapeHidden(JSON.stringify(toJson(value)) ?? 'null');
 }
 
+/** Renders values for `--raw`: bytes unchanged, strings unquoted, and other values as JSON, one per line. */
+export function renderRaw(values: readonly unknown[]): Buffer {
+  return Buffer.concat(
+    values.map((value) =>
+      Buffer.isBuffer(value) ? value : Buffer.from(`${typeof value === 'string' ? value : formatValue(value)}\n`),
+    ),
+  );
+}
+
 /** Formats the name of a queue, lock or other item as one argument of a command. */
 export function formatName(name: string): string {
   return /^\w[\w.-]*$/.test(name) ? name : formatValue(name);

@@ -103,7 +103,7 @@ const CHECKS: Record<string, () => Promise<unknown>> = {
   async 'queue set'() {
     await run('queue $Q set concurrency=3');
     expect(await app.queue.getGlobalConcurrency()).to.equal(3);
-    await warns('queue $Q set max-deliver=3', '`attempts`');
+    await refuses('queue $Q set max-deliver=3', '`attempts`');
   },
   'queue remove': async () => moves(`queue $Q remove ${await idOf('ready')} --yes`, 'ready', 'unknown'),
   async 'queue delete'() {

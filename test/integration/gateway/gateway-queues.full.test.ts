@@ -219,14 +219,16 @@ describe('administration through the HTTP gateway', function () {
       await queue.close();
     });
 
-    it('lists and removes job schedulers, and warns of a native schedule and an ignored setting', async () => {
+    it('lists and removes job schedulers, warns of a native schedule, and refuses a setting without effect', async () => {
       const [queue] = open('cron');
       const path = '/queues/%7Bbull%7Dcron';
       for (const id of ['a', 'b:é']) await queue.upsertJobScheduler(id, { pattern: '0 0 1 1 *' }, { data: { id } });
       expect((await send(`PUT ${path}/schedules/z`, { body: 1, cron: '@yearly' })).notes[0]).to.include(
         'upsertJobScheduler',
       );
-      expect((await send(`POST ${path}/settings`, { backoff_ms: 1 })).notes[0]).to.include('`attempts`');
+      const refused = await http.call(`POST ${path}/settings`, { backoff_ms: 1 });
+      expect(refused.status).to.equal(400);
+      expect(JSON.stringify(refused.json)).to.include('`attempts`');
       const pages = await readPages(`${path}/schedules?n=1`, 'schedules');
       expect(pages.map(namesOf)).to.deep.equal([['z'], ['a'], ['b:é']]);
       await send(`DELETE ${path}/schedules/b:%C3%A9`);

@@ -53,8 +53,8 @@ export interface CommandDefinition<A extends readonly ArgumentSpec[], F extends 
   /** The command can block. If it is cancelled, anything granted to it is released, so it has no effect. */
   readonly canBlock?: true;
   /**
-   * If the command's effect ends with its session, says what ends and what to use instead. As the only command of a
-   * process, the command then fails with this text.
+   * If the command's effect ends with its session, or needs an earlier command of that session, says so and what to use
+   * instead. As the only command of a process, the command then fails with this text.
    */
   describeSessionEffect?(command: CommandInput<A, F>): Text | undefined;
   /** True if the command writes a binary stream to standard output. Its reply then goes to standard error. */

@@ -38,11 +38,11 @@ export class ShardListing {
    * Marks the result as partial if a shard was unavailable.
    * @throws ConcordError if every shard failed; MOVED with `--no-follow`, because that shard is not unavailable
    */
-  finish<R>(outcome: CommandOutcome<R[]>): CommandOutcome<R[]> {
+  finish<R extends readonly unknown[] | null>(outcome: CommandOutcome<R>): CommandOutcome<R> {
     const redirect = [...this.#errorByShard.values()].find(({ code }) => code === 'MOVED');
     if (redirect !== undefined && !this.#followsRedirects) throw redirect;
     const [error] = this.#errorByShard.values();
-    if (error !== undefined && this.#errorByShard.size === this.#shardCount && outcome.result.length === 0)
+    if (error !== undefined && this.#errorByShard.size === this.#shardCount && outcome.result?.length === 0)
       throw this.#refineError(error);
     return markPartial(outcome, { groups: [...this.#errorByShard.keys()].sort(compareNames), nodes: [] });
   }

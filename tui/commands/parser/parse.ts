@@ -41,7 +41,8 @@ export function parseCommand(line: string): ParsedCommand {
   if (line.length > LINE_BYTES_MAX || Buffer.byteLength(line) > LINE_BYTES_MAX)
     throw usageError(`the command line is too long (maximum: ${LINE_BYTES_MAX} bytes): ${LONG_LINE_ADVICE}`, 0);
   const lexed = lex(line);
-  if (isBlankLine(line) || lexed.nameToken === null) throw lexed.error ?? usageError('the line contains no command', 0);
+  if (lexed.nameToken === null) throw lexed.error ?? usageError('the line contains no command', 0);
+  if (isBlankLine(line)) throw usageError('the line contains no command, because # starts a comment', 0);
   const name = resolveCommandName(lexed.nameToken.text);
   if (name === undefined) throw explainUnknownCommand(lexed.nameToken.text, lexed.nameToken.start, line);
   const spec = getCommandDefinition(name);

@@ -164,7 +164,7 @@ function findPreconditionError(command: ParsedCommand, context: CommandContext):
   if (sessionEffect)
     return new AdviceError(
       'USAGE',
-      advice`\`${command.word}\` was not run, because its effect would end as soon as concord exits: ${sessionEffect}. For several commands in one session, use the prompt or \`exec\``,
+      advice`\`${command.word}\` was not run, because it would be the only command of its session: ${sessionEffect}. For several commands in one session, use the prompt or \`exec\``,
     );
   if (needsConfirmation(command)) return new ConcordError('CONFIRM');
   return null;

@@ -35,15 +35,6 @@ export function renderText(reply: Reply, command: CommandName | null, cell_max?:
   return typeof format === 'string' ? RENDERERS[format](shown, cell_max) : format.text(shown, place);
 }
 
-/** Renders values for `--raw`: bytes unchanged, strings unquoted, and other values as JSON, one per line. */
-export function renderRaw(values: readonly unknown[]): Buffer {
-  return Buffer.concat(
-    values.map((value) =>
-      Buffer.isBuffer(value) ? value : Buffer.from(`${typeof value === 'string' ? value : formatValue(value)}\n`),
-    ),
-  );
-}
-
 export function renderRawText(values: readonly unknown[]): string {
   return values.map((value) => (typeof value === 'string' ? escapeMultiline(value) : formatValue(value))).join('\n');
 }

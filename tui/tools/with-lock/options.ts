@@ -51,9 +51,25 @@ export function toLockTimes({ hold, delay, killAfter }: WithLockOptions): { hold
   return { hold_ms: hold === 0 ? 0 : untilKilled_ms(hold), delay_ms: delay ?? untilKilled_ms(0) };
 }
 
+/** Requires `--` directly before the program, so that no word of the program is read as the lock or as an option. */
+class WithLockCommand extends Command {
+  override parseOptions(argv: string[]): { operands: string[]; unknown: string[] } {
+    const dashesIndex = argv.indexOf('--');
+    const { operands, unknown } = super.parseOptions(dashesIndex === -1 ? argv : argv.slice(0, dashesIndex));
+    if (unknown.includes('--help') || unknown.includes('-h')) return { operands, unknown };
+    const [lock = ''] = operands;
+    const usage = `usage: concord with-lock ${this.usage()}`;
+    if (dashesIndex === -1 || operands.length > 1)
+      this.error(`error: put -- between the lock and the program; ${usage}`);
+    if (unknown.length > 0) return { operands, unknown };
+    if (lock === '') this.error(`error: missing the name of the lock before --; ${usage}`);
+    return { operands: [lock, ...argv.slice(dashesIndex + 1)], unknown };
+  }
+}
+
 export function createWithLockCommand(): Command {
   const mode = new Option('--mode <mode>', 'the lock mode, or its letter x, u or s (default: exclusive)');
-  const command = new Command('with-lock')
+  const command = new WithLockCommand('with-lock')
     .description('run a program while holding a lock')
     .usage('[options] <lock> -- <program...>')
     .argument('<lock>', 'the name of the lock')
@@ -95,8 +111,9 @@ const WITH_LOCK_HELP = [
   'The program receives CONCORD_FENCE (lock:token), CONCORD_LOCK and CONCORD_TOKEN',
   'in its environment. Pass CONCORD_FENCE to the resource that the lock protects:',
   'only fencing stops a holder that has lost the lock and not yet noticed.',
-  'The program also inherits the cluster, but no secret: see CONCORD_CONNECT and',
-  'CONCORD_NODES.',
+  'The program also inherits the cluster, in CONCORD_CONNECT and CONCORD_NODES.',
+  'CONCORD_SECRET stays in its environment, but the secret of --secret-file is',
+  'not passed on.',
   '',
   'Signals are forwarded to the program and its descendants. The lock is released',
   'when the program exits. If the lock is lost, these processes get SIGTERM, and',

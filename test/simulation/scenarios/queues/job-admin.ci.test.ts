@@ -163,6 +163,33 @@ describe('jobs by ID', () => {
     expect(await cluster.result(jobs.dead())).to.have.nested.property('[0].reason', '{ status: 502 }');
   });
 
+  for (const command of ['dead', 'completed'])
+    it(`lists all jobs with \`${command}\` if it has no limit`, async () => {
+      await cluster.result(jobs.produceMany(Array.from({ length: 230 }, (_, i) => i)));
+      const messages = await cluster.result(jobs.consume({ n: 230 }));
+      await cluster.result(
+        Promise.all(messages.map((message) => (command === 'dead' ? message.reject() : message.ack()))),
+      );
+      const list = async (options: string) =>
+        (
+          (await cluster.result(runForResult(createCommandContext(client), `${command} jobs ${options}`))) as {
+            id: number;
+          }[]
+        ).map(({ id }) => id);
+      const ids = await list('500');
+      expect(ids).to.have.length(230);
+      expect(await list('')).to.deep.equal(ids);
+      expect(await list('--offset 30 --raw')).to.deep.equal(ids.slice(30));
+      expect(await list('--reverse')).to.deep.equal(ids.toReversed());
+    });
+
+  it('lists the log to its end with --from, if `log` has no limit', async () => {
+    for (let i = 0; i < 30; i++) await cluster.result(jobs.produce(i));
+    const list = (line: string) => cluster.result(runForResult(createCommandContext(client), `${line} --group jobs`));
+    expect(await list('log --from 1')).to.have.length.above(30);
+    expect(await list('log')).to.have.length(20);
+  });
+
   for (const command of ['peek', 'dead', 'completed'])
     it(`reports in a note and in JSON whether \`${command}\` has omitted jobs`, async () => {
       await cluster.result(jobs.produceMany([1, 2, 3]));

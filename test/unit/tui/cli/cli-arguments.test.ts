@@ -77,23 +77,15 @@ describe('concord command line', () => {
 
   it('starts the TUI or line mode if no command is given', async () => {
     expect(await runCli()).to.deep.equal({ action: 'interact', commandLines: [], options: DEFAULT_OPTIONS });
-    const { options } = await runCli(
-      '--temp',
-      '--json',
-      '--connect',
-      'a:1,[::1]:2',
-      '--no-follow',
-      '--timeout',
-      '200ms',
-    );
+    const { options } = await runCli('--json', '--connect', 'a:1,[::1]:2', '--no-follow', '--timeout', '200ms');
     expect(options).to.deep.equal({
       ...DEFAULT_OPTIONS,
-      temp: true,
       json: true,
       connect: ['a:1', '[::1]:2'],
       follow: false,
       timeout: 200,
     });
+    expect((await runCli('--temp')).options.temp).to.equal(true);
   });
 
   it('parses the fault injection options --faults and --faults-hold-writes', async () => {
@@ -150,6 +142,9 @@ describe('concord command line', () => {
     expect(toExecLines(['enqueue', '5'])).to.deep.equal(['enqueue 5']);
     expect(toExecLines(['dequeue', '--wait', '5s'])).to.deep.equal(['dequeue --wait 5s']);
     expect(toExecLines(['enqueue', 'hello world'])).to.deep.equal(['enqueue "hello world"']);
+    expect(toExecLines(['acquire a', 'typo b'])).to.deep.equal(['acquire a', 'typo b']);
+    expect(toExecLines(['write k', 'typo b'])).to.deep.equal(['write k', 'typo b']);
+    expect(toExecLines(['write k v', '--expire', '5s'])).to.deep.equal(['write k v --expire 5s']);
     expect(toExecLines(['status', 'nonsense('])).to.deep.equal(['status', 'nonsense(']);
   });
 
@@ -273,6 +268,12 @@ describe('concord command line', () => {
       ['run'],
       ['with-lock'],
       ['with-lock', 'build'],
+      ['with-lock', '--', 'nice', './job.sh'],
+      ['with-lock', '', '--', 'make'],
+      ['with-lock', 'build', 'ls', '-l'],
+      ['with-lock', 'build', 'git', 'log', '--', 'file'],
+      ['--raw', 'doctor'],
+      ['size', '--temp', '--connect', 'a:1'],
       ['with-lock', 'build', '--mode', 'y', '--', 'make'],
       ['with-lock', 'build', '--wait', '5', '--', 'make'],
       ['with-lock', 'build', '--note', 'x'.repeat(256), '--', 'make'],
@@ -289,6 +290,7 @@ describe('concord command line', () => {
     }
     expect(errorOutput)
       .to.contain("unknown option '--nonsense'")
+      .and.contain('put -- between the lock and the program')
       .and.contain('"nowhere" is neither a host:port address');
   });
 });

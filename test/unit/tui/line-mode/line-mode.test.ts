@@ -316,6 +316,46 @@ describe('line mode', () => {
     expect(stderr).to.equal('3.10 is stored as the number 3.1; to store a string, quote it: "3.10"\n');
   });
 
+  for (const flags of ['', '--raw', '--json'])
+    it(`prints the message of \`dequeue ${flags}\` to standard error if the pipe is closed`, async () => {
+      const cluster = createQueueCluster();
+      const runIntoClosedPipe = () => {
+        const write = (_chunk: Buffer, _encoding: string, done: (error: Error) => void) =>
+          done(Object.assign(new Error('broken pipe'), { code: 'EPIPE' }));
+        return runLineMode(cluster, [`dequeue ${flags}`], { out: new OutputWriter(new Writable({ write })) });
+      };
+      await runLineMode(cluster, ['enqueue precious']);
+      const { code, stderr } = await runIntoClosedPipe();
+      expect(code).to.equal(EXIT.failed);
+      expect(stderr).to.contain('precious');
+      expect((await runIntoClosedPipe()).stderr, 'the queue is empty').to.equal('');
+    });
+
+  for (const [line, message] of [
+    ['#write k v', '# starts a comment'],
+    ['release a', '`revoke a`'],
+    ['convert a s', 'with-lock a --mode shared --'],
+    ['resign e', '`revoke e`'],
+    ['sem s release', 'holds permits'],
+    ['holds', '`locks`'],
+    ['acquire a --mode shared --wait 5s --note "a b"', "with-lock a --mode shared --wait 5s --note 'a b' --"],
+    ['try a b --mode s,x', 'with-lock a --mode shared --wait 0 -- concord with-lock b --mode exclusive --wait 0 --'],
+    ['consume q --auto-ack --visibility 5s', 'cannot be combined'],
+    ['transfer n2 --all --group c', 'cannot be combined'],
+  ] as const)
+    it(`refuses \`${line}\` as a single command`, async () => {
+      const context = { ...createCommandContext(createQueueCluster()), isSingleCommand: true };
+      const { code, stderr } = await runLineMode(createQueueCluster(), [line], { context });
+      expect(code).to.equal(EXIT.usage);
+      expect(stderr).to.contain(message);
+    });
+
+  it('refuses --raw before a single command that has no raw value', async () => {
+    const context = { ...createCommandContext(createQueueCluster()), isSingleCommand: true };
+    const { code, stdout } = await runLineMode(createQueueCluster(), ['enqueue 5'], { context, raw: true });
+    expect([code, stdout]).to.deep.equal([EXIT.usage, '']);
+  });
+
   it('truncates long bodies only for peek on a terminal, and never for consumed messages', async () => {
     const body = encode(`${'x'.repeat(300)} THE END`);
     const cluster = new FakeCluster({

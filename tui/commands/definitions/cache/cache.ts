@@ -19,6 +19,7 @@ import { adminQuery, type MemberResponse, queryMembers } from '../../../health/c
 import { AdviceError, advice, suggest } from '../../../syntax/advice.js';
 import { formatList } from '../../../syntax/names.js';
 import { fetchClientNames } from '../cluster/list-sessions.js';
+import { incompleteListingError } from '../complete-listing.js';
 import { defineCommand } from '../define-command.js';
 import { markFailedNodes, PARTIAL_HELP } from '../partial-results.js';
 import { describeEviction, describeRead, runWrite, UNNAMED_COPIES_TEXT } from './cache-summaries.js';
@@ -239,20 +240,33 @@ export const CACHE_COMMANDS = {
         choices: MESI_STATES,
       },
     ],
+    flags: [
+      {
+        name: 'n',
+        kind: 'count',
+        help: `list only the first keys of each node, up to ${LISTED_LINES_MAX} (default: all)`,
+      },
+    ],
     effect: 'reads',
     returns: '[{key, group, version, states: {n1: "M", n2: "I"}, load}]',
     help: 'list cached keys with their state on each node, and running loads',
-    details: `Each node reports at most ${LISTED_LINES_MAX} keys, in alphabetical order.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node whose cache has a lease.\n${LOAD_HELP}`,
+    details: `Each node reports at most ${LISTED_LINES_MAX} keys, in alphabetical order. If that omits any, the command fails without --n, except in the TUI.\n\`group\`: the shard that stores the key.\n\`states\`: the cache state of the key on each node whose cache has a lease.\n${LOAD_HELP}`,
     failsIf: PARTIAL_HELP,
     examples: ['lines', 'lines M'],
     format: 'rows',
-    async run({ arguments: { state } }, call) {
+    async run({ arguments: { state }, flags: { n } }, call) {
+      const limit = n ?? LISTED_LINES_MAX;
       const responses = await queryMembers(
         call,
-        adminQuery('lines', { limit: LISTED_LINES_MAX, ...(state === undefined ? { loads: true } : { state }) }),
+        adminQuery('lines', { limit, ...(state === undefined ? { loads: true } : { state }) }),
       );
       const cluster = await call.cluster();
-      const outcome = toCacheLineListing(responses, cluster.groups.length - 1);
+      const outcome = toCacheLineListing(responses, cluster.groups.length - 1, limit);
+      if (outcome.truncated && n === undefined && !call.isOnScreen)
+        throw incompleteListingError(
+          'the nodes have more cached or loading keys than they can list',
+          `List the first keys with --n ${LISTED_LINES_MAX}, or look one up with \`line <key>\`.`,
+        );
       return markFailedNodes(noteOmittedCopies(outcome, responses), responses);
     },
     plainResult: (rows) => rows.map(withLoadText),
@@ -499,12 +513,13 @@ function mergeCacheLines(responses: readonly MemberResponse[]): Map<string, Merg
 function toCacheLineListing(
   responses: readonly MemberResponse[],
   shards: number,
+  limit: number,
 ): CommandOutcome<(MergedCacheLine & { key: string; group: string })[]> {
   // A node that returned a full page may have more keys, so results after the page's last key are incomplete.
   const [lastCompleteKey] = responses
     .flatMap((response) => {
       const lines = reportedLinesOf(response).filter(({ hasLease }) => hasLease);
-      return lines.length < LISTED_LINES_MAX ? [] : lines.slice(-1).map(({ name }) => name);
+      return lines.length < limit ? [] : lines.slice(-1).map(({ name }) => name);
     })
     .sort();
   const result = [...mergeCacheLines(responses)]
@@ -514,6 +529,6 @@ function toCacheLineListing(
   const omitsLoads = responses.map(toLinesReport).some(({ loads }) => loads && loads.keys > loads.longest.length);
   const loadNotes = omitsLoads ? [advice`more keys are being loaded: count them with ${suggest('cache')}`] : [];
   if (lastCompleteKey === undefined) return { result, truncated: omitsLoads, ...(omitsLoads && { notes: loadNotes }) };
-  const note = advice`a node lists at most ${String(LISTED_LINES_MAX)} keys, so more can be cached: look one up with ${suggest('line <key>')}`;
+  const note = advice`a node lists at most ${String(limit)} keys, so more can be cached: look one up with ${suggest('line <key>')}`;
   return { result, truncated: true, notes: [note, ...loadNotes] };
 }

@@ -21,7 +21,7 @@ export const WATCH_COMMANDS = {
     flags: [
       { name: 'prefix', kind: 'switch', help: 'watch all keys that start with <key>' },
       { name: 'synced', kind: 'switch', help: 'mark the end of the current values with an event of the kind synced' },
-      { name: 'n', kind: 'count', help: 'stop after this many events (default: no limit; 20 for one reply)' },
+      { name: 'n', kind: 'count', help: 'stop after this many events (default: no limit; 20 in the TUI)' },
       { name: 'wait', kind: 'wait', help: 'stop after this time (default: no limit; 10s for one reply)' },
     ],
     effect: 'reads',

@@ -23,6 +23,7 @@ import { groupRows, memberQuorum, type NodeRow, nodeRows } from '../../../health
 import { advice, type CommandPlace, suggest, type Text } from '../../../syntax/advice.js';
 import { escapeHidden } from '../../../syntax/format-value.js';
 import { LISTED_ROWS_MAX } from '../../../syntax/limits.js';
+import { ReplyRows } from '../complete-listing.js';
 import { defineCommand } from '../define-command.js';
 import { markPartial } from '../partial-results.js';
 import { listSessions } from './list-sessions.js';
@@ -39,6 +40,8 @@ const GROUP_FLAG = {
   kind: 'group',
   help: 'the Raft group: `c` (the coordination group) or a shard such as `s0` (default: the displayed group; see `focus`)',
 } as const;
+
+const NEWEST_ENTRIES_DEFAULT = 20;
 
 export const CLUSTER_COMMANDS = {
   status: defineCommand({
@@ -197,9 +200,8 @@ export const CLUSTER_COMMANDS = {
       {
         name: 'n',
         kind: 'count',
-        help: `the number of log entries to show, at most ${LISTED_ROWS_MAX}`,
+        help: `the number of log entries to show, at most ${LISTED_ROWS_MAX} (default: ${NEWEST_ENTRIES_DEFAULT}; all with --from, except in the TUI)`,
         optional: true,
-        default: 20,
       },
     ],
     flags: [
@@ -218,9 +220,19 @@ export const CLUSTER_COMMANDS = {
       const cluster = await call.cluster();
       const leader = cluster.leaderOf(group);
       const node = call.node ?? (leader === '' ? undefined : leader);
-      const receipt = await cluster.admin('log', { group, count: n, from: flags.from ?? null }, call.callOptions(node));
+      const readsAll = n === undefined && flags.from !== undefined && !call.isOnScreen;
+      const count = n ?? (readsAll ? LISTED_ROWS_MAX : NEWEST_ENTRIES_DEFAULT);
+      const receipt = await cluster.admin('log', { group, count, from: flags.from ?? null }, call.callOptions(node));
+      const reply = new ReplyRows<LogRow>('List one page at a time with the argument <n> and --from.');
+      for (let page = receipt.value as LogRow[]; page.length > 0; ) {
+        for (const row of page) reply.add(row);
+        if (!readsAll) break;
+        const from = Number(page.at(-1)?.['index']) + 1;
+        const next = await cluster.admin('log', { group, count, from }, call.callOptions(receipt.node));
+        page = (next.value as LogRow[]).filter((row) => Number(row['index']) >= from);
+      }
       const notes = node === undefined ? await describeLeaderlessCopy(group, receipt.node, call) : [];
-      return { ...outcomeOf(receipt, receipt.value as LogRow[]), group, ...(notes.length > 0 && { notes }) };
+      return { ...outcomeOf(receipt, reply.rows), group, ...(notes.length > 0 && { notes }) };
     },
     screenResult: (rows) => rows.map(toDisplayedLogRow),
   }),
@@ -387,6 +399,8 @@ async function transferLeadership(
   { group: groupName, all }: { readonly group?: string; readonly all?: true },
   call: CommandCall,
 ): Promise<CommandOutcome<LeaderTransferResult | LeaderTransferResult[]>> {
+  if (all && groupName !== undefined)
+    throw new ConcordError('USAGE', '--group cannot be combined with --all, which transfers every group: omit one');
   const cluster = await call.cluster();
   requireNode(to, cluster.members);
   const status = await fetchSettledStatus(call);
@@ -401,7 +415,6 @@ async function transferLeadership(
     const group = await resolveGroupOrFocus(groupName, call);
     return { ...(await transferGroup(group)), group, ...notes };
   }
-  if (groupName !== undefined) call.notes.add('--group does not limit --all, which transfers every group');
   const results: LeaderTransferResult[] = [];
   for (const group of status.groups) {
     const { id = to, state } = findLeader(status, group) ?? {};

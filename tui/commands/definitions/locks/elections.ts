@@ -53,7 +53,7 @@ export const ELECTION_COMMANDS = {
     section: 'locks',
     arguments: [ELECTION_ARGUMENT],
     flags: [
-      { name: 'n', kind: 'count', help: 'stop after this many results (default: no limit; 20 for one reply)' },
+      { name: 'n', kind: 'count', help: 'stop after this many results (default: no limit; 20 in the TUI)' },
       { name: 'wait', kind: 'wait', help: 'stop after this time (default: no limit; 10s for one reply)' },
     ],
     effect: 'reads',
@@ -136,6 +136,8 @@ export const ELECTION_COMMANDS = {
         return { election, token: lock.token };
       });
     },
+    describeSessionEffect: ({ arguments: { election } }) =>
+      advice`only the session that leads can resign. To depose the leader, use ${suggest(`revoke ${formatValue(election)}`)}`,
     successText: ({ election }) => `resigned from ${election}`,
   }),
 } as const;

@@ -5,6 +5,7 @@ import { problemOf } from '../../../../protocol/client/session/calls/call-errors
 import { ConcordError } from '../../../../protocol/errors.js';
 import type { ResultOf } from '../../../../protocol/schema/operations.js';
 import { COORDINATION_GROUP } from '../../../../protocol/schema/routing.js';
+import { formatExactMs } from '../../../../protocol/schema/services/command-format.js';
 import {
   CONVERT_PARAMS,
   GRANT,
@@ -78,7 +79,7 @@ export const LOCK_COMMANDS = {
     ],
     format: 'record',
     run: ({ arguments: { locks }, flags }, call) => acquireLocks(locks, flags, flags.wait ?? WAIT_MS, call),
-    describeSessionEffect: (command) => describeLockEnd(command, ''),
+    describeSessionEffect: (command) => describeLockEnd(command, command.flags.wait),
     successText: describeAcquired,
     canBlock: true,
   }),
@@ -96,7 +97,7 @@ export const LOCK_COMMANDS = {
     examples: ['try build', 'try report --min-hold 1m', 'try(a, b) --mode shared'],
     format: 'record',
     run: ({ arguments: { locks }, flags }, call) => acquireLocks(locks, flags, 0, call),
-    describeSessionEffect: (command) => describeLockEnd(command, ' --wait 0'),
+    describeSessionEffect: (command) => describeLockEnd(command, 0),
     successText: describeAcquired,
   }),
   release: defineCommand({
@@ -128,6 +129,8 @@ export const LOCK_COMMANDS = {
         return { lock, held: call.locks.holdCount(lock) };
       });
     },
+    describeSessionEffect: ({ arguments: { lock } }) =>
+      advice`only the session that holds a lock can release it. To take it from its holder, use ${suggest(`revoke ${formatValue(lock)}`)}`,
     successText: ({ lock, held }) =>
       held === 0 ? `released ${lock}` : `you still hold ${lock}: release it ${pluralize(held, 'more time')}`,
   }),
@@ -168,6 +171,8 @@ export const LOCK_COMMANDS = {
         return toHeldLockRow(hold, cluster);
       });
     },
+    describeSessionEffect: ({ arguments: { lock, mode } }) =>
+      advice`only the session that holds a lock can convert it. To hold it while a program runs, use ${suggestInShell(`with-lock ${joinShellWords([lock])} --mode ${LOCK_MODE_WORDS[mode]} -- <program>`)}`,
     successText: ({ lock, mode }) => `converted: ${describeHold(lock, mode)}`,
     canBlock: true,
   }),
@@ -189,6 +194,8 @@ export const LOCK_COMMANDS = {
       const { receipt, value } = await listLocks(cluster, '*', id, call.callOptions(call.node));
       return outcomeOf(receipt, value.map(toLockRow));
     },
+    describeSessionEffect: () =>
+      advice`a new session holds no locks. To list the locks of all sessions, use ${suggest('locks')}`,
     screenResult: (rows) => rows.map(withModeWord),
   }),
   locks: defineCommand({
@@ -359,10 +366,20 @@ interface HoldFlags {
 
 function describeLockEnd(
   { arguments: { locks }, flags }: { arguments: { locks: readonly string[] }; flags: HoldFlags },
-  waitFlag: string,
+  wait: number | undefined,
 ): Text | undefined {
   if (flags['min-hold']) return undefined;
-  return advice`a lock is released when its session ends. To hold it while a program runs, use ${suggestInShell(`with-lock ${joinShellWords(locks.slice(0, 1))}${waitFlag} -- <program>`)}`;
+  const { mode: modes = [], hold, delay, note } = flags;
+  const times = Object.entries({ wait, hold, delay }).flatMap(([name, ms]) =>
+    ms === undefined ? [] : [`--${name}`, ms === 0 ? '0' : formatExactMs(ms)],
+  );
+  // `with-lock` takes one lock, so several need one `with-lock` inside another.
+  const commands = locks.map((lock, i) => {
+    const mode = modes[i] ?? modes[0];
+    const modeFlag = mode === undefined ? [] : ['--mode', LOCK_MODE_WORDS[mode]];
+    return `with-lock ${joinShellWords([lock, ...modeFlag, ...times, ...(note === undefined ? [] : ['--note', note])])} --`;
+  });
+  return advice`a lock is released when its session ends. To hold it while a program runs, use ${suggestInShell(`${commands.join(' concord ')} <program>`)}`;
 }
 
 async function acquireLocks(

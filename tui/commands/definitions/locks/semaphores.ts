@@ -94,7 +94,9 @@ export const SEMAPHORE_COMMANDS = {
     describeSessionEffect: ({ arguments: { action } }) =>
       action === 'acquire'
         ? advice`permits are released when their session ends. To run one program at a time, use a lock with ${suggestInShell('with-lock <lock> -- <program>')}`
-        : undefined,
+        : action === 'release'
+          ? 'only the session that holds permits can release them'
+          : undefined,
     successText: ({ name, limit, free }) => `${free} of ${limit} permits of ${name} are free`,
     showsResultRows: true,
     canBlock: true,

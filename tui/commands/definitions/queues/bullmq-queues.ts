@@ -4,8 +4,8 @@ import { type AdministeredQueue, administerQueue } from '../../../../protocol/cl
 import { decodeJson, invertPriority } from '../../../../protocol/client/admin/bullmq-codec.js';
 import { isBullMQQueue } from '../../../../protocol/client/admin/bullmq-detection.js';
 import type { JobPart } from '../../../../protocol/client/queues/queue-inspector.js';
-import type { JobInfo, QueueSettings } from '../../../../protocol/client/types.js';
-
+import type { CallOptions, Cluster, JobInfo, QueueSettings } from '../../../../protocol/client/types.js';
+import { ConcordError } from '../../../../protocol/errors.js';
 import type { CommandCall } from '../../../connection/command-call.js';
 
 const CONCURRENT_READS = 16;
@@ -15,18 +15,24 @@ const NATIVE_JOB = "a native job runs after all of BullMQ's waiting jobs, unless
 export const PRODUCE_ADVICE = `${NATIVE_JOB}. Prefer \`produce\``;
 export const FLOW_ADVICE = `${NATIVE_JOB}. Prefer BullMQ's FlowProducer`;
 export const SCHEDULER_ADVICE = `${NATIVE_JOB}. Prefer BullMQ's queue.upsertJobScheduler()`;
-export const SETTINGS_ADVICE =
+const SETTINGS_ADVICE =
   "BullMQ's options control its retries, locks and order. Set `attempts` and `backoff` on the jobs, and `lockDuration` on the workers";
 
 /** True if the BullMQ backend would ignore or reset one of the settings. */
-export function conflictsWithBullMQ({
-  max_deliver,
-  quarantine,
-  reposition,
-  ...others
-}: Partial<QueueSettings>): boolean {
+function conflictsWithBullMQ({ max_deliver, quarantine, reposition, ...others }: Partial<QueueSettings>): boolean {
   const hasIgnored = Object.keys(others).some((name) => /^(backoff|jitter|visibility)/.test(name));
   return hasIgnored || Boolean(max_deliver || quarantine) || reposition === false;
+}
+
+/** @throws ConcordError INVALID if the queue is a BullMQ queue on which one of the settings would have no effect */
+export async function checkBullMQSettings(
+  cluster: Cluster,
+  queue: string,
+  settings: Partial<QueueSettings>,
+  options: CallOptions,
+): Promise<void> {
+  if (conflictsWithBullMQ(settings) && (await isBullMQQueue(cluster, queue, options)))
+    throw new ConcordError('INVALID', `nothing was changed, because ${queue} is a BullMQ queue: ${SETTINGS_ADVICE}`);
 }
 
 export async function isBullMQ(queue: string, call: CommandCall): Promise<boolean> {

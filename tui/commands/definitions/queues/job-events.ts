@@ -50,7 +50,7 @@ export const JOB_EVENT_COMMANDS = {
         kind: 'switch',
         help: 'include lifecycle events, such as added and taken; needs the queue setting lifecycle-events',
       },
-      { name: 'n', kind: 'count', help: 'stop after this many events (default: no limit; 20 for one reply)' },
+      { name: 'n', kind: 'count', help: 'stop after this many events (default: no limit; 20 in the TUI)' },
       { name: 'wait', kind: 'wait', help: 'stop after this time (default: no limit; 10s for one reply)' },
     ],
     effect: 'reads',

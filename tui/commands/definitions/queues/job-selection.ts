@@ -1,8 +1,9 @@
-/** The argument and flags with which a CLI command selects one job, and the flags of job listings. */
+/** The argument and flags with which a CLI command selects one job, and how commands list jobs. */
 import { RemoteQueueAdmin } from '../../../../protocol/client/queues/queue-admin.js';
-import type { JobReference } from '../../../../protocol/client/types.js';
+import type { CallOptions, JobReference } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
-import type { CommandCall } from '../../../connection/command-call.js';
+import { type CommandCall, type CommandOutcome, runWithReceipt } from '../../../connection/command-call.js';
+import { readAllPages } from '../complete-listing.js';
 
 export const JOB_ID_ARGUMENT = {
   name: 'id',
@@ -24,10 +25,46 @@ export const LISTING_FLAGS = [
   { name: 'priority', kind: 'priority', help: 'list only jobs with this priority (default: all)' },
 ] as const;
 
-/** Reports whether a listing omits jobs. To detect that, the caller reads `n` + 1 jobs, and passes how many it got. */
-export function describeTruncation(readCount: number, { n, offset = 0 }: { n: number; offset?: number | undefined }) {
-  const truncated = readCount > n;
-  return { truncated, ...(truncated && { notes: [`more jobs exist: continue with --offset ${offset + n}`] }) };
+/** The length of a listing without a limit in the TUI, and of `peek`. */
+export const FIRST_PAGE_JOBS = 20;
+export const JOB_COUNT_ARGUMENT = {
+  name: 'n',
+  kind: 'count',
+  help: `the maximum number of jobs to list, up to 500 (default: all; ${FIRST_PAGE_JOBS} in the TUI)`,
+  optional: true,
+} as const;
+/** A page is held as a whole, and with `--raw` each of its jobs can have megabytes of chunks. */
+const PAGE_JOBS = { raw: 20, other: 100 };
+
+interface JobListing<Job, Row> {
+  /** Reads `n` jobs, or fewer at the end. `after` is the last job of the previous page. */
+  readPage(n: number, after: Job | undefined, options: CallOptions): Promise<Job[]>;
+  toRows(jobs: readonly Job[]): Promise<Row[]>;
+  rawValueOf(row: Row): unknown;
+}
+
+/** Lists up to `n` jobs, or all of them. The result is null if `--raw` has already printed it. */
+export async function listJobs<Job, Row>(
+  { readPage, toRows, rawValueOf }: JobListing<Job, Row>,
+  { n: limit, offset = 0 }: { readonly n: number | undefined; readonly offset?: number | undefined },
+  call: CommandCall,
+): Promise<CommandOutcome<Row[] | null>> {
+  const n = limit ?? (call.isOnScreen ? FIRST_PAGE_JOBS : undefined);
+  const { entry, toOutcome } = await runWithReceipt(call, (options) => {
+    // Read one extra job to detect whether more jobs exist.
+    if (n !== undefined) return readPage(n + 1, undefined, options);
+    async function* readPages(): AsyncGenerator<Job[]> {
+      const length = call.isRaw ? PAGE_JOBS.raw : PAGE_JOBS.other;
+      for (let page: Job[] | undefined; page === undefined || page.length === length; yield page)
+        page = await readPage(length, page?.at(-1), options);
+    }
+    const advice = 'List one page at a time with the argument <n> and --offset, or pipe all values with --raw.';
+    const toRawValues = async (page: readonly Job[]) => (await toRows(page)).map(rawValueOf);
+    return readAllPages({ pages: readPages(), advice, toRawValues }, call);
+  });
+  const outcome = toOutcome(entry && (await toRows(entry.slice(0, n))));
+  if (n === undefined || entry === null || entry.length <= n) return { ...outcome, truncated: false };
+  return { ...outcome, truncated: true, notes: [`more jobs exist: continue with --offset ${offset + n}`] };
 }
 
 interface SelectionFlags {

@@ -5,7 +5,7 @@ import { decodeBullMQJob } from '../../../../protocol/client/admin/bullmq-codec.
 import { parseListingOptions } from '../../../../protocol/client/queues/arguments.js';
 import { cursorAfter, decodeJob } from '../../../../protocol/client/queues/job-admin.js';
 import { RemoteQueueAdmin } from '../../../../protocol/client/queues/queue-admin.js';
-import type { JobChangeOptions, JobInfo } from '../../../../protocol/client/types.js';
+import type { CallOptions, JobChangeOptions, JobInfo } from '../../../../protocol/client/types.js';
 import { ConcordError } from '../../../../protocol/errors.js';
 import { runWithReceipt } from '../../../connection/command-call.js';
 import { formatDuration, pluralize } from '../../../format/format.js';
@@ -17,12 +17,13 @@ import { isBullMQ, openQueue, readListedJobs } from './bullmq-queues.js';
 import { noteOmitted, sizeColumn, sizeHelp } from './chunked-values.js';
 import { explainRetention } from './job-events.js';
 import {
-  describeTruncation,
   findJobId,
   identityColumns,
+  JOB_COUNT_ARGUMENT,
   JOB_ID_ARGUMENT,
   JOB_SELECTION_FLAGS,
   LISTING_FLAGS,
+  listJobs,
 } from './job-selection.js';
 
 const QUEUE_ARGUMENT = { name: 'queue', kind: 'queue', help: 'the queue name' } as const;
@@ -152,10 +153,7 @@ export const JOB_COMMANDS = {
   }),
   completed: defineCommand({
     section: 'queue',
-    arguments: [
-      QUEUE_ARGUMENT,
-      { name: 'n', kind: 'count', help: 'the maximum number of jobs to list, up to 500', optional: true, default: 20 },
-    ],
+    arguments: [QUEUE_ARGUMENT, JOB_COUNT_ARGUMENT],
     flags: [
       {
         name: 'after',
@@ -179,54 +177,41 @@ export const JOB_COMMANDS = {
           'NOT_FOUND',
           `queue ${queue} retains no completed job ${after}: pass the last ID of the previous page to --after, or omit --after`,
         );
-      const [selection] = parseListingOptions({ n, offset, reverse, ...(priority !== undefined && { priority }) });
-      const cursor = after === undefined ? undefined : cursorAfter({ id: after });
+      const [selection] = parseListingOptions({ n: 1, offset, reverse, ...(priority !== undefined && { priority }) });
+      const start = { cursor: after === undefined ? undefined : cursorAfter({ id: after }) };
       const downloads = call.isRaw ? (['result'] as const) : [];
-      const { entry: rows, toOutcome } = await runWithReceipt(call, (options) =>
-        explainRetention(
-          queue,
-          call,
-          inspector.jobs({ ...selection, n: n + 1, state: 'completed', cursor, downloads }, options),
-        ),
-      );
-      const entry = rows.slice(0, n).map(decodeJob);
-      const bullMQJobs = (await isBullMQ(queue, call))
-        ? await readListedJobs(queue, entry, call, downloads)
-        : undefined;
-      const jobs = bullMQJobs ? entry.map((job, i) => bullMQJobs[i] ?? decodeBullMQJob(job)) : entry;
-      const identityOf = identityColumns(jobs);
-      const columnOf = (part: 'body' | 'result') =>
-        sizeColumn(
-          part,
-          jobs.map(({ attributes }) => attributes[`${part}_bytes`]),
-          call,
-        );
-      const [bodySizeOf, resultSizeOf] = [columnOf('body'), columnOf('result')];
-      const outcome = toOutcome(
-        jobs.map((job, i) => {
+      async function readPage(length: number, last: JobInfo | undefined, options: CallOptions): Promise<JobInfo[]> {
+        const position = last === undefined ? start : { cursor: cursorAfter(last), offset: undefined };
+        const rows = inspector.jobs({ ...selection, ...position, n: length, state: 'completed', downloads }, options);
+        return (await explainRetention(queue, call, rows)).map(decodeJob);
+      }
+      async function toRows(listed: readonly JobInfo[]) {
+        const bullMQJobs = (await isBullMQ(queue, call))
+          ? await readListedJobs(queue, listed, call, downloads)
+          : undefined;
+        const jobs = bullMQJobs ? listed.map((job, i) => bullMQJobs[i] ?? decodeBullMQJob(job)) : listed;
+        const identityOf = identityColumns(jobs);
+        const columnOf = (part: 'body' | 'result') =>
+          sizeColumn(
+            part,
+            jobs.map(({ attributes }) => attributes[`${part}_bytes`]),
+            call,
+          );
+        const [bodySizeOf, resultSizeOf] = [columnOf('body'), columnOf('result')];
+        return jobs.map((job, i) => {
           const { id, body, result, failures, created, started, finished } = toJobRow(queue, job);
-          return {
-            id,
-            body,
-            result,
-            failures,
-            created,
-            started,
-            finished,
-            ...identityOf(job),
-            ...bodySizeOf(i),
-            ...resultSizeOf(i),
-          };
-        }),
-      );
-      return { ...outcome, ...describeTruncation(rows.length, selection) };
+          const optionalColumns = { ...identityOf(job), ...bodySizeOf(i), ...resultSizeOf(i) };
+          return { id, body, result, failures, created, started, finished, ...optionalColumns };
+        });
+      }
+      return listJobs({ readPage, toRows, rawValueOf: ({ result }) => result }, { n, offset }, call);
     },
     screenResult: (rows) =>
       omitUsualColumns(
         rows.map(({ created: _created, started: _started, ...row }) => row),
         { result: null, failures: 0, finished: null },
       ),
-    rawValues: (rows) => rows.map(({ result }) => result),
+    rawValues: (rows) => rows?.map(({ result }) => result) ?? null,
   }),
 } as const;
 

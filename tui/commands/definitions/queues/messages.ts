@@ -48,7 +48,7 @@ import {
 } from './bullmq-queues.js';
 import { sizeColumn } from './chunked-values.js';
 import { JOB_FLAGS, type JobFlags, toJobOptions } from './job-flags.js';
-import { describeTruncation, identityColumns } from './job-selection.js';
+import { identityColumns, listJobs } from './job-selection.js';
 import { describeProduced } from './produced-text.js';
 
 type StoredMessage = NonNullable<ResultOf<'queue.dequeue'>>;
@@ -127,6 +127,11 @@ export async function receiveMessages(
 }
 
 export async function consumeMessages(queue: string, flags: ConsumeFlags, call: CommandCall) {
+  if (flags['auto-ack'] && flags.visibility !== undefined)
+    throw new ConcordError(
+      'USAGE',
+      '--visibility cannot be combined with --auto-ack, which never redelivers a message',
+    );
   await warnOfBullMQ([queue], WORKER_ADVICE, call);
   const receiving = receiveMessages(queue, flags['auto-ack'] ? 'auto-ack' : 'consume', flags, call);
   const { receipt, bodyById } = await call.withWaitNotice(
@@ -237,28 +242,32 @@ export function requireSameCluster(delivery: DeliveryReceipt, cluster: Cluster):
   );
 }
 
-type PeekSelection = Pick<PeekOptions, 'state' | 'n' | 'offset' | 'reverse' | 'priority'>;
+type PeekSelection = Pick<PeekOptions, 'state' | 'offset' | 'reverse' | 'priority'> & {
+  readonly n: number | undefined;
+};
 
 /** `withStacks` adds the stack trace of each message's last error. */
 export async function peekMessages(
   queue: string,
-  { state, ...listing }: PeekSelection,
+  { state, n, offset = 0, reverse = false, priority }: PeekSelection,
   call: CommandCall,
   withStacks = false,
 ) {
-  const [selection] = parseListingOptions(listing);
+  const [selection] = parseListingOptions({ n: 1, offset, reverse, ...(priority !== undefined && { priority }) });
   const inspector = RemoteQueueAdmin.inspectorOf((await call.cluster()).queue(queue));
-  const { entry: read, toOutcome } = await runWithReceipt(call, (options) =>
-    inspector.messages({ ...selection, n: selection.n + 1, state, downloads: call.isRaw ? ['body'] : [] }, options),
-  );
-  const entry = read.slice(0, selection.n);
-  const stacks = withStacks ? await inspector.stackTraces(entry, call.callOptions(call.node)) : [];
-  const bullMQJobs = (await isBullMQ(queue, call)) ? await readListedJobs(queue, entry, call) : undefined;
-  const identityOf = identityColumns(entry);
-  const sizes = entry.map(({ body }) => parseReference(body)?.size);
-  const sizeOf = sizeColumn('body', sizes, call);
-  const outcome = toOutcome(
-    entry.map((message, i) => {
+  const downloads = call.isRaw ? (['body'] as const) : [];
+  const readPage = (length: number, after: QueuedMessage<Buffer> | undefined, options: CallOptions) =>
+    inspector.messages(
+      { ...selection, ...(after && { after, offset: undefined }), n: length, state, downloads },
+      options,
+    );
+  async function toRows(messages: readonly QueuedMessage<Buffer>[]) {
+    const stacks = withStacks && !call.isRaw ? await inspector.stackTraces(messages, call.callOptions(call.node)) : [];
+    const bullMQJobs = (await isBullMQ(queue, call)) ? await readListedJobs(queue, messages, call) : undefined;
+    const identityOf = identityColumns(messages);
+    const sizes = messages.map(({ body }) => parseReference(body)?.size);
+    const sizeOf = sizeColumn('body', sizes, call);
+    return messages.map((message, i) => {
       const { id, state, body, deliveries, failures, until_ms, reason } = message;
       const [job, value] = [bullMQJobs?.[i], sizes[i] === undefined ? decodePlainBody(body) : null];
       return {
@@ -269,9 +278,9 @@ export async function peekMessages(
         ...identityOf(message),
         ...sizeOf(i),
       };
-    }),
-  );
-  return { ...outcome, ...describeTruncation(read.length, selection) };
+    });
+  }
+  return listJobs({ readPage, toRows, rawValueOf: ({ body }) => body }, { n, offset }, call);
 }
 
 export async function runBulkOperation(

@@ -22,7 +22,7 @@ import { DURATION_MS_MAX } from '../../../syntax/limits.js';
 import { parseDuration } from '../../../syntax/value.js';
 import { ShardListing } from '../partial-results.js';
 import { omitUsualColumns } from '../screen-columns.js';
-import { conflictsWithBullMQ, openQueue, SETTINGS_ADVICE, warnOfBullMQ } from './bullmq-queues.js';
+import { checkBullMQSettings, openQueue } from './bullmq-queues.js';
 import { expandRateSetting, formatRateLimits, parsePause, readThrottling } from './throttles.js';
 
 const QUEUES_PER_PAGE = 1000;
@@ -134,7 +134,7 @@ export async function changeQueue(
       break;
     case 'set': {
       const settings = parseSettings(args);
-      if (conflictsWithBullMQ(settings)) await warnOfBullMQ([queue], SETTINGS_ADVICE, call);
+      await checkBullMQSettings(cluster, queue, settings, options);
       await handle.settings(settings, options);
       break;
     }

@@ -16,7 +16,7 @@ import { flagsOf, toOptions } from '../param-flags.js';
 import { PARTIAL_HELP } from '../partial-results.js';
 import { sizeHelp } from './chunked-values.js';
 import { JOB_FLAGS, toJobOptions } from './job-flags.js';
-import { LISTING_FLAGS } from './job-selection.js';
+import { FIRST_PAGE_JOBS, JOB_COUNT_ARGUMENT, LISTING_FLAGS } from './job-selection.js';
 import {
   acknowledge,
   changeDelivery,
@@ -40,7 +40,7 @@ const PEEK_COUNT_ARGUMENT = {
   kind: 'count',
   help: 'the maximum number of messages to list, up to 500',
   optional: true,
-  default: 20,
+  default: FIRST_PAGE_JOBS,
 } as const;
 const BODY_FILE_FLAG = {
   name: 'file',
@@ -348,7 +348,7 @@ export const QUEUE_COMMANDS = {
   }),
   dead: defineCommand({
     section: 'queue',
-    arguments: [QUEUE_ARGUMENT, PEEK_COUNT_ARGUMENT],
+    arguments: [QUEUE_ARGUMENT, JOB_COUNT_ARGUMENT],
     flags: LISTING_FLAGS,
     effect: 'reads',
     returns: '[{id, state, body, deliveries, failures, until, reason, stack}]',
@@ -510,6 +510,6 @@ export const QUEUE_COMMANDS = {
   }),
 } as const;
 
-function getBodies(messages: readonly { readonly body: unknown }[]): unknown[] {
-  return messages.map(({ body }) => body);
+function getBodies(messages: readonly { readonly body: unknown }[] | null): unknown[] | null {
+  return messages?.map(({ body }) => body) ?? null;
 }

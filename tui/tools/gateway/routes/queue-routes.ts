@@ -12,8 +12,8 @@ import {
 } from '../../../../protocol/schema/services/queues/queue-settings.js';
 import { QUEUE_THROTTLE_SERVICE } from '../../../../protocol/schema/services/queues/queue-throttles.js';
 import { QUEUE_SERVICE } from '../../../../protocol/schema/services/queues/queues.js';
-import { conflictsWithBullMQ, SETTINGS_ADVICE } from '../../../commands/definitions/queues/bullmq-queues.js';
-import { checkQueueName, NOTES, warnOfBullMQ } from '../bullmq-advice.js';
+import { checkBullMQSettings } from '../../../commands/definitions/queues/bullmq-queues.js';
+import { checkQueueName, NOTES } from '../bullmq-advice.js';
 import { AFTER, type Listing, NEXT, pageLength, readPage } from '../pages.js';
 import { defineRoute, FENCE_HEADER, integer, NAME, type RouteCall, toSchema } from '../route.js';
 import { JOB_COUNTS, JOB_STATE } from './job-routes.js';
@@ -155,11 +155,11 @@ export const QUEUE_ROUTES = [
     summary: 'Change the given settings of a queue, and return all of its settings',
     body: mapSettings((_, name) => SETTINGS.shape[name].exactOptional()),
     example: { max_deliver: 10 },
-    result: z.object({ settings: SETTINGS, notes: NOTES }),
+    result: z.object({ settings: SETTINGS, notes: NOTES.describe('Always empty.') }),
     async run(call) {
       const changes = call.body as Partial<QueueSettings>;
-      const notes = conflictsWithBullMQ(changes) ? await warnOfBullMQ(call, SETTINGS_ADVICE) : [];
-      return { settings: await call.cluster.queue(call.name).settings(changes, call.options), notes };
+      await checkBullMQSettings(call.cluster, call.name, changes, call.options);
+      return { settings: await call.cluster.queue(call.name).settings(changes, call.options), notes: [] };
     },
   }),
 ];

@@ -99,12 +99,47 @@ describe('CLI cache commands', () => {
     });
   });
 
+  describe('`keys` without a limit', () => {
+    const createContext = (count: number) => {
+      const cache = stub<Cache>({
+        async *keys() {
+          for (let i = 0; i < count; i++) yield `k${i}`;
+        },
+      });
+      return createCommandContext(Object.assign(new FakeCluster(), { cache: () => cache }));
+    };
+
+    it('lists all keys, but only a marked first page in the TUI', async () => {
+      const context = createContext(1200);
+      expect(await runLine(context, 'keys')).to.nested.include({ 'result.length': 1200, truncated: false });
+      context.view.display = { group: () => '', follow() {} };
+      expect(await runLine(context, 'keys')).to.nested.include({ 'result.length': 100, truncated: true });
+    });
+
+    it('fails and names --n if one reply cannot hold all keys', async () => {
+      const { error } = await runLine(createContext(Number.POSITIVE_INFINITY), 'keys');
+      expect(error?.code).to.equal('TOO_BIG');
+      expect(error?.hint).to.contain('--n');
+    });
+
+    it('prints page by page with --raw, until the reader closes the pipe', async () => {
+      const pages: string[] = [];
+      const output = {
+        closed: false,
+        async write(bytes: Uint8Array) {
+          output.closed = pages.push(String(bytes)) === 3;
+        },
+      };
+      const context = { ...createContext(Number.POSITIVE_INFINITY), streams: { input: () => null, output } };
+      expect(await runLine(context, 'keys --raw')).to.include({ ok: true, result: null });
+      expect(pages.join('')).to.equal(Array.from({ length: 1500 }, (_, i) => `k${i}\n`).join(''));
+    });
+  });
+
   it('explains that `keys` takes a prefix if a pattern matches nothing', async () => {
     const cache = stub<Cache>({ async *keys() {} });
     const context = createCommandContext(Object.assign(new FakeCluster(), { cache: () => cache }));
-    expect((await runLine(context, 'keys user:*')).notes).to.deep.equal([
-      '`keys` takes a prefix, not a pattern: omit the *',
-    ]);
+    expect((await runLine(context, 'keys user:*')).error?.message).to.contain('`keys` takes a prefix, not a pattern');
     expect((await runLine(context, 'keys user:')).notes).to.equal(undefined);
   });
 
@@ -144,16 +179,15 @@ describe('CLI cache commands', () => {
     expect([first, rest].map((reply) => JSON.parse(renderJson(reply)).truncated)).to.deep.equal([true, false]);
   });
 
-  it('reports whether `lines` has reached the limit of a node', async () => {
-    const list = async (length: number) => {
+  it('fails if `lines` has reached the limit of a node, and marks the page with --n', async () => {
+    const list = async (length: number, line = 'lines') => {
       const lines = Array.from({ length }, (_, i) => [`k${1000 + i}`, 'S', 1, '']);
-      const { truncated, notes = [] } = await runLine(createCommandContext(new FakeCluster({ lines })), 'lines');
-      return [truncated, notes.length];
+      const { error, truncated, notes = [] } = await runLine(createCommandContext(new FakeCluster({ lines })), line);
+      return error?.hint ?? [truncated, notes.length];
     };
-    expect([await list(499), await list(500)]).to.deep.equal([
-      [false, 0],
-      [true, 1],
-    ]);
+    expect(await list(499)).to.deep.equal([false, 0]);
+    expect(await list(500)).to.contain('--n 500');
+    expect(await list(500, 'lines --n 500')).to.deep.equal([true, 1]);
   });
 
   it("shows in the `line` command which caches hold a key, by node name or by an application's near cache name", async () => {

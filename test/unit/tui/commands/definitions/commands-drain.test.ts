@@ -184,11 +184,6 @@ describe('reports of slow and drained nodes', () => {
     expect(notes?.join()).to.match(/^n2 is drained, so the leadership will move away again.*`undrain n2`/);
   });
 
-  it('notes that --group does not limit `transfer --all`', async () => {
-    const { notes } = await new FakeNodes().run('transfer n2 --all --group s0');
-    expect(notes?.join()).to.include('--group does not limit --all');
-  });
-
   it('points from `transfer --all` to `drain`, but not from the transfer of one group', async () => {
     expect((await new FakeNodes().run('transfer n2 --all')).notes?.join()).to.include('`drain <node>`');
     expect((await new FakeNodes().run('transfer n2')).notes).to.equal(undefined);

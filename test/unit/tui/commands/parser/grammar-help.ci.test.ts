@@ -133,8 +133,9 @@ describe('command completion', () => {
 
 describe('command signatures', () => {
   it('shows the signature of the command being typed, with parentheses if the user has typed one', () => {
-    expect(usageForLine('log')).to.equal('log [n=20] [--from index] [--group group]');
-    expect(usageForLine('log(5')).to.equal('log([n=20]) [--from index] [--group group]');
+    expect(usageForLine('log')).to.equal('log [n] [--from index] [--group group]');
+    expect(usageForLine('log(5')).to.equal('log([n]) [--from index] [--group group]');
+    expect(usageForLine('peek')).to.contain('[n=20]');
     expect(usageForLine('partition')).to.equal('partition n1 | n2 n3 [--one-way]');
     expect(usageForLine('enqueue "unfinished')).to.equal('enqueue value [--file path]');
     expect(usageForLine('release')).to.equal('release lock [--token token]');

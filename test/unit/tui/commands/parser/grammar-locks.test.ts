@@ -106,9 +106,9 @@ describe('parsing of other lock and semaphore commands', () => {
   it('accepts a lock mode as a word', () => {
     expect(parseCommand('acquire a b c --mode shared,u,exclusive').flags).to.deep.equal({ mode: ['s', 'u', 'x'] });
     expect(parseCommand('convert a update').arguments).to.deep.equal({ lock: 'a', mode: 'u' });
-    expect(createWithLockCommand().parse(['k', '--mode', 'shared', 'true'], { from: 'user' }).opts()['mode']).to.equal(
-      's',
-    );
+    expect(
+      createWithLockCommand().parse(['k', '--mode', 'shared', '--', 'true'], { from: 'user' }).opts()['mode'],
+    ).to.equal('s');
   });
 
   it('completes the names of held locks, lock modes and semaphore actions', () => {

@@ -99,7 +99,7 @@ describe('command line parser', () => {
   });
 
   it('fills in default arguments, and lets a flag replace an argument', () => {
-    expect(parseWithoutSource('log')).to.deep.include({ arguments: { n: 20 } });
+    expect(parseWithoutSource('peek q')).to.deep.include({ arguments: { queue: 'q', n: 20 } });
     expect(parseWithoutSource('enqueue --file "a b"')).to.deep.include({ arguments: {}, flags: { file: 'a b' } });
     expect(parseErrorOf('enqueue 5 --file x')).to.deep.equal(['USAGE', 8]);
   });
