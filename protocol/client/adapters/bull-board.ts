@@ -40,7 +40,8 @@ interface AddJobOptions extends QueueJobOptions {
   readonly priority?: number;
 }
 
-const OPTION_KEYS: KeysOf<BoardAdapterOptions> = {
+/** The types are those of Bull Board 9.10, which has no `search`. */
+const OPTION_KEYS: KeysOf<BoardAdapterOptions & { search: unknown }> = {
   readOnlyMode: true,
   allowRetries: true,
   prefix: true,
@@ -49,6 +50,7 @@ const OPTION_KEYS: KeysOf<BoardAdapterOptions> = {
   delimiter: true,
   externalJobUrl: true,
   jobDataSchema: true,
+  search: true,
 };
 const OPTIONS = new OptionNames('ConcordBoardAdapter', OPTION_KEYS, { readOnly: 'readOnlyMode' });
 const ADD_KEYS: KeysOf<AddJobOptions> = { delay: true, attempts: true, jobId: true, priority: true };
@@ -241,6 +243,10 @@ export class ConcordBoardAdapter extends BaseAdapter {
 
   override async removeJobScheduler(): Promise<never> {
     return throwUnsupported('remove a schedule', 'queue.unschedule()');
+  }
+
+  async createJobScheduler(): Promise<never> {
+    return throwUnsupported('create a schedule', 'queue.schedule()');
   }
 
   override async updateJobScheduler(): Promise<never> {

@@ -16,7 +16,7 @@ import { ChildProgram } from '../../support/processes/program.js';
 import { until } from '../../support/until.js';
 
 const APP_PATH = fileURLToPath(new URL('../../support/client/express-app.js', import.meta.url));
-const OLDEST_LIBRARIES_URL = new URL('../../support/client/oldest-libraries.js', import.meta.url).href;
+const OLDEST_LIBRARIES_URL = new URL('../../support/client/library-versions.js?oldest', import.meta.url).href;
 /** The ES module of Keyv 5.0.0 fails to load. */
 const OldestKeyv: typeof Keyv = createRequire(import.meta.url)('keyv-oldest');
 const HOUR_MS = 3_600_000;
