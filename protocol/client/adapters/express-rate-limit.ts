@@ -11,6 +11,7 @@ import {
   throwInvalid,
 } from './key-space.js';
 import { warnOfLibraryVersion } from './library-version.js';
+import { findUnnamedPeers } from './store-identity.js';
 import type { StoreOptions } from './types.js';
 
 export type { StoreOptions };
@@ -31,6 +32,11 @@ interface CounterChanges {
   surplus: number;
 }
 
+interface Limiter {
+  readonly counters: KeySpace<number>;
+  readonly window_ms: number;
+}
+
 const WINDOW_ADVICE = 'rateLimit({ store, windowMs })';
 const OPTIONS = new OptionNames('ConcordRateLimitStore', STORE_KEYS, {
   ...STORE_ALIASES,
@@ -40,43 +46,52 @@ const OPTIONS = new OptionNames('ConcordRateLimitStore', STORE_KEYS, {
   limit: 'rateLimit({ store, limit })',
 });
 
-/** The prefixes of each client's limiters. Different clients can belong to different clusters. */
-const prefixesInUse = new WeakMap<Cluster, Set<string>>();
-
 /**
  * Counts the requests of one rate limiter across all processes, in a fixed window that starts with a client's first
- * request. Each limiter needs its own store with its own `prefix`. The limiter calls the methods.
+ * request. Stores share their counters only if their `prefix`, and the `windowMs` and `limit` of their limiters, are
+ * equal. The limiter calls the methods.
  */
 export class ConcordRateLimitStore {
-  /** False, because all stores with the same prefix share their counters. */
+  /** False, because the stores of one limiter in several processes share their counters. */
   readonly localKeys = false;
-  /** The start of every cache key of this store. */
-  readonly prefix: string;
-  readonly #counters: KeySpace<number>;
-  readonly #cluster: Cluster;
+  readonly #allLimiters: KeySpace<number>;
+  readonly #unnamedPeers: Set<string> | undefined;
   readonly #order = new CallOrder<'read' | 'decrement' | CounterChanges>();
-  #window_ms: number | undefined;
+  #limiter: Limiter | undefined;
+  /** Why every call fails. The limiter only logs an error of `init()`, and then uses the store. */
+  #refusal: string | undefined;
   #isDecrementFailing = false;
 
   /** @throws ConcordError INVALID for an invalid argument */
   constructor(cluster: Cluster, options?: StoreOptions) {
-    this.#counters = KeySpace.create(cluster, OPTIONS.check(options), 'rate-limit:');
-    this.#cluster = cluster;
-    this.prefix = this.#counters.prefix;
+    this.#allLimiters = KeySpace.create(cluster, OPTIONS.check(options), 'rate-limit:');
+    this.#unnamedPeers = options?.prefix ? undefined : findUnnamedPeers(cluster);
   }
 
-  /** Sets the length of a window. @throws ConcordError INVALID if `windowMs` is not a positive number */
-  init({ windowMs }: { readonly windowMs: number }): void {
+  /** The start of every cache key of this store. */
+  get prefix(): string {
+    return (this.#limiter?.counters ?? this.#allLimiters).prefix;
+  }
+
+  /**
+   * Selects the counters of the limiter with these options.
+   * @throws ConcordError INVALID if `windowMs` is not a positive number, or if two limiters would share their counters
+   */
+  init({ windowMs, limit }: { readonly windowMs: number; readonly limit?: unknown }): void {
     if (typeof windowMs !== 'number' || !(windowMs > 0 && windowMs <= Number.MAX_SAFE_INTEGER))
-      throwInvalid(`\`windowMs\` must be a positive, finite number of milliseconds, got ${describeValue(windowMs)}`);
-    this.#window_ms = Math.ceil(windowMs);
-    const prefixes = prefixesInUse.get(this.#cluster) ?? new Set();
-    if (prefixes.has(this.prefix))
-      emitStoreWarning(
-        'CONCORD_SHARED_STORE',
-        `two rate limiters use the prefix ${describeValue(this.prefix)}, so they share their counters and windows: give each limiter its own ConcordRateLimitStore with its own prefix`,
+      this.#refuse(`\`windowMs\` must be a positive, finite number of milliseconds, got ${describeValue(windowMs)}`);
+    const window_ms = Math.ceil(windowMs);
+    // Every process derives the same name, in whatever order it creates its limiters.
+    const counters = this.#allLimiters.exclusiveTo(`${typeof limit === 'number' ? limit : ''}/${window_ms}`);
+    if (counters.prefix === this.#limiter?.counters.prefix) return;
+    if (this.#limiter !== undefined)
+      this.#refuse('two rate limiters use one ConcordRateLimitStore: create a store for each limiter');
+    if (this.#unnamedPeers?.has(counters.prefix))
+      this.#refuse(
+        "two rate limiters have the same `windowMs` and `limit`, so they would share their counters: give each limiter's ConcordRateLimitStore its own `prefix`",
       );
-    prefixesInUse.set(this.#cluster, prefixes.add(this.prefix));
+    this.#unnamedPeers?.add(counters.prefix);
+    this.#limiter = { counters, window_ms };
   }
 
   /** Returns the client's current window, or undefined if it has none. */
@@ -99,7 +114,7 @@ export class ConcordRateLimitStore {
     return await this.#order.run(id, changes, async () => {
       const { value, ttl_ms } = await this.#add(key, 1);
       // A counter that was set by hand has no expiry, and would block its client forever.
-      if (ttl_ms === Number.POSITIVE_INFINITY) await cache.expire(key, this.#requireWindow(), writeOptions);
+      if (ttl_ms === Number.POSITIVE_INFINITY) await cache.expire(key, this.#requireLimiter().window_ms, writeOptions);
       // The counter can be negative while `decrement()` corrects it, and the limiter requires a positive count.
       return this.#toWindow(Math.max(1, value), ttl_ms);
     });
@@ -124,13 +139,13 @@ export class ConcordRateLimitStore {
   }
 
   /** Ends the client's window. */
-  resetKey(id: string): Promise<void> {
-    return this.#order.run(id, undefined, (id) => this.#counters.delete(id));
+  async resetKey(id: string): Promise<void> {
+    await this.#order.run(id, undefined, (id) => this.#counters.delete(id));
   }
 
   /** Ends the windows of all clients. */
-  resetAll(): Promise<void> {
-    return this.#order.runSweep(this.#counters.createSweep());
+  async resetAll(): Promise<void> {
+    await this.#order.runSweep(this.#counters.createSweep());
   }
 
   async #subtractOne(id: string): Promise<void> {
@@ -149,14 +164,27 @@ export class ConcordRateLimitStore {
 
   #add(key: string, amount: number) {
     const { cache, writeOptions } = this.#counters;
-    return cache.incrementWithTtl(key, amount, { ...writeOptions, expire_ms: this.#requireWindow() });
+    return cache.incrementWithTtl(key, amount, { ...writeOptions, expire_ms: this.#requireLimiter().window_ms });
   }
 
   #toWindow(totalHits: number, ttl_ms: number): RateLimitWindow {
-    return { totalHits, resetTime: new Date(Date.now() + (Number.isFinite(ttl_ms) ? ttl_ms : this.#requireWindow())) };
+    return {
+      totalHits,
+      resetTime: new Date(Date.now() + (Number.isFinite(ttl_ms) ? ttl_ms : this.#requireLimiter().window_ms)),
+    };
   }
 
-  #requireWindow(): number {
-    return this.#window_ms ?? throwInvalid(`ConcordRateLimitStore has no valid window: pass it to ${WINDOW_ADVICE}`);
+  get #counters(): KeySpace<number> {
+    return this.#requireLimiter().counters;
+  }
+
+  #requireLimiter(): Limiter {
+    if (this.#refusal !== undefined) throwInvalid(this.#refusal);
+    return this.#limiter ?? throwInvalid(`ConcordRateLimitStore has no limiter: pass it to ${WINDOW_ADVICE}`);
+  }
+
+  #refuse(reason: string): never {
+    this.#refusal = reason;
+    return throwInvalid(reason);
   }
 }

@@ -3,15 +3,17 @@ import { type SessionData, Store } from 'express-session';
 import type { Cluster } from '../types.js';
 import {
   CallOrder,
-  checkDuration,
+  describeValue,
   emitStoreWarning,
   KeySpace,
   OptionNames,
   STORE_ALIASES,
   STORE_KEYS,
+  throwInvalid,
   tryConditionalWrite,
 } from './key-space.js';
 import { checkLibraryVersion } from './library-version.js';
+import { decodeSession, encodeSession, findUnnamedPeers } from './store-identity.js';
 import type { StoreOptions } from './types.js';
 
 checkLibraryVersion('express-session', { majors: [1], minMinor: 17 });
@@ -19,8 +21,8 @@ checkLibraryVersion('express-session', { majors: [1], minMinor: 17 });
 /** Options of `ConcordSessionStore`. */
 export interface SessionStoreOptions extends StoreOptions {
   /**
-   * If a session's cookie has no expiry, the time from its last request until it expires, in milliseconds; 0 for no
-   * expiry. Default: 86,400,000 (one day).
+   * If a session's cookie has no expiry, the time from its last request until it expires, in milliseconds; Infinity
+   * for no expiry. Default: 86,400,000 (one day).
    */
   readonly expire_ms?: number;
 }
@@ -50,22 +52,32 @@ export class ConcordSessionStore extends Store {
   /** @throws ConcordError INVALID for an invalid argument */
   constructor(cluster: Cluster, options?: SessionStoreOptions) {
     super();
-    this.#sessions = KeySpace.create(cluster, OPTIONS.check(options), 'session:');
-    this.#defaultTtl_ms =
-      checkDuration('expire_ms', options?.expire_ms ?? DEFAULT_EXPIRE_MS) || Number.POSITIVE_INFINITY;
+    const isOwn = (stored: unknown) => this.#decode(stored) !== undefined;
+    this.#sessions = KeySpace.create(cluster, OPTIONS.check(options), 'session:', isOwn);
+    this.#defaultTtl_ms = options?.expire_ms ?? DEFAULT_EXPIRE_MS;
+    if (typeof this.#defaultTtl_ms !== 'number' || !(this.#defaultTtl_ms > 0))
+      throwInvalid(
+        `\`expire_ms\` must be a positive number of milliseconds, or Infinity for no expiry, got ${describeValue(this.#defaultTtl_ms)}`,
+      );
+    const peers = options?.prefix ? undefined : findUnnamedPeers(cluster);
+    if (peers?.has(this.#sessions.prefix))
+      throwInvalid(
+        "two ConcordSessionStores have no `prefix`, so each would accept and clear the other's sessions: give one its own prefix, or use one store for both",
+      );
+    peers?.add(this.#sessions.prefix);
   }
 
   /** Returns the session, or null if it does not exist. */
   override get(id: string, callback: Callback<SessionData | null>): void {
     respond(callback, async () => {
       const stored = await this.#order.run(id, 'read', (id) => this.#sessions.read(id));
-      return stored === undefined ? null : JSON.parse(stored.value);
+      return this.#decode(stored?.value) ?? null;
     });
   }
 
   override set(id: string, session: SessionData, callback?: Callback): void {
     respond(callback, async () => {
-      const [json, ttl_ms] = [JSON.stringify(session), this.#ttlOf(session.cookie)];
+      const [json, ttl_ms] = [encodeSession(session, this.#sessions.prefix), this.#ttlOf(session.cookie)];
       await this.#order.run(id, 'write', (id) => this.#sessions.write(id, json, ttl_ms));
     });
   }
@@ -94,7 +106,8 @@ export class ConcordSessionStore extends Store {
     respond(callback, () =>
       this.#order.runListing(async () => {
         const sessions = [];
-        for await (const [id, json] of this.#sessions.entries()) sessions.push({ ...JSON.parse(json), id });
+        for await (const [id, json] of this.#sessions.entries())
+          sessions.push({ ...(this.#decode(json) as SessionData), id });
         return sessions;
       }),
     );
@@ -113,17 +126,22 @@ export class ConcordSessionStore extends Store {
   async #touch(id: string, touch: Touch): Promise<void> {
     touch.hasStarted = true;
     const stored = await this.#sessions.read(id, 'readForWrite');
-    if (stored === undefined) return;
+    const session = this.#decode(stored?.value);
+    if (stored === undefined || session === undefined) return;
     // Extending only the key's expiry would leave an old date in the cookie, and a later `save()` would then delete
     // the session. A conflict needs no retry: a concurrent request has just renewed or destroyed the session.
-    const json = JSON.stringify({ ...JSON.parse(stored.value), cookie: touch.cookie });
+    const json = encodeSession({ ...session, cookie: touch.cookie }, this.#sessions.prefix);
     await tryConditionalWrite(this.#sessions.write(id, json, this.#ttlOf(touch.cookie), { ifVersion: stored.version }));
+  }
+
+  #decode(stored: unknown): SessionData | undefined {
+    return decodeSession(stored, this.#sessions.prefix);
   }
 
   #ttlOf(cookie: SessionData['cookie'] | undefined): number {
     // `expires` is a string in a session that `get()` has returned.
-    const expires = cookie?.expires;
-    return expires ? new Date(expires).getTime() - Date.now() : this.#defaultTtl_ms;
+    const expires = cookie?.expires as Date | string | number | false | null | undefined;
+    return expires || expires === 0 ? new Date(expires).getTime() - Date.now() : this.#defaultTtl_ms;
   }
 }
 

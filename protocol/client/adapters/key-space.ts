@@ -29,6 +29,15 @@ const PREFIX_LENGTH_MAX = 128;
 const NAMESPACE_LENGTH_MAX = 64;
 /** Bounds the requests in flight, so that a request's timeout does not include the wait for thousands of others. */
 const BATCH_SIZE = 256;
+/**
+ * The key `<prefix> %!<start>` claims the keys `<prefix><start>*`, so that a store with a shorter prefix skips them.
+ * The space makes a listing return the claim before those keys.
+ */
+const CLAIM_MARK = ' %!';
+/** Follows the prefix of a rate limiter. */
+const EXCLUSIVE_MARK = '%=';
+/** Matches the marks, and a hash after other text. No encoded id contains them. */
+const FOREIGN_ID = /%[!=]|.%#/;
 
 export const STORE_KEYS: KeysOf<StoreOptions> = { prefix: true, durability: true, timeout_ms: true };
 export const STORE_ALIASES = {
@@ -47,38 +56,87 @@ export interface VersionedValue<T> {
   readonly version: number;
 }
 
-/** Stores values by id under a key prefix. An id can be any string. */
+/**
+ * The claims of a namespace. Keyv 5 repeats the namespace in each id, so `users` under the prefix `app:users:` contains
+ * all keys of `users` under `app:`. Only the narrow claim separates them.
+ */
+interface Claims {
+  /** The encoded namespace, with its colon. */
+  readonly name: string;
+  readonly whole: string;
+  /** Covers only the ids that start with `name`. */
+  readonly narrow: string;
+  readonly written: Set<string>;
+}
+
+/** Recognizes a store's values among those of other stores under its prefix. */
+type ValueTest = (value: unknown) => boolean;
+
+/** Stores values by id under a key prefix. An id can be any string. Listings and sweeps skip other stores' keys. */
 export class KeySpace<T> {
   readonly cache: Cache & Partial<Pick<CacheHandle<unknown>, 'readForWrite'>>;
   readonly prefix: string;
   readonly readOptions: { readonly timeout_ms?: number };
   readonly writeOptions: { readonly timeout_ms?: number; readonly durability: Durability };
+  readonly #isOwn: ValueTest | undefined;
+  /** Set for a namespace that can lie within that of another store. */
+  #claims: Claims | undefined;
 
-  private constructor(cache: Cache, prefix: string, writeOptions: KeySpace<T>['writeOptions']) {
+  private constructor(cache: Cache, prefix: string, writeOptions: KeySpace<T>['writeOptions'], isOwn?: ValueTest) {
     const { durability: _, ...readOptions } = writeOptions;
     this.cache = cache;
     this.prefix = prefix;
     this.readOptions = readOptions;
     this.writeOptions = writeOptions;
+    this.#isOwn = isOwn;
   }
 
   /** Validates the arguments of a store's constructor. @throws ConcordError INVALID */
-  static create<T>(cluster: Cluster, options: StoreOptions | undefined, defaultPrefix: string): KeySpace<T> {
+  static create<T>(
+    cluster: Cluster,
+    options: StoreOptions | undefined,
+    defaultPrefix: string,
+    isOwn?: ValueTest,
+  ): KeySpace<T> {
     if (typeof cluster?.cache !== 'function')
       throwInvalid(
         `the first argument of a store must be the result of \`await connect()\`, got ${describeValue(cluster)}`,
       );
     const { prefix, durability, timeout_ms } = checkOptions(options);
-    return new KeySpace(cluster.cache(), checkPrefix(prefix ?? defaultPrefix), {
+    const writeOptions = {
       durability: checkDurability(durability ?? undefined),
       ...((timeout_ms ?? undefined) !== undefined && { timeout_ms: checkTimeout(timeout_ms, 0) }),
-    });
+    };
+    return new KeySpace(cluster.cache(), checkPrefix(prefix ?? defaultPrefix), writeOptions, isOwn);
   }
 
   /** Returns a part of this key space. The parts of different namespaces never overlap, not even `a` and `a:b`. */
   within(namespace: string): KeySpace<T> {
-    const name = hashIfLonger(escapeText(namespace).replaceAll(':', '%3A'), NAMESPACE_LENGTH_MAX);
-    return new KeySpace(this.cache, `${this.prefix}${name}:`, this.writeOptions);
+    const name = `${hashIfLonger(escapeText(namespace).replaceAll(':', '%3A'), NAMESPACE_LENGTH_MAX)}:`;
+    const part = new KeySpace<T>(this.cache, this.prefix + name, this.writeOptions, this.#isOwn);
+    const whole = this.prefix + CLAIM_MARK + name;
+    // A prefix such as `app:users:` lies within the namespace `users` of the prefix `app:`.
+    if (/:.*:/.test(this.prefix))
+      part.#claims = { name, whole, narrow: (whole + name).slice(0, LIMITS.name_length_max), written: new Set() };
+    return part;
+  }
+
+  /** Returns a part of this key space whose keys no other store can have, whatever its prefix and its ids. */
+  exclusiveTo(name: string): KeySpace<T> {
+    return new KeySpace(this.cache, `${this.prefix}${EXCLUSIVE_MARK}${name}:`, this.writeOptions);
+  }
+
+  /** Returns the claim that `claim()` must write before `id` is written, if there is one. */
+  findMissingClaim(id: string): string | undefined {
+    if (this.#claims === undefined || this.#isHashed(this.keyOf(id))) return undefined;
+    const { name, whole, narrow, written } = this.#claims;
+    const key = String(id).startsWith(name) ? narrow : whole;
+    return written.has(key) ? undefined : key;
+  }
+
+  async claim(key: string): Promise<void> {
+    await this.cache.set(key, true, this.readOptions);
+    this.#claims?.written.add(key);
   }
 
   /** Converts `id` to a string, because applications also use numbers, such as user ids. */
@@ -109,8 +167,8 @@ export class KeySpace<T> {
     const options = { ...this.writeOptions, ...condition };
     if (ttl_ms <= 0) return void (await this.cache.delete(key, options));
     const stored = this.#isHashed(key) ? ([escapeText(String(id)), value] satisfies HashedValue<T>) : value;
-    const expire_ms = ttl_ms > Number.MAX_SAFE_INTEGER ? 0 : Math.ceil(ttl_ms);
-    await this.cache.set(key, stored, { ...options, expire_ms, ...(evictable && { evictable }) });
+    const expiry = ttl_ms > Number.MAX_SAFE_INTEGER ? undefined : { expire_ms: Math.ceil(ttl_ms) };
+    await this.cache.set(key, stored, { ...options, ...expiry, ...(evictable && { evictable }) });
   }
 
   async delete(id: string, condition?: { readonly ifVersion: number }): Promise<void> {
@@ -120,13 +178,14 @@ export class KeySpace<T> {
   async *entries(): AsyncGenerator<[id: string, value: T], void> {
     for await (const keys of this.#keyBatches()) {
       const values = await this.cache.getMany(keys, this.readOptions);
-      for (const key of keys) if (values.has(key)) yield this.#decode(key, values.get(key));
+      for (const key of keys)
+        if (values.has(key) && !this.#isForeign(key, values)) yield this.#decode(key, values.get(key));
     }
   }
 
   async count(): Promise<number> {
     let count = 0;
-    for await (const keys of this.#keyBatches()) count += keys.length;
+    for await (const _ of this.entries()) count++;
     return count;
   }
 
@@ -138,8 +197,9 @@ export class KeySpace<T> {
     return {
       run: async () => {
         for await (const keys of this.#keyBatches({ includeLoading: true })) {
+          const values = this.#isOwn && (await this.cache.getMany(keys, this.readOptions));
           batch = this.cache.deleteMany(
-            keys.filter((key) => !earlyDeletionByKey.has(key)),
+            keys.filter((key) => !earlyDeletionByKey.has(key) && !this.#isForeign(key, values)),
             this.writeOptions,
           );
           await batch;
@@ -160,9 +220,28 @@ export class KeySpace<T> {
 
   async *#keyBatches(options?: KeysOptions): AsyncGenerator<string[], void> {
     const keys: string[] = [];
-    for await (const key of this.cache.keys(this.prefix, { ...this.readOptions, ...options }))
+    const claimed: string[] = [];
+    const ownStart = await this.#readOwnStart();
+    for await (const key of this.cache.keys(this.prefix, { ...this.readOptions, ...options })) {
+      const id = key.slice(this.prefix.length);
+      if (id.includes(CLAIM_MARK)) claimed.push(id.replace(CLAIM_MARK, ''));
+      if (FOREIGN_ID.test(id) || claimed.some((start) => id.startsWith(start))) continue;
+      if (!id.startsWith(ownStart) && !isHash(id)) continue;
       if (keys.push(key) === BATCH_SIZE) yield keys.splice(0);
+    }
     yield keys;
+  }
+
+  /** Returns the text with which all ids start that any process has claimed for this store. */
+  async #readOwnStart(): Promise<string> {
+    if (this.#claims === undefined) return '';
+    const { name, whole, narrow } = this.#claims;
+    const stored = await this.cache.getMany([whole, narrow], this.readOptions);
+    return stored.has(narrow) && !stored.has(whole) ? name : '';
+  }
+
+  #isForeign(key: string, values: ReadonlyMap<string, unknown> | undefined): boolean {
+    return values?.has(key) === true && this.#isOwn?.(this.#decode(key, values.get(key))[1]) === false;
   }
 
   #isHashed(key: string): boolean {

@@ -6,15 +6,16 @@ import {
   checkFlag,
   copyValue,
   describeValue,
-  emitStoreWarning,
   KeySpace,
   mapInBatches,
   OptionNames,
   STORE_ALIASES,
   STORE_KEYS,
+  throwInvalid,
   tryConditionalWrite,
 } from './key-space.js';
 import { warnOfLibraryVersion } from './library-version.js';
+import { findUnnamedPeers, isSession } from './store-identity.js';
 import type { StoreOptions } from './types.js';
 
 export type { StoreOptions };
@@ -31,6 +32,9 @@ export interface KeyvStoreOptions extends StoreOptions {
 warnOfLibraryVersion('keyv', { majors: [5, 6] });
 
 const KEYS = { ...STORE_KEYS, evictable: true } as const;
+/** The namespace of an instance that names none, in Keyv 6 and in Keyv 5. */
+const DEFAULT_NAMESPACES = ['', 'keyv'];
+
 interface Entry {
   readonly value: unknown;
   readonly ttl_ms: number;
@@ -66,6 +70,9 @@ export class ConcordKeyvStore extends EventEmitter {
   declare namespace?: string;
   #namespace: string | undefined;
   readonly #allNamespaces: KeySpace<unknown>;
+  /** The keys of the namespace that was last used. */
+  #current: { readonly namespace: string; readonly keys: KeySpace<unknown> } | undefined;
+  readonly #unnamedPeers: Set<string> | undefined;
   readonly #evictable: boolean;
   readonly #order = new CallOrder<'read' | 'write' | Changes>();
   /** Set while a call for many keys makes the call for one of them, which must send nothing before this resolves. */
@@ -74,7 +81,8 @@ export class ConcordKeyvStore extends EventEmitter {
   /** @throws ConcordError INVALID for an invalid argument */
   constructor(cluster: Cluster, options?: KeyvStoreOptions) {
     super();
-    this.#allNamespaces = KeySpace.create(cluster, OPTIONS.check(options), 'keyv:');
+    this.#allNamespaces = KeySpace.create(cluster, OPTIONS.check(options), 'keyv:', (value) => !isSession(value));
+    this.#unnamedPeers = options?.prefix ? undefined : findUnnamedPeers(cluster);
     this.#evictable = checkFlag('evictable', options?.evictable);
     // Unlike a declared accessor, this keeps the property optional, as Keyv's type of a store requires.
     Object.defineProperty(this, 'namespace', { get: () => this.#namespace, set: this.#setNamespace, enumerable: true });
@@ -98,10 +106,11 @@ export class ConcordKeyvStore extends EventEmitter {
 
   /** Stores the value for `ttl` milliseconds. Without `ttl`, or with 0, the value does not expire. */
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
+    if (Number.isNaN(ttl)) throwInvalid('`ttl` must be a number of milliseconds, or 0 for no expiry, got NaN');
     const ttl_ms = ttl || Number.POSITIVE_INFINITY;
     const keys = this.#keys;
     // The cache orders writes as it receives them, so consecutive ones need not wait for each other.
-    if (this.#previousBatch === undefined && this.#order.startsAtOnce(key, 'write'))
+    if (this.#previousBatch === undefined && !keys.findMissingClaim(key) && this.#order.startsAtOnce(key, 'write'))
       await this.#order.run(key, 'write', (id) => this.#write(keys, id, { value, ttl_ms }));
     else await this.#change(key, { value: copyValue(value), ttl_ms });
     return true;
@@ -178,6 +187,8 @@ export class ConcordKeyvStore extends EventEmitter {
       changes.isOpen = false;
       if (previousBatch !== undefined) await previousBatch;
       const existed = entry === undefined && (await deleteExisting(keys, id));
+      const claim = changes.entry && keys.findMissingClaim(id);
+      if (claim !== undefined) await keys.claim(claim);
       if (changes.entry !== undefined) await this.#write(keys, id, changes.entry);
       else if (entry !== undefined) await keys.delete(id);
       return existed;
@@ -197,15 +208,28 @@ export class ConcordKeyvStore extends EventEmitter {
   #setNamespace(namespace: string | undefined): void {
     // Each Keyv instance adds one listener, and a single instance can change its own namespace.
     if (this.#namespace !== undefined && namespace !== this.#namespace && this.listenerCount('error') !== 1)
-      emitStoreWarning(
-        'CONCORD_SHARED_STORE',
-        `the Keyv namespaces ${describeValue(this.#namespace)} and ${describeValue(namespace)} share one ConcordKeyvStore, so clear() of either deletes the entries of both: create a store for each Keyv instance`,
+      throwInvalid(
+        `the Keyv namespaces ${describeValue(this.#namespace)} and ${describeValue(namespace)} cannot share one ConcordKeyvStore, because clear() of either would delete the entries of both: create a store for each Keyv instance`,
       );
+    this.#select(namespace ?? '');
     this.#namespace = namespace;
   }
 
   get #keys(): KeySpace<unknown> {
-    return this.#allNamespaces.within(this.namespace ?? '');
+    return this.#select(this.namespace ?? '');
+  }
+
+  #select(namespace: string): KeySpace<unknown> {
+    if (namespace === this.#current?.namespace) return this.#current.keys;
+    const keys = this.#allNamespaces.within(namespace);
+    if (this.#unnamedPeers?.has(keys.prefix))
+      throwInvalid(
+        'two Keyv instances have no `namespace`, so they would share and clear their entries: give each its own, as in new Keyv({ store, namespace })',
+      );
+    if (DEFAULT_NAMESPACES.includes(namespace)) this.#unnamedPeers?.add(keys.prefix);
+    if (this.#current !== undefined) this.#unnamedPeers?.delete(this.#current.keys.prefix);
+    this.#current = { namespace, keys };
+    return keys;
   }
 }
 

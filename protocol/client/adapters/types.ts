@@ -4,8 +4,8 @@ import type { Durability } from '../cache/types.js';
 /** Options of the Keyv, session and rate limit stores. */
 export interface StoreOptions {
   /**
-   * The start of every cache key of the store, of 1 to 128 characters. The store treats all keys with this prefix as
-   * its own. Default: `keyv:` for Keyv, `session:` for express-session and `rate-limit:` for express-rate-limit.
+   * The start of every cache key of the store, of 1 to 128 characters. Stores of one kind with different prefixes are
+   * separate. Default: `keyv:` for Keyv, `session:` for express-session and `rate-limit:` for express-rate-limit.
    */
   readonly prefix?: string;
   /**

@@ -4,6 +4,7 @@ import { createRequire } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
+import { rateLimit } from 'express-rate-limit';
 import type { SessionData } from 'express-session';
 import { Keyv } from 'keyv';
 import { ConcordRateLimitStore } from '../../../protocol/client/adapters/express-rate-limit.js';
@@ -68,7 +69,7 @@ describe('adapters', () => {
     return { cache: () => new Proxy(cache, { get }) } as Cluster;
   }
 
-  /** Returns another object for the same client, so that a store can reuse a prefix without a warning. */
+  /** Returns another object for the same client, which hides a store from the other stores of this process. */
   const asOtherProcess = (client: Cluster) => ({ cache: () => client.cache() }) as Cluster;
 
   function createSessions(options: SessionStoreOptions, client = cluster) {
@@ -85,7 +86,7 @@ describe('adapters', () => {
   }
 
   function createCounters(prefix: string, windowMs = HOUR_MS, client = cluster): ConcordRateLimitStore {
-    const store = new ConcordRateLimitStore(asOtherProcess(client), { prefix });
+    const store = new ConcordRateLimitStore(client, { prefix });
     store.init({ windowMs });
     return store;
   }
@@ -165,13 +166,22 @@ describe('adapters', () => {
       expect(await keyv.get('b')).to.equal(undefined);
     });
 
-    it('warns if two namespaces share a store, but not if one Keyv changes its namespace', async () => {
+    it('refuses a second namespace for one store, but lets one Keyv change its namespace', () => {
       for (const Version of [Keyv, OldestKeyv]) {
         const store = new ConcordKeyvStore(cluster);
-        const warnings = await captureWarnings(() => ['a', 'b'].map((namespace) => new Version({ store, namespace })));
-        expect(warnings.join('\n')).to.match(/^the Keyv namespaces "a" and "b" share one ConcordKeyvStore.*$/);
+        new Version({ store, namespace: 'a' });
+        expect(() => new Version({ store, namespace: 'b' })).to.throw(ConcordError, '"a" and "b" cannot share one');
+        expect(store.namespace).to.equal('a');
       }
-      expect(await captureWarnings(() => Object.assign(createKeyv('a'), { namespace: 'b' }))).to.deep.equal([]);
+      Object.assign(createKeyv('a'), { namespace: 'b' });
+    });
+
+    it('never expires an entry with a ttl of 0, and rejects a ttl of NaN', async () => {
+      const store = new ConcordKeyvStore(cluster, { prefix: 'zero:' });
+      await store.set('key', 'value', HOUR_MS);
+      await store.set('key', 'value', 0);
+      expect(await cache.ttl('zero::key')).to.equal(Number.POSITIVE_INFINITY);
+      expect(await errorCodeOf(store.set('key', 'value', Number.NaN))).to.equal('INVALID');
     });
 
     it('lists and clears more keys than fit in one batch', async () => {
@@ -237,16 +247,32 @@ describe('adapters', () => {
       await createSessions({}).set('cookie', sessionOf('ada', 2 * HOUR_MS));
       await createSessions({}).set('default', sessionOf('ada'));
       await createSessions({ expire_ms: HOUR_MS }).set('option', sessionOf('ada'));
-      await createSessions({ expire_ms: 0 }).set('never', sessionOf('ada'));
+      await createSessions({ expire_ms: Number.POSITIVE_INFINITY }).set('never', sessionOf('ada'));
       const hours = await Promise.all(['cookie', 'default', 'option', 'never'].map((id) => hoursLeft(`session:${id}`)));
       expect(hours).to.deep.equal([2, 24, 1, Number.POSITIVE_INFINITY]);
     });
 
     it('deletes a session that is saved with an expired cookie', async () => {
       const sessions = createSessions({});
-      await sessions.set('expired', sessionOf('ada', HOUR_MS));
-      await sessions.set('expired', sessionOf('ada', -1));
-      expect(await sessions.get('expired')).to.equal(null);
+      for (const expires of [new Date(Date.now() - 1), new Date(), 0 as never]) {
+        await sessions.set('expired', sessionOf('ada', HOUR_MS));
+        await sessions.set('expired', { cookie: { originalMaxAge: 0, expires } });
+        expect(await sessions.get('expired')).to.equal(null);
+      }
+    });
+
+    it('rejects an `expire_ms` of 0, and names the value for no expiry', () => {
+      expect(() => createSessions({ expire_ms: 0 })).to.throw(ConcordError, 'Infinity');
+    });
+
+    it('reads, lists and clears a session of 0.9.0, and writes sessions that 0.9.0 can read', async () => {
+      const sessions = createSessions({ prefix: 'released:' });
+      await cache.set('released:old', JSON.stringify(sessionOf('ada')));
+      expect([await sessions.get('old'), await sessions.length()]).to.deep.equal([sessionOf('ada'), 1]);
+      await sessions.set('new', sessionOf('bob'));
+      expect(JSON.parse(String(await cache.get('released:new')))).to.deep.include(sessionOf('bob'));
+      await sessions.clear();
+      expect(await collect(cache.keys('released:'))).to.deep.equal([]);
     });
 
     it('renews the cookie and the expiry on touch, and keeps the stored data', async () => {
@@ -300,8 +326,8 @@ describe('adapters', () => {
     });
 
     it('keeps the end of a window that has already started', async () => {
-      await createCounters('window:', 2 * HOUR_MS).increment('ada');
       const store = createCounters('window:', 9 * HOUR_MS);
+      await cache.set(`${store.prefix}ada`, 1, { expire_ms: 2 * HOUR_MS });
       for (const window of [await store.increment('ada'), await store.get('ada')])
         expect([window?.totalHits, Math.round((Number(window?.resetTime) - Date.now()) / HOUR_MS)]).to.deep.equal([
           2, 2,
@@ -309,8 +335,8 @@ describe('adapters', () => {
     });
 
     it('ignores a decrement after the window has ended', async () => {
-      await createCounters('ended:', 1).increment('ada');
-      const store = createCounters('ended:');
+      const store = createCounters('ended:', 1);
+      await store.increment('ada');
       await until('the window ends', async () => (await store.get('ada')) === undefined);
       await store.decrement('ada');
       expect(await store.get('ada')).to.equal(undefined);
@@ -324,25 +350,44 @@ describe('adapters', () => {
         HOUR_MS,
         withInterference(() => store.resetKey('ada')),
       ).decrement('ada');
-      expect([await cache.get('race:ada'), await hoursLeft('race:ada')]).to.deep.equal([0, 1]);
+      expect([await cache.get(`${store.prefix}ada`), await hoursLeft(`${store.prefix}ada`)]).to.deep.equal([0, 1]);
     });
 
     it('gives a counter without an expiry the expiry of a window', async () => {
-      await cache.set('manual:ada', 5);
-      expect((await createCounters('manual:').increment('ada')).totalHits).to.equal(6);
-      expect(await hoursLeft('manual:ada')).to.equal(1);
+      const store = createCounters('manual:');
+      await cache.set(`${store.prefix}ada`, 5);
+      expect((await store.increment('ada')).totalHits).to.equal(6);
+      expect(await hoursLeft(`${store.prefix}ada`)).to.equal(1);
     });
 
-    it('warns if two limiters share a store or a prefix', async () => {
-      const create = (prefix: string) => new ConcordRateLimitStore(cluster, { prefix });
-      const [shared, other] = [create('shared:'), create('other:')];
-      const warnings = await captureWarnings(() => {
-        for (const store of [shared, other, shared, create('other:')]) store.init({ windowMs: HOUR_MS });
-      });
-      expect(warnings.map((text) => /^two rate limiters use the prefix "(.*)"/.exec(text)?.[1])).to.deep.equal([
-        'shared:',
-        'other:',
-      ]);
+    it('shares counters between processes only if the window and the limit are equal', async () => {
+      const limiters = [
+        { windowMs: HOUR_MS, limit: 5 },
+        { windowMs: HOUR_MS, limit: 50 },
+        { windowMs: HOUR_MS, limit: () => 5 },
+        { windowMs: 2 * HOUR_MS, limit: 5 },
+      ];
+      const startProcess = (order: typeof limiters) => {
+        const client = asOtherProcess(cluster);
+        return order.map((options) => {
+          const store = new ConcordRateLimitStore(client);
+          rateLimit({ store, ...options });
+          return store;
+        });
+      };
+      const hitAll = (stores: ConcordRateLimitStore[]) =>
+        Promise.all(stores.map(async (store) => (await store.increment('ada')).totalHits));
+      const stores = startProcess(limiters);
+      expect(await hitAll(stores)).to.deep.equal([1, 1, 1, 1]);
+      await stores[0]?.resetAll();
+      expect(await hitAll(startProcess(limiters.toReversed()))).to.deep.equal([2, 2, 2, 1]);
+    });
+
+    it('fails each request if two different limiters use one store', async () => {
+      const store = createCounters('shared:');
+      store.init({ windowMs: HOUR_MS });
+      expect(() => store.init({ windowMs: 1000 })).to.throw(ConcordError, 'create a store for each limiter');
+      expect(await errorCodeOf(store.increment('ada'))).to.equal('INVALID');
     });
 
     it('rejects requests until it has a valid window', async () => {
@@ -350,6 +395,74 @@ describe('adapters', () => {
       expect(() => store.init({ windowMs: 0 })).to.throw(ConcordError, '`windowMs` must be a positive');
       expect(await errorCodeOf(store.increment('ada'))).to.equal('INVALID');
     });
+  });
+
+  describe('with several stores', () => {
+    /** Each function opens a store as another process would, and adapts it to one interface. */
+    const OPENERS = {
+      sessions(prefix: string) {
+        const { set, get, length, clear } = createSessions({ prefix }, asOtherProcess(cluster));
+        return { add: (id: string) => set(id, sessionOf(id)), has: (id: string) => get(id), count: length, clear };
+      },
+      keyv(prefix: string) {
+        const keyv = new Keyv(new ConcordKeyvStore(asOtherProcess(cluster), { prefix }), { namespace: '$a' });
+        const count = async () => (await collect(keyv.iterator?.(undefined))).length;
+        return {
+          add: (id: string) => keyv.set(id, 1),
+          has: (id: string) => keyv.has(id),
+          count,
+          clear: () => keyv.clear(),
+        };
+      },
+      limiter(prefix: string) {
+        const store = createCounters(prefix, HOUR_MS, asOtherProcess(cluster));
+        const [add, has] = [(id: string) => store.increment(id), (id: string) => store.get(id)];
+        return { add, has, count: undefined, clear: () => store.resetAll() };
+      },
+    };
+
+    for (const [outerKind, openOuter] of Object.entries(OPENERS))
+      for (const [innerKind, openInner] of Object.entries(OPENERS))
+        it(`lists and clears only its own entries if the prefix of ${innerKind} extends that of ${outerKind}`, async () => {
+          for (const suffix of ['2', '$a:', '$a:admin:', ...(outerKind === innerKind ? [] : [''])]) {
+            const prefix = `${outerKind}-${innerKind}-${suffix.length}:`;
+            const [outer, inner] = [openOuter(prefix), openInner(prefix + suffix)];
+            for (const [cleared, kept] of [
+              [outer, inner],
+              [inner, outer],
+            ] as const) {
+              const ids = (store: unknown) => (store === outer ? ['2nd', `${LONG_ID}a`] : ['b', `${LONG_ID}b`]);
+              const found = (store: typeof outer) => Promise.all(ids(store).map(async (id) => !!(await store.has(id))));
+              for (const store of [outer, inner]) for (const id of ids(store)) await store.add(id);
+              expect((await cleared.count?.()) ?? 2, suffix).to.equal(2);
+              await cleared.clear();
+              expect([...(await found(cleared)), ...(await found(kept))], suffix).to.eql([false, false, true, true]);
+            }
+          }
+        });
+
+    it("neither returns another store's session, nor clears the application's keys under its prefix", async () => {
+      const users = createSessions({ prefix: 'site:' });
+      await createSessions({ prefix: 'site:admin:' }).set('7', sessionOf('root'));
+      await cache.set('site:settings', '{"theme":"dark"}');
+      expect(await users.get('admin:7')).to.equal(null);
+      await users.clear();
+      expect(await collect(cache.keys('site:'))).to.deep.equal(['site:admin:7', 'site:settings']);
+    });
+
+    const CREATORS = {
+      'session store': (options = {}) => new ConcordSessionStore(cluster, options),
+      'Keyv store': (options = {}) => new Keyv(new ConcordKeyvStore(cluster, options)),
+      'rate limit store': (options = {}) => new ConcordRateLimitStore(cluster, options).init({ windowMs: 1, limit: 5 }),
+    };
+    for (const [kind, create] of Object.entries(CREATORS))
+      it(`refuses a second ${kind} without a name, but not one with a prefix, or after a reload`, async () => {
+        create();
+        expect(create).to.throw(ConcordError, /its own/);
+        for (const _ of [1, 2]) create({ prefix: 'named:' });
+        await Promise.resolve();
+        create();
+      });
   });
 
   it('reject invalid constructor arguments', () => {
@@ -379,7 +492,7 @@ describe('adapters', () => {
       };
 
       before(async () => {
-        await cache.deleteMany(['all:127.0.0.1', 'successful:127.0.0.1']);
+        for (const prefix of ['all:', 'successful:']) await cache.deleteMany(await collect(cache.keys(prefix)));
         programs = [1, 2, 3].map(() => new ChildProgram(...nodeFlags, APP_PATH, ...nodes.addresses));
         await Promise.all(programs.map((program) => program.waitForOutput('\n')));
       });
@@ -400,7 +513,8 @@ describe('adapters', () => {
 
       it('do not count a failed request if the limiter skips failed requests', async () => {
         await request(0, '/status/500');
-        await until('the request is taken back', async () => (await cache.get('successful:127.0.0.1')) === 0);
+        const [key = ''] = await collect(cache.keys('successful:'));
+        await until('the request is taken back', async () => (await cache.get(key)) === 0);
         const statuses = [];
         for (const index of [0, 1, 2]) statuses.push((await request(index, '/status/200')).status);
         expect(statuses).to.deep.equal([200, 200, 429]);
