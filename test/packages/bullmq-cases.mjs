@@ -79,7 +79,7 @@ export const BULLMQ_CASES = {
     files: { 'idle.test.js': IDLE_TEST },
     commands: [jest('jest')],
     env: withNodeOptions(name),
-    warning: 'has no effect on tests in Jest',
+    refusal: 'has no effect on tests in Jest',
   }),
   'BullMQ, Vitest': (name) => ({
     files: { ...VITEST_FILES, 'vitest.config.mjs': `export default { ${recipeOf('Vitest', name)} };` },
@@ -88,7 +88,7 @@ export const BULLMQ_CASES = {
   'BullMQ, VM pools of Vitest with the preload as a setup file': (name) => ({
     files: { 'idle.test.js': IDLE_TEST, 'vitest.config.mjs': `export default { ${recipeOf('Vitest', name)} };` },
     commands: ['vmThreads', 'vmForks'].map(vitest),
-    warning: 'has no effect on tests in Vitest',
+    refusal: 'has no effect on tests in Vitest',
   }),
   'BullMQ, VM pools of Vitest with the backend in code': (name) => ({
     files: {
@@ -109,7 +109,7 @@ export const BULLMQ_CASES = {
     files: { 'idle.test.js': IDLE_TEST },
     commands: ['vmThreads', 'vmForks'].map(vitest),
     env: withNodeOptions(name),
-    warning: 'has no effect on tests in Vitest',
+    refusal: 'has no effect on tests in Vitest',
   }),
   'BullMQ, pm2 in fork mode': pm2Recipe('fork'),
   'BullMQ, pm2 in cluster mode': pm2Recipe('cluster'),

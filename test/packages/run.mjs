@@ -103,12 +103,10 @@ const CASES = {
 };
 
 /** Returns the output of a command that failed, and undefined if it succeeded. */
-function failureOf(program, words, cwd, variables = {}, isExpected = () => true) {
+function failureOf(program, words, cwd, variables = {}, isExpected = (status) => status === 0) {
   const env = { ...process.env, ...variables };
   const { status, stdout, stderr } = spawnSync(program, words, { cwd, env, encoding: 'utf8', timeout: TIMEOUT_MS });
-  return status === 0 && isExpected(stdout + stderr)
-    ? undefined
-    : `${[program, ...words].join(' ')}\n${stdout}${stderr}`;
+  return isExpected(status, stdout + stderr) ? undefined : `${[program, ...words].join(' ')}\n${stdout}${stderr}`;
 }
 
 function mustRun(program, words, cwd) {
@@ -125,14 +123,15 @@ function install(root, tools) {
   mustRun('npm', ['install', '--ignore-scripts', ...tarballs.map((file) => `./${file}`), ...tools], root);
 }
 
-/** Each command must print `warning`, or else no warning of Concord. */
-function runCase(root, { files, commands, env, warning }) {
+/** Each command must fail with `refusal`, or else succeed without a warning of Concord. */
+function runCase(root, { files, commands, env, refusal }) {
   const project = join(root, 'project');
   rmSync(project, { recursive: true, force: true });
   mkdirSync(project);
   for (const [file, text] of Object.entries({ 'package.json': '{ "private": true }\n', ...files }))
     writeFileSync(join(project, file), text);
-  const isExpected = (output) => (warning ? output.includes(warning) : !output.includes('ConcordWarning'));
+  const isExpected = (status, output) =>
+    refusal ? status !== 0 && output.includes(refusal) : status === 0 && !output.includes('ConcordWarning');
   const run = (words) => failureOf(process.execPath, words, project, env, isExpected);
   return commands.reduce((failure, words) => failure ?? run(words), undefined);
 }

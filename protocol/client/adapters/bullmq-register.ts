@@ -1,18 +1,18 @@
 /**
  * The preload `concord-client/bullmq/register`, which makes Concord the default backend of every copy of BullMQ that
- * the process loads. It reads CONCORD_NODES, CONCORD_SECRET and CONCORD_BULLMQ_TIMEOUT_MS.
+ * the process loads. It reads CONCORD_NODES, CONCORD_SECRET, CONCORD_BULLMQ_TIMEOUT_MS and CONCORD_BULLMQ_SAME_SERVERS.
  */
 import { basename } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
 import { splitList } from '../../util/comma-list.js';
 import type { ConnectOptions } from '../types.js';
 import { TIMEOUT_MS_MAX } from './bullmq/connection.js';
-import { createFactory } from './bullmq/factory.js';
+import { type BullMQBackendOptions, createFactory } from './bullmq/factory.js';
 import { type CopyListener, loadCopy, watchCopies } from './bullmq/preload/copies.js';
 import { pinNodeOptions, preloadSandboxes } from './bullmq/preload/inheritance.js';
 import { linkListeners } from './bullmq/redis/listener-client.js';
 import { linkWorkers } from './bullmq/worker-link.js';
-import { describeValue, emitStoreWarning, throwInvalid } from './key-space.js';
+import { describeValue, throwInvalid } from './key-space.js';
 
 const REGISTERED = Symbol.for('concord.bullmq.register');
 /** Programs that inherit NODE_OPTIONS, but only start the application. */
@@ -24,17 +24,17 @@ const BUNDLE_ADVICE =
   "Mark bullmq as external in the bundler (Next.js: `serverExternalPackages: ['bullmq']`), or replace the preload " +
   'with `setDefaultBackendFactory(createBullMQBackend({ nodes }))`.';
 
-const JEST_WARNING =
-  'has no effect on tests in Jest if Node.js loads it, so their queues stay on Redis. Instead of `--import`, ' +
+const JEST_PROBLEM =
+  'has no effect on tests in Jest if Node.js loads it, so their queues would stay on Redis. Instead of `--import`, ' +
   "`--require` or NODE_OPTIONS, set `setupFiles: ['concord-client/bullmq/register']` in Jest's configuration.";
-const VITEST_WARNING =
-  "has no effect on tests in Vitest's pools vmThreads and vmForks, so their queues stay on Redis. Use the pool " +
-  'forks or threads, or call `setDefaultBackendFactory(createBullMQBackend({ nodes }))` in a setup file.';
+const VITEST_PROBLEM =
+  "has no effect on tests in Vitest's pools vmThreads and vmForks, so their queues would stay on Redis. Use the " +
+  'pool forks or threads, or replace the preload with `setDefaultBackendFactory(createBullMQBackend({ nodes }))` in a setup file.';
 
 /** Jest, and Vitest's VM pools, run a setup file in a context that has its own `Function`, but shares core modules. */
 const isInTestContext = !(basename instanceof Function);
 
-function readConnectOptions(): ConnectOptions {
+function readConnectOptions(): ConnectOptions & BullMQBackendOptions {
   const nodes = splitList(process.env['CONCORD_NODES'] ?? '').filter((address) => address !== '');
   const secret = process.env['CONCORD_SECRET'];
   const timeout = process.env['CONCORD_BULLMQ_TIMEOUT_MS']?.trim();
@@ -42,7 +42,23 @@ function readConnectOptions(): ConnectOptions {
     throwInvalid(
       "Concord's BullMQ preload has no cluster address: set CONCORD_NODES to host:port,... before Node.js starts",
     );
-  return { nodes, ...(secret ? { secret } : {}), ...(timeout ? { timeout_ms: parseTimeout(timeout) } : {}) };
+  const sameServers = splitList(process.env['CONCORD_BULLMQ_SAME_SERVERS'] ?? '')
+    .filter(Boolean)
+    .map(parseServer);
+  return {
+    nodes,
+    sameServers,
+    ...(secret ? { secret } : {}),
+    ...(timeout ? { timeout_ms: parseTimeout(timeout) } : {}),
+  };
+}
+
+function parseServer(text: string): string[] {
+  const addresses = text.split('=');
+  if (addresses.length > 1 && addresses.every((address) => address.trim() !== '')) return addresses;
+  return throwInvalid(
+    `CONCORD_BULLMQ_SAME_SERVERS must join the addresses of each Redis server with "=", as in redis:6379=10.0.0.5:6379, got ${describeValue(text)}`,
+  );
 }
 
 function parseTimeout(text: string): number {
@@ -56,10 +72,11 @@ function parseTimeout(text: string): number {
 /** Warns synchronously, because `process.emitWarning()` prints nothing while the process exits. */
 function warn(text: string): void {
   const warning = new Error(`Concord's preload ${text}`);
-  const code = 'CONCORD_BULLMQ_PRELOAD';
-  // Node.js does not print an `Error` of another context.
-  if (isInTestContext) emitStoreWarning(code, warning.message);
-  else process.emit('warning', Object.assign(warning, { name: 'ConcordWarning', code }));
+  process.emit('warning', Object.assign(warning, { name: 'ConcordWarning', code: 'CONCORD_BULLMQ_PRELOAD' }));
+}
+
+function refuse(problem: string): never {
+  return throwInvalid(`Concord's preload ${problem}`);
 }
 
 /** Warns after LOAD_TIMEOUT_MS or at exit. Returns a function that cancels the warning. */
@@ -98,13 +115,14 @@ function register(): void {
     onWorkerModule: ({ Worker }) => linkWorkers(Worker),
     onEventsModule: ({ QueueEvents }) => linkListeners(QueueEvents),
     onSandboxModule: ({ Child }) => preloadSandboxes(Child.prototype, location),
-    onBundle: (file) => warn(`cannot reach the BullMQ bundled in ${file}: its queues stay on Redis. ${BUNDLE_ADVICE}`),
+    onBundle: (file) =>
+      refuse(`cannot reach the BullMQ bundled in ${file}, whose queues would stay on Redis. ${BUNDLE_ADVICE}`),
     onJest() {
       cancelWarning();
-      if (!isInJestWorker) warn(JEST_WARNING);
+      if (!isInJestWorker) refuse(JEST_PROBLEM);
     },
   };
-  if (isInVitest && process.execArgv.includes('--experimental-vm-modules')) warn(VITEST_WARNING);
+  if (isInVitest && process.execArgv.includes('--experimental-vm-modules')) refuse(VITEST_PROBLEM);
   if (isInTestContext && !isInVitest) loadCopy(location, listener);
   else watchCopies(listener);
 }

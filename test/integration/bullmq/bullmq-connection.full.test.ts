@@ -6,7 +6,6 @@ import { Redis } from 'ioredis';
 import { createBullMQBackend } from '../../../protocol/client/adapters/bullmq.js';
 import { startTestCluster, type TestCluster } from '../../../tui/testing.js';
 import { errorOf, HOUR_MS, namesOf, ScenarioApp } from '../../support/client/bullmq/scenario.js';
-import { captureWarnings } from '../../support/client/warnings.js';
 import { ChildProgram } from '../../support/processes/program.js';
 import { until } from '../../support/until.js';
 
@@ -75,16 +74,36 @@ describe('the connection of the BullMQ backend', () => {
     expect(staging.queue.getBackend()).to.include({ concordQueue: `{bull@1}${staging.name}` });
   });
 
-  it('warns if a queue or a flow merges the queues of two Redis servers, unless their prefixes differ', async () => {
+  it('refuses a queue, worker, flow or parent of a second Redis server, unless its prefix differs', async () => {
     const europe = createApp({ host: 'europe' });
     const america = createApp({ host: 'america' });
-    expect(await captureWarnings(() => america.openQueue(europe.name, { prefix: 'us' }))).to.eql([]);
-    const warnings = await captureWarnings(async () => {
-      america.openQueue(europe.name);
-      await europe.flows().add(america.node('a'));
-    });
-    expect(warnings).to.have.lengthOf(2);
-    expect(warnings[0]).to.include(`europe:6379 and america:6379 are one queue on Concord, {bull}${europe.name}`);
+    const refusal = `cannot open the queue {bull}${europe.name} for the Redis server america:6379`;
+    america.openQueue(europe.name, { prefix: 'us' });
+    expect(() => america.openQueue(europe.name)).to.throw(refusal);
+    expect(() => america.worker(async () => {}, {}, europe.name)).to.throw(refusal);
+    expect(await errorOf(america.flows().add(europe.node('a')))).to.include(refusal);
+    expect(await errorOf(america.flows().add(america.node('a', {}, [europe.node('b')])))).to.include(refusal);
+    expect(await errorOf(america.add('c', { parent: { id: 'a', queue: `bull:${europe.name}` } }))).to.include(refusal);
+    expect([await europe.queue.count(), await america.queue.count()]).to.eql([0, 0]);
+  });
+
+  it('refuses a second Redis server in another factory of the same cluster, once that factory is connected', async () => {
+    const europe = createApp({ host: 'europe' }, undefined, createBullMQBackend(await nodes.connect()));
+    await europe.add('a');
+    const sharing = createBullMQBackend(await nodes.connect());
+    expect(() => createApp({ host: 'america' }, europe.name, sharing)).to.throw('cannot open the queue');
+    const america = createApp({ host: 'america' }, europe.name);
+    const worker = america.worker(async () => {});
+    const [[error], failure] = await Promise.all([once(worker, 'error'), errorOf(america.add('b'))]);
+    for (const message of [error.message, failure]) expect(message).to.include('cannot open the queue');
+    expect(namesOf(await europe.queue.getWaiting())).to.eql(['a']);
+  });
+
+  it('opens one queue with two addresses that are declared as one server', async () => {
+    const byName = createApp({ host: 'redis' });
+    const factory = createBullMQBackend({ nodes: nodes.addresses, sameServers: [['redis', 'redis.internal']] });
+    await byName.add('a');
+    expect(await createApp({ host: 'redis.internal' }, byName.name, factory).queue.count()).to.equal(1);
   });
 
   it('rejects waitUntilFinished(), and reports an idle worker, if the application closes its client', async () => {
@@ -102,13 +121,16 @@ describe('the connection of the BullMQ backend', () => {
     expect(await errorOf(job.waitUntilFinished(events))).to.include('close the workers before the cluster');
   });
 
-  it("keeps the queue names of the application's own client, and warns of a database and of the option repeat", async () => {
+  it("refuses a database with the application's own client, whose queue names have none", async () => {
     const factory = createBullMQBackend(await nodes.connect());
-    const app = createApp({ db: 1 }, undefined, factory);
-    expect(String(await once(process, 'warning'))).to.include('ignores connection.db 1');
-    const [warning] = await Promise.all([once(process, 'warning'), app.add('a', { repeat: { every: 1 } } as never)]);
-    expect(String(warning)).to.include('runs it only once');
-    expect(await createApp({}, app.name).queue.count()).to.equal(1);
+    expect(() => createApp({ db: 1 }, undefined, factory)).to.throw('does not support connection.db 1');
+  });
+
+  it("refuses the option repeat, except in the copied options of a scheduler's job", async () => {
+    const app = createApp();
+    expect(await errorOf(app.add('a', { repeat: { every: 1 } } as never))).to.include('use upsertJobScheduler()');
+    const { opts } = await app.queue.upsertJobScheduler('hourly', { every: HOUR_MS });
+    expect(await app.add('copy', { ...opts, jobId: 'copy' })).to.include({ id: 'copy' });
   });
 
   it('reports an outage, closes and fails fast during it, and continues the other calls after it', async () => {

@@ -62,6 +62,9 @@ const FILES = {
   'app/load.cjs': "require('bullmq');",
   'old/package.json': JSON.stringify({ name: 'bullmq', version: '5.80.0' }),
   'old/dist/cjs/classes/queue-base.js': '',
+  'app/servers.cjs': `const { Queue } = require('bullmq');
+    for (const host of ['eu', 'us']) new Queue('servers', { connection: { host } });
+    process.exit();`,
   'exit.cjs': 'process.exit();',
   'node_modules/jest-runtime/build/index.js': '',
   'node_modules/vitest/vitest.mjs': '',
@@ -151,6 +154,14 @@ describe('the BullMQ preload', function () {
     expect(result).to.deep.equal(success('ConnectionClosedError\n'));
   });
 
+  it('opens a queue with two Redis addresses only if CONCORD_BULLMQ_SAME_SERVERS joins them', async () => {
+    const start = (servers: string) =>
+      run(['-r', PRELOAD, 'app/servers.cjs'], { CONCORD_BULLMQ_SAME_SERVERS: servers });
+    expect((await start('')).stderr).to.include("set CONCORD_BULLMQ_SAME_SERVERS='eu:6379=us:6379'");
+    expect((await start('eu,us')).stderr).to.include('must join the addresses');
+    expect(await start('a=b, eu:6379=us:6379')).to.deep.equal(success(''));
+  });
+
   it('passes CONCORD_BULLMQ_TIMEOUT_MS to a sandbox with its own env', async () => {
     const result = await run(['-r', PRELOAD, 'app/sandbox-variable.cjs'], { CONCORD_BULLMQ_TIMEOUT_MS: '60000' });
     expect(result).to.deep.equal(success('60000\n'));
@@ -175,14 +186,18 @@ describe('the BullMQ preload', function () {
     expect(failed).to.equal(false);
   });
 
-  it("warns once, with the recipe, if Jest's module loader bypasses it", async () => {
-    const { stderr } = await run(['--import', PRELOAD, 'node_modules/jest-runtime/build/index.js']);
-    expect(stderr.match(/ConcordWarning.*/g)?.join('\n')).to.match(/^.*tests in Jest.*setupFiles.*$/);
+  it("fails with the recipe if Jest's module loader bypasses it", async () => {
+    const { failed, stderr } = await run(['--import', PRELOAD, 'node_modules/jest-runtime/build/index.js']);
+    expect(stderr).to.match(/ConcordError.*tests in Jest.*setupFiles/);
+    expect(failed).to.equal(true);
   });
 
-  it('warns in a VM pool of Vitest', async () => {
-    const { stderr } = await run(['--experimental-vm-modules', '--import', PRELOAD, 'exit.cjs'], { VITEST: 'true' });
+  it('fails in a VM pool of Vitest', async () => {
+    const { failed, stderr } = await run(['--experimental-vm-modules', '--import', PRELOAD, 'exit.cjs'], {
+      VITEST: 'true',
+    });
     expect(stderr).to.include("tests in Vitest's pools");
+    expect(failed).to.equal(true);
   });
 
   it("is silent in Vitest, its workers and pm2's daemon, but not in an application of pm2", async () => {
@@ -193,11 +208,12 @@ describe('the BullMQ preload', function () {
     expect((await start('node_modules/pm2/lib/ProcessContainerFork.js')).stderr).to.include('has found no BullMQ');
   });
 
-  it('names a bundle that contains BullMQ, even if another copy is loaded', async () => {
+  it('refuses a bundle that contains BullMQ, even if another copy is loaded', async () => {
     const outfile = join(directory, 'bundle.cjs');
     const entryPoints = [join(directory, 'app/load.cjs')];
     await build({ entryPoints, outfile, bundle: true, minify: true, platform: 'node' });
-    const { stderr } = await run(['-r', PRELOAD, '-r', './app/load.cjs', outfile]);
-    expect(stderr).to.include(`bundled in ${outfile}: its queues stay on Redis`);
+    const { failed, stderr } = await run(['-r', PRELOAD, '-r', './app/load.cjs', outfile]);
+    expect(stderr).to.include(`bundled in ${outfile}, whose queues would stay on Redis`);
+    expect(failed).to.equal(true);
   });
 });

@@ -15,7 +15,7 @@ describe('a connection of the BullMQ backend', () => {
       attach() {},
       findProblem: () => problem,
     });
-    const shared = stub<SharedState>({ client, hasTimeout: false, timeout_ms: 30_000 });
+    const shared = stub<SharedState>({ client, sameServers: [], hasTimeout: false, timeout_ms: 30_000 });
     const connection = new Connection(shared, 'bull', parseRedisOptions({}), () => {}, false);
     const openSession = async () => {
       problem = new ConcordError('NO_LEADER');
@@ -36,7 +36,7 @@ describe('a connection of the BullMQ backend', () => {
       findProblem: () => undefined,
     };
     const client = stub<SharedClient>(state);
-    const shared = stub<SharedState>({ client, hasTimeout: false, timeout_ms: 30_000 });
+    const shared = stub<SharedState>({ client, sameServers: [], hasTimeout: false, timeout_ms: 30_000 });
     const connection = new Connection(shared, 'bull', parseRedisOptions({}), () => {}, true);
     const started: string[] = [];
     const first = connection.track(async () => {

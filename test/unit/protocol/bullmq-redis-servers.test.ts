@@ -2,7 +2,12 @@
 import { randomUUID } from 'node:crypto';
 import { expect } from 'chai';
 import { Cluster, Redis } from 'ioredis';
-import { findMerge, listRedisAddresses } from '../../../protocol/client/adapters/bullmq/redis-servers.js';
+import {
+  addSameServers,
+  bindQueue,
+  listRedisAddresses,
+  parseSameServers,
+} from '../../../protocol/client/adapters/bullmq/redis-servers.js';
 
 const lazy = { lazyConnect: true };
 const nodeRedis = (options: object) => ({ options, duplicate() {} });
@@ -37,10 +42,18 @@ const SERVERS: unknown[][] = [
   [sentinels('main', 's4')],
 ];
 
-function compare(first: unknown, second: unknown, secondCluster = 'a'): string | undefined {
+/** Opens a new queue with each connection in turn. Returns the message of the refusal, if there is one. */
+function compare(connections: unknown[], { clusters = ['a', 'a', 'a'], sameServers = [] as string[][] } = {}) {
   const queue = randomUUID();
-  findMerge('a', queue, listRedisAddresses(first));
-  return findMerge(secondCluster, queue, listRedisAddresses(second));
+  try {
+    for (const [i, connection] of connections.entries()) {
+      const addresses = addSameServers(listRedisAddresses(connection), parseSameServers(sameServers));
+      bindQueue(clusters[i] as string, queue, { addresses, db: Object(connection).db ?? 0 });
+    }
+    return undefined;
+  } catch (error) {
+    return (error as Error).message;
+  }
 }
 
 describe('the Redis servers of a BullMQ queue', () => {
@@ -49,18 +62,45 @@ describe('the Redis servers of a BullMQ queue', () => {
     for (const a of all)
       for (const b of all)
         expect(
-          compare(a.connection, b.connection) !== undefined,
+          compare([a.connection, b.connection]) !== undefined,
           `${a.server}.${a.spelling} and ${b.server}.${b.spelling}`,
         ).to.equal(a.server !== b.server);
   });
 
   it('are not compared if a connection has no known address, or the queues are in two Concord clusters', () => {
-    expect(compare({ host: 'eu' }, undefined)).to.equal(undefined);
-    expect(compare({ duplicate() {} }, { host: 'eu' })).to.equal(undefined);
-    expect(compare({ host: 'eu' }, { host: 'us' }, 'b')).to.equal(undefined);
+    expect(compare([{ host: 'eu' }, undefined])).to.equal(undefined);
+    expect(compare([{ duplicate() {} }, { host: 'eu' }])).to.equal(undefined);
+    expect(compare([{ host: 'eu' }, { host: 'us' }], { clusters: ['a', 'b'] })).to.equal(undefined);
   });
 
   it('are named without credentials', () => {
-    expect(compare({ url: 'redis://ada:secret@eu' }, { host: 'us' })).to.include('servers eu:6379 and us:6379 are');
+    expect(compare([{ url: 'redis://ada:secret@eu' }, { host: 'us' }])).to.include("[['eu:6379', 'us:6379']]");
+  });
+
+  it('differ in their database, and after a first connection without a known address', () => {
+    expect(compare([undefined, { db: 1 }])).to.include('for the Redis database 1');
+    expect(compare([undefined, { host: 'eu' }, { host: 'us' }])).to.include('for the Redis server us:6379');
+  });
+
+  it('are one server with the declaration that the refusal suggests', () => {
+    for (const [a] of SERVERS)
+      for (const [b] of SERVERS) {
+        const pair = /\[\['(.*)', '(.*)'\]\]/.exec(compare([a, b]) ?? '')?.slice(1);
+        expect(compare([a, b], { sameServers: pair ? [pair] : [] })).to.equal(undefined);
+      }
+  });
+
+  it('are one server through a chain of declarations in any spelling, which covers no other server', () => {
+    const sameServers = [
+      ['redis://EU', 'localhost'],
+      ['127.0.0.1:6379', 'us:6380'],
+    ];
+    expect(compare([{ host: 'eu' }, { host: 'us', port: 6380 }], { sameServers })).to.equal(undefined);
+    expect(compare([{ host: 'eu' }, { host: 'us' }], { sameServers })).to.include('cannot open');
+  });
+
+  it('cannot be declared as a flat list, or with one address', () => {
+    for (const servers of ['eu', ['eu', 'us'], [['eu']], [['eu', '']]])
+      expect(() => parseSameServers(servers)).to.throw('must list at least two addresses');
   });
 });

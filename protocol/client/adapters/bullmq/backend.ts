@@ -44,17 +44,18 @@ function openConnection(
   onError: (error: unknown) => void,
 ): Connection {
   const { db, failsFast, addresses } = parseRedisOptions(connection);
-  const { isOwned } = shared.client;
-  if (db !== 0 && !isOwned)
-    shared.warnOnce(
-      `createBullMQBackend(cluster) ignores connection.db ${db}, so all databases share their queues: use the option prefix. createBullMQBackend({ nodes }) separates databases, but does not move existing jobs.`,
+  // Release 0.9.0 has put these queues into database 0, where the workers of every other database find them.
+  if (db !== 0 && !shared.client.isOwned)
+    unsupported(
+      `connection.db ${db} with createBullMQBackend(cluster)`,
+      `remove the database from \`connection\` to keep the existing jobs, and separate the queues with \`prefix\`. createBullMQBackend({ nodes }) keeps databases apart, but does not move existing jobs`,
     );
   // On Redis, a worker or listener also has a duplicate of the client, which outlives the original.
   const instance = role === 'queue' ? ClientInstance.from(connection) : undefined;
   return new Connection(
     shared,
     prefix,
-    { db: isOwned ? db : 0, failsFast: failsFast && role === 'queue', addresses, instance },
+    { db, failsFast: failsFast && role === 'queue', addresses, instance },
     onError,
     role === 'worker',
   );

@@ -1,11 +1,12 @@
 /** What a Redis connection is to one queue, worker or listener: its database, its readiness and its calls in flight. */
 import { ConcordError } from '../../../errors.js';
 import { bullMQTagOf } from '../../../schema/services/queues/bullmq-format.js';
+import type { Client } from '../../cluster.js';
 import { onAbort } from '../../session/abort.js';
 import { tryAsync } from '../../session/arguments.js';
 import { ClientClosedError, hasCode, isUnavailable, unsupported } from './failures.js';
 import type { ClientInstance } from './redis/client-instance.js';
-import { findMerge, listRedisAddresses } from './redis-servers.js';
+import { addSameServers, bindQueue, listRedisAddresses, type RedisDatabase } from './redis-servers.js';
 import type { ClientUser } from './shared-client.js';
 import type { SharedState } from './shared-state.js';
 import { toWellFormed } from './well-formed.js';
@@ -32,10 +33,8 @@ const isRefused = (problem: unknown) => hasCode(problem, 'WRONG_CLUSTER', 'LOGIN
 /** Has the meaning of `status` in ioredis. */
 export type ConnectionStatus = 'connecting' | 'ready' | 'reconnecting' | 'end';
 
-export interface RedisOptions {
-  readonly db: number;
+export interface RedisOptions extends RedisDatabase {
   readonly failsFast: boolean;
-  readonly addresses: readonly string[];
   /** The application's client, if on Redis no other connection of this object would keep the process alive. */
   readonly instance?: ClientInstance | undefined;
 }
@@ -83,7 +82,7 @@ export class Connection implements ClientUser {
   /** Runs whenever `status` can have changed. */
   onChecked = () => {};
   readonly #instance: ClientInstance | undefined;
-  readonly #addresses: readonly string[];
+  readonly #database: RedisDatabase;
   readonly #queue: string;
   readonly #onError: (error: unknown) => void;
   readonly #waiters = new Set<Waiter>();
@@ -117,7 +116,7 @@ export class Connection implements ClientUser {
     this.db = options.db;
     this.failsFast = options.failsFast;
     this.#instance = options.instance;
-    this.#addresses = options.addresses;
+    this.#database = { db: options.db, addresses: addSameServers(options.addresses, shared.sameServers) };
     this.#queue = this.tagOf(prefix);
     this.#onError = onError;
   }
@@ -161,10 +160,13 @@ export class Connection implements ClientUser {
     return bullMQTagOf(toWellFormed(prefix), this.db);
   }
 
-  /** Warns if this process has opened the same native queue for another Redis server. */
+  /** @throws ConcordError INVALID if this process has opened the same native queue for another Redis server */
   checkServer(queue: string): void {
-    const warning = findMerge(this.shared.client.clusterKey, queue, this.#addresses);
-    if (warning !== undefined) this.shared.warnOnce(warning);
+    const { clusterKey, cluster } = this.shared.client;
+    // Factories with different clients or addresses can use one cluster, which shows once they are connected.
+    const identity = (cluster as Partial<Client> | undefined)?.clusterIdentity;
+    if (identity) bindQueue(identity, queue, this.#database);
+    bindQueue(clusterKey, queue, this.#database);
   }
 
   /** Returns the error to report for a failed call. If a new client takes over after a restore, that is an outage. */

@@ -7,6 +7,7 @@ import { AddBatcher } from './add-batcher.js';
 import { createBackend } from './backend.js';
 import type { BullMQLibrary } from './failures.js';
 import { Pipelines } from './pipeline.js';
+import { parseSameServers } from './redis-servers.js';
 import { SharedClient } from './shared-client.js';
 import type { SharedState } from './shared-state.js';
 
@@ -22,11 +23,16 @@ export interface BullMQBackendOptions {
    * `ConnectionClosedError`. Default: 30,000, but no limit for a worker and its jobs, or until the first connection.
    */
   readonly timeout_ms?: number;
+  /**
+   * The addresses of each Redis server that has several in BullMQ's option `connection`, as in
+   * `[['redis:6379', '10.0.0.5:6379']]`. Default: none, so a process cannot open one queue with two addresses.
+   */
+  readonly sameServers?: readonly (readonly string[])[];
 }
 
 const OPTIONS = new OptionNames(
   'createBullMQBackend',
-  { priority: true, timeout_ms: true },
+  { priority: true, timeout_ms: true, sameServers: true },
   { prefix: "BullMQ's option prefix" },
 );
 const DEFAULT_TIMEOUT_MS = 30_000;
@@ -42,7 +48,7 @@ export function createFactory(
     throwInvalid(
       `createBullMQBackend() takes { nodes }, or the client that connect() resolves with, got ${describeValue(source)}`,
     );
-  const { priority, timeout_ms }: BullMQBackendOptions = {
+  const { priority, timeout_ms, sameServers }: BullMQBackendOptions = {
     ...(!('queue' in source) && source),
     ...OPTIONS.check(options),
   };
@@ -57,6 +63,7 @@ export function createFactory(
     pipelines: new Pipelines(client),
     adds: new AddBatcher(),
     mapPriority: priority,
+    sameServers: parseSameServers(sameServers ?? []),
     timeout_ms: given_ms || DEFAULT_TIMEOUT_MS,
     hasTimeout: given_ms > 0,
     locks: new Map(),
@@ -74,6 +81,7 @@ export function createFactory(
 function toConnectOptions({
   priority: _,
   timeout_ms: _timeout,
+  sameServers: _servers,
   ...options
 }: ConnectOptions & BullMQBackendOptions): ConnectOptions {
   CLUSTER_OPTIONS.connect.check(options);

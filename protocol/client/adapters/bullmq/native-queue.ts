@@ -33,6 +33,8 @@ export class NativeQueue {
   readonly connection: Connection;
   readonly tag: string;
   readonly pipeline: Pipeline;
+  /** The client with which the queue's Redis server was last checked. */
+  #checked: Cluster | undefined;
   #sharedStatus: Promise<ResultOf<'bullmq.status'>> | undefined;
 
   constructor(connection: Connection, prefix: string, name: string) {
@@ -45,11 +47,20 @@ export class NativeQueue {
     this.pipeline = this.shared.pipelines.of(connection, this.tag, connection.isWorker);
   }
 
-  /** @throws ConcordError CLOSED */
+  /** @throws ConcordError CLOSED, or INVALID if the queue belongs to another Redis server */
   get cluster(): Cluster {
     const { cluster } = this.shared.client;
     if (cluster === undefined) throw new ConcordError('CLOSED', `queue ${this.name} is closed`, { definite: true });
+    this.checkServer();
     return cluster;
+  }
+
+  /** Repeats the check of the Redis server with each new client. @throws ConcordError INVALID */
+  checkServer(): void {
+    const { cluster } = this.shared.client;
+    // The backend of a flow producer has no queue name.
+    if (cluster !== this.#checked && this.name !== this.tag) this.connection.checkServer(this.name);
+    this.#checked = cluster;
   }
 
   get handle(): Queue {
@@ -73,6 +84,7 @@ export class NativeQueue {
         `a flow with the prefix ${this.prefix} and the queue ${qualifiedName}`,
         'give all its queues the same prefix',
       );
+    this.connection.checkServer(this.tag + name);
     return this.tag + name;
   }
 

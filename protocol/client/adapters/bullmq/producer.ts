@@ -13,7 +13,7 @@ import { JOB_KEY_BYTES_MAX } from '../../../schema/services/queues/queue-model.j
 import { INLINE_JSON_BYTES_MAX } from '../../session/chunked/value-positions.js';
 import { bytesOf, sendAlone, type Verdict } from './add-batcher.js';
 import type { Connection } from './connection.js';
-import { hasCode, isUnavailable, toRefusalError } from './failures.js';
+import { hasCode, isUnavailable, toRefusalError, unsupported } from './failures.js';
 import { checkSize, DATA_BYTES_MAX, toMs, toNativeName, toPlacement, toReference } from './job-format.js';
 import { NativeQueue, nextChunk } from './native-queue.js';
 import type { Batcher } from './pipeline.js';
@@ -44,6 +44,8 @@ export function createProducer(queue: NativeQueue): Pick<IQueueBackend, 'addJob'
     send: (additions, overlaps) => (overlaps ? sendOnce : sendAll)(queue, additions),
   };
   function add(job: BullMQJob, { id, parent, opts }: JobJson): Promise<Verdict> {
+    // The job can be sent in the command of another queue.
+    queue.checkServer();
     const isSpecial = Boolean(parent || opts.deduplication);
     queue.pipeline.awaitRemovalOf(toWellFormed(id));
     if (parent) queue.pipeline.awaitRemovalOf(toWellFormed(parent.id));
@@ -197,10 +199,9 @@ function toWire(
     timestamp,
   };
   if (repeatJobKey !== undefined) Object.assign(body, { repeatJobKey: toWellFormed(repeatJobKey) });
-  else if (Reflect.get(opts, 'repeat'))
-    queue.shared.warnOnce(
-      `a job of queue ${queue.name} has the option repeat, but BullMQ 6 runs it only once: use upsertJobScheduler()`,
-    );
+  // The options of a scheduler's job have a count. An application can copy them to add that job once more.
+  else if (Reflect.get(opts, 'repeat') && Reflect.get(opts, 'repeat').count === undefined)
+    unsupported('the job option repeat, with which BullMQ 6 runs a job only once', 'use upsertJobScheduler()');
   if (
     children.length > 0 &&
     children.length <= LISTED_CHILDREN_MAX &&

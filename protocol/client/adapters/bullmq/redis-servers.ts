@@ -1,15 +1,28 @@
 /**
- * Warns if queues that were on different Redis servers become one queue. The server is not part of a native name,
+ * Refuses to make one queue of queues that were on different Redis servers. The server is not part of a native name,
  * because a Redis server can have several addresses, and the queues of released applications must keep their names.
  */
 import { hostname } from 'node:os';
 import { resolve } from 'node:path';
+import { describeValue, throwInvalid } from '../key-space.js';
 
-const QUEUES_MAX = 10_000;
+/** Where a queue would be on Redis. */
+export interface RedisDatabase {
+  /** The addresses of one server. Empty if they are unknown. */
+  readonly addresses: readonly string[];
+  readonly db: number;
+}
+
 const LOCAL_HOST = /^(localhost|0\.0\.0\.0|::1?|::ffff:127\.0\.0\.1)?$/;
 
-/** The addresses with which each queue was first opened. Several factories of a process can use one cluster. */
-const addressesByQueue = new Map<string, readonly string[]>();
+const REGISTRY = Symbol.for('concord.bullmq.redis-databases');
+
+/**
+ * By cluster and queue, the database for which the queue was first opened. An entry outlives `close()`, as the jobs do.
+ * The preload and the two builds of the backend each have a copy of this module.
+ */
+const databases: Map<string, Map<string, RedisDatabase>> = Reflect.get(globalThis, REGISTRY) ?? new Map();
+Object.defineProperty(globalThis, REGISTRY, { value: databases });
 
 /**
  * Returns the normalized addresses in BullMQ's option `connection`, without credentials. Sentinels and a Redis Cluster
@@ -48,16 +61,44 @@ function parseUrl(text: string): { path?: string; host?: string; port?: string }
   return { ...(host && { host }), ...(port && { port }) };
 }
 
-/** Records that `queue` was opened with these addresses. Returns a warning if it was first opened with other ones. */
-export function findMerge(cluster: string, queue: string, addresses: readonly string[]): string | undefined {
-  if (addresses.length === 0) return undefined;
-  const key = `${cluster} ${queue}`;
-  const first = addressesByQueue.get(key);
-  if (first === undefined && addressesByQueue.size < QUEUES_MAX) addressesByQueue.set(key, addresses);
-  if (first === undefined || addresses.some((address) => first.includes(address))) return undefined;
-  return (
-    `the queues of the Redis servers ${first[0]} and ${addresses[0]} are one queue on Concord, ${queue}, so the ` +
-    "workers of each run the jobs of both. Give each server's queues, workers and listeners their own `prefix`, or " +
-    'use one address if both are the same server.'
+/** Validates the option `sameServers`, and normalizes its addresses. @throws ConcordError INVALID */
+export function parseSameServers(servers: unknown): string[][] {
+  const isAddress = (address: unknown) => typeof address === 'string' && address.trim() !== '';
+  const isServer = (server: unknown) => Array.isArray(server) && server.length > 1 && server.every(isAddress);
+  if (!Array.isArray(servers) || !servers.every(isServer))
+    throwInvalid(
+      `\`sameServers\` must list at least two addresses for each Redis server, as in [['redis:6379', '10.0.0.5:6379']], got ${describeValue(servers)}`,
+    );
+  return (servers as string[][]).map((server) =>
+    server.map((text) => {
+      const [, address = '', suffix = ''] = /^(.*?)( \((?:master|keyPrefix) .*)?$/s.exec(text.trim()) ?? [];
+      return formatAddress(address, suffix.startsWith(' (master') ? 26_379 : 6379) + suffix;
+    }),
   );
+}
+
+/** Appends the addresses that `sameServers` declares for the same server. */
+export function addSameServers(addresses: readonly string[], sameServers: readonly string[][]): string[] {
+  const all = new Set(addresses);
+  // The loop also visits the addresses that it adds.
+  for (const address of all)
+    for (const server of sameServers) if (server.includes(address)) for (const other of server) all.add(other);
+  return [...all];
+}
+
+/** Records that `queue` is opened for `database`. @throws ConcordError INVALID if it was opened for another one */
+export function bindQueue(cluster: string, queue: string, database: RedisDatabase): void {
+  const first = databases.get(cluster)?.get(queue);
+  if (first === database) return;
+  if (first !== undefined && first.db !== database.db)
+    throwInvalid(
+      `cannot open the queue ${queue} for the Redis database ${database.db}, because this process has opened it for the database ${first.db}, and the workers of each would run the jobs of both: give the queues of one database another \`prefix\``,
+    );
+  const [known, given] = [first?.addresses[0], database.addresses[0]];
+  if (first === undefined || known === undefined)
+    databases.set(cluster, (databases.get(cluster) ?? new Map()).set(queue, database));
+  else if (given !== undefined && !database.addresses.some((address) => first.addresses.includes(address)))
+    throwInvalid(
+      `cannot open the queue ${queue} for the Redis server ${given}, because this process has opened it for ${known}, and the workers of each would run the jobs of both: give each server's queues, workers and listeners their own \`prefix\`. If both are one server, pass \`sameServers: [['${known}', '${given}']]\` to createBullMQBackend(), or set CONCORD_BULLMQ_SAME_SERVERS='${known}=${given}' for the preload`,
+    );
 }

@@ -20,6 +20,8 @@ export interface SharedState {
   readonly pipelines: Pipelines;
   readonly adds: AddBatcher;
   readonly mapPriority: ((priority: number) => number) | undefined;
+  /** The normalized addresses of each Redis server that has several. */
+  readonly sameServers: readonly string[][];
   readonly timeout_ms: number;
   /** False if `timeout_ms` is the default, which applies neither to workers nor to the first connection. */
   readonly hasTimeout: boolean;

@@ -47,7 +47,8 @@ export function preloadSandboxes(prototype: Sandbox, location: string): void {
 function extendOptions(options: StartOptions, location: string): StartOptions {
   const { execArgv, env, ...others } = options;
   const { CONCORD_NODES, CONCORD_SECRET = '', CONCORD_BULLMQ_TIMEOUT_MS = '' } = process.env;
-  const variables = { CONCORD_NODES, CONCORD_SECRET, CONCORD_BULLMQ_TIMEOUT_MS };
+  const { CONCORD_BULLMQ_SAME_SERVERS = '' } = process.env;
+  const variables = { CONCORD_NODES, CONCORD_SECRET, CONCORD_BULLMQ_TIMEOUT_MS, CONCORD_BULLMQ_SAME_SERVERS };
   return {
     ...others,
     ...(execArgv && { execArgv: addPreload(execArgv, location) }),
