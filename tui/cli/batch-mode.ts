@@ -71,7 +71,7 @@ export async function runBatchFiles(
 }
 
 async function reportValidBatch(batch: Batch, options: GlobalOptions): Promise<number> {
-  const [out, stderr] = [standardOutput(), standardError()];
+  const out = standardOutput();
   const clients = batch.clients.length;
   const steps = countSteps(batch);
   const reply = { ...createSyntheticReply(`run ${batch.file} --check`, 0), result: { clients, steps }, ms: null };
@@ -81,7 +81,6 @@ async function reportValidBatch(batch: Batch, options: GlobalOptions): Promise<n
       ? formatSummaryJson(reply, null)
       : `${batch.file}: ${formatCountOf(steps, 'step')}${clientsSuffix}, no errors`,
   );
-  for (const note of batch.notes ?? []) await stderr.writeLine(note);
   return EXIT.ok;
 }
 
@@ -95,7 +94,6 @@ async function runOneBatch(batch: Batch, given: GlobalOptions): Promise<number> 
   const { interrupt, forceStop, stopListening } = listenForInterrupts();
   const sessions = createSessions(batch, target, { ...options, place });
   if (!options.json) await out.writeLine(formatBatchHeader(batch, describeTarget(target)));
-  for (const note of batch.notes ?? []) await stderr.writeLine(note);
   let code: number;
   try {
     await openSessions(sessions, target, interrupt);

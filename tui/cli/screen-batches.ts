@@ -127,7 +127,6 @@ export async function openSessions(
   console: BatchConsole,
 ): Promise<void> {
   console.print(`${batch.name} on ${clusterName}`, 'plain');
-  for (const note of batch.notes ?? []) console.print(note, 'warn');
   console.onProgress(target.kind === 'temp' ? 'starting the cluster' : 'connecting');
   await sessions.open(target, console.signal);
   if (console.signal.aborted) throw cancelledError();

@@ -1,6 +1,7 @@
 /** Formats values in command-line syntax, so that a value from a reply can be pasted back as an argument. */
 import { escapeHidden } from '../../protocol/util/printable.js';
 import { readLiteral } from './json.js';
+import { canBeMisread } from './misread-arguments.js';
 
 export { escapeHidden };
 
@@ -51,6 +52,7 @@ function canOmitQuotes(text: string): boolean {
     !text.startsWith('hex:') &&
     escapeHidden(text) === text &&
     readLiteral(text) === undefined &&
-    !/^\d/.test(text)
+    !/^\d/.test(text) &&
+    !canBeMisread(text)
   );
 }

@@ -11,7 +11,7 @@ import { PRIORITY } from '../../protocol/schema/services/queues/queue-model.js';
 import { expandHome } from '../platform/home-directory.js';
 import { findClosestName } from './closest-name.js';
 import type { ArgumentKinds, ArgumentSpec, FlagSpec, MessageArgument } from './command-spec.js';
-import { readLiteral, TYPOGRAPHIC_QUOTE } from './json.js';
+import { readLiteral } from './json.js';
 import { type Token, textOf } from './lexer.js';
 import {
   DAY_MS,
@@ -22,6 +22,7 @@ import {
   WAIT_MS_MAX,
 } from './limits.js';
 import { readLockMode, readLockModes, readLockNames } from './locks.js';
+import { spellString } from './misread-arguments.js';
 import { NAME_PATTERN, NAME_RULE_TEXT } from './names.js';
 import { parseBareNumber, parseJsonNumber } from './number.js';
 import { readPartitionSides } from './partition-sides.js';
@@ -148,21 +149,19 @@ function readDataValue(token: Token): unknown {
   if (token.form !== 'bare') return token.value;
   const { text, start } = token;
   if (text.startsWith('hex:')) return readHex(text.slice(4), start);
+  const problem = describeAmbiguousNumber(text);
+  if (problem !== undefined) throw usageError(problem, start);
   const number = parseBareNumber(text);
   if (number !== undefined) return number;
   const literal = readLiteral(text);
   return literal === undefined ? text : literal;
 }
 
-/** Warns about a value that may be unintended: `3.10` is stored as 3.1, and “a” with its typographic quotes. */
-export function getValueWarnings({ form, text }: Pick<Token, 'form' | 'text'>): string[] {
-  if (form === 'bare' && TYPOGRAPHIC_QUOTE.test(text))
-    return [
-      `the typographic quotes in ${text} are stored as part of the value: use straight quotes (") to delimit a string`,
-    ];
-  const number = form === 'bare' ? parseBareNumber(text) : undefined;
-  if (number === undefined || String(number) === text) return [];
-  return [`${text} is stored as the number ${number}; to store a string, quote it: "${text}"`];
+/** An unquoted value must read back as it was typed. Returns the problem of one such as `3.10`, which would not. */
+export function describeAmbiguousNumber(text: string): string | undefined {
+  const number = parseBareNumber(text);
+  if (number === undefined || String(number) === text) return undefined;
+  return `${text} would be read back as ${number}: write ${number} for the number, or ${spellString(text)} for the string`;
 }
 
 function readHex(digits: string, start: number): Buffer {

@@ -27,7 +27,7 @@ export interface ParsedCommandOf<Name extends CommandName> {
   readonly flags: ParsedFlags<(typeof CLI_COMMANDS)[Name]['flags']> & ParsedFlags<typeof GLOBAL_FLAGS>;
   /** The node given as a trailing `@node`, or null. */
   readonly node: string | null;
-  /** Warnings about values that may be unintended, such as `3.10`, which is stored as the number 3.1. */
+  /** Says which nodes the words such as `leader` have been resolved to. */
   readonly notes: readonly string[];
   readonly effect: CliCommandSpec['effect'];
   /** The prefix command, such as `trace`, that wraps this command. */

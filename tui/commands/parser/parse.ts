@@ -14,7 +14,7 @@ import { TYPOGRAPHIC_QUOTE, TYPOGRAPHIC_QUOTE_MESSAGE } from '../../syntax/json.
 import { isBlankLine, type LexedLine, lex, lexArgument, type Token, textOf } from '../../syntax/lexer.js';
 import { LINE_BYTES_MAX, LONG_LINE_ADVICE } from '../../syntax/limits.js';
 import { readLockNames } from '../../syntax/locks.js';
-import { findMisreadNotes, type TokenUse } from '../../syntax/misread-notes.js';
+import { rejectMisreadArguments, type TokenUse } from '../../syntax/misread-arguments.js';
 import { readPartitionSides } from '../../syntax/partition-sides.js';
 import { usageError } from '../../syntax/usage-error.js';
 import { readMessage, readValue } from '../../syntax/value.js';
@@ -53,13 +53,14 @@ export function parseCommand(line: string): ParsedCommand {
   if (parts.flags['json'] && parts.flags['raw']) throw usageError(RAW_WITH_JSON_MESSAGE, line.lastIndexOf('--raw'));
   if (parts.node !== null && spec.isScreenOnly)
     throw usageError(`${name} runs in the TUI, so it cannot be sent to a node`, line.lastIndexOf('@'));
+  rejectMisreadArguments(parts.uses);
   const command = {
     word: name,
     line,
     arguments: args,
     flags: parts.flags,
     node: parts.node,
-    notes: findMisreadNotes(parts.uses),
+    notes: [],
     effect: getMostSevereEffect(spec, args, parts.flags),
   };
   // The cast is safe because `readValue` returns the type that the command table declares for each kind.
@@ -244,7 +245,7 @@ function readArguments(
   }
   const extra = positionals[used];
   if (extra === undefined) return parsed;
-  const typographic = positionals.find(({ form, text }) => form === 'bare' && TYPOGRAPHIC_QUOTE.test(text));
+  const typographic = positionals.find((token) => TYPOGRAPHIC_QUOTE.test(textOf(token)));
   if (typographic !== undefined)
     throw usageError(TYPOGRAPHIC_QUOTE_MESSAGE, typographic.start, {
       usage: usageLine,

@@ -6,8 +6,9 @@ import { errorReply } from '../../commands/runtime/execute.js';
 import type { CommandContext } from '../../connection/command-call.js';
 import type { RunStep } from './batch.js';
 import { type Expectation, findDifference, interpolateExpectation, type ReplyDifference } from './expectation.js';
+import { fillCommand } from './fill-command.js';
 import type { StepReply } from './step-result.js';
-import { fillCommand, type VariableLookup } from './template.js';
+import type { VariableLookup } from './template.js';
 
 export interface BatchClock {
   now(): number;

@@ -13,8 +13,6 @@ export interface Batch {
   readonly clients: readonly BatchClient[];
   /** If true, the commands are independent, so a client continues after a failed step. */
   readonly continueOnFailure: boolean;
-  /** Warnings about the batch file, printed before it runs. */
-  readonly notes?: readonly string[];
 }
 
 export interface DrillSettings {

@@ -6,10 +6,11 @@ import { estimateBytes } from '../../screen/state/output-reducer.js';
 import { type AttemptResult, type BatchClock, runWithRetries, type StepExecutor } from './attempt.js';
 import type { Barriers } from './barriers.js';
 import type { BatchClient, BatchStep, LeafStep, Repetition, RunStep } from './batch.js';
+import { fillCommand } from './fill-command.js';
 import { BATCH_LIMITS } from './limits.js';
-import { getReplyField } from './reply-fields.js';
+import { FieldPathError, fillFieldPath, getReplyField } from './reply-fields.js';
 import { createSyntheticReply, type StepResult } from './step-result.js';
-import { fillCommand, interpolateText, MissingVariableError, parseTemplate, type VariableLookup } from './template.js';
+import { MissingVariableError, type VariableLookup } from './template.js';
 
 export interface ClientEnvironment {
   context(client: string): CommandContext;
@@ -199,8 +200,14 @@ class ClientVariables {
   /** Stores the reply fields that a step captures. Returns an error message, or null on success. */
   capture(step: RunStep, reply: Reply, lookup: VariableLookup): string | null {
     for (const [name, path] of step.capture) {
-      const field = String(interpolateText(parseTemplate(path), lookup));
-      const value = field === 'result' ? reply.result : getReplyField(reply, field);
+      const field = fillFieldPath(path, lookup);
+      let value: unknown;
+      try {
+        value = field === 'result' ? reply.result : getReplyField(reply, field);
+      } catch (error) {
+        if (!(error instanceof FieldPathError)) throw error;
+        return `cannot capture ${name}: ${error.message}`;
+      }
       if (value === undefined) return `cannot capture ${name}: the reply has no field ${field}`;
       this.#captured.set(name, value);
     }

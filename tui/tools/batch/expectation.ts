@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ErrorCode } from '../../../protocol/errors.js';
 import type { Reply } from '../../commands/runtime/reply.js';
 import { formatValue } from '../../syntax/format-value.js';
-import { getReplyField, resultToJson } from './reply-fields.js';
+import { FieldPathError, fillFieldPath, getReplyField, resultToJson } from './reply-fields.js';
 import { interpolateText, parseTemplate, parseTypedValue, type VariableLookup } from './template.js';
 import { coerceToNumber } from './yaml-numbers.js';
 
@@ -49,13 +49,31 @@ export function interpolateExpectation(expectation: Expectation, lookup: Variabl
   const filled = Object.entries(expectation).map(([name, value]) => {
     if (name === 'all') return [name, (value as Expectation[]).map((item) => interpolateExpectation(item, lookup))];
     if (name === 'match') return [name, String(interpolateText(parseTemplate(String(value)), lookup, escapePattern))];
-    return [name, fill(value)];
+    return [name, name === 'field' ? fillFieldPath(String(value), lookup) : fill(value)];
   });
   return Object.fromEntries(filled) as Expectation;
 }
 
 /** Returns the first difference between a reply and its expectation, or null. No expectation: it must succeed. */
 export function findDifference(expectation: Expectation | null, reply: Reply): ReplyDifference | null {
+  try {
+    return checkCompleteness(expectation, reply) ?? checkReply(expectation, reply);
+  } catch (error) {
+    if (!(error instanceof FieldPathError)) throw error;
+    const expected = new ValueDescription('a path that selects one field');
+    return { field: '', expected, actual: new ValueDescription(error.message) };
+  }
+}
+
+/** A listing that lacks the rows of a shard proves nothing, unless the step is about those shards. */
+function checkCompleteness(expectation: Expectation | null, { unavailable }: Reply): ReplyDifference | null {
+  const isExpected = ({ field, all = [] }: Expectation): boolean =>
+    field?.startsWith('unavailable') === true || all.some(isExpected);
+  if (!unavailable?.groups.length || isExpected(expectation ?? {})) return null;
+  return { field: 'unavailable.groups', expected: [], actual: unavailable.groups };
+}
+
+function checkReply(expectation: Expectation | null, reply: Reply): ReplyDifference | null {
   const { error } = expectation ?? {};
   if (error !== undefined) {
     const codes: readonly string[] = typeof error === 'string' ? [error] : error;
@@ -120,7 +138,7 @@ function checkConditions(expectation: Expectation, reply: Reply): ReplyDifferenc
   // A `field` that has no condition of its own is the default for the conditions in `all`.
   const isFieldUsed = empty !== undefined || hasOperator;
   for (const item of all) {
-    const difference = findDifference(
+    const difference = checkReply(
       { ...(!isFieldUsed && { field }), ...item, error: item.error ?? expectation.error },
       reply,
     );

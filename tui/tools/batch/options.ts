@@ -1,8 +1,6 @@
 /** The subcommand `concord run` and its options. */
 import { Command, InvalidArgumentError } from 'commander';
 import { addGlobalOptions } from '../../config/global-options.js';
-import { standardError } from '../../line-mode/standard-streams.js';
-import { getValueWarnings } from '../../syntax/value.js';
 import { BATCH_LIMITS } from './limits.js';
 import { parseTypedValue, VARIABLE_NAME_PATTERN } from './template.js';
 
@@ -45,9 +43,7 @@ function parseSetOption(
   if (!VARIABLE_NAME_PATTERN.test(name)) throw new InvalidArgumentError('Expected name=value.');
   if ((previous?.size ?? 0) >= BATCH_LIMITS.variables_max)
     throw new InvalidArgumentError(`A batch can have at most ${BATCH_LIMITS.variables_max} variables.`);
-  const valueText = text.slice(separator + 1);
-  for (const note of getValueWarnings({ form: 'bare', text: valueText })) void standardError().writeLine(note);
-  return new Map(previous).set(name, parseValue(valueText));
+  return new Map(previous).set(name, parseValue(text.slice(separator + 1)));
 }
 
 function parseValue(text: string): unknown {

@@ -90,17 +90,14 @@ function parseStructuredBatch(
   if (syntaxErrors.length > 0) return { batch: null, errors: syntaxErrors };
   const source = new BatchSource(text, parsed);
   const errors = new BatchErrors();
-  const numbers = normalizeNumbers(parsed.document, extname(file).toLowerCase() === '.json');
-  for (const { offset, message } of numbers.errors) errors.add(source.locateOffset(offset), message);
-  const notes = [...numbers.notes, ...findHiddenText(parsed, text)].map(({ offset, message }) => {
-    const { line, column } = source.locateOffset(offset);
-    return `${file}:${line}:${column}: ${message}`;
-  });
+  const numberErrors = normalizeNumbers(parsed.document, extname(file).toLowerCase() === '.json');
+  for (const { offset, message } of [...numberErrors, ...findHiddenText(parsed, text)])
+    errors.add(source.locateOffset(offset), message);
   const contents = parsed.read();
   if ('errors' in contents) return { batch: null, errors: contents.errors };
   const context = { file, defaultName: basename(file, extname(file)), source, overrides, errors };
   const batch = compileContents(contents.value, context);
-  return { batch: batch && { ...batch, notes }, errors: errors.all };
+  return { batch, errors: errors.all };
 }
 
 function compileContents(value: unknown, context: Omit<CompileContext, 'hasDroppedParts'>): Batch | null {

@@ -30,12 +30,15 @@ export function findFoldedSteps(file: YamlFile, text: string): FileMistake[] {
   });
 }
 
-/** Warns of a comment that looks like an argument, as in `produce orders #17`. */
+/** Finds a comment that looks like an argument, as in `produce orders #17`. */
 export function findHiddenText(file: YamlFile, text: string): SourceMessage[] {
   return listUnquotedStepTexts(file).flatMap(([, end]) => {
     const [, word] = /^ (#[^\s#]+)/.exec(text.slice(end, end + HIDDEN_TEXT_LENGTH_MAX)) ?? [];
     if (word === undefined) return [];
-    return { offset: end + 1, message: `${word} starts a comment; to keep it, put the whole text in quotes` };
+    return {
+      offset: end + 1,
+      message: `${word} starts a comment: to keep it, put the whole text in quotes; for a comment, add a space after the #`,
+    };
   });
 }
 

@@ -1,7 +1,7 @@
 /** Makes numbers in a YAML batch file parse as in the CLI. YAML alone would read 72225e2 and 0150 as numbers. */
 import { type Document, isPair, isScalar, type Node, type Pair, visit } from 'yaml';
 import { isLossless, parseBareNumber } from '../../syntax/number.js';
-import { getValueWarnings } from '../../syntax/value.js';
+import { describeAmbiguousNumber } from '../../syntax/value.js';
 
 export interface SourceMessage {
   readonly offset: number;
@@ -11,12 +11,8 @@ export interface SourceMessage {
 /** Keys of an expectation under which everything, at any depth, is user data. */
 const USER_DATA_KEYS: ReadonlySet<string> = new Set(['equals', 'not', 'in']);
 
-/** Converts values that only look like numbers to strings, in place. In a JSON file, numbers stay numbers. */
-export function normalizeNumbers(
-  document: Document,
-  isJson: boolean,
-): { readonly notes: readonly SourceMessage[]; readonly errors: readonly SourceMessage[] } {
-  const notes: SourceMessage[] = [];
+/** Converts values that only look like numbers to strings, in place, and returns the errors. JSON keeps its numbers. */
+export function normalizeNumbers(document: Document, isJson: boolean): SourceMessage[] {
   const errors: SourceMessage[] = [];
   visit(document, {
     Scalar(key, scalar, path) {
@@ -26,9 +22,8 @@ export function normalizeNumbers(
       const keys = pathToKeys(path);
       if (!isJson && isUserDataPath(keys)) {
         if (parseBareNumber(source) === undefined) scalar.value = source;
-        // Warn only about variables, because an expected value is only compared and never stored.
-        else if (keys[0] === 'vars')
-          for (const message of getValueWarnings({ form: 'bare', text: source })) notes.push({ offset, message });
+        const message = isAmbiguityHarmful(keys, path) ? describeAmbiguousNumber(source) : undefined;
+        if (message !== undefined) errors.push({ offset, message });
       } else if (Number.isInteger(value) && !Number.isSafeInteger(value) && !isLossless(source, value)) {
         errors.push({
           offset,
@@ -37,7 +32,15 @@ export function normalizeNumbers(
       }
     },
   });
-  return { notes, errors };
+  return errors;
+}
+
+/**
+ * A variable is stored, and `not: 3.10` would pass for the string. Any other expected value fails its step if it has
+ * the wrong type. Inside a map or list, a number stays a number.
+ */
+function isAmbiguityHarmful(keys: readonly string[], path: readonly (Document | Node | Pair)[]): boolean {
+  return isPair(path.at(-1)) && (keys[0] === 'vars' ? keys.length === 2 : keys.at(-1) === 'not');
 }
 
 function pathToKeys(path: readonly (Document | Node | Pair)[]): string[] {

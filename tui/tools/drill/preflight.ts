@@ -9,8 +9,8 @@ import { tryOr } from '../../platform/control-flow.js';
 import { LOCAL_NODES_MAX } from '../../supervisor/types.js';
 import { formatList } from '../../syntax/names.js';
 import type { Batch, BatchClient, BatchStep, RunStep } from '../batch/batch.js';
+import { fillCommand } from '../batch/fill-command.js';
 import { BatchErrors, invalidBatchError } from '../batch/source.js';
-import { fillCommand } from '../batch/template.js';
 import { type ClusterObservation, listNodeIds, listStates, stateOf } from './drill-cluster.js';
 import { isFault, isListed, listExpectedFaults, listTargets } from './fault-commands.js';
 

@@ -305,15 +305,9 @@ describe('line mode', () => {
     expect(stdout.split('\n').slice(2)).to.deep.equal(['\\u001b[2J', 'b', 'hex:00ff', '']);
   });
 
-  it('prints a note if a number is stored differently from how it was typed', async () => {
-    const { stdout, stderr } = await runLineMode(createQueueCluster(), [
-      'enqueue 3.10',
-      'enqueue 72225e2',
-      'dequeue',
-      'dequeue',
-    ]);
-    expect(stdout.split('\n').slice(2)).to.deep.equal(['3.1', '"72225e2"', '']);
-    expect(stderr).to.equal('3.10 is stored as the number 3.1; to store a string, quote it: "3.10"\n');
+  it('stores nothing for a number that would read back differently', async () => {
+    const { code, stdout } = await runLineMode(createQueueCluster(), ['enqueue 3.10', 'size']);
+    expect([code, stdout]).to.deep.equal([EXIT.usage, '0\n']);
   });
 
   for (const flags of ['', '--raw', '--json'])

@@ -76,7 +76,7 @@ export const KEY_COMMANDS = {
       if (!truncated) return outcome;
       const nextCommand = [
         'keys',
-        ...(prefix === '' ? [] : [formatValue(prefix)]),
+        ...(prefix === '' ? [] : [/^\w[\w:./-]*$/.test(prefix) ? prefix : formatValue(prefix)]),
         '--after',
         formatValue(keys.at(-1)),
       ].join(' ');

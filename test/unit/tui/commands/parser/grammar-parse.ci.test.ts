@@ -144,9 +144,7 @@ describe('command line parser', () => {
   it('explains typographic quotes and quotes added by a spreadsheet export', () => {
     const message = (line: string) => failureOf(() => parseCommand(line)).message;
     expect(message('enqueue “hello world”')).to.match(/^typographic quotes do not delimit a string/);
-    expect(parseCommand('write title “hello”').notes[0]).to.match(
-      /^the typographic quotes in “hello” are stored as part of the value/,
-    );
+    expect(message('write title “hello”')).to.match(/^the typographic quote would be part of the value/);
     expect(message('"enqueue ""hello"""')).to.match(
       /^the command line is enclosed in quotes, as in a spreadsheet export/,
     );

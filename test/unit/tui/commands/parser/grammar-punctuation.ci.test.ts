@@ -1,4 +1,4 @@
-/** Tests that punctuation that a newcomer types does what it appears to do, fails, or causes a note. */
+/** Tests that punctuation that a newcomer types does what it appears to do, or fails. */
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { addYesFlag } from '../../../../../tui/commands/parser/confirm.js';
@@ -54,7 +54,7 @@ describe('punctuation in a command', () => {
       expect(failureOf(() => parseCommand(typed)).message).to.contain(message);
     });
 
-  for (const [note, ...lines] of [
+  for (const [advice, ...lines] of [
     ['--mode shared', 'acquire report shared', 'try report READ', 'acquire(report, s)', 'acquire shared report'],
     ['--mode exclusive', 'acquire report exclusive', 'acquire report write'],
     ['options are flags', 'acquire a 5s', 'acquire(a, mode=s)', 'acquire a wait'],
@@ -68,16 +68,15 @@ describe('punctuation in a command', () => {
     ['typographic quote', 'acquire “deploy”', 'write k ‘a’', 'read «k»'],
     ['dash', 'acquire a —yes', 'enqueue −5', 'acquire a -s'],
     ['angle brackets', 'acquire <deploy>'],
-    ['U+00A0', 'read "a\u00a0b"', 'enqueue {a: "1\u00a0000"}'],
     ['control character', 'acquire deploy\u200b', 'enqueue a\u001bb'],
     ['stored as a string', `enqueue '{"a":1}'`, `enqueue '"3.10"'`],
     ['backslash', "write path 'C:\\new'"],
   ] as const)
-    it(`adds the note "${note}" to lines such as ${JSON.stringify(lines[0])}`, () => {
-      for (const line of lines) expect(parseCommand(line).notes.join(), line).to.contain(note);
+    it(`refuses lines such as ${JSON.stringify(lines[0])} with "${advice}"`, () => {
+      for (const line of lines) expect(failureOf(() => parseCommand(line)).message, line).to.contain(advice);
     });
 
-  it('adds no note to ordinary or quoted arguments', () => {
+  it('accepts ordinary or quoted arguments', () => {
     for (const line of [
       'acquire shared',
       'acquire a b --mode s,x',
@@ -87,12 +86,13 @@ describe('punctuation in a command', () => {
       'write k YQ==',
       'keys user:',
       'enqueue -x',
+      'enqueue {a: "1\u00a0000"}',
       'enqueue "a\\u00a0b"',
       'enqueue {\u00a0a: 1}',
       'enqueue 👩‍💻',
       'queue jobs set rate=5/1s',
     ])
-      expect(parseCommand(line).notes, line).to.deep.equal([]);
+      expect(() => parseCommand(line), line).not.to.throw();
   });
 
   it('confirms a call that has a space before its parenthesis', () => {
@@ -139,8 +139,8 @@ describe('text with punctuation', () => {
     );
   });
 
-  it('causes no note as a shell argument, which the user has already quoted', () => {
-    for (const x of ["'a'", '(5)', "{'a': 1}", "['a']", 'a;', 'a\u00a0b', "'90s", '--max=5 --min=1'])
+  it('is accepted as a shell argument, which the user has already quoted', () => {
+    for (const x of ["'a'", '(5)', "{'a': 1}", "['a']", 'a;', '“a”', 'x=5', 'a\u00a0b', "'90s", '--max=5 --min=1'])
       expect(fromShell('enqueue', x), x).to.deep.include({ arguments: { x }, notes: [] });
     expect(fromShell('acquire', 'k', '--note="a"').flags).to.deep.equal({ note: '"a"' });
   });

@@ -2,6 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { formatValue, parseCommand, toJson } from '../../../../../tui/commands/parser/index.js';
+import { tryParseCommand } from '../../../../../tui/commands/parser/parse.js';
 import { failureOf } from '../../../../support/failure.js';
 
 /** Parses `text` as the argument of enqueue, and asserts that shell and call syntax agree. */
@@ -36,7 +37,7 @@ describe('parsing of values', () => {
   it('parses a token that is valid JSON as that value', () => {
     expect(parseValue('41')).to.equal(41);
     expect(parseValue('-5')).to.equal(-5);
-    expect(parseValue('1.5e3')).to.equal(1500);
+    expect(parseValue('[1.5e3]')).to.deep.equal([1500]);
     expect(parseValue('true')).to.equal(true);
     expect(parseValue('false')).to.equal(false);
     expect(parseValue('null')).to.equal(null);
@@ -61,15 +62,25 @@ describe('parsing of values', () => {
     ]);
   });
 
-  it('adds a note if a number will be printed differently than it was typed', () => {
-    const notes = (line: string) => parseCommand(line).notes;
-    expect(notes('write v 3.10')).to.deep.equal([
-      '3.10 is stored as the number 3.1; to store a string, quote it: "3.10"',
-    ]);
+  it('refuses a number that would read back differently, and shows both spellings', () => {
+    expect(() => parseCommand('write v 3.10')).to.throw(
+      `3.10 would be read back as 3.1: write 3.1 for the number, or "3.10" (in a shell: '"3.10"') for the string`,
+    );
     for (const line of ['enqueue(1.0)', 'produce jobs 1.5e3', 'cas v 3.1 3.10', 'ack s0.jobs.1.1 --produce done -0'])
-      expect(notes(line), line).to.have.lengthOf(1);
-    for (const text of ['3.1', '-5', '"3.10"', '72225e2', '{v: 3.10}', 'v3.10'])
-      expect(notes(`write v ${text}`), text).to.deep.equal([]);
+      expect(() => parseCommand(line), line).to.throw('would be read back');
+    expect(['"3.10"', '{v: 3.10}', 'v3.10'].map(parseValue)).to.deep.equal(['3.10', { v: 3.1 }, 'v3.10']);
+  });
+
+  it('reads back every unquoted value of digits and signs as typed, or refuses it', () => {
+    const pieces = fc.constantFrom(...'0019.-+eEx_', '000000', '9007199254740993');
+    fc.assert(
+      fc.property(fc.array(pieces, { minLength: 1, maxLength: 6 }), (parts) => {
+        const text = parts.join('');
+        const command = tryParseCommand(`enqueue -- ${text}`);
+        if (command?.word === 'enqueue') expect(String(command.arguments.x)).to.equal(text);
+      }),
+      { numRuns: 2000 },
+    );
   });
 
   it('parses any token that is not JSON as a string', () => {

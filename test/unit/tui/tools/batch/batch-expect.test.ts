@@ -14,10 +14,10 @@ import {
   interpolateExpectation,
   ValueDescription,
 } from '../../../../../tui/tools/batch/expectation.js';
+import { fillCommand } from '../../../../../tui/tools/batch/fill-command.js';
 import { findFieldPathError, getReplyField } from '../../../../../tui/tools/batch/reply-fields.js';
 import { batchSchema, type RawRunStep } from '../../../../../tui/tools/batch/schema.js';
 import {
-  fillCommand,
   interpolateText,
   MissingVariableError,
   parseTemplate,
@@ -142,7 +142,7 @@ describe('field paths into a reply', () => {
     expect(getReplyField(noLeaderReply, 'error.details.group')).to.equal('s0');
     expect(getReplyField(createReply({ body: Buffer.from([1]) }), 'result.body.$bytes')).to.equal('AQ==');
     expect(getReplyField(groups, 'node')).to.equal(null);
-    for (const path of ['result.s1.leader', 'result.s0.leader.x', 'result.constructor', 'found'])
+    for (const path of ['result.s1.leader', 'result.constructor', 'found'])
       expect(getReplyField(groups, path)).to.equal(undefined);
   });
 

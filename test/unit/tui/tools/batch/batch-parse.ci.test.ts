@@ -66,14 +66,13 @@ describe('batch file parsing', () => {
 
   it('keeps a value that only resembles a number as a string, as the prompt does', () => {
     const text = `version: 1
-vars: {commit: 72225e2, code: 0150, v: 3.10, n: 1e3}
+vars: {commit: 72225e2, code: 0150, v: 3.1, n: 1e3}
 steps:
   - {run: enqueue 5, repeat: "\${n}"}
 `;
-    const { clients, notes } = parseText(text);
+    const { clients } = parseText(text);
     const { commit, code, v } = Object.fromEntries(clients[0]?.variables ?? []);
     expect([commit, code, v]).to.deep.equal(['72225e2', '0150', 3.1]);
-    expect(notes).to.deep.equal(['b.yaml:2:40: 3.10 is stored as the number 3.1; to store a string, quote it: "3.10"']);
     expect(clients[0]?.steps[0], 'parsed as a number where a number is required').to.have.nested.property(
       'repeat.times',
       1000,
@@ -611,9 +610,9 @@ describe('batch file errors', () => {
     ]);
   });
 
-  it('warns if YAML drops an argument as a comment', () => {
-    expect(parseText(batchWithSteps('- enqueue order #17', '- size # all')).notes).to.deep.equal([
-      'b.yaml:3:19: #17 starts a comment; to keep it, put the whole text in quotes',
+  it('fails if YAML would drop an argument as a comment', () => {
+    expect(parseErrors(batchWithSteps('- enqueue order #17', '- size # all'))).to.deep.equal([
+      '3:19 #17 starts a comment: to keep it, put the whole text in quotes; for a comment, add a space after the #',
     ]);
   });
 

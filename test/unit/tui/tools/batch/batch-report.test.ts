@@ -89,9 +89,9 @@ describe('the text report of a batch run', () => {
   });
 
   it('prints notes about a reply with the location of the step', async () => {
-    const { stepResults, batch } = await runBatchText('enqueue 3.10\n', { file: 'b.txt', cluster: cluster() });
+    const { stepResults, batch } = await runBatchText('enqueue 3 --json\n', { file: 'b.txt', cluster: cluster() });
     expect(stepResults.flatMap((step) => formatStepNotes(step, batch))).to.deep.equal([
-      'b.txt:1:1: 3.10 is stored as the number 3.1; to store a string, quote it: "3.10"',
+      'b.txt:1:1: --json does not change the report of a batch: for JSON, use `concord run FILE --json` in a shell',
     ]);
   });
 
@@ -100,7 +100,7 @@ describe('the text report of a batch run', () => {
     expect(formatReport(batchRun)).to.deep.equal([
       'MISS   3.0 ms  size',
       '    b.yaml:3:5  step 1',
-      '    cannot capture x: the reply has no field result.id',
+      '    cannot capture x: result is the number 0, which has no fields',
     ]);
   });
 

@@ -1,0 +1,138 @@
+/** Property tests of the two small languages of a batch file: templates of commands, and paths of reply fields. */
+import { expect } from 'chai';
+import fc from 'fast-check';
+import { parseCommand } from '../../../../../tui/commands/parser/parse.js';
+import { findDifference, interpolateExpectation } from '../../../../../tui/tools/batch/expectation.js';
+import { fillCommand } from '../../../../../tui/tools/batch/fill-command.js';
+import { parseBatch } from '../../../../../tui/tools/batch/read.js';
+import { fillFieldPath, findFieldPathError, getReplyField } from '../../../../../tui/tools/batch/reply-fields.js';
+import { parseTemplate } from '../../../../../tui/tools/batch/template.js';
+import { okReply } from '../../../../support/tui/fake-cluster.js';
+
+const PIECES = [...`'"()[]{},;:=\\ \n\u00a0\u200b“\`#@-.*<>$`, 'a', 'é', '0', '42', '3.10', 'true', 'hex:', 'length'];
+const text = fc.array(fc.constantFrom(...PIECES), { minLength: 1, maxLength: 4 }).map((pieces) => pieces.join(''));
+const RUNS = { numRuns: 300 };
+
+/** `§` stands for the variable. */
+const withVariable = (template: string) => template.replaceAll('§', () => `\${v}`);
+const parseFilled = (template: string, value: unknown) =>
+  parseCommand(fillCommand(parseTemplate(withVariable(template)), () => value).text);
+
+describe('a variable in a command', () => {
+  it('becomes part of a name as its text, whatever surrounds it', () => {
+    const names = ['user:§', 'order:§:state', '§:x', 'jobs{§}', '{§}orders', 'a[§]', '§/§', 'k§', '§'];
+    const commands = [
+      'write NAME 5',
+      'write(NAME, 5) @n1',
+      'trace write (NAME, 5)',
+      'write "NAME" 5',
+      "write 'NAME' 5",
+    ];
+    fc.assert(
+      fc.property(fc.constantFrom(...names), fc.constantFrom(...commands), text, (name, command, value) => {
+        const key = name.replaceAll('§', () => value);
+        expect(parseFilled(command.replace('NAME', name), value).arguments).to.deep.equal({ key, value: 5 });
+      }),
+      { ...RUNS, examples: [['user:§', 'write NAME 5', '42']] },
+    );
+  });
+
+  it('keeps its value and type as a whole argument, flag value or JSON value', () => {
+    const values = fc.oneof(text, fc.integer(), fc.boolean(), fc.record({ a: fc.array(text, { maxLength: 2 }) }));
+    fc.assert(
+      fc.property(values, (value) => {
+        expect(parseFilled('write k §', value).arguments).to.deep.equal({ key: 'k', value });
+        expect(parseFilled('enqueue({a:§, b: [§]})', value).arguments).to.deep.equal({ x: { a: value, b: [value] } });
+        expect(parseFilled('job-update q 1 --body=§', value).flags).to.deep.equal({ body: value });
+      }),
+      RUNS,
+    );
+  });
+
+  it('stays inside the string or flag that contains it', () => {
+    fc.assert(
+      fc.property(text, (value) => {
+        expect(parseFilled(`enqueue ["<§>", 'it\\'s "§"']`, value).arguments).to.deep.equal({
+          x: [`<${value}>`, `it's "${value}"`],
+        });
+        for (const flag of ['--note=by:§', '--note by:§', "--note='by:§'"])
+          expect(parseFilled(`acquire k ${flag}`, value).flags).to.deep.equal({ note: `by:${value}` });
+      }),
+      RUNS,
+    );
+  });
+
+  it('completes a node, a duration, bytes or a list of modes', () => {
+    expect(parseFilled('size @§', 'n2').node).to.equal('n2');
+    expect(parseFilled('dequeue --wait §s', '5').flags).to.deep.equal({ wait: 5000 });
+    expect(parseFilled('enqueue hex:§', '00').arguments).to.deep.equal({ x: Buffer.from([0]) });
+    expect(parseFilled('acquire a b --mode §,x', 's').flags).to.deep.equal({ mode: ['s', 'x'] });
+  });
+
+  it('is refused if it would be stored as another number, unless it is inside a map or list', () => {
+    const parse = (value: string) => () =>
+      parseBatch(`version: 1\nvars: { v: ${value} }\nsteps: [size]`, 'b.yaml', { set: new Map() });
+    expect(parse('3.10')).to.throw('write 3.1 for the number, or "3.10"');
+    for (const value of ['"3.10"', '3.1', '[3.10]', '{ price: 3.10 }']) expect(parse(value)).not.to.throw();
+  });
+});
+
+describe('the path of a reply field', () => {
+  const passesAsEmpty = (field: string, result: unknown) =>
+    findFieldPathError(field) === null &&
+    findDifference(interpolateExpectation({ field, empty: true }, String), okReply('ls', result)) === null;
+
+  it('selects any name in quotes or through a variable, in a list and in an object', () => {
+    fc.assert(
+      fc.property(text, (name) => {
+        const rows = [{ path: 'other' }, { path: name, size: 7 }];
+        const paths = ['result.§.size', 'result[§].size', 'result["§"].size'].map((path) =>
+          fillFieldPath(withVariable(path), () => name),
+        );
+        for (const result of [rows, { [name]: { size: 7 } }])
+          for (const path of [...paths, `result[${JSON.stringify(name)}].size`])
+            expect(getReplyField(okReply('ls', result), path), path).to.equal(7);
+      }),
+      RUNS,
+    );
+  });
+
+  it('never reports an existing name as empty if it is written without quotes', () => {
+    const names = text.filter((name) => !name.includes('${'));
+    fc.assert(
+      fc.property(names, (name) => {
+        for (const result of [[{ path: name }], [name], { [name]: 1 }])
+          expect(passesAsEmpty(`result.${name}`, result)).to.equal(false);
+      }),
+      { ...RUNS, examples: [['secret.pdf'], ['42'], ['a[0]']] },
+    );
+  });
+
+  it('selects an index in brackets or through a number variable', () => {
+    const reply = okReply('read', { errors: ['a', 'b'] });
+    for (const path of ['result.errors[1]', 'result.errors.§', 'result.errors[§]'])
+      expect(
+        getReplyField(
+          reply,
+          fillFieldPath(withVariable(path), () => 1),
+        ),
+      ).to.equal('b');
+  });
+
+  it('fails for a wildcard, a negative index, a field of a string, or an index of an object', () => {
+    const result = { rows: [{ id: 1 }], name: 'ada' };
+    for (const path of ['rows.*.id', 'rows[*]', 'rows.-1', 'rows[-1]', 'name.length', '"name"', 'rows.0[0]'])
+      expect(passesAsEmpty(`result.${path}`, result), path).to.equal(false);
+  });
+
+  it('reports a name or index that does not exist as empty', () => {
+    for (const path of ['result.b.pdf', 'result["b.pdf"]', 'result.1', 'result[1].size', 'result["a.pdf"].expires'])
+      expect(passesAsEmpty(path, [{ path: 'a.pdf', expires: null }]), path).to.equal(true);
+  });
+
+  it('fails a listing that lacks a shard, unless the step checks `unavailable`', () => {
+    const reply = okReply('keys', [], { unavailable: { groups: ['s1'], nodes: [] } });
+    expect(findDifference({ empty: true }, reply)).to.include({ field: 'unavailable.groups' });
+    expect(findDifference({ field: 'unavailable.groups', equals: ['s1'] }, reply)).to.equal(null);
+  });
+});
