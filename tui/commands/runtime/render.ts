@@ -57,7 +57,9 @@ type Renderer = (result: unknown, cell_max?: number) => string;
 const renderValue: Renderer = (result) => formatValue(result);
 const renderRecord: Renderer = (result, cell_max) =>
   Array.isArray(result) ? renderRows(result, cell_max) : formatRecord(result as TableRow, cell_max);
-const renderRows: Renderer = (result, cell_max) => formatTableOrNone(result as readonly TableRow[], cell_max);
+/** A null result means that the command has already printed its rows. */
+const renderRows: Renderer = (result, cell_max) =>
+  result === null ? '' : formatTableOrNone(result as readonly TableRow[], cell_max);
 /** Escapes all control characters except line breaks and tabs. */
 const escapeMultiline = (text: string) =>
   text

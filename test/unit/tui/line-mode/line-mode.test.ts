@@ -4,6 +4,7 @@
  */
 import { PassThrough, Readable, Writable } from 'node:stream';
 import { expect } from 'chai';
+import type { Cache } from '../../../../protocol/client/types.js';
 import { encode } from '../../../../protocol/encoding/codec.js';
 import { ConcordError, type ErrorCode } from '../../../../protocol/errors.js';
 import { TextDecodingError } from '../../../../protocol/util/text-decoding.js';
@@ -14,6 +15,7 @@ import { EXIT, exitCodeOf } from '../../../../tui/line-mode/exit-code.js';
 import { splitLines } from '../../../../tui/line-mode/line-splitter.js';
 import { OutputWriter } from '../../../../tui/line-mode/output-writer.js';
 import { type LineModeOptions, runLines } from '../../../../tui/line-mode/run-lines.js';
+import { stub } from '../../../support/stub.js';
 import {
   bodyOf,
   createCommandContext,
@@ -343,6 +345,20 @@ describe('line mode', () => {
       expect(code).to.equal(EXIT.usage);
       expect(stderr).to.contain(message);
     });
+
+  it('prints nothing more, and exits with 0, after --raw has printed a listing page by page', async () => {
+    const cache = stub<Cache>({
+      async *keys() {
+        yield* ['a', 'b'];
+      },
+    });
+    const cluster = Object.assign(new FakeCluster(), { cache: () => cache });
+    const sink = new StringSink();
+    const out = new OutputWriter(sink);
+    const context = { ...createCommandContext(cluster), streams: { input: () => null, output: out } };
+    const { code, stderr } = await runLineMode(cluster, ['keys --raw'], { context, out });
+    expect([code, sink.text, stderr]).to.deep.equal([EXIT.ok, 'a\nb\n', '']);
+  });
 
   it('refuses --raw before a single command that has no raw value', async () => {
     const context = { ...createCommandContext(createQueueCluster()), isSingleCommand: true };
