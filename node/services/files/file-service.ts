@@ -22,7 +22,7 @@ import {
 } from '../../../protocol/schema/services/files.js';
 import { hasBudget } from '../../engine/entry-budget.js';
 import { FALSE_VALUE, TRUE_VALUE } from '../../engine/fast-codec.js';
-import { RULES_V9, StateMachineRules } from '../../engine/rules.js';
+import { RULES_V9, RULES_V10, StateMachineRules } from '../../engine/rules.js';
 import {
   type GroupResourceUsage,
   type GroupService,
@@ -45,6 +45,7 @@ import { compareNumbers, numberKey, stringKey, tupleKey } from '../../engine/tab
 import type { Tables } from '../../engine/tables/tables.js';
 import type { ClusterMember } from '../cluster/members.js';
 import { CopyCensus } from './copy-census.js';
+import { FileDates } from './file-dates.js';
 import { createFileReads } from './file-reads.js';
 import {
   CONTENTS_REPORT_ROW,
@@ -125,6 +126,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   readonly #reportByNode: Table<string, ContentsReport>;
   /** Version number -> content type and metadata, for the versions that have any. */
   readonly #descriptionByVersion: Table<number, string>;
+  readonly #dates: FileDates;
   // `#pathByVersion`, the queues and the totals are derived from the rows.
   readonly #pathByVersion: SortedIndex<number, string> = createIndex(compareNumbers);
   /** The deleted files. */
@@ -189,6 +191,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     this.#descriptionByVersion = tables.open('files.descriptions', numberKey, DESCRIPTION_ROW);
     this.#descriptionBytes = totalOf(this.#descriptionByVersion, ({ length }) => length);
     this.#rules = new StateMachineRules(tables);
+    this.#dates = new FileDates(tables);
     this.#members = members;
     this.#limits = limits;
     this.#onVersionDeleted = onVersionDeleted;
@@ -331,7 +334,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
       number,
       size,
       createdAt: at.date,
-      modifiedAt: unixTimeOf(at),
+      modifiedAt: this.#nextDateOf(path, at),
       nodes: staged.join(' '),
       root: hashToString(root),
       sha256: isMultiChunk && sha256 !== null ? hashToString(sha256) : '',
@@ -365,8 +368,13 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
     const rejected =
       this.#checkWritable(to, condition) ?? this.#checkPathRoom(to, at) ?? this.#checkCopyRoom(to, newest, at);
     if (rejected !== undefined) return rejected;
+    // The expiry would also delete the destination's earlier versions, including those of a removed file.
+    if (at.rulesVersion >= RULES_V10 && expire_ms === null && row.expiresAt > 0 && this.#fileAt(to)?.expiresAt === 0)
+      return rejectInvalid(
+        `\`expire_ms\` is required, because ${from} expires and ${to} has permanent versions, so nothing was moved: pass a lifetime, or for no expiry Infinity (in a command, \`never\`)`,
+      );
     this.#markDeleted(from, row, at);
-    return this.#addVersion(to, expiryOf(expire_ms, at) ?? row.expiresAt, this.#copyVersion(newest, at));
+    return this.#addVersion(to, expiryOf(expire_ms, at) ?? row.expiresAt, this.#copyVersion(newest, to, at));
   }
 
   #revert({ path, version: number }: FieldsOf<'file.revert'>, at: Position): Outcome {
@@ -377,8 +385,13 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
         path,
         number,
       });
+    if (at.rulesVersion >= RULES_V10 && target.size > 0 && this.nodesWith(target).length === 0)
+      return rejection(
+        'NO_COPY',
+        `no node has the contents of version ${number} of ${path}, so the file is unchanged: revert to another version`,
+      );
     const rejected = this.#checkFileRoom(path, at) ?? this.#checkCopyRoom(path, target, at);
-    return rejected ?? this.#addVersion(path, row.expiresAt, this.#copyVersion(target, at));
+    return rejected ?? this.#addVersion(path, row.expiresAt, this.#copyVersion(target, path, at));
   }
 
   #recordContentsReport({ node, up_to: upToVersion, missing }: FieldsOf<'file.holds'>): Outcome {
@@ -485,11 +498,16 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   /** Creates a new file version with the same contents and description. */
-  #copyVersion(version: VersionRow, at: Position): VersionRow {
+  #copyVersion(version: VersionRow, path: string, at: Position): VersionRow {
     const number = this.#nextChangeNumber();
     this.#setDescription(number, this.#descriptionOf(version.number));
     const nodes = this.nodesWith(version).join(' ');
-    return { ...version, number, createdAt: at.date, modifiedAt: unixTimeOf(at), nodes };
+    return { ...version, number, createdAt: at.date, modifiedAt: this.#nextDateOf(path, at), nodes };
+  }
+
+  #nextDateOf(path: string, at: Position): number {
+    const row = this.#fileByPath.get(path);
+    return this.#dates.next(path, row?.versions[0], row !== undefined && !this.#hasExpired(row), at);
   }
 
   /** Returns a version's encoded description, or '' if it has none. */
@@ -502,6 +520,7 @@ export class FileService implements GroupService<typeof FILE_SERVICE> {
   }
 
   #deleteFile(path: string, { versions }: FileVersionsRow): void {
+    if (this.#rules.version >= RULES_V10) this.#dates.onPathDeleted(path, versions);
     this.#fileByPath.delete(path);
     this.#deleteVersions(versions);
   }
@@ -592,10 +611,6 @@ function countChunks(size: number): number {
 /** Returns the `expiresAt` of a row, or null if the command leaves it unchanged. */
 function expiryOf(expire_ms: number | null, { date }: Position): number | null {
   return expire_ms && Math.min(date + expire_ms, Number.MAX_SAFE_INTEGER);
-}
-
-function unixTimeOf({ rulesVersion, wall = 0 }: Position): number {
-  return rulesVersion >= RULES_V9 ? Math.min(wall, Number.MAX_SAFE_INTEGER) : 0;
 }
 
 function rejectAtLimit(limit: string, remedy: string): Outcome {

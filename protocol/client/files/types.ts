@@ -73,7 +73,10 @@ export interface StoredFile extends RecentFile {
 export interface FileState extends StoredFile {
   /** The age of this version in milliseconds, by the nodes' clocks, including time while the cluster was stopped. */
   readonly age_ms: number;
-  /** The time at which this version was created, in milliseconds since 1970, by the nodes' clocks. */
+  /**
+   * The time at which this version was created, in milliseconds since 1970, by the nodes' clocks. It is never earlier
+   * than that of a previous version of the path.
+   */
   readonly modified_at: number;
   /** The time at which the file and all its versions expire, in milliseconds since 1970, or null for never. */
   readonly expires_at: number | null;
@@ -175,7 +178,8 @@ export interface Files {
   ): Promise<number>;
   /**
    * Renames a file, replacing any file at the destination. Resolves with the new version number.
-   * @throws ConcordError NO_SUCH_FILE, or CONFLICT if `ifVersion` does not match
+   * @throws ConcordError NO_SUCH_FILE, CONFLICT if `ifVersion` does not match, or INVALID if the file expires, the
+   * destination is permanent, and `expire_ms` is not set
    */
   move(
     from: string,
@@ -197,7 +201,7 @@ export interface Files {
   versions(path: string, options?: CallOptions): Promise<readonly FileVersion[]>;
   /**
    * Creates a new version with the content of an earlier version. This also restores a removed file.
-   * @throws ConcordError NO_SUCH_FILE if that version is not retained
+   * @throws ConcordError NO_SUCH_FILE if that version is not retained, or NO_COPY if no node has its content
    */
   revert(path: string, version: number, options?: CallOptions): Promise<FileState>;
 }

@@ -187,6 +187,12 @@ const FOUND_ROW = param('row', FIND_RESULT, 'the result of `file.find`');
 const DESCRIPTION = param('description', description, 'the content type and the metadata');
 export const DESCRIBED_FILE = params(FOUND_ROW, DESCRIPTION);
 
+/**
+ * The millisecond within its second that dates the first version of a path, if and only if a permanently deleted version
+ * may have a date in the same second. An HTTP date cannot tell the two apart.
+ */
+export const SHARED_SECOND_MS = 999;
+
 export const FILE_DATES = params(
   param('modified_at', u53, 'the Unix time of the write in ms, or 0 if the node does not know it'),
   param('lifetime_ms', orNull(u53), 'the time from the write until the file expires, or nil for never'),
@@ -288,7 +294,7 @@ export const FILE_SERVICE = {
       malformedMessage: 'invalid argument for file.move: expected [from, to, condition]',
       result: tuple(version),
       description:
-        'Renames a file. Earlier versions stay at the old path. The condition applies to the file at the new path. Result: `[version of the file at the new path]`.',
+        'Renames a file. Earlier versions stay at the old path. The condition applies to the file at the new path. If `expire_ms` is nil, the file expires, and the new path has versions that do not, the command fails with `INVALID`. Result: `[version of the file at the new path]`.',
       text: ({ from, to, condition, expire_ms }) =>
         `mv ${from} ${to}${formatCondition(condition)}${formatExpiry(expire_ms)}`,
     }),
@@ -300,7 +306,7 @@ export const FILE_SERVICE = {
       malformedMessage: 'invalid argument for file.revert: expected [path, version]',
       result: tuple(version),
       description:
-        'Restores an earlier version of a file as a new version, even if the file was removed. Result: `[new version]`.',
+        'Restores an earlier version of a file as a new version, even if the file was removed. If no node has its contents, the command fails with `NO_COPY`. Result: `[new version]`.',
       text: ({ path, version }) => `revert ${path} ${version}`,
     }),
     'file.holds': command(116, {

@@ -76,7 +76,7 @@ describeIf({ jq: canRun('jq', '--version') }, 'the procedure for lost files', fu
     await copyBackFromArchive();
     await waitForLost(NEW_PATH);
     expect((await run(GIVE_UP.replace(' --yes', ''))).err).to.contain('requires confirmation: it deletes 1 lost file');
-    expect((await run(`concord revert ${NEW_PATH} 5`)).err).to.contain('so the file is lost');
+    expect((await run(`concord revert ${NEW_PATH} 5`)).err).to.contain('so the file is unchanged');
     await cluster.kill('n3');
     expect((await run(GIVE_UP)).err).to.contain('nothing was deleted, because n3 may still have');
     await cluster.start('n3');

@@ -3,8 +3,10 @@
  * only if the file did not change earlier in the same second.
  */
 import type { IncomingHttpHeaders } from 'node:http';
-import type { FileState, FileVersion } from '../../../protocol/client/types.js';
+import type { FileState } from '../../../protocol/client/types.js';
 import { ConcordError } from '../../../protocol/errors.js';
+import { SHARED_SECOND_MS } from '../../../protocol/schema/services/files.js';
+import { badRequest } from './problems.js';
 import type { RouteCall } from './route.js';
 
 /** The current format, and the obsolete ones of RFC 850 and `asctime`. `Date.parse` alone accepts almost any text. */
@@ -16,29 +18,40 @@ type DatedVersion = Pick<FileState, 'version' | 'modified_at'>;
 
 const toSeconds = (time_ms: number) => Math.floor(time_ms / 1000);
 
-/** Returns seconds since 1970, or undefined for an invalid date, which a server must ignore. */
+/** Returns seconds since 1970, or undefined for an invalid date. */
 export function parseHttpDate(text: IncomingHttpHeaders[string]): number | undefined {
   if (typeof text !== 'string' || !HTTP_DATE.test(text)) return undefined;
   const time_ms = Date.parse(text.endsWith('GMT') ? text : `${text} GMT`);
   return Number.isNaN(time_ms) ? undefined : toSeconds(time_ms);
 }
 
-/** `history` is newest first. False if it no longer has the version. */
-export function isFirstInItsSecond({ version, modified_at }: DatedVersion, history: readonly FileVersion[]): boolean {
-  const index = history.findIndex((entry) => entry.version === version);
-  const [own, previous] = [history[index], history[index + 1]];
-  if (own === undefined) return false;
-  return previous === undefined || toSeconds(modified_at - (previous.age_ms - own.age_ms)) < toSeconds(modified_at);
+/** False if the history no longer has the version. */
+async function isFirstInItsSecond(file: DatedVersion, { cluster: { files }, name, options }: Call): Promise<boolean> {
+  const history = await files.versions(name, options);
+  const index = history.findIndex(({ version }) => version === file.version);
+  if (index < 0) return false;
+  const { version } = history[index + 1] ?? {};
+  if (version === undefined) return file.modified_at % 1000 !== SHARED_SECOND_MS;
+  // The ages in the history do not follow corrections of the clocks, so they cannot give the date.
+  const previous = await files.stat(name, { ...options, version });
+  return previous !== undefined && toSeconds(previous.modified_at) < toSeconds(file.modified_at);
 }
 
-async function isUnmodifiedSince(date: number, file: DatedVersion, { cluster, name, options }: Call): Promise<boolean> {
+async function isUnmodifiedSince(date: number, file: DatedVersion, call: Call): Promise<boolean> {
   const modified = toSeconds(file.modified_at);
-  return modified === date ? isFirstInItsSecond(file, await cluster.files.versions(name, options)) : modified < date;
+  return modified === date ? isFirstInItsSecond(file, call) : modified < date;
 }
 
-/** Returns the date of `If-Unmodified-Since`, unless `If-Match` takes precedence. */
+/**
+ * Returns the date of `If-Unmodified-Since`, unless `If-Match` takes precedence. RFC 9110 ignores an invalid date, which
+ * would make a write unconditional. @throws HttpError 400
+ */
 export function getUnmodifiedSince(headers: IncomingHttpHeaders): number | undefined {
-  return headers['if-match'] === undefined ? parseHttpDate(headers['if-unmodified-since']) : undefined;
+  const text = headers['if-unmodified-since'];
+  if (text === undefined || headers['if-match'] !== undefined) return undefined;
+  const date = parseHttpDate(text);
+  if (date !== undefined) return date;
+  throw badRequest('If-Unmodified-Since must be an HTTP date, such as "Sun, 06 Nov 1994 08:49:37 GMT"');
 }
 
 /** @throws ConcordError CONFLICT */

@@ -74,7 +74,7 @@ export class CheckedCluster {
 
   /** Changes files on a settled cluster, which must raise no alarm. @throws InvariantViolation */
   async checkOrdinaryChanges(count: number): Promise<void> {
-    // A revert to a version without a copy is not ordinary: it makes the file a lost one.
+    // A revert to a version without a copy is not ordinary: it fails, or makes the file a lost one.
     if (this.#findLostVersions().length > 0) return;
     await this.expectNoAlarm(() =>
       this.withClient(async (client) => {

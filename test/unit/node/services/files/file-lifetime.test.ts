@@ -1,7 +1,7 @@
 /** Tests the expiry, the purges and the limits of files. */
 import { expect } from 'chai';
 import { encodeTimestampEntry } from '../../../../../node/engine/log-entries.js';
-import { RULES_V9 } from '../../../../../node/engine/rules.js';
+import { RULES_V9, RULES_V10 } from '../../../../../node/engine/rules.js';
 import { FILE_LIMITS, type FileLimits } from '../../../../../node/services/files/file-service.js';
 import { encodeDescription } from '../../../../../node/services/files/rows.js';
 import { OPERATIONS, type ResultOf } from '../../../../../protocol/schema/operations.js';
@@ -182,5 +182,105 @@ describe('the lifetime of files', () => {
     expect([put('x'), put('x'), put('y')]).to.deep.equal([[1], [2], [3]]);
     expect([put('z'), put('x', 'a/bc'), c.move('y', 'z'), c.revert('y', 3)]).to.deep.equal(Array(4).fill('FILE_LIMIT'));
     expect([put('x'), c.purge('y'), put('z')]).to.deep.equal([[4], [5], [6]]);
+  });
+});
+
+describe('a move of a file that expires', () => {
+  const expiresOf = (c: FileGroup) =>
+    (c.map.group.replica.query('file.stat', ['to', 0]) as ResultOf<'file.stat'>)?.[2][1];
+  function prepare(rules: number, expire_ms?: number): FileGroup {
+    const c = new FileGroup({}, rules);
+    c.put('to', 'old', { expire_ms });
+    c.put('from', 'new', { expire_ms: 50 });
+    return c;
+  }
+
+  it('is refused if the destination has permanent versions, even of a removed file', () => {
+    const c = prepare(RULES_V10);
+    expect([c.move('from', 'to'), c.list(), expiresOf(c)]).to.deep.equal(['INVALID', ['from', 'to'], null]);
+    c.remove('to');
+    expect(c.move('from', 'to')).to.equal('INVALID');
+  });
+
+  for (const [condition, rules, old_ms, named_ms, lifetime_ms] of [
+    ['the caller asks for no expiry', RULES_V10, undefined, 0, null],
+    ['the caller names a lifetime', RULES_V10, undefined, 7, 7],
+    ['the destination expires too', RULES_V10, 9, undefined, 50],
+    ['the log entry has the rules of 0.9.0', RULES_V9, undefined, undefined, 50],
+  ] as const)
+    it(`succeeds if ${condition}`, () => {
+      const c = prepare(rules, old_ms);
+      expect([c.move('from', 'to', undefined, named_ms), expiresOf(c)]).to.deep.equal([[4], lifetime_ms]);
+    });
+});
+
+describe('a revert to a version whose contents no node has', () => {
+  it('is refused, except under the rules of 0.9.0', () => {
+    const outcomes = [RULES_V9, RULES_V10].map((rules) => {
+      const c = new FileGroup({}, rules);
+      c.put('x', 'lost');
+      c.put('x', 'intact');
+      for (const node of ['n1', 'n2', 'n3']) c.reportHeldVersions(node, 2, 1);
+      return c.revert('x', 1);
+    });
+    expect(outcomes).to.deep.equal([[3], 'NO_COPY']);
+  });
+});
+
+describe('the modification time of a path', () => {
+  const START = 1e12 + 200;
+  const dateOf = (c: FileGroup, path = 'x') =>
+    (c.map.group.replica.query('file.stat', [path, 0]) as ResultOf<'file.stat'>)?.[2][0] ?? 0;
+  function prepare(rules = RULES_V10): FileGroup {
+    const c = new FileGroup({}, rules);
+    c.map.applyEntry(encodeTimestampEntry(START, false));
+    c.put('x', 'one', { expire_ms: 5000 });
+    return c;
+  }
+  const setBack = (c: FileGroup) => c.map.applyEntry(encodeTimestampEntry(START - 30_000, true));
+
+  const writes: Record<string, (c: FileGroup) => unknown> = {
+    'a put': (c) => c.put('x', 'two'),
+    'an append': (c) => c.put('x', 'one, two', { ifVersion: 1 }),
+    'a revert': (c) => c.revert('x', 1),
+    'a move': (c) => [c.put('y', 'two'), c.move('y', 'x')],
+    'a put after a removal': (c) => [c.remove('x'), c.put('x', 'two')],
+    'a put after a move to another path': (c) => [c.move('x', 'y'), c.put('x', 'two')],
+    'a put after a purge': (c) => [c.purge('x'), c.put('x', 'two')],
+    'a move after a purge': (c) => [c.purge('x'), c.put('y', 'two'), c.move('y', 'x')],
+    'a put after the expiry': (c) => [c.map.group.wait(6000), c.put('x', 'two')],
+  };
+  for (const [name, write] of Object.entries(writes))
+    it(`does not decrease with ${name} if the clocks were set back`, () => {
+      const c = prepare();
+      setBack(c);
+      write(c);
+      expect(dateOf(c)).to.be.within(START, START + 1000);
+    });
+
+  it('follows the clocks under the rules of 0.9.0', () => {
+    const c = prepare(RULES_V9);
+    setBack(c);
+    c.put('x', 'two');
+    expect(dateOf(c)).to.equal(START - 30_000);
+  });
+
+  it('marks a second that a purged version shares, and does not run ahead however often that happens', () => {
+    const c = prepare();
+    for (let i = 0; i < 50; i++) {
+      c.map.group.wait(4);
+      c.put('x', 'two');
+      c.purge('x');
+      c.put('x', 'three');
+    }
+    c.put('other', 'one');
+    expect([dateOf(c), dateOf(c, 'other')]).to.deep.equal([1e12 + 999, START + 200]);
+  });
+
+  it('does not mark the second of a new path by chance', () => {
+    const c = prepare();
+    c.map.group.wait(799);
+    c.put('other', 'one');
+    expect(dateOf(c, 'other')).to.equal(1e12 + 998);
   });
 });

@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { Readable } from 'node:stream';
 import { expect } from 'chai';
-import { isFirstInItsSecond, parseHttpDate } from '../../../../../tui/tools/gateway/file-dates.js';
+import { getUnmodifiedSince, hasCurrentDate, parseHttpDate } from '../../../../../tui/tools/gateway/file-dates.js';
 import { respondWithFile } from '../../../../../tui/tools/gateway/file-download.js';
 import { GATEWAY_LIMITS } from '../../../../../tui/tools/gateway/limits.js';
 import { TransferLimits } from '../../../../../tui/tools/gateway/transfer-limits.js';
@@ -69,13 +69,21 @@ describe('the dates of conditional requests', () => {
       expect(parseHttpDate(text), text).to.equal(undefined);
   });
 
-  it('identifies a version by its date only if the previous one is from an earlier second', () => {
-    const isFirst = (...ages_ms: number[]) =>
-      isFirstInItsSecond(
-        { version: 9, modified_at: 5300 },
-        ages_ms.map((age_ms, i) => ({ version: 9 - i, size: 0, sha256: '', age_ms })),
-      );
-    expect([isFirst(50), isFirst(50, 351), isFirst(50, 350), isFirst()]).to.deep.equal([true, true, false, false]);
+  it('identifies a version by its date only if no earlier one can be from the same second', async () => {
+    const matches = (...dates: number[]) => {
+      const versions = dates.map((modified_at, i) => ({ version: 9 - i, modified_at, age_ms: 60_000 * i }));
+      const stat = async (_: string, { version }: { version: number }) => versions[9 - version];
+      const request = { headers: { 'if-modified-since': new Date(5000).toUTCString() } };
+      const call = { cluster: { files: { versions: async () => versions, stat } }, request };
+      return hasCurrentDate({ version: 9, modified_at: dates[0] ?? 5300 }, call as never);
+    };
+    const histories = [[5300], [5300, 4999], [5999, 4999], [5300, 5000], [5999], []];
+    const results = await Promise.all(histories.map((dates) => matches(...dates)));
+    expect(results).to.deep.equal([true, true, true, false, false, false]);
+  });
+
+  it('rejects an invalid If-Unmodified-Since instead of writing without a condition', () => {
+    expect(() => getUnmodifiedSince({ 'if-unmodified-since': '2026-01-01T00:00:00Z' })).to.throw('an HTTP date');
   });
 });
 
