@@ -9,7 +9,7 @@ import { FIND_RESULT } from '../../schema/services/files.js';
 import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
 import type { ClusterConnection } from '../session/connection.js';
 import { abortableSleep, type ChunkClient, type ChunkOptions } from './chunk-client.js';
-import { BufferPieces, CHUNK_BYTES, prepend, readFirstChunk } from './chunks.js';
+import { BufferPieces, CHUNK_BYTES, checkFileSize, prepend, readFirstChunk } from './chunks.js';
 import { fetchChunk, fetchChunkHashes, fetchChunks } from './download.js';
 import { type CatalogFileRow, type FileCatalog, type FileWrite, REPLICATE_ATTEMPTS_MAX } from './file-catalog.js';
 import { ResumableSha256 } from './resumable-sha256.js';
@@ -158,8 +158,10 @@ export class FileAppender {
     slot?: ChunkSlot,
   ): Promise<StoredFile | ConflictedAppend> {
     const { path, callOptions, options } = write;
-    const row = await this.#catalog.find(path, 0, options);
-    const [version = 0] = row ?? [];
+    const { requests } = this.#chunkClient();
+    const row = await requests.run(callOptions, options, (options) => this.#catalog.find(path, 0, options));
+    const { version = 0, size = 0 } = row === undefined ? {} : FIND_RESULT.toFields(row);
+    checkFileSize(size + write.expectedBytes);
     const { hashes, tail, tailBytes, hasher } = await this.#readAppendBase(row, callOptions);
     // The upload starts with the file's existing tail, which does not count as progress.
     const onSent = (bytes: number) => onProgress(Math.max(0, bytes - tailBytes));

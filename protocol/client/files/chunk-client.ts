@@ -18,6 +18,7 @@ import { ChunkPresence } from './chunk-presence.js';
 import { SMALL_BYTES_MAX } from './chunks.js';
 import { type ChunkOptions, DataChannel, type DataRequest, IDEMPOTENT_QUERY } from './data-channel.js';
 import { ReadAheadBudget } from './read-ahead.js';
+import { RequestTurns } from './request-turns.js';
 import { SourceBudget } from './source-budget.js';
 import { TransferWaits } from './transfer-waits.js';
 
@@ -54,6 +55,10 @@ type Copies = 'quorum' | 'all';
 export class ChunkClient {
   readonly sources: SourceBudget;
   readonly readAhead: ReadAheadBudget;
+  /** For the lookups and commits of transfers. */
+  readonly requests: RequestTurns;
+  /** Separate, because a request for all copies can wait for a node that no other request needs. */
+  readonly #replications: Readonly<Record<Copies, RequestTurns>>;
   readonly #random: Random;
   readonly #timers: TimerHeap;
   /** The client's main links, which have the evidence of a lost quorum. */
@@ -82,11 +87,16 @@ export class ChunkClient {
     this.#presence = new ChunkPresence(this.#light);
     this.#waits = new TransferWaits(timers, (timeout_ms) => this.#createStallError(timeout_ms));
     this.readAhead = new ReadAheadBudget(timers);
+    const createTurns = () => new RequestTurns(timers, this.#waits);
+    this.requests = createTurns();
+    this.#replications = { quorum: createTurns(), all: createTurns() };
     this.sources = new SourceBudget({
       timers,
       wait: ({ timeout_ms, signal }, enqueue) => {
-        const extraTime_ms = (started_ms: number) =>
-          this.#light.extraTimeAfter(Math.max(started_ms, this.#lastProgress_ms), timeout_ms, true);
+        const extraTime_ms = (started_ms: number) => {
+          const progress_ms = Math.max(started_ms, this.#lastProgress_ms, this.requests.lastResponse_ms);
+          return this.#light.extraTimeAfter(progress_ms, timeout_ms, true);
+        };
         return this.#waits.wait({ timeout_ms, signal, extraTime_ms }, enqueue);
       },
     });
@@ -206,8 +216,10 @@ export class ChunkClient {
   async replicate(root: Buffer, size: number, wanted: Copies, options: ChunkOptions): Promise<FileCopies> {
     const buildMessage: QuerySpec['buildMessage'] = (correlation, deadline_ms) =>
       ({ kind: 'chunks_spread', correlation, deadline_ms, root, size, wanted }) as const;
-    const request = { kind: this.#createStoreKind(options), isPatient: true, buildMessage };
-    const { value } = await this.withRetry(options, () => this.#channelFor(0, options.node).ask(request, options));
+    const { value } = await this.#replications[wanted].run(options, options, (options) => {
+      const request = { kind: this.#createStoreKind(options), isPatient: true, buildMessage };
+      return this.withRetry(options, () => this.#channelFor(0, options.node).ask(request, options));
+    });
     return value as FileCopies;
   }
 

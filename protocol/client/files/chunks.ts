@@ -14,6 +14,7 @@ export const CHUNK_BYTES = FILE_SERVICE.limits.chunk_bytes_max.value;
 /** File data of up to this size never waits behind larger chunks. */
 export const SMALL_BYTES_MAX = FILE_SERVICE.limits.small_file_bytes_max.value;
 
+export const FILE_BYTES_MAX = FILE_SERVICE.limits.file_bytes_max.value;
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
 export function hashChunk(bytes: Buffer): Buffer {
@@ -54,9 +55,12 @@ export class BufferPieces implements AsyncIterable<Buffer> {
   }
 }
 
-/** Opens a buffer, stream or local file for upload. @throws ConcordError INVALID, LOCAL_FILE */
+/** Opens a buffer, stream or local file for upload. @throws ConcordError INVALID, LOCAL_FILE, TOO_BIG */
 export async function openSource(source: FileSource): Promise<UploadSource> {
-  if (types.isUint8Array(source)) return { pieces: new BufferPieces(source), totalBytes: source.length, close() {} };
+  if (types.isUint8Array(source)) {
+    checkFileSize(source.length);
+    return { pieces: new BufferPieces(source), totalBytes: source.length, close() {} };
+  }
   if (typeof source === 'object' && source !== null) {
     if (Symbol.asyncIterator in source) return openStream(source);
     if (typeof source.file === 'string') return openLocalFile(source.file);
@@ -146,13 +150,25 @@ export async function readFirstChunk(
   return { first, remaining: chunks };
 }
 
+/** @throws ConcordError TOO_BIG */
+export function checkFileSize(bytes: number): void {
+  if (bytes <= FILE_BYTES_MAX) return;
+  const problem = `the maximum file size is ${FILE_BYTES_MAX / 2 ** 30} GiB, and this file would have at least ${bytes} bytes`;
+  throw new ConcordError('TOO_BIG', `${problem}, so nothing was stored; split it into several files`);
+}
+
 export function cancelledUploadError(): ConcordError {
   return cancelledError('the upload was cancelled before the file was stored');
 }
 
 export function toBuffer(piece: unknown): Buffer {
   if (Buffer.isBuffer(piece)) return piece;
-  if (typeof piece === 'string') return Buffer.from(piece);
+  if (typeof piece === 'string') {
+    if (!/\p{Surrogate}/u.test(piece)) return Buffer.from(piece);
+    throwInvalid('a string from the source stream has half of a surrogate pair, which UTF-8 cannot store: yield bytes');
+  }
+  // The web stream of a `FileHandle` yields these in Node.js 20.
+  if (types.isArrayBuffer(piece)) return Buffer.from(piece);
   if (types.isUint8Array(piece)) return Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength);
   return throwInvalid(`the source stream of a file must yield bytes or strings, got ${describeValue(piece)}`);
 }

@@ -28,6 +28,8 @@ export interface FileWrite {
   readonly callOptions: ResolvedOptions & ChunkOptions;
   /** The size of the source in bytes, or null if it is unknown. */
   readonly totalBytes: number | null;
+  /** The size that the source has or announces in bytes, or 0 if it is unknown. */
+  readonly expectedBytes: number;
   /** The content type and metadata, or undefined if the caller set neither. */
   readonly description?: FileTypeAndMetadata | undefined;
   /** The time until the file expires, 0 for never, or null if the caller did not set it. */
@@ -70,6 +72,11 @@ export class FileCatalog {
     return found === null ? undefined : STAT_RESULT.toFields(found);
   }
 
+  /** Like `stat`, for a transfer, which waits for its turn among any number of others. */
+  statInTurn(path: string, version: number, options: CallOptions, resolved: ChunkOptions) {
+    return this.#chunkClient().requests.run(resolved, options, (options) => this.stat(path, version, options));
+  }
+
   /** Replicates the chunks to enough nodes, and then creates the file version. @throws ConcordError CONFLICT */
   async commit(write: FileWrite, staged: UploadedFile, ifVersion: number | undefined): Promise<StoredFile> {
     const { copies, callOptions } = write;
@@ -94,7 +101,7 @@ export class FileCatalog {
 
   /** Creates a file version from replicated chunks. @throws ConcordError CONFLICT, or RESTAGE to replicate again */
   async put(
-    { path, options, description, expire_ms }: FileWrite,
+    { path, options, callOptions, description, expire_ms }: FileWrite,
     { root, size, sha256, hashState }: Omit<UploadedFile, 'hashes'>,
     [nodes, staged_at]: FileCopies,
     ifVersion: number | undefined,
@@ -103,9 +110,11 @@ export class FileCatalog {
     const contents = { root, size, sha256, hash_state: hashState };
     const file = PUT_PARAMS.toTuple({ path, ...contents, staged_at, nodes: [...nodes], condition, expire_ms });
     const decode = ({ value }: CallResponse) => decodeFileVersion(value);
-    const version = await (description === undefined
-      ? this.#connection.runAtCoordination('file.put', file, options, decode)
-      : this.#connection.runAtCoordination('file.describe', [file, description], options, decode));
+    const version = await this.#chunkClient().requests.run(callOptions, options, (options) =>
+      description === undefined
+        ? this.#connection.runAtCoordination('file.put', file, options, decode)
+        : this.#connection.runAtCoordination('file.describe', [file, description], options, decode),
+    );
     const hash = (sha256 ?? root).toString('hex');
     return { path, version, size, sha256: hash, on: [...nodes].sort(), missing: this.membersExcept(nodes) };
   }

@@ -33,7 +33,7 @@ import { type OptionNames, withSurplus } from '../session/option-names.js';
 import type { CallOptions } from '../session/types.js';
 import { FileAppender } from './appender.js';
 import { ChunkClient } from './chunk-client.js';
-import { CHUNK_BYTES, openSource, yieldOnce } from './chunks.js';
+import { CHUNK_BYTES, checkFileSize, openSource, yieldOnce } from './chunks.js';
 import { ChunkStream, checkRange, type FetchedChunk, fetchChunkHashes, fetchChunks, trimChunks } from './download.js';
 import {
   type DescribedFileRow,
@@ -45,7 +45,8 @@ import {
 import { FILE_OPTIONS } from './options.js';
 import { SmallFiles } from './small-files.js';
 import type { PeekResult } from './source-budget.js';
-import { isHttpRequest } from './stream-source.js';
+import { StartPacer } from './start-pacer.js';
+import { isHttpRequest, type UploadSource } from './stream-source.js';
 import type {
   AppendOptions,
   FileInfo,
@@ -58,7 +59,7 @@ import type {
   StoredFile,
   TransferOptions,
 } from './types.js';
-import { createFileHasher, FileUpload, fileTooBigError } from './upload.js';
+import { createFileHasher, FileUpload } from './upload.js';
 
 const { operations, limits } = FILE_SERVICE;
 
@@ -73,9 +74,11 @@ export class RemoteFiles implements Files, ClientService {
   readonly #catalog: FileCatalog;
   readonly #appender: FileAppender;
   readonly #smallFiles: SmallFiles;
+  readonly #pacer: StartPacer;
 
   constructor(connection: ClusterConnection) {
     this.#connection = connection;
+    this.#pacer = new StartPacer(connection.timers);
     this.#catalog = new FileCatalog(connection, () => this.#chunkClient);
     this.#smallFiles = new SmallFiles(connection, () => this.#chunkClient, this.#catalog);
     this.#appender = new FileAppender(connection, () => this.#chunkClient, this.#catalog, this.#smallFiles);
@@ -84,14 +87,14 @@ export class RemoteFiles implements Files, ClientService {
 
   async put(path: string, source: FileSource, rawOptions?: PutOptions, ...surplus: unknown[]): Promise<StoredFile> {
     const readOptions = readNow(() => copyWriteOptions(FILE_OPTIONS.put, withSurplus(rawOptions, surplus)));
-    const { pieces: sourcePieces, totalBytes, close } = await openSource(source);
+    const opened = await openSource(source);
+    const { pieces: sourcePieces, totalBytes, close } = opened;
     let peeked: Promise<PeekResult> | undefined;
     // Close the source even if the arguments are invalid, because an open connection would keep the process alive.
     try {
       const options = readOptions();
-      const write = this.#prepareWrite(path, options, totalBytes);
+      const write = await this.#beginWrite(path, options, opened);
       const { ifVersion, onProgress } = options;
-      if (totalBytes !== null && totalBytes > limits.file_bytes_max.value) throw fileTooBigError(`${totalBytes} bytes`);
       const nodes = this.#chunkClient;
       const checked = this.#checkPreconditions(write, options);
       if (!this.#smallFiles.isSupported || mustStayUnread(source, ifVersion)) await checked;
@@ -118,8 +121,12 @@ export class RemoteFiles implements Files, ClientService {
   /** Checks that the cluster supports files and that `ifVersion` matches. Returns the write to commit. */
   async #checkPreconditions(write: FileWrite, options: PutOptions): Promise<FileWrite> {
     const { ifVersion } = options;
-    if (this.#catalog.isKnownSupported && ifVersion === undefined) return write;
-    const { row, description: previous } = (await this.#catalog.stat(write.path, 0, options)) ?? {};
+    const isSettled = () => this.#catalog.isKnownSupported && ifVersion === undefined;
+    if (isSettled()) return write;
+    const found = await this.#chunkClient.requests.run(write.callOptions, options, async (options) =>
+      isSettled() ? undefined : await this.#catalog.stat(write.path, 0, options),
+    );
+    const { row, description: previous } = found ?? {};
     if (ifVersion === undefined) return write;
     const [version = 0] = row ?? [];
     if (version !== ifVersion) throw conflictError(write.path, version, ifVersion);
@@ -134,12 +141,13 @@ export class RemoteFiles implements Files, ClientService {
     ...surplus: unknown[]
   ): Promise<StoredFile> {
     const readOptions = readNow(() => copyWriteOptions(FILE_OPTIONS.append, withSurplus(rawOptions, surplus)));
-    const { pieces, totalBytes, close } = await openSource(source);
+    const opened = await openSource(source);
+    const { pieces, close } = opened;
     try {
       const options = readOptions();
-      const write = this.#prepareWrite(path, options, totalBytes);
+      const write = await this.#beginWrite(path, options, opened);
       // A JavaScript caller can pass `contentType` or `metadata` despite the type. Preserve the omitted one.
-      const found = write.description && (await this.#catalog.stat(path, 0, options));
+      const found = write.description && (await this.#catalog.statInTurn(path, 0, options, write.callOptions));
       const previous = found?.description;
       return await this.#appender.append({ ...write, description: mergeDescription(options, previous) }, pieces);
     } finally {
@@ -154,6 +162,8 @@ export class RemoteFiles implements Files, ClientService {
     const { onProgress } = options;
     const [start, end] = checkRange(options.start ?? 0, options.end ?? Number.POSITIVE_INFINITY);
     return new ChunkStream(async (signal) => {
+      const turn = this.#pacer.wait();
+      if (turn !== undefined) await turn;
       const found = await this.#smallFiles.find(path, version, { ...options, signal }, { ...resolved, signal });
       if (found === undefined) throw noSuchFileError(path, version);
       const { row, contents } = found;
@@ -295,7 +305,9 @@ export class RemoteFiles implements Files, ClientService {
     return this.#connection.checkCall(options);
   }
 
-  #prepareWrite(path: string, options: PutOptions, totalBytes: number | null): FileWrite {
+  /** Checks the arguments and the size of the source, without reading it. */
+  async #beginWrite(path: string, options: PutOptions, source: UploadSource): Promise<FileWrite> {
+    await this.#pacer.wait();
     const { copies = 'quorum' } = options;
     if (!FILE_DURABILITY_LEVELS.includes(copies))
       throwInvalid(`\`copies\` must be "quorum" or "all", got ${describeValue(copies)}`);
@@ -303,7 +315,10 @@ export class RemoteFiles implements Files, ClientService {
     const description = mergeDescription(options);
     const expire_ms = this.#checkExpiry(options.expire_ms);
     const callOptions = this.#checkPathAndOptions(path, options);
-    return { path, copies, options, callOptions, totalBytes, description, expire_ms };
+    const { totalBytes, findAnnouncedBytes } = source;
+    const expectedBytes = totalBytes ?? (await findAnnouncedBytes?.()) ?? 0;
+    checkFileSize(expectedBytes);
+    return { path, copies, options, callOptions, totalBytes, expectedBytes, description, expire_ms };
   }
 
   #checkExpiry(expire_ms: number | null | undefined): number | null {

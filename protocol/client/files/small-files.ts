@@ -25,6 +25,8 @@ const { operations } = FILE_SERVICE;
  * first call need not wait for a handshake, and keepalives wait for little data.
  */
 const MAIN_LINK_BYTES_MAX = 32 << 10;
+/** Also limits the number of requests, however little data they have. */
+const MAIN_LINK_REQUEST_BYTES_MIN = 128;
 const MAIN_LINK_READ_BYTES_MAX = MAIN_LINK_BYTES_MAX / 2;
 /** The size that a read has in the client's transfer window until its response arrives. */
 const READ_BYTES_ESTIMATE = 4096;
@@ -66,7 +68,7 @@ export class SmallFiles {
     const response = await this.#read(path, version, resolved)?.catch((error: unknown) => {
       if (!(error instanceof ConcordError) || timers.now() >= deadline_ms) throw error;
     });
-    if (response === undefined) return this.#catalog.stat(path, version, remainingOptions());
+    if (response === undefined) return this.#catalog.statInTurn(path, version, remainingOptions(), resolved);
     resolved.onReceipt?.(response);
     return decodeFoundFile(response);
   }
@@ -81,7 +83,7 @@ export class SmallFiles {
     options: CallOptions,
     resolved: ResolvedOptions,
   ): Promise<FoundFile | undefined> {
-    const lookup = this.#catalog.stat(path, version, options);
+    const lookup = this.#catalog.statInTurn(path, version, options, resolved);
     const unfenced = this.#read(path, version, resolved)
       ?.then(decodeFoundFile)
       .catch(() => undefined);
@@ -205,7 +207,8 @@ export class SmallFiles {
   }
 
   async #send(request: DataRequest, options: ResolvedOptions): Promise<CallResponse> {
-    const { bytes, kind = STAGE_KIND, buildMessage } = request;
+    const { kind = STAGE_KIND, buildMessage } = request;
+    const bytes = Math.max(request.bytes, MAIN_LINK_REQUEST_BYTES_MIN);
     if (this.#hasFileLink(options.node) || !this.#fitsMainLinks(bytes))
       return await this.#chunkClient()
         .send(request, options)
@@ -235,7 +238,7 @@ export class SmallFiles {
   }
 
   #fitsMainLinks(bytes: number): boolean {
-    return this.#mainLinkBytes + bytes <= MAIN_LINK_BYTES_MAX;
+    return this.#mainLinkBytes + Math.max(bytes, MAIN_LINK_REQUEST_BYTES_MIN) <= MAIN_LINK_BYTES_MAX;
   }
 }
 

@@ -3,13 +3,18 @@
  * empty one, so without these checks an upload would replace a file with no content or with a part of it.
  */
 import { ReadStream } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import { Readable } from 'node:stream';
+import { types } from 'node:util';
 import { throwInvalid } from '../session/arguments.js';
+import { findHttp2Stream, interceptPush, type LossWatch, watchNodeStream, watchWebStream } from './source-loss.js';
 
 export interface UploadSource {
   readonly pieces: AsyncIterable<unknown>;
   /** The size of the source in bytes, or null if it is unknown. */
   readonly totalBytes: number | null;
+  /** Returns the size that a stream announces, or 0. The stream can still deliver another size. */
+  findAnnouncedBytes?(): Promise<number>;
   /** Closes the source, whether or not it was read to the end. */
   close(): void;
 }
@@ -34,6 +39,7 @@ const openStreams = new WeakSet<Stream>();
 const usedStreams = new WeakSet<Stream>();
 
 const CONSUMED = 'was already consumed, for example by a body parser or an earlier upload';
+const DRAINED = 'is flowing without a reader and has lost its beginning, as after the exit of a child process';
 const SHARED = 'is in use by another reader or upload';
 
 function rejectStream(problem: string): never {
@@ -62,13 +68,14 @@ export function suppressErrorEvent(stream: Readable): void {
  * ones before the upload can copy them. Returns a function that ends the copying.
  */
 function copyPushedPieces(stream: Readable): () => void {
-  const { push } = stream;
-  const descriptor = Object.getOwnPropertyDescriptor(stream, 'push');
-  const value: Readable['push'] = (piece, encoding) =>
-    push.call(stream, piece instanceof Uint8Array ? toOwnPiece(piece) : piece, encoding);
-  Reflect.defineProperty(stream, 'push', { value, configurable: true, writable: true });
-  return () =>
-    void (descriptor ? Reflect.defineProperty(stream, 'push', descriptor) : Reflect.deleteProperty(stream, 'push'));
+  return interceptPush(stream, (piece) => (piece instanceof Uint8Array ? toOwnPiece(piece) : piece));
+}
+
+function rejectIfIncomplete(loss: LossWatch, hasEnded: boolean): void {
+  const problem = loss.findProblem(hasEnded);
+  if (problem === undefined) return;
+  loss.stop();
+  rejectStream(problem);
 }
 
 function openNodeStream(stream: Readable): UploadSource {
@@ -78,15 +85,20 @@ function openNodeStream(stream: Readable): UploadSource {
   // A stream that has failed reports its own error, which names the cause.
   if (stream.readableAborted && !stream.errored) rejectStream('was destroyed before its end');
   // An application that passes on the rest of a stream has stopped reading it.
-  if (wasRead && stream.readableFlowing === true && stream.listenerCount('data') > 0) rejectStream(SHARED);
+  if (wasRead && stream.readableFlowing === true) rejectStream(stream.listenerCount('data') > 0 ? SHARED : DRAINED);
+  const loss = watchNodeStream(stream);
+  rejectIfIncomplete(loss, false);
 
   suppressErrorEvent(stream);
   openStreams.add(stream);
-  // A `readable` listener stops the flow, which would drain the stream while the upload waits for the cluster. Any
-  // other stream gets no listener yet, because a server can send `100 Continue` at the first one.
+  // A `readable` listener stops the flow, which would drain the stream while the upload waits. Node.js starts that flow
+  // itself, as when a child process exits. Until then a stream gets no listener, because it would fill its buffer, and
+  // a server can send `100 Continue` at the first one. HTTP/2 closes a request that is unread at its response.
   const onReadable = () => {};
   const isHeld = () => stream.listeners('readable').includes(onReadable);
-  if (stream.readableFlowing === true) stream.on('readable', onReadable);
+  const hold = () => void (isHeld() || stream.on('readable', onReadable));
+  if (stream.readableFlowing === true || findHttp2Stream(stream) !== undefined) hold();
+  else stream.once('resume', hold);
 
   const isRequest = isHttpRequest(stream);
   // These streams of Node.js allocate each piece.
@@ -94,13 +106,14 @@ function openNodeStream(stream: Readable): UploadSource {
   let emitted = 0;
   const iterate = () => {
     if (!wasRead && stream.readableDidRead) rejectStream(SHARED);
-    if (!isHeld()) stream.on('readable', onReadable);
+    hold();
     // Every read emits `data`, including a read by another reader. That listener stays, so that a closed request
     // resumes as soon as it has no `readable` listener.
     stream.on('data', () => emitted++);
     return isRequest ? stream.iterator({ destroyOnReturn: false }) : stream[Symbol.asyncIterator]();
   };
   const pieces = checkAtEnd(iterate, (received) => {
+    rejectIfIncomplete(loss, true);
     if (emitted > received) rejectStream(SHARED);
     if (wasRead && received === 0) rejectStream(CONSUMED);
   });
@@ -108,17 +121,30 @@ function openNodeStream(stream: Readable): UploadSource {
     openStreams.delete(stream);
     usedStreams.add(stream);
     stopCopying?.();
+    loss.stop();
+    stream.off('resume', hold);
     // Even without a listener, `off()` makes the stream flow a tick later, which would drain it during a retry.
     if (isHeld()) stream.off('readable', onReadable);
     // Drain a request instead of destroying it, as its socket also carries the response.
     if (isRequest) stream.resume();
     else stream.destroy();
   };
-  return { pieces, totalBytes: null, close };
+  return { pieces, totalBytes: null, close, ...(!wasRead && { findAnnouncedBytes: () => findAnnouncedBytes(stream) }) };
+}
+
+async function findAnnouncedBytes(stream: Readable): Promise<number> {
+  if (stream instanceof ReadStream) {
+    const { path, start = 0, end = Number.POSITIVE_INFINITY } = stream as ReadStream & { start?: number; end?: number };
+    // The stream itself reports a file that cannot be read.
+    const stats = path ? await stat(path).catch(() => undefined) : undefined;
+    return stats?.isFile() ? Math.min(stats.size, end + 1) - start : 0;
+  }
+  return ('httpVersion' in stream && Number(Reflect.get(stream, 'headers')?.['content-length'])) || 0;
 }
 
 export function isHttpRequest(stream: Readable): boolean {
-  return 'httpVersion' in stream && 'method' in stream && typeof stream.method === 'string';
+  if ('httpVersion' in stream) return 'method' in stream && typeof stream.method === 'string';
+  return 'respond' in stream && findHttp2Stream(stream) !== undefined;
 }
 
 /** Uses a reader, because a web stream's iterator cannot be stopped while it is waiting for data. */
@@ -127,15 +153,23 @@ function openWebStream(stream: ReadableStream<unknown>): UploadSource {
   // Node.js accepts a web stream here, although its types do not.
   const wasRead = Readable.isDisturbed(stream as unknown as Readable);
   const reader = stream.getReader();
-  const next = () => reader.read() as Promise<IteratorResult<unknown>>;
+  const loss = watchWebStream(stream);
+  let mayCancel = true;
+  const next = async () => {
+    const result = await reader.read();
+    // Node.js 20 aborts the process if a `FileHandle` is closed after its stream, which yields these, was cancelled.
+    if (types.isArrayBuffer(result.value)) mayCancel = false;
+    return result as IteratorResult<unknown>;
+  };
   const pieces = checkAtEnd(
     () => ({ next }),
     (received) => {
+      rejectIfIncomplete(loss, true);
       if (wasRead && received === 0) rejectStream(CONSUMED);
     },
   );
   // `cancel()` rejects if the stream has already failed.
-  return { pieces, totalBytes: null, close: () => void reader.cancel().catch(() => {}) };
+  return { pieces, totalBytes: null, close: () => void (mayCancel && reader.cancel().catch(() => {})) };
 }
 
 /** Opens a generator or other iterator, or a stream of a library such as `readable-stream`. */

@@ -11,6 +11,8 @@ class SizeClass implements Flow {
   paidAt = 0;
   /** The owner whose turn it is comes first. */
   readonly waitersByOwner = new Map<object, Set<Waiter>>();
+  /** Is always at the first owner. A new iterator would have to skip all deleted entries. */
+  readonly cursor = this.waitersByOwner.entries();
 }
 
 /** Sizes in one class differ by less than a factor of two. */
@@ -47,7 +49,7 @@ export class TurnQueue {
     const sizeClass = this.#fairShare.next(this.#classes.values(), ({ waitersByOwner }) => waitersByOwner.size > 0);
     if (sizeClass === undefined) return false;
     const { waitersByOwner } = sizeClass;
-    const [owner, waiters] = waitersByOwner.entries().next().value as [object, Set<Waiter>];
+    const [owner, waiters] = sizeClass.cursor.next().value as [object, Set<Waiter>];
     const waiter = waiters.values().next().value as Waiter;
     waiters.delete(waiter);
     this.#length--;

@@ -1,7 +1,6 @@
 /** Uploads a file's chunks. Each stays in memory until enough nodes have it, so the upload survives a node failure. */
 import { createHash } from 'node:crypto';
 import { ConcordError, type ErrorCode } from '../../errors.js';
-import { FILE_SERVICE } from '../../schema/services/files.js';
 import { onAbort } from '../session/abort.js';
 import { toDefiniteError } from '../session/calls/call-errors.js';
 import { ConcurrencyLimiter } from '../session/concurrency-limiter.js';
@@ -9,7 +8,9 @@ import type { ChunkClient, ChunkOptions } from './chunk-client.js';
 import {
   CHUNK_BYTES,
   cancelledUploadError,
+  checkFileSize,
   computeRootHash,
+  FILE_BYTES_MAX,
   hashChunk,
   splitIntoChunks,
   untilAborted,
@@ -22,7 +23,6 @@ const WRITES_IN_FLIGHT_MAX = 8;
 const CHUNKS_IN_FLIGHT_MAX = 2 * WRITES_IN_FLIGHT_MAX;
 /** A chunk below this size is sent without first checking whether the nodes have it, which would take longer. */
 const PROBED_CHUNK_BYTES_MIN = 16_384;
-const FILE_BYTES_MAX = FILE_SERVICE.limits.file_bytes_max.value;
 
 /** Errors after which a different node may still accept the chunk. */
 const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set([
@@ -169,7 +169,7 @@ export class FileUpload {
     if (chunk === undefined || this.#hashes.length * CHUNK_BYTES + chunk.length > FILE_BYTES_MAX) {
       slot.release();
       if (chunk === undefined) return 0;
-      throw fileTooBigError('more than that');
+      checkFileSize(this.#hashes.length * CHUNK_BYTES + chunk.length);
     }
     const { length } = chunk;
     const hash = hashChunk(chunk);
@@ -255,11 +255,4 @@ export function toUploadError(error: unknown): unknown {
   if (error instanceof ConcordError && !error.definite && error.code === 'CLOSED')
     return new ConcordError('CLOSED', 'the client was closed before the file was stored', { definite: true });
   return toDefiniteError(error);
-}
-
-export function fileTooBigError(actualSize: string): ConcordError {
-  return new ConcordError(
-    'TOO_BIG',
-    `the maximum file size is ${FILE_BYTES_MAX / 2 ** 30} GiB, and this file has ${actualSize}`,
-  );
 }

@@ -5,6 +5,8 @@ export class ConcurrencyLimiter {
   readonly #limit: number;
   #running = 0;
   readonly #waiters = new Set<() => void>();
+  /** Is always at the first waiter. A new iterator would have to skip all deleted entries. */
+  readonly #cursor = this.#waiters.values();
 
   constructor(limit: number) {
     this.#limit = limit;
@@ -21,9 +23,8 @@ export class ConcurrencyLimiter {
     try {
       return await task();
     } finally {
-      const [next] = this.#waiters;
-      if (next === undefined) this.#running--;
-      else next();
+      if (this.#waiters.size === 0) this.#running--;
+      else this.#cursor.next().value?.();
     }
   }
 
