@@ -1,5 +1,4 @@
 /** Writes a local file atomically, or streams to a pipe or device. */
-import { randomBytes } from 'node:crypto';
 import { constants, createWriteStream, open as openCallback, type Stats } from 'node:fs';
 import { type FileHandle, lstat, open, readlink, realpath, rename, rm, stat } from 'node:fs/promises';
 import { Socket } from 'node:net';
@@ -11,6 +10,7 @@ import { promisify } from 'node:util';
 import { ConcordError } from '../../protocol/errors.js';
 import { syncSavedFile } from '../../protocol/platform/durable-directory.js';
 import { describeSystemError } from '../../protocol/platform/system-error.js';
+import { createTempName } from './temp-files.js';
 
 const openFd = promisify(openCallback) as (file: string, flags: number) => Promise<number>;
 
@@ -82,7 +82,7 @@ export async function saveToDestination<S extends Readable>(
     });
     return stream;
   }
-  const tempFile = join(dirname(file), `.concord-${randomBytes(6).toString('hex')}.part`);
+  const tempFile = join(dirname(file), createTempName());
   let stream: S;
   let path: string;
   try {

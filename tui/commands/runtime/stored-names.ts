@@ -37,7 +37,7 @@ const EXISTENCE_CHECKS = {
 /** The check whether a queue exists uses its name as a glob, which can match many other queues. */
 const MATCHING_QUEUES_MAX = 1000;
 
-/** Returns the Unicode normalization of `name` that exists, or else the composed one. @throws ConcordError */
+/** Returns `name` if it exists, or else its Unicode normalization that exists, or else the composed one. @throws ConcordError */
 export async function findStoredUnicodeForm(
   kind: keyof typeof EXISTENCE_CHECKS,
   name: string,
@@ -45,14 +45,14 @@ export async function findStoredUnicodeForm(
   options: CallOptions,
 ): Promise<string> {
   const composed = name.normalize('NFC');
-  const variants = new Set([composed, name, name.normalize('NFD')]);
+  const variants = new Set([name, composed, name.normalize('NFD')]);
   if (variants.size === 1) return name;
   // The first normalization that the user may access. A permission usually covers only one of them.
   let permitted: string | undefined;
   for (const variant of variants) {
     try {
       if (await EXISTENCE_CHECKS[kind](variant, cluster, options)) return variant;
-      permitted ??= variant;
+      if (permitted === undefined || variant === composed) permitted = variant;
     } catch (error) {
       if (!(error instanceof ConcordError) || error.code !== 'FORBIDDEN') throw error;
     }

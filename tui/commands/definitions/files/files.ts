@@ -1,6 +1,6 @@
 /** CLI commands for replicated files, which can be uploaded to and downloaded from any node. */
 import { existsSync, statSync } from 'node:fs';
-import { basename, extname } from 'node:path';
+import { basename, dirname, extname } from 'node:path';
 import type { Readable } from 'node:stream';
 import type {
   FileProgress,
@@ -16,6 +16,7 @@ import { type CommandCall, type CommandOutcome, runWithReceipt } from '../../../
 import { formatSize } from '../../../format/format.js';
 import { tryOr } from '../../../platform/control-flow.js';
 import { resolveDestination, saveToDestination } from '../../../platform/local-file.js';
+import { removeAbandonedTempFiles } from '../../../platform/temp-files.js';
 import { AdviceError, advice, suggest, suggestInShell, type Text } from '../../../syntax/advice.js';
 import { formatValue } from '../../../syntax/format-value.js';
 import { compareNames, formatList } from '../../../syntax/names.js';
@@ -343,7 +344,8 @@ export const FILE_COMMANDS = {
     effect: 'changes',
     returns: '{path, version}',
     help: 'rename a file',
-    details: 'An existing file at the new path is replaced.',
+    details:
+      'An existing file at the new path is replaced. If that file is permanent and the renamed file expires, --expire is required.',
     examples: ['mv draft.txt docs/final.txt', 'mv draft.txt docs/final.txt --if-version 0'],
     format: 'record',
     async run({ arguments: { from, to }, flags }, call) {
@@ -386,12 +388,7 @@ export const FILE_COMMANDS = {
       const { entry, toOutcome } = await runWithReceipt(call, (options, { files }) =>
         files.revert(path, version, options),
       );
-      const outcome = toOutcome(toFileRow(entry));
-      if (entry.on.length > 0 || entry.size === 0) return outcome;
-      return {
-        ...outcome,
-        notes: [`no node has the contents of version ${version}, so the file is lost: revert to another version`],
-      };
+      return toOutcome(toFileRow(entry));
     },
     successText: describeStoredFile,
   }),
@@ -461,6 +458,7 @@ async function download(
       advice`local file ${name} already exists: to overwrite it, name the destination, as in ${suggest(`get ${formatPath(path)} ${formatPath(`./${name}`)}`)}`,
     );
   }
+  if (!destination.isStream) await removeAbandonedTempFiles(dirname(destination.file));
   return withProgress(call, (onProgress) =>
     runWithReceipt(call, async (options, { files }) => {
       const read = () => files.get(path, { ...options, ...versionOption(version), onProgress });

@@ -1,5 +1,5 @@
 /** Tests `put`, `get` and `rm` with `--recursive`, on real directories and a cluster in memory. */
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -13,6 +13,7 @@ import {
 import { executeLine } from '../../../../../tui/commands/runtime/execute.js';
 import { renderText } from '../../../../../tui/commands/runtime/render.js';
 import { exitCodeOf } from '../../../../../tui/line-mode/exit-code.js';
+import { createTempName } from '../../../../../tui/platform/temp-files.js';
 import { createLiveContext } from '../../../../../tui/screen/live-context.js';
 import { stub } from '../../../../support/stub.js';
 import { createCommandContext, FakeCluster } from '../../../../support/tui/command-fakes.js';
@@ -216,6 +217,96 @@ describe('CLI folder commands', function () {
     it('finds a folder by either Unicode form of its name', async () => {
       store('cafe\u0301/a');
       expect((await run('get caf\u00e9 $ --recursive')).result).to.include({ files: 1 });
+    });
+  });
+
+  describe('Unicode forms', () => {
+    const [NFC, NFD] = ['\u00e9', 'e\u0301'];
+    const spell = (paths: readonly string[]) => paths.map((path) => path.replace(/C/g, NFC).replace(/D/g, NFD)).sort();
+
+    // C and D stand for the composed and the decomposed letter.
+    for (const [sources, existing, written] of [
+      [['D'], ['C'], ['C']],
+      [['C'], ['D'], ['D']],
+      [['D'], ['C', 'D'], ['D']],
+      [['C', 'D'], ['C'], ['C', 'D']],
+      [['C', 'D'], [], ['C', 'D']],
+      [['C/a', 'C/b'], ['D/a'], ['D/a', 'D/b']],
+      [['C/D'], ['D/C'], ['D/C']],
+    ] as const) {
+      it(`puts ${sources} as ${written} into a folder that has ${existing.join() || 'nothing'}`, async function () {
+        write(...spell(sources).map((path) => `site/${path}`));
+        if (fs.readdirSync(local('site')).length < new Set(sources.map(([first]) => first)).size) this.skip();
+        for (const path of spell(existing)) memory.set(path, 'old');
+        await run('put $/site / --recursive');
+        expect(memory.calls.sort()).to.deep.equal(spell(written).map((path) => `put ${path}`));
+      });
+
+      it(`gets ${sources} as ${written} into a directory that has ${existing.join() || 'nothing'}`, async function () {
+        write(NFC, ...spell(existing).map((path) => `site/${path}`));
+        if (fs.existsSync(local(NFD))) this.skip();
+        for (const path of spell(sources)) memory.set(path, 'new');
+        await run('get / $/site --recursive');
+        const isNew = (file: string) => fs.statSync(file).isFile() && fs.readFileSync(file, 'utf8') === 'new';
+        expect(listLocal('site').filter((path) => isNew(local(`site/${path}`)))).to.deep.equal(spell(written));
+      });
+    }
+
+    it('composes a new name, unless its folder is decomposed', async () => {
+      write(`site/${NFD}`);
+      store(`${NFD}/a`);
+      for (const folder of ['new', NFC]) await run(`put $/site ${folder} --recursive`);
+      expect(listStored()).to.deep.equal(spell(['D/a', 'D/D', 'new/C']));
+    });
+
+    it('deletes only the folder with the typed form if both exist', async () => {
+      store(`${NFC}/a`, `${NFD}/a`);
+      await run(`rm ${NFD} --recursive --yes`);
+      expect(listStored()).to.deep.equal([`${NFC}/a`]);
+    });
+  });
+
+  describe('temporary files', () => {
+    const similar = ['.concord-0123456789ab.part', createTempName().replace(/-\d+-/, '-0-')];
+
+    it('are omitted and reported by put, unlike files with similar names', async () => {
+      const own = createTempName();
+      write(...[own, ...similar].map((name) => `site/${name}`));
+      const { notes } = await run('put $/site / --recursive');
+      expect(listStored()).to.have.members(similar);
+      expect(notes).to.deep.equal([`omitted ${own}: a temporary file of an unfinished \`get\``]);
+    });
+
+    for (const line of ['get site $/copy --recursive', 'get site/sub/a $/copy/sub'])
+      it(`are removed by \`${line}\` only if their download has ended`, async () => {
+        const { pid: exited } = spawnSync('true');
+        const idle = createTempName(exited, 'another host');
+        const kept = [createTempName(), createTempName(exited, 'another host'), ...similar];
+        write(...[createTempName(exited), idle, ...kept].map((name) => `copy/sub/${name}`));
+        for (const name of [idle, ...similar]) fs.utimesSync(local(`copy/sub/${name}`), 0, 0);
+        store('site/sub/a');
+        await run(line);
+        expect(listLocal('copy/sub')).to.have.members([...kept, 'a']);
+      });
+  });
+
+  describe('files that vanish during the command', () => {
+    it('are reported and skipped by put, before and during their upload', async () => {
+      const names = manyNames('site');
+      write(...names);
+      memory.onCall = (_, path) => {
+        fs.rmSync(local('site'), { recursive: true, force: true });
+        throw new ConcordError('LOCAL_FILE', `cannot read local file ${path}`);
+      };
+      const reply = await run('put $/site site --recursive');
+      expect(reply.result).to.include({ files: 0, omitted: names.length, failed: 0 });
+      expect(reply.notes).to.include('omitted 0: removed during the command');
+    });
+
+    it('are reported and skipped by rm', async () => {
+      store('site/a');
+      memory.onCall = (_, path) => void memory.stored.delete(path);
+      expect((await run('rm site --recursive --yes')).notes).to.deep.equal(['omitted a: removed during the command']);
     });
   });
 

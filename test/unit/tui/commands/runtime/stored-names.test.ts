@@ -40,6 +40,7 @@ describe('Unicode normalization of typed names', () => {
       for (const typed of [NFC_NAME, NFD_NAME]) {
         expect(await resolvedName(line.replace('NAME', typed), NFD_NAME), typed).to.equal(NFD_NAME);
         expect(await resolvedName(line.replace('NAME', typed), NFC_NAME), typed).to.equal(NFC_NAME);
+        expect(await resolvedName(line.replace('NAME', typed), NFC_NAME, NFD_NAME), 'if both exist').to.equal(typed);
         expect(await resolvedName(line.replace('NAME', typed)), 'if the name does not exist yet').to.equal(NFC_NAME);
       }
     });

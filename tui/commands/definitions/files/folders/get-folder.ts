@@ -5,12 +5,13 @@ import { ConcordError } from '../../../../../protocol/errors.js';
 import type { CommandCall, CommandOutcome } from '../../../../connection/command-call.js';
 import { saveToDestination } from '../../../../platform/local-file.js';
 import { type FolderReport, FolderRun } from './folder-run.js';
-import { type FileContent, hasContent } from './local-folder.js';
+import { type FileContent, hasContent, hasVanished, VANISHED } from './local-folder.js';
+import { matchPathForms } from './path-forms.js';
 import { noSuchFolderError, prefixOf } from './remote-folder.js';
 import { TargetDirectory } from './target-directory.js';
 
-/** `path` is relative to the folder. */
-type ListedFile = FileContent & { readonly path: string };
+/** `path` is relative to the folder, and `localPath` to the local directory. */
+type ListedFile = FileContent & { readonly path: string; readonly localPath: string };
 
 /** Without `local`, downloads to the folder's name in the current directory, and replaces no file. */
 export function getFolder(
@@ -24,9 +25,9 @@ export function getFolder(
   const prefix = prefixOf(folder);
 
   async function download(files: Files, listed: ListedFile): Promise<void> {
-    const { file, existing } = await target.prepare(listed.path);
+    const { file, existing } = await target.prepare(listed.localPath);
     if (existing !== undefined && (await hasContent(file, existing, listed, run))) return run.countUnchanged();
-    if (existing !== undefined && local === undefined)
+    if (existing !== undefined && local === undefined && !(await hasVanished(file)))
       throw new ConcordError('LOCAL_FILE', `local file ${file} differs: to overwrite it, name the destination`);
     // Read the newest version, because the listed one may have been replaced.
     const read = () => files.get(prefix + listed.path, { ...run.options, onProgress: run.trackTransfer() });
@@ -37,27 +38,30 @@ export function getFolder(
       run.countDone((await stream.file).size);
     } catch (error) {
       if (!(error instanceof ConcordError) || error.code !== 'NO_SUCH_FILE') throw error;
-      run.omit(listed.path, 'removed during the download');
+      run.omit(listed.path, VANISHED);
     }
   }
 
   return run.complete(async () => {
     const { files } = await call.cluster();
-    const listed: ListedFile[] = [];
+    const stored: Omit<ListedFile, 'localPath'>[] = [];
     for await (const { path, size, sha256 } of files.list(prefix, run.options))
-      listed.push({ path: path.slice(prefix.length), size, sha256 });
-    if (listed.length === 0) throw await noSuchFolderError(files, folder, run.options);
+      stored.push({ path: path.slice(prefix.length), size, sha256 });
+    if (stored.length === 0) throw await noSuchFolderError(files, folder, run.options);
     await target.create();
+    const paths = stored.map(({ path }) => path);
+    const toLocalPath = matchPathForms(paths, await target.cleanAndList(paths, run.options.signal), (name) => name);
+    const listed = stored.map((file) => ({ ...file, localPath: toLocalPath(file.path) }));
     const { distinct, similar } = separateSimilar(dropFolderNames(listed, run));
     await run.forEach(distinct, (file) => download(files, file));
     // Only the file system knows which similar names are one file, so these are written one at a time.
     const pathsByIdentity = new Map<string | undefined, string>();
     const downloadSimilar = async (file: ListedFile) => {
-      const identity = await target.identify(file.path);
+      const identity = await target.identify(file.localPath);
       const other = identity && pathsByIdentity.get(identity);
       if (other) throw new ConcordError('LOCAL_FILE', `on this file system, it is the same file as ${other}`);
       await download(files, file);
-      pathsByIdentity.set(await target.identify(file.path), file.path);
+      pathsByIdentity.set(await target.identify(file.localPath), file.path);
     };
     await run.forEach(similar, downloadSimilar, 1);
     await target.sync(run.options.signal);

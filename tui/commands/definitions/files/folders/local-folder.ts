@@ -2,15 +2,18 @@
 import { isUtf8 } from 'node:buffer';
 import { createHash } from 'node:crypto';
 import { createReadStream, type Dirent, type Stats } from 'node:fs';
-import { readdir } from 'node:fs/promises';
+import { lstat, readdir } from 'node:fs/promises';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { describeSystemError } from '../../../../../protocol/platform/system-error.js';
 import { FILE_SERVICE } from '../../../../../protocol/schema/services/files.js';
 import { formatCount } from '../../../../format/format.js';
+import { parseTempName } from '../../../../platform/temp-files.js';
 import { AdviceError } from '../../../../syntax/advice.js';
 import type { FolderRun } from './folder-run.js';
 
 const FILES_MAX = FILE_SERVICE.limits.files_max.value;
+
+export const VANISHED = 'removed during the command';
 
 export interface FileContent {
   readonly size: number;
@@ -34,7 +37,8 @@ export async function scanDirectory(root: string, run: FolderRun): Promise<{ rea
       if (directory === '' && failure.details['system_code'] === 'ENOTDIR')
         throw new AdviceError('LOCAL_FILE', `${root} is not a directory`, { hint: 'For a file, omit --recursive.' });
       if (directory === '') throw failure;
-      run.fail(directory, failure.code, failure.message);
+      if (await hasVanished(joinLocal(root, directory))) run.omit(directory, VANISHED);
+      else run.fail(directory, failure.code, failure.message);
       continue;
     }
     if (entries.length === 0) run.omit(directory || '.', 'an empty directory');
@@ -43,6 +47,7 @@ export async function scanDirectory(root: string, run: FolderRun): Promise<{ rea
       if (!entry.isFile() && !entry.isDirectory()) run.omit(path, describeKind(entry));
       else if (!isUtf8(entry.name)) run.fail(path, 'BAD_PATH', 'the name is not valid UTF-8');
       else if (entry.isDirectory()) pending.push(`${path}/`);
+      else if (parseTempName(String(entry.name))) run.omit(path, 'a temporary file of an unfinished `get`');
       else files.push({ path });
     }
     if (files.length > FILES_MAX)
@@ -54,13 +59,20 @@ export async function scanDirectory(root: string, run: FolderRun): Promise<{ rea
   return files;
 }
 
+export function hasVanished(file: string): Promise<boolean> {
+  return lstat(file).then(
+    () => false,
+    ({ code }: NodeJS.ErrnoException) => code === 'ENOENT' || code === 'ENOTDIR',
+  );
+}
+
 export function describeKind(entry: Dirent<Buffer> | Stats): string {
   if (entry.isSymbolicLink()) return 'a symbolic link';
   if (entry.isDirectory()) return 'a directory';
   return entry.isFile() ? 'a file' : 'a special file';
 }
 
-/** Reads the file only if its size matches. @throws ConcordError LOCAL_FILE */
+/** Reads the file only if its size matches. False if it has vanished. @throws ConcordError LOCAL_FILE */
 export async function hasContent(file: string, stats: Stats, content: FileContent, run: FolderRun): Promise<boolean> {
   if (stats.size !== content.size) return false;
   const hash = createHash('sha256');
@@ -70,6 +82,7 @@ export async function hasContent(file: string, stats: Stats, content: FileConten
       hash.update(bytes);
     }
   } catch (error) {
+    if (await hasVanished(file)) return false;
     throw toLocalError(`cannot read local file ${file}`, error);
   }
   return hash.digest('hex') === content.sha256;

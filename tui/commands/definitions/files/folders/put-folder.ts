@@ -2,10 +2,21 @@
 import { lstat } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { CallOptions, Files, PutOptions } from '../../../../../protocol/client/types.js';
+import { ConcordError } from '../../../../../protocol/errors.js';
 import type { CommandCall, CommandOutcome } from '../../../../connection/command-call.js';
 import { pluralize } from '../../../../format/format.js';
 import { type FolderReport, FolderRun } from './folder-run.js';
-import { describeKind, type FileContent, hasContent, joinLocal, scanDirectory, toLocalError } from './local-folder.js';
+import {
+  describeKind,
+  type FileContent,
+  hasContent,
+  hasVanished,
+  joinLocal,
+  scanDirectory,
+  toLocalError,
+  VANISHED,
+} from './local-folder.js';
+import { matchPathForms } from './path-forms.js';
 import { prefixOf } from './remote-folder.js';
 
 const EXECUTABLE_BITS = 0o111;
@@ -22,17 +33,24 @@ export function putFolder(
   return run.complete(async () => {
     const localFiles = await scanDirectory(local, run);
     const { files } = await call.cluster();
-    const skippable = await listSkippable(files, prefix, settings, run.options);
+    const storedFiles = await listStored(files, prefix, settings, run.options);
+    // A new name is composed, as in other commands, unless that would mix the forms in a path that a user must type.
+    const toStoredName = matchPathForms(
+      localFiles.map(({ path }) => path),
+      storedFiles.keys(),
+      (name, directory) => name.normalize(isComposed(prefix + directory) ? 'NFC' : 'NFD'),
+    );
     let executableCount = 0;
-    await run.forEach(localFiles, async ({ path: name }) => {
-      const [file, path] = [joinLocal(local, name), prefix + name];
+    const upload = async (name: string, file: string) => {
+      const storedName = toStoredName(name);
+      const path = prefix + storedName;
       const stats = await lstat(file).catch((error: unknown) => {
         throw toLocalError(`cannot read local file ${file}`, error);
       });
       // The scan can be long ago.
       if (!stats.isFile()) return run.omit(name, describeKind(stats));
       if (stats.mode & EXECUTABLE_BITS) executableCount++;
-      const stored = skippable.get(path);
+      const stored = storedFiles.get(storedName);
       const isEqual = stored !== undefined && (await hasContent(file, stats, stored, run));
       if (isEqual && (await hasDescription(files, path, settings, run.options))) return run.countUnchanged();
       const { size } = await files.put(
@@ -41,6 +59,15 @@ export function putFolder(
         { ...settings, ...run.options, onProgress: run.trackTransfer() },
       );
       run.countDone(size);
+    };
+    await run.forEach(localFiles, async ({ path: name }) => {
+      const file = joinLocal(local, name);
+      try {
+        await upload(name, file);
+      } catch (error) {
+        if (!(error instanceof ConcordError) || error.code !== 'LOCAL_FILE' || !(await hasVanished(file))) throw error;
+        run.omit(name, VANISHED);
+      }
     });
     if (executableCount > 0)
       run.addNote(
@@ -49,21 +76,23 @@ export function putFolder(
   });
 }
 
-/** Returns the stored files whose copies and expiry another upload of equal contents would not change. */
-async function listSkippable(
+const isComposed = (path: string) => path === path.normalize('NFC');
+
+/** Returns the relative paths, with the content if uploading it again would change neither copies nor expiry. */
+async function listStored(
   files: Files,
   prefix: string,
   { copies, expire_ms, ifVersion }: PutOptions,
   options: CallOptions,
-): Promise<Map<string, FileContent>> {
-  const skippable = new Map<string, FileContent>();
+): Promise<Map<string, FileContent | undefined>> {
+  const stored = new Map<string, FileContent | undefined>();
   for await (const { path, size, sha256, on, missing, expires_at } of files.list(prefix, options)) {
     const hasCopies = size === 0 || (copies === 'all' ? missing.length === 0 : on.length > 0);
     // `--create` never changes a file, so it also keeps the expiry.
     const keepsExpiry = ifVersion === 0 || (!expire_ms && expires_at === null);
-    if (hasCopies && keepsExpiry) skippable.set(path, { size, sha256 });
+    stored.set(path.slice(prefix.length), hasCopies && keepsExpiry ? { size, sha256 } : undefined);
   }
-  return skippable;
+  return stored;
 }
 
 /** True if the stored file has the content type and metadata that `settings` specify, if any. */

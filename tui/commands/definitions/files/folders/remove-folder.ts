@@ -4,6 +4,7 @@ import { ConcordError } from '../../../../../protocol/errors.js';
 import type { CommandCall, CommandOutcome } from '../../../../connection/command-call.js';
 import { formatSize, pluralize } from '../../../../format/format.js';
 import { type FolderReport, FolderRun } from './folder-run.js';
+import { VANISHED } from './local-folder.js';
 import { noSuchFolderError, prefixOf } from './remote-folder.js';
 
 export function removeFolder(folder: string, purge: boolean, call: CommandCall): Promise<CommandOutcome<FolderReport>> {
@@ -18,7 +19,7 @@ export function removeFolder(folder: string, purge: boolean, call: CommandCall):
         run.countDone(size);
       } catch (error) {
         if (!(error instanceof ConcordError) || error.code !== 'NO_SUCH_FILE') throw error;
-        run.countUnchanged();
+        run.omit(path, VANISHED);
       }
     });
   });

@@ -1,12 +1,14 @@
 /** The local directory that a folder is downloaded to. No path that it returns leads outside it. */
 import type { Stats } from 'node:fs';
-import { lstat, mkdir } from 'node:fs/promises';
+import { lstat, mkdir, readdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import { ConcordError } from '../../../../../protocol/errors.js';
 import { syncDirectoryIfSupported } from '../../../../../protocol/platform/durable-directory.js';
 import { findPathProblem } from '../../../../../protocol/schema/file-path.js';
+import { removeAbandonedTempFiles } from '../../../../platform/temp-files.js';
 import { describeKind, joinLocal, toLocalError } from './local-folder.js';
+import { groupByComposedForm } from './path-forms.js';
 
 export class TargetDirectory {
   readonly #root: string;
@@ -29,6 +31,27 @@ export class TargetDirectory {
     await createWithParents(this.#root);
     const stats = await lstatIfExists(joinLocal(this.#root, '.'));
     if (stats === undefined) throw new ConcordError('LOCAL_FILE', `${this.#root} is not a directory`);
+  }
+
+  /**
+   * Returns the existing files and directories that are among `paths` or their parents in any Unicode form, and removes
+   * abandoned temporary files from those directories. A directory ends with a slash.
+   */
+  async cleanAndList(paths: readonly string[], signal: AbortSignal): Promise<string[]> {
+    const wanted = groupByComposedForm(paths);
+    const found = [''];
+    for (const path of found) {
+      if (path !== '' && !path.endsWith('/')) continue;
+      signal.throwIfAborted();
+      const directory = joinLocal(this.#root, path);
+      await removeAbandonedTempFiles(directory);
+      // If the directory is unusable, each of its files reports that.
+      for (const entry of await readdir(directory, { withFileTypes: true }).catch(() => [])) {
+        const child = `${path}${entry.name}${entry.isDirectory() ? '/' : ''}`;
+        if (wanted.has(child.normalize('NFC'))) found.push(child);
+      }
+    }
+    return found;
   }
 
   /** Creates the parents of the relative `path`, and returns the file there. @throws ConcordError LOCAL_FILE, BAD_PATH */
