@@ -12,8 +12,10 @@ import {
 } from '../protocol/client/session/arguments.js';
 import {
   type KeysOf,
+  nameOrDefault,
   noOptions,
   OptionNames,
+  valueOrOmit,
   withoutSignal,
   withSurplus,
 } from '../protocol/client/session/option-names.js';
@@ -140,11 +142,13 @@ export interface TestCluster extends AsyncDisposable {
    * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if the node is down
    */
   fill(node: string): Promise<void>;
+  /** Removes the injected faults of all nodes, as `heal(node)` does for one. */
+  heal(): Promise<void>;
   /**
-   * Removes the injected faults of a node and of the links to it (default: of all nodes). Starts and resumes no node.
+   * Removes the injected faults of a node and of the links to it. Starts and resumes no node.
    * @throws ConcordError FAULTS_OFF without the option `faults`; UNREACHABLE if a paused node keeps its faults
    */
-  heal(node?: string): Promise<void>;
+  heal(node: string): Promise<void>;
   /** Closes the clients that `connect()` has returned, and stops the nodes. */
   close(): Promise<void>;
 }
@@ -158,7 +162,7 @@ const LEADER_OPTION_NAMES = new OptionNames('a leader lookup', {
   timeout_ms: true,
 } satisfies KeysOf<TestLeaderOptions>);
 const PARTITION_OPTION_NAMES = new OptionNames('partition', {
-  from: true,
+  from: valueOrOmit('the second side', 'for all other nodes'),
   oneWay: true,
 } satisfies KeysOf<TestPartitionOptions>);
 const SLOW_OPTION_NAMES = new OptionNames('slow', { disk: true } satisfies KeysOf<TestSlowOptions>);
@@ -387,8 +391,9 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
       const input = { arguments: { node: checkNode(node), nodes: undefined }, flags: {} };
       await runFaultCommand((call) => FAULT_COMMANDS.fill.run(input, call));
     },
-    async heal(node, ...unused) {
-      rejectSurplus('heal', unused);
+    async heal(...args: unknown[]) {
+      rejectSurplus('heal', args.slice(1));
+      const node = nameOrDefault('testCluster.heal', args, undefined, 'pass a node id, or no argument for all nodes');
       const input = { arguments: { node: node === undefined ? node : checkNode(node), nodes: undefined }, flags: {} };
       await runFaultCommand((call) => FAULT_COMMANDS.heal.run(input, call));
     },

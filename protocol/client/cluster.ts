@@ -35,7 +35,7 @@ import { fullResponse } from './session/calls/results.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { ConnectionMonitor } from './session/connection-monitor.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
-import { withoutSignal, withSurplus } from './session/option-names.js';
+import { nameOrDefault, withoutSignal, withSurplus } from './session/option-names.js';
 import { ping } from './session/ping.js';
 import type { EndOfCode } from './session/session-keeper.js';
 import type {
@@ -52,6 +52,8 @@ import { CallTrace } from './trace/trace.js';
 import { TransactionRunner } from './transactions/transaction.js';
 import type { Transaction, TransactionResult, TransactionSpec } from './transactions/types.js';
 import type { Cluster } from './types.js';
+
+const QUEUE_NAME_ADVICE = "pass a queue name, or `name ?? 'default'` for the default queue";
 
 export class Client implements Cluster {
   readonly clientId: string;
@@ -173,9 +175,9 @@ export class Client implements Cluster {
     this.#connection.waitsForUploads = false;
   }
 
-  groupOf(queue = DEFAULT_QUEUE, ...unused: unknown[]): string {
-    CLUSTER_OPTIONS.groupOf.checkSurplusArgument(...unused);
-    return this.#queues.targetOf(queue).group;
+  groupOf(...args: unknown[]): string {
+    CLUSTER_OPTIONS.groupOf.checkSurplusArgument(...args.slice(1));
+    return this.#queues.targetOf(nameOrDefault('cluster.groupOf', args, DEFAULT_QUEUE, QUEUE_NAME_ADVICE)).group;
   }
 
   /** `isUrgent` and `listeners` are used by the BullMQ backend, and not part of the public `Cluster`. */
@@ -295,9 +297,9 @@ export class Client implements Cluster {
     return new CallTrace(this.#connection);
   }
 
-  queue<Job = unknown, Result = unknown>(name = DEFAULT_QUEUE, ...unused: unknown[]): Queue<Job, Result> {
-    CLUSTER_OPTIONS.queue.checkSurplusArgument(...unused);
-    return this.#queues.handleFor<Job, Result>(name);
+  queue<Job = unknown, Result = unknown>(...args: unknown[]): Queue<Job, Result> {
+    if (args.length > 1) CLUSTER_OPTIONS.queue.checkSurplusArgument(...args.slice(1));
+    return this.#queues.handleFor<Job, Result>(nameOrDefault('cluster.queue', args, DEFAULT_QUEUE, QUEUE_NAME_ADVICE));
   }
 
   queues(options?: QueuesOptions, ...surplus: unknown[]): Promise<QueueSummary[]> {

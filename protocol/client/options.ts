@@ -3,12 +3,19 @@
 import { LIMITS } from '../limits.js';
 import { isAddress } from '../platform/address.js';
 import { describeValue, throwInvalid } from './session/arguments.js';
-import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from './session/option-names.js';
+import {
+  CALL_KEYS,
+  callOptionNames,
+  type KeysOf,
+  noOptions,
+  OptionNames,
+  valueOrOmit,
+} from './session/option-names.js';
 import type { ConnectOptions, OperationOptions, PingOptions } from './types.js';
 
 const CONNECT_KEYS: KeysOf<ConnectOptions> = {
   nodes: true,
-  cluster: true,
+  cluster: valueOrOmit("the cluster's name", 'to accept any cluster'),
   clientId: true,
   follow: true,
   secret: true,
@@ -36,8 +43,9 @@ const CONNECT_ALIASES = {
   opentelemetry: 'telemetry',
 };
 const PING_KEYS: KeysOf<PingOptions> = { timeout_ms: true, signal: true };
-const COMMAND_KEYS = { queue: true, key: true, onError: true, ...CALL_KEYS } as const;
-const READ_KEYS: KeysOf<OperationOptions> = { group: true, ...COMMAND_KEYS };
+const TARGET = valueOrOmit('a name', 'for the default queue');
+const COMMAND_KEYS = { queue: TARGET, key: TARGET, onError: true, ...CALL_KEYS } as const;
+const READ_KEYS: KeysOf<OperationOptions> = { group: TARGET, ...COMMAND_KEYS };
 
 export const CLUSTER_OPTIONS = {
   connect: new OptionNames('connect', CONNECT_KEYS, CONNECT_ALIASES),

@@ -134,11 +134,10 @@ export interface Cluster extends AsyncDisposable {
    * leader.
    */
   leaderOf(group: string): string;
-  /**
-   * Returns the Raft group (shard) that stores the queue, even if the queue is empty. The default for `queue` is
-   * `'default'`.
-   */
-  groupOf(queue?: string): string;
+  /** Returns the Raft group (shard) that stores the queue `'default'`. */
+  groupOf(): string;
+  /** Returns the Raft group (shard) that stores the queue, even if the queue is empty. */
+  groupOf(queue: string): string;
   /**
    * Runs a state-changing operation of the wire protocol exactly once, for example
    * `command('sem.set', ['uploads', 4])`. This is a low-level call for operations that have no method of their own.
@@ -159,15 +158,17 @@ export interface Cluster extends AsyncDisposable {
   admin(word: string, argument: unknown, options?: CallOptions): Promise<CallResponse>;
   /** Starts a latency trace. Pass it as the `trace` option of one or more calls, then call its `report()`. */
   trace(): Trace;
+  /** Returns a handle for the queue `'default'`. */
+  queue<Job = unknown, Result = unknown>(): Queue<Job, Result>;
   /**
-   * Returns a handle for the queue with this name, of up to 255 characters. The default name is `'default'`. Queues
+   * Returns a handle for the queue with this name, of up to 255 characters. An undefined name throws INVALID. Queues
    * need not be created: a queue exists while it has messages. A client's commands to one queue run in call order. That
    * also holds across queues whose names have the same part in braces, such as `jobs{a}` and `done{a}`.
    * `Job` is the type of the message bodies, and `Result` is the type of the job results.
    */
-  queue<Job = unknown, Result = unknown>(name?: string): Queue<Job, Result>;
+  queue<Job = unknown, Result = unknown>(name: string): Queue<Job, Result>;
   /** Returns a handle for a queue whose results have no type. A wrapper of `Cluster` can implement this form alone. */
-  queue<Job = unknown>(name?: string): Queue<Job>;
+  queue<Job = unknown>(name: string): Queue<Job>;
   /**
    * Lists the queues that have messages, waiting workers, settings or schedules, with their counts, in name order. The
    * list has only the queues that the user may read. Each shard is read separately, so the list is not a snapshot.

@@ -17,7 +17,7 @@ import {
   describeValue,
   throwInvalid,
 } from '../session/arguments.js';
-import { type KeysOf, OptionNames } from '../session/option-names.js';
+import { type KeysOf, OptionNames, valueOrOmit } from '../session/option-names.js';
 import type { Cluster } from '../types.js';
 import { CallOrder, type Sweep } from './call-order.js';
 import type { StoreOptions } from './types.js';
@@ -39,7 +39,11 @@ const EXCLUSIVE_MARK = '%=';
 /** Matches the marks, and a hash after other text. No encoded id contains them. */
 const FOREIGN_ID = /%[!=]|.%#/;
 
-export const STORE_KEYS: KeysOf<StoreOptions> = { prefix: true, durability: true, timeout_ms: true };
+export const STORE_KEYS: KeysOf<StoreOptions> = {
+  prefix: valueOrOmit('a key prefix', 'for the default prefix'),
+  durability: true,
+  timeout_ms: true,
+};
 export const STORE_ALIASES = {
   keyPrefix: 'prefix',
   commandTimeout: 'timeout_ms',

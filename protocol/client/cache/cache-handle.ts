@@ -122,8 +122,9 @@ export class CacheHandle<T> implements Cache<T> {
     return this.#remote.ttl(key, withSurplus(options, surplus));
   }
 
-  keys(prefix?: string, options?: KeysOptions, ...surplus: unknown[]): AsyncIterable<string> {
-    return this.#remote.keys(prefix, withSurplus(options, surplus));
+  keys(...args: [prefix?: string, options?: KeysOptions, ...surplus: unknown[]]): AsyncIterable<string> {
+    const [prefix, options, ...surplus] = args.length === 0 ? [''] : args;
+    return this.#remote.keys(prefix as string, withSurplus(options, surplus));
   }
 
   register(key: string, value: T, options?: RegisterOptions, ...surplus: unknown[]): Promise<KeyRegistration<T>> {

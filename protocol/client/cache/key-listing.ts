@@ -22,6 +22,7 @@ export async function* listKeys(
   filterExisting: (keys: readonly string[]) => Promise<ReadonlySet<string>>,
 ): AsyncGenerator<string, void, undefined> {
   const { after = '', includeLoading, onUnavailable, ...options } = checkOptions(readOptions());
+  if ((prefix ?? null) === null) throwInvalid(`the key prefix must not be ${prefix}: pass '' to list all keys`);
   for (const text of [prefix, after])
     if (typeof text !== 'string' || text.length > LIMITS.name_length_max)
       throwInvalid(

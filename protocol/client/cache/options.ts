@@ -5,6 +5,7 @@ import {
   callOptionNames,
   EXPIRY_ALIASES,
   EXPIRY_NAMES,
+  IF_VERSION,
   type KeysOf,
   noOptions,
   OptionNames,
@@ -26,12 +27,12 @@ const UPDATE_KEYS: KeysOf<Omit<WriteOptions, 'ifVersion'>> = {
   durability: true,
   ...CALL_KEYS,
 };
-const SET_KEYS: KeysOf<SetOptions> = { ifVersion: true, ephemeral: true, ...UPDATE_KEYS };
+const SET_KEYS: KeysOf<SetOptions> = { ifVersion: IF_VERSION, ephemeral: true, ...UPDATE_KEYS };
 const LOAD_KEYS: KeysOf<GetOrSetOptions> = { load_timeout_ms: true, onError: true, ...UPDATE_KEYS };
-const REGISTER_KEYS: KeysOf<RegisterOptions> = { ifVersion: true, onError: true, ...CALL_KEYS };
+const REGISTER_KEYS: KeysOf<RegisterOptions> = { ifVersion: IF_VERSION, onError: true, ...CALL_KEYS };
 const WATCH_KEYS: KeysOf<WatchOptions> = { signal: true, timeout_ms: true, onError: true };
 const DELETE_KEYS: KeysOf<Omit<WriteOptions, 'expire_ms' | 'evictable'>> = {
-  ifVersion: true,
+  ifVersion: IF_VERSION,
   durability: true,
   ...CALL_KEYS,
 };

@@ -311,7 +311,7 @@ export class RemoteCache<T> implements CacheReads<T> {
     await forEachConcurrent(new Set(checkKeys(keys)), (key) => this.delete(key, options, fallback));
   }
 
-  keys(prefix = '', rawOptions?: KeysOptions): AsyncIterable<string> {
+  keys(prefix: string, rawOptions?: KeysOptions): AsyncIterable<string> {
     const options = readNow(() => CACHE_OPTIONS.keys.check(rawOptions));
     const probe = new KeyExistenceProbe(this.#connection, (key, resolved, flags) =>
       this.#readAtNode(key, resolved, flags),

@@ -231,11 +231,13 @@ export interface Cache<T = unknown> {
   setMany(entries: Iterable<readonly [key: string, value: T]>, options?: SetOptions): Promise<void>;
   /** Deletes several keys, each separately and with its own timeout. If the call fails, some may have been deleted. */
   deleteMany(keys: Iterable<string>, options?: Omit<WriteOptions, 'expire_ms' | 'evictable'>): Promise<void>;
+  /** Lists all keys, as `keys('')` does. */
+  keys(): AsyncIterable<string>;
   /**
-   * Lists the keys that start with `prefix`, in sorted order, for use with `for await`. Without a prefix, it lists all
+   * Lists the keys that start with `prefix`, in sorted order, for use with `for await`. With `''`, it lists all
    * keys. A key that is written or deleted during the listing may or may not be included.
    */
-  keys(prefix?: string, options?: KeysOptions): AsyncIterable<string>;
+  keys(prefix: string, options?: KeysOptions): AsyncIterable<string>;
   /**
    * Calls `listener` when a key that this client has read has changed, or may have. It is called once per key, until
    * the key is read again. While there are listeners, the client keeps the values that it reads in its near cache.

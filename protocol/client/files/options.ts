@@ -1,5 +1,13 @@
 /** The option names of file calls. */
-import { CALL_KEYS, callOptionNames, EXPIRY_ALIASES, type KeysOf, OptionNames } from '../session/option-names.js';
+import {
+  CALL_KEYS,
+  callOptionNames,
+  EXPIRY_ALIASES,
+  IF_VERSION,
+  type KeysOf,
+  OptionNames,
+  valueOrOmit,
+} from '../session/option-names.js';
 import type { PutOptions, TransferOptions } from './types.js';
 
 const TRANSFER_KEYS: KeysOf<TransferOptions> = { onProgress: true, ...CALL_KEYS };
@@ -11,8 +19,10 @@ const APPEND_KEYS: KeysOf<Omit<PutOptions, 'ifVersion'>> = {
   expire_ms: true,
   ...TRANSFER_KEYS,
 };
-const PUT_KEYS: KeysOf<PutOptions> = { ifVersion: true, ...APPEND_KEYS };
-const CONDITIONAL_KEYS = { ifVersion: true, ...CALL_KEYS } as const;
+const PUT_KEYS: KeysOf<PutOptions> = { ifVersion: IF_VERSION, ...APPEND_KEYS };
+const CONDITIONAL_KEYS = { ifVersion: IF_VERSION, ...CALL_KEYS } as const;
+
+const VERSION = valueOrOmit('a version number', 'for the latest version');
 
 const CONDITION_ALIASES = { version: 'ifVersion', ifMatch: 'ifVersion' };
 const CREATE_ALIASES = {
@@ -31,8 +41,8 @@ export const FILE_OPTIONS = {
     meta: 'metadata',
   }),
   append: new OptionNames('files.append', APPEND_KEYS, { ...EXPIRY_ALIASES, ifVersion: 'put()' }),
-  get: new OptionNames('files.get', { version: true, start: true, end: true, ...TRANSFER_KEYS }),
-  stat: new OptionNames('files.stat', { version: true, ...CALL_KEYS }),
+  get: new OptionNames('files.get', { version: VERSION, start: true, end: true, ...TRANSFER_KEYS }),
+  stat: new OptionNames('files.stat', { version: VERSION, ...CALL_KEYS }),
   list: new OptionNames('files.list', { after: true, removed: true, ...CALL_KEYS }),
   remove: new OptionNames('files.remove', { purge: true, ...CONDITIONAL_KEYS }, CONDITION_ALIASES).narrowedBy(
     'list() to select the files',

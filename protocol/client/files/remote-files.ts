@@ -200,15 +200,19 @@ export class RemoteFiles implements Files, ClientService {
     return found && toFileInfo(path, found);
   }
 
-  list(prefix = '', options?: ListOptions, ...surplus: unknown[]): AsyncGenerator<FileState, void, undefined> {
+  list(
+    ...args: [prefix?: string, options?: ListOptions, ...surplus: unknown[]]
+  ): AsyncGenerator<FileState, void, undefined> {
+    const [prefix, options, ...surplus] = args.length === 0 ? [''] : args;
     return this.#list(
-      prefix,
+      prefix as string,
       readNow(() => FILE_OPTIONS.list.check(options, surplus)),
     );
   }
 
   async *#list(prefix: string, readOptions: () => ListOptions): AsyncGenerator<FileState, void, undefined> {
-    if (typeof prefix !== 'string') throwInvalid(`the path prefix must be a string, got ${describeValue(prefix)}`);
+    if (typeof prefix !== 'string')
+      throwInvalid(`the path prefix must be a string, got ${describeValue(prefix)}: pass '' to list all files`);
     const { removed, ...options } = checkOptions(readOptions());
     const pageSize = limits.files_per_list_max.value;
     for (let after = options.after ?? ''; ; ) {

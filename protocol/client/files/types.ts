@@ -149,9 +149,11 @@ export interface Files {
       readonly version?: number;
     },
   ): Promise<FileInfo | undefined>;
-  /** Lists all files, or those whose paths start with `prefix`, ordered by path, for use with `for await`. */
+  /** Lists all files, as `list('')` does. */
+  list(): AsyncIterable<FileState>;
+  /** Lists the files whose paths start with `prefix`, ordered by path, for use with `for await`. */
   list(
-    prefix?: string,
+    prefix: string,
     options?: CallOptions & {
       /** Lists only paths that sort after this path, such as the last path of a page. Default: all paths. */
       readonly after?: string;

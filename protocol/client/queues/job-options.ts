@@ -12,7 +12,7 @@ import type { AddResult } from '../../schema/services/queues/jobs.js';
 import { QUEUE_SETTINGS, type QueueSettingValue } from '../../schema/services/queues/queue-settings.js';
 import { RETRY_POLICY_NAMES } from '../../schema/services/queues/retry-policy.js';
 import { checkName, throwInvalid } from '../session/arguments.js';
-import type { KeysOf } from '../session/option-names.js';
+import { type KeysOf, valueOrOmit } from '../session/option-names.js';
 import { createEncoder } from '../session/params.js';
 import { checkJobKey } from './arguments.js';
 import { encodeHeaders } from './job-headers.js';
@@ -23,9 +23,14 @@ import type { JobOptions, ProduceResult } from './types.js';
 export type SingleJobOptions = JobOptions & { readonly dedup?: string };
 export type EncodedJob = [body: Buffer, options: JobOptionEntry[]];
 
-export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = Object.fromEntries(
-  PUBLIC_JOB_OPTIONS.map(({ key }) => [key, true]),
-) as Record<LibraryOptionName, true>;
+export const JOB_OPTION_KEYS: KeysOf<SingleJobOptions> = {
+  ...(Object.fromEntries(PUBLIC_JOB_OPTIONS.map(({ key }) => [key, true])) as Record<LibraryOptionName, true>),
+  dedup: valueOrOmit('a deduplication id', 'to allow duplicates'),
+  unique: valueOrOmit('a unique key', 'to allow duplicates'),
+  jobKey: valueOrOmit('a job key', 'to allow duplicates'),
+  group: valueOrOmit('the name of a message group', 'for a job without an order'),
+  partition: valueOrOmit('the name of a partition', 'for a job outside the limits of partitions'),
+};
 
 export const GROUP_WITH_DELAY =
   '`group` cannot be combined with `delay_ms` or `every_ms`, because a message group is delivered in order';
@@ -83,7 +88,10 @@ export function resolveJobOptions(options: object, body: unknown, index: number)
   const resolved: Record<string, unknown> = {};
   for (const name in JOB_OPTION_KEYS) {
     const value = (options as Record<string, unknown>)[name];
-    if (value !== undefined) resolved[name] = resolvePerJob(value, body, index);
+    if (value === undefined) continue;
+    resolved[name] = resolvePerJob(value, body, index);
+    if (name === 'dedup' && (resolved[name] ?? null) === null)
+      throwInvalid(`\`dedup\` returned ${resolved[name]} for job ${index}: return a deduplication id, or '' for none`);
   }
   return resolved;
 }

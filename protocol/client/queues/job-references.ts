@@ -96,6 +96,9 @@ function parseReference(job: JobReference, queue: string): number | Lookup {
   if ((key === undefined) === (unique === undefined))
     throwInvalid(`select a job by its id, { key } or { unique, group }, got ${describeValue(job)}`);
   if (key !== undefined) return [['key', checkJobKey('`key`', key)]];
+  // A job without a message group has null as its `group`.
+  if (group === undefined && 'group' in job)
+    throwInvalid('`group` of a job reference must not be undefined: pass its name, or null for no message group');
   return toPairs<Lookup[number]>({
     unique: checkName('`unique`', unique),
     group: group === undefined || group === null ? undefined : checkName('`group`', group),

@@ -19,8 +19,8 @@ export type JobReference =
   | {
       /** Selects the newest job that holds this `unique` key. */
       readonly unique: string;
-      /** The job's message group, to which its unique key belongs. Default: none. */
-      readonly group?: string | undefined;
+      /** The job's message group, to which its unique key belongs, or null for none. Default: none. */
+      readonly group?: string | null;
     };
 
 /** Options of `queue.awaitResult()`. */

@@ -2,7 +2,14 @@
 
 import { NACK_PARAMS, REJECT_PARAMS } from '../../schema/services/queues/queue-delivery.js';
 import { mapSettings } from '../../schema/services/queues/queue-settings.js';
-import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from '../session/option-names.js';
+import {
+  CALL_KEYS,
+  callOptionNames,
+  type KeysOf,
+  noOptions,
+  OptionNames,
+  valueOrOmit,
+} from '../session/option-names.js';
 import { optionKeysOf } from '../session/params.js';
 import { JOB_OPTION_KEYS } from './job-options.js';
 import type { JobChangeOptions } from './job-types.js';
@@ -87,7 +94,12 @@ const WORK_ALIASES = {
   autorun: 'pause() and resume() of the handle that work() returns',
 };
 const CLOSE_WORKER_KEYS: KeysOf<WorkerCloseOptions> = { drain_ms: true };
-const LISTEN_KEYS: KeysOf<ListenOptions & LifecycleOption> = { onError: true, lifecycle: true, after: true, job: true };
+const LISTEN_KEYS: KeysOf<ListenOptions & LifecycleOption> = {
+  onError: true,
+  lifecycle: true,
+  after: true,
+  job: valueOrOmit('a job', 'for the events of all jobs'),
+};
 const LISTEN_ALIASES = {
   lastEventId: 'after',
   from: 'after',
@@ -207,14 +219,21 @@ const FLOW_JOB_ALIASES = {
   removeDependencyOnFailure: "onDead: 'ignore'",
   continueParentOnFailure: "onDead: 'ignore'",
 };
-const GROUP_KEYS: KeysOf<MessageGroupOptions> = { group: true, ...CALL_KEYS };
+const GROUP_KEYS: KeysOf<MessageGroupOptions> = {
+  group: valueOrOmit('the name of a message group', 'for the whole queue'),
+  ...CALL_KEYS,
+};
 const GROUP_ALIASES = { groupId: 'group', partition: 'group, or the partition limits in settings()' };
 const PAUSE_KEYS: KeysOf<PauseOptions> = { for_ms: true, ...GROUP_KEYS };
 const THROTTLE_KEYS: KeysOf<ThrottleOptions> = { pause_ms: true, scope: true, ...CALL_KEYS };
 const pauseAliases = (option: string) =>
   Object.fromEntries(['pause', 'for', 'delay', 'duration', 'retryAfter', 'expireTime'].map((name) => [name, option]));
 
-const PURGE_KEYS = { state: true, older_than_ms: true, ...CALL_KEYS } as const;
+const PURGE_KEYS = {
+  state: valueOrOmit('a state', 'to remove jobs of every unfinished state'),
+  older_than_ms: valueOrOmit('an age', 'to remove jobs of any age'),
+  ...CALL_KEYS,
+} as const;
 const OWN_QUEUE = 'a separate queue, because a setting applies to all jobs, message groups and partitions of its queue';
 const BY_GROUP = 'a message group, or a separate queue';
 
@@ -248,9 +267,11 @@ export const QUEUE_OPTION_NAMES = {
   counts: new OptionNames('queue.counts', { priority: true, ...CALL_KEYS }),
   peek: new OptionNames('queue.peek', PEEK_KEYS, { ...STATE_ALIASES, ...LISTING_ALIASES }),
   dead: new OptionNames('queue.dead', DEAD_OPTION_KEYS, LISTING_ALIASES),
-  redrive: new OptionNames('queue.redrive', { n: true, ...CALL_KEYS }, REDRIVE_ALIASES).narrowedBy(
-    'dead() and retry(id)',
-  ),
+  redrive: new OptionNames(
+    'queue.redrive',
+    { n: valueOrOmit('a number', 'to redrive all dead letters'), ...CALL_KEYS },
+    REDRIVE_ALIASES,
+  ).narrowedBy('dead() and retry(id)'),
   purge: new OptionNames('queue.purge', PURGE_KEYS, PURGE_ALIASES).narrowedBy('peek() and cancel(id)'),
   remove: new OptionNames('queue.remove', JOB_CHANGE_KEYS),
   get: callOptionNames('queue.get'),
@@ -263,7 +284,11 @@ export const QUEUE_OPTION_NAMES = {
   reschedule: new OptionNames('queue.reschedule', { delay_ms: true, ...CALL_KEYS }, { startAfter: 'delay_ms' }),
   cancel: new OptionNames('queue.cancel', JOB_CHANGE_KEYS, { flow: 'cancelFlow(id)' }),
   completed: new OptionNames('queue.completed', DEAD_OPTION_KEYS, LISTING_ALIASES),
-  queues: new OptionNames('cluster.queues', { match: true, ...CALL_KEYS }, QUEUES_ALIASES),
+  queues: new OptionNames(
+    'cluster.queues',
+    { match: valueOrOmit('a pattern', 'to list all queues'), ...CALL_KEYS },
+    QUEUES_ALIASES,
+  ),
   pause: new OptionNames('queue.pause', PAUSE_KEYS, { ...pauseAliases('for_ms'), ...GROUP_ALIASES }).narrowedBy(
     BY_GROUP,
   ),

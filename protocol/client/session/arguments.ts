@@ -1,6 +1,7 @@
 /**
  * Validates an application's arguments before anything is registered or sent, because JavaScript callers are not
- * type-checked. An option that is null counts as unset. Any other invalid value fails the call immediately.
+ * type-checked. An option that is null counts as unset, unless its entry in `KeysOf` requires a value. Any
+ * other invalid value fails the call immediately.
  */
 
 import { ConcordError } from '../../errors.js';

@@ -7,14 +7,29 @@ import { gateDownloads, gateOf } from './chunked/download-gate.js';
 import { isHandle, isKeyOfResult } from './option-sources.js';
 import type { CallOptions } from './types.js';
 
-/** Lists every key of an options type, so that the compiler reports an option that the list lacks. */
-export type KeysOf<T> = Readonly<Record<keyof T, true>>;
+/**
+ * Lists every key of an options type, so that the compiler reports an option that the list lacks. If omitting an option
+ * removes a safeguard or selects other data, its entry is the advice for a caller who sets it to undefined or null.
+ */
+export type KeysOf<T> = Readonly<Record<keyof T, true | string>>;
+
+/** Returns the entry in `KeysOf` of an option that must have a value if it is present. */
+export const valueOrOmit = (value: string, omittedFor: string): string =>
+  `pass ${value}, or leave the option out ${omittedFor}`;
+
+export const IF_VERSION = valueOrOmit(
+  '`entry?.version ?? 0`, where 0 means that it must not exist',
+  'for an unconditional call',
+);
 
 export const CALL_KEYS: KeysOf<CallOptions> = {
   timeout_ms: true,
   signal: true,
   node: true,
-  fence: true,
+  fence: valueOrOmit(
+    'the `fence` of a lock that is held',
+    'for an unfenced call, as in `...(lock && { fence: lock.fence })`',
+  ),
   onReceipt: true,
   trace: true,
 };
@@ -54,14 +69,16 @@ export function withoutSignal<A extends readonly unknown[]>(args: A): A | [] {
 export class OptionNames {
   readonly #callName: string;
   readonly #keys: ReadonlySet<string>;
+  readonly #declared: KeysOf<Options>;
   /** The option to suggest for a name that other libraries use, by normalized name. */
   readonly #suggestionByAlias = new Map<string, string>();
   #narrowingAdvice = '';
 
   /** `aliases` maps other libraries' option names to this call's option, or to advice such as `settings({ rate })`. */
-  constructor(callName: string, keys: Readonly<Record<string, true>>, aliases: Readonly<Record<string, string>> = {}) {
+  constructor(callName: string, keys: KeysOf<Options>, aliases: Readonly<Record<string, string>> = {}) {
     this.#callName = callName;
     this.#keys = new Set(Object.keys(keys));
+    this.#declared = keys;
     const commonAliases = Object.entries(CALL_ALIASES).filter(([, key]) => this.#keys.has(key));
     for (const [alias, intended] of [...commonAliases, ...Object.entries(aliases)])
       this.#suggestionByAlias.set(normalizeKey(alias), intended);
@@ -115,16 +132,24 @@ export class OptionNames {
       return this.#copy(input) as T;
     if (!isRecord(input))
       throwInvalid(`options must be an object, got ${describeValue(input)}. ${this.#describeOptions()}${advice}`);
-    const copy = this.#copy(input);
     // This includes inherited keys, because an inherited option takes effect.
     for (const key in input) {
-      if (this.#keys.has(key)) {
-        // An option that is set to undefined can differ from an omitted one, as `unique` does.
-        if (copy[key] === undefined) copy[key] = undefined;
-      } else if (!isAbsent(input[key]) && !(acceptsLibraryObject && isKeyOfResult(input, key)))
-        this.#rejectKey(key, advice);
+      const hasValue = !isAbsent(input[key]);
+      if (this.#keys.has(key) && (hasValue || this.#declared[key] === true)) continue;
+      if (acceptsLibraryObject && isKeyOfResult(input, key)) continue;
+      if (hasValue) this.#rejectKey(key, advice);
+      else this.#rejectIfValueRequired(key, input[key], advice);
     }
-    return copy as T;
+    return this.#copy(input) as T;
+  }
+
+  /** Another name for a condition counts too, or `ifMatch: entry?.version` would fail only if the entry exists. */
+  #rejectIfValueRequired(key: string, value: unknown, advice: string): void {
+    const option = this.#keys.has(key) ? key : this.#findIntendedOption(key);
+    const nextStep = option === undefined ? undefined : this.#declared[option];
+    if (typeof nextStep !== 'string') return;
+    if (option !== key) this.#rejectKey(key, advice);
+    throwInvalid(`\`${key}\` of ${this.#callName} must not be ${value}: ${nextStep}`);
   }
 
   #rejectKey(key: string, advice: string): void {
@@ -141,7 +166,7 @@ export class OptionNames {
     const copy = (gate === undefined ? {} : gateDownloads(gate)) as Record<string, unknown>;
     for (const key of this.#keys) {
       const value = (options as Options)[key];
-      if (value === undefined) continue;
+      if (value === undefined || (value === null && this.#declared[key] !== true)) continue;
       // `onDuplicate` is called at once, and the number of its parameters matters.
       const isListener = typeof value === 'function' && key.startsWith('on') && key !== 'onDuplicate';
       copy[key] = isListener ? bindContext(value as () => void, options) : value;
@@ -162,6 +187,17 @@ export class OptionNames {
   #describeOptions(): string {
     return `${this.#callName} accepts: ${[...this.#keys].join(', ') || 'no options'}`;
   }
+}
+
+/**
+ * Returns a call's first argument, or `omitted` if the call has no argument. An explicit undefined, such as that of an
+ * unset environment variable, must not select the default. @throws ConcordError INVALID
+ */
+export function nameOrDefault<T>(callName: string, args: readonly unknown[], omitted: T, advice: string): string | T {
+  if (args.length === 0) return omitted;
+  return isAbsent(args[0])
+    ? throwInvalid(`${callName} got ${args[0]} as its first argument: ${advice}`)
+    : (args[0] as string);
 }
 
 export function callOptionNames(callName: string, aliases?: Readonly<Record<string, string>>): OptionNames {

@@ -2,10 +2,23 @@
 import { JOB_OPTION_KEYS } from '../queues/job-options.js';
 import { RETRY_ALIASES } from '../queues/retry-policy.js';
 import type { FollowUpMessage } from '../queues/types.js';
-import { CALL_KEYS, callOptionNames, type KeysOf, noOptions, OptionNames } from '../session/option-names.js';
+import {
+  CALL_KEYS,
+  callOptionNames,
+  type KeysOf,
+  noOptions,
+  OptionNames,
+  valueOrOmit,
+} from '../session/option-names.js';
 import type { KeyWrite, MessageAck, TransactionSpec } from './types.js';
 
-const SPEC_KEYS: KeysOf<TransactionSpec> = { check: true, set: true, delete: true, produce: true, ack: true };
+const SPEC_KEYS: KeysOf<TransactionSpec> = {
+  check: valueOrOmit('a list of conditions', 'for an unconditional transaction'),
+  set: true,
+  delete: true,
+  produce: true,
+  ack: true,
+};
 const SPEC_ALIASES = { if: 'check', compare: 'check', put: 'set', write: 'set', del: 'delete', jobs: 'produce' };
 const MISPLACED_OPTIONS = Object.fromEntries(
   Object.keys(CALL_KEYS).map((key) => [key, 'the second argument of transaction()']),

@@ -11,7 +11,8 @@ export interface PublicMethod {
 }
 
 const METHOD_PATTERN = /^(?:function )?\w+(?:<.*?>)?\((.*)\): /;
-const PRIMITIVE_PARAMETERS_PATTERN = /^(?:\w+\??: (?:string|number|boolean)(?:, |$))*$/;
+const PRIMITIVE_PARAMETERS_PATTERN =
+  /^(?:\w+\??: (?:string|number|boolean)(?:, |$))*$/;
 /** A parameter or field whose type is a function, or a union with one. */
 const CALLBACK_PATTERN = /(\w+)\??: (?:[\w |]*\()?(?:\([^()]*\) =>|\w*Handlers?<)/g;
 
@@ -22,7 +23,10 @@ export interface Signature {
   readonly returns: string;
 }
 
-/** Returns each overload of each function and method that the module exports, such as `protocol/client/index`. */
+/**
+ * Returns each overload of each function and method that the module exports, such as `protocol/client/index`. An
+ * overload such as `keys()` is left out, because a further argument is the parameter of another overload.
+ */
 export function readSignatures(module: string): Signature[] {
   return readExports(join(projectRoot(), `dist/${module}.d.ts`))
     .flatMap((declaration) =>
@@ -40,7 +44,8 @@ export function readSignatures(module: string): Signature[] {
       return [
         { name, parameters: Array.from(list.matchAll(/(\w+)\??:/g), ([, parameter = '']) => parameter), returns },
       ];
-    });
+    })
+    .filter((own, _, all) => own.parameters.length > 0 || all.filter(({ name }) => name === own.name).length === 1);
 }
 
 /** Returns each function and method that has a parameter of a type other than string, number or boolean. */

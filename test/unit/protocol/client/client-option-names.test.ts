@@ -218,6 +218,66 @@ describe('unknown options in client calls', () => {
     it(`rejects ${name}(${JSON.stringify(options)}) and suggests ${advice}`, () =>
       expectRejection(call, options, advice));
 
+  it('rejects undefined and null for a condition, a fence or a name, before it sends anything', async () => {
+    const job = { queue: 'a', body: 1 };
+    const jobOptions = ['dedup', 'unique', 'jobKey', 'group', 'partition'];
+    const cases: [Call, string[]][] = [
+      ...Object.entries(callsByName)
+        .filter(([name]) => name !== 'connect')
+        .map(([, call]): [Call, string[]] => [call, ['fence']]),
+      [callsByName.connect, ['cluster']],
+      [callsByName.command, ['queue', 'key']],
+      [set, ['ifVersion', 'ifMatch', 'if_version']],
+      [(options) => cluster.cache().delete('k', options), ['ifVersion']],
+      [(options) => cluster.cache().register('k', 1, options), ['ifVersion']],
+      [callsByName['files.put'], ['ifVersion']],
+      [callsByName['files.move'], ['ifVersion']],
+      [callsByName['files.remove'], ['ifVersion']],
+      [callsByName['files.get'], ['version']],
+      [callsByName.produce, jobOptions],
+      [(options) => cluster.flow({ ...job, ...(options as object) }), jobOptions],
+      [(options) => cluster.transaction({ produce: [{ ...job, ...(options as object) }] }), jobOptions],
+      [(options) => cluster.transaction(options), ['check']],
+      [callsByName.purge, ['state', 'older_than_ms']],
+      [callsByName.redrive, ['n']],
+      [callsByName.pause, ['group']],
+      [callsByName.resume, ['group']],
+      [(options) => jobs().listen(() => {}, options), ['job']],
+    ];
+    for (const [call, keys] of cases)
+      for (const key of keys)
+        for (const value of [undefined, null]) {
+          const error = await env.failure<ConcordError>(call(untyped({ [key]: value })));
+          expect([error.code, error.message.includes(key)], `${key} of ${call}`).to.deep.equal(['INVALID', true]);
+        }
+    expect(fake.nodes.flatMap(({ received }) => received)).to.deep.equal([]);
+    expect(String(await env.failure(set(untyped({ ifVersion: undefined }))))).to.contain('entry?.version ?? 0');
+  });
+
+  it('rejects undefined as a queue name, a prefix, a deduplication id or the group of a job reference', async () => {
+    const unset: never = untyped(undefined);
+    for (const call of [
+      async () => cluster.queue(unset),
+      async () => cluster.groupOf(unset),
+      () => firstItem(cluster.cache().keys(unset)),
+      () => firstItem(cluster.files.list(unset)),
+      () => jobs().produceMany([1], { dedup: () => unset }),
+      () => jobs().cancel({ unique: 'a', group: unset }),
+    ])
+      expect(String(await env.failure(call())), String(call)).to.contain('undefined');
+  });
+
+  it('treats undefined as not set in every other option', async () => {
+    const options = untyped({
+      delay_ms: undefined,
+      priority: null,
+      expire_ms: undefined,
+      jobName: null,
+      signal: undefined,
+    });
+    expect(await env.result(jobs().produce(1, options))).to.deep.equal({ id: 1, duplicate: false });
+  });
+
   it('accepts the index and the array that Array.map passes', async () => {
     expect(['a', 'b'].map(cluster.queue, cluster)).to.have.length(2);
     expect(await env.result(Promise.all([1, 2].map(untyped(cluster.queue().enqueue))))).to.deep.equal([1, 2]);

@@ -82,7 +82,7 @@ export function toJobReference(
     throw new ConcordError('USAGE', 'select the job in only one way: by its ID, with --key or with --unique');
   if (group !== undefined && unique === undefined)
     throw new ConcordError('USAGE', '--group needs --unique, the unique key of the job');
-  if (unique !== undefined) return { unique, group };
+  if (unique !== undefined) return { unique, group: group ?? null };
   return key === undefined ? id : { key };
 }
 

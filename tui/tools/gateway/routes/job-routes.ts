@@ -171,7 +171,10 @@ export const JOB_ROUTES = [
       const jobs = await encodeJobs(call.body.jobs, call);
       const used = PUBLIC_JOB_OPTIONS.filter(({ key }) => jobs.some(([, job]) => key in job));
       const perJob = Object.fromEntries(
-        used.map(({ key }) => [key, (_: unknown, index: number) => jobs[index]?.[1][key]]),
+        used.map(({ key }) => [
+          key,
+          (_: unknown, index: number) => jobs[index]?.[1][key] ?? (key === 'dedup' ? '' : undefined),
+        ]),
       );
       const bodies = jobs.map(([body]) => body);
       return { jobs: await call.cluster.queue(call.name).produceMany(bodies, { ...perJob, ...call.options }) };
