@@ -94,7 +94,7 @@ async function putFile({ files }: Cluster, i: number, expiresAt: number): Promis
   await files.put(`uploads/${i}/photo.jpg`, randomBytes(FILE_BYTES), {
     contentType: 'image/jpeg',
     metadata: { owner: `customer-${i}`, filename: `IMG_${i} (edited).jpg`, request: randomBytes(18).toString('hex') },
-    expire_ms: expiresAt && Math.max(1, expiresAt - performance.now()),
+    expire_ms: expiresAt === 0 ? Number.POSITIVE_INFINITY : Math.max(1, expiresAt - performance.now()),
   });
 }
 

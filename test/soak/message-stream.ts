@@ -25,13 +25,13 @@ export class MessageStream {
   /** `name` is the name of the queue. If it is omitted, the default queue is used. */
   constructor(client: Cluster, bodies: MessageBodies, name?: string) {
     this.#queueName = name;
-    this.#queue = client.queue(name);
+    this.#queue = client.queue(name ?? 'default');
     this.#bodies = bodies;
   }
 
   /** Switches to another client. No command may be in flight. */
   setClient(client: Cluster): void {
-    this.#queue = client.queue(this.#queueName);
+    this.#queue = client.queue(this.#queueName ?? 'default');
   }
 
   /** The number of messages in the queue. It is exact only while no command is in flight. */

@@ -34,7 +34,7 @@ describe('a split of five nodes in a pseudo-terminal', () => {
     const [, shard] = /without c, (s\d+)/.exec(screen.text()) ?? [];
     const queue = Array.from({ length: 200 }, (_, i) => `q${i}`).find((name) => client.groupOf(name) === shard);
     screen.sendKeys(`produce ${queue} 1 --timeout 30s\r`);
-    await until('the job is stored', async () => (await client.queue(queue).size()) === 1);
+    await until('the job is stored', async () => (await client.queue(queue as string).size()) === 1);
     screen.resize(80, 24);
     await waitFor(/\n n1 .*cut off from n3 n4 n5/);
     await waitFor(sides);

@@ -34,7 +34,7 @@ export class BasicLoad {
       clients.flatMap((client, clientIndex) => [
         this.#repeat(`enqueue() of ${client.clientId}`, async (n) => {
           const body = `${clientIndex} ${n}`;
-          await client.queue(QUEUE_NAMES[n % QUEUE_NAMES.length]).enqueue(body);
+          await client.queue(QUEUE_NAMES[n % QUEUE_NAMES.length] as string).enqueue(body);
           this.#enqueued.add(body);
         }),
         this.#repeat(`dequeue() of ${client.clientId}`, (n) => this.#dequeue(client, n)),
@@ -61,7 +61,7 @@ export class BasicLoad {
 
   /** Dequeues one message. Resolves with false if the queue is empty. */
   async #dequeue(client: Cluster, n: number): Promise<boolean> {
-    const message = await client.queue(QUEUE_NAMES[n % QUEUE_NAMES.length]).dequeue();
+    const message = await client.queue(QUEUE_NAMES[n % QUEUE_NAMES.length] as string).dequeue();
     if (message !== undefined) this.#dequeued.push(message.body);
     return message !== undefined;
   }

@@ -16,7 +16,7 @@ export function createReplayContext(recording: Recording, ascii: boolean): Scree
   const shards = shardCount(finalState);
   const groups: GroupDirectory = {
     groups: allGroupNames(shards),
-    groupOf: (name = '') => routeQueue(name, shards).group,
+    groupOf: (name?: string) => routeQueue(name ?? '', shards).group,
   };
   const rejectNoCluster = async (): Promise<never> => {
     throw new ConcordError(

@@ -56,6 +56,8 @@ export interface ArgumentKinds {
   duration: number;
   /** A duration in ms that can last years, such as a retention period. */
   span: number;
+  /** A time to live in ms, which is above 0. `never` is Infinity. */
+  lifetime: number;
   /** A point in time in ms since 1970, typed as ISO 8601 text such as 2030-01-31T08:00Z. */
   time: number;
   /** How long a command waits, in ms. */

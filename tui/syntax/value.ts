@@ -29,6 +29,9 @@ import { readPartitionSides } from './partition-sides.js';
 import { readTime } from './time.js';
 import { quoteTruncated, usageError } from './usage-error.js';
 
+/** The lifetime of something that does not expire. */
+export const NEVER = 'never';
+
 export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unknown {
   if (keywordsOf(parameter).includes(token.text)) return token.text;
   switch (parameter.kind) {
@@ -104,6 +107,8 @@ export function readValue(token: Token, parameter: ArgumentSpec | FlagSpec): unk
       return readDuration(token, parameter, DURATION_MS_MAX);
     case 'span':
       return readDuration(token, parameter, LONG_DURATION_MS_MAX);
+    case 'lifetime':
+      return readLifetime(token, parameter);
     case 'time':
       return readTime(token, parameter.name);
     case 'wait':
@@ -239,6 +244,14 @@ function readDuration(token: Token, parameter: ArgumentSpec | FlagSpec, max_ms: 
     throw usageError(`${name} must be ${expected}, got ${quoteTruncated(token.text)}`, token.start);
   if (duration_ms > max_ms) throw usageError(`${name} must be at most ${Math.floor(max_ms / DAY_MS)}d`, token.start);
   return duration_ms;
+}
+
+/** A script that computes the time that is left gets 0 when none is left, which must not mean `never`. */
+function readLifetime(token: Token, parameter: ArgumentSpec | FlagSpec): number {
+  if (token.text === NEVER) return Number.POSITIVE_INFINITY;
+  const lifetime_ms = readDuration(token, { ...parameter, keywords: [NEVER] }, LONG_DURATION_MS_MAX);
+  if (lifetime_ms > 0) return lifetime_ms;
+  throw usageError(`${parameter.name} must be more than 0: for no time limit, use \`${NEVER}\``, token.start);
 }
 
 /** Returns a duration such as `5s` in milliseconds, or undefined if it is invalid. */

@@ -18,6 +18,7 @@ import { getOrInsert } from '../../util/maps.js';
 import {
   checkFlag,
   checkFunction,
+  checkLifetime,
   checkName,
   checkOptions,
   describeValue,
@@ -664,23 +665,16 @@ function parseWriteOptions(
 } {
   const { durability: rawDurability = fallback, expire_ms: rawExpiry } = checkOptions(options);
   const durability = checkDurability(rawDurability);
-  return { durability, expire_ms: rawExpiry === undefined || rawExpiry === null ? undefined : checkExpiry(rawExpiry) };
+  return {
+    durability,
+    expire_ms: rawExpiry === undefined || rawExpiry === null ? undefined : checkLifetime('expire_ms', rawExpiry),
+  };
 }
 
-function checkExpiry(expire_ms: number): number {
-  if (Number.isSafeInteger(expire_ms) && expire_ms >= 0) return expire_ms;
-  return throwInvalid(
-    `\`expire_ms\` must be an integer from 0 (no expiry) to 2^53 - 1, got ${describeValue(expire_ms)}`,
-  );
-}
-
-/** Rejects 0, which deletes the key in Redis and means "no expiry" in `set()`, so either meaning would surprise users. */
+/** In Redis, a lifetime of 0 deletes the key. */
 function encodeNewExpiry(expire_ms: number): number {
-  if (expire_ms === Number.POSITIVE_INFINITY) return 0;
-  if (Number.isSafeInteger(expire_ms) && expire_ms > 0) return expire_ms;
-  return throwInvalid(
-    `expire() needs a positive integer of milliseconds, got ${describeValue(expire_ms)}: pass Infinity to remove the expiry, or call delete()`,
-  );
+  if (expire_ms !== 0) return checkLifetime('expire_ms', expire_ms);
+  return throwInvalid('expire() needs a time above 0: pass Infinity to remove the expiry, or call delete()');
 }
 
 function toCallOptions({ timeout_ms, signal, node, fence, onReceipt, tracer }: ResolvedOptions): CallOptions {

@@ -20,7 +20,7 @@ export interface CacheOptions {
 /** Options of cache writes. */
 export interface WriteOptions extends CallOptions {
   /**
-   * The time until the key expires, in milliseconds; 0 for no expiry. The time also passes while the cluster is
+   * The time until the key expires, in milliseconds above 0, or Infinity. The time also passes while the cluster is
    * stopped. Default: `update()` keeps the key's expiry; `set()`, `setMany()` and `cas()` remove it.
    */
   readonly expire_ms?: number;
@@ -52,7 +52,7 @@ export interface SetOptions extends WriteOptions {
 
 /** Options of `cache.getOrSet()`. `onReceipt` and `trace` apply to each of its reads of the key. */
 export interface GetOrSetOptions extends Omit<WriteOptions, 'ifVersion'> {
-  /** If the call stores a value: the time until the key expires, in milliseconds. Default: 0 (no expiry). */
+  /** If the call stores a value: the time until the key expires, in milliseconds. Default: Infinity. */
   readonly expire_ms?: number;
   /** If the call stores a value: whether the cluster can delete the key to make room. Default: false. */
   readonly evictable?: boolean;
@@ -77,7 +77,7 @@ export interface GetOrSetOptions extends Omit<WriteOptions, 'ifVersion'> {
 
 /** Options of `cache.increment()` and `cache.incrementWithTtl()`. */
 export interface IncrementOptions extends Omit<WriteOptions, 'ifVersion' | 'expire_ms' | 'evictable'> {
-  /** If the call creates the key: the time until the key expires, in milliseconds. Default: 0 (no expiry). */
+  /** If the call creates the key: the time until the key expires, in milliseconds. Default: Infinity. */
   readonly expire_ms?: number;
   /** If the call creates the key: whether the cluster can delete the key to make room. Default: false. */
   readonly evictable?: boolean;

@@ -17,8 +17,8 @@ import {
 } from '../../schema/services/files.js';
 import { onAbort } from '../session/abort.js';
 import {
-  checkDuration,
   checkFlag,
+  checkLifetime,
   checkOptions,
   checkVersion,
   deriveClientId,
@@ -327,7 +327,7 @@ export class RemoteFiles implements Files, ClientService {
 
   #checkExpiry(expire_ms: number | null | undefined): number | null {
     if (expire_ms === undefined || expire_ms === null) return null;
-    const checked = checkDuration('expire_ms', expire_ms);
+    const checked = checkLifetime('expire_ms', expire_ms);
     this.#connection.compatibility.checkOption(FILE_EXPIRY);
     return checked;
   }

@@ -48,7 +48,7 @@ export interface PutOptions extends TransferOptions {
    */
   readonly metadata?: Readonly<Record<string, string>>;
   /**
-   * The time until the file and all its versions are deleted, in milliseconds; 0 for no expiry. The time also passes
+   * The time until the file and all its versions are deleted, in milliseconds above 0, or Infinity. The time also passes
    * while the cluster is stopped. Default: `append()`, and `put()` with `ifVersion`, keep the file's expiry; any other
    * `put()` removes it.
    */
@@ -193,7 +193,7 @@ export interface Files {
        */
       readonly ifVersion?: number;
       /**
-       * The time until the destination and all its versions are deleted, in milliseconds; 0 for no expiry. Default: the
+       * The time until the destination and all its versions are deleted, in milliseconds above 0, or Infinity. Default: the
        * destination takes over the expiry of the moved file.
        */
       readonly expire_ms?: number;

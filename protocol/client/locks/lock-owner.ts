@@ -18,6 +18,7 @@ import {
 } from '../../schema/services/locks.js';
 import {
   checkDuration,
+  checkLifetime,
   checkName,
   checkOptions,
   checkWaitMs,
@@ -101,7 +102,7 @@ export class ClientLockOwner implements LockContext, LockHandleOwner {
     const options = checkOptions(LOCK_OPTIONS.acquire.check(rawOptions, surplus));
     const locks = parseLockList(names, options.mode ?? 'x');
     const wait_ms = checkWaitMs(options.wait_ms, WAIT_MS);
-    const hold_ms = checkDuration('hold_ms', options.hold_ms, DURATION_MS_MAX);
+    const hold_ms = checkLifetime('hold_ms', options.hold_ms ?? Number.POSITIVE_INFINITY, DURATION_MS_MAX);
     const delay_ms = checkDuration('delay_ms', options.delay_ms, DURATION_MS_MAX);
     const min_hold_ms = checkDuration('min_hold_ms', options.min_hold_ms, DURATION_MS_MAX);
     const { timers, compatibility } = this.#sessionHolds.connection;

@@ -15,8 +15,8 @@ export interface AcquireOptions extends CallOptions, LongRunningOptions {
    */
   readonly wait_ms?: number;
   /**
-   * The maximum hold time, in milliseconds. The cluster then releases the lock, even if the session is alive. Default:
-   * 0 (no limit).
+   * The maximum hold time, in milliseconds. The cluster then releases the lock, even if the session is alive. It must
+   * be above 0. Default: Infinity.
    */
   readonly hold_ms?: number;
   /**

@@ -11,7 +11,7 @@ import {
 import type { AddResult } from '../../schema/services/queues/jobs.js';
 import { QUEUE_SETTINGS, type QueueSettingValue } from '../../schema/services/queues/queue-settings.js';
 import { RETRY_POLICY_NAMES } from '../../schema/services/queues/retry-policy.js';
-import { checkName, throwInvalid } from '../session/arguments.js';
+import { checkLifetime, checkName, throwInvalid } from '../session/arguments.js';
 import { type KeysOf, valueOrOmit } from '../session/option-names.js';
 import { createEncoder } from '../session/params.js';
 import { checkJobKey } from './arguments.js';
@@ -44,7 +44,8 @@ export function encodeJob(body: unknown, options: SingleJobOptions, encode = enc
 const OPTION_ENCODERS = PUBLIC_JOB_OPTIONS.map(({ name, key, declared }) => ({
   name,
   key,
-  defaultValue: declared.default,
+  // The default on the wire, 0, is no valid lifetime for a caller.
+  defaultValue: name === 'expire_ms' ? undefined : declared.default,
   needsUnique: declared.needsUnique === true,
   encode: createOptionEncoder(name, key, declared),
 }));
@@ -79,6 +80,7 @@ function createOptionEncoder(
       const headers = encodeHeaders(value);
       return headers.length > 0 ? headers : undefined;
     };
+  if (name === 'expire_ms') return (value) => checkLifetime(key, value) || undefined;
   if (name === 'key') return (value) => checkJobKey(`\`${key}\``, value);
   return declared.shape?.kind === 'text' ? (value) => checkName(`\`${key}\``, value) : createEncoder(key, declared);
 }

@@ -51,7 +51,7 @@ export interface JobOptions extends Partial<RetryPolicy> {
   readonly delay_ms?: number;
   /** The message's priority, from 0 to 9. Higher priorities are delivered first. Default: 4. */
   readonly priority?: number;
-  /** Removes the message if it is still undelivered this many milliseconds after its delay. Default: 0 (no expiry). */
+  /** Removes the message if it is still undelivered this many milliseconds after its delay. Default: Infinity. */
   readonly expire_ms?: number;
   /**
    * The message group. Jobs of one message group run one at a time, in the order in which they were produced: the next

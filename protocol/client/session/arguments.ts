@@ -93,6 +93,19 @@ export function checkDuration(name: string, value: number | null | undefined, ma
   return throwInvalid(`\`${name}\` must be a number of milliseconds from 0 to ${max}, got ${describeValue(value)}`);
 }
 
+/**
+ * Returns the wire form of a lifetime: whole ms, rounded up, or 0 for none. The caller's 0 is rejected, because it is
+ * what a computed lifetime becomes when no time is left. JSON has no Infinity, so it says `never`.
+ * @throws ConcordError INVALID
+ */
+export function checkLifetime(name: string, value: unknown, max = Number.MAX_SAFE_INTEGER): number {
+  if (value === Number.POSITIVE_INFINITY || value === 'never') return 0;
+  if (typeof value === 'number' && value > 0 && value <= max) return Math.ceil(value);
+  return throwInvalid(
+    `\`${name}\` must be a number of milliseconds above 0 and up to ${max}, got ${describeValue(value)}: for no time limit, pass Infinity, or "never" in JSON`,
+  );
+}
+
 /** @throws ConcordError INVALID */
 export function checkInteger(name: string, value: number, min: number, max: number): number {
   if (Number.isInteger(value) && value >= min && value <= max) return value;

@@ -15,8 +15,8 @@ import { encodeJob, toProduceResult } from '../queues/job-options.js';
 import { traceSend } from '../queues/job-spans.js';
 import { Delivery } from '../queues/workers/delivery.js';
 import {
-  checkDuration,
   checkFlag,
+  checkLifetime,
   checkName,
   checkVersion,
   describeValue,
@@ -77,7 +77,7 @@ export function encodeWrite(write: KeyWrite): EncodedWrite {
   return WRITE.toTuple({
     key: checkName('the key', key),
     value: encodeCacheValue(value),
-    expire_ms: checkDuration('expire_ms', expire_ms),
+    expire_ms: checkLifetime('expire_ms', expire_ms ?? Number.POSITIVE_INFINITY),
     evictable: checkFlag('evictable', evictable),
   });
 }

@@ -22,7 +22,7 @@ export interface KeyWrite {
   readonly key: string;
   /** The key's new value. */
   readonly value: unknown;
-  /** The time until the key expires, in milliseconds. Default: 0, which removes the key's expiry. */
+  /** The time until the key expires, in milliseconds above 0. Default: Infinity, which removes the key's expiry. */
   readonly expire_ms?: number;
   /** If true, the cluster can delete the key to make room, least recently used first. Default: false. */
   readonly evictable?: boolean;

@@ -78,7 +78,7 @@ describe('folders in the CLI', function () {
     const { expires } = await resultOf('stat export');
     expect(Date.parse(expires)).to.be.closeTo(Date.now() + 3_600_000, 600_000);
     expect((await run('concord ls')).out).to.match(new RegExp(` expires\\n.* ${expires}\\n$`));
-    await run('echo c | concord append - export --expire 0');
+    await run('echo c | concord append - export --expire never');
     expect(await resultOf('stat export')).to.include({ expires: null });
   });
 });

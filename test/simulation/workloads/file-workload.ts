@@ -260,7 +260,7 @@ export class FileWorkload implements ClientWorkload {
         const { version } = await client.files.put(path, createContent(value, bytes), {
           ...options,
           ...condition,
-          expire_ms,
+          expire_ms: expire_ms || Number.POSITIVE_INFINITY,
         });
         this.#recordVersion(path, { value, version }, before);
         return isConditional ? true : null;

@@ -113,7 +113,13 @@ export class JobClient {
       ids.set(this.#recordProduce({ queue, priority, delay_ms, expire_ms, dedup }), dedup);
     }
     const bodies = [...ids.keys()];
-    const options = { timeout_ms, delay_ms, expire_ms, priority, dedup: (body: string) => ids.get(body) ?? '' };
+    const options = {
+      timeout_ms,
+      delay_ms,
+      expire_ms: expire_ms || Number.POSITIVE_INFINITY,
+      priority,
+      dedup: (body: string) => ids.get(body) ?? '',
+    };
     const spec = { description: `produce ${ids.size} ${queue}`, durationMax_ms: timeout_ms, mustSucceed };
     return await this.#call(spec, bodies.map(journalRowOfMessage), async () => {
       const results = await this.#client.queue<string>(queue).produceMany(bodies, options);

@@ -88,7 +88,15 @@ export class LockCalls {
     const send = async (): Promise<CallResult<number[]>> => {
       const { timeout_ms, wait_ms, hold_ms = 0, delay_ms = 0, min_hold_ms = 0, cancelAfter_ms } = settings;
       const signal = cancelAfter_ms === undefined ? {} : { signal: this.#abortAfter(clientId, cancelAfter_ms) };
-      const options = { timeout_ms, wait_ms, hold_ms, delay_ms, min_hold_ms, note: id, ...signal };
+      const options = {
+        timeout_ms,
+        wait_ms,
+        hold_ms: hold_ms || Number.POSITIVE_INFINITY,
+        delay_ms,
+        min_hold_ms,
+        note: id,
+        ...signal,
+      };
       const [[name, mode] = ['', 'x' as const]] = wanted;
       locks =
         context === null

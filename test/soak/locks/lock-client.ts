@@ -86,7 +86,7 @@ export class SoakLockClient {
     const options: AcquireOptions = {
       timeout_ms: this.#pickTimeout(),
       wait_ms,
-      hold_ms,
+      hold_ms: hold_ms || Number.POSITIVE_INFINITY,
       note: owner.id,
       ...cancellation,
     };

@@ -11,8 +11,7 @@ export interface PublicMethod {
 }
 
 const METHOD_PATTERN = /^(?:function )?\w+(?:<.*?>)?\((.*)\): /;
-const PRIMITIVE_PARAMETERS_PATTERN =
-  /^(?:\w+\??: (?:string|number|boolean)(?:, |$))*$/;
+const PRIMITIVE_PARAMETERS_PATTERN = /^(?:\w+\??: (?:string|number|boolean)(?:, |$))*$/;
 /** A parameter or field whose type is a function, or a union with one. */
 const CALLBACK_PATTERN = /(\w+)\??: (?:[\w |]*\()?(?:\([^()]*\) =>|\w*Handlers?<)/g;
 

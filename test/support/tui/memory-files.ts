@@ -35,7 +35,11 @@ export class MemoryFiles {
       await this.#record('put', path);
       if (ifVersion === 0 && this.stored.has(path)) throw new ConcordError('CONFLICT', `file ${path} already exists`);
       const bytes = await readFile((source as { file: string }).file);
-      return this.set(path, bytes, { contentType, metadata, expires_at: expire_ms || null });
+      return this.set(path, bytes, {
+        contentType,
+        metadata,
+        expires_at: Number.isFinite(expire_ms) ? (expire_ms as number) : null,
+      });
     },
     get: (path, { version, start = 0, end = Number.POSITIVE_INFINITY } = {}) => {
       const file = this.#record('get', path).then(() => {
@@ -51,7 +55,7 @@ export class MemoryFiles {
     },
     stat: (path) => this.#record('stat', path).then(() => this.stored.get(path)),
     versions: async () => [],
-    list: (prefix = '', { removed = false } = {}) =>
+    list: (prefix: string = '', { removed = false }: Parameters<Files['list']>[1] = {}) =>
       Readable.from([...(removed ? this.removed : this.stored).values()].filter(({ path }) => path.startsWith(prefix))),
     remove: async (path, { purge = false } = {}) => {
       await this.#record('remove', path);

@@ -265,6 +265,8 @@ function completeByKind(
       return [...completeNode(names), { text: '|', help: 'separates the two sides of the partition' }];
     case 'percent':
       return ['1%', '10%', '30%'].map((text) => ({ text, help: 'a percentage' }));
+    case 'lifetime':
+      return [...completeByKind('span', names, command), { text: 'never', help: 'no time limit' }];
     case 'duration':
     case 'span':
     case 'wait':

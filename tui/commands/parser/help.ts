@@ -72,6 +72,7 @@ function formatCommandList(): string {
 
 const FLAG_PLACEHOLDERS: { readonly [K in ArgumentKind]?: string } = {
   span: 'duration',
+  lifetime: 'duration',
   wait: 'duration',
   durability: 'memory|quorum',
   priority: '0-9',

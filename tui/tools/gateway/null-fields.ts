@@ -15,7 +15,7 @@ function findField({ properties = {}, additionalProperties }: JsonSchema, name: 
 }
 
 /** Null is a value of its own in a field that takes any value, which has no `type`, or that is declared nullable. */
-const rejectsNull = ({ type, nullable }: JsonSchema) => type !== undefined && nullable !== true;
+const rejectsNull = ({ type, anyOf, nullable }: JsonSchema) => (type ?? anyOf) !== undefined && nullable !== true;
 
 const isOmittedIfNull = (parent: JsonSchema, name: string, field: JsonSchema) =>
   rejectsNull(field) && parent.required?.includes(name) !== true;
@@ -38,12 +38,17 @@ export function deleteNullFields(schema: JsonSchema, input: unknown): void {
   }
 }
 
+/** In OpenAPI 3.0.3, `nullable` does not extend an `enum`, and applies only beside a `type`. */
+function allowNull({ anyOf: [first, ...others] = [], enum: choices }: JsonSchema): JsonSchema {
+  if (first !== undefined) return { anyOf: [{ ...first, ...allowNull(first) }, ...others] };
+  return { nullable: true, ...(choices && { enum: [...choices, null] }) };
+}
+
 /** Returns a copy of `schema` that allows null wherever `deleteNullFields` deletes it. */
 export function withNullableFields(schema: JsonSchema): JsonSchema {
   const describe = (name: string, field: JsonSchema): JsonSchema => ({
     ...withNullableFields(field),
-    // In OpenAPI 3.0.3, `nullable` does not extend an `enum`.
-    ...(isOmittedIfNull(schema, name, field) && { nullable: true, ...(field.enum && { enum: [...field.enum, null] }) }),
+    ...(isOmittedIfNull(schema, name, field) && allowNull(field)),
   });
   const [items, entry] = [asSchema(schema.items), asSchema(schema.additionalProperties)];
   const fields = Object.entries(schema.properties ?? {});

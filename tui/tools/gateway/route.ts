@@ -105,6 +105,15 @@ export function defineRoute<Query extends z.ZodRawShape, Body extends z.ZodRawSh
 export const integer = (description: string, min = 0, max = Number.MAX_SAFE_INTEGER) =>
   z.int().min(min).max(max).describe(description);
 
+const LIFETIME_RULE = 'it must be a whole number of milliseconds above 0, or "never"';
+/** 0 is what a computed lifetime becomes when no time is left, so it must not mean `never`. */
+export const lifetime = (description: string) =>
+  z
+    .union([z.int().min(1, LIFETIME_RULE), z.enum(['never'])], LIFETIME_RULE)
+    .describe(description)
+    .transform((ms) => (ms === 'never' ? Number.POSITIVE_INFINITY : ms))
+    .exactOptional();
+
 /** Zod would create an error for each invalid entry. The library reports the exact limit. */
 const ENTRIES_MAX = 1000;
 const TEXT_BY_NAME = z.preprocess(

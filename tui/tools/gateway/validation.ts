@@ -57,7 +57,7 @@ export function createParser<Shape extends z.ZodRawShape>(subject: string, shape
 export function createQueryParser<Shape extends z.ZodRawShape>(shape: Shape) {
   const parse = createParser('query', shape);
   const converted = Object.entries(shape).flatMap(([name, field]) =>
-    z.toJSONSchema(field).type === 'string' ? [] : [name],
+    z.toJSONSchema(field, { io: 'input' }).type === 'string' ? [] : [name],
   );
   return (input: unknown) => {
     const query: Record<string, unknown> = { ...(input as object) };

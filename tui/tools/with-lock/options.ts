@@ -6,7 +6,7 @@ import { findLockMode, LOCK_MODE_RULE, LOCK_SERVICE } from '../../../protocol/sc
 import { addGlobalOptions } from '../../config/global-options.js';
 import { DURATION_MS_MAX } from '../../syntax/limits.js';
 import { LOCK_MODE_HELP } from '../../syntax/locks.js';
-import { parseDuration, parseWaitTime } from '../../syntax/value.js';
+import { NEVER, parseDuration, parseWaitTime } from '../../syntax/value.js';
 
 const NOTE_LENGTH_MAX = LOCK_SERVICE.limits.note_length_max.value;
 
@@ -48,7 +48,10 @@ const STOP_MARGIN_MS = 1000;
 export function toLockTimes({ hold, delay, killAfter }: WithLockOptions): { hold_ms: number; delay_ms: number } {
   const untilKilled_ms = (sigterm_ms: number) =>
     Math.min(Math.ceil((sigterm_ms + killAfter + STOP_MARGIN_MS) / discountClockDrift(1)), DURATION_MS_MAX);
-  return { hold_ms: hold === 0 ? 0 : untilKilled_ms(hold), delay_ms: delay ?? untilKilled_ms(0) };
+  return {
+    hold_ms: hold === 0 ? Number.POSITIVE_INFINITY : untilKilled_ms(hold),
+    delay_ms: delay ?? untilKilled_ms(0),
+  };
 }
 
 /** Requires `--` directly before the program, so that no word of the program is read as the lock or as an option. */
@@ -83,8 +86,8 @@ export function createWithLockCommand(): Command {
     )
     .option(
       '--hold <time>',
-      'terminate the program after this time, and release the lock once it has exited (default: no limit)',
-      parseDurationOption,
+      'terminate the program after this time, and release the lock once it has exited (default: never)',
+      parseHold,
     )
     .option(
       '--delay <time>',
@@ -134,6 +137,13 @@ const parseDurationOption = (text: string) => checkDuration(parseDuration(text))
 function checkDuration(ms: number | undefined): number {
   if (ms === undefined || ms > DURATION_MS_MAX)
     throw new InvalidArgumentError('Expected a duration such as 200ms, 5s or 2m.');
+  return ms;
+}
+
+function parseHold(text: string): number {
+  if (text === NEVER) return 0;
+  const ms = parseDurationOption(text);
+  if (ms === 0) throw new InvalidArgumentError(`Expected more than 0. For no time limit, use ${NEVER}.`);
   return ms;
 }
 

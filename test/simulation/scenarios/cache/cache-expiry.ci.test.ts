@@ -73,7 +73,7 @@ describe('cache expiry', () => {
       expect(await cluster.result(cache.get('n', { node: 'n1' }))).to.equal(undefined);
     });
 
-  it('replaces the expiry on an update with expire_ms, and clears it on expire_ms 0, set and cas', async () => {
+  it('replaces the expiry on an update with expire_ms, and clears it on expire_ms Infinity, set and cas', async () => {
     const keys = ['longer', 'shorter', 'cleared', 'set', 'cas'];
     await cluster.result(
       cache.setMany(
@@ -83,7 +83,7 @@ describe('cache expiry', () => {
     );
     await cluster.result(cache.update('longer', () => 2, { expire_ms: 5000 }));
     await cluster.result(cache.update('shorter', () => 2, { expire_ms: 50 }));
-    await cluster.result(cache.update('cleared', () => 2, { expire_ms: 0 }));
+    await cluster.result(cache.update('cleared', () => 2, { expire_ms: Number.POSITIVE_INFINITY }));
     await cluster.result(cache.set('set', 2));
     await cluster.result(cache.cas('cas', 1, 2));
     await cluster.advance(100);

@@ -63,7 +63,7 @@ describe('the wait of getOrSet()', () => {
           return fate === 'returns undefined' ? undefined : fate === 'is too large' ? 'x'.repeat(900_001) : fate;
         };
         const options = { load_timeout_ms: 1.2 * LOAD_MS, timeout_ms: 1000 * LOAD_MS, onError() {} };
-        const expire_ms = fates.includes('expires at once') ? 1 : 0;
+        const expire_ms = fates.includes('expires at once') ? 1 : Number.POSITIVE_INFINITY;
         const calls = clients.flatMap((client) =>
           Array.from({ length: callsPerClient }, () =>
             client

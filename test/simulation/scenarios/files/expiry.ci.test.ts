@@ -32,7 +32,7 @@ describe('the expiry and the purge of files in the library', () => {
     ['short', 10],
     ['long', 600_000],
   ] as const)
-    it(`keeps the expiry through a ${kind} append, and clears it if the append has expire_ms 0`, async () => {
+    it(`keeps the expiry through a ${kind} append, and clears it if the append has expire_ms Infinity`, async () => {
       const expiry = async () => (await cluster.result(files.stat('x')))?.expires_at;
       await cluster.result(files.append('x', pseudoRandomBytes(bytes), { expire_ms: 60_000 }));
       const expires_at = await expiry();
@@ -40,7 +40,7 @@ describe('the expiry and the purge of files in the library', () => {
       await cluster.result(files.append('x', pseudoRandomBytes(bytes)));
       expect(expires_at).to.be.a('number');
       expect(await cluster.result(list(false))).to.deep.equal([['x', expires_at]]);
-      await cluster.result(files.append('x', pseudoRandomBytes(bytes), { expire_ms: 0 }));
+      await cluster.result(files.append('x', pseudoRandomBytes(bytes), { expire_ms: Number.POSITIVE_INFINITY }));
       expect(await expiry()).to.equal(null);
     });
 

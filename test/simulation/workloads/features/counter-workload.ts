@@ -46,7 +46,7 @@ export class CounterWorkload {
     const key = dice.happens(0.3) ? EXPIRING_COUNTER : current;
     const settings = {
       ...this.#pickDurability(),
-      expire_ms: key === current ? 0 : dice.pick([0, 50, 2 * YEAR_MS]),
+      expire_ms: key === current ? Number.POSITIVE_INFINITY : dice.pick([Number.POSITIVE_INFINITY, 50, 2 * YEAR_MS]),
     };
     if (roll < 0.7) return this.#increment(client, key, { ...settings, node: dice.pick(cluster.ids as [string]) });
     return Promise.all([1, 2, 3].map(() => this.#increment(client, key, settings, BATCHED_TIMEOUT_MS)));
@@ -161,7 +161,10 @@ export class CounterWorkload {
     const cache = client.cache();
     const key = `lease${this.#expiryKeyCount++}`;
     const exists = dice.happens(0.8);
-    const [first_ms, second_ms] = [dice.pick([0, YEAR_MS]), dice.pick([0, 2 * YEAR_MS, 4 * YEAR_MS])];
+    const [first_ms, second_ms] = [
+      dice.pick([Number.POSITIVE_INFINITY, YEAR_MS]),
+      dice.pick([0, 2 * YEAR_MS, 4 * YEAR_MS]),
+    ];
     const call = <T>(verb: string, run: (options: DurabilityOption) => Promise<T>) =>
       context.call(client, `${verb} ${key}`, (options) => {
         const option = this.#pickDurability();

@@ -231,7 +231,7 @@ export class GuardWorkload implements ClientWorkload {
       mode: dice.pick(['x', 'x', 'u'] as const),
       wait_ms: dice.pick([0, 500, 3000]),
       note: NOTE,
-      hold_ms,
+      hold_ms: hold_ms || Number.POSITIVE_INFINITY,
       min_hold_ms,
       ...(outer?.owner && { context: outer.owner }),
     };

@@ -74,7 +74,7 @@ export class WatchWorkload implements ClientWorkload {
     if (roll < 0.25) return this.#read(client, dice.pick([...this.#keys] as [string]));
     return this.#write(client, dice.pick(PLAIN_KEYS), {
       ...this.#context.durabilities.optionFor(dice.pick(['memory', 'memory', 'quorum'])),
-      expire_ms: dice.pick([0, 0, 0, 30, 1500]),
+      expire_ms: dice.pick([0, 0, 0, 30, 1500]) || Number.POSITIVE_INFINITY,
     });
   }
 

@@ -119,7 +119,10 @@ describe('client argument validation', () => {
     await env.result((await env.result(cluster.lock('k').acquire(fractionalOptions))).release());
     expect(await errorOf(cluster.lock('k').acquire({ hold_ms: -1 })))
       .to.include({ code: 'INVALID' })
-      .and.have.property('message', '`hold_ms` must be a number of milliseconds from 0 to 4294967295, got -1');
+      .and.have.property(
+        'message',
+        '`hold_ms` must be a number of milliseconds above 0 and up to 4294967295, got -1: for no time limit, pass Infinity, or "never" in JSON',
+      );
   });
 
   it('accepts any Uint8Array as bytes, and plain objects from any realm', async () => {

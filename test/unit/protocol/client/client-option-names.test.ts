@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import { afterEach, beforeEach, describe, it } from 'mocha';
 import { type Cluster, type ConcordError, connect } from '../../../../protocol/client/index.js';
-import { JOB_OPTION_KEYS } from '../../../../protocol/client/queues/job-options.js';
+import { encodeJobOptions, JOB_OPTION_KEYS } from '../../../../protocol/client/queues/job-options.js';
 import { QUEUE_OPTION_NAMES } from '../../../../protocol/client/queues/options.js';
 import { tryAsync } from '../../../../protocol/client/session/arguments.js';
 import { CALL_KEYS, OptionNames } from '../../../../protocol/client/session/option-names.js';
@@ -265,6 +265,29 @@ describe('unknown options in client calls', () => {
       () => jobs().cancel({ unique: 'a', group: unset }),
     ])
       expect(String(await env.failure(call())), String(call)).to.contain('undefined');
+  });
+
+  it('rejects a lifetime that is not above 0 in every call, before it sends anything', async () => {
+    const names = ['produce', 'produceMany', 'files.put', 'files.append', 'files.move'] as const;
+    const cache = cacheCalls('cache');
+    const calls: Call[] = [
+      ...names.map((name) => callsByName[name]),
+      ...['set', 'setMany', 'getOrSet', 'cas', 'update'].map((name) => cache[`cache.${name}`] as Call),
+      (options) => cluster.cache().increment('k', 1, options),
+      (options) => cluster.transaction((tx) => tx.set('k', 1, options)),
+      (options) => cluster.transaction((tx) => tx.produce('q', 1, options)),
+      ({ expire_ms }) => cluster.cache().expire('k', expire_ms),
+      ({ expire_ms }) => cluster.lock('l').acquire({ hold_ms: expire_ms }),
+    ];
+    for (const call of calls)
+      for (const expire_ms of [0, -0, -0.5, -1, Number.NaN, Number.NEGATIVE_INFINITY])
+        expect(String(await env.failure(call(untyped({ expire_ms })))), String(call)).to.contain('pass Infinity');
+    expect(fake.nodes.flatMap(({ received }) => received)).to.deep.equal([]);
+  });
+
+  it('rounds a lifetime up, and sends Infinity as no expiry', () => {
+    const encode = (expire_ms: number) => encodeJobOptions({ expire_ms });
+    expect([encode(0.2), encode(Number.POSITIVE_INFINITY)]).to.deep.equal([[['expire_ms', 1]], []]);
   });
 
   it('treats undefined as not set in every other option', async () => {

@@ -100,7 +100,9 @@ describe('an unknown option or a surplus argument', () => {
     'Transaction.produce': { job: { queue: 'a', body: 1 } },
   });
 
-  for (const signature of readSignatures('protocol/client/index').filter(({ name }) => !PROTOCOL_METHODS.includes(name)))
+  for (const signature of readSignatures('protocol/client/index').filter(
+    ({ name }) => !PROTOCOL_METHODS.includes(name),
+  ))
     it(`fails ${signature.name}(${signature.parameters.join(', ')}), which sends nothing`, async () => {
       const { name } = signature;
       const sent = countRequests();

@@ -94,7 +94,7 @@ export const CACHE_COMMANDS = {
     flags: [
       IF_VERSION_FLAG,
       DURABILITY_FLAG,
-      { name: 'expire', kind: 'span', help: 'delete the key after this time (default: never)' },
+      { name: 'expire', kind: 'lifetime', help: 'delete the key after this time (default: never)' },
       {
         name: 'ephemeral',
         kind: 'switch',

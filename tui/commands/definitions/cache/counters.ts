@@ -3,11 +3,11 @@ import { ConcordError } from '../../../../protocol/errors.js';
 import { type CommandOutcome, runWithReceipt } from '../../../connection/command-call.js';
 import { inspectKey } from '../../../connection/key-inspection.js';
 import { formatRoundedDuration } from '../../../format/table.js';
+import { NEVER } from '../../../syntax/value.js';
 import { defineCommand } from '../define-command.js';
 import { DURABILITY_FLAG, EVICTABLE_FLAG, EVICTABLE_HELP, KEY_ARGUMENT } from './key-parameters.js';
 import { fetchLine } from './line-fetch.js';
 
-const NEVER = 'never';
 const TTL_HELP = '`ttl`: the time until the key expires, in milliseconds, or null if the key has no expiry.';
 
 interface KeyExpiry {
@@ -26,7 +26,7 @@ export const COUNTER_COMMANDS = {
     flags: [
       {
         name: 'expire',
-        kind: 'span',
+        kind: 'lifetime',
         help: 'if the command creates the key, delete the key after this time (default: never)',
       },
       DURABILITY_FLAG,
@@ -39,7 +39,7 @@ export const COUNTER_COMMANDS = {
     details: `A key that does not exist counts as 0. An existing key keeps its expiry. If the value of the key is not an integer, nothing changes and the command fails with INVALID.\n\`value\`: the new value of the key.\n${TTL_HELP}`,
     examples: ['increment visits', 'increment stock -5', 'increment requests:alice --expire 1m'],
     format: 'record',
-    async run({ arguments: { key, by }, flags: { expire = 0, durability, evictable } }, call) {
+    async run({ arguments: { key, by }, flags: { expire = Number.POSITIVE_INFINITY, durability, evictable } }, call) {
       const { entry, toOutcome } = await runWithReceipt(call, (options, cluster) =>
         cluster.cache().incrementWithTtl(key, by, {
           ...options,

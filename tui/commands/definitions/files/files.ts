@@ -70,8 +70,8 @@ const COPIES_FLAG = {
 const expireFlag = (byDefault: string) =>
   ({
     name: 'expire',
-    kind: 'span',
-    help: `delete the file and all its versions after this time; 0 for never (default: ${byDefault})`,
+    kind: 'lifetime',
+    help: `delete the file and all its versions after this time, or \`never\` (default: ${byDefault})`,
   }) as const;
 
 const EXPIRES_HELP = '`expires`: when the file will be deleted, as an ISO 8601 time, or null.';

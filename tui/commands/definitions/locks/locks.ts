@@ -41,7 +41,7 @@ const ACQUIRE_FLAGS = [
     kind: 'modes',
     help: 'the lock mode: exclusive (x), update (u) or shared (s), or one mode per lock, as in shared,exclusive (default: exclusive)',
   },
-  { name: 'hold', kind: 'duration', help: 'release the lock automatically after this time (default: no limit)' },
+  { name: 'hold', kind: 'lifetime', help: 'release the lock automatically after this time (default: no limit)' },
   {
     name: 'delay',
     kind: 'duration',
@@ -430,7 +430,8 @@ function describeAcquired(
   const [summary, release] = Array.isArray(held)
     ? [describeHolds(held), 'you release them']
     : [describeHold(first, held.mode), suggest(`release ${formatValue(first)}`)];
-  if (flags.hold) return advice`${summary} for ${formatDuration(flags.hold)}, or until ${release}`;
+  if (flags.hold !== undefined && Number.isFinite(flags.hold))
+    return advice`${summary} for ${formatDuration(flags.hold)}, or until ${release}`;
   return advice`${summary} until ${release} or exit`;
 }
 

@@ -20,7 +20,10 @@ const FLAG_OVERRIDES: { readonly [N in JobOptionName]?: Partial<FlagSpec> } = {
   dedup: {
     help: "set a deduplication ID: another message with this ID is not added within the queue's dedup-window (default: 5m), even if this one has ended; to hold a key until the message ends, use --unique",
   },
-  expire_ms: { help: 'discard the message if it is not delivered within this time after its delay (default: never)' },
+  expire_ms: {
+    kind: 'lifetime',
+    help: 'discard the message if it is not delivered within this time after its delay (default: never)',
+  },
   group: { help: 'add the message to a message group, whose messages are delivered one at a time, in order' },
   unique: {
     help: 'hold this key until the message completes, is dead or is removed: another message with the key is a duplicate',

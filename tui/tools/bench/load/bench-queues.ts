@@ -16,7 +16,7 @@ export class BenchQueues {
   constructor(clients: readonly Cluster[], count: number, size: number) {
     const names = count === 1 ? [DEFAULT_QUEUE] : Array.from({ length: count }, (_, i) => `q${i}`);
     const queues = names.map((name) => new BenchQueue(name, clients, Buffer.alloc(size, 'x')));
-    this.group = clients[0]?.groupOf(names[0]) ?? '';
+    this.group = clients[0]?.groupOf(names[0] ?? '') ?? '';
     this.#queues = queues;
     this.enqueueCalls = clients.map((_, client) => {
       let next = client;

@@ -9,7 +9,7 @@ import { respondWithFile } from '../file-download.js';
 import { parseMetadataHeader, toIsoTime } from '../file-headers.js';
 import { essenceOf } from '../media-types.js';
 import { badRequest } from '../problems.js';
-import { defineRoute, FENCE_HEADER, integer, type RouteCall } from '../route.js';
+import { defineRoute, FENCE_HEADER, integer, lifetime, type RouteCall } from '../route.js';
 
 const PAGE_FILES_MAX = FILE_SERVICE.limits.files_per_list_max.value;
 const FILE = { path: '/files/{path}', headers: [...CONDITION_HEADERS, 'if-unmodified-since'] as const };
@@ -81,9 +81,9 @@ export const FILE_ROUTES = [
         .enum(FILE_DURABILITY_LEVELS)
         .default('quorum')
         .describe('The nodes that must store the file before the response.'),
-      expire_ms: integer(
-        'The time until the file and all its versions are deleted. 0 means no expiry. Default: unchanged in a conditional request, otherwise 0.',
-      ).exactOptional(),
+      expire_ms: lifetime(
+        'The time until the file and all its versions are deleted, or `never`. Default: unchanged in a conditional request, otherwise `never`.',
+      ),
     },
     takes: 'file',
     result: STORED,

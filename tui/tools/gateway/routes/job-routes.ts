@@ -21,6 +21,7 @@ import {
   FENCE_HEADER,
   integer,
   JOB_VALUE,
+  lifetime,
   type RouteCall,
   runWait,
   toSchema,
@@ -34,6 +35,7 @@ const RETENTION_POLL_MS = 500;
 const NEW_JOB = {
   body: JOB_VALUE,
   ...Object.fromEntries(PUBLIC_JOB_OPTIONS.map(({ key, declared }) => [key, toSchema(declared).exactOptional()])),
+  expire_ms: lifetime('How long after its delay the undelivered job expires, or `never`, which is the default.'),
 };
 const JOBS_MAX = QUEUE_SERVICE.limits.messages_per_command_max.value;
 /** Zod checks the length last, and a body can have a million invalid jobs. */

@@ -13,7 +13,7 @@ import {
 } from '../conditions.js';
 import { prefers } from '../media-types.js';
 import { badRequest, HttpError } from '../problems.js';
-import { defineRoute, FENCE_HEADER, integer, NAME, RawResponse } from '../route.js';
+import { defineRoute, FENCE_HEADER, integer, lifetime, NAME, RawResponse } from '../route.js';
 import { openWatchStream } from '../watch-stream.js';
 
 const VARY = { vary: 'Accept' };
@@ -54,7 +54,7 @@ export const KEY_ROUTES = [
     method: 'PUT',
     summary: 'Set a key to JSON, a string or bytes',
     query: {
-      expire_ms: integer('The time until the key expires. 0 means no expiry.').default(0),
+      expire_ms: lifetime('The time until the key expires, or `never`, which is the default.'),
       durability,
       evictable,
     },
@@ -101,8 +101,8 @@ export const KEY_ROUTES = [
     headers: FENCE_HEADER,
     body: {
       by: z.int().default(1),
-      expire_ms: integer('If the request creates the key, the time until the key expires. 0 means no expiry.').default(
-        0,
+      expire_ms: lifetime(
+        'If the request creates the key, the time until the key expires, or `never`, which is the default.',
       ),
       durability,
       evictable,

@@ -45,7 +45,7 @@ describe('client shard routing', () => {
 
   it('routes each queue to the shard for its name, and keeps its commands in order', async () => {
     await connectClient();
-    const calls = range(320).map((i) => cluster.queue(QUEUE_NAMES[i % QUEUE_NAMES.length]).enqueue(i));
+    const calls = range(320).map((i) => cluster.queue(QUEUE_NAMES[i % QUEUE_NAMES.length] as string).enqueue(i));
     await env.result(Promise.all(calls));
     for (const [i, name] of QUEUE_NAMES.entries()) {
       expect(valuesOf(name), name).to.deep.equal(range(20).map((round) => round * QUEUE_NAMES.length + i));

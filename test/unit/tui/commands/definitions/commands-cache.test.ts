@@ -163,7 +163,7 @@ describe('CLI cache commands', () => {
   it('lists the first page of `keys` with a prefix, and suggests the command for the next page', async () => {
     const all = ['user:1', 'user:2', 'user:30'];
     const cache: Partial<Cache> = {
-      async *keys(prefix = '', { after = '' } = {}) {
+      async *keys(prefix: string = '', { after = '' }: Parameters<Cache['keys']>[1] = {}) {
         yield* all.filter((key) => key.startsWith(prefix) && key > after);
       },
     };

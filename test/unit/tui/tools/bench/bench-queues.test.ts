@@ -34,7 +34,7 @@ class FakeQueues {
           },
           size: async () => this.messagesOf(name).length,
         });
-      return stub<Cluster>({ queue, groupOf: (name) => `group of ${name}` });
+      return stub<Cluster>({ queue, groupOf: (name?: string) => `group of ${name}` });
     });
   }
 }

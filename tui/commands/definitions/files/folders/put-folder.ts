@@ -89,7 +89,7 @@ async function listStored(
   for await (const { path, size, sha256, on, missing, expires_at } of files.list(prefix, options)) {
     const hasCopies = size === 0 || (copies === 'all' ? missing.length === 0 : on.length > 0);
     // `--create` never changes a file, so it also keeps the expiry.
-    const keepsExpiry = ifVersion === 0 || (!expire_ms && expires_at === null);
+    const keepsExpiry = ifVersion === 0 || (!Number.isFinite(expire_ms) && expires_at === null);
     stored.set(path.slice(prefix.length), hasCopies && keepsExpiry ? { size, sha256 } : undefined);
   }
   return stored;
