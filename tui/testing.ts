@@ -12,7 +12,6 @@ import {
 } from '../protocol/client/session/arguments.js';
 import {
   type KeysOf,
-  nameOrDefault,
   noOptions,
   OptionNames,
   valueOrOmit,
@@ -393,8 +392,10 @@ function createTestCluster(supervisor: Supervisor, faultMode: FaultMode): TestCl
     },
     async heal(...args: unknown[]) {
       rejectSurplus('heal', args.slice(1));
-      const node = nameOrDefault('testCluster.heal', args, undefined, 'pass a node id, or no argument for all nodes');
-      const input = { arguments: { node: node === undefined ? node : checkNode(node), nodes: undefined }, flags: {} };
+      const input = {
+        arguments: { node: args.length === 0 ? undefined : checkNode(args[0]), nodes: undefined },
+        flags: {},
+      };
       await runFaultCommand((call) => FAULT_COMMANDS.heal.run(input, call));
     },
     async close(...unused: unknown[]) {

@@ -35,7 +35,7 @@ import { fullResponse } from './session/calls/results.js';
 import { type ClientSettings, ClusterConnection } from './session/connection.js';
 import { ConnectionMonitor } from './session/connection-monitor.js';
 import { checkInterval, NodeObservers } from './session/observe.js';
-import { nameOrDefault, withoutSignal, withSurplus } from './session/option-names.js';
+import { withoutSignal, withSurplus } from './session/option-names.js';
 import { ping } from './session/ping.js';
 import type { EndOfCode } from './session/session-keeper.js';
 import type {
@@ -53,7 +53,8 @@ import { TransactionRunner } from './transactions/transaction.js';
 import type { Transaction, TransactionResult, TransactionSpec } from './transactions/types.js';
 import type { Cluster } from './types.js';
 
-const QUEUE_NAME_ADVICE = "pass a queue name, or `name ?? 'default'` for the default queue";
+/** An explicit undefined, such as that of an unset environment variable, must not select the default queue. */
+const queueNameOf = (args: readonly unknown[]) => (args.length === 0 ? DEFAULT_QUEUE : (args[0] as string));
 
 export class Client implements Cluster {
   readonly clientId: string;
@@ -177,7 +178,7 @@ export class Client implements Cluster {
 
   groupOf(...args: unknown[]): string {
     CLUSTER_OPTIONS.groupOf.checkSurplusArgument(...args.slice(1));
-    return this.#queues.targetOf(nameOrDefault('cluster.groupOf', args, DEFAULT_QUEUE, QUEUE_NAME_ADVICE)).group;
+    return this.#queues.targetOf(queueNameOf(args)).group;
   }
 
   /** `isUrgent` and `listeners` are used by the BullMQ backend, and not part of the public `Cluster`. */
@@ -299,7 +300,7 @@ export class Client implements Cluster {
 
   queue<Job = unknown, Result = unknown>(...args: unknown[]): Queue<Job, Result> {
     if (args.length > 1) CLUSTER_OPTIONS.queue.checkSurplusArgument(...args.slice(1));
-    return this.#queues.handleFor<Job, Result>(nameOrDefault('cluster.queue', args, DEFAULT_QUEUE, QUEUE_NAME_ADVICE));
+    return this.#queues.handleFor<Job, Result>(queueNameOf(args));
   }
 
   queues(options?: QueuesOptions, ...surplus: unknown[]): Promise<QueueSummary[]> {

@@ -161,7 +161,7 @@ export interface Cluster extends AsyncDisposable {
   /** Returns a handle for the queue `'default'`. */
   queue<Job = unknown, Result = unknown>(): Queue<Job, Result>;
   /**
-   * Returns a handle for the queue with this name, of up to 255 characters. An undefined name throws INVALID. Queues
+   * Returns a handle for the queue with this name, of up to 255 characters. The name must not be undefined. Queues
    * need not be created: a queue exists while it has messages. A client's commands to one queue run in call order. That
    * also holds across queues whose names have the same part in braces, such as `jobs{a}` and `done{a}`.
    * `Job` is the type of the message bodies, and `Result` is the type of the job results.

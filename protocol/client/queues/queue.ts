@@ -12,6 +12,7 @@ import {
   checkName,
   checkOptions,
   checkWaitMs,
+  throwInvalid,
   timeoutWithWait,
   tryAsync,
 } from '../session/arguments.js';
@@ -101,6 +102,8 @@ export class QueueService {
   /** Returns the shard and name of a queue. '' selects the default queue. @throws ConcordError INVALID */
   targetOf(name: string): RequestDestination {
     if (name === DEFAULT_QUEUE || name === '') return this.#ensureDefaultQueue().target;
+    if (name === undefined)
+      throwInvalid("the queue name must be a string, got undefined: for the default queue, pass `name ?? 'default'`");
     return routeQueue(checkName('the queue name', name), this.connection.links.shards);
   }
 

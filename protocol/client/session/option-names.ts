@@ -189,17 +189,6 @@ export class OptionNames {
   }
 }
 
-/**
- * Returns a call's first argument, or `omitted` if the call has no argument. An explicit undefined, such as that of an
- * unset environment variable, must not select the default. @throws ConcordError INVALID
- */
-export function nameOrDefault<T>(callName: string, args: readonly unknown[], omitted: T, advice: string): string | T {
-  if (args.length === 0) return omitted;
-  return isAbsent(args[0])
-    ? throwInvalid(`${callName} got ${args[0]} as its first argument: ${advice}`)
-    : (args[0] as string);
-}
-
 export function callOptionNames(callName: string, aliases?: Readonly<Record<string, string>>): OptionNames {
   return new OptionNames(callName, CALL_KEYS, aliases);
 }

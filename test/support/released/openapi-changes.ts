@@ -7,6 +7,7 @@ export interface Schema {
   readonly properties?: Readonly<Record<string, Schema>>;
   readonly required?: readonly string[];
   readonly items?: Schema;
+  readonly anyOf?: readonly Schema[];
   readonly additionalProperties?: Schema | boolean;
 }
 
@@ -62,6 +63,8 @@ function listElements({ paths, components }: OpenApiDocument): Map<string, Eleme
     if (schema === undefined) return;
     const { $ref, type, properties = {}, required = [], items, additionalProperties } = schema;
     if ($ref !== undefined) addSchema(parent, components?.schemas?.[$ref.split('/').at(-1) ?? ''], sender);
+    // A client can send any alternative, but would not expect a new one in a response.
+    if (sender === 'client') for (const alternative of schema.anyOf ?? []) addSchema(parent, alternative, sender);
     if (type !== undefined) add(parent, `type ${type}`);
     for (const value of schema.enum ?? []) add(parent, `value ${value}`);
     for (const [name, field] of Object.entries(properties))

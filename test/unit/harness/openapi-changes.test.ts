@@ -31,6 +31,7 @@ describe('findBreakingChanges', () => {
       parameters: [WAIT, { name: 'key', in: 'header', required: true }],
     }),
     'body has become required': createDocument({ requestBody: { ...json(object(MODE)), required: true } }),
+    'field mode > value a is missing': createDocument(body(object({ mode: { anyOf: [{ enum: ['b'] }] } }))),
     'field mode is missing': createDocument(body(object({}))),
     'field mode > value b is missing': createDocument(body(object({ mode: { enum: ['a'] } }))),
     'field owner has become required': createDocument(body(object({ ...MODE, owner: TEXT }, 'owner'))),

@@ -52,7 +52,8 @@ describe('client argument validation', () => {
     },
     '`timeout_ms` must be greater than 0': { timeout_ms: '5000' },
     '`node` must be a node id such as "n1", got 1': { node: 1 },
-    '`fence` must be a lock name and its fencing token': { fence: null },
+    '`fence` must be a lock name and its fencing token': { fence: '' },
+    'must not be null: pass the `fence` of a lock': { fence: null },
     '`onReceipt` must be a function': { onReceipt: 'told' },
     'options must be an object': 'soon',
   };

@@ -257,7 +257,7 @@ describe('unknown options in client calls', () => {
   it('rejects undefined as a queue name, a prefix, a deduplication id or the group of a job reference', async () => {
     const unset: never = untyped(undefined);
     for (const call of [
-      async () => cluster.queue(unset),
+      () => cluster.queue(unset).enqueue(1),
       async () => cluster.groupOf(unset),
       () => firstItem(cluster.cache().keys(unset)),
       () => firstItem(cluster.files.list(unset)),
