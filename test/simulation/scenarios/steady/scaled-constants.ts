@@ -15,6 +15,7 @@ const CONSTANTS_BY_FILE: Readonly<Record<string, Readonly<Record<string, number>
   'node/requests/audit.js': { RECENT_COMMANDS_MAX: 2 },
   'node/requests/session-addresses.js': { STALE_ADDRESSES_MAX: 0 },
   'node/services/cache/line-releases.js': { SWEEP_MS: 5000 },
+  'node/services/files/file-dates.js': { DATE_BUCKETS: 2 },
   'node/services/files/file-service.js': { deletedRetention_ms: 5000 },
   'node/services/locks/contention.js': { TRACKED_LOCKS_MAX: 2 },
   'node/services/locks/token-tracker.js': { STALE_TOKENS_MAX: 0 },

@@ -4,13 +4,17 @@ import { mkdtemp, rm, truncate, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { PassThrough, Readable } from 'node:stream';
 import { expect } from 'chai';
-import { FILE_BYTES_MAX, openSource } from '../../../../../protocol/client/files/chunks.js';
+import type { ChunkClient } from '../../../../../protocol/client/files/chunk-client.js';
+import { CHUNK_BYTES, FILE_BYTES_MAX, openSource } from '../../../../../protocol/client/files/chunks.js';
 import { REQUESTS_IN_FLIGHT_MAX } from '../../../../../protocol/client/files/request-turns.js';
+import { FREE_SLOT } from '../../../../../protocol/client/files/source-budget.js';
 import { StartPacer } from '../../../../../protocol/client/files/start-pacer.js';
+import { createFileHasher, FileUpload } from '../../../../../protocol/client/files/upload.js';
 import { type Cluster, type ConcordError, connect } from '../../../../../protocol/client/index.js';
 import { FakeCluster } from '../../../../support/client/fake-cluster.js';
 import { FakeEnv } from '../../../../support/client/fake-env.js';
 import { FakeFiles } from '../../../../support/client/fake-files.js';
+import { stub } from '../../../../support/stub.js';
 
 describe('the limits of file transfers', function () {
   this.timeout(120_000);
@@ -75,6 +79,20 @@ describe('the limits of file transfers', function () {
       const request = Object.assign(new PassThrough(), { httpVersion: '1.1', method: 'PUT', headers });
       expect(await env.failure(cluster.files[method]('kept', request))).to.include({ code: 'TOO_BIG', definite: true });
     });
+
+  it('refuses an endless source with the first chunk above the maximum size', async () => {
+    let readChunks = 0;
+    async function* endless() {
+      for (;;) yield Buffer.alloc(CHUNK_BYTES, ++readChunks);
+    }
+    const sources = stub<ChunkClient['sources']>({ acquire: async () => FREE_SLOT });
+    const nodes = stub<ChunkClient>({ sources, retain: () => () => {}, withRetry: async () => undefined as never });
+    const stored = Array(FILE_BYTES_MAX / CHUNK_BYTES - 3).fill(Buffer.alloc(32));
+    const options = { timeout_ms: 1000, signal: undefined, node: '' };
+    const upload = new FileUpload(nodes, options, createFileHasher(), stored, () => {});
+    const code = await upload.send(endless(), null, FREE_SLOT).catch((error: ConcordError) => error.code);
+    expect([code, readChunks]).to.deep.equal(['TOO_BIG', 4]);
+  });
 
   it('finds the size of the range that a file stream will read', async () => {
     const directory = await mkdtemp(`${tmpdir()}/sizes-`);
