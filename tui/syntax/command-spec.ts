@@ -108,7 +108,7 @@ export interface ArgumentSpec {
   /** The argument can be omitted. If it has a `default`, its parsed value is never undefined. */
   readonly optional?: true;
   readonly default?: number;
-  /** The upper limit of a `count` argument. Default: `LISTED_ROWS_MAX`. */
+  /** The upper limit of a `count` (default: `LISTED_ROWS_MAX`) or a `lifetime` (default: `LONG_DURATION_MS_MAX`). */
   readonly max?: number;
   /** The command's effect if this argument is given. Applies only if it is more severe than the command's own. */
   readonly effect?: CommandEffect;

@@ -249,7 +249,8 @@ function readDuration(token: Token, parameter: ArgumentSpec | FlagSpec, max_ms: 
 /** A script that computes the time that is left gets 0 when none is left, which must not mean `never`. */
 function readLifetime(token: Token, parameter: ArgumentSpec | FlagSpec): number {
   if (token.text === NEVER) return Number.POSITIVE_INFINITY;
-  const lifetime_ms = readDuration(token, { ...parameter, keywords: [NEVER] }, LONG_DURATION_MS_MAX);
+  const max_ms = ('max' in parameter && parameter.max) || LONG_DURATION_MS_MAX;
+  const lifetime_ms = readDuration(token, { ...parameter, keywords: [NEVER] }, max_ms);
   if (lifetime_ms > 0) return lifetime_ms;
   throw usageError(`${parameter.name} must be more than 0: for no time limit, use \`${NEVER}\``, token.start);
 }

@@ -26,7 +26,7 @@ export interface JobOptions extends Partial<RetryPolicy> {
    * A key of up to 1,024 bytes that identifies the job in its queue, as `{ key }` in place of its id. While the queue
    * has or retains the job, adding a job with this key returns that job. Default: none.
    */
-  readonly jobKey?: string | undefined;
+  readonly jobKey?: string;
   /**
    * How many of the queue's completed jobs with the same retention options are retained, up to 1,000,000. With 0, the job
    * is not retained. Default: the queue's settings, or no limit if the job has `keep_completed_ms`.
@@ -63,12 +63,12 @@ export interface JobOptions extends Partial<RetryPolicy> {
    * The partition, such as a tenant, of up to 255 characters. Partitions take turns, and the queue's
    * `partition_concurrency` and `partition_rate` apply to each. Cannot be combined with `every_ms`. Default: none.
    */
-  readonly partition?: string | undefined;
+  readonly partition?: string;
   /**
    * A key of up to 255 characters that the job holds until it completes, is dead, expires or is removed. Another job
    * with this key in the same queue and message group is a duplicate. Cannot be combined with `dedup`. Default: none.
    */
-  readonly unique?: string | undefined;
+  readonly unique?: string;
   /**
    * What happens if the `unique` key is held. `ignore`: nothing is added. `replace`: the job replaces the waiting job,
    * and is due when that job was due. `debounce`: the job replaces the waiting job, and is due after its own

@@ -75,11 +75,7 @@ describe('the diagnostic reads', () => {
 
   it('list at most 1,000 watches per page, whatever size is requested', async () => {
     await run(
-      Promise.all(
-        Array.from({ length: 1000 }, (_, i) =>
-          operator.command('watch.open', [i + 1, `k${i}`, false], { group: 's0' }),
-        ),
-      ),
+      Promise.all(Array.from({ length: 1000 }, (_, i) => operator.command('watch.open', [i + 1, `k${i}`, false]))),
     );
     expect(await run(readWatches(operator, [0, 0], 2 ** 32 - 1))).to.have.length(1000);
     const rest = await run(readWatches(operator, [operator.session.id, 1000]));

@@ -96,7 +96,13 @@ export class PartitionWorkload implements ClientWorkload {
       client,
       `produce in partition "${partition}"`,
       async (options) =>
-        (await queue.produce([partition, priority], { ...options, priority, partition: partition || undefined })).id,
+        (
+          await queue.produce([partition, priority], {
+            ...options,
+            priority,
+            ...(partition !== '' && { partition }),
+          })
+        ).id,
       { timeout_ms, ...ALLOW_INVALID },
     );
     return code;

@@ -22,6 +22,7 @@ import { formatValue } from '../../../syntax/format-value.js';
 import { formatList } from '../../../syntax/names.js';
 import { joinShellWords } from '../../../syntax/shell-command.js';
 import { fetchClientNames } from '../cluster/list-sessions.js';
+import { DURATION_MS_MAX } from '../../../syntax/limits.js';
 import { defineCommand } from '../define-command.js';
 import { decodeLockMode, findLock, type LockListRow, listLocks, listWaits, withModeNames } from './lock-pages.js';
 import { withWaitPosition } from './lock-wait-progress.js';
@@ -41,7 +42,12 @@ const ACQUIRE_FLAGS = [
     kind: 'modes',
     help: 'the lock mode: exclusive (x), update (u) or shared (s), or one mode per lock, as in shared,exclusive (default: exclusive)',
   },
-  { name: 'hold', kind: 'lifetime', help: 'release the lock automatically after this time (default: no limit)' },
+  {
+    name: 'hold',
+    kind: 'lifetime',
+    max: DURATION_MS_MAX,
+    help: 'release the lock automatically after this time (default: no limit)',
+  },
   {
     name: 'delay',
     kind: 'duration',
