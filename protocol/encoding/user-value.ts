@@ -16,6 +16,7 @@ const ADVICE_BY_TYPE: Readonly<Record<string, string>> = {
   Set: 'use [...set]',
   Error: 'use a plain object, such as { message: error.message }',
   Promise: 'await it first',
+  stream: 'read it with buffer() of node:stream/consumers, or upload it with files.put()',
   ArrayBuffer: 'use Buffer.from(arrayBuffer)',
 };
 
@@ -223,17 +224,21 @@ function isOmitted(value: unknown): boolean {
   return value === undefined || typeof value === 'function' || typeof value === 'symbol';
 }
 
-/**
- * For an object of which no field is stored: true if it can have other data. No code can see private fields, so any
- * instance of a class can, unless it shows its fields as undefined.
- */
+/** For an object of which no field is stored: true if it can have other data. No code can see private state. */
 function hasHiddenData(object: object): boolean {
-  const keys = Object.keys(object);
-  if (keys.some((key) => Reflect.get(object, key) === undefined)) return false;
-  if (Reflect.ownKeys(object).length > keys.length) return true;
-  for (let heir = object; !isPlainObject(heir); heir = Object.getPrototypeOf(heir))
-    if (Reflect.ownKeys(Object.getPrototypeOf(heir)).length > 0) return true;
-  return false;
+  const fields = Object.values(object);
+  if (Reflect.ownKeys(object).length > fields.length) return true;
+  const members: PropertyDescriptor[] = [];
+  let hasBehavior = false;
+  for (let heir = object; !isPlainObject(heir); heir = Object.getPrototypeOf(heir)) {
+    const prototype: object = Object.getPrototypeOf(heir);
+    for (const [name, member] of Object.entries(Object.getOwnPropertyDescriptors(prototype)))
+      if (name !== 'constructor') members.push(member);
+    // The source of a class without this character declares no private field.
+    hasBehavior ||= members.length > 0 || fields.length > 0 || String(prototype.constructor).includes('#');
+  }
+  // A getter or an inherited value is data. Fields that are undefined show where a class with methods keeps its data.
+  return members.some(({ value }) => typeof value !== 'function') || (hasBehavior && !fields.includes(undefined));
 }
 
 /** The type name of an instance whose contents are not in enumerable properties; undefined for other instances. */
@@ -241,6 +246,7 @@ function findOpaqueType(instance: object): string | undefined {
   if (types.isMap(instance)) return 'Map';
   if (types.isSet(instance)) return 'Set';
   if (types.isNativeError(instance) || instance instanceof Error) return 'Error';
+  if (Symbol.asyncIterator in instance) return 'stream';
   if (typeof (instance as Partial<PromiseLike<unknown>>).then === 'function') return 'Promise';
   const tag = Object.prototype.toString.call(instance).slice('[object '.length, -1);
   if (ArrayBuffer.isView(instance) || types.isRegExp(instance)) return tag;

@@ -63,7 +63,11 @@ export async function openSource(source: FileSource): Promise<UploadSource> {
   }
   if (typeof source === 'object' && source !== null) {
     if (Symbol.asyncIterator in source) return openStream(source);
-    if (typeof source.file === 'string') return openLocalFile(source.file);
+    if (typeof source.file === 'string') {
+      const [other] = Object.entries(source).find(([key, value]) => key !== 'file' && value !== undefined) ?? [];
+      if (other === undefined) return openLocalFile(source.file);
+      throwInvalid(`the source { file } has no field ${describeValue(other)}: pass options as the third argument`);
+    }
   }
   const hint =
     typeof source === 'string' ? '; pass { file: path } for a local file, or Buffer.from(text) for a string' : '';

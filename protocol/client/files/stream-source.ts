@@ -168,8 +168,9 @@ function openWebStream(stream: ReadableStream<unknown>): UploadSource {
       if (wasRead && received === 0) rejectStream(CONSUMED);
     },
   );
-  // `cancel()` rejects if the stream has already failed.
-  return { pieces, totalBytes: null, close: () => void (mayCancel && reader.cancel().catch(() => {})) };
+  // `cancel()` rejects if the stream has already failed. Without the lock, the caller can cancel the stream.
+  const close = () => (mayCancel ? void reader.cancel().catch(() => {}) : reader.releaseLock());
+  return { pieces, totalBytes: null, close };
 }
 
 /** Opens a generator or other iterator, or a stream of a library such as `readable-stream`. */

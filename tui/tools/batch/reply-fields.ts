@@ -16,8 +16,8 @@ const TOP_LEVEL_REPLY_FIELDS = [
 export class FieldPathError extends Error {}
 
 const ROOT = /^[^.[]*/;
-/** Captures `.word`, `[index]` or `["name"]`. The first two can be variables until the path is filled. */
-const SEGMENT = /\.([^.[\]"'][^.[\]]*)|\[(\d+|\$\{\w+\})\]|\[("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*')\]/gy;
+/** Captures `.word`, `[index]` or `["name"]`. The first two can be variables, and `.${text}` is filled as `.["name"]`. */
+const SEGMENT = /\.([^.[\]"'][^.[\]]*)|\[(\d+|\$\{\w+\})\]|\.?\[("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*')\]/gy;
 
 interface Segment {
   readonly text: string;
@@ -70,7 +70,8 @@ export function fillFieldPath(path: string, lookup: VariableLookup): string {
     if (!text.includes('${')) return path.slice(start, end);
     const value = interpolateText(parseTemplate(text), lookup);
     const name = asText(value);
-    if (kind === 'name' || typeof value !== 'number' || !/^\d+$/.test(name)) return spellName(name);
+    if (kind === 'name' || typeof value !== 'number' || !/^\d+$/.test(name))
+      return (kind === 'word' ? '.' : '') + spellName(name);
     return kind === 'index' ? `[${name}]` : `.${name}`;
   };
   return parsePath(path).map(fill).join('');
@@ -101,8 +102,14 @@ function checkStep(parent: unknown, remaining: readonly Segment[], path: string)
     throw new FieldPathError(`${prefix} is the ${typeof parent} ${formatValue(parent)}, which has no fields`);
   if (segment.kind === 'index' && !Array.isArray(parent))
     throw new FieldPathError(`${prefix} is not a list: for a key, write ${prefix}${spellName(segment.text)}`);
-  if (segment.kind !== 'word' || prefix === '') return;
   const selected = getChild(parent, segment);
+  if (segment.kind === 'name' && path[segment.start] === '.' && selected === undefined) {
+    const words = segment.text.split('.').map((text): Segment => ({ ...segment, text, kind: 'word' }));
+    const advice = `write ${prefix}.${segment.text} for that field, or ${prefix}["\${variable}"] for a name`;
+    if (words.reduce(getChild, parent) !== undefined)
+      throw new FieldPathError(`a variable is one name, and ${prefix} has no name ${segment.text}: ${advice}`);
+  }
+  if (segment.kind !== 'word' || prefix === '') return;
   for (const { end } of remaining) {
     const name = path.slice(segment.start + 1, end);
     const named = getNamedChild(parent, name);

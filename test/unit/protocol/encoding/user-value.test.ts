@@ -97,7 +97,13 @@ describe('encoding of user values', () => {
   });
 
   it('accepts an object that shows that it is empty', () => {
-    const sources = ['({})', 'Object.create(Object.create(null))', 'new (class { name; })()', '({ run() {} })'];
+    const sources = [
+      '({})',
+      'Object.create(Object.create(null))',
+      'new (class {})()',
+      'new (class { name; check() {} })()',
+      '({ run() {} })',
+    ];
     expect(sources.map((source) => roundTrip(runInNewContext(source)))).to.deep.equal(sources.map(() => ({})));
   });
 
@@ -134,6 +140,9 @@ describe('encoding of user values', () => {
     'a Generator': '(function* () {})()',
     'a Bag': 'new (class Bag { #items = [1]; *[Symbol.iterator]() { yield* this.#items; } })()',
     'an instance of Money': 'new (class Money { #cents = 1; add = () => {}; get cents() { return this.#cents; } })()',
+    'an instance of Note': 'new (class Note { #text = 1; tag; get text() { return this.#text; } })()',
+    'an instance of Secret': 'new (class Secret { #text = 1; })()',
+    'a stream': 'new (class { path = "a"; async *[Symbol.asyncIterator]() {} })()',
     'an instance of Object': 'Object.create({ cents: 1 })',
     'an object': 'Object.defineProperty({ [Symbol()]: 1 }, "cents", { value: 1 })',
     'an invalid Date': 'new Date(NaN)',

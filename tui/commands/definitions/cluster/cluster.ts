@@ -224,10 +224,15 @@ export const CLUSTER_COMMANDS = {
       const count = n ?? (readsAll ? LISTED_ROWS_MAX : NEWEST_ENTRIES_DEFAULT);
       const receipt = await cluster.admin('log', { group, count, from: flags.from ?? null }, call.callOptions(node));
       const reply = new ReplyRows<LogRow>('List one page at a time with the argument <n> and --from.');
+      // A busy log has no end, so the listing stops at the entry that is the newest now.
+      const newest = readsAll
+        ? await cluster.admin('log', { group, count: 1, from: null }, call.callOptions(receipt.node))
+        : undefined;
+      const end = Number((newest?.value as LogRow[] | undefined)?.at(-1)?.['index'] ?? 0);
       for (let page = receipt.value as LogRow[]; page.length > 0; ) {
         for (const row of page) reply.add(row);
-        if (!readsAll) break;
         const from = Number(page.at(-1)?.['index']) + 1;
+        if (from > end) break;
         const next = await cluster.admin('log', { group, count, from }, call.callOptions(receipt.node));
         page = (next.value as LogRow[]).filter((row) => Number(row['index']) >= from);
       }

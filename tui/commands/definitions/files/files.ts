@@ -1,6 +1,6 @@
 /** CLI commands for replicated files, which can be uploaded to and downloaded from any node. */
 import { existsSync, statSync } from 'node:fs';
-import { basename, dirname, extname } from 'node:path';
+import { basename, extname } from 'node:path';
 import type { Readable } from 'node:stream';
 import type {
   FileProgress,
@@ -16,7 +16,6 @@ import { type CommandCall, type CommandOutcome, runWithReceipt } from '../../../
 import { formatSize } from '../../../format/format.js';
 import { tryOr } from '../../../platform/control-flow.js';
 import { resolveDestination, saveToDestination } from '../../../platform/local-file.js';
-import { removeAbandonedTempFiles } from '../../../platform/temp-files.js';
 import { AdviceError, advice, suggest, suggestInShell, type Text } from '../../../syntax/advice.js';
 import { formatValue } from '../../../syntax/format-value.js';
 import { compareNames, formatList } from '../../../syntax/names.js';
@@ -345,7 +344,7 @@ export const FILE_COMMANDS = {
     returns: '{path, version}',
     help: 'rename a file',
     details:
-      'An existing file at the new path is replaced. If that file is permanent and the renamed file expires, --expire is required.',
+      'An existing file at the new path is replaced. If the renamed file expires and the new path has permanent versions, also of a file that was removed within 24 hours, --expire is required.',
     examples: ['mv draft.txt docs/final.txt', 'mv draft.txt docs/final.txt --if-version 0'],
     format: 'record',
     async run({ arguments: { from, to }, flags }, call) {
@@ -458,7 +457,6 @@ async function download(
       advice`local file ${name} already exists: to overwrite it, name the destination, as in ${suggest(`get ${formatPath(path)} ${formatPath(`./${name}`)}`)}`,
     );
   }
-  if (!destination.isStream) await removeAbandonedTempFiles(dirname(destination.file));
   return withProgress(call, (onProgress) =>
     runWithReceipt(call, async (options, { files }) => {
       const read = () => files.get(path, { ...options, ...versionOption(version), onProgress });

@@ -277,17 +277,16 @@ describe('CLI folder commands', function () {
       expect(notes).to.deep.equal([`omitted ${own}: a temporary file of an unfinished \`get\``]);
     });
 
-    for (const line of ['get site $/copy --recursive', 'get site/sub/a $/copy/sub'])
-      it(`are removed by \`${line}\` only if their download has ended`, async () => {
-        const { pid: exited } = spawnSync('true');
-        const idle = createTempName(exited, 'another host');
-        const kept = [createTempName(), createTempName(exited, 'another host'), ...similar];
-        write(...[createTempName(exited), idle, ...kept].map((name) => `copy/sub/${name}`));
-        for (const name of [idle, ...similar]) fs.utimesSync(local(`copy/sub/${name}`), 0, 0);
-        store('site/sub/a');
-        await run(line);
-        expect(listLocal('copy/sub')).to.have.members([...kept, 'a']);
-      });
+    it('are removed by a folder download only if their own download has ended', async () => {
+      const { pid: exited } = spawnSync('true');
+      const idle = createTempName(exited, 'another host');
+      const kept = [createTempName(), createTempName(exited, 'another host'), ...similar];
+      write(...[createTempName(exited), idle, ...kept].map((name) => `copy/sub/${name}`));
+      for (const name of [idle, ...similar]) fs.utimesSync(local(`copy/sub/${name}`), 0, 0);
+      store('site/sub/a');
+      await run('get site $/copy --recursive');
+      expect(listLocal('copy/sub')).to.have.members([...kept, 'a']);
+    });
   });
 
   describe('files that vanish during the command', () => {

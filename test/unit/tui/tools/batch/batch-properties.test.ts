@@ -119,6 +119,19 @@ describe('the path of a reply field', () => {
       ).to.equal('b');
   });
 
+  it('fails if a string variable selects nothing as a name, but something as a path', () => {
+    const reply = okReply('keys', [{ key: 'k1' }]);
+    const select = (path: string, name: string) => () =>
+      getReplyField(
+        reply,
+        fillFieldPath(withVariable(path), () => name),
+      );
+    for (const name of ['0.key', 'length', '0']) {
+      expect(select('result.§', name), name).to.throw('a variable is one name');
+      expect(select('result["§"]', name)(), name).to.equal(undefined);
+    }
+  });
+
   it('fails for a wildcard, a negative index, a field of a string, or an index of an object', () => {
     const result = { rows: [{ id: 1 }], name: 'ada' };
     for (const path of ['rows.*.id', 'rows[*]', 'rows.-1', 'rows[-1]', 'name.length', '"name"', 'rows.0[0]'])
