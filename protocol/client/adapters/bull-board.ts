@@ -134,7 +134,7 @@ export class ConcordBoardAdapter extends BaseAdapter {
     const jobName = name === '' || name === UNNAMED ? undefined : name;
     const job = {
       jobName,
-      ...(jobId !== undefined && { jobKey: jobId }),
+      ...(jobId !== undefined && jobId !== null && { jobKey: jobId }),
       ...(delay !== undefined && { delay_ms: delay }),
       ...(attempts !== undefined && { max_deliver: attempts }),
       ...(priority !== undefined && { priority }),

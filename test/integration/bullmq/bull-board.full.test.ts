@@ -174,6 +174,8 @@ describe('Bull Board with native queues', () => {
     expect((await take(queue)).max_deliver).to.equal(2);
     await board.call('POST', '/add/add', { name: '__default__', data: 2, options: {} });
     expect(await take(queue)).to.include({ name: null, body: 2 });
+    await board.call('POST', '/add/add', { name: 'a', data: 3, options: { jobId: null } });
+    expect(await take(queue)).to.include({ body: 3 });
   });
 
   it('adds no job if an option is unsupported or invalid, or the job id is taken', async () => {
