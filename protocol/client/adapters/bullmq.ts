@@ -18,7 +18,7 @@ if ('QueueEvents' in bullmq) linkListeners(bullmq.QueueEvents);
  * Returns a backend factory that stores BullMQ's queues in the cluster. Pass it to BullMQ's
  * `setDefaultBackendFactory()` before the application creates a queue or a worker. With the options of `connect()`, the
  * factory connects on first use, and disconnects when its last queue or worker closes. With a client, the factory
- * refuses a `connection.db` above 0, and the application must close the client last.
+ * opens a queue for only one `connection.db`, and the application must close the client last.
  * @throws ConcordError INVALID for an invalid argument
  */
 export function createBullMQBackend(

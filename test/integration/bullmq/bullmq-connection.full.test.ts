@@ -121,9 +121,13 @@ describe('the connection of the BullMQ backend', () => {
     expect(await errorOf(job.waitUntilFinished(events))).to.include('close the workers before the cluster');
   });
 
-  it("refuses a database with the application's own client, whose queue names have none", async () => {
+  it("refuses only a second database with the application's own client, whose queue names have none", async () => {
     const factory = createBullMQBackend(await nodes.connect());
-    expect(() => createApp({ db: 1 }, undefined, factory)).to.throw('does not support connection.db 1');
+    const app = createApp({ db: 1 }, undefined, factory);
+    await app.add('a');
+    expect(app.queue.getBackend()).to.include({ concordQueue: `{bull}${app.name}` });
+    expect(await createApp({ db: 1 }, app.name, factory).queue.count()).to.equal(1);
+    for (const db of [0, 2]) expect(() => createApp({ db }, app.name, factory)).to.throw(`the Redis database ${db}`);
   });
 
   it("refuses the option repeat, except in the copied options of a scheduler's job", async () => {

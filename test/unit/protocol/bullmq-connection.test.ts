@@ -12,6 +12,7 @@ describe('a connection of the BullMQ backend', () => {
     const client = stub<SharedClient>({
       cluster: undefined,
       replacing: undefined,
+      isOwned: true,
       attach() {},
       findProblem: () => problem,
     });
@@ -31,6 +32,7 @@ describe('a connection of the BullMQ backend', () => {
     const state = {
       cluster: undefined,
       replacing: undefined,
+      isOwned: true,
       acceptsCalls: true,
       attach() {},
       findProblem: () => undefined,

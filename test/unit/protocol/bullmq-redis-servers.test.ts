@@ -82,6 +82,16 @@ describe('the Redis servers of a BullMQ queue', () => {
     expect(compare([undefined, { host: 'eu' }, { host: 'us' }])).to.include('for the Redis server us:6379');
   });
 
+  it('are remembered for the 10,000 queues of a cluster that were opened last', () => {
+    const cluster = randomUUID();
+    const open = (queue: number, db: number) => bindQueue(cluster, `q${queue}`, { addresses: ['eu:6379'], db });
+    for (let queue = 0; queue < 10_000; queue++) open(queue, 0);
+    open(0, 0);
+    open(10_000, 0);
+    for (const queue of [0, 2, 10_000]) expect(() => open(queue, 1)).to.throw('cannot open');
+    open(1, 1);
+  });
+
   it('are one server with the declaration that the refusal suggests', () => {
     for (const [a] of SERVERS)
       for (const [b] of SERVERS) {

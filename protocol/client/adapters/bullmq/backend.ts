@@ -44,12 +44,6 @@ function openConnection(
   onError: (error: unknown) => void,
 ): Connection {
   const { db, failsFast, addresses } = parseRedisOptions(connection);
-  // Release 0.9.0 has put these queues into database 0, where the workers of every other database find them.
-  if (db !== 0 && !shared.client.isOwned)
-    unsupported(
-      `connection.db ${db} with createBullMQBackend(cluster)`,
-      `remove the database from \`connection\` to keep the existing jobs, and separate the queues with \`prefix\`. createBullMQBackend({ nodes }) keeps databases apart, but does not move existing jobs`,
-    );
   // On Redis, a worker or listener also has a duplicate of the client, which outlives the original.
   const instance = role === 'queue' ? ClientInstance.from(connection) : undefined;
   return new Connection(

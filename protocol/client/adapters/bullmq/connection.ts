@@ -74,6 +74,7 @@ function createController(): AbortController {
 
 export class Connection implements ClientUser {
   readonly shared: SharedState;
+  /** The database number in the native names. */
   readonly db: number;
   readonly failsFast: boolean;
   readonly isWorker: boolean;
@@ -113,7 +114,8 @@ export class Connection implements ClientUser {
   ) {
     this.isWorker = isWorker;
     this.shared = shared;
-    this.db = options.db;
+    // With the application's own client, release 0.9.0 has stored the jobs under names without a database.
+    this.db = shared.client.isOwned ? options.db : 0;
     this.failsFast = options.failsFast;
     this.#instance = options.instance;
     this.#database = { db: options.db, addresses: addSameServers(options.addresses, shared.sameServers) };

@@ -4,6 +4,7 @@
  */
 import { hostname } from 'node:os';
 import { resolve } from 'node:path';
+import { setNewest } from '../../../util/set-newest.js';
 import { describeValue, throwInvalid } from '../key-space.js';
 
 /** Where a queue would be on Redis. */
@@ -15,6 +16,10 @@ export interface RedisDatabase {
 
 const LOCAL_HOST = /^(localhost|0\.0\.0\.0|::1?|::ffff:127\.0\.0\.1)?$/;
 
+/** For each cluster. Beyond this, the queue that was opened least recently is forgotten. */
+const BOUND_QUEUES_MAX = 10_000;
+/** Each client that the application passes to a factory adds a key. */
+const CLUSTER_KEYS_MAX = 1000;
 const REGISTRY = Symbol.for('concord.bullmq.redis-databases');
 
 /**
@@ -88,17 +93,19 @@ export function addSameServers(addresses: readonly string[], sameServers: readon
 
 /** Records that `queue` is opened for `database`. @throws ConcordError INVALID if it was opened for another one */
 export function bindQueue(cluster: string, queue: string, database: RedisDatabase): void {
-  const first = databases.get(cluster)?.get(queue);
+  const queues = databases.get(cluster) ?? new Map<string, RedisDatabase>();
+  const first = queues.get(queue);
   if (first === database) return;
   if (first !== undefined && first.db !== database.db)
     throwInvalid(
       `cannot open the queue ${queue} for the Redis database ${database.db}, because this process has opened it for the database ${first.db}, and the workers of each would run the jobs of both: give the queues of one database another \`prefix\``,
     );
   const [known, given] = [first?.addresses[0], database.addresses[0]];
-  if (first === undefined || known === undefined)
-    databases.set(cluster, (databases.get(cluster) ?? new Map()).set(queue, database));
-  else if (given !== undefined && !database.addresses.some((address) => first.addresses.includes(address)))
+  const isFirst = first === undefined || known === undefined;
+  if (!isFirst && given !== undefined && !database.addresses.some((address) => first.addresses.includes(address)))
     throwInvalid(
       `cannot open the queue ${queue} for the Redis server ${given}, because this process has opened it for ${known}, and the workers of each would run the jobs of both: give each server's queues, workers and listeners their own \`prefix\`. If both are one server, pass \`sameServers: [['${known}', '${given}']]\` to createBullMQBackend(), or set CONCORD_BULLMQ_SAME_SERVERS='${known}=${given}' for the preload`,
     );
+  setNewest(databases, cluster, queues, CLUSTER_KEYS_MAX);
+  setNewest(queues, queue, isFirst ? database : first, BOUND_QUEUES_MAX);
 }
