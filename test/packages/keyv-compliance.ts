@@ -26,7 +26,7 @@ const { ConcordKeyvStore } = require('concord/keyv');
 const nodes = await require('concord/testing').startTestCluster({ nodes: 1 });
 vitest.afterAll(() => nodes.close());
 const cluster = await nodes.connect({ timeout_ms: 30_000 });
-const createStore = () => new ConcordKeyvStore(cluster);
+const createStore = () => new ConcordKeyvStore(cluster, { prefix: 'keyv:' });
 
 vitest.describe('store', () => keyvTestSuite(vitest, Keyv, createStore));
 vitest.describe('iterator', () => keyvIteratorTests(vitest, Keyv, createStore));
@@ -65,7 +65,8 @@ test('Keyv 6 cannot share a store between namespaces, or the default namespace b
   const store = new ConcordKeyvStore(cluster);
   create('a', store);
   expect(() => create('b', store)).toThrow('cannot share one ConcordKeyvStore');
-  const [first, second] = [create(), create()];
+  const client = await nodes.connect({ timeout_ms: 30_000 });
+  const [first, second] = [1, 2].map(() => create(undefined, new ConcordKeyvStore(client)));
   await first.set('a', 1);
   await expect(second.clear()).rejects.toThrow('have no');
 });

@@ -11,7 +11,7 @@ import {
   throwInvalid,
 } from './key-space.js';
 import { warnOfLibraryVersion } from './library-version.js';
-import { findUnnamedPeers } from './store-identity.js';
+import { findPeers, type Peers, reserveUnnamed, SHARING_ADVICE } from './store-identity.js';
 import type { StoreOptions } from './types.js';
 
 export type { StoreOptions };
@@ -55,7 +55,7 @@ export class ConcordRateLimitStore {
   /** False, because the stores of one limiter in several processes share their counters. */
   readonly localKeys = false;
   readonly #allLimiters: KeySpace<number>;
-  readonly #unnamedPeers: Set<string> | undefined;
+  readonly #unnamedPeers: Peers | undefined;
   readonly #order = new CallOrder<'read' | 'decrement' | CounterChanges>();
   #limiter: Limiter | undefined;
   /** Why every call fails. The limiter only logs an error of `init()`, and then uses the store. */
@@ -65,7 +65,7 @@ export class ConcordRateLimitStore {
   /** @throws ConcordError INVALID for an invalid argument */
   constructor(cluster: Cluster, options?: StoreOptions) {
     this.#allLimiters = KeySpace.create(cluster, OPTIONS.check(options), 'rate-limit:');
-    this.#unnamedPeers = options?.prefix ? undefined : findUnnamedPeers(cluster);
+    this.#unnamedPeers = options?.prefix ? undefined : findPeers(cluster);
   }
 
   /** The start of every cache key of this store. */
@@ -86,11 +86,10 @@ export class ConcordRateLimitStore {
     if (counters.prefix === this.#limiter?.counters.prefix) return;
     if (this.#limiter !== undefined)
       this.#refuse('two rate limiters use one ConcordRateLimitStore: create a store for each limiter');
-    if (this.#unnamedPeers?.has(counters.prefix))
+    if (this.#unnamedPeers && !reserveUnnamed(this.#unnamedPeers, counters.prefix, this))
       this.#refuse(
-        "two rate limiters have the same `windowMs` and `limit`, so they would share their counters: give each limiter's ConcordRateLimitStore its own `prefix`",
+        `two rate limiters have the same \`windowMs\` and \`limit\`, so they would share their counters: give each limiter's ConcordRateLimitStore its own \`prefix\`. ${SHARING_ADVICE}`,
       );
-    this.#unnamedPeers?.add(counters.prefix);
     this.#limiter = { counters, window_ms };
   }
 

@@ -13,7 +13,7 @@ import {
   tryConditionalWrite,
 } from './key-space.js';
 import { checkLibraryVersion } from './library-version.js';
-import { decodeSession, encodeSession, findUnnamedPeers } from './store-identity.js';
+import { decodeSession, encodeSession, findPeers, reserveUnnamed, SHARING_ADVICE } from './store-identity.js';
 import type { StoreOptions } from './types.js';
 
 checkLibraryVersion('express-session', { majors: [1], minMinor: 17 });
@@ -59,12 +59,10 @@ export class ConcordSessionStore extends Store {
       throwInvalid(
         `\`expire_ms\` must be a positive number of milliseconds, or Infinity for no expiry, got ${describeValue(this.#defaultTtl_ms)}`,
       );
-    const peers = options?.prefix ? undefined : findUnnamedPeers(cluster);
-    if (peers?.has(this.#sessions.prefix))
+    if (!options?.prefix && !reserveUnnamed(findPeers(cluster), this.#sessions.prefix, this))
       throwInvalid(
-        "two ConcordSessionStores have no `prefix`, so each would accept and clear the other's sessions: give one its own prefix, or use one store for both",
+        `two ConcordSessionStores have no \`prefix\`, so each would accept and clear the other's sessions: give one its own prefix. ${SHARING_ADVICE}`,
       );
-    peers?.add(this.#sessions.prefix);
   }
 
   /** Returns the session, or null if it does not exist. */

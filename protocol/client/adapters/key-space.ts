@@ -6,7 +6,7 @@ import type { ConcordError } from '../../errors.js';
 import { LIMITS } from '../../limits.js';
 import { isPrintable } from '../../util/printable.js';
 import type { CacheHandle } from '../cache/cache-handle.js';
-import { splitIntoBatches } from '../cache/key-listing.js';
+import { forEachConcurrent, splitIntoBatches } from '../cache/key-listing.js';
 import { checkDurability } from '../cache/options.js';
 import type { Cache, CacheEntry, Durability, KeysOptions } from '../cache/types.js';
 import {
@@ -29,6 +29,8 @@ const PREFIX_LENGTH_MAX = 128;
 const NAMESPACE_LENGTH_MAX = 64;
 /** Bounds the requests in flight, so that a request's timeout does not include the wait for thousands of others. */
 const BATCH_SIZE = 256;
+/** Bounds the memory of a sweep, which reads each value to recognize it, to this many values. */
+const SWEEP_READS_MAX = 32;
 /**
  * The key `<prefix> %!<start>` claims the keys `<prefix><start>*`, so that a store with a shorter prefix skips them.
  * The space makes a listing return the claim before those keys.
@@ -183,7 +185,7 @@ export class KeySpace<T> {
     for await (const keys of this.#keyBatches()) {
       const values = await this.cache.getMany(keys, this.readOptions);
       for (const key of keys)
-        if (values.has(key) && !this.#isForeign(key, values)) yield this.#decode(key, values.get(key));
+        if (values.has(key) && !this.#isForeign(key, values.get(key))) yield this.#decode(key, values.get(key));
     }
   }
 
@@ -201,9 +203,9 @@ export class KeySpace<T> {
     return {
       run: async () => {
         for await (const keys of this.#keyBatches({ includeLoading: true })) {
-          const values = this.#isOwn && (await this.cache.getMany(keys, this.readOptions));
+          const foreign = await this.#findForeign(keys);
           batch = this.cache.deleteMany(
-            keys.filter((key) => !earlyDeletionByKey.has(key) && !this.#isForeign(key, values)),
+            keys.filter((key) => !earlyDeletionByKey.has(key) && !foreign.has(key)),
             this.writeOptions,
           );
           await batch;
@@ -244,8 +246,18 @@ export class KeySpace<T> {
     return stored.has(narrow) && !stored.has(whole) ? name : '';
   }
 
-  #isForeign(key: string, values: ReadonlyMap<string, unknown> | undefined): boolean {
-    return values?.has(key) === true && this.#isOwn?.(this.#decode(key, values.get(key))[1]) === false;
+  /** A store of another process can have any prefix, so only the value shows to which store a key belongs. */
+  async #findForeign(keys: readonly string[]): Promise<Set<string>> {
+    const foreign = new Set<string>();
+    const check = async (key: string) => {
+      if (this.#isForeign(key, await this.cache.get(key, this.readOptions))) foreign.add(key);
+    };
+    if (this.#isOwn !== undefined) await forEachConcurrent(keys, check, SWEEP_READS_MAX);
+    return foreign;
+  }
+
+  #isForeign(key: string, stored: unknown): boolean {
+    return stored !== undefined && this.#isOwn?.(this.#decode(key, stored)[1]) === false;
   }
 
   #isHashed(key: string): boolean {

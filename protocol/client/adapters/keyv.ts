@@ -15,7 +15,7 @@ import {
   tryConditionalWrite,
 } from './key-space.js';
 import { warnOfLibraryVersion } from './library-version.js';
-import { findUnnamedPeers, isSession } from './store-identity.js';
+import { addKeyvRange, findPeers, isSession, type Peers, reserveUnnamed, SHARING_ADVICE } from './store-identity.js';
 import type { StoreOptions } from './types.js';
 
 export type { StoreOptions };
@@ -72,7 +72,12 @@ export class ConcordKeyvStore extends EventEmitter {
   readonly #allNamespaces: KeySpace<unknown>;
   /** The keys of the namespace that was last used. */
   #current: { readonly namespace: string; readonly keys: KeySpace<unknown> } | undefined;
-  readonly #unnamedPeers: Set<string> | undefined;
+  /** The number of error listeners when the namespace was last set. */
+  #listenerCount = Number.POSITIVE_INFINITY;
+  /** True once a second Keyv instance seems to have set the namespace. */
+  #canBeShared = false;
+  readonly #peers: Peers;
+  readonly #hasPrefix: boolean;
   readonly #evictable: boolean;
   readonly #order = new CallOrder<'read' | 'write' | Changes>();
   /** Set while a call for many keys makes the call for one of them, which must send nothing before this resolves. */
@@ -82,7 +87,8 @@ export class ConcordKeyvStore extends EventEmitter {
   constructor(cluster: Cluster, options?: KeyvStoreOptions) {
     super();
     this.#allNamespaces = KeySpace.create(cluster, OPTIONS.check(options), 'keyv:', (value) => !isSession(value));
-    this.#unnamedPeers = options?.prefix ? undefined : findUnnamedPeers(cluster);
+    this.#peers = findPeers(cluster);
+    this.#hasPrefix = Boolean(options?.prefix);
     this.#evictable = checkFlag('evictable', options?.evictable);
     // Unlike a declared accessor, this keeps the property optional, as Keyv's type of a store requires.
     Object.defineProperty(this, 'namespace', { get: () => this.#namespace, set: this.#setNamespace, enumerable: true });
@@ -206,13 +212,23 @@ export class ConcordKeyvStore extends EventEmitter {
   }
 
   #setNamespace(namespace: string | undefined): void {
-    // Each Keyv instance adds one listener, and a single instance can change its own namespace.
-    if (this.#namespace !== undefined && namespace !== this.#namespace && this.listenerCount('error') !== 1)
+    // Each Keyv instance adds a listener before it sets the namespace. A single instance can change its own namespace.
+    const listenerCount = this.listenerCount('error');
+    const canBeShared = this.#canBeShared || listenerCount === 0 || listenerCount > this.#listenerCount;
+    if (this.#namespace !== undefined && namespace !== this.#namespace && canBeShared)
       throwInvalid(
-        `the Keyv namespaces ${describeValue(this.#namespace)} and ${describeValue(namespace)} cannot share one ConcordKeyvStore, because clear() of either would delete the entries of both: create a store for each Keyv instance`,
+        `the Keyv namespaces ${describeValue(this.#namespace)} and ${describeValue(namespace)} cannot share one ConcordKeyvStore, because clear() of either would delete the entries of both: create a store for each Keyv instance. With only one instance, pass the namespace to new Keyv()`,
       );
-    this.#select(namespace ?? '');
+    const [previous, next] = [this.#namespace ?? '', namespace ?? ''];
+    // An instance can get its name after its creation, so a default namespace is refused only at its first use.
+    if (!DEFAULT_NAMESPACES.includes(next)) this.#select(next);
+    else if (!this.#hasPrefix) reserveUnnamed(this.#peers, this.#allNamespaces.within(next).prefix, this);
+    const { prefix: left } = this.#allNamespaces.within(previous);
+    if (previous !== next && this.#peers.unnamed.get(left) === this) this.#peers.unnamed.delete(left);
+    if (this.#current?.namespace !== next) this.#current = undefined;
     this.#namespace = namespace;
+    this.#canBeShared ||= listenerCount > this.#listenerCount;
+    this.#listenerCount = listenerCount;
   }
 
   get #keys(): KeySpace<unknown> {
@@ -222,12 +238,15 @@ export class ConcordKeyvStore extends EventEmitter {
   #select(namespace: string): KeySpace<unknown> {
     if (namespace === this.#current?.namespace) return this.#current.keys;
     const keys = this.#allNamespaces.within(namespace);
-    if (this.#unnamedPeers?.has(keys.prefix))
+    if (!this.#hasPrefix && DEFAULT_NAMESPACES.includes(namespace) && !reserveUnnamed(this.#peers, keys.prefix, this))
       throwInvalid(
-        'two Keyv instances have no `namespace`, so they would share and clear their entries: give each its own, as in new Keyv({ store, namespace })',
+        `two Keyv instances have no \`namespace\`, so they would share and clear their entries: give each its own, as in new Keyv({ store, namespace }). ${SHARING_ADVICE}`,
       );
-    if (DEFAULT_NAMESPACES.includes(namespace)) this.#unnamedPeers?.add(keys.prefix);
-    if (this.#current !== undefined) this.#unnamedPeers?.delete(this.#current.keys.prefix);
+    const otherPrefix = addKeyvRange(this.#peers, keys.prefix, this.#allNamespaces.prefix);
+    if (otherPrefix !== undefined)
+      throwInvalid(
+        `the keys ${describeValue(`${keys.prefix}*`)} of this Keyv store overlap with those of the store with the prefix ${describeValue(otherPrefix)}, so clear() could delete the wrong entries: use prefixes of which neither starts with the other`,
+      );
     this.#current = { namespace, keys };
     return keys;
   }

@@ -1,24 +1,49 @@
 /** Tells stores apart if their cache keys cannot. */
+import { setNewest } from '../../util/set-newest.js';
 import type { Cluster } from '../types.js';
 
 /** The property of a stored session that has its store's prefix. Sessions of 0.9.0 and earlier lack it. */
 const SESSION_OWNER = 'concord:store';
 
-let peersByClient: WeakMap<Cluster, Set<string>> | undefined;
+/** Ends the refusal of a second store without a name. */
+export const SHARING_ADVICE =
+  'To share the data, as in a test or after a hot reload, give both stores the same `prefix`';
 
-/**
- * Returns the key prefixes of the stores without a name that are created with this client in the current tick. Two such
- * stores serve two purposes. An equal store in a later tick is the same store again, as in a test or after a hot reload.
- */
-export function findUnnamedPeers(cluster: Cluster): Set<string> {
-  if (peersByClient === undefined) {
-    peersByClient = new WeakMap();
-    // An application's tests may replace `queueMicrotask` with a fake.
-    void Promise.resolve().then(() => (peersByClient = undefined));
-  }
-  const peers = peersByClient.get(cluster) ?? new Set();
+/** For each client. Beyond this, the namespace that was selected least recently is forgotten. */
+const KEYV_RANGES_MAX = 10_000;
+
+/** The stores of one client, each by the start of its cache keys. An entry outlives its store, as the data does. */
+export interface Peers {
+  /** The stores without a `prefix` or `namespace`. Two equal ones probably serve two purposes. */
+  readonly unnamed: Map<string, object>;
+  /** The `prefix` of each Keyv namespace. */
+  readonly keyvPrefixes: Map<string, string>;
+}
+
+const peersByClient = new WeakMap<Cluster, Peers>();
+
+export function findPeers(cluster: Cluster): Peers {
+  const peers = peersByClient.get(cluster) ?? { unnamed: new Map(), keyvPrefixes: new Map() };
   peersByClient.set(cluster, peers);
   return peers;
+}
+
+/** Reserves the keys that begin with `start` for a store without a name. Returns false if another store has them. */
+export function reserveUnnamed({ unnamed }: Peers, start: string, store: object): boolean {
+  if (!unnamed.has(start)) unnamed.set(start, store);
+  return unnamed.get(start) === store;
+}
+
+/**
+ * Records a Keyv namespace whose keys begin with `start`. If its keys overlap with those of a namespace under another
+ * prefix, returns that prefix instead. The namespaces of one prefix never overlap.
+ */
+export function addKeyvRange({ keyvPrefixes }: Peers, start: string, prefix: string): string | undefined {
+  if (keyvPrefixes.get(start) !== prefix)
+    for (const [other, otherPrefix] of keyvPrefixes)
+      if (otherPrefix !== prefix && (other.startsWith(start) || start.startsWith(other))) return otherPrefix;
+  setNewest(keyvPrefixes, start, prefix, KEYV_RANGES_MAX);
+  return undefined;
 }
 
 /** The owner is a property, so that processes of 0.9.0 can read the session during a rolling upgrade. */

@@ -26,7 +26,7 @@ describe('the option `evictable`', function () {
 
   it('applies to the entries of a Keyv store', async () => {
     for (const evictable of [false, true]) {
-      const store = new ConcordKeyvStore(shared().client, evictable ? { evictable } : {});
+      const store = new ConcordKeyvStore(shared().client, { prefix: 'keyv:', ...(evictable && { evictable }) });
       expect(await countNewEvictableKeys(() => store.set('page', 1))).to.equal(Number(evictable));
       await store.set('page', 1, -1);
       expect(await store.has('page')).to.equal(false);

@@ -72,7 +72,7 @@ describe('adapters', () => {
   /** Returns another object for the same client, which hides a store from the other stores of this process. */
   const asOtherProcess = (client: Cluster) => ({ cache: () => client.cache() }) as Cluster;
 
-  function createSessions(options: SessionStoreOptions, client = cluster) {
+  function createSessions(options: SessionStoreOptions, client = asOtherProcess(cluster)) {
     const store = new ConcordSessionStore(client, options);
     return {
       get: promisify(store.get.bind(store)),
@@ -174,6 +174,13 @@ describe('adapters', () => {
         expect(store.namespace).to.equal('a');
       }
       Object.assign(createKeyv('a'), { namespace: 'b' });
+    });
+
+    it("does not take the application's error listener for a second Keyv", () => {
+      const store = new ConcordKeyvStore(cluster).on('error', () => {});
+      const keyv = Object.assign(new Keyv({ store }), { namespace: 'a' });
+      new Keyv({ store, namespace: 'a' });
+      expect(() => Object.assign(keyv, { namespace: 'b' })).to.throw(ConcordError, 'cannot share one');
     });
 
     it('never expires an entry with a ttl of 0, and rejects a ttl of NaN', async () => {
@@ -308,7 +315,7 @@ describe('adapters', () => {
     it('passes a failure to the callback, or emits a warning if there is no callback', async () => {
       const big = sessionOf('x'.repeat(900_000));
       expect(await errorCodeOf(createSessions({}).set('big', big))).to.equal('TOO_BIG');
-      new ConcordSessionStore(cluster).set('big', big);
+      new ConcordSessionStore(asOtherProcess(cluster)).set('big', big);
       expect((await once(process, 'warning'))[0].code).to.equal('CONCORD_SESSION_STORE');
     });
   });
@@ -450,19 +457,68 @@ describe('adapters', () => {
       expect(await collect(cache.keys('site:'))).to.deep.equal(['site:admin:7', 'site:settings']);
     });
 
-    const CREATORS = {
-      'session store': (options = {}) => new ConcordSessionStore(cluster, options),
-      'Keyv store': (options = {}) => new Keyv(new ConcordKeyvStore(cluster, options)),
-      'rate limit store': (options = {}) => new ConcordRateLimitStore(cluster, options).init({ windowMs: 1, limit: 5 }),
+    const USERS = {
+      'session store': (client: Cluster, options = {}) => createSessions(options, client).get('a'),
+      'Keyv store': (client: Cluster, options = {}) =>
+        new Keyv(new ConcordKeyvStore(client, options), { throwOnErrors: true }).get('a'),
+      'rate limit store': (client: Cluster, options = {}) =>
+        new ConcordRateLimitStore(client, options).init({ windowMs: 1, limit: 5 }),
     };
-    for (const [kind, create] of Object.entries(CREATORS))
-      it(`refuses a second ${kind} without a name, but not one with a prefix, or after a reload`, async () => {
-        create();
-        expect(create).to.throw(ConcordError, /its own/);
-        for (const _ of [1, 2]) create({ prefix: 'named:' });
-        await Promise.resolve();
-        create();
+    for (const [kind, use] of Object.entries(USERS))
+      it(`refuses a later ${kind} without a name, but not one with a prefix`, async () => {
+        const client = asOtherProcess(cluster);
+        await use(client);
+        const error = await (async () => use(client))().catch((thrown) => thrown);
+        expect(String(error)).to.match(/its own.*To share.*`prefix`/);
+        for (const _ of [1, 2]) await use(client, { prefix: 'named:' });
       });
+
+    it('lets a Keyv get its namespace after its creation, beside one without a namespace', async () => {
+      const client = asOtherProcess(cluster);
+      const create = () => new Keyv(new ConcordKeyvStore(client), { throwOnErrors: true });
+      const [early, unnamed, late] = [create(), create(), create()];
+      early.namespace = 'early';
+      await unnamed.set('a', 1);
+      late.namespace = 'late';
+      await Promise.all([early.clear(), late.clear()]);
+      expect(await unnamed.get('a')).to.equal(1);
+    });
+
+    it('refuses a Keyv whose keys overlap with those of another prefix, in either order', async () => {
+      const pairs = [
+        ['cache users', 'cacheusers: q'],
+        ['app: users', 'app:users '],
+        ['p: u', 'p:u: v'],
+      ];
+      for (const [first = '', second = ''] of [...pairs, ...pairs.map((pair) => pair.toReversed())]) {
+        const client = asOtherProcess(cluster);
+        const clear = async (names: string) => {
+          const [prefix = '', namespace = ''] = names.split(' ');
+          await Object.assign(new ConcordKeyvStore(client, { prefix }), { namespace }).clear();
+        };
+        await clear(first);
+        expect(String(await clear(second).catch((thrown) => thrown)), second).to.include('overlap');
+        await clear(first);
+      }
+    });
+
+    it('reads at most 32 values at a time to recognize the entries that it clears', async () => {
+      let [reading, reading_max] = [0, 0];
+      const get = (_: unknown, name: keyof Cache) => {
+        if (name !== 'get' && name !== 'getMany') return cache[name].bind(cache);
+        return async (keys: string & string[]) => {
+          const count = [keys].flat().length;
+          reading += count;
+          reading_max = Math.max(reading_max, reading);
+          return await cache[name](keys).finally(() => (reading -= count));
+        };
+      };
+      const client = { cache: () => new Proxy(cache, { get } as never) } as Cluster;
+      const store = new ConcordKeyvStore(client, { prefix: 'bounded:' });
+      await store.setMany(Array.from({ length: 100 }, (_, i) => ({ key: `k${i}`, value: i })));
+      await store.clear();
+      expect([reading_max, await collect(cache.keys('bounded:'))]).to.deep.equal([32, []]);
+    });
   });
 
   it('reject invalid constructor arguments', () => {
