@@ -227,7 +227,8 @@ export class KeySpace<T> {
   async *#keyBatches(options?: KeysOptions): AsyncGenerator<string[], void> {
     const keys: string[] = [];
     const claimed: string[] = [];
-    const ownStart = await this.#readOwnStart();
+    // A listing omits the keys that the user must not read, so only a read fails without the permission.
+    const [ownStart] = await Promise.all([this.#readOwnStart(), this.cache.entry(this.prefix, this.readOptions)]);
     for await (const key of this.cache.keys(this.prefix, { ...this.readOptions, ...options })) {
       const id = key.slice(this.prefix.length);
       if (id.includes(CLAIM_MARK)) claimed.push(id.replace(CLAIM_MARK, ''));

@@ -598,7 +598,7 @@ describe('client file storage', () => {
       ['text', {}, 'INVALID', 'Buffer.from(text)'],
       [{ file: '/no/such/file' }, {}, 'LOCAL_FILE', 'cannot read local file'],
       [{ file: '/' }, {}, 'LOCAL_FILE', 'directory'],
-      [{ file: import.meta.filename, ifVersion: 0 }, {}, 'INVALID', 'third argument'],
+      [{ file: import.meta.filename, ifVersion: 0 } as never, {}, 'INVALID', 'third argument'],
       [pseudoRandomBytes(1), { copies: 'one' }, 'INVALID', '"quorum" or "all"'],
       [pseudoRandomBytes(1), { ifVersion: -1 }, 'INVALID', 'non-negative integer'],
     ];
