@@ -82,7 +82,8 @@ describe('the reports about the cache', () => {
   it('bound the listed loads, and count all of them', async () => {
     await start();
     for (let i = 0; i < 120; i++) await cluster.result(client.command('line.load', [60_000, true], { key: `k${i}` }));
-    const { result, truncated } = await run('lines');
+    expect((await run('lines')).error).to.include({ code: 'TOO_BIG' });
+    const { result, truncated } = await run('lines --n 500');
     expect([(result as object[]).length, truncated]).to.eql([100, true]);
     expect(states()[0]?.cache?.loads).to.nested.include({ keys: 120, 'longest.length': 8, 'longest[0].key': 'k0' });
   });

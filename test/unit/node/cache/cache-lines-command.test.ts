@@ -3,7 +3,7 @@ import { expect } from 'chai';
 import { describe, it } from 'mocha';
 import { parseCacheAdminRequest } from '../../../../node/cache/admin-requests.js';
 import { stub } from '../../../support/stub.js';
-import { createCommandContext, FakeCluster, runForResult } from '../../../support/tui/command-fakes.js';
+import { createCommandContext, FakeCluster, runForResult, runLine } from '../../../support/tui/command-fakes.js';
 
 /** Creates a `lines` handler for a fake node that caches these keys, in insertion order. */
 function createLinesHandler(keys: readonly string[]) {
@@ -30,7 +30,9 @@ describe('the `lines` command with truncated responses', () => {
       n3: createLinesHandler(['a', 'z']),
     };
     const lines = (request: { options: { node: string }; argument: never }) => nodes[request.options.node]?.(request);
-    const rows = (await runForResult(createCommandContext(new FakeCluster({ lines })), 'lines')) as {
+    const context = createCommandContext(new FakeCluster({ lines }));
+    expect((await runLine(context, 'lines')).error).to.include({ code: 'TOO_BIG' });
+    const rows = (await runForResult(context, 'lines --n 500')) as {
       key: string;
       states: object;
     }[];
