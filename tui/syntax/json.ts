@@ -2,6 +2,7 @@
  * Parses JSON values on a command line. Object keys need no quotes, and a string can have single quotes and contain
  * tabs. Invalid input throws a USAGE error.
  */
+import type { ConcordError } from '../../protocol/errors.js';
 import { LIMITS } from '../../protocol/limits.js';
 import { isLossless, parseJsonNumber } from './number.js';
 import { quoteTruncated, unclosedError, usageError } from './usage-error.js';
@@ -9,6 +10,8 @@ import { quoteTruncated, unclosedError, usageError } from './usage-error.js';
 export interface JsonReadResult {
   readonly value: unknown;
   readonly end: number;
+  /** Set if the JSON is well-formed but would lose data: an object has a key twice, or a number would change. */
+  readonly valueError?: ConcordError | undefined;
 }
 
 export const TYPOGRAPHIC_QUOTE_MESSAGE = 'typographic quotes do not delimit a string: use straight quotes (")';
@@ -40,7 +43,8 @@ export function readJson(line: string, at: number, depth = 0): JsonReadResult {
 
 /** Parses a text that consists of one value, with any white space around it. */
 export function parseJson(text: string): unknown {
-  const { value, end } = readJson(text, skipSpace(text, 0));
+  const { value, end, valueError } = readJson(text, skipSpace(text, 0));
+  if (valueError !== undefined) throw valueError;
   const rest = skipSpace(text, end);
   if (rest < text.length) throw usageError('unexpected text after the value', rest);
   return value;
@@ -74,25 +78,31 @@ export function readLiteral(text: string): unknown {
 
 function readObject(line: string, at: number, depth: number): JsonReadResult {
   const value: Record<string, unknown> = {};
+  let valueError: ConcordError | undefined;
   const end = readItems(line, at, '}', (start) => {
     const key = readKey(line, start);
     const colon = skipSpace(line, key.end);
     if (line[colon] !== ':') throw unexpectedCharError(line, colon, at, '":"');
     const element = readJson(line, skipSpace(line, colon + 1), depth);
+    if (Object.hasOwn(value, key.name))
+      valueError ??= usageError(`this object has the key ${quoteTruncated(key.name)} twice: remove one`, start);
+    valueError ??= element.valueError;
     value[key.name] = element.value;
     return element.end;
   });
-  return { value, end };
+  return { value, end, valueError };
 }
 
 function readArray(line: string, at: number, depth: number): JsonReadResult {
   const value: unknown[] = [];
+  let valueError: ConcordError | undefined;
   const end = readItems(line, at, ']', (start) => {
     const element = readJson(line, start, depth);
+    valueError ??= element.valueError;
     value.push(element.value);
     return element.end;
   });
-  return { value, end };
+  return { value, end, valueError };
 }
 
 /** Reads comma-separated items and returns the position after `close`. `readItem` returns an item's end position. */
@@ -128,7 +138,7 @@ function readScalar(line: string, at: number): JsonReadResult {
   const text = matchAt(BARE_TOKEN, line, at);
   const end = at + text.length;
   const number = parseJsonNumber(text);
-  if (number !== undefined) return { value: requireExactNumber(text, number, at), end };
+  if (number !== undefined) return { value: number, end, valueError: findNumberError(text, number, at) };
   const value = readLiteral(text);
   if (value !== undefined) return { value, end };
   if (text === '') throw at >= line.length ? unclosedError('bracket', at) : usageError('expected a value', at);
@@ -136,13 +146,15 @@ function readScalar(line: string, at: number): JsonReadResult {
   throw usageError(`a string inside brackets must be quoted: write ${quoteTruncated(text)} with its quotes`, at);
 }
 
-/** @throws ConcordError USAGE if the number overflows, or is an integer that would be rounded */
-function requireExactNumber(text: string, number: number, at: number): number {
-  if (!Number.isFinite(number)) throw usageError('this number is too large: quote it to store it as a string', at);
+/** Returns an error if the number overflows or underflows, or is an integer that would be rounded */
+function findNumberError(text: string, number: number, at: number): ConcordError | undefined {
+  if (!Number.isFinite(number)) return usageError('this number is too large: quote it to store it as a string', at);
+  if (number === 0 && !isLossless(text, number))
+    return usageError('this number is too small, and would become 0: quote it to store it as a string', at);
   // Fractions may be rounded, because applications often print more digits than are significant.
   if (Number.isInteger(number) && !Number.isSafeInteger(number) && !isLossless(text, number))
-    throw usageError(`${quoteTruncated(text)} would be rounded to ${number}: quote it to store it as a string`, at);
-  return number;
+    return usageError(`${quoteTruncated(text)} would be rounded to ${number}: quote it to store it as a string`, at);
+  return undefined;
 }
 
 function unexpectedCharError(line: string, at: number, open: number, expected: string): Error {

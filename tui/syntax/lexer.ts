@@ -14,7 +14,7 @@ export interface Token {
   /** `bare` is unquoted text, `string` is quoted text, and `brackets` is an object or array. */
   readonly form: 'bare' | 'string' | 'brackets';
   readonly value?: unknown;
-  /** Set for a name that starts with a tag, such as `{shop}orders`. As a data value, it is a malformed object. */
+  /** Why the token is no data value: its JSON would lose data, or it is a name with a tag, such as `{shop}orders`. */
   readonly valueError?: ConcordError;
   /** The quoted value of a flag such as `--note="a b"`. */
   readonly inlineValue?: Token;
@@ -63,7 +63,9 @@ export function textOf({ form, text, value }: Token): string {
 export function lexArgument(text: string): Token | undefined {
   const { argumentTokens, error } = lex(`- ${text}`);
   const [token] = argumentTokens;
-  return error === null && token?.text === text && token.valueError === undefined ? token : undefined;
+  if (error !== null || token?.text !== text) return undefined;
+  // JSON that would lose data stays JSON, so that it is refused instead of stored as a string.
+  return token.valueError === undefined || token.form === 'brackets' ? token : undefined;
 }
 
 /** Like `lexArgument`, for text from a shell, in which only JSON's own quotes and escapes have a meaning. */
@@ -185,9 +187,10 @@ function readWordOrFlag(line: string, at: number, pattern: RegExp): Token | null
 }
 
 function readDelimitedToken(line: string, at: number, pattern: RegExp): Token {
-  const { value, end } = readJson(line, at);
+  const { value, end, valueError } = readJson(line, at);
   if (readBareToken(pattern, line, end) !== null) throw missingSpaceError('quote or bracket', line, end);
-  return { text: line.slice(at, end), start: at, end, form: typeof value === 'string' ? 'string' : 'brackets', value };
+  const form = typeof value === 'string' ? 'string' : 'brackets';
+  return { text: line.slice(at, end), start: at, end, form, value, ...(valueError && { valueError }) };
 }
 
 function missingSpaceError(closer: string, line: string, at: number): ConcordError {

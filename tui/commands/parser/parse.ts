@@ -29,7 +29,7 @@ import { formatUsage } from './help.js';
 import { explainSurplusNode, readFurtherNodes } from './node-arguments.js';
 import { blankOutPrefixCommand, blankOutTokens, isPrefixCommand } from './prefix-commands.js';
 import { explainUnknownCommand } from './unknown-command.js';
-import { explainUnknownFlag } from './unknown-flag.js';
+import { explainUnknownFlag, rejectArgumentAsFlag } from './unknown-flag.js';
 
 export { joinShellArguments } from './shell-arguments.js';
 
@@ -117,8 +117,10 @@ function classifyTokens(lexed: LexedLine, spec: CliCommandSpec, usageLine: strin
   const uses: TokenUse[] = [];
   for (let i = 0; i < beforeDashes.length; i++) {
     const token = beforeDashes[i] as Token;
-    if (isFlag(token)) i += readFlag(token, beforeDashes.slice(i + 1), spec, flags, uses);
-    else positionals.push(token);
+    if (isFlag(token)) {
+      rejectArgumentAsFlag(token, lexed, positionals.length, spec, usageLine);
+      i += readFlag(token, beforeDashes.slice(i + 1), spec, flags, uses);
+    } else positionals.push(token);
   }
   const last = dashesIndex === -1 ? positionals.at(-1) : undefined;
   const isNode =

@@ -1,6 +1,6 @@
 /**
  * Checks a JSON text before `JSON.parse`, in one pass that builds no values. It refuses what the CLI's parser refuses,
- * which would block the event loop for seconds on a large body.
+ * except equal keys. That parser would block the event loop for seconds on a large body.
  */
 import { LIMITS } from '../../../protocol/limits.js';
 import { readJson } from '../../syntax/json.js';
@@ -19,6 +19,7 @@ const EXACT_NUMBER_LENGTH = 15;
 const PROTO_LENGTH_MAX = 56;
 
 const isDigit = (char = '') => char >= '0' && char <= '9';
+const isZeroOrInfinite = (number: number) => number === 0 || number > Number.MAX_VALUE;
 
 /** Returns the number of items, including the keys of objects. Leaves syntax errors to `JSON.parse`. */
 export function scanJson(text: string, items_max: number): number {
@@ -73,7 +74,9 @@ function skipNumber(text: string, start: number): number {
   while (isDigit(text[end])) end++;
   const digitsEnd = end;
   while (end < text.length && '0123456789.eE+-'.includes(text[end] as string)) end++;
-  if (end - start > EXACT_NUMBER_LENGTH || (end > digitsEnd && Number(text.slice(start, end)) > Number.MAX_VALUE))
-    readJson(text, text[start - 1] === '-' ? start - 1 : start);
+  if (end - start > EXACT_NUMBER_LENGTH || (end > digitsEnd && isZeroOrInfinite(Number(text.slice(start, end))))) {
+    const { valueError } = readJson(text, text[start - 1] === '-' ? start - 1 : start);
+    if (valueError !== undefined) throw valueError;
+  }
   return end;
 }

@@ -32,6 +32,7 @@ export const JOB_COUNT_ARGUMENT = {
   kind: 'count',
   help: `the maximum number of jobs to list, up to 500 (default: all; ${FIRST_PAGE_JOBS} in the TUI)`,
   optional: true,
+  adviceIfInvalid: 'Outside the TUI, omit n to list all jobs',
 } as const;
 /** A page is held as a whole, and with `--raw` each of its jobs can have megabytes of chunks. */
 const PAGE_JOBS = { raw: 20, other: 100 };

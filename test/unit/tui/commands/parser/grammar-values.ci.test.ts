@@ -2,7 +2,7 @@
 import { expect } from 'chai';
 import fc from 'fast-check';
 import { formatValue, parseCommand, toJson } from '../../../../../tui/commands/parser/index.js';
-import { tryParseCommand } from '../../../../../tui/commands/parser/parse.js';
+import { joinShellArguments, tryParseCommand } from '../../../../../tui/commands/parser/parse.js';
 import { failureOf } from '../../../../support/failure.js';
 
 /** Parses `text` as the argument of enqueue, and asserts that shell and call syntax agree. */
@@ -131,7 +131,7 @@ describe('parsing of values', () => {
     expect(errorPositionOf('enqueue hex:zz')).to.equal(8);
   });
 
-  it('rejects a number inside an array or object only if it would be rounded or overflow', () => {
+  it('rejects a number inside an array or object only if it would be rounded or is out of range', () => {
     expect(parseValue('9007199254740991')).to.equal(Number.MAX_SAFE_INTEGER);
     expect(parseValue('[1e21, -1.5e300, 1000000000000000000000, 72225e2, 0.10000000000000001]')).to.deep.equal([
       1e21, -1.5e300, 1e21, 7222500, 0.1,
@@ -139,6 +139,30 @@ describe('parsing of values', () => {
     expect(errorPositionOf('enqueue [1, 9007199254740993]')).to.equal(12);
     expect(errorPositionOf('enqueue {id: -12345678901234567890}')).to.equal(13);
     expect(errorPositionOf('enqueue [1e400]')).to.equal(9);
+    expect(errorPositionOf('enqueue [1e-999]')).to.equal(9);
+    expect(parseValue('[0.0, 0e-999, 5e-324]')).to.deep.equal([0, 0, 5e-324]);
+  });
+
+  it('rejects an object that has a key twice', () => {
+    expect(errorPositionOf('write v {a: 1, a: 2}')).to.equal(15);
+    expect(errorPositionOf('write v [{b:{a:1,"a":1}}]')).to.equal(17);
+    expect(parseValue('{a: {a: 1}, toString: 2}')).to.deep.equal({ a: { a: 1 }, toString: 2 });
+  });
+
+  it('does not store JSON that would lose data as a string, from a shell or in an inline flag', () => {
+    for (const json of ['{"a":1,"a":2}', '[1e-999]', '[1e999]'])
+      for (const line of [joinShellArguments(['write', 'v', json]), `job-update q 1 --body=${json}`])
+        expect(() => parseCommand(line), line).to.throw(/twice|this number is too/);
+  });
+
+  it('shows how to write an argument that was given as a flag', () => {
+    for (const line of ['dead q --n 2', 'dead q --n=2']) expect(() => parseCommand(line)).to.throw('`dead q 2`?');
+    for (const line of ['dead --n 2 q', 'dead q --n'])
+      expect(() => parseCommand(line)).to.throw('argument; usage: dead');
+  });
+
+  it('says how to list more jobs than the maximum count', () => {
+    expect(() => parseCommand('dead q 1000')).to.throw(/from 1 to 500.*omit n to list all jobs/);
   });
 
   it('reports the position of malformed brackets and quotes', () => {

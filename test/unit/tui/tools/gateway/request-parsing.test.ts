@@ -22,7 +22,14 @@ describe("the gateway's scan of JSON", () => {
       const text = `{${name} : [${value}, "__proto__"]}`;
       expect(tryOr(() => scanJson(text, 100) > 0, false)).to.equal(tryOr(() => Boolean(parseJson(text)), false));
     });
-    fc.assert(property, { seed: 1, numRuns: 1000, examples: [['"n"', '9007199254740993']] });
+    fc.assert(property, {
+      seed: 1,
+      numRuns: 1000,
+      examples: [
+        ['"n"', '9007199254740993'],
+        ['"n"', '1e-999'],
+      ],
+    });
   });
 
   it('counts items outside strings, and stops at the limit', () => {
